@@ -21,7 +21,7 @@ const FLUSH_DELAY: std::time::Duration = std::time::Duration::from_secs(2);
 /// role's connection limit.
 fn start_postgres(limit: i32) -> Result<(Server, String)> {
     block_in_place(|| {
-        let server = Server::start_on_port(ports::free()?)?;
+        let server = Server::start_on_port(ports::reserve()?)?;
         server.query(&format!("CREATE ROLE hearth LOGIN CONNECTION LIMIT {limit}"))?;
         server.query("CREATE DATABASE hearth OWNER hearth")?;
         let url = server.url().replace("postgres@", "hearth@");
@@ -100,10 +100,10 @@ async fn startup_failure_reports_database_error() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pgbouncer_session_pooling_keeps_prepared_statements() -> Result<()> {
-    let port = ports::free()?;
+    let port = ports::reserve()?;
     let database = block_in_place(|| Server::start_on_port(port))?;
     log_statements(&database)?;
-    let pooler = block_in_place(|| start_pgbouncer(ports::free()?, port, "session"))?;
+    let pooler = block_in_place(|| start_pgbouncer(ports::reserve()?, port, "session"))?;
     let mut fleet = Fleet::prepare_on(&format!("{}?pooling=session", pooler.url()), 2)?;
     fleet.start_all()?;
     let names = ["romeo", "juliet"];

@@ -39,14 +39,14 @@ async fn chat_continues_while_database_hangs() -> Result<()> {
 impl DatabaseFault {
     fn inject(self, database: &mut Server) -> Result<()> {
         block_in_place(|| match self {
-            Self::Stopped => database.pause(),
+            Self::Stopped => database.stop(),
             Self::Frozen => database.freeze(),
         })
     }
 
     fn heal(self, database: &mut Server) -> Result<()> {
         block_in_place(|| match self {
-            Self::Stopped => database.resume(),
+            Self::Stopped => database.restart(),
             Self::Frozen => database.unfreeze(),
         })
     }

@@ -17,7 +17,7 @@ use crate::{
 /// Interval between two rounds of messages.
 const ROUND_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum login latency after the partition heals.
-const LOGIN_MAX: Duration = Duration::from_secs(5);
+const MAX_LOGIN: Duration = Duration::from_secs(5);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn chat_continues_on_node_partitioned_from_database() -> Result<()> {
@@ -56,7 +56,7 @@ async fn chat_continues_on_node_partitioned_from_database() -> Result<()> {
              converged after {:.1?}",
             healed.elapsed()
         );
-        ensure!(login < LOGIN_MAX, "login on the healed node took {login:.1?}");
+        ensure!(login < MAX_LOGIN, "login on the healed node took {login:.1?}");
         expect_only_lost(&mut users, &marks, &[], &all_jids).await?;
     }
     fleet.finish()

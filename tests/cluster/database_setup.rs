@@ -10,7 +10,7 @@ use crate::fleet::Fleet;
 /// A restart empties the cache of `caching_sha2_password`, and so does `FLUSH PRIVILEGES`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn mysql_login_without_tls_does_not_depend_on_password_cache() -> Result<()> {
-    let port = ports::free()?;
+    let port = ports::reserve()?;
     let mut database = Server::start_mysql_on_port(port)?;
     database.query("CREATE DATABASE chat; CREATE USER hearth IDENTIFIED BY 'secret'; GRANT ALL ON chat.* TO hearth")?;
     let url = format!("mysql://hearth:secret@127.0.0.1:{port}/chat?ssl-mode=DISABLED");
@@ -19,7 +19,7 @@ async fn mysql_login_without_tls_does_not_depend_on_password_cache() -> Result<(
     fleet.add_accounts(&["juliet"])?;
 
     database.kill()?;
-    database.resume()?;
+    database.restart()?;
     fleet.go_online_with_retries(1, "juliet").await?;
     fleet.kill(1);
 
@@ -47,8 +47,8 @@ async fn mysql_login_without_tls_does_not_depend_on_password_cache() -> Result<(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn postgres_defaults_are_overridden_with_and_without_pooler() -> Result<()> {
-    let direct = ports::free()?;
-    let pooled = ports::free()?;
+    let direct = ports::reserve()?;
+    let pooled = ports::reserve()?;
     let database = Server::start_on_port(direct)?;
     database.query(
         "ALTER DATABASE postgres SET default_transaction_isolation = serializable; \

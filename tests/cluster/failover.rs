@@ -144,8 +144,8 @@ impl Database for Pooled {
         } else {
             &mut self.database
         };
-        server.pause()?;
-        server.resume()
+        server.stop()?;
+        server.restart()
     }
 
     fn repair(&mut self, _round: usize) -> Result<()> {
@@ -171,16 +171,16 @@ async fn galera_member_crash_is_transparent() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restarts_are_transparent_with_pgbouncer_transaction_pooling() -> Result<()> {
-    let port = ports::free()?;
+    let port = ports::reserve()?;
     let database = block_in_place(|| Server::start_on_port(port))?;
-    let pooler = block_in_place(|| start_pgbouncer(ports::free()?, port, "transaction"))?;
+    let pooler = block_in_place(|| start_pgbouncer(ports::reserve()?, port, "transaction"))?;
     chat_through_failovers(Pooled { pooler, database }).await
 }
 
 pub(crate) fn free_ports<const COUNT: usize>() -> Result<[u16; COUNT]> {
     let mut free = [0; COUNT];
     for port in &mut free {
-        *port = ports::free()?;
+        *port = ports::reserve()?;
     }
     Ok(free)
 }

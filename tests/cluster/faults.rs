@@ -141,7 +141,7 @@ impl Fault {
                 vec![fleet.wait_for_non_member(&[one, other], TIMEOUT).await?]
             }
             Self::DatabaseOutage(_) => {
-                block_in_place(|| fleet.database()?.pause())?;
+                block_in_place(|| fleet.database()?.stop())?;
                 return Ok(Vec::new());
             }
             Self::DatabasePartition(role, _) => {
@@ -187,9 +187,9 @@ impl Fault {
                 let [one, other] = members.two_victims(Role::Follower)?;
                 fleet.net()?.heal(Server(one), Server(other))?;
             }
-            Self::DatabaseOutage(_) => block_in_place(|| fleet.database()?.resume())?,
+            Self::DatabaseOutage(_) => block_in_place(|| fleet.database()?.restart())?,
             Self::DatabasePartition(role, _) => {
-                fleet.net()?.heal(Server(members.victim_and_other(role).0), Database)?
+                fleet.net()?.heal(Server(members.victim_and_other(role).0), Database)?;
             }
             Self::Flap(_) => {}
         }

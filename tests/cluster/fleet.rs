@@ -54,7 +54,7 @@ impl Fleet {
         let node = |number| {
             let home = home(number, url)?
                 .with("HEARTH_CLUSTER__INTERFACES", "127.0.0.1")
-                .with("HEARTH_CLUSTER__PORTS", &ports::free()?.to_string());
+                .with("HEARTH_CLUSTER__PORTS", &ports::reserve()?.to_string());
             Ok(Node::new(number, home))
         };
         Ok(Self {

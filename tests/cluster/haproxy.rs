@@ -104,7 +104,7 @@ impl Balancer {
     pub(crate) async fn start(fleet: &Fleet) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("haproxy.").tempdir()?;
         let mut text = fs::read_to_string(tools::source("../docker/haproxy.cfg"))?;
-        let free_ports = [ports::free()?, ports::free()?, ports::free()?];
+        let free_ports = [ports::reserve()?, ports::reserve()?, ports::reserve()?];
         let [starttls, direct_tls, web] = free_ports.map(|port| (Ipv4Addr::LOCALHOST, port).into());
         replace_once(&mut text, "mode tcp", &format!("mode tcp\n    source {SOURCE}"))?;
         replace_once(&mut text, "bind :5222", &format!("bind {starttls}"))?;

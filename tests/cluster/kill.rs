@@ -18,7 +18,7 @@ const NAMES: [&str; 6] = ["romeo", "juliet", "mercutio", "nurse", "tybalt", "ros
 /// The user who logs in after the crash.
 const LATE: &str = "benvolio";
 /// Maximum time until the last surviving node accepts logins again.
-const FAILOVER_MAX: Duration = Duration::from_secs(12);
+const MAX_FAILOVER: Duration = Duration::from_secs(12);
 /// Timeout for all nodes to start, migrate and join on a busy machine.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -145,7 +145,7 @@ async fn last_of_three_nodes_stays_in_service() -> Result<()> {
     fleet.kill(leader);
     fleet.kill(follower);
     let (mut late_user, login) = fleet.go_online_with_retries(last, LATE).await?;
-    ensure!(login < FAILOVER_MAX, "a login took {login:.1?}");
+    ensure!(login < MAX_FAILOVER, "a login took {login:.1?}");
     let remaining = std::slice::from_mut(&mut survivor);
     let detection_time = wait_until_all_unavailable(remaining, &lost, killed).await?;
     fleet.wait_members(1, TIMEOUT).await?;

@@ -60,7 +60,7 @@ async fn lossy_failover_is_reported_and_keeps_cluster_intact() -> Result<()> {
     add_contact(&mut users[0], "kept").await?;
 
     // The former primary returns and accepts writes, but a node that starts now must not use it.
-    block_in_place(|| pair.standby().resume())?;
+    block_in_place(|| pair.standby().restart())?;
     fleet.kill(2);
     fleet.restart(2)?;
     fleet.wait_members(NODES, TIMEOUT).await?;
@@ -135,7 +135,7 @@ async fn loss_is_reported_when_virtual_ip_moves_before_promotion() -> Result<()>
 async fn loss_is_reported_when_pgbouncer_keeps_connections_open() -> Result<()> {
     let ports = free_ports()?;
     let mut vip = VirtualIp::start(block_in_place(|| PostgresPair::start(ports))?).await?;
-    let pooler = block_in_place(|| start_pgbouncer(ports::free()?, vip.port, "transaction"))?;
+    let pooler = block_in_place(|| start_pgbouncer(ports::reserve()?, vip.port, "transaction"))?;
     let mut fleet = Fleet::prepare_on(&pooler.url(), 1)?;
     fleet.start_all()?;
     block_in_place(|| vip.pair.stop_replication().and_then(|()| vip.pair.promote()))?;
@@ -175,7 +175,7 @@ async fn lose_accounts(route: Route) -> Result<()> {
     let url = match route {
         Route::HostList => vip.pair.url(),
         Route::Pooler => {
-            pooler = block_in_place(|| start_pgbouncer(ports::free()?, vip.port, "transaction"))?;
+            pooler = block_in_place(|| start_pgbouncer(ports::reserve()?, vip.port, "transaction"))?;
             pooler.url()
         }
     };

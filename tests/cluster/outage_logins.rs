@@ -24,7 +24,7 @@ const POLL_TIME: Duration = Duration::from_millis(2500);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn users_log_in_while_database_is_stopped() -> Result<()> {
-    log_in_during_outage(Server::pause, Server::resume).await
+    log_in_during_outage(Server::stop, Server::restart).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -69,7 +69,7 @@ async fn plain_login_with_weak_keys_keeps_account_usable_during_outage() -> Resu
     fleet.wait_members(1, TIMEOUT).await?;
     tokio::time::sleep(POLL_TIME).await;
     fleet.go_online(1, "romeo").await?.log_out().await?;
-    block_in_place(|| database.pause())?;
+    block_in_place(|| database.stop())?;
     let _control = fleet.go_online_with_retries(1, "romeo").await?;
 
     let romeo: Jid = "romeo@localhost".parse()?;
@@ -84,7 +84,7 @@ async fn plain_login_with_weak_keys_keeps_account_usable_during_outage() -> Resu
         .await
         .context("SCRAM after PLAIN")?;
 
-    block_in_place(|| database.resume())?;
+    block_in_place(|| database.restart())?;
     fleet.finish()
 }
 
@@ -100,7 +100,7 @@ async fn failed_token_invalidation_keeps_account_usable_during_outage() -> Resul
     let token = tokens::request(address, "romeo").await?;
     tokio::time::sleep(POLL_TIME).await;
     tokens::go_online(address, "romeo", &token).await?.log_out().await?;
-    block_in_place(|| database.pause())?;
+    block_in_place(|| database.stop())?;
     let _laptop = fleet.go_online_with_retries(1, "romeo").await?;
     let _control = tokens::go_online(address, "romeo", &token).await?;
 
@@ -109,7 +109,7 @@ async fn failed_token_invalidation_keeps_account_usable_during_outage() -> Resul
         .await
         .context("login on another device")?;
 
-    block_in_place(|| database.resume())?;
+    block_in_place(|| database.restart())?;
     fleet.finish()
 }
 

@@ -18,7 +18,7 @@ use crate::{
 /// Interval between two rounds of messages.
 const ROUND_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum time for all nodes to rejoin after the partition heals. It usually takes far less.
-const HEAL_MAX: Duration = Duration::from_secs(10);
+const MAX_HEAL: Duration = Duration::from_secs(10);
 /// Time spent checking that the fenced side stays silent.
 const OBSERVATION_TIME: Duration = Duration::from_secs(3);
 
@@ -123,7 +123,7 @@ async fn partition_and_heal(count: usize, minority_roles: &[Role]) -> Result<()>
     for fenced_node in &fenced_side {
         fleet.include(*fenced_node);
     }
-    fleet.wait_members(count, HEAL_MAX).await?;
+    fleet.wait_members(count, MAX_HEAL).await?;
     let recovery_time = healed.elapsed();
     println!(
         "{count} nodes split {}/{}: fenced after {fenced:.1?}, survivors converged after {converged:.1?}, login took \

@@ -64,7 +64,7 @@ async fn follow_nicknames(user: &mut TestUser) -> Result<()> {
     let caps = Caps {
         hash: Some("sha-1".to_owned()),
         node: "urn:test".to_owned(),
-        ver: info.verification().expect("the features are distinct"),
+        ver: info.verification_string().expect("the features are distinct"),
     };
     user.send(format!("<presence>{}</presence>", caps.to_element().to_xml()))
         .await;

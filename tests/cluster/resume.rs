@@ -47,8 +47,8 @@ async fn stream_resumes_on_another_node_without_visible_interruption() -> Result
     ensure!(fleet.sessions(1)?.iter().any(|it| *it == romeo_jid.as_str()));
 
     // Romeo resumes on n2, which then crashes.
-    let romeo = resume(romeo.cut(), fleet.address(2)?).await?;
-    let lost = romeo.cut();
+    let romeo = resume(romeo.drop_connection(), fleet.address(2)?).await?;
+    let lost = romeo.drop_connection();
     for number in COUNT..COUNT + 3 {
         juliet.send(chat(&romeo_jid, &number.to_string())).await;
     }
@@ -86,7 +86,7 @@ async fn stream_on_draining_node_resumes_on_another() -> Result<()> {
         let error = romeo.wait_for_close().await;
         ensure!(error.is_none(), "resumable stream was closed with an error: {error:?}");
         let lost = Instant::now();
-        let romeo = resume(romeo.cut(), address).await?;
+        let romeo = resume(romeo.drop_connection(), address).await?;
         Ok((romeo, lost.elapsed()))
     });
 
@@ -120,7 +120,7 @@ async fn receive_while_moving(fleet: &Fleet, mut romeo: SmClient) -> Result<SmCl
     for hop in 0..HOPS {
         received.extend(romeo.bodies(per_hop).await);
         let start_time = Instant::now();
-        romeo = resume(romeo.cut(), fleet.address(2 - hop % 2)?).await?;
+        romeo = resume(romeo.drop_connection(), fleet.address(2 - hop % 2)?).await?;
         max_latency = max_latency.max(start_time.elapsed());
     }
     received.extend(romeo.bodies(COUNT as usize - received.len()).await);
@@ -170,7 +170,7 @@ async fn go_online(address: SocketAddr) -> Result<SmClient> {
     };
     let mut client: Client =
         login.map_err(|rejection| anyhow!("romeo's login was rejected: {}", rejection.to_xml()))?;
-    client.available().await;
+    client.send_initial_presence().await;
     Ok(SmClient::enable(client).await)
 }
 

@@ -20,7 +20,7 @@ fn expect_check(fleet: &Fleet, words: &str) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn check_reports_each_failover_risk() -> Result<()> {
-    let mut pair = block_in_place(|| PostgresPair::start([ports::free()?, ports::free()?]))?;
+    let mut pair = block_in_place(|| PostgresPair::start([ports::reserve()?, ports::reserve()?]))?;
     let fleet = Fleet::prepare_on(&pair.url(), 1)?;
     expect_check(&fleet, "all database servers accept connections from this node")?;
     pair.stop_replication()?;
@@ -40,7 +40,7 @@ async fn dead_synchronous_standby_is_reported_and_connections_do_not_pile_up() -
         "SELECT COUNT(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep' OR wait_event_type = 'Lock'";
     /// Spans several retries, since the node abandons a cluster statement after 4 s.
     const OUTAGE: Duration = Duration::from_secs(25);
-    let mut pair = block_in_place(|| PostgresPair::start([ports::free()?, ports::free()?]))?;
+    let mut pair = block_in_place(|| PostgresPair::start([ports::reserve()?, ports::reserve()?]))?;
     let mut fleet = Fleet::prepare_on(&pair.url(), 1)?;
     fleet.start_all()?;
     fleet.add_accounts(&["romeo", "juliet"])?;
@@ -62,7 +62,7 @@ async fn dead_synchronous_standby_is_reported_and_connections_do_not_pile_up() -
     let warnings = r#"hearth_warnings{server="n1",subject="failover",severity="warning"}"#;
     block_in_place(|| until_metric(fleet.server(1)?, warnings, 1))?;
 
-    block_in_place(|| pair.standby().resume())?;
+    block_in_place(|| pair.standby().restart())?;
     romeo.expect_acknowledged(TIMEOUT).await?;
     fleet.finish()
 }
@@ -91,7 +91,7 @@ async fn interrupt_commit(interruption: Interruption) -> Result<()> {
     const STORED: &str = "SELECT COUNT(*) FROM message_log";
     /// Several of the writer's retry intervals.
     const RETRIES: Duration = Duration::from_secs(6);
-    let mut pair = block_in_place(|| PostgresPair::start([ports::free()?, ports::free()?]))?;
+    let mut pair = block_in_place(|| PostgresPair::start([ports::reserve()?, ports::reserve()?]))?;
     let mut fleet = Fleet::prepare_on(&pair.url(), 1)?;
     fleet.start_all()?;
     fleet.add_accounts(&["romeo", "juliet"])?;
@@ -110,7 +110,7 @@ async fn interrupt_commit(interruption: Interruption) -> Result<()> {
         let primary = pair.primary();
         primary.wait_for(MESSAGE_WAITS, "t")?;
         match interruption {
-            Interruption::PrimaryRestarts => primary.pause().and_then(|()| primary.resume()),
+            Interruption::PrimaryRestarts => primary.stop().and_then(|()| primary.restart()),
             Interruption::BackendIsTerminated => primary.query(TERMINATE).map(drop),
         }
     })?;
@@ -119,7 +119,7 @@ async fn interrupt_commit(interruption: Interruption) -> Result<()> {
 
     block_in_place(|| {
         pair.primary().kill()?;
-        pair.standby().resume()?;
+        pair.standby().restart()?;
         pair.promote()
     })?;
     romeo.expect_acknowledged(TIMEOUT).await?;

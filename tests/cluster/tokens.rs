@@ -9,7 +9,7 @@ use crate::user::{PASSWORD, TestUser};
 
 /// Logs in with the password, and returns a new token.
 pub(crate) async fn request(address: SocketAddr, name: &str) -> Result<String> {
-    tokens::request(address, name, PASSWORD).await
+    tokens::request_token(address, name, PASSWORD).await
 }
 
 /// Logs in with a token, binds a resource with carbons, requests the roster and sends presence.

@@ -352,7 +352,7 @@ impl TestUser {
             None => {
                 _ = self
                     .close_reason
-                    .get_or_insert_with(|| "without a stream error".to_owned())
+                    .get_or_insert_with(|| "without a stream error".to_owned());
             }
         }
         self.history.push(received);
@@ -386,7 +386,7 @@ async fn run_client(mut wire: Wire, mut batches: mpsc::Receiver<String>, receive
         };
         let element = match event {
             WireEvent::Element(element) => Some(element),
-            WireEvent::Close | WireEvent::End => None,
+            WireEvent::Close | WireEvent::Disconnected => None,
             WireEvent::Open(_) | WireEvent::ErrorWithoutId => continue,
         };
         match &element {

@@ -126,7 +126,7 @@ impl Nginx {
     /// clients do not need.
     async fn start(fleet: &Fleet) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("nginx.").tempdir()?;
-        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, ports::free()?));
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, ports::reserve()?));
         let mut text = fs::read_to_string(tools::source("../docker/nginx.conf"))?;
         let listen = format!("listen {address};\n    proxy_bind {NGINX_SOURCE};");
         replace_once(&mut text, "listen 443 ssl;", &listen)?;

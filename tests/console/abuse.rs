@@ -143,7 +143,7 @@ async fn administrators_set_stranger_policy_but_only_owners_read_held_messages()
         anyhow::Ok(())
     })?;
     let mut client = log_in(&fixture, &alice).await?;
-    client.available().await;
+    client.send_initial_presence().await;
     assert_eq!(client.message().await.get("from"), Some(format!("{bob}/x").as_str()));
     Ok(())
 }

@@ -151,7 +151,7 @@ impl Chromium {
         // Chromium reads its trust store from `$HOME/.pki/nssdb`.
         command.env("HOME", directory.path());
         // A port that chromedriver picks itself may already be in use for IPv4.
-        let port = ports::free()?;
+        let port = ports::reserve()?;
         command.arg(format!("--port={port}"));
         let driver = Guarded::spawn(&mut command, &log)?;
         block_in_place(|| wait_until_ready(&log, &driver))?;

@@ -44,7 +44,7 @@ fn deprecated_properties_resolve_with_notice() -> Result<()> {
 fn deprecated_paths_and_backend_settings_behave_like_their_replacements() -> Result<()> {
     let fixture = Fixture::start()?;
     let client = fixture.api_client("owner", &["owner"]);
-    let endpoints = api::table();
+    let endpoints = api::all_endpoints();
 
     for alias in NameKind::RestPath.aliases() {
         for endpoint in endpoints.iter().filter(|endpoint| endpoint.route.path == alias.new) {

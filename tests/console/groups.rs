@@ -17,7 +17,7 @@ async fn online(fixture: &Fixture, name: &str) -> Client {
         .await;
     let mut client = unbound.unwrap().bind("sofa").await.unwrap();
     client.send_iq("get", None, "<query xmlns='jabber:iq:roster'/>").await;
-    client.available().await;
+    client.send_initial_presence().await;
     client
 }
 
@@ -201,10 +201,7 @@ async fn offline_messages_can_be_read_exported_and_deleted() -> Result<()> {
         let mut host_admin = fixture.logged_in("chief");
         let page = owner.get(&format!("{path}/offline"));
         page.says(200, "1 offline message");
-        assert!(
-            !page.body.contains("wait "),
-            "the list must not include message bodies"
-        );
+        assert!(!page.body.contains("wait "), "the list must not include message bodies");
         let message_id = page.field("message");
         let read = format!("{path}/offline/read");
         let message = owner.post("/", &read, &[("message", &message_id)]);

@@ -119,7 +119,7 @@ async fn expect_host_removal(kind: Kind) -> Result<()> {
     })?;
     // Once re-enabled, the host works as before.
     let mut carol = client(addresses.c2s_tls, &to).await;
-    carol.available().await;
+    carol.send_initial_presence().await;
     alice
         .send(format!(
             "<message to='{to}' id='n' type='chat'><body>again</body></message>"

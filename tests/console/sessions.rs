@@ -114,7 +114,7 @@ async fn inspector_shows_only_new_stanzas_and_redacts_bodies() -> Result<()> {
     let addr = fixture.server.addresses().c2s_tls;
     let mut alice = client(addr, "alice", "phone").await;
     let mut bob = client(addr, "bob", "desk").await;
-    bob.available().await;
+    bob.send_initial_presence().await;
     let chat =
         |text: &str| format!("<message to='bob@{DOMAIN}/desk' type='chat' id='{text}'><body>{text}</body></message>");
     alice.send(chat("before")).await;
@@ -175,8 +175,8 @@ async fn announcement_reaches_available_sessions() -> Result<()> {
     let mut alice = client(addr, "alice", "phone").await;
     let mut bob = client(addr, "bob", "desk").await;
     let mut silent = client(addr, "bob", "not available").await;
-    alice.available().await;
-    bob.available().await;
+    alice.send_initial_presence().await;
+    bob.send_initial_presence().await;
     let announce = |browser: &mut Browser, to: &str, accounts: &str, text: &str| {
         let fields = [
             ("to", to),
@@ -343,7 +343,7 @@ async fn sessions_and_caches_can_be_managed_from_another_node() -> Result<()> {
         anyhow::Ok((first, second))
     })?;
     let mut alice = client(fleet.nodes[2].addresses().c2s_tls, "alice", "phone").await;
-    alice.available().await;
+    alice.send_initial_presence().await;
     let _bob = client(fleet.nodes[2].addresses().c2s_tls, "bob", &escaped(MARKUP)).await;
     block_in_place(|| {
         // The sessions are on the third node, while the first and second serve the pages.

@@ -200,7 +200,7 @@ async fn sso_grants_access_until_provider_removes_user() -> Result<()> {
         .client("owner", PASSWORD)
         .await
         .context("login with the owner's local password failed")?;
-    owner.available().await;
+    owner.send_initial_presence().await;
     browser
         .send_message(&format!("owner@{DOMAIN}"), "Hello from the chat page")
         .await?;

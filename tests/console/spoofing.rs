@@ -220,7 +220,7 @@ fn response_headers_cannot_be_injected() -> Result<()> {
 
 #[test]
 fn following_every_link_changes_nothing() -> Result<()> {
-    const PAGES_MAX: usize = 400;
+    const MAX_PAGES: usize = 400;
     let fixture = Fixture::start()?;
     let state = || -> Result<Vec<String>> {
         let lists: [&[&str]; 3] = [
@@ -237,7 +237,7 @@ fn following_every_link_changes_nothing() -> Result<()> {
     let mut pending = vec!["/".to_owned()];
     let mut seen = std::collections::BTreeSet::new();
     while let Some(path) = pending.pop() {
-        if seen.len() >= PAGES_MAX || !seen.insert(path.clone()) {
+        if seen.len() >= MAX_PAGES || !seen.insert(path.clone()) {
             continue;
         }
         let page = owner.get(&path);

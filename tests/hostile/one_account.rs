@@ -122,7 +122,7 @@ async fn flood_caps(client: &mut Client) {
         let caps = Caps {
             hash: Some("sha-1".to_owned()),
             node: "n".repeat(400),
-            ver: info.verification().unwrap(),
+            ver: info.verification_string().unwrap(),
         };
         client
             .send(format!("<presence>{}</presence>", caps.to_element().to_xml()))

@@ -271,7 +271,7 @@ async fn login_without_required_tls_is_rejected() {
 /// Item 70: SNI selects the certificate, while the stream header's `to` selects the virtual host.
 #[tokio::test]
 async fn stream_header_selects_host() {
-    let server = Server::with(Setup {
+    let server = Server::start_with(Setup {
         extra_hosts: vec![OTHER_HOST.to_owned()],
         ..Setup::default()
     })

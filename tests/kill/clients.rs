@@ -22,7 +22,7 @@ const CONCURRENT_LOGINS: usize = 16;
 /// Maximum number of unacknowledged messages per sender.
 const WINDOW: usize = 16;
 /// Maximum number of elements that a stalling recipient reads before it stops.
-const READ_MAX: usize = 20;
+const MAX_READ: usize = 20;
 /// How long a recipient waits before concluding that no more messages are coming.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -221,7 +221,7 @@ impl Recipient {
     ) -> Result<(Self, Option<Stream>)> {
         let mut remaining = match random.below(3) {
             0 => return Ok((self, None)),
-            1 => random.below(READ_MAX),
+            1 => random.below(MAX_READ),
             _ => usize::MAX,
         };
         while remaining > 0 {

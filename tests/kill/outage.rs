@@ -28,18 +28,18 @@ async fn failed_resumption_does_not_ack_message_with_lost_bounce() -> Result<()>
     let bound = login.expect("login should succeed").bind("phone").await;
     let mut romeo = SmClient::enable(bound.expect("bind should succeed")).await;
 
-    block_in_place(|| database.pause())?;
+    block_in_place(|| database.stop())?;
     romeo.send_numbered(&recipient, [1]).await;
     let bounce = romeo.stanza().await;
     ensure!(bounce.get("type") == Some("error"), "{}", bounce.to_xml());
-    block_in_place(|| database.resume())?;
+    block_in_place(|| database.restart())?;
     // Wait for the sender's archive row to commit, since that alone would hold back the ack count.
     romeo.settle().await;
     romeo.wire.send("</stream:stream>").await;
     romeo.wait_for_close().await;
 
     // As far as the server can tell, none of its output has arrived.
-    let mut lost = romeo.cut();
+    let mut lost = romeo.drop_connection();
     lost.received = 0;
     let login = Connect::DirectTls(address).log_in(&sender, PASSWORD).await;
     let reply = lost

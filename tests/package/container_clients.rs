@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use anyhow::{Context as _, Result, anyhow, ensure};
 use protocol::{Jid, ns};
 use serde_json::Value;
-use testkit::client::{Client, Connect, Unbound};
+use testkit::client::{Client, Connect, UnboundClient};
 use testkit::sm_client::{SmClient, chat};
 
 use crate::podman::{DOMAIN, Machine, eventually};
@@ -40,7 +40,7 @@ pub(crate) async fn go_online(address: SocketAddr, name: &str, resource: &str) -
     let unbound = log_in(address, &format!("{name}@{DOMAIN}").parse()?).await?;
     let bound = unbound.bind(resource).await;
     let mut client = bound.map_err(|rejection| anyhow!("{name} failed to bind: {}", rejection.to_xml()))?;
-    client.available().await;
+    client.send_initial_presence().await;
     Ok(client)
 }
 
@@ -61,14 +61,14 @@ pub(crate) async fn expect_delivery(from: &mut Client, to: &mut SmClient, number
 pub(crate) async fn resume_at(mut client: SmClient, address: SocketAddr) -> Result<SmClient> {
     let error = client.wait_for_close().await;
     ensure!(error.is_none(), "expected a clean drain, got {error:?}");
-    let lost = client.cut();
+    let lost = client.drop_connection();
     let mut wire = log_in(address, &lost.jid.to_bare()).await?.wire;
     let reply = lost.request_resume_on(&mut wire).await;
     ensure!(reply.is("resumed", ns::STREAM_MANAGEMENT), "{}", reply.to_xml());
     Ok(lost.into_client(wire))
 }
 
-async fn log_in(address: SocketAddr, account: &Jid) -> Result<Unbound> {
+async fn log_in(address: SocketAddr, account: &Jid) -> Result<UnboundClient> {
     let login = Connect::DirectTls(address).log_in(account, PASSWORD).await;
     login
         .map_err(|rejection| anyhow!(rejection.to_xml()))

@@ -103,7 +103,7 @@ impl Prometheus {
         }
         fs::write(directory.join("prometheus.yml"), configuration)?;
         fs::copy(repository("docker/prometheus/alerts.yml"), directory.join("alerts.yml"))?;
-        let address = SocketAddr::from(([127, 0, 0, 1], ports::free()?));
+        let address = SocketAddr::from(([127, 0, 0, 1], ports::reserve()?));
         let mut command = Command::new("prometheus");
         command
             .current_dir(directory)

@@ -165,7 +165,7 @@ impl<D: Directory> Office<D> {
         assert_contains(&vcard(ann, "dana").await, "<FN>Dana Scully</FN>");
         assert_contains(&search(ann, "Scully").await, "dana@");
         let mut dana = self.log_in("dana", USER_PASSWORD).await.unwrap();
-        dana.available().await;
+        dana.send_initial_presence().await;
         assert_contains(&dana.message().await.to_xml(), "Welcome");
     }
 

@@ -12,7 +12,7 @@ const VERONA: &str = "verona.test";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn federation_works_until_domain_is_blocked() -> Result<()> {
-    let remote_port = ports::free()?;
+    let remote_port = ports::reserve()?;
     let (local, local_port) = start_server(VERONA, remote_port)?;
     let routes = format!("{DOMAIN}=127.0.0.1:{local_port},conference.{DOMAIN}=127.0.0.1:{local_port}");
     let remote = federated_home(&routes, remote_port)?

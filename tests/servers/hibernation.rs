@@ -121,14 +121,14 @@ impl Story {
             .unwrap();
         let enable = format!("<enable xmlns='{}' jid='push.{VERONA}' node='phone'/>", ns::PUSH);
         assert_eq!(phone.send_iq("set", None, &enable).await.get("type"), Some("result"));
-        phone.available().await;
+        phone.send_initial_presence().await;
         for room in [&story.local_room, &story.archived_room, &story.unarchived_room] {
             join_room(&mut phone, room).await;
         }
         let mut phone = SmClient::enable(phone).await;
         phone.receive_all().await;
         phone.acknowledge().await;
-        Ok((story, phone.cut()))
+        Ok((story, phone.drop_connection()))
     }
 
     /// Reconnects the nurse and the desktop, and checks that the phone still appears online.
@@ -238,7 +238,7 @@ impl Story {
             ("failed", Some(&*lost.sent.to_string()))
         );
         let mut phone = unbound.bind("phone").await.unwrap();
-        phone.available().await;
+        phone.send_initial_presence().await;
         // Like a real client, rely on join history only for the room that has no archive.
         let mut found = join_room(&mut phone, &self.unarchived_room).await;
         for archive in [None, Some(&self.local_room), Some(&self.archived_room)] {
@@ -271,8 +271,8 @@ impl Story {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hibernation_survives_standalone_restart_and_crash() -> Result<()> {
-    let port = ports::free()?;
-    let prosody_port = ports::free()?;
+    let port = ports::reserve()?;
+    let prosody_port = ports::reserve()?;
     let home = Home::new()?.with("HEARTH_S2S__LISTEN", &format!("127.0.0.1:{port}"));
     let server = configured(home, prosody_port).start()?;
     let prosody = Prosody::start(port, prosody_port).await?;
@@ -299,7 +299,7 @@ async fn hibernation_survives_standalone_restart_and_crash() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hibernation_survives_node_drain_restart_and_crash() -> Result<()> {
     let database = databases::fresh(Kind::Postgres).await?;
-    let prosody_port = ports::free()?;
+    let prosody_port = ports::reserve()?;
     let start = |number| block_in_place(|| configured(Home::in_cluster(number, database.url())?, prosody_port).start());
     let first = start(1)?;
     let second = start(2)?;

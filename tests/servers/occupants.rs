@@ -177,7 +177,7 @@ async fn departure(client: &mut Client, occupant: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn remote_occupant_survives_disconnect_and_crash_and_is_notified_of_shutdown() -> Result<()> {
-    let prosody_port = ports::free()?;
+    let prosody_port = ports::reserve()?;
     let outgoing = Proxy::start(prosody_port).await?;
     let server = with_federation(Home::new()?, outgoing.port).start()?;
     server.home().add_account("juliet", PASSWORD)?;
@@ -222,7 +222,7 @@ async fn remote_occupant_survives_disconnect_and_crash_and_is_notified_of_shutdo
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn occupants_stay_joined_when_s2s_node_is_killed_or_drained() -> Result<()> {
     let database = databases::fresh(Kind::Postgres).await?;
-    let prosody_port = ports::free()?;
+    let prosody_port = ports::reserve()?;
     let start =
         |number| block_in_place(|| with_federation(Home::in_cluster(number, database.url())?, prosody_port).start());
     let killed = start(1)?;

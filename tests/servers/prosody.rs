@@ -67,7 +67,7 @@ impl Prosody {
     pub(crate) async fn start(hearth_port: u16, prosody_port: u16) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("prosody.").tempdir()?;
         let path = directory.path();
-        let c2s_addr: SocketAddr = ([127, 0, 0, 1], ports::free()?).into();
+        let c2s_addr: SocketAddr = ([127, 0, 0, 1], ports::reserve()?).into();
         let accounts = path.join("data/verona%2etest/accounts");
         fs::create_dir_all(&accounts)?;
         fs::write(
@@ -144,7 +144,7 @@ Component "push.{VERONA}" "hearth_push"
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn federates_with_prosody() -> Result<()> {
-    let prosody_port = ports::free()?;
+    let prosody_port = ports::reserve()?;
     let (server, port) = start_server(VERONA, prosody_port)?;
     let prosody = Prosody::start(port, prosody_port).await?;
     let story = async {

@@ -22,7 +22,7 @@ use tokio::{
     runtime::Runtime,
 };
 use transport::{
-    CertificateDirectory, Certificates, InvalidCertificate, Io, TlsClient, TlsServer, TlsSettings, TlsTarget,
+    CertificateDirectory, Certificates, InvalidCertificatePolicy, Io, TlsClient, TlsServer, TlsSettings, TlsTarget,
     TrustAnchors,
 };
 
@@ -242,7 +242,7 @@ impl Proxy {
     async fn connect(&self) -> Result<Io> {
         let tls = TlsClient::new(
             TrustAnchors::default(),
-            InvalidCertificate::Report,
+            InvalidCertificatePolicy::Report,
             Duration::from_secs(60),
         )?;
         let target = TlsTarget {

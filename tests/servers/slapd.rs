@@ -105,7 +105,7 @@ impl Slapd {
         let mut slapd = Self {
             process: None,
             directory,
-            url: format!("ldap://127.0.0.1:{}", ports::free()?),
+            url: format!("ldap://127.0.0.1:{}", ports::reserve()?),
         };
         slapd.restart().await?;
         Ok(slapd)

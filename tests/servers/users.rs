@@ -16,7 +16,7 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Starts a server with an account for Juliet and a route to the remote domain. Returns the server and its s2s port.
 pub(crate) fn start_server(remote_domain: &str, remote_port: u16) -> Result<(Server, u16)> {
-    let port = ports::free()?;
+    let port = ports::reserve()?;
     let server = federated_home(&format!("{remote_domain}=127.0.0.1:{remote_port}"), port)?.start()?;
     server.home().add_account("juliet", PASSWORD)?;
     Ok((server, port))

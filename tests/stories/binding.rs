@@ -22,7 +22,7 @@ async fn bind(server: &Server, account: &Jid, resource: &str) -> Result<Client, 
 async fn with_policy(policy: ConflictPolicy) -> Server {
     let mut setup = Setup::default();
     setup.c2s.conflict_policy = policy;
-    Server::with(setup).await
+    Server::start_with(setup).await
 }
 
 #[tokio::test]
@@ -36,7 +36,7 @@ async fn kick_policy_displaces_existing_session() {
         .await
         .expect("the kick policy should allow the bind");
     assert_eq!(juliet.wait_for_close().await.as_ref().map(condition), Some("conflict"));
-    newcomer.available().await;
+    newcomer.send_initial_presence().await;
     // The old session's unavailable presence must come first, or the new session would appear offline.
     let seen: Vec<_> = romeo.receive_all().await;
     let types: Vec<_> = seen
@@ -115,14 +115,14 @@ async fn account_change_invalidates_unbound_login() {
         let error = wire.element().await;
         assert!(error.is("error", ns::STREAM), "{change}: {}", error.to_xml());
         assert_eq!(condition(&error), "not-authorized", "{change}");
-        assert!(!server.router.directory().has(account.as_str()), "{change}");
+        assert!(!server.router.directory().contains(account.as_str()), "{change}");
     }
 }
 
 #[tokio::test]
 async fn login_predating_password_change_cannot_resume() {
     let server = Server::start().await;
-    let lost = SmClient::user(&server, "juliet").await.cut();
+    let lost = SmClient::user(&server, "juliet").await.drop_connection();
     let account = lost.jid.to_bare();
     let login = Connect::DirectTls(server.direct_tls).log_in(&account, PASSWORD);
     let mut wire = login.await.expect("login should succeed").wire;
@@ -177,7 +177,7 @@ async fn account_has_at_most_ten_sessions() {
 async fn login_over_limit_evicts_longest_disconnected_session() {
     let mut setup = Setup::default();
     setup.router.sessions_per_account = 3;
-    let server = Server::with(setup).await;
+    let server = Server::start_with(setup).await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     let account = server.account("juliet").await;
     let _connected = server.client(&account, "sofa").await;
@@ -187,7 +187,7 @@ async fn login_over_limit_evicts_longest_disconnected_session() {
     romeo.settle().await;
 
     let mut laptop = bind(&server, &account, "laptop").await.expect("the phone is replaced");
-    laptop.available().await;
+    laptop.send_initial_presence().await;
     assert_eq!(
         bodies(&laptop.receive_all().await),
         [1],
@@ -205,7 +205,9 @@ async fn login_over_limit_evicts_longest_disconnected_session() {
 
 /// Creates a resumable session, drops its connection and waits for the server to notice.
 async fn suspended(server: &Server, account: &Jid, resource: &str) -> ResumeState {
-    let lost = SmClient::enable(server.client(account, resource).await).await.cut();
+    let lost = SmClient::enable(server.client(account, resource).await)
+        .await
+        .drop_connection();
     let session = server.router.directory().find(&lost.jid);
     let session = session.expect("stream should be resumable");
     testkit::wait::until(|| !session.stats.is_connected()).await;

@@ -41,7 +41,7 @@ async fn resumption_counts_rejected_message_unless_bounce_may_be_lost() {
                 romeo.wait_for_close().await;
             }
 
-            let mut lost = romeo.cut();
+            let mut lost = romeo.drop_connection();
             lost.received = u32::from(has_arrived);
             let (reply, _wire) = lost.request_resume(&server, &lost.jid).await;
             assert_eq!((reply.name.as_str(), reply.get("h")), (outcome, handled), "{message}");

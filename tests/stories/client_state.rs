@@ -81,7 +81,7 @@ async fn client_is_active_after_resumption() {
     juliet.wire.send("<inactive xmlns='urn:xmpp:csi:0'/>").await;
     juliet.request_ack().await;
     send_shows(&mut romeo, &["away"]).await;
-    let mut juliet = juliet.cut().resume(&server).await;
+    let mut juliet = juliet.drop_connection().resume(&server).await;
     assert_eq!(
         show(&juliet.stanza().await),
         "away",
@@ -99,7 +99,7 @@ async fn latest_presence_wins_after_resumption() {
     juliet.wire.send("<inactive xmlns='urn:xmpp:csi:0'/>").await;
     juliet.request_ack().await;
     send_shows(&mut romeo, &["away"]).await;
-    let lost = juliet.cut();
+    let lost = juliet.drop_connection();
     send_shows(&mut romeo, &["dnd"]).await;
     let received = lost.resume(&server).await.receive_all().await;
     assert_eq!(received.iter().map(show).collect::<Vec<_>>(), ["dnd"]);

@@ -53,7 +53,7 @@ async fn stream_authenticated_before_logout_cannot_resume() -> Result<()> {
     let mut unbound = fixture.unbound().await?;
     let lost = SmClient::enable(fixture.server.client(&fixture.account, "desk").await)
         .await
-        .cut();
+        .drop_connection();
 
     fixture.log_phone_out().await?;
     ensure_closed(&lost.request_resume_on(&mut unbound).await)
@@ -93,7 +93,7 @@ impl Fixture {
     }
 
     async fn unbound(&self) -> Result<Wire> {
-        let initial = hashed_token::initiator(self.account.local().unwrap_or_default(), &self.token, &[]);
+        let initial = hashed_token::initiator_message(self.account.local().unwrap_or_default(), &self.token, &[]);
         let extra = format!("<user-agent id='{PHONE}'/><fast xmlns='{}'/>", ns::FAST);
         Ok(authenticate(&self.server, MECHANISM, &initial, &extra).await?.0)
     }

@@ -51,5 +51,5 @@ async fn fenced_node_sends_nothing_and_disconnects_after_grace_period() {
         .on_fenced(&server.router, Duration::ZERO)
         .await;
     let seen = juliet.wire.next().await;
-    assert!(matches!(seen, WireEvent::End), "{seen:?}");
+    assert!(matches!(seen, WireEvent::Disconnected), "{seen:?}");
 }

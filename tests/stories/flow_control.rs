@@ -51,7 +51,7 @@ async fn requests_are_paused_until_client_reads() {
             others.is_empty(),
             "the message must wait for the earlier requests: {others:?}"
         );
-        let waiting = session.inbox.waiting_bytes();
+        let waiting = session.inbox.queued_bytes();
         assert!(waiting < 1 << 20, "{waiting} bytes are queued for the client");
     }
     for number in 0..REQUESTS {
@@ -114,7 +114,7 @@ async fn oversized_stanza_is_rejected_without_closing_stream() {
     // Both stanzas are acked, or the client would resend the oversized one forever.
     romeo.settle().await;
     assert_eq!(juliet.bodies(1).await, [1]);
-    let mut romeo = romeo.cut().resume(&server).await;
+    let mut romeo = romeo.drop_connection().resume(&server).await;
     romeo.send_numbered(&to, [2]).await;
     assert_eq!(juliet.bodies(1).await, [2]);
 }
@@ -124,7 +124,7 @@ async fn stream_closed_by_oversized_element_can_be_resumed() {
     let mut setup = Setup::default();
     setup.c2s.limits.stanza_bytes = 10_000;
     setup.c2s.limits.skipped_bytes = 20_000;
-    let server = Server::with(setup).await;
+    let server = Server::start_with(setup).await;
     let mut juliet = SmClient::user(&server, "juliet").await;
     let to = juliet.jid.clone();
     let long = "x".repeat(50_000);
@@ -143,7 +143,7 @@ async fn stream_closed_by_oversized_element_can_be_resumed() {
         let error = romeo.wait_for_close().await.expect("a stream error");
         assert_eq!(condition(&error), "policy-violation");
         // The server counted every stanza, including the rejected one.
-        let mut romeo = romeo.cut().resume(&server).await;
+        let mut romeo = romeo.drop_connection().resume(&server).await;
         romeo.send_numbered(&to, [2]).await;
         assert_eq!(juliet.bodies(2).await, [1, 2]);
     }
@@ -154,7 +154,7 @@ async fn reconnecting_does_not_refill_burst() {
     let mut setup = Setup::default();
     setup.c2s.rate.amount = 100;
     setup.c2s.rate.burst = 1_000_000;
-    let server = Server::with(setup).await;
+    let server = Server::start_with(setup).await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     let mut juliet = SmClient::user(&server, "juliet").await;
     let long = "x".repeat(100_000);
@@ -163,7 +163,7 @@ async fn reconnecting_does_not_refill_burst() {
         juliet.send(&long).await;
         assert_eq!(romeo.stanza().await.name, "message");
     }
-    let mut juliet = juliet.cut().resume(&server).await;
+    let mut juliet = juliet.drop_connection().resume(&server).await;
     // The server reads the start of this batch and then throttles Juliet, who can still receive.
     for _ in 0..8 {
         juliet.send(&long).await;

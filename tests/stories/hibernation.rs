@@ -48,7 +48,7 @@ async fn until(mut condition: impl AsyncFnMut() -> bool) {
 impl World {
     /// Starts a server and connects the phone, with push enabled and the room joined.
     async fn open(setup: Setup) -> (Self, SmClient) {
-        let server = Server::with(setup).await;
+        let server = Server::start_with(setup).await;
         let phone = server.account("ben").await.with_resource("phone").unwrap();
         let mut world = Self {
             remotes: FakeRemoteServers::attach(&server.router),
@@ -60,7 +60,7 @@ impl World {
         };
         let mut phone = world.log_in("phone").await;
         phone.send(enable_push("phone")).await;
-        phone.available().await;
+        phone.send_initial_presence().await;
         phone.send(join(OCCUPANT)).await;
         world.expect("presence").await;
         world.self_presence("", "").await;
@@ -74,7 +74,7 @@ impl World {
     }
 
     async fn cut(&self, phone: SmClient) -> ResumeState {
-        let lost = phone.cut();
+        let lost = phone.drop_connection();
         until(async || self.session().is_some_and(|session| session.is_hibernating())).await;
         lost
     }
@@ -98,7 +98,7 @@ impl World {
         );
         let mut phone = unbound.bind(resource).await.unwrap();
         self.phone = phone.jid.clone();
-        phone.available().await;
+        phone.send_initial_presence().await;
         phone
     }
 
@@ -230,7 +230,7 @@ impl World {
         router
             .storage()
             .hibernation()
-            .buffered(account, "phone")
+            .buffered_messages(account, "phone")
             .await
             .unwrap()
             .len()
@@ -402,7 +402,7 @@ async fn stored_messages_survive_login_without_join_or_ack() {
 async fn message_exceeding_write_budget_wakes_phone_and_is_traced() {
     let (mut world, _) = World::hibernating().await;
     let router = world.server.router.clone();
-    let _permit = Devices::of(&router).hibernator.exhaust_write_budget_for_test();
+    let _permit = Devices::from_router(&router).hibernator.exhaust_write_budget_for_test();
     world.ann_sends(1, "").await;
     world.expect_pushes(1).await;
     world.settle().await;
@@ -467,7 +467,7 @@ async fn returning_phone_replaces_hibernating_session_under_any_resource() {
 async fn desktop_without_carbons_gets_messages_during_hibernation() {
     let (mut world, lost) = World::hibernating().await;
     let mut desktop = world.log_in("desktop").await;
-    desktop.available().await;
+    desktop.send_initial_presence().await;
     let mut ann = world.server.user("ann").await;
     for number in 1..=2 {
         ann.send(chat(&world.phone, number)).await;
@@ -509,7 +509,7 @@ async fn phone_hibernates_after_restart_even_if_previously_connected() {
         phone.receive_all().await;
         let lost = if has_connection {
             world.restart().await;
-            phone.cut()
+            phone.drop_connection()
         } else {
             let lost = world.cut(phone).await;
             world.restart().await;
@@ -568,7 +568,7 @@ async fn session_expires_in_minutes_without_push_or_hibernation() {
             phone.send(&format!("<iq type='set' id='d'>{disable}</iq>")).await;
             phone.stanza().await;
         }
-        phone.cut();
+        phone.drop_connection();
         until(async || !world.session().unwrap().stats.is_connected()).await;
         advance_time(HOUR / 10).await;
         world.expect("type='unavailable'").await;
@@ -576,5 +576,5 @@ async fn session_expires_in_minutes_without_push_or_hibernation() {
 }
 
 async fn adopt_sessions(router: Arc<Router>) {
-    Devices::of(&router).hibernator.adopt_sessions(&router).await;
+    Devices::from_router(&router).hibernator.adopt_sessions(&router).await;
 }

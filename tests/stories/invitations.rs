@@ -84,7 +84,7 @@ async fn invitee_registers_once_and_becomes_inviters_contact() {
 async fn named_invitation_reserves_and_requires_that_name() {
     let mut setup = Setup::default();
     setup.c2s.is_registration_open = true;
-    let server = Server::with(setup).await;
+    let server = Server::start_with(setup).await;
     let token = invite(server.router.storage(), HOST, |new| {
         new.localpart = Some("juliet".to_owned());
     })

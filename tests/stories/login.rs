@@ -27,7 +27,7 @@ async fn authenticate(wire: &mut Wire, mechanism: &str, account: &Jid, password:
         return send_auth(wire, mechanism, &message).await;
     }
     let scram = scram::client(mechanism, user, wire);
-    let first = payload::encode(scram.first().as_bytes());
+    let first = payload::encode(scram.first_message().as_bytes());
     wire.send(auth(mechanism, &first)).await;
     let proof = match scram::respond(wire, ns::SASL, &scram, password).await {
         Ok(proof) => proof,
@@ -168,7 +168,7 @@ async fn login_during_database_stall_fails_temporarily() {
         database: Some(Kind::Postgres),
         ..Setup::default()
     };
-    let server = Server::with(setup).await;
+    let server = Server::start_with(setup).await;
     let account = server.account("juliet").await;
     let (mut wire, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
     let lock = server.lock_accounts().await;
@@ -183,7 +183,7 @@ async fn login_during_database_stall_fails_temporarily() {
 async fn plain_requires_encryption_even_if_tls_is_optional() {
     let mut setup = Setup::default();
     setup.c2s.is_tls_required = false;
-    let server = Server::with(setup).await;
+    let server = Server::start_with(setup).await;
     let account = server.account("juliet").await;
     let (mut wire, features) = Connect::Plain(server.starttls).open(HOST).await;
     let offered = offered(&features);
@@ -224,10 +224,10 @@ async fn locked_account_is_rejected_by_every_mechanism() {
 async fn users_can_log_in_only_from_allowed_networks() {
     for (allowed, is_open) in [("127.0.0.0/8", true), ("192.0.2.0/24", false)] {
         let c2s = c2s::Settings {
-            allowed: vec![allowed.parse().expect("a network")],
+            allowed_networks: vec![allowed.parse().expect("a network")],
             ..c2s::Settings::default()
         };
-        let server = Server::with(Setup {
+        let server = Server::start_with(Setup {
             c2s,
             ..Setup::default()
         })
@@ -262,7 +262,7 @@ async fn channel_binding_downgrade_is_detected() {
     let user = account.local().expect("account JID should have a localpart");
     // "y": the client supports channel binding and thinks that the server does not (RFC 5802 §6).
     let scram = scram::client("SCRAM-SHA-256", user, &wire).with_header("y,,");
-    let first = payload::encode(scram.first().as_bytes());
+    let first = payload::encode(scram.first_message().as_bytes());
     wire.send(auth("SCRAM-SHA-256", &first)).await;
     let response = match scram::respond(&mut wire, ns::SASL, &scram, PASSWORD).await {
         Ok(_) => wire.element().await,
@@ -276,7 +276,7 @@ async fn anonymous_login_works_only_if_enabled() {
     for (is_enabled, expected) in [(true, "success"), (false, "failure")] {
         let mut setup = Setup::default();
         setup.auth.anonymous_hosts = is_enabled.then(|| HOST.to_owned()).into_iter().collect();
-        let server = Server::with(setup).await;
+        let server = Server::start_with(setup).await;
         let (mut wire, features) = Connect::DirectTls(server.direct_tls).open(HOST).await;
         assert_eq!(offered(&features).iter().any(|it| it == "ANONYMOUS"), is_enabled);
         assert!(send_auth(&mut wire, "ANONYMOUS", "=").await.is(expected, ns::SASL));

@@ -27,7 +27,7 @@ async fn bind_instead(lost: &ResumeState, server: &Server) -> Vec<Element> {
     let reply = lost.request_resume_on(&mut unbound.wire).await;
     assert_eq!(condition(&reply), "item-not-found");
     let mut client = unbound.bind("again").await.expect("bind should succeed");
-    client.available().await;
+    client.send_initial_presence().await;
     client.receive_all().await
 }
 
@@ -40,7 +40,7 @@ async fn node_crash_loses_stream_but_not_messages() {
     romeo.settle().await;
     juliet.acknowledge_count(1).await;
     juliet.settle().await;
-    let lost = juliet.cut();
+    let lost = juliet.drop_connection();
     romeo.send_numbered(&lost.jid, [3]).await;
     romeo.settle().await;
     let log = servers.server(1).router.storage().log();
@@ -54,7 +54,7 @@ async fn node_crash_loses_stream_but_not_messages() {
 async fn hung_node_does_not_block_login() {
     let servers = ServerCluster::open(2).await;
     let [juliet, _romeo, _nurse] = three_users(&servers, 1, 1).await;
-    let lost = juliet.cut();
+    let lost = juliet.drop_connection();
     servers.cluster().cut(2, 1);
     bind_instead(&lost, servers.server(2)).await;
 }
@@ -65,7 +65,7 @@ async fn old_node_crash_during_handover_loses_no_messages() {
     let [mut juliet, mut romeo, mut nurse] = three_users(&servers, 2, 3).await;
     romeo.send_numbered(&juliet.jid, [1]).await;
     assert_eq!(juliet.bodies(1).await, [1]);
-    let lost = juliet.cut();
+    let lost = juliet.drop_connection();
     romeo.send_numbered(&lost.jid, 2..=4).await;
     romeo.settle().await;
     servers.cluster().cut(1, 2);
@@ -105,7 +105,7 @@ async fn stream_on_stopping_node_resumes_on_another() {
         romeo.send_numbered(&juliet.jid, 2..=4).await;
         romeo.settle().await;
         let received = bodies(&juliet.take_unread());
-        let mut juliet = juliet.cut().resume(servers.server(2)).await;
+        let mut juliet = juliet.drop_connection().resume(servers.server(2)).await;
         let expected: Vec<_> = (1..=4).filter(|number| !received.contains(number)).collect();
         assert_eq!(juliet.bodies(expected.len()).await, expected);
         juliet
@@ -138,7 +138,7 @@ async fn stream_survives_node_shutdown_during_resumption() {
     let session = session.expect("session should exist");
     // The reply to `<resume/>` waits for this commit.
     let commit = AckGuard::new(&session, 1);
-    let lost = juliet.cut();
+    let lost = juliet.drop_connection();
     let account = lost.jid.to_bare();
     let login = Connect::DirectTls(servers.server(1).direct_tls).log_in(&account, PASSWORD);
     let mut wire = login.await.expect("login should succeed").wire;
@@ -194,7 +194,7 @@ async fn shutdown_waits_for_handover_in_progress() {
             None,
             "the stream can be resumed, so it gets no stream error"
         );
-        juliet.cut().resume(servers.server(2)).await
+        juliet.drop_connection().resume(servers.server(2)).await
     };
     let ((), mut juliet) = tokio::join!(stopping, moving);
     romeo.send_numbered(&juliet.jid, [1]).await;
@@ -206,7 +206,7 @@ async fn shutdown_waits_for_handover_in_progress() {
 async fn new_node_crash_during_handover_sends_unavailable_presence() {
     let servers = ServerCluster::open(3).await;
     let [juliet, mut romeo, mut nurse] = three_users(&servers, 1, 3).await;
-    let lost = juliet.cut();
+    let lost = juliet.drop_connection();
     romeo.send_numbered(&lost.jid, 1..=2).await;
     romeo.settle().await;
     servers.cluster().delay_decisions(true);
@@ -255,6 +255,6 @@ async fn next_presence(user: &mut SmClient) -> Element {
 /// Logs in without trying to resume.
 async fn log_in_again(lost: &ResumeState, server: &Server) -> Vec<Element> {
     let mut client = server.client(&lost.jid.to_bare(), "again").await;
-    client.available().await;
+    client.send_initial_presence().await;
     client.receive_all().await
 }

@@ -20,7 +20,7 @@ async fn offline_messages_arrive_once_in_order_with_timestamps() {
         [0; 0],
         "nothing is delivered before initial presence"
     );
-    juliet.available().await;
+    juliet.send_initial_presence().await;
     for number in 0..50 {
         let message = juliet.message().await;
         assert_eq!(body(&message), Some(number));
@@ -32,7 +32,7 @@ async fn offline_messages_arrive_once_in_order_with_timestamps() {
         assert!(delay.get("stamp").is_some_and(|stamp| stamp.ends_with('Z')));
     }
     let mut other = server.client(&account, "balcony").await;
-    other.available().await;
+    other.send_initial_presence().await;
     assert_eq!(
         bodies(&other.receive_all().await),
         [0; 0],
@@ -43,7 +43,7 @@ async fn offline_messages_arrive_once_in_order_with_timestamps() {
         assert_eq!(client.wait_for_close().await, None);
     }
     let mut again = server.client(&account, "garden").await;
-    again.available().await;
+    again.send_initial_presence().await;
     assert_eq!(
         bodies(&again.receive_all().await),
         [0; 0],
@@ -55,13 +55,13 @@ async fn offline_messages_arrive_once_in_order_with_timestamps() {
 async fn client_with_small_inbox_gets_all_offline_messages() {
     let mut setup = Setup::default();
     setup.router.inbox_stanzas = 16;
-    let server = Server::with(setup).await;
+    let server = Server::start_with(setup).await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     let account = server.account("juliet").await;
     romeo.send_numbered(&account, 0..100).await;
     romeo.settle().await;
     let mut juliet = server.client(&account, "sofa").await;
-    juliet.available().await;
+    juliet.send_initial_presence().await;
     for number in 0..100 {
         assert_eq!(body(&juliet.message().await), Some(number));
     }
@@ -72,7 +72,7 @@ async fn messages_over_quota_bounce() {
     let mut setup = Setup::default();
     // A single sender may use at most half of the quota.
     setup.features.offline.max_messages = 6;
-    let server = Server::with(setup).await;
+    let server = Server::start_with(setup).await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     let account = server.account("juliet").await;
     romeo.send_numbered(&account, 0..5).await;
@@ -86,7 +86,7 @@ async fn messages_over_quota_bounce() {
         assert_eq!(condition(error), "service-unavailable");
     }
     let mut juliet = server.client(&account, "sofa").await;
-    juliet.available().await;
+    juliet.send_initial_presence().await;
     for number in 0..3 {
         assert_eq!(body(&juliet.message().await), Some(number));
     }
@@ -104,7 +104,7 @@ async fn message_to_unavailable_resource_reaches_next_client() {
     let login = Connect::StartTls(server.starttls).log_in(&account, PASSWORD);
     let unbound = login.await.expect("login should succeed");
     let mut juliet = unbound.bind("sofa").await.expect("bind should succeed");
-    juliet.available().await;
+    juliet.send_initial_presence().await;
     assert_eq!(body(&juliet.message().await), Some(1));
 }
 

@@ -23,7 +23,7 @@ async fn messages_for_panicked_stream_reach_next_session() {
         .await
         .expect("login should succeed");
     let mut juliet = unbound.bind("balcony").await.expect("bind should succeed");
-    juliet.available().await;
+    juliet.send_initial_presence().await;
     juliet.receive_all().await;
     let session = server
         .router
@@ -35,7 +35,7 @@ async fn messages_for_panicked_stream_reach_next_session() {
     romeo.send_numbered(&account, 1..=2).await;
     session.ended().await;
     let mut juliet = server.client(&account, "garden").await;
-    juliet.available().await;
+    juliet.send_initial_presence().await;
     for number in 1..=2 {
         assert_eq!(body(&juliet.message().await), Some(number));
     }

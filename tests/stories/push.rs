@@ -23,7 +23,7 @@ async fn message_to_disconnected_client_triggers_push() {
     let enabled = juliet.send_iq("set", None, enable).await;
     assert_eq!(enabled.get("type"), Some("result"));
     let juliet = SmClient::enable(juliet).await;
-    let lost = juliet.cut();
+    let lost = juliet.drop_connection();
     romeo.send(chat(&lost.jid, 1)).await;
     let notification = loop {
         match service.take().pop() {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use auth_backends::{AuthBackend, BackendError, BackendRegistry, LookupResult};
-use cluster::secrets::{NoKeyStore, Sealing};
+use cluster::secrets::{NoKeyStore, SecretCipher};
 use protocol::{Jid, ns};
 use testkit::{
     client::Connect,
@@ -16,7 +16,7 @@ const FORM: &str =
     "<query xmlns='jabber:iq:register'><username>Bill</username><password>Vom Eise befreit</password></query>";
 
 async fn registration_server() -> Server {
-    Server::with(open_registration()).await
+    Server::start_with(open_registration()).await
 }
 
 fn open_registration() -> Setup {
@@ -103,7 +103,7 @@ async fn taken_name_is_rejected() {
 async fn requesting_form_extends_negotiation_timeout() {
     let mut setup = open_registration();
     setup.c2s.negotiation_secs = 3;
-    let server = Server::with(setup).await;
+    let server = Server::start_with(setup).await;
     let (mut user, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
     user.send("<iq type='get' id='q'><query xmlns='jabber:iq:register'/></iq>")
         .await;
@@ -131,7 +131,7 @@ async fn connection_is_limited_to_three_rejected_names() {
 async fn rejected_names_count_against_ip() {
     let mut setup = open_registration();
     setup.auth.failures_per_address = 2;
-    let server = Server::with(setup).await;
+    let server = Server::start_with(setup).await;
     for name in ["bill", "ben"] {
         server.account_named(name).await;
         let (mut wire, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
@@ -179,8 +179,8 @@ impl AuthBackend for OnlyAlice {
 async fn name_known_to_auth_backend_is_rejected() {
     let server = registration_server().await;
     let storage = server.router.storage().clone();
-    let sealing = Sealing::new(storage.clone(), Arc::new(NoKeyStore));
-    let backends = BackendRegistry::new(storage, sealing, Arc::new(|| Err(String::new())), String::new());
+    let cipher = SecretCipher::new(storage.clone(), Arc::new(NoKeyStore));
+    let backends = BackendRegistry::new(storage, cipher, Arc::new(|| Err(String::new())), String::new());
     backends.configure_with(HOST, vec![("directory", Box::new(OnlyAlice))]);
     server.authenticator.set_backends(backends);
     let (mut wire, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
@@ -234,7 +234,7 @@ async fn registration_is_closed_by_default_and_requires_tls() {
         is_tls_required: false,
         ..c2s::Settings::default()
     };
-    let plaintext = Server::with(Setup {
+    let plaintext = Server::start_with(Setup {
         c2s,
         ..Setup::default()
     })

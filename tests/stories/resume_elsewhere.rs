@@ -35,7 +35,7 @@ async fn resuming_on_another_node_delivers_missed_messages_once() {
     juliet.acknowledge_count(2).await;
     juliet.send_numbered(&romeo.jid, [100]).await;
     juliet.settle().await;
-    let lost = juliet.cut();
+    let lost = juliet.drop_connection();
     romeo.send_numbered(&lost.jid, 4..=6).await;
     romeo.settle().await;
     nurse.send_numbered(&lost.jid.to_bare(), 51..=52).await;
@@ -55,7 +55,7 @@ async fn resuming_on_another_node_delivers_missed_messages_once() {
 
     // Move several times in a row with the same resumption ID.
     for (server, number) in [(1, 8), (3, 9), (2, 10)] {
-        juliet = juliet.cut().resume(servers.server(server)).await;
+        juliet = juliet.drop_connection().resume(servers.server(server)).await;
         romeo.send_numbered(&juliet.jid, [number]).await;
         assert_eq!(juliet.bodies(1).await, [number]);
     }
@@ -80,12 +80,12 @@ async fn messages_arrive_once_in_order_when_inbox_spills_to_log() {
         setup.router.inbox_stanzas = 10;
         setup
     };
-    send_to_moving_stream(&ServerCluster::with(3, setup).await, 50).await;
+    send_to_moving_stream(&ServerCluster::with_setup(3, setup).await, 50).await;
 }
 
 #[tokio::test]
 async fn remaining_offline_messages_precede_new_ones_after_move() {
-    let servers = ServerCluster::with(2, || {
+    let servers = ServerCluster::with_setup(2, || {
         let mut setup = Setup::default();
         setup.router.inbox_stanzas = 20;
         setup.c2s.unacked_stanzas = 20;
@@ -100,7 +100,7 @@ async fn remaining_offline_messages_precede_new_ones_after_move() {
     juliet.send("<presence/>").await;
     let mut received = juliet.bodies(15).await;
     received.extend(bodies(&juliet.take_unread()));
-    let lost = juliet.cut();
+    let lost = juliet.drop_connection();
     romeo.send_numbered(&account, 60..80).await;
     romeo.settle().await;
 
@@ -144,7 +144,7 @@ async fn send_to_moving_stream(servers: &ServerCluster, burst: u32) {
         received.extend(juliet.bodies(40).await);
         juliet = match hop % 2 {
             // The old connection may be closed or still open when the stream is resumed.
-            0 => juliet.cut().resume(servers.server(hop % 3 + 1)).await,
+            0 => juliet.drop_connection().resume(servers.server(hop % 3 + 1)).await,
             _ => {
                 let lost = ResumeState {
                     id: juliet.id().expect("stream should be resumable").to_owned(),
@@ -223,7 +223,7 @@ async fn resumed_session_keeps_its_state() {
     juliet.wire.send("<inactive xmlns='urn:xmpp:csi:0'/>").await;
     juliet.settle().await;
 
-    let mut juliet = juliet.cut().resume(servers.server(2)).await;
+    let mut juliet = juliet.drop_connection().resume(servers.server(2)).await;
     // Juliet's directed presence to Paris still allows him to send her IQs.
     paris
         .send(format!(
@@ -234,7 +234,7 @@ async fn resumed_session_keeps_its_state() {
     while juliet.stanza().await.get("from") != Some(paris.jid.as_str()) {}
     let account = juliet.jid.to_bare();
     let mut other = servers.server(1).client(&account, "chair").await;
-    other.available().await;
+    other.send_initial_presence().await;
     // XEP-0352 §5: the client is active after the resumption, so presence is not delayed.
     while juliet.stanza().await.get("from") != Some(other.jid.as_str()) {}
     other
@@ -261,7 +261,7 @@ async fn resumed_session_keeps_its_state() {
         }
     }
     assert_eq!(pushes, [ns::ROSTER, ns::BLOCKING]);
-    let mut last = juliet.cut().resume(servers.server(1)).await;
+    let mut last = juliet.drop_connection().resume(servers.server(1)).await;
     last.wire.send("</stream:stream>").await;
     last.wait_for_close().await;
     let last_presence = paris.presence().await;
@@ -277,7 +277,7 @@ async fn resumed_session_keeps_its_state() {
 async fn only_owner_can_resume_on_another_node() {
     let servers = ServerCluster::open(2).await;
     let [juliet, mut romeo, _nurse] = three_users(&servers, 1, 1).await;
-    let lost = juliet.cut();
+    let lost = juliet.drop_connection();
     let mallory = servers.server(2).account("mallory").await;
     let (reply, _wire) = lost.request_resume(servers.server(2), &mallory).await;
     assert!(reply.is("failed", ns::STREAM_MANAGEMENT), "{}", reply.to_xml());
@@ -292,7 +292,7 @@ async fn only_owner_can_resume_on_another_node() {
 async fn resuming_on_another_node_with_excessive_count_is_stream_error() {
     let servers = ServerCluster::open(2).await;
     let [juliet, _romeo, _nurse] = three_users(&servers, 1, 1).await;
-    let mut lost = juliet.cut();
+    let mut lost = juliet.drop_connection();
     lost.received += 5;
     let (reply, _wire) = lost.request_resume(servers.server(2), &lost.jid).await;
     assert!(reply.is("error", ns::STREAM), "{}", reply.to_xml());
@@ -308,7 +308,7 @@ async fn resuming_closed_stream_reports_handled_count() {
     assert_eq!(romeo.bodies(3).await, [1, 2, 3]);
     juliet.wire.send("</stream:stream>").await;
     juliet.wait_for_close().await;
-    let lost = juliet.cut();
+    let lost = juliet.drop_connection();
     for number in [1, 2] {
         let (reply, _wire) = lost.request_resume(servers.server(number), &lost.jid).await;
         assert_eq!(condition(&reply), "item-not-found");

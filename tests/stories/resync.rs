@@ -146,12 +146,12 @@ async fn open(server: &Server, http: SocketAddr, kind: Kind) -> Result<(Arc<Sess
     if hibernates {
         client.send(enable_push("phone")).await;
     }
-    client.available().await;
+    client.send_initial_presence().await;
     if !matches!(kind, Kind::Detached | Kind::Hibernating) {
         return Ok((session, Some(client)));
     }
 
-    let _lost = SmClient::enable(client).await.cut();
+    let _lost = SmClient::enable(client).await.drop_connection();
     let disconnected = async {
         while session.stats.is_connected() || session.is_hibernating() != hibernates {
             sleep(Duration::from_millis(1)).await;

@@ -43,8 +43,13 @@ async fn log_in_with_password(wire: &mut Wire, account: &Jid, requests: &str) ->
         account.local().expect("account JID should have a localpart"),
         wire,
     );
-    wire.send(authenticate(MECHANISM, scram.first().as_bytes(), PHONE, requests))
-        .await;
+    wire.send(authenticate(
+        MECHANISM,
+        scram.first_message().as_bytes(),
+        PHONE,
+        requests,
+    ))
+    .await;
     let proof = match scram::respond(wire, ns::SASL2, &scram, PASSWORD).await {
         Ok(proof) => proof,
         Err(other) => return other,
@@ -60,12 +65,12 @@ async fn log_in_with_password(wire: &mut Wire, account: &Jid, requests: &str) ->
 async fn log_in_with_token(wire: &mut Wire, account: &Jid, token: &str, client: &str) -> Element {
     let exporter = wire.tls_exporter().expect("the connection is encrypted");
     let user = account.local().expect("account JID should have a localpart");
-    let initial = hashed_token::initiator(user, token, &exporter);
+    let initial = hashed_token::initiator_message(user, token, &exporter);
     let requests = format!("<fast xmlns='{}'/>{BIND}", ns::FAST);
     wire.send(authenticate(TOKEN, &initial, client, &requests)).await;
     let last = wire.element().await;
     if let Some(data) = last.find("additional-data", ns::SASL2) {
-        let proof = hashed_token::responder(token, &exporter);
+        let proof = hashed_token::responder_message(token, &exporter);
         assert_eq!(scram::bytes(data), &*proof, "the server proves that it knows the token");
     }
     last
@@ -238,7 +243,7 @@ async fn resume_with_login(server: &Server, other: &Server) {
     let (mut wire, _) = connect(server).await;
     let success = log_in_with_password(&mut wire, &account, BIND).await;
     let juliet = sm_client(wire, &success).await;
-    let lost = juliet.cut();
+    let lost = juliet.drop_connection();
     romeo.send_numbered(&lost.jid, 1..=3).await;
     romeo.settle().await;
 

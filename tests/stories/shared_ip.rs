@@ -15,7 +15,7 @@ async fn server() -> Server {
     setup.connections.connections_per_address = LIMIT;
     setup.connections.unlimited.clear();
     setup.auth.anonymous_hosts = vec![HOST.to_owned()];
-    Server::with(setup).await
+    Server::start_with(setup).await
 }
 
 #[tokio::test]

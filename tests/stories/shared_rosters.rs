@@ -16,7 +16,7 @@ async fn client_with_roster(server: &Server, name: &str) -> Client {
     let account = server.account(name).await;
     let mut client = server.client(&account, "sofa").await;
     client.send_iq("get", None, ROSTER).await;
-    client.available().await;
+    client.send_initial_presence().await;
     client
 }
 

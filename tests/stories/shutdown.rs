@@ -50,7 +50,7 @@ async fn every_client_is_notified_and_unacknowledged_messages_are_stored() {
     let account = found.expect("account should exist").id;
     let log = server.router.storage().log();
     let waiting = log
-        .undelivered(account.into(), None, 10)
+        .undelivered_messages(account.into(), None, 10)
         .await
         .expect("query should succeed");
     assert_eq!(waiting.len(), 3, "unacked messages must be stored");

@@ -63,7 +63,7 @@ async fn resumption_delivers_missed_messages_once() {
     juliet.acknowledge_count(2).await;
     juliet.send_numbered(&romeo.jid, [100]).await;
     juliet.settle().await;
-    let lost = juliet.cut();
+    let lost = juliet.drop_connection();
     romeo.send_numbered(&lost.jid, 4..=6).await;
     romeo.send_numbered(&lost.jid.to_bare(), [7]).await;
     romeo.settle().await;
@@ -71,7 +71,7 @@ async fn resumption_delivers_missed_messages_once() {
     let mut juliet = lost.resume(&server).await;
     assert_eq!(bodies(&juliet.receive_all().await), [4, 5, 6, 7]);
     juliet.acknowledge().await;
-    let mut juliet = juliet.cut().resume(&server).await;
+    let mut juliet = juliet.drop_connection().resume(&server).await;
     assert_eq!(juliet.receive_all().await, [], "no message is sent twice");
     romeo.send_numbered(&juliet.jid, [8]).await;
     romeo.settle().await;
@@ -88,7 +88,7 @@ async fn resumption_delivers_missed_messages_once() {
 #[tokio::test]
 async fn resumption_drops_messages_from_newly_blocked_sender() {
     let server = Server::start().await;
-    let lost = SmClient::user(&server, "juliet").await.cut();
+    let lost = SmClient::user(&server, "juliet").await.drop_connection();
     for (from, body) in [("seller@spam.example", 1), ("nurse@verona.example", 2)] {
         let message = protocol::Stanza::parse(chat(&lost.jid, body).as_bytes()).unwrap();
         server.router.route(message.from(from.parse().unwrap())).await;
@@ -96,7 +96,7 @@ async fn resumption_drops_messages_from_newly_blocked_sender() {
     server
         .router
         .blocklist()
-        .set_configured(vec!["spam.example".to_owned()]);
+        .set_configured_domains(vec!["spam.example".to_owned()]);
     assert_eq!(bodies(&lost.resume(&server).await.receive_all().await), [2]);
 }
 
@@ -111,7 +111,7 @@ async fn resumption_updates_session_socket_address() {
         .expect("session should exist");
     let first = session.address();
     assert_eq!(first, session.client.address);
-    let _juliet = juliet.cut().resume(&server).await;
+    let _juliet = juliet.drop_connection().resume(&server).await;
     assert_ne!(session.address(), first, "the new connection uses a different port");
 }
 
@@ -138,7 +138,7 @@ async fn unreceived_stanzas_are_resent() {
     let before = juliet.received();
     romeo.send_numbered(&juliet.jid, 1..=5).await;
     assert_eq!(juliet.bodies(5).await, [1, 2, 3, 4, 5]);
-    let mut lost = juliet.cut();
+    let mut lost = juliet.drop_connection();
     lost.received = before + 2;
     let mut juliet = lost.resume(&server).await;
     assert_eq!(bodies(&juliet.receive_all().await), [3, 4, 5]);
@@ -154,7 +154,7 @@ async fn resent_message_keeps_its_stanza_id() {
     let message = juliet.stanza().await;
     let id = message.find("stanza-id", ns::STANZA_IDS).expect("XEP-0359");
     assert_eq!(id.get("by"), Some(juliet.jid.bare_str()));
-    let mut lost = juliet.cut();
+    let mut lost = juliet.drop_connection();
     lost.received = before;
     let mut juliet = lost.resume(&server).await;
     let again = juliet.receive_all().await;
@@ -184,7 +184,7 @@ async fn messages_queued_while_disconnected_have_delay_stamps() {
         juliet.acknowledge().await;
         juliet.request_ack().await;
 
-        let lost = juliet.cut();
+        let lost = juliet.drop_connection();
         let earliest = SystemClock.now();
         romeo.send_numbered(&lost.jid, [2]).await;
         let not_stored = "<body>3</body><no-store xmlns='urn:xmpp:hints'/>";
@@ -204,7 +204,7 @@ async fn messages_queued_while_disconnected_have_delay_stamps() {
             (lost.resume(&server).await.receive_all().await, vec![2, 3])
         } else {
             let mut again = server.client(&lost.jid.to_bare(), "garden").await;
-            again.available().await;
+            again.send_initial_presence().await;
             (again.receive_all().await, vec![2])
         };
         received.retain(|stanza| stanza.name == "message");
@@ -224,9 +224,9 @@ async fn rebinding_same_resource_delivers_all_messages_in_order() {
     let mut setup = Setup::default();
     setup.router.inbox_stanzas = 300;
     setup.features.offline.max_messages = 10_000;
-    let server = Server::with(setup).await;
+    let server = Server::start_with(setup).await;
     let mut romeo = SmClient::user(&server, "romeo").await;
-    let lost = SmClient::user(&server, "juliet").await.cut();
+    let lost = SmClient::user(&server, "juliet").await.drop_connection();
     let account = lost.jid.to_bare();
     let resource = lost.jid.resource().expect("should be a full JID");
     let earliest = SystemClock.now();
@@ -237,7 +237,7 @@ async fn rebinding_same_resource_delivers_all_messages_in_order() {
     let mut again = server.client(&account, resource).await;
     let mut received = Vec::new();
     let reading = async {
-        again.available().await;
+        again.send_initial_presence().await;
         while received.len() < ALL as usize {
             received.push(again.message().await);
         }
@@ -280,7 +280,7 @@ async fn concurrent_resumptions_have_one_winner() {
     let server = Server::start().await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     let juliet = SmClient::user(&server, "juliet").await;
-    let lost = juliet.cut();
+    let lost = juliet.drop_connection();
     romeo.send_numbered(&lost.jid, 1..=3).await;
     romeo.settle().await;
     let account = lost.jid.to_bare();
@@ -372,10 +372,10 @@ async fn acking_more_than_was_sent_is_stream_error() {
     assert_eq!(details.get("h"), Some((juliet.received() + 7).to_string().as_str()));
     assert_eq!(details.get("send-count"), Some(juliet.received().to_string().as_str()));
     let account = juliet.jid.to_bare();
-    let (reply, _wire) = juliet.cut().request_resume(&server, &account).await;
+    let (reply, _wire) = juliet.drop_connection().request_resume(&server, &account).await;
     assert_eq!(condition(&reply), "item-not-found", "the stream has ended");
     let mut again = server.client(&account, "balcony").await;
-    again.available().await;
+    again.send_initial_presence().await;
     for number in [1, 2] {
         assert_eq!(body(&again.message().await), Some(number), "nothing is lost");
     }
@@ -386,7 +386,7 @@ async fn resuming_with_excessive_count_fails_without_message_loss() {
     let server = Server::start().await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     let juliet = SmClient::user(&server, "juliet").await;
-    let lost = juliet.cut();
+    let lost = juliet.drop_connection();
     romeo.send_numbered(&lost.jid, [1, 2]).await;
     romeo.settle().await;
     let too_high = ResumeState {
@@ -397,7 +397,7 @@ async fn resuming_with_excessive_count_fails_without_message_loss() {
     assert_eq!(condition(&error), "undefined-condition");
     assert!(error.find("handled-count-too-high", ns::STREAM_MANAGEMENT).is_some());
     let mut again = server.client(&lost.jid.to_bare(), "balcony").await;
-    again.available().await;
+    again.send_initial_presence().await;
     for number in [1, 2] {
         assert_eq!(body(&again.message().await), Some(number), "nothing is lost");
     }
@@ -414,10 +414,10 @@ async fn closed_stream_cannot_be_resumed_and_loses_no_messages() {
     juliet.wire.send("</stream:stream>").await;
     assert_eq!(juliet.wait_for_close().await, None);
     let account = juliet.jid.to_bare();
-    let (reply, _wire) = juliet.cut().request_resume(&server, &account).await;
+    let (reply, _wire) = juliet.drop_connection().request_resume(&server, &account).await;
     assert_eq!(condition(&reply), "item-not-found");
     let mut again = server.client(&account, "balcony").await;
-    again.available().await;
+    again.send_initial_presence().await;
     let message = again.message().await;
     assert_eq!(body(&message), Some(1), "the unacked message is redelivered");
     assert_eq!(
@@ -430,7 +430,7 @@ async fn closed_stream_cannot_be_resumed_and_loses_no_messages() {
 async fn server_with_short_resumption() -> Server {
     let mut setup = Setup::default();
     setup.c2s.resume_secs = 1;
-    Server::with(setup).await
+    Server::start_with(setup).await
 }
 
 #[tokio::test]
@@ -439,8 +439,8 @@ async fn expired_stream_messages_go_to_another_client() {
     let mut romeo = SmClient::user(&server, "romeo").await;
     let juliet = SmClient::user(&server, "juliet").await;
     let mut other = server.client(&juliet.jid.to_bare(), "balcony").await;
-    other.available().await;
-    let lost = juliet.cut();
+    other.send_initial_presence().await;
+    let lost = juliet.drop_connection();
     let earliest = SystemClock.now();
     romeo.send_numbered(&lost.jid, 1..=20).await;
     romeo.settle().await;
@@ -470,7 +470,7 @@ async fn expired_stream_messages_go_to_offline_queue() {
     juliet.acknowledge_count(before + 1).await;
     juliet.request_ack().await;
     let full = juliet.jid.clone();
-    let lost = juliet.cut();
+    let lost = juliet.drop_connection();
     romeo.send(chat(&lost.jid, 3)).await;
     romeo
         .receive(|it| it.get("type") == Some("unavailable") && it.get("from") == Some(full.as_str()))
@@ -478,7 +478,7 @@ async fn expired_stream_messages_go_to_offline_queue() {
     romeo.send(chat(&lost.jid, 4)).await;
     romeo.receive_all().await;
     let mut again = server.client(&full.to_bare(), "balcony").await;
-    again.available().await;
+    again.send_initial_presence().await;
     let mut got = Vec::new();
     while got.len() < 3 {
         got.extend(body(&again.message().await));
@@ -495,7 +495,7 @@ async fn client_that_never_acks_is_disconnected_without_message_loss() {
     setup.router.inbox_stanzas = 300;
     setup.c2s.slow_client_timeout_secs = 1;
     setup.features.offline.max_messages = 10_000;
-    let server = Server::with(setup).await;
+    let server = Server::start_with(setup).await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     let mut juliet = SmClient::user(&server, "juliet").await;
     // Keep reading Juliet's stream until it closes, while Romeo sends.
@@ -513,7 +513,7 @@ async fn client_that_never_acks_is_disconnected_without_message_loss() {
         juliet.received()
     );
     let mut again = server.client(&account, "balcony").await;
-    again.available().await;
+    again.send_initial_presence().await;
     let mut got = Vec::new();
     while got.len() < SENT as usize {
         got.extend(body(&again.message().await));
@@ -543,7 +543,7 @@ async fn stream_management_is_enabled_once_and_only_after_binding() {
 async fn guest_is_not_offered_resumption() {
     let mut setup = Setup::default();
     setup.auth.anonymous_hosts = vec![HOST.to_owned()];
-    let server = Server::with(setup).await;
+    let server = Server::start_with(setup).await;
     let (mut guest, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
     guest
         .send(format!("<auth xmlns='{}' mechanism='ANONYMOUS'/>", ns::SASL))

@@ -24,7 +24,7 @@ async fn client_logs_in_chats_and_resumes_over_text_messages() {
         .await
         .expect("login should succeed");
     let mut juliet = unbound.bind("balcony").await.expect("bind should succeed");
-    juliet.available().await;
+    juliet.send_initial_presence().await;
     let mut juliet = SmClient::enable(juliet).await;
 
     juliet.send_numbered(&romeo.jid, [1]).await;
@@ -34,7 +34,7 @@ async fn client_logs_in_chats_and_resumes_over_text_messages() {
     assert_eq!(juliet.bodies(1).await, [2]);
     juliet.acknowledge().await;
 
-    let lost = juliet.cut();
+    let lost = juliet.drop_connection();
     romeo.send_numbered(&lost.jid, [3, 4]).await;
     romeo.settle().await;
     let mut wire = server.connect_in_memory();

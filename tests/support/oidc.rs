@@ -37,7 +37,7 @@ impl Provider {
     /// Starts a provider that has no users and allows only `redirect_uris`.
     pub fn start(redirect_uris: &[String]) -> Result<Self> {
         ensure!(!redirect_uris.is_empty(), "the client needs a redirect URI");
-        let port = ports::free()?;
+        let port = ports::reserve()?;
         let settings = json!({
             "packages": tools::javascript()?,
             "port": port,

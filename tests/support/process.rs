@@ -78,7 +78,7 @@ impl Home {
             .with("HEARTH_DATABASE__URL", database)
             .with("HEARTH_NODE_NAME", &format!("n{number}"))
             .with("HEARTH_CLUSTER__INTERFACES", "127.0.0.1")
-            .with("HEARTH_CLUSTER__PORTS", &ports::free()?.to_string()))
+            .with("HEARTH_CLUSTER__PORTS", &ports::reserve()?.to_string()))
     }
 
     /// Sets an environment variable, such as `HEARTH_DATABASE__URL`.

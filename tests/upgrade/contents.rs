@@ -149,7 +149,7 @@ async fn check_accounts_and_room(server: &Server, mut juliet: Client) -> Result<
     ] {
         ensure_contains(&send_iq(&mut juliet, "get", None, query).await?.to_xml(), expected)?;
     }
-    juliet.available().await;
+    juliet.send_initial_presence().await;
     ensure_contains(&juliet.message().await.to_xml(), GREETING).context("checking the offline message")?;
     send_iq(&mut juliet, "set", None, "<query xmlns='urn:xmpp:mam:2'/>").await?;
     ensure_contains(&received(&mut juliet).await, GREETING).context("checking the archive")?;

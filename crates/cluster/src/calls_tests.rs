@@ -12,9 +12,9 @@ impl Request for Add {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Unregistered;
+struct UnregisteredRequest;
 
-impl Request for Unregistered {
+impl Request for UnregisteredRequest {
     const NAME: &'static str = "test.unregistered";
     type Response = ();
 }
@@ -65,7 +65,7 @@ async fn standalone_node_handles_requests_locally() {
     let gone = (NodeId(6), Err(RpcError::Gone));
     assert_eq!(run_standalone(&endpoint, both, Add(4, 5)).await, [(me, Ok(9)), gone]);
     assert_eq!(
-        run_standalone(&endpoint, Targets::All, Unregistered).await,
-        [(me, Err(RpcError::Unknown))]
+        run_standalone(&endpoint, Targets::All, UnregisteredRequest).await,
+        [(me, Err(RpcError::UnsupportedRequest))]
     );
 }

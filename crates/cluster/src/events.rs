@@ -47,11 +47,11 @@ pub enum Event {
 pub type ListenerResult = Result<(), String>;
 
 /// Maximum time a listener may hold up the others. After that, it continues in the background.
-const TIMEOUT: Duration = Duration::from_secs(30);
+const LISTENER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Turns membership updates into events and queues them for dispatch.
 pub(crate) struct Events {
-    known: Mutex<KnownMembers>,
+    view: Mutex<MembershipView>,
     /// Unbounded, since events occur only when membership or leadership changes.
     sender: mpsc::UnboundedSender<Input>,
 }
@@ -69,7 +69,7 @@ struct Listener {
 
 /// Members and leader, as known to this node.
 #[derive(Debug, Clone, Default)]
-struct KnownMembers {
+struct MembershipView {
     me: Option<NodeId>,
     others: BTreeSet<NodeId>,
     leader: Option<NodeId>,
@@ -81,7 +81,7 @@ impl Events {
         let (sender, inputs) = mpsc::unbounded_channel();
         tokio::spawn(run_listeners(inputs));
         let events = Self {
-            known: Mutex::default(),
+            view: Mutex::default(),
             sender,
         };
         events.subscribe("log", |event| {
@@ -102,31 +102,31 @@ impl Events {
     }
 
     /// Reports that this node has joined a group with the given members.
-    pub(crate) fn joined(&self, me: NodeId, members: impl IntoIterator<Item = NodeId>) {
-        let mut known = self.known.lock();
-        let mut events = known.left();
-        events.extend(known.joined(me, &members.into_iter().collect()));
+    pub(crate) fn on_joined(&self, me: NodeId, members: impl IntoIterator<Item = NodeId>) {
+        let mut view = self.view.lock();
+        let mut events = view.on_left();
+        events.extend(view.on_joined(me, &members.into_iter().collect()));
         self.send_all(events);
     }
 
     /// Reports the current members.
     pub(crate) fn set_members(&self, members: impl IntoIterator<Item = NodeId>) {
-        let mut known = self.known.lock();
-        let events = known.set_members(&members.into_iter().collect());
+        let mut view = self.view.lock();
+        let events = view.set_members(&members.into_iter().collect());
         self.send_all(events);
     }
 
     /// Reports the current leader, if it is known.
     pub(crate) fn set_leader(&self, leader: Option<NodeId>) {
-        let mut known = self.known.lock();
-        let event = known.set_leader(leader);
+        let mut view = self.view.lock();
+        let event = view.set_leader(leader);
         self.send_all(event);
     }
 
     /// Reports that this node has left.
-    pub(crate) fn left(&self) {
-        let mut known = self.known.lock();
-        let events = known.left();
+    pub(crate) fn on_left(&self) {
+        let mut view = self.view.lock();
+        let events = view.on_left();
         self.send_all(events);
     }
 
@@ -143,8 +143,8 @@ impl Events {
     }
 }
 
-impl KnownMembers {
-    fn joined(&mut self, me: NodeId, members: &BTreeSet<NodeId>) -> Vec<Event> {
+impl MembershipView {
+    fn on_joined(&mut self, me: NodeId, members: &BTreeSet<NodeId>) -> Vec<Event> {
         self.me = Some(me);
         let mut events = vec![Event::JoinedCluster {
             node: me,
@@ -180,7 +180,7 @@ impl KnownMembers {
         })
     }
 
-    fn left(&mut self) -> Vec<Event> {
+    fn on_left(&mut self) -> Vec<Event> {
         let before = std::mem::take(self);
         let left = before.me.map(|node| Event::LeftCluster { node, is_self: true });
         left.into_iter().collect()
@@ -201,7 +201,7 @@ impl KnownMembers {
     fn replay(&self) -> Vec<Event> {
         let mut replayed = Self::default();
         let Some(me) = self.me else { return Vec::new() };
-        let mut events = replayed.joined(me, &self.others);
+        let mut events = replayed.on_joined(me, &self.others);
         events.extend(replayed.set_leader(self.leader));
         events
     }
@@ -209,17 +209,17 @@ impl KnownMembers {
 
 async fn run_listeners(mut inputs: mpsc::UnboundedReceiver<Input>) {
     let mut listeners = Vec::new();
-    let mut known = KnownMembers::default();
+    let mut view = MembershipView::default();
     while let Some(input) = inputs.recv().await {
         match input {
             Input::Event(event) => {
-                known.apply(event);
+                view.apply(event);
                 for listener in &listeners {
                     call_listener(listener, event).await;
                 }
             }
             Input::Listener(listener) => {
-                for event in known.replay() {
+                for event in view.replay() {
                     call_listener(&listener, event).await;
                 }
                 listeners.push(listener);
@@ -232,11 +232,11 @@ async fn run_listeners(mut inputs: mpsc::UnboundedReceiver<Input>) {
 async fn call_listener(listener: &Listener, event: Event) {
     let name = listener.name;
     let callback = Arc::clone(&listener.callback);
-    let problem = match timeout(TIMEOUT, tokio::spawn(async move { callback(event).await })).await {
+    let problem = match timeout(LISTENER_TIMEOUT, tokio::spawn(async move { callback(event).await })).await {
         Ok(Ok(Ok(()))) => return,
         Ok(Ok(Err(problem))) => problem,
         Ok(Err(_)) => "panicked".to_owned(),
-        Err(_) => format!("timed out after {TIMEOUT:?}"),
+        Err(_) => format!("timed out after {LISTENER_TIMEOUT:?}"),
     };
     base::metrics::CLUSTER_EVENT_FAILURES.increment();
     tracing::error!(target: "cluster", listener = name, problem, ?event, "cluster event listener failed");

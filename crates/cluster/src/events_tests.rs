@@ -25,21 +25,21 @@ fn listen(events: &Events, name: &'static str) -> mpsc::UnboundedReceiver<Event>
     received
 }
 
-async fn expect_events(heard: &mut mpsc::UnboundedReceiver<Event>, expected: &[Event]) {
+async fn expect_events(received: &mut mpsc::UnboundedReceiver<Event>, expected: &[Event]) {
     for event in expected {
-        assert_eq!(heard.recv().await, Some(*event));
+        assert_eq!(received.recv().await, Some(*event));
     }
 }
 
 #[tokio::test]
 async fn every_event_is_reported_once_and_in_order() {
     let events = Events::start();
-    let mut heard = listen(&events, "first");
+    let mut early = listen(&events, "first");
     let members = |numbers: &[u64]| numbers.iter().map(|number| NodeId(*number)).collect::<Vec<_>>();
     // Updates are ignored until this node has joined.
     events.set_members(members(&[7]));
     events.set_leader(Some(NodeId(7)));
-    events.joined(NodeId(2), members(&[1, 2]));
+    events.on_joined(NodeId(2), members(&[1, 2]));
     events.set_leader(Some(NodeId(1)));
     events.set_leader(Some(NodeId(1)));
     events.set_members(members(&[1, 2, 3]));
@@ -47,8 +47,8 @@ async fn every_event_is_reported_once_and_in_order() {
     events.set_members(members(&[2, 3]));
     events.set_leader(None);
     events.set_leader(Some(NodeId(2)));
-    events.left();
-    events.left();
+    events.on_left();
+    events.on_left();
     let before = [
         joined(node(true, 2)),
         joined(node(false, 1)),
@@ -62,10 +62,10 @@ async fn every_event_is_reported_once_and_in_order() {
         leader(node(false, 1)),
     ];
     let after = [left(node(false, 1)), leader(node(true, 2)), left(node(true, 2))];
-    expect_events(&mut heard, &[&before[..], &after].concat()).await;
+    expect_events(&mut early, &[&before[..], &after].concat()).await;
     expect_events(&mut late, &[&missed[..], &after].concat()).await;
-    events.joined(NodeId(9), members(&[9]));
-    expect_events(&mut heard, &[joined(node(true, 9))]).await;
+    events.on_joined(NodeId(9), members(&[9]));
+    expect_events(&mut early, &[joined(node(true, 9))]).await;
     expect_events(&mut late, &[joined(node(true, 9))]).await;
 }
 
@@ -80,8 +80,8 @@ async fn failing_listener_does_not_block_others() {
         std::future::ready(Ok(()))
     });
     events.subscribe("hangs", |_| std::future::pending());
-    let mut heard = listen(&events, "listens");
-    events.joined(NodeId(1), [NodeId(1)]);
-    events.left();
-    expect_events(&mut heard, &[joined(node(true, 1)), left(node(true, 1))]).await;
+    let mut received = listen(&events, "listens");
+    events.on_joined(NodeId(1), [NodeId(1)]);
+    events.on_left();
+    expect_events(&mut received, &[joined(node(true, 1)), left(node(true, 1))]).await;
 }

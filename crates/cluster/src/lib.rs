@@ -38,9 +38,9 @@ pub mod voters;
 use async_recursion::async_recursion as boxed;
 
 pub use cache::{
-    CacheDescription, CachedValue, Claim, ClaimOutcome, Claims, ClearError, ClusteredCache, Definition, Directory,
-    DirectoryChange, DirectoryEntry, DirectoryWriter, Entries, EntryText, FoundEntries, Info, InsertError, Search,
-    Table, TableKind, Ttl, WriteResult, tables,
+    CacheDescription, CacheQuery, CacheSearchResults, CachedValue, Claim, ClaimOutcome, Claims, ClearError,
+    ClusteredCache, Definition, Directory, DirectoryChange, DirectoryEntry, DirectoryWriter, Entries, EntryText,
+    InsertError, Table, TableInfo, TableKind, Ttl, WriteResult, tables,
 };
 pub use calls::Targets;
 pub use clock::substitute_lease_clock;

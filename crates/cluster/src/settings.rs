@@ -46,7 +46,7 @@ pub struct Settings {
     /// The cluster keeps running for up to this long when none of its nodes can reach the database.
     #[property("cluster.database_outage_grace_secs", "Maximum database outage", range = 0..=DAY, restart)]
     #[default(600)]
-    pub database_away_secs: u32,
+    pub database_outage_grace_secs: u32,
     /// A node that loses contact with the cluster is fenced: it stops serving its clients. It keeps them connected for
     /// this long in case it can rejoin, and then sends them to another node.
     #[property("cluster.fence_grace_secs", "Grace period for a fenced node", range = 0..=600)]
@@ -60,5 +60,5 @@ pub struct Settings {
     )]
     #[effects(none)]
     #[default(true)]
-    pub sends_clients_away: bool,
+    pub disconnect_clients_early: bool,
 }

@@ -190,7 +190,8 @@ impl StanzaError {
     #[must_use]
     pub fn parse(error: &Element) -> Self {
         let mut defined = error.elements().filter(|child| child.ns == ns::STANZA_ERRORS);
-        let condition = defined.find_map(|child| Condition::ALL.iter().find(|known| known.as_str() == child.name));
+        let condition =
+            defined.find_map(|child| Condition::ALL.iter().find(|candidate| candidate.as_str() == child.name));
         let condition = condition.copied().unwrap_or(Condition::UndefinedCondition);
         let kind = ErrorType::ALL
             .iter()
@@ -274,8 +275,11 @@ impl StreamError {
     #[must_use]
     pub fn parse(error: &Element) -> Self {
         let mut defined = error.elements().filter(|child| child.ns == ns::STREAM_ERRORS);
-        let condition =
-            defined.find_map(|child| StreamCondition::ALL.iter().find(|known| known.as_str() == child.name));
+        let condition = defined.find_map(|child| {
+            StreamCondition::ALL
+                .iter()
+                .find(|candidate| candidate.as_str() == child.name)
+        });
         Self {
             condition: condition.copied().unwrap_or(StreamCondition::UndefinedCondition),
             text: error.find("text", ns::STREAM_ERRORS).map(|text| text.own_text().into()),

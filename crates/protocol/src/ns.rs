@@ -56,7 +56,7 @@ pub const PRIVATE: &str = "jabber:iq:private";
 /// XEP-0054: vcard-temp.
 pub const VCARD: &str = "vcard-temp";
 /// XEP-0048: Bookmarks. Also the PEP node name.
-pub const OLD_BOOKMARKS: &str = "storage:bookmarks";
+pub const LEGACY_BOOKMARKS: &str = "storage:bookmarks";
 /// XEP-0059: Result Set Management.
 pub const RSM: &str = "http://jabber.org/protocol/rsm";
 /// XEP-0060: Publish-Subscribe.
@@ -193,9 +193,9 @@ pub const RETRACT: &str = "urn:xmpp:message-retract:1";
 /// XEP-0425: Moderated Message Retraction.
 pub const MODERATE: &str = "urn:xmpp:message-moderate:1";
 /// XEP-0424 before version 0.4.
-pub const OLD_RETRACT: &str = "urn:xmpp:message-retract:0";
+pub const LEGACY_RETRACT: &str = "urn:xmpp:message-retract:0";
 /// XEP-0425 before version 0.3.
-pub const OLD_MODERATE: &str = "urn:xmpp:message-moderate:0";
+pub const LEGACY_MODERATE: &str = "urn:xmpp:message-moderate:0";
 /// XEP-0422: Message Fastening. Legacy retractions and moderations use it to identify the target message.
 pub const FASTEN: &str = "urn:xmpp:fasten:0";
 /// XEP-0428: Fallback Indication.

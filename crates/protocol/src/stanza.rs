@@ -10,7 +10,7 @@ use crate::{
     Element, Jid, StanzaError, StreamCondition, StreamError,
     element::Node,
     ns,
-    stream::{self, Frame, Limits, Malformed, writer},
+    stream::{self, Frame, Limits, MalformedStanza, writer},
 };
 
 mod child;
@@ -169,7 +169,7 @@ impl Stanza {
     pub fn parse(xml: &[u8]) -> Result<Self, StreamError> {
         match stream::parse_stored(xml, Limits::trusted())? {
             Frame::Stanza(stanza) => Ok(stanza),
-            Frame::Malformed(Malformed { error, .. }) => Err(StreamError::with_text(
+            Frame::Malformed(MalformedStanza { error, .. }) => Err(StreamError::with_text(
                 StreamCondition::InvalidXml,
                 error.text.unwrap_or_default(),
             )),
@@ -185,7 +185,7 @@ impl Stanza {
     ///
     /// # Errors
     /// If the stanza's header is invalid, returns the error to reply with.
-    pub fn from_element(element: &Element) -> Option<Result<Self, Malformed>> {
+    pub fn from_element(element: &Element) -> Option<Result<Self, MalformedStanza>> {
         stream::stanza_from_element(element)
     }
 

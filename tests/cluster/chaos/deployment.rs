@@ -112,7 +112,7 @@ impl Deployment for Processes {
             }
             Fault::OneWayLoss(from, to) => fleet.net()?.drop_packets(Server(from), Server(to))?,
             Fault::DatabasePartition(node) => fleet.net()?.cut(Server(node), Database)?,
-            Fault::DatabaseOutage => self.database.primary().pause()?,
+            Fault::DatabaseOutage => self.database.primary().stop()?,
             Fault::DatabaseStall => self.database.primary().freeze()?,
             Fault::DatabaseFailover => self.database.primary().kill()?,
             Fault::ClusteringDisabled => fleet.disable(1)?,
@@ -136,7 +136,7 @@ impl Deployment for Processes {
             }
             Fault::OneWayLoss(from, to) => fleet.net()?.restore_packets(Server(from), Server(to)),
             Fault::DatabasePartition(node) => fleet.net()?.heal(Server(node), Database),
-            Fault::DatabaseOutage => self.database.primary().resume(),
+            Fault::DatabaseOutage => self.database.primary().restart(),
             Fault::DatabaseStall => self.database.primary().unfreeze(),
             Fault::DatabaseFailover => {
                 self.has_failed_over = true;

@@ -45,7 +45,7 @@ impl Xmpp {
     }
 
     pub(super) async fn with_token(&self, token: &str) -> Result<Option<Wire>> {
-        let initial = hashed_token::initiator(&self.name, token, &[]);
+        let initial = hashed_token::initiator_message(&self.name, token, &[]);
         let login = self
             .authenticate(FAST, &initial, &format!("<fast xmlns='{}'/>", ns::FAST))
             .await?;
@@ -91,7 +91,7 @@ pub(super) async fn exchange(wire: &mut Wire, xml: &str, name: &str) -> Option<E
     loop {
         match wire.next().await {
             WireEvent::Element(element) if element.name.as_str() == name => return Some(element),
-            WireEvent::Close | WireEvent::End => return None,
+            WireEvent::Close | WireEvent::Disconnected => return None,
             _ => {}
         }
     }

@@ -62,7 +62,7 @@ async fn policy_holds_for_commands_on_stopped_node() -> Result<()> {
     Box::pin(check(Origin::StoppedNode, Kind::Postgres)).await
 }
 
-/// Returns whether a grant must still work after an event. Deliberately independent of [`GrantKind::after`].
+/// Returns whether a grant must still work after an event. Deliberately independent of [`GrantKind::outcome_after`].
 fn survives(kind: GrantKind, event: Option<RevocationEvent>) -> bool {
     use RevocationEvent::*;
 
@@ -155,8 +155,11 @@ async fn check(origin: Origin, kind: Kind) -> Result<()> {
     let mut wrong = world.mismatches(&mut cases, true).await?;
     for &event in RevocationEvent::ALL {
         for &kind in GrantKind::ALL {
-            if survives(kind, Some(event)) != (kind.after(event) == GrantOutcome::Keep) {
-                wrong.push(format!("{event:?} × {kind:?}: the policy says {:?}", kind.after(event)));
+            if survives(kind, Some(event)) != (kind.outcome_after(event) == GrantOutcome::Keep) {
+                wrong.push(format!(
+                    "{event:?} × {kind:?}: the policy says {:?}",
+                    kind.outcome_after(event)
+                ));
             }
         }
     }

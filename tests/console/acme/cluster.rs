@@ -40,7 +40,7 @@ fn wait_for_certificate(ca: &TestCa, server: &Server, fingerprint: &str) -> Resu
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_orders_peer_serves_challenge_and_late_joiners_get_certificate() -> Result<()> {
     let ca = TestCa::new()?;
-    let ports = [ports::free()?, ports::free()?];
+    let ports = [ports::reserve()?, ports::reserve()?];
     let root = ca.root().to_str().unwrap().to_owned();
     let with_trust = root.clone();
     let fleet = Fleet::with(2, move |number, home| {

@@ -75,7 +75,7 @@ fn host_status(status: &Value, host: &str) -> Value {
 #[test]
 fn acme_certificates_are_issued_and_served_immediately() -> Result<()> {
     let ca = TestCa::new()?;
-    let port = ports::free()?;
+    let port = ports::reserve()?;
     let pebble = Pebble::start(&ca, port, json!({}))?;
     let fixture = fixture(&ca, Some(port))?;
     let addresses = fixture.server.addresses();
@@ -189,7 +189,7 @@ fn acme_certificates_are_issued_and_served_immediately() -> Result<()> {
 #[test]
 fn certificate_omits_service_domain_that_does_not_resolve() -> Result<()> {
     let ca = TestCa::new()?;
-    let port = ports::free()?;
+    let port = ports::reserve()?;
     let pebble = Pebble::start(&ca, port, json!({}))?;
     let unresolvable = format!("conference.{DOMAIN}");
     pebble.fail_dns(&unresolvable);
@@ -210,7 +210,7 @@ fn certificate_omits_service_domain_that_does_not_resolve() -> Result<()> {
 #[test]
 fn challenge_listener_serves_only_challenges() -> Result<()> {
     let ca = TestCa::new()?;
-    let port = ports::free()?;
+    let port = ports::reserve()?;
     let _fixture = fixture(&ca, Some(port))?;
     let address: SocketAddr = (Ipv4Addr::LOCALHOST, port).into();
     let send = |method: &str, path: &str| {
@@ -243,7 +243,7 @@ fn challenge_listener_serves_only_challenges() -> Result<()> {
 #[test]
 fn certificate_is_renewed_before_expiry() -> Result<()> {
     let ca = TestCa::new()?;
-    let port = ports::free()?;
+    let port = ports::reserve()?;
     let pebble = Pebble::start(&ca, port, json!({ "certificateValidityPeriod": 12 }))?;
     let fixture = fixture(&ca, Some(port))?;
     let clients = fixture.server.addresses().c2s_tls;
@@ -263,7 +263,7 @@ fn certificate_is_renewed_before_expiry() -> Result<()> {
 #[test]
 fn short_lived_certificate_raises_no_warning_until_renewal_is_overdue() -> Result<()> {
     let ca = TestCa::new()?;
-    let port = ports::free()?;
+    let port = ports::reserve()?;
     let pebble = Pebble::start(&ca, port, json!({ "certificateValidityPeriod": 6 * 86_400 }))?;
     let fixture = fixture(&ca, Some(port))?;
     let mut owner = fixture.logged_in("owner");
@@ -287,7 +287,7 @@ fn short_lived_certificate_raises_no_warning_until_renewal_is_overdue() -> Resul
 #[test]
 fn rejected_order_is_reported_and_keeps_old_certificate() -> Result<()> {
     let ca = TestCa::new()?;
-    let port = ports::free()?;
+    let port = ports::reserve()?;
     let pebble = Pebble::start(&ca, port, json!({ "domainBlocklist": [OTHER] }))?;
     // Without a challenge listener, the CA cannot validate the first host. The second is on its blocklist.
     let fixture = fixture(&ca, None)?;
@@ -359,7 +359,7 @@ fn rejected_order_is_reported_and_keeps_old_certificate() -> Result<()> {
 #[test]
 fn ca_rate_limit_delay_is_respected() -> Result<()> {
     let ca = TestCa::new()?;
-    let port = ports::free()?;
+    let port = ports::reserve()?;
     let dir = tempfile::tempdir()?;
     let path = |name: &str| dir.path().join(name);
     let issued = ca.issue(&["localhost"])?;
@@ -433,7 +433,7 @@ fn ca_rate_limit_delay_is_respected() -> Result<()> {
 fn external_account_is_bound_and_configured_certificates_are_not_ordered() -> Result<()> {
     const KEY: &str = "zWNDZM6eQGHWpSRTPal5eIUYFTu7EajVIoguysqZ9wG44nMEtx3MUAsUDkMTQ12W";
     let ca = TestCa::new()?;
-    let port = ports::free()?;
+    let port = ports::reserve()?;
     let eab_config = json!({ "externalAccountBindingRequired": true, "externalAccountMACKeys": { "kid-1": KEY } });
     let pebble = Pebble::start(&ca, port, eab_config)?;
     let configured = ca.issue(&[OTHER])?;

@@ -35,7 +35,7 @@ impl Pebble {
         let issued = ca.issue(&["localhost"])?;
         fs::write(path("chain.pem"), &issued.chain)?;
         fs::write(path("key.pem"), &issued.key)?;
-        let [dns, manage_names, listen, manage, tls] = [(); 5].map(|()| ports::free());
+        let [dns, manage_names, listen, manage, tls] = [(); 5].map(|()| ports::reserve());
         let dns = dns?;
         let listen = listen?;
         let manage_names = manage_names?;

@@ -248,7 +248,7 @@ const EXPECTED: &[(&str, &str, Access)] = &[
 #[test]
 fn matrix_covers_every_api_route() {
     let mut known: Vec<_> = EXPECTED.iter().map(|(method, path, _)| (*method, *path)).collect();
-    let table = api::table();
+    let table = api::all_endpoints();
     let mut routes: Vec<_> = table.iter().map(|it| (it.route.method.name(), it.route.path)).collect();
     known.sort_unstable();
     routes.sort_unstable();

@@ -106,7 +106,7 @@ async fn session_can_be_listed_and_closed() -> Result<()> {
     let jid: Jid = format!("alice@{DOMAIN}").parse()?;
     let connect = Connect::DirectTls(fixture.server.addresses().c2s_tls);
     let mut alice = connect.log_in(&jid, PASSWORD).await.unwrap().bind("a b").await.unwrap();
-    alice.available().await;
+    alice.send_initial_presence().await;
     tokio::task::block_in_place(|| {
         let found = api_client.get("/sessions?text=alice").json();
         assert_eq!(found["total"], 1, "{found}");
@@ -196,7 +196,7 @@ fn openapi_description_is_public_and_lists_every_route() -> Result<()> {
     response.is(200);
     assert_eq!(response.header("content-type"), "application/json");
     let description = response.json();
-    for api::Endpoint { route, .. } in api::table() {
+    for api::Endpoint { route, .. } in api::all_endpoints() {
         let method = route.method.name().to_ascii_lowercase();
         assert!(
             description["paths"][route.path][&method].is_object(),

@@ -27,7 +27,7 @@ const UPLOAD: &str = "urn:xmpp:http:upload:0";
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn formerly_standalone_nodes_serve_all_features_after_joining() -> Result<()> {
     let database = databases::fresh(Kind::Postgres).await?;
-    let remote_ports = [ports::free()?, ports::free()?, ports::free()?];
+    let remote_ports = [ports::reserve()?, ports::reserve()?, ports::reserve()?];
     let mut standalone = Vec::new();
     for number in 1..=3 {
         let home = federating(
@@ -37,7 +37,7 @@ async fn formerly_standalone_nodes_serve_all_features_after_joining() -> Result<
         standalone.push(home.with("HEARTH_PROPERTIES__BACKUP__INTERVAL_DAYS", "1").start()?);
     }
     standalone[0].home().add_account("alice", PASSWORD)?;
-    let token = tokens::request(standalone[0].addresses().c2s_tls, "alice", PASSWORD).await?;
+    let token = tokens::request_token(standalone[0].addresses().c2s_tls, "alice", PASSWORD).await?;
     let old_file = upload(&standalone[0], &standalone[0]).await?;
     let mut old_keys = Vec::new();
     for server in &standalone {

@@ -118,7 +118,7 @@ async fn cluster_recovers_from_lost_key_by_following_check_advice() -> Result<()
     let mut fleet = Fleet::with(3, with_key_file).await?;
     let holder = fleet.nodes.remove(0);
     run(holder.home(), SET_SECRET)?;
-    tokens::request(holder.addresses().c2s_tls, "owner", PASSWORD).await?;
+    tokens::request_token(holder.addresses().c2s_tls, "owner", PASSWORD).await?;
     holder.stop()?;
     let home = fleet.nodes[0].home();
     run(home, "cluster enable")?;
@@ -167,7 +167,7 @@ async fn starting_node_is_never_ready_before_it_has_joined() -> Result<()> {
     .await?;
     run(fleet.nodes[0].home(), "cluster enable")?;
     until_members(&fleet.nodes[0], 1)?;
-    let address = SocketAddr::from(([127, 0, 0, 1], ports::free()?));
+    let address = SocketAddr::from(([127, 0, 0, 1], ports::reserve()?));
     let home = Home::in_cluster(2, fleet.database_url())?.with("HEARTH_ADMIN__LISTEN", &address.to_string());
 
     let starting = thread::spawn(move || home.start());

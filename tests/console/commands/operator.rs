@@ -47,7 +47,7 @@ impl Operator {
 
     /// Sends initial presence.
     pub(super) async fn become_available(&mut self) {
-        self.client.available().await;
+        self.client.send_initial_presence().await;
     }
 
     /// Returns the body of the next message.

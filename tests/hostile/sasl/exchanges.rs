@@ -46,7 +46,10 @@ async fn corrupt_scram_final_message_is_rejected() {
             let mut attacker = fixture.attacker_in(Open).await;
             let scram = Scram::new(Hash::Sha256, fixture.mallory.local().unwrap(), "rOprNGfwEbeRWgbNEkqO");
             attacker
-                .send(auth("SCRAM-SHA-256", &encode(scram.first().as_bytes())).as_bytes(), 0)
+                .send(
+                    auth("SCRAM-SHA-256", &encode(scram.first_message().as_bytes())).as_bytes(),
+                    0,
+                )
                 .await;
             let challenge = decode_challenge(&attacker.wire.element().await);
             let (valid, _) = scram.respond(&challenge, PASSWORD).unwrap();
@@ -71,7 +74,10 @@ async fn exchange_can_be_aborted() {
         let mut attacker = fixture.attacker_in(Open).await;
         let scram = Scram::new(Hash::Sha256, fixture.mallory.local().unwrap(), "rOprNGfwEbeRWgbNEkqO");
         attacker
-            .send(auth("SCRAM-SHA-256", &encode(scram.first().as_bytes())).as_bytes(), 0)
+            .send(
+                auth("SCRAM-SHA-256", &encode(scram.first_message().as_bytes())).as_bytes(),
+                0,
+            )
             .await;
         let challenge = decode_challenge(&attacker.wire.element().await);
         let (response, _) = scram.respond(&challenge, PASSWORD).unwrap();

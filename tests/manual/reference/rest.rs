@@ -21,7 +21,7 @@ A request that changes a property has the effects listed for [that property](pro
 
 #[test]
 fn snapshot() -> Result<()> {
-    let mut description = serde_json::to_value(api::description())?;
+    let mut description = serde_json::to_value(api::openapi_document())?;
     description.sort_all_objects();
     snapshot::check(
         &format!("{CHAPTERS}/reference/openapi.json"),

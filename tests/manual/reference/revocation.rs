@@ -18,7 +18,9 @@ fn revocation_table_snapshot() {
 }
 
 fn cell(event: RevocationEvent, outcome: GrantOutcome) -> String {
-    let kinds = GrantKind::ALL.iter().filter(|kind| kind.after(event) == outcome);
+    let kinds = GrantKind::ALL
+        .iter()
+        .filter(|kind| kind.outcome_after(event) == outcome);
     let kinds: Vec<_> = kinds.map(|kind| kind.description()).collect();
     match kinds.len() {
         0 => "–".to_owned(),

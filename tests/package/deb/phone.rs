@@ -57,7 +57,7 @@ async fn log_in_and_join(name: &str) -> Result<Client> {
     let unbound = connect.log_in(&format!("{name}@localhost").parse()?, PASSWORD).await;
     let bound = unbound.ok().context("login failed")?.bind("phone").await;
     let mut client = bound.ok().context("bind failed")?;
-    client.available().await;
+    client.send_initial_presence().await;
     client.send(join(&format!("{ROOM}/{name}"))).await;
     client.receive(|it| it.find("subject", ns::CLIENT).is_some()).await;
     Ok(client)
@@ -84,7 +84,7 @@ fn hibernating_phone_survives_service_restart() -> Result<()> {
             ensure!(phone.send_iq("set", None, &enable).await.get("type") == Some("result"));
             let mut phone = SmClient::enable(phone).await;
             phone.acknowledge().await;
-            drop(phone.cut());
+            drop(phone.drop_connection());
 
             block_in_place(|| machine.run("systemctl restart hearth"))?;
             let mut service = PushService::connect(secret).await?;

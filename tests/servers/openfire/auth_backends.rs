@@ -56,7 +56,7 @@ async fn users_in_ldap_keep_logins_rosters_and_shared_groups() {
 async fn jdbc_users_keep_logins_and_rosters() {
     let server = Server::start().unwrap();
     let directory = tempfile::tempdir().unwrap();
-    let port = ports::free().unwrap();
+    let port = ports::reserve().unwrap();
     let shop = databases::Server::start_on_port(port).unwrap();
     shop.query(&files::postgres_statements(&office::tables(34))).unwrap();
     let statements = "CREATE TABLE users (name text, hash text);

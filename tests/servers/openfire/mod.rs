@@ -160,8 +160,8 @@ async fn check_contacts(alice: &mut Client, john: &mut Client, host: &str) {
         john_roster.contains("boss@") && !john_roster.contains("keys@") && !john_roster.contains("alice@"),
         "{john_roster}"
     );
-    john.available().await;
-    alice.available().await;
+    john.send_initial_presence().await;
+    alice.send_initial_presence().await;
     alice
         .receive(|it| it.name == "presence" && it.get("from") == Some(john.jid.as_str()))
         .await;

@@ -171,7 +171,7 @@ impl World {
         let rows = router
             .storage()
             .log()
-            .archived(owner, &all, PageEnd::Newest, 10)
+            .archived_messages(owner, &all, PageEnd::Newest, 10)
             .await
             .unwrap();
         rows.iter()

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use bytes::Bytes;
-use http_server::{BOSH_REQUEST_BYTES, Bosh, BoshNodes, BoshResponse, BoxFuture, HttpSettings};
+use http_server::{Bosh, BoshForwarder, BoshResponse, BoxFuture, HttpSettings, MAX_BOSH_REQUEST_BYTES};
 use protocol::{Element, Jid, ns, sasl::payload, stream::tree};
 use testkit::{
     server::{HOST, PASSWORD, Server, Setup},
@@ -264,7 +264,7 @@ async fn terminal_error_ends_session_and_keeps_messages() {
         juliet.address = address;
         let mut request = juliet.next_body("", payload);
         if payload.is_empty() {
-            request += &" ".repeat(BOSH_REQUEST_BYTES + 1 - request.len());
+            request += &" ".repeat(MAX_BOSH_REQUEST_BYTES + 1 - request.len());
         }
         assert_eq!(condition(&post(address, &request).await), Some(expected), "{payload}");
         juliet.rid -= 1;
@@ -295,7 +295,7 @@ async fn large_requests_are_rejected_before_login() {
 async fn pending_login_limit_is_reported_to_client() {
     let mut setup = Setup::default();
     setup.c2s.pending_logins = 0;
-    let server = Server::with(setup).await;
+    let server = Server::start_with(setup).await;
     let (address, _) = listen(&server, HttpSettings::default());
     let first = format!("<body xmlns='http://jabber.org/protocol/httpbind' rid='1' to='{HOST}'/>");
     for _ in 0..10 {
@@ -336,7 +336,7 @@ async fn encrypted_session_rejects_plaintext_requests_and_survives() {
 async fn plaintext_session_accepts_plaintext_requests() {
     let mut setup = Setup::default();
     setup.c2s.is_tls_required = false;
-    let server = Server::with(setup).await;
+    let server = Server::start_with(setup).await;
     let [first, second] = listen_on_two_nodes(&server);
     let create = format!(
         "<body xmlns='{}' rid='1' to='{HOST}' ver='1.6' wait='60' xmlns:x='urn:xmpp:xbosh' x:version='1.0'/>",
@@ -356,8 +356,8 @@ async fn plaintext_session_accepts_plaintext_requests() {
 fn listen_on_two_nodes(server: &Server) -> [SocketAddr; 2] {
     let (first, first_bosh) = listen(server, HttpSettings::default());
     let (second, second_bosh) = listen(server, HttpSettings::default());
-    first_bosh.set_nodes(Arc::new(FirstNode));
-    second_bosh.set_nodes(Arc::new(SecondNode(first_bosh)));
+    first_bosh.set_forwarder(Arc::new(FirstNode));
+    second_bosh.set_forwarder(Arc::new(SecondNode(first_bosh)));
     [first, second]
 }
 
@@ -367,7 +367,7 @@ struct SecondNode(Arc<Bosh>);
 /// Node 1, which owns every session in these tests.
 struct FirstNode;
 
-impl BoshNodes for FirstNode {
+impl BoshForwarder for FirstNode {
     fn local_node_id(&self) -> u64 {
         1
     }
@@ -377,7 +377,7 @@ impl BoshNodes for FirstNode {
     }
 }
 
-impl BoshNodes for SecondNode {
+impl BoshForwarder for SecondNode {
     fn local_node_id(&self) -> u64 {
         2
     }

@@ -37,7 +37,7 @@ fn listen_with(server: &Server, settings: HttpSettings, tls: Option<TlsServer>) 
         settings: Arc::new(ArcSwap::from_pointee(settings)),
         direct_tls: DirectTlsPorts::default(),
         extra_routes: Default::default(),
-        for_browsers: Default::default(),
+        browser_routes: Default::default(),
     };
     let listener = ClientListener { listener, tls };
     tokio::spawn(http_server::serve_clients(listener, pages, CancellationToken::new()));
@@ -77,7 +77,7 @@ async fn web_clients_log_in_chat_and_resume() {
     for transport in TRANSPORTS {
         let account = server.account("juliet").await;
         let mut juliet = log_in(transport.connect(address).await, &account).await;
-        juliet.available().await;
+        juliet.send_initial_presence().await;
         let mut juliet = SmClient::enable(juliet).await;
         juliet.send_numbered(&romeo.jid, [1, 2, 3]).await;
         juliet.settle().await;
@@ -86,7 +86,7 @@ async fn web_clients_log_in_chat_and_resume() {
         assert_eq!(juliet.bodies(47).await, (4..=50).collect::<Vec<_>>(), "{transport:?}");
         juliet.acknowledge().await;
 
-        let lost = juliet.cut();
+        let lost = juliet.drop_connection();
         romeo.send_numbered(&lost.jid, [51, 52]).await;
         romeo.settle().await;
         let mut wire = transport.connect(address).await;
@@ -149,7 +149,7 @@ async fn web_clients_are_notified_of_shutdown() {
 async fn oldest_pending_login_is_evicted_across_transports() {
     let mut setup = Setup::default();
     setup.c2s.pending_logins = 3;
-    let server = Server::with(setup).await;
+    let server = Server::start_with(setup).await;
     let (address, _) = listen(&server, HttpSettings::default());
     let mut websocket = Transport::WebSocket.connect(address).await;
     websocket.open(HOST).await;
@@ -167,5 +167,5 @@ async fn oldest_pending_login_is_evicted_across_transports() {
     }
     // This login takes the BOSH session's slot.
     server.user("juliet").await;
-    while !matches!(bosh.next().await, WireEvent::Close | WireEvent::End) {}
+    while !matches!(bosh.next().await, WireEvent::Close | WireEvent::Disconnected) {}
 }

@@ -17,11 +17,11 @@ use super::{
 };
 
 /// Name of a checkbox, not part of XEP-0133, that allows a username even if it looks like an existing one.
-const LOOKALIKE: &str = "lookalike";
+const LOOKALIKE_FIELD: &str = "lookalike";
 
-type FilledForms = Vec<Form>;
+type SubmittedForms = Vec<Form>;
 
-pub(super) async fn add_form(caller: Caller, _: FilledForms) -> Result<Form, OpsError> {
+pub(super) async fn add_form(caller: Caller, _: SubmittedForms) -> Result<Form, OpsError> {
     Ok(empty_form("Add a user")
         .instruction("The account can be used immediately.")
         .field(account_field(&format!("JID, for example alice@{}", caller.host)))
@@ -39,17 +39,17 @@ pub(super) async fn add_form(caller: Caller, _: FilledForms) -> Result<Form, Ops
         .field(Field::new("given_name", FieldKind::TextSingle).label("Given name"))
         .field(Field::new("surname", FieldKind::TextSingle).label("Family name"))
         .field(
-            Field::new(LOOKALIKE, FieldKind::Boolean)
+            Field::new(LOOKALIKE_FIELD, FieldKind::Boolean)
                 .label("Allow a username that looks like an existing one")
                 .value("0"),
         ))
 }
 
 /// Creates the account, then saves its vCard (§4.1). A vCard error is only reported as a note.
-pub(super) async fn add(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
-    let jid = submitted_account(&filled)?;
-    let password = submitted_password(last_form(&filled)?)?;
-    let allow_lookalike = matches!(last_form(&filled)?.get(LOOKALIKE), Some("1" | "true"));
+pub(super) async fn add(caller: Caller, forms: SubmittedForms) -> Result<Report, OpsError> {
+    let jid = submitted_account(&forms)?;
+    let password = submitted_password(last_form(&forms)?)?;
+    let allow_lookalike = matches!(last_form(&forms)?.get(LOOKALIKE_FIELD), Some("1" | "true"));
     caller
         .call(AddAccount {
             jid: jid.clone(),
@@ -60,12 +60,12 @@ pub(super) async fn add(caller: Caller, filled: FilledForms) -> Result<Report, O
         .await?;
 
     let mut report = Report::note(format!("{jid} was created."));
-    let card = vcard_from_form(last_form(&filled)?);
-    if card != VcardFields::default()
+    let vcard = vcard_from_form(last_form(&forms)?);
+    if vcard != VcardFields::default()
         && let Err(error) = caller
             .call(SetVcard {
                 jid: jid.clone(),
-                body: card,
+                body: vcard,
             })
             .await
     {
@@ -86,7 +86,7 @@ fn vcard_from_form(form: &Form) -> VcardFields {
     }
 }
 
-pub(super) async fn password_form(_: Caller, _: FilledForms) -> Result<Form, OpsError> {
+pub(super) async fn password_form(_: Caller, _: SubmittedForms) -> Result<Form, OpsError> {
     Ok(empty_form("Change a user's password")
         .instruction("The user's sessions will be closed.")
         .field(account_field("JID"))
@@ -98,16 +98,16 @@ pub(super) async fn password_form(_: Caller, _: FilledForms) -> Result<Form, Ops
 }
 
 /// Changes the password and closes the user's sessions (§4.7).
-pub(super) async fn set_password(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
-    let jid = submitted_account(&filled)?;
-    let password = submitted_password(last_form(&filled)?)?;
+pub(super) async fn set_password(caller: Caller, forms: SubmittedForms) -> Result<Report, OpsError> {
+    let jid = submitted_account(&forms)?;
+    let password = submitted_password(last_form(&forms)?)?;
     let changed = caller
         .call(SetPassword {
             jid: jid.clone(),
             password,
         })
         .await?;
-    let reminder = changed.reminder().map(|it| format!(" {it}")).unwrap_or_default();
+    let reminder = changed.reminder().map(|text| format!(" {text}")).unwrap_or_default();
     Ok(Report::note(format!(
         "Password changed for {jid}, {}.{reminder}",
         counted(changed.closed_sessions, "session closed", "sessions closed")

@@ -15,7 +15,7 @@ use protocol::{
 
 use super::{
     Caller,
-    fields::{empty_form, last_form, report},
+    fields::{empty_form, last_form, per_account_report},
     table::Report,
 };
 
@@ -31,16 +31,16 @@ pub(super) async fn edit_form(caller: Caller, _: Vec<Form>) -> Result<Form, OpsE
 }
 
 /// Applies the submitted list. Roles are granted before any are revoked, so the server always has an owner.
-pub(super) async fn edit(caller: Caller, filled: Vec<Form>) -> Result<Report, OpsError> {
-    let wanted = last_form(&filled)?.values("adminjids").iter().map(|jid| jid.trim());
-    let wanted: BTreeSet<String> = wanted.filter(|jid| !jid.is_empty()).map(normalize_jid).collect();
-    if wanted.is_empty() {
-        return Err(OpsError::Field(text!("at least one owner must remain")));
+pub(super) async fn edit(caller: Caller, forms: Vec<Form>) -> Result<Report, OpsError> {
+    let new_owners = last_form(&forms)?.values("adminjids").iter().map(|jid| jid.trim());
+    let new_owners: BTreeSet<String> = new_owners.filter(|jid| !jid.is_empty()).map(normalize_jid).collect();
+    if new_owners.is_empty() {
+        return Err(OpsError::InvalidInput(text!("at least one owner must remain")));
     }
 
     let owners = owners(&caller).await?;
     let mut results = Vec::new();
-    for jid in wanted.difference(&owners) {
+    for jid in new_owners.difference(&owners) {
         let granted = caller
             .call(GrantRole {
                 jid: jid.clone(),
@@ -50,7 +50,7 @@ pub(super) async fn edit(caller: Caller, filled: Vec<Form>) -> Result<Report, Op
             .await;
         results.push((jid.clone(), granted.map(|()| "is now an owner".to_owned())));
     }
-    for jid in owners.difference(&wanted) {
+    for jid in owners.difference(&new_owners) {
         let revoked = caller
             .call(RevokeRole {
                 jid: jid.to_owned(),
@@ -67,7 +67,7 @@ pub(super) async fn edit(caller: Caller, filled: Vec<Form>) -> Result<Report, Op
     if results.is_empty() {
         return Ok(Report::note("No changes were made."));
     }
-    report(results)
+    per_account_report(results)
 }
 
 async fn owners(caller: &Caller) -> Result<BTreeSet<String>, OpsError> {

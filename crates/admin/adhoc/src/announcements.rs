@@ -20,17 +20,17 @@ pub(super) async fn form(_: Caller, _: Vec<Form>) -> Result<Form, OpsError> {
         ))
 }
 
-pub(super) async fn send(caller: Caller, filled: Vec<Form>) -> Result<Report, OpsError> {
+pub(super) async fn send(caller: Caller, forms: Vec<Form>) -> Result<Report, OpsError> {
     let announcement = Announce {
         host: Some(caller.host.clone()),
-        text: multiline_text(last_form(&filled)?, "announcement"),
+        text: multiline_text(last_form(&forms)?, "announcement"),
         ..Announce::default()
     };
-    let reached = caller.call(announcement).await?;
-    let sessions = counted(reached.sessions, "session has", "sessions have");
+    let delivery = caller.call(announcement).await?;
+    let sessions = counted(delivery.sessions, "session has", "sessions have");
     let mut report = Report::note(format!("{sessions} received the message."));
     report
         .notes
-        .extend(unreachable_notes(&reached.silent, &reached.node_names));
+        .extend(unreachable_notes(&delivery.silent, &delivery.node_names));
     Ok(report)
 }

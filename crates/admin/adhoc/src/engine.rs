@@ -56,12 +56,12 @@ pub(super) async fn run(
             return Ok(Some(response.to_element()));
         }
         Action::Prev => {
-            if state.filled.pop().is_none() {
+            if state.forms.pop().is_none() {
                 running.store(id, state);
                 return Err(commands::bad_command_request("bad-action"));
             }
         }
-        Action::Complete if state.filled.len() + 1 < command.steps => {
+        Action::Complete if state.forms.len() + 1 < command.steps => {
             running.store(id, state);
             return Err(commands::bad_command_request("bad-action"));
         }
@@ -70,7 +70,7 @@ pub(super) async fn run(
                 // A client that knows the command may submit the first form's values along with the code.
                 let has_values = !state.is_code_required || (command.steps > 0 && !has_only_code(&form));
                 match check_code(verified_sessions, &caller, &mut state, &form).await {
-                    Ok(()) => state.filled.extend(has_values.then_some(form)),
+                    Ok(()) => state.forms.extend(has_values.then_some(form)),
                     Err(note) => notes.push(note),
                 }
             }
@@ -114,8 +114,8 @@ async fn begin(
         return Err(commands::bad_command_request("bad-action"));
     }
     let mut state = RunningCommand::new(request.from().clone(), command.node);
-    let is_code_due = verified_sessions.is_code_required(&caller, command).await;
-    state.is_code_required = is_code_due.map_err(|error| to_stanza_error(&error))?;
+    let is_code_required = verified_sessions.is_code_required(&caller, command).await;
+    state.is_code_required = is_code_required.map_err(|error| to_stanza_error(&error))?;
     advance(running, caller, command, new_id(), state, Vec::new()).await
 }
 
@@ -130,28 +130,28 @@ async fn advance(
     mut notes: Vec<Note>,
 ) -> IqResult {
     loop {
-        let filled = state.filled.clone();
-        if filled.len() < command.steps || state.is_code_required {
+        let forms = state.forms.clone();
+        if forms.len() < command.steps || state.is_code_required {
             // Request the code in a form of its own. The command's forms may be prefilled with server data, which the
             // caller must not see before passing 2FA.
             let form = match state.is_code_required {
                 true => Ok(empty_form(command.name).field(code_field())),
-                false => command.form(caller.clone(), filled).await,
+                false => command.form(caller.clone(), forms).await,
             };
             let form = match form {
                 Ok(form) => form,
-                Err(error) if is_fatal(&error) || state.filled.is_empty() => return Err(to_stanza_error(&error)),
+                Err(error) if is_fatal(&error) || state.forms.is_empty() => return Err(to_stanza_error(&error)),
                 // The next form cannot be built from the last submission, so go back a step.
                 Err(error) => {
                     notes.push(Note::error(error.to_string()));
-                    state.filled.pop();
+                    state.forms.pop();
                     continue;
                 }
             };
             let status = Status::Executing {
-                has_prev: !state.filled.is_empty(),
+                has_prev: !state.forms.is_empty(),
                 // The 2FA prompt does not count as one of the command's steps.
-                is_last: state.filled.len() + usize::from(!state.is_code_required) >= command.steps,
+                is_last: state.forms.len() + usize::from(!state.is_code_required) >= command.steps,
             };
             running.store(id.clone(), state);
             let response = Response {
@@ -162,7 +162,7 @@ async fn advance(
             return Ok(Some(response.to_element()));
         }
 
-        match command.run(caller.clone(), filled).await {
+        match command.run(caller.clone(), forms).await {
             Ok(report) => {
                 let response = Response {
                     notes: report.notes,
@@ -171,10 +171,10 @@ async fn advance(
                 };
                 return Ok(Some(response.to_element()));
             }
-            Err(error) if is_fatal(&error) || state.filled.is_empty() => return Err(to_stanza_error(&error)),
+            Err(error) if is_fatal(&error) || state.forms.is_empty() => return Err(to_stanza_error(&error)),
             Err(error) => {
                 notes.push(Note::error(error.to_string()));
-                state.filled.pop();
+                state.forms.pop();
             }
         }
     }
@@ -182,7 +182,7 @@ async fn advance(
 
 /// Returns whether the command would fail even with different input.
 fn is_fatal(error: &OpsError) -> bool {
-    matches!(error, OpsError::Denied { .. }) || error.is_unavailable()
+    matches!(error, OpsError::PermissionDenied { .. }) || error.is_unavailable()
 }
 
 fn unknown_command_error(node: &str) -> StanzaError {

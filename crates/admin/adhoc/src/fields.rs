@@ -13,7 +13,7 @@ use protocol::{
 use super::table::Report;
 
 /// Maximum number of accounts in one form.
-const ACCOUNTS_MAX: usize = 100;
+const MAX_ACCOUNTS: usize = 100;
 
 pub(super) fn empty_form(title: &str) -> Form {
     Form::with_form_type(FormKind::Form, ns::ADMIN).title(title)
@@ -37,25 +37,25 @@ pub(super) fn accounts_field(label: &str) -> Field {
 }
 
 /// Returns the most recently submitted form.
-pub(super) fn last_form(filled: &[Form]) -> Result<&Form, OpsError> {
-    filled
+pub(super) fn last_form(forms: &[Form]) -> Result<&Form, OpsError> {
+    forms
         .last()
-        .ok_or_else(|| OpsError::Field(text!("the form is missing")))
+        .ok_or_else(|| OpsError::InvalidInput(text!("the form is missing")))
 }
 
 /// Reads the account JID from the last form.
-pub(super) fn submitted_account(filled: &[Form]) -> Result<String, OpsError> {
-    let jid = last_form(filled)?.get("accountjid").unwrap_or_default().trim();
+pub(super) fn submitted_account(forms: &[Form]) -> Result<String, OpsError> {
+    let jid = last_form(forms)?.get("accountjid").unwrap_or_default().trim();
     if jid.is_empty() {
-        return Err(OpsError::Field(text!("enter a JID")));
+        return Err(OpsError::InvalidInput(text!("enter a JID")));
     }
     Ok(jid.to_owned())
 }
 
 /// Reads and deduplicates the account JIDs in the last form. Also accepts the singular `accountjid` field, which some
 /// clients send.
-pub(super) fn submitted_accounts(filled: &[Form]) -> Result<Vec<String>, OpsError> {
-    let form = last_form(filled)?;
+pub(super) fn submitted_accounts(forms: &[Form]) -> Result<Vec<String>, OpsError> {
+    let form = last_form(forms)?;
     let values = form.values("accountjids").iter().chain(form.values("accountjid"));
     let mut jids: Vec<String> = values
         .map(|jid| jid.trim().to_owned())
@@ -64,9 +64,9 @@ pub(super) fn submitted_accounts(filled: &[Form]) -> Result<Vec<String>, OpsErro
     let mut seen = std::collections::HashSet::new();
     jids.retain(|jid| seen.insert(jid.clone()));
     match jids.len() {
-        0 => Err(OpsError::Field(text!("enter at least one JID"))),
-        1..=ACCOUNTS_MAX => Ok(jids),
-        _ => Err(OpsError::Field(text!("enter at most 100 JIDs at a time"))),
+        0 => Err(OpsError::InvalidInput(text!("enter at least one JID"))),
+        1..=MAX_ACCOUNTS => Ok(jids),
+        _ => Err(OpsError::InvalidInput(text!("enter at most 100 JIDs at a time"))),
     }
 }
 
@@ -89,14 +89,16 @@ pub(super) fn unreachable_notes(nodes: &[Silent], names: &NodeNames) -> impl Ite
 pub(super) fn submitted_password(form: &Form) -> Result<Password, OpsError> {
     let password = form.get("password").unwrap_or_default();
     match form.get("password-verify") {
-        Some(confirmation) if confirmation != password => Err(OpsError::Field(text!("the passwords do not match"))),
+        Some(confirmation) if confirmation != password => {
+            Err(OpsError::InvalidInput(text!("the passwords do not match")))
+        }
         _ => Ok(Password::new(password.to_owned())),
     }
 }
 
 /// Builds a report with one note per account. If there is only one account, its failure is returned as an error so that
 /// the user can correct the form.
-pub(super) fn report(mut results: Vec<(String, Result<String, OpsError>)>) -> Result<Report, OpsError> {
+pub(super) fn per_account_report(mut results: Vec<(String, Result<String, OpsError>)>) -> Result<Report, OpsError> {
     if results.len() == 1
         && let Some((jid, result)) = results.pop()
     {

@@ -4,7 +4,7 @@
 
 use i18n::text;
 use ops::{
-    Actor, OpsError, PAGE_MAX, Page, Role,
+    Actor, MAX_PAGE_SIZE, OpsError, Page, Role,
     groups::{AddMembers, ListGroups, RemoveMember},
 };
 use protocol::xep::{
@@ -14,16 +14,16 @@ use protocol::xep::{
 
 use super::{
     Caller,
-    fields::{empty_form, last_form, report},
+    fields::{empty_form, last_form, per_account_report},
     table::Report,
 };
 
-type FilledForms = Vec<Form>;
+type SubmittedForms = Vec<Form>;
 
 /// Maximum number of members in one form.
-const MEMBERS_MAX: usize = 100;
+const MAX_MEMBERS: usize = 100;
 
-pub(super) async fn add_form(caller: Caller, _: FilledForms) -> Result<Form, OpsError> {
+pub(super) async fn add_form(caller: Caller, _: SubmittedForms) -> Result<Form, OpsError> {
     let form = members_form(&caller, "Add members to a group").await?;
     if *caller.actor.role() != Role::GroupAdmin {
         return Ok(form);
@@ -31,13 +31,13 @@ pub(super) async fn add_form(caller: Caller, _: FilledForms) -> Result<Form, Ops
     Ok(form.instruction("You can add a contact to the group if the two of you can see each other's online status."))
 }
 
-pub(super) async fn remove_form(caller: Caller, _: FilledForms) -> Result<Form, OpsError> {
+pub(super) async fn remove_form(caller: Caller, _: SubmittedForms) -> Result<Form, OpsError> {
     members_form(&caller, "Remove members from a group").await
 }
 
-pub(super) async fn add(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
-    let group = group(&filled)?;
-    let members = members(&filled)?;
+pub(super) async fn add(caller: Caller, forms: SubmittedForms) -> Result<Report, OpsError> {
+    let group = submitted_group(&forms)?;
+    let members = submitted_members(&forms)?;
     let added = caller
         .call(AddMembers::from_lines(&caller.host, &group, &members.join("\n")))
         .await?;
@@ -50,9 +50,9 @@ pub(super) async fn add(caller: Caller, filled: FilledForms) -> Result<Report, O
     Ok(Report { notes, form: None })
 }
 
-pub(super) async fn remove(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
-    let group = group(&filled)?;
-    let members = members(&filled)?;
+pub(super) async fn remove(caller: Caller, forms: SubmittedForms) -> Result<Report, OpsError> {
+    let group = submitted_group(&forms)?;
+    let members = submitted_members(&forms)?;
     let mut results = Vec::new();
     for member in members {
         let removed = caller
@@ -64,7 +64,7 @@ pub(super) async fn remove(caller: Caller, filled: FilledForms) -> Result<Report
             .await;
         results.push((member, removed.map(|()| "removed".to_owned())));
     }
-    report(results)
+    per_account_report(results)
 }
 
 async fn members_form(caller: &Caller, title: &str) -> Result<Form, OpsError> {
@@ -90,21 +90,21 @@ async fn editable_groups(caller: &Caller) -> Result<Vec<String>, OpsError> {
     let request = ListGroups {
         host: Some(caller.host.clone()),
         text: String::new(),
-        page: Page::first(PAGE_MAX),
+        page: Page::first(MAX_PAGE_SIZE),
     };
     let found = caller.call(request).await?.groups;
     Ok(found.into_iter().map(|group| group.name).collect())
 }
 
-fn group(filled: &[Form]) -> Result<String, OpsError> {
-    match last_form(filled)?.get("group").unwrap_or_default() {
-        "" => Err(OpsError::Field(text!("choose a group"))),
+fn submitted_group(forms: &[Form]) -> Result<String, OpsError> {
+    match last_form(forms)?.get("group").unwrap_or_default() {
+        "" => Err(OpsError::InvalidInput(text!("choose a group"))),
         name => Ok(name.to_owned()),
     }
 }
 
-fn members(filled: &[Form]) -> Result<Vec<String>, OpsError> {
-    let values = last_form(filled)?
+fn submitted_members(forms: &[Form]) -> Result<Vec<String>, OpsError> {
+    let values = last_form(forms)?
         .values("users")
         .iter()
         .map(|jid| jid.trim().to_owned());
@@ -114,8 +114,8 @@ fn members(filled: &[Form]) -> Result<Vec<String>, OpsError> {
         .map(|jid| jid.replace(['\r', '\n'], "\u{fffd}"))
         .collect();
     match members.len() {
-        0 => Err(OpsError::Field(text!("enter at least one JID"))),
-        1..=MEMBERS_MAX => Ok(members),
-        _ => Err(OpsError::Field(text!("enter at most 100 JIDs at a time"))),
+        0 => Err(OpsError::InvalidInput(text!("enter at least one JID"))),
+        1..=MAX_MEMBERS => Ok(members),
+        _ => Err(OpsError::InvalidInput(text!("enter at most 100 JIDs at a time"))),
     }
 }

@@ -15,19 +15,19 @@ use protocol::{
 
 use super::{Caller, fields::last_form, table::Report};
 
-type FilledForms = Vec<Form>;
+type SubmittedForms = Vec<Form>;
 
 /// Validity period of an account invitation.
 const VALIDITY_DAYS: u32 = 7;
 
 /// Creates a contact invitation (§5.1).
-pub(super) async fn invite(caller: Caller, _: FilledForms) -> Result<Report, OpsError> {
+pub(super) async fn invite(caller: Caller, _: SubmittedForms) -> Result<Report, OpsError> {
     let links = caller.call(InviteContact).await?;
     Ok(report(links))
 }
 
 /// Builds the account invitation form (§5.4).
-pub(super) async fn create_form(_: Caller, _: FilledForms) -> Result<Form, OpsError> {
+pub(super) async fn create_form(_: Caller, _: SubmittedForms) -> Result<Form, OpsError> {
     let name = Field::new("username", FieldKind::TextSingle).label("Username (leave empty to let the invitee choose)");
     let contact = Field::new("roster-subscription", FieldKind::Boolean).label("Add the new user as a contact");
     Ok(Form::new(FormKind::Form)
@@ -37,9 +37,9 @@ pub(super) async fn create_form(_: Caller, _: FilledForms) -> Result<Form, OpsEr
 }
 
 /// Creates a single-use account invitation (§5.4).
-pub(super) async fn create(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
-    let form = last_form(&filled)?;
-    let new = CreateInvitation {
+pub(super) async fn create(caller: Caller, forms: SubmittedForms) -> Result<Report, OpsError> {
+    let form = last_form(&forms)?;
+    let request = CreateInvitation {
         host: caller.host.clone(),
         name: form.get("username").unwrap_or_default().to_owned(),
         contact: match form.get_bool("roster-subscription") {
@@ -51,7 +51,7 @@ pub(super) async fn create(caller: Caller, filled: FilledForms) -> Result<Report
         days: Some(VALIDITY_DAYS),
         ..CreateInvitation::default()
     };
-    let links = caller.call(new).await?;
+    let links = caller.call(request).await?;
     Ok(report(links))
 }
 
@@ -59,7 +59,7 @@ pub(super) async fn create(caller: Caller, filled: FilledForms) -> Result<Report
 fn contact(caller: &Caller) -> Result<String, OpsError> {
     match &caller.actor {
         Actor::Account { jid, .. } if jid.domain() == caller.host => Ok(jid.to_string()),
-        _ => Err(OpsError::Field(text!(
+        _ => Err(OpsError::InvalidInput(text!(
             "you can add the new user as a contact only on your own host"
         ))),
     }

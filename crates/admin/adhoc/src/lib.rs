@@ -63,7 +63,7 @@ struct Caller {
     services: Arc<Services>,
     actor: Actor,
     /// Identifies the sender's XMPP session (see `Session::generation`).
-    session: u64,
+    session_generation: u64,
     /// JID the command was addressed to: a host or the sender's own account.
     target: Jid,
     /// Domainpart of the target JID.
@@ -99,7 +99,7 @@ impl Commands {
         }
 
         let address = session.address().ip();
-        let actor = services.administrator(&session.account.jid, address).await;
+        let actor = services.administrator_actor(&session.account.jid, address).await;
         // RFC 6120 §10.3.3: a stanza without `to` is handled on behalf of the sender's account.
         let target = request.stanza.to.clone().unwrap_or_else(|| session.account.jid.clone());
         // A delegated session logged in with a device password or an identity provider's token. Those credentials grant
@@ -116,7 +116,7 @@ impl Commands {
         Ok(Caller {
             services: services.clone(),
             actor,
-            session: session.generation,
+            session_generation: session.generation,
             host: target.domain().to_owned(),
             target,
         })
@@ -180,9 +180,9 @@ impl Feature for Commands {
         }
         let caller = self.caller(request).await;
         Some(if request.payload.is("query", ns::DISCO_ITEMS) {
-            list(node, &caller)
+            disco_items(node, &caller)
         } else {
-            caller.and_then(|caller| info(node, &caller))
+            caller.and_then(|caller| disco_info(node, &caller))
         })
     }
 
@@ -193,9 +193,9 @@ impl Feature for Commands {
 }
 
 /// Lists the commands the caller may run. Unauthorized senders get an empty list.
-fn list(node: &str, caller: &Result<Caller, StanzaError>) -> IqResult {
+fn disco_items(node: &str, caller: &Result<Caller, StanzaError>) -> IqResult {
     let items = match caller {
-        Ok(caller) if node == ns::COMMANDS => items(caller),
+        Ok(caller) if node == ns::COMMANDS => allowed_command_items(caller),
         Err(error) if error.condition != Condition::Forbidden => return Err(error.clone()),
         _ => Vec::new(),
     };
@@ -206,7 +206,7 @@ fn list(node: &str, caller: &Result<Caller, StanzaError>) -> IqResult {
     Ok(Some(items.to_element()))
 }
 
-fn info(node: &str, caller: &Caller) -> IqResult {
+fn disco_info(node: &str, caller: &Caller) -> IqResult {
     let info = match table::find(node) {
         Some(command) if command.needs.allows(caller.actor.role()) => command_info(command),
         Some(_) => return Err(Condition::Forbidden.into()),
@@ -231,7 +231,7 @@ fn automation_identity(kind: &str, name: Option<&str>) -> Identity {
     }
 }
 
-fn items(caller: &Caller) -> Vec<Item> {
+fn allowed_command_items(caller: &Caller) -> Vec<Item> {
     let allowed = table::COMMANDS
         .iter()
         .filter(|command| command.needs.allows(caller.actor.role()));
@@ -255,7 +255,7 @@ fn command_info(command: &Command) -> Info {
 /// Converts an error that aborts a command into a stanza error.
 fn to_stanza_error(error: &OpsError) -> StanzaError {
     let condition = match error {
-        OpsError::Denied { .. } | OpsError::AddressNotAllowed(_) | OpsError::SecondFactorRequired => {
+        OpsError::PermissionDenied { .. } | OpsError::AddressNotAllowed(_) | OpsError::SecondFactorRequired => {
             Condition::Forbidden
         }
         error if error.is_unavailable() => {

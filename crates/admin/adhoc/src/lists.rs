@@ -20,24 +20,24 @@ use super::{
 };
 
 /// Maximum list length. Also applies when the client requests no limit.
-pub(super) const LIST_MAX: u32 = 400;
+pub(super) const MAX_LIST_ITEMS: u32 = 400;
 
-type FilledForms = Vec<Form>;
+type SubmittedForms = Vec<Form>;
 
 /// Placeholder form builder for commands that take no input.
-pub(super) async fn no_form(_: Caller, _: FilledForms) -> Result<Form, OpsError> {
-    Err(OpsError::Field(text!("this command has no form")))
+pub(super) async fn no_form(_: Caller, _: SubmittedForms) -> Result<Form, OpsError> {
+    Err(OpsError::InvalidInput(text!("this command has no form")))
 }
 
-pub(super) async fn last_login_form(_: Caller, _: FilledForms) -> Result<Form, OpsError> {
+pub(super) async fn last_login_form(_: Caller, _: SubmittedForms) -> Result<Form, OpsError> {
     Ok(empty_form("Last login times").field(accounts_field("JIDs")))
 }
 
 /// Reports last login times (§4.9). The XEP defines the result for a single account; multiple accounts are returned as
 /// a table with the same fields.
-pub(super) async fn last_login(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
+pub(super) async fn last_login(caller: Caller, forms: SubmittedForms) -> Result<Report, OpsError> {
     let mut rows = Vec::new();
-    for jid in submitted_accounts(&filled)? {
+    for jid in submitted_accounts(&forms)? {
         let account = caller.call(ShowAccount { jid: jid.clone() }).await?;
         let time = account.last_login.map(datetime::format);
         rows.push((account.jid, time));
@@ -74,7 +74,7 @@ pub(super) async fn last_login(caller: Caller, filled: FilledForms) -> Result<Re
 }
 
 /// Counts the host's accounts (§4.13).
-pub(super) async fn registered_count(caller: Caller, _: FilledForms) -> Result<Report, OpsError> {
+pub(super) async fn registered_count(caller: Caller, _: SubmittedForms) -> Result<Report, OpsError> {
     let count = caller
         .call(CountAccounts {
             host: caller.host.clone(),
@@ -84,7 +84,7 @@ pub(super) async fn registered_count(caller: Caller, _: FilledForms) -> Result<R
 }
 
 /// Counts the host's locked accounts (§4.14).
-pub(super) async fn disabled_count(caller: Caller, _: FilledForms) -> Result<Report, OpsError> {
+pub(super) async fn disabled_count(caller: Caller, _: SubmittedForms) -> Result<Report, OpsError> {
     let count = caller
         .call(CountLockedAccounts {
             host: caller.host.clone(),
@@ -93,7 +93,7 @@ pub(super) async fn disabled_count(caller: Caller, _: FilledForms) -> Result<Rep
     Ok(count_report("disabledusersnum", "Locked users", count))
 }
 
-pub(super) async fn limit_form(_: Caller, _: FilledForms) -> Result<Form, OpsError> {
+pub(super) async fn limit_form(_: Caller, _: SubmittedForms) -> Result<Form, OpsError> {
     let limit = Field::new("max_items", FieldKind::ListSingle)
         .label("Maximum number of results")
         .value("25");
@@ -105,44 +105,44 @@ pub(super) async fn limit_form(_: Caller, _: FilledForms) -> Result<Form, OpsErr
 }
 
 /// Lists the host's accounts (§4.18).
-pub(super) async fn registered(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
+pub(super) async fn list_registered(caller: Caller, forms: SubmittedForms) -> Result<Report, OpsError> {
     let request = ListAccounts {
         host: Some(caller.host.clone()),
-        page: Page::first(max_items(&filled)?),
+        page: Page::first(max_items(&forms)?),
         ..ListAccounts::default()
     };
     let page = caller.call(request).await?;
-    let found = page.accounts.into_iter().map(|account| account.jid).collect();
+    let jids = page.accounts.into_iter().map(|account| account.jid).collect();
     Ok(jid_list_report(
         "registereduserjids",
         "Users",
-        found,
+        jids,
         page.next.is_some(),
     ))
 }
 
 /// Lists the host's locked accounts (§4.19).
-pub(super) async fn disabled(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
-    let max = max_items(&filled)?;
-    let mut found = caller
+pub(super) async fn list_disabled(caller: Caller, forms: SubmittedForms) -> Result<Report, OpsError> {
+    let max = max_items(&forms)?;
+    let mut jids = caller
         .call(ListLockedAccounts {
             host: caller.host.clone(),
             limit: max + 1,
         })
         .await?;
-    let has_more = truncate_page(&mut found, max).is_some();
-    Ok(jid_list_report("disableduserjids", "Locked users", found, has_more))
+    let has_more = truncate_page(&mut jids, max).is_some();
+    Ok(jid_list_report("disableduserjids", "Locked users", jids, has_more))
 }
 
 /// Parses the requested result limit.
-pub(super) fn max_items(filled: &[Form]) -> Result<u32, OpsError> {
-    match last_form(filled)?.get("max_items") {
-        None | Some("" | "none") => Ok(LIST_MAX),
+pub(super) fn max_items(forms: &[Form]) -> Result<u32, OpsError> {
+    match last_form(forms)?.get("max_items") {
+        None | Some("" | "none") => Ok(MAX_LIST_ITEMS),
         Some(text) => match text.parse() {
-            Ok(limit @ 1..=LIST_MAX) => Ok(limit),
-            _ => Err(OpsError::Field(text!(
+            Ok(limit @ 1..=MAX_LIST_ITEMS) => Ok(limit),
+            _ => Err(OpsError::InvalidInput(text!(
                 "the maximum number of results must be between 1 and {max}",
-                max = LIST_MAX
+                max = MAX_LIST_ITEMS
             ))),
         },
     }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use jiff::Timestamp;
 use ops::{
-    OpsError, PAGE_MAX,
+    MAX_PAGE_SIZE, OpsError,
     accounts::{CountContacts, ShowAccount},
     sessions::{FilterSessions, SessionFilter, SessionInfo},
     truncate_page,
@@ -22,9 +22,9 @@ use super::{
 };
 
 /// Maximum number of sessions to scan. On larger servers, the full counts are available in the admin console.
-const SESSIONS_MAX: usize = 10_000;
+const MAX_SESSIONS: usize = 10_000;
 
-type FilledForms = Vec<Form>;
+type SubmittedForms = Vec<Form>;
 
 /// Users with at least one session on the target host.
 #[derive(Default)]
@@ -37,29 +37,29 @@ struct OnlineUsers {
 
 /// Selects which online users a command includes.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum ActivityFilter {
     All,
     Active,
     Idle,
 }
 
-pub(super) async fn stats_form(_: Caller, _: FilledForms) -> Result<Form, OpsError> {
+pub(super) async fn stats_form(_: Caller, _: SubmittedForms) -> Result<Form, OpsError> {
     Ok(empty_form("User sessions").field(account_field("JID")))
 }
 
 /// Reports a user's statistics (§4.10), except logins per minute, which are not tracked.
-pub(super) async fn stats(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
-    let jid = submitted_account(&filled)?;
+pub(super) async fn stats(caller: Caller, forms: SubmittedForms) -> Result<Report, OpsError> {
+    let jid = submitted_account(&forms)?;
     let account = caller.call(ShowAccount { jid: jid.clone() }).await?.jid;
     let contacts = caller.call(CountContacts { jid: account.clone() }).await?;
     let filter = SessionFilter {
         text: format!("{account}/"),
-        limit: PAGE_MAX,
+        limit: MAX_PAGE_SIZE,
         ..SessionFilter::default()
     };
-    let found = caller.call(FilterSessions { node: None, filter }).await?;
-    let user_sessions = found.sessions.iter().map(|session| &session.info);
-    let user_sessions: Vec<&SessionInfo> = user_sessions.filter(|session| bare(session) == account).collect();
+    let page = caller.call(FilterSessions { node: None, filter }).await?;
+    let user_sessions = page.sessions.iter().map(|session| &session.info);
+    let user_sessions: Vec<&SessionInfo> = user_sessions.filter(|session| bare_jid(session) == account).collect();
 
     let now = Timestamp::now();
     let form = result_form()
@@ -89,61 +89,77 @@ pub(super) async fn stats(caller: Caller, filled: FilledForms) -> Result<Report,
                 .label("Incoming stanzas per second")
                 .value(format!(
                     "{:.1}",
-                    user_sessions.iter().map(|session| rate(session, now)).sum::<f64>()
+                    user_sessions
+                        .iter()
+                        .map(|session| stanza_rate(session, now))
+                        .sum::<f64>()
                 )),
         );
     Ok(Report {
-        notes: unreachable_notes(&found.silent, &found.node_names).collect(),
+        notes: unreachable_notes(&page.silent, &page.node_names).collect(),
         form: Some(form),
     })
 }
 
 /// Counts online users (§4.15).
-pub(super) async fn online_count(caller: Caller, _: FilledForms) -> Result<Report, OpsError> {
-    count(&caller, Kind::All, "onlineusersnum", "Online users").await
+pub(super) async fn online_count(caller: Caller, _: SubmittedForms) -> Result<Report, OpsError> {
+    count(&caller, ActivityFilter::All, "onlineusersnum", "Online users").await
 }
 
 /// Counts active users (§4.16).
-pub(super) async fn active_count(caller: Caller, _: FilledForms) -> Result<Report, OpsError> {
-    count(&caller, Kind::Active, "activeusersnum", "Active users").await
+pub(super) async fn active_count(caller: Caller, _: SubmittedForms) -> Result<Report, OpsError> {
+    count(&caller, ActivityFilter::Active, "activeusersnum", "Active users").await
 }
 
 /// Counts idle users (§4.17).
-pub(super) async fn idle_count(caller: Caller, _: FilledForms) -> Result<Report, OpsError> {
-    count(&caller, Kind::Idle, "idleusersnum", "Idle users").await
+pub(super) async fn idle_count(caller: Caller, _: SubmittedForms) -> Result<Report, OpsError> {
+    count(&caller, ActivityFilter::Idle, "idleusersnum", "Idle users").await
 }
 
 /// Lists online users (§4.20).
-pub(super) async fn online(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
-    list(&caller, &filled, Kind::All, "onlineuserjids", "Online users").await
+pub(super) async fn list_online(caller: Caller, forms: SubmittedForms) -> Result<Report, OpsError> {
+    list(&caller, &forms, ActivityFilter::All, "onlineuserjids", "Online users").await
 }
 
 /// Lists active users (§4.21).
-pub(super) async fn active(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
-    list(&caller, &filled, Kind::Active, "activeuserjids", "Active users").await
+pub(super) async fn list_active(caller: Caller, forms: SubmittedForms) -> Result<Report, OpsError> {
+    list(
+        &caller,
+        &forms,
+        ActivityFilter::Active,
+        "activeuserjids",
+        "Active users",
+    )
+    .await
 }
 
 /// Lists idle users (§4.22), under the same field name as active users.
-pub(super) async fn idle(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
-    list(&caller, &filled, Kind::Idle, "activeuserjids", "Idle users").await
+pub(super) async fn list_idle(caller: Caller, forms: SubmittedForms) -> Result<Report, OpsError> {
+    list(&caller, &forms, ActivityFilter::Idle, "activeuserjids", "Idle users").await
 }
 
-async fn count(caller: &Caller, kind: Kind, var: &str, label: &str) -> Result<Report, OpsError> {
+async fn count(caller: &Caller, activity: ActivityFilter, var: &str, label: &str) -> Result<Report, OpsError> {
     let OnlineUsers { users, notes } = online_users(caller).await?;
-    let users = users.iter().filter(|(_, is_active)| kind.includes(*is_active));
+    let users = users.iter().filter(|(_, is_active)| activity.includes(*is_active));
     Ok(Report {
         notes,
         ..count_report(var, label, users.count() as u64)
     })
 }
 
-async fn list(caller: &Caller, filled: &[Form], kind: Kind, var: &str, label: &str) -> Result<Report, OpsError> {
-    let limit = max_items(filled)?;
+async fn list(
+    caller: &Caller,
+    forms: &[Form],
+    activity: ActivityFilter,
+    var: &str,
+    label: &str,
+) -> Result<Report, OpsError> {
+    let limit = max_items(forms)?;
     let OnlineUsers { users, notes } = online_users(caller).await?;
-    let users = users.into_iter().filter(|(_, is_active)| kind.includes(*is_active));
-    let mut found: Vec<String> = users.map(|(jid, _)| jid).take(limit as usize + 1).collect();
-    let has_more = truncate_page(&mut found, limit).is_some();
-    let mut report = jid_list_report(var, label, found, has_more);
+    let users = users.into_iter().filter(|(_, is_active)| activity.includes(*is_active));
+    let mut jids: Vec<String> = users.map(|(jid, _)| jid).take(limit as usize + 1).collect();
+    let has_more = truncate_page(&mut jids, limit).is_some();
+    let mut report = jid_list_report(var, label, jids, has_more);
     report.notes.extend(notes);
     Ok(report)
 }
@@ -152,11 +168,11 @@ async fn online_users(caller: &Caller) -> Result<OnlineUsers, OpsError> {
     caller.actor.require_host(&caller.host)?;
     let mut filter = SessionFilter {
         host: Some(caller.host.clone()),
-        limit: PAGE_MAX,
+        limit: MAX_PAGE_SIZE,
         ..SessionFilter::default()
     };
-    let mut found = OnlineUsers::default();
-    let mut read = 0;
+    let mut users = OnlineUsers::default();
+    let mut scanned_count = 0;
     loop {
         let page = caller
             .call(FilterSessions {
@@ -164,23 +180,26 @@ async fn online_users(caller: &Caller) -> Result<OnlineUsers, OpsError> {
                 filter: filter.clone(),
             })
             .await?;
-        found.notes = unreachable_notes(&page.silent, &page.node_names).collect();
-        read += page.sessions.len();
+        users.notes = unreachable_notes(&page.silent, &page.node_names).collect();
+        scanned_count += page.sessions.len();
         for session in &page.sessions {
-            found.add(&session.info);
+            users.add(&session.info);
         }
 
         if page.next.is_none() {
-            return Ok(found);
+            return Ok(users);
         }
         match page.sessions.last() {
-            Some(last) if read < SESSIONS_MAX => filter.after.clone_from(&last.info.jid),
+            Some(last) if scanned_count < MAX_SESSIONS => filter.after.clone_from(&last.info.jid),
             Some(_) => {
-                let text = format!("Only the first {read} of {} sessions were included.", page.total);
-                found.notes.push(Note::error(text));
-                return Ok(found);
+                let text = format!(
+                    "Only the first {scanned_count} of {} sessions were included.",
+                    page.total
+                );
+                users.notes.push(Note::error(text));
+                return Ok(users);
             }
-            None => return Ok(found),
+            None => return Ok(users),
         }
     }
 }
@@ -188,7 +207,7 @@ async fn online_users(caller: &Caller) -> Result<OnlineUsers, OpsError> {
 impl OnlineUsers {
     /// Records a session. Sessions arrive sorted by JID, so each user's sessions are adjacent.
     fn add(&mut self, session: &SessionInfo) {
-        let jid = bare(session);
+        let jid = bare_jid(session);
         let is_active = is_active(session);
         match self.users.last_mut() {
             Some((last, was_active)) if last == jid => *was_active |= is_active,
@@ -197,7 +216,7 @@ impl OnlineUsers {
     }
 }
 
-impl Kind {
+impl ActivityFilter {
     fn includes(self, is_active: bool) -> bool {
         match self {
             Self::All => true,
@@ -213,7 +232,7 @@ fn is_active(session: &SessionInfo) -> bool {
     session.is_connected && !session.is_inactive && !is_away
 }
 
-fn bare(session: &SessionInfo) -> &str {
+fn bare_jid(session: &SessionInfo) -> &str {
     session.jid.split_once('/').map_or(&session.jid, |(bare, _)| bare)
 }
 
@@ -223,7 +242,7 @@ fn client_ip(session: &SessionInfo) -> String {
 }
 
 /// Returns the average number of stanzas per second received from the client since login.
-fn rate(session: &SessionInfo, now: Timestamp) -> f64 {
+fn stanza_rate(session: &SessionInfo, now: Timestamp) -> f64 {
     session.stanzas_in as f64 / now.duration_since(session.bound_at).as_secs_f64().max(1.0)
 }
 

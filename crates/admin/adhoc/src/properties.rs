@@ -10,8 +10,8 @@ use protocol::xep::data_forms::{Field, FieldKind, Form, FormKind};
 
 use super::{Caller, table::Report};
 
-pub(super) async fn next_form(caller: Caller, filled: Vec<Form>) -> Result<Form, OpsError> {
-    match filled.first() {
+pub(super) async fn next_form(caller: Caller, forms: Vec<Form>) -> Result<Form, OpsError> {
+    match forms.first() {
         None => name_form(&caller).await,
         Some(first) => value_form(&caller, first).await,
     }
@@ -26,10 +26,10 @@ async fn name_form(caller: &Caller) -> Result<Form, OpsError> {
     Ok(Form::new(FormKind::Form).title("Set a property").field(name_field))
 }
 
-async fn value_form(caller: &Caller, first: &Form) -> Result<Form, OpsError> {
+async fn value_form(caller: &Caller, first_form: &Form) -> Result<Form, OpsError> {
     let property = caller
         .call(ShowProperty {
-            name: name(first).to_owned(),
+            name: property_name(first_form).to_owned(),
         })
         .await?;
     let value = Field::new("value", FieldKind::TextSingle)
@@ -41,21 +41,21 @@ async fn value_form(caller: &Caller, first: &Form) -> Result<Form, OpsError> {
         .field(value))
 }
 
-pub(super) async fn set(caller: Caller, filled: Vec<Form>) -> Result<Report, OpsError> {
-    let (Some(first), Some(value)) = (filled.first(), filled.last().and_then(|form| form.get("value"))) else {
-        return Err(OpsError::Field(text!("enter a value")));
+pub(super) async fn set(caller: Caller, forms: Vec<Form>) -> Result<Report, OpsError> {
+    let (Some(first_form), Some(value)) = (forms.first(), forms.last().and_then(|form| form.get("value"))) else {
+        return Err(OpsError::InvalidInput(text!("enter a value")));
     };
-    let set = caller.call(SetProperty::new(name(first), value)).await?;
+    let property = caller.call(SetProperty::new(property_name(first_form), value)).await?;
     // If the user gave a deprecated name, append the notice that names its replacement.
-    let note = match first.get("name").and_then(|name| NameKind::Property.find(name)) {
-        Some(alias) => format!("{} {alias}.", confirmation(&set)),
-        None => confirmation(&set),
+    let note = match first_form.get("name").and_then(|name| NameKind::Property.find(name)) {
+        Some(alias) => format!("{} {alias}.", confirmation(&property)),
+        None => confirmation(&property),
     };
     Ok(Report::note(note))
 }
 
 /// Returns the submitted property name, replacing a deprecated name with the current one.
-fn name(form: &Form) -> &str {
+fn property_name(form: &Form) -> &str {
     NameKind::Property.current(form.get("name").unwrap_or_default())
 }
 

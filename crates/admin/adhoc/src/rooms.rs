@@ -17,9 +17,9 @@ use super::{
     table::Report,
 };
 
-type FilledForms = Vec<Form>;
+type SubmittedForms = Vec<Form>;
 
-pub(super) async fn create_form(_: Caller, _: FilledForms) -> Result<Form, OpsError> {
+pub(super) async fn create_form(_: Caller, _: SubmittedForms) -> Result<Form, OpsError> {
     let password = |var, label| Field::new(var, FieldKind::TextPrivate).label(label);
     Ok(empty_form("Create a chat room")
         .instruction("You will own the room and can change its settings later.")
@@ -37,15 +37,15 @@ pub(super) async fn create_form(_: Caller, _: FilledForms) -> Result<Form, OpsEr
         .field(password("password-verify", "Confirm password")))
 }
 
-pub(super) async fn create(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
-    let form = last_form(&filled)?;
+pub(super) async fn create(caller: Caller, forms: SubmittedForms) -> Result<Report, OpsError> {
+    let form = last_form(&forms)?;
     let domains = caller
         .call(ListRoomDomains {
             host: Some(caller.host.clone()),
         })
         .await?;
     let Some(domain) = domains.first() else {
-        return Err(OpsError::Field(text!(
+        return Err(OpsError::InvalidInput(text!(
             "{host} has no chat room service",
             host = caller.host
         )));
@@ -73,7 +73,7 @@ fn settings(form: &Form) -> Result<BTreeMap<String, Vec<String>>, OpsError> {
     Ok(settings.into_iter().filter_map(change).collect())
 }
 
-pub(super) async fn delete_form(_: Caller, _: FilledForms) -> Result<Form, OpsError> {
+pub(super) async fn delete_form(_: Caller, _: SubmittedForms) -> Result<Form, OpsError> {
     Ok(empty_form("Delete a chat room")
         .instruction("The room's messages and settings will also be deleted. This cannot be undone.")
         .field(Field::new("room", FieldKind::JidSingle).label("Room JID").required())
@@ -81,8 +81,8 @@ pub(super) async fn delete_form(_: Caller, _: FilledForms) -> Result<Form, OpsEr
         .field(Field::new("alternate", FieldKind::JidSingle).label("Replacement room JID")))
 }
 
-pub(super) async fn delete(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
-    let form = last_form(&filled)?;
+pub(super) async fn delete(caller: Caller, forms: SubmittedForms) -> Result<Report, OpsError> {
+    let form = last_form(&forms)?;
     let [room, reason, alternate] = ["room", "reason", "alternate"].map(|var| form.get(var).unwrap_or_default());
     caller
         .call(DestroyRoom {

@@ -2,7 +2,7 @@
 
 use i18n::text;
 use ops::{
-    OpsError, PAGE_MAX, Page,
+    MAX_PAGE_SIZE, OpsError, Page,
     accounts::{Contact, ContactPage, ListContacts},
 };
 use protocol::{
@@ -25,15 +25,15 @@ pub(super) async fn account_form(_: Caller, _: Vec<Form>) -> Result<Form, OpsErr
 
 /// Returns the roster embedded in the form, as the XEP specifies. Few clients render that element, so the roster is
 /// repeated in a text field.
-pub(super) async fn show(caller: Caller, filled: Vec<Form>) -> Result<Report, OpsError> {
-    let jids = submitted_accounts(&filled)?;
+pub(super) async fn show(caller: Caller, forms: Vec<Form>) -> Result<Report, OpsError> {
+    let jids = submitted_accounts(&forms)?;
     let [jid] = jids.as_slice() else {
-        return Err(OpsError::Field(text!("enter exactly one JID")));
+        return Err(OpsError::InvalidInput(text!("enter exactly one JID")));
     };
     let request = ListContacts {
         jid: jid.clone(),
         text: String::new(),
-        page: Page::first(PAGE_MAX),
+        page: Page::first(MAX_PAGE_SIZE),
     };
     let ContactPage { mut contacts, next } = caller.call(request).await?;
     contacts.retain(|contact| contact.is_listed);

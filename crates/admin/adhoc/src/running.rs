@@ -11,9 +11,9 @@ use parking_lot::Mutex;
 use protocol::{Jid, StanzaError, xep::commands, xep::data_forms::Form};
 
 /// Maximum number of in-progress commands, set far above normal administrative use.
-const COMMANDS_MAX: usize = 256;
+const MAX_COMMANDS: usize = 256;
 /// Maximum number of in-progress commands per client. Starting another evicts the client's oldest.
-const PER_CLIENT_MAX: usize = 4;
+const MAX_COMMANDS_PER_CLIENT: usize = 4;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// In-progress commands, keyed by XEP-0050 session ID.
@@ -29,10 +29,10 @@ pub(super) struct RunningCommand {
     /// XEP-0050 node that identifies the command.
     pub(super) node: &'static str,
     /// The forms submitted so far.
-    pub(super) filled: Vec<Form>,
+    pub(super) forms: Vec<Form>,
     /// Whether the current form is the 2FA prompt and no valid code has been submitted yet.
     pub(super) is_code_required: bool,
-    touched_at: Instant,
+    last_active_at: Instant,
 }
 
 impl RunningCommand {
@@ -40,16 +40,16 @@ impl RunningCommand {
         Self {
             client,
             node,
-            filled: Vec::new(),
+            forms: Vec::new(),
             is_code_required: false,
-            touched_at: Instant::now(),
+            last_active_at: Instant::now(),
         }
     }
 
     /// Returns whether any user may run this command. Such commands are evicted first, so that users cannot displace an
     /// administrator's command.
     fn is_unprivileged(&self) -> bool {
-        crate::table::find(self.node).is_some_and(|command| command.needs == ops::Needs::Account)
+        crate::table::find(self.node).is_some_and(|command| command.needs == ops::Permission::AnyAccount)
     }
 }
 
@@ -71,7 +71,7 @@ impl RunningCommands {
         let command = commands
             .remove(id)
             .ok_or_else(|| commands::bad_command_request("bad-sessionid"))?;
-        if now.duration_since(command.touched_at) > IDLE_TIMEOUT {
+        if now.duration_since(command.last_active_at) > IDLE_TIMEOUT {
             return Err(commands::expired());
         }
         Ok(command)
@@ -88,21 +88,21 @@ impl RunningCommands {
             let for_client = commands.iter().filter(|(_, other)| other.client == command.client);
             let oldest = for_client
                 .clone()
-                .min_by_key(|(_, other)| other.touched_at)
+                .min_by_key(|(_, other)| other.last_active_at)
                 .map(|(id, _)| id.clone());
             (for_client.count(), oldest)
         };
-        if let (PER_CLIENT_MAX.., Some(oldest)) = for_client(&commands) {
+        if let (MAX_COMMANDS_PER_CLIENT.., Some(oldest)) = for_client(&commands) {
             commands.remove(&oldest);
         }
 
-        if commands.len() >= COMMANDS_MAX {
-            commands.retain(|_, other| now.duration_since(other.touched_at) <= IDLE_TIMEOUT);
+        if commands.len() >= MAX_COMMANDS {
+            commands.retain(|_, other| now.duration_since(other.last_active_at) <= IDLE_TIMEOUT);
         }
-        if commands.len() >= COMMANDS_MAX
+        if commands.len() >= MAX_COMMANDS
             && let Some(oldest) = commands
                 .iter()
-                .min_by_key(|(_, other)| (!other.is_unprivileged(), other.touched_at))
+                .min_by_key(|(_, other)| (!other.is_unprivileged(), other.last_active_at))
                 .map(|(id, _)| id.clone())
         {
             commands.remove(&oldest);
@@ -111,7 +111,7 @@ impl RunningCommands {
         commands.insert(
             id,
             RunningCommand {
-                touched_at: now,
+                last_active_at: now,
                 ..command
             },
         );
@@ -165,14 +165,14 @@ mod tests {
     fn users_cannot_evict_administrator_command() {
         let running = RunningCommands::default();
         let now = Instant::now();
-        let chief = jid("chief@x/1");
+        let admin = jid("chief@x/1");
         let node = "urn:hearth:commands#set-property";
-        running.store_at("s".to_owned(), RunningCommand::new(chief.clone(), node), now);
-        for number in 0..2 * COMMANDS_MAX {
+        running.store_at("s".to_owned(), RunningCommand::new(admin.clone(), node), now);
+        for number in 0..2 * MAX_COMMANDS {
             let command = RunningCommand::new(jid(&format!("b{number}@x/1")), "urn:hearth:commands#held");
             running.store_at(number.to_string(), command, now + Duration::from_secs(1));
         }
-        assert!(running.take("s", &chief, node).is_ok());
+        assert!(running.take("s", &admin, node).is_ok());
     }
 
     #[test]
@@ -183,17 +183,17 @@ mod tests {
             let at = now + Duration::from_millis(number);
             running.store_at(number.to_string(), RunningCommand::new(jid("a@x/1"), "n"), at);
         }
-        assert_eq!(running.commands.lock().len(), PER_CLIENT_MAX);
+        assert_eq!(running.commands.lock().len(), MAX_COMMANDS_PER_CLIENT);
         assert!(running.take("9", &jid("a@x/1"), "n").is_ok());
-        for number in 0..2 * COMMANDS_MAX {
+        for number in 0..2 * MAX_COMMANDS {
             running.store_at(
                 number.to_string(),
                 RunningCommand::new(jid(&format!("b{number}@x/1")), "n"),
                 now,
             );
         }
-        assert_eq!(running.commands.lock().len(), COMMANDS_MAX);
-        running.remove_client(&jid(&format!("b{}@x/1", 2 * COMMANDS_MAX - 1)));
-        assert_eq!(running.commands.lock().len(), COMMANDS_MAX - 1);
+        assert_eq!(running.commands.lock().len(), MAX_COMMANDS);
+        running.remove_client(&jid(&format!("b{}@x/1", 2 * MAX_COMMANDS - 1)));
+        assert_eq!(running.commands.lock().len(), MAX_COMMANDS - 1);
     }
 }

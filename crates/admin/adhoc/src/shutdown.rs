@@ -19,16 +19,16 @@ use super::{
 /// Delay options listed in the XEP.
 const DELAYS_SECS: [u32; 7] = [30, 60, 90, 120, 180, 240, 300];
 
-type FilledForms = Vec<Form>;
+type SubmittedForms = Vec<Form>;
 
-pub(super) async fn restart_form(_: Caller, _: FilledForms) -> Result<Form, OpsError> {
+pub(super) async fn restart_form(_: Caller, _: SubmittedForms) -> Result<Form, OpsError> {
     Ok(form(
         "Restart the server",
         "This node first hands over its sessions to the other cluster nodes.",
     ))
 }
 
-pub(super) async fn stop_form(_: Caller, _: FilledForms) -> Result<Form, OpsError> {
+pub(super) async fn stop_form(_: Caller, _: SubmittedForms) -> Result<Form, OpsError> {
     Ok(form(
         "Stop the server",
         "This node first hands over its sessions to the other cluster nodes, which keep running.",
@@ -36,13 +36,13 @@ pub(super) async fn stop_form(_: Caller, _: FilledForms) -> Result<Form, OpsErro
 }
 
 /// Schedules a restart (§4.30).
-pub(super) async fn restart(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
-    schedule_shutdown(caller, &filled, AfterDrain::Restart).await
+pub(super) async fn restart(caller: Caller, forms: SubmittedForms) -> Result<Report, OpsError> {
+    schedule_shutdown(caller, &forms, AfterDrain::Restart).await
 }
 
 /// Schedules a shutdown (§4.31).
-pub(super) async fn stop(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
-    schedule_shutdown(caller, &filled, AfterDrain::Stop).await
+pub(super) async fn stop(caller: Caller, forms: SubmittedForms) -> Result<Report, OpsError> {
+    schedule_shutdown(caller, &forms, AfterDrain::Stop).await
 }
 
 fn form(title: &str, instruction: &str) -> Form {
@@ -58,12 +58,12 @@ fn form(title: &str, instruction: &str) -> Form {
         .field(Field::new("announcement", FieldKind::TextMulti).label("Announcement for users on this node"))
 }
 
-async fn schedule_shutdown(caller: Caller, filled: &[Form], then: AfterDrain) -> Result<Report, OpsError> {
-    let form = last_form(filled)?;
+async fn schedule_shutdown(caller: Caller, forms: &[Form], action: AfterDrain) -> Result<Report, OpsError> {
+    let form = last_form(forms)?;
     let secs = parse_delay(form)?;
     let node = local_node_id(&caller).await?;
     let body = multiline_text(form, "announcement");
-    let verb = match then {
+    let verb = match action {
         AfterDrain::Stop => "stops",
         AfterDrain::Restart => "restarts",
     };
@@ -75,25 +75,25 @@ async fn schedule_shutdown(caller: Caller, filled: &[Form], then: AfterDrain) ->
             text: body,
             ..Announce::default()
         };
-        let reached = caller.call(announcement).await?;
+        let delivery = caller.call(announcement).await?;
         report
             .notes
-            .extend(unreachable_notes(&reached.silent, &reached.node_names));
+            .extend(unreachable_notes(&delivery.silent, &delivery.node_names));
     }
 
     tokio::spawn(async move {
         tokio::time::sleep(Duration::from_secs(secs.into())).await;
-        if let Err(error) = shut_down(&caller, then).await {
+        if let Err(error) = shut_down(&caller, action).await {
             tracing::error!(%error, "administrator-requested shutdown failed");
         }
     });
     Ok(report)
 }
 
-async fn shut_down(caller: &Caller, then: AfterDrain) -> Result<(), OpsError> {
+async fn shut_down(caller: &Caller, action: AfterDrain) -> Result<(), OpsError> {
     // The node ID may have changed during the delay.
     let node = local_node_id(caller).await?.to_string();
-    match then {
+    match action {
         AfterDrain::Stop => caller.call(DrainNode { node }).await?,
         AfterDrain::Restart => caller.call(RestartNode { node }).await?,
     };
@@ -111,7 +111,7 @@ fn parse_delay(form: &Form) -> Result<u32, OpsError> {
         return Ok(DELAYS_SECS[0]);
     };
     let delay = text.parse::<u32>().ok().filter(|secs| DELAYS_SECS.contains(secs));
-    delay.ok_or_else(|| OpsError::Field(text!("choose one of the listed delays")))
+    delay.ok_or_else(|| OpsError::InvalidInput(text!("choose one of the listed delays")))
 }
 
 #[cfg(test)]
@@ -122,7 +122,7 @@ mod tests {
 
     #[test]
     fn only_listed_delays_are_accepted() {
-        let filled = |delay: &str| {
+        let parse_submitted = |delay: &str| {
             let field = Field::new("delay", FieldKind::ListSingle).value(delay);
             parse_delay(&Form::new(FormKind::Submit).field(field)).ok()
         };
@@ -134,7 +134,7 @@ mod tests {
             ("-30", None),
             ("soon", None),
         ] {
-            assert_eq!(filled(delay), secs, "{delay:?}");
+            assert_eq!(parse_submitted(delay), secs, "{delay:?}");
         }
     }
 }

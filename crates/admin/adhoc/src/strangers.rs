@@ -12,17 +12,17 @@ use protocol::xep::data_forms::{Field, FieldKind, Form, FormKind};
 
 use super::{Caller, fields::last_form, table::Report};
 
-type FilledForms = Vec<Form>;
+type SubmittedForms = Vec<Form>;
 
 /// Option value that selects the host's default policy.
 const HOST_DEFAULT: &str = "host";
 /// Option value that selects all senders. The space prevents a collision with a bare JID.
 const ALL_SENDERS: &str = "all senders";
 /// Messages shown in a form are truncated to this many characters.
-const SHOWN_CHARS_MAX: usize = 1_000;
+const MAX_SHOWN_CHARS: usize = 1_000;
 
-pub(super) async fn policy_form(caller: Caller, _: FilledForms) -> Result<Form, OpsError> {
-    let info = HeldInbox::own(&caller.services, &caller.actor)
+pub(super) async fn policy_form(caller: Caller, _: SubmittedForms) -> Result<Form, OpsError> {
+    let info = HeldInbox::for_actor(&caller.services, &caller.actor)
         .await?
         .strangers()
         .await?;
@@ -38,22 +38,22 @@ pub(super) async fn policy_form(caller: Caller, _: FilledForms) -> Result<Form, 
         .field(StrangerPolicy::ALL.into_iter().fold(field, add)))
 }
 
-pub(super) async fn set_policy(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
-    let policy = match last_form(&filled)?.get("policy").unwrap_or_default() {
+pub(super) async fn set_policy(caller: Caller, forms: SubmittedForms) -> Result<Report, OpsError> {
+    let policy = match last_form(&forms)?.get("policy").unwrap_or_default() {
         HOST_DEFAULT => None,
         name => Some(parse_stranger_policy(name)?),
     };
-    let held = HeldInbox::own(&caller.services, &caller.actor).await?;
-    held.set_policy(policy).await?;
+    let inbox = HeldInbox::for_actor(&caller.services, &caller.actor).await?;
+    inbox.set_policy(policy).await?;
     Ok(Report::note("Your choice has been saved."))
 }
 
 /// Prompts for a sender in the first step. The second step shows that sender's messages and prompts for an action.
-pub(super) async fn held_form(caller: Caller, filled: FilledForms) -> Result<Form, OpsError> {
-    let held = HeldInbox::own(&caller.services, &caller.actor).await?;
+pub(super) async fn held_form(caller: Caller, forms: SubmittedForms) -> Result<Form, OpsError> {
+    let inbox = HeldInbox::for_actor(&caller.services, &caller.actor).await?;
     let mut form = Form::new(FormKind::Form).title("Held messages");
-    if filled.is_empty() {
-        let senders = held.strangers().await?.senders;
+    if forms.is_empty() {
+        let senders = inbox.strangers().await?.senders;
         if senders.is_empty() {
             return Err(OpsError::Rejected(text!("you have no held messages")));
         }
@@ -64,8 +64,8 @@ pub(super) async fn held_form(caller: Caller, filled: FilledForms) -> Result<For
         return Ok(form.field(field.option("All senders (no preview)", ALL_SENDERS)));
     }
 
-    if let Some(sender) = sender(&filled) {
-        for message in held.read(sender).await? {
+    if let Some(sender) = selected_sender(&forms) {
+        for message in inbox.read(sender).await? {
             form = form.field(Field::fixed(&format_message(&message)));
         }
     }
@@ -79,27 +79,27 @@ pub(super) async fn held_form(caller: Caller, filled: FilledForms) -> Result<For
     Ok(form.field(field))
 }
 
-pub(super) async fn apply_action(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
-    let held = HeldInbox::own(&caller.services, &caller.actor).await?;
+pub(super) async fn apply_action(caller: Caller, forms: SubmittedForms) -> Result<Report, OpsError> {
+    let inbox = HeldInbox::for_actor(&caller.services, &caller.actor).await?;
     let messages = |count: u64| counted(count, "message", "messages");
-    Ok(Report::note(match last_form(&filled)?.get("action") {
+    Ok(Report::note(match last_form(&forms)?.get("action") {
         Some("keep") => "The messages are still held.".to_owned(),
-        Some("discard") => format!("Deleted: {}.", messages(held.discard(sender(&filled)).await?)),
+        Some("discard") => format!("Deleted: {}.", messages(inbox.discard(selected_sender(&forms)).await?)),
         Some("release") => {
-            let released = held.release(sender(&filled)).await?;
+            let released = inbox.release(selected_sender(&forms)).await?;
             let delivered = messages(released.delivered);
             match released.kept {
                 0 => format!("Delivered: {delivered}."),
-                kept => format!("Delivered: {delivered}. Still held: {kept}; try again later."),
+                still_held => format!("Delivered: {delivered}. Still held: {still_held}; try again later."),
             }
         }
-        _ => return Err(OpsError::Field(text!("choose what to do with the messages"))),
+        _ => return Err(OpsError::InvalidInput(text!("choose what to do with the messages"))),
     }))
 }
 
 /// Returns the sender selected in the first form, or `None` for all senders.
-fn sender(filled: &[Form]) -> Option<&str> {
-    let chosen = filled.first().and_then(|form| form.get("sender"));
+fn selected_sender(forms: &[Form]) -> Option<&str> {
+    let chosen = forms.first().and_then(|form| form.get("sender"));
     Some(chosen.unwrap_or_default()).filter(|sender| *sender != ALL_SENDERS)
 }
 
@@ -110,7 +110,7 @@ fn format_message(message: &HeldMessage) -> String {
         (None, Some(body)) => body.clone(),
         (None, None) => "No readable text".to_owned(),
     };
-    let shown: String = text.chars().take(SHOWN_CHARS_MAX).collect();
+    let shown: String = text.chars().take(MAX_SHOWN_CHARS).collect();
     let ellipsis = if shown.len() < text.len() { "…" } else { "" };
     let shown = shown.replace(char::is_control, " ");
     format!("{}: {shown}{ellipsis}", message.at.strftime("%F %T UTC"))

@@ -4,7 +4,7 @@ use std::pin::Pin;
 
 use i18n::counted;
 use ops::{
-    Needs, Operation, OpsError,
+    Operation, OpsError, Permission,
     abuse::BlockAll,
     access::GrantRole,
     accounts::{
@@ -23,7 +23,7 @@ use router::BoxFuture;
 
 use super::{
     Caller, accounts, administrators, announcements, domains,
-    fields::{accounts_form, report, submitted_accounts},
+    fields::{accounts_form, per_account_report, submitted_accounts},
     greetings, groups, invitations, lists, online, properties, rooms, roster, shutdown, strangers,
 };
 
@@ -33,7 +33,7 @@ pub(super) struct Command {
     /// Name shown to users.
     pub(super) name: &'static str,
     /// Required permission, taken from the underlying operation.
-    pub(super) needs: Needs,
+    pub(super) needs: Permission,
     /// Number of forms to fill in.
     pub(super) steps: usize,
     handler: Handler,
@@ -58,25 +58,25 @@ type AccountAction =
 
 impl Command {
     /// Returns the next form, given the submitted ones.
-    pub(super) async fn form(&self, caller: Caller, filled: Vec<Form>) -> Result<Form, OpsError> {
+    pub(super) async fn form(&self, caller: Caller, forms: Vec<Form>) -> Result<Form, OpsError> {
         match self.handler {
-            Handler::Custom { form, .. } => form(caller, filled).await,
+            Handler::Custom { form, .. } => form(caller, forms).await,
             Handler::EachAccount { instruction, .. } => Ok(accounts_form(self.name, instruction)),
         }
     }
 
     /// Runs the command with all submitted forms.
-    pub(super) async fn run(&self, caller: Caller, filled: Vec<Form>) -> Result<Report, OpsError> {
+    pub(super) async fn run(&self, caller: Caller, forms: Vec<Form>) -> Result<Report, OpsError> {
         let run = match self.handler {
-            Handler::Custom { run, .. } => return run(caller, filled).await,
+            Handler::Custom { run, .. } => return run(caller, forms).await,
             Handler::EachAccount { run, .. } => run,
         };
         let mut results = Vec::new();
-        for jid in submitted_accounts(&filled)? {
+        for jid in submitted_accounts(&forms)? {
             let result = run(&caller, &jid).await;
             results.push((jid, result));
         }
-        report(results)
+        per_account_report(results)
     }
 }
 
@@ -120,7 +120,7 @@ macro_rules! command {
         Command {
             node: $node,
             name: $name,
-            needs: $operation::NEEDS,
+            needs: $operation::PERMISSION,
             steps: $steps,
             handler: Handler::Custom {
                 form: |caller, filled| Box::pin($form(caller, filled)),
@@ -140,14 +140,14 @@ const fn each_account<O: Operation>(
     Command {
         node,
         name,
-        needs: O::NEEDS,
+        needs: O::PERMISSION,
         steps: 1,
         handler: Handler::EachAccount { instruction, run },
     }
 }
 
 /// Stream error text sent to a session that is being closed.
-const REASON: &str = "closed by an operator";
+const CLOSE_REASON: &str = "closed by an operator";
 
 /// All commands: XEP-0133 in section order, then Openfire's group and room commands, XEP-0401, and Hearth's own.
 #[rustfmt::skip]
@@ -165,7 +165,7 @@ pub(super) const COMMANDS: &[Command] = &[
     each_account::<CloseSessions>("http://jabber.org/protocol/admin#end-user-session", "End user sessions",
         "A full JID closes one session. A bare JID closes all of the user's sessions.",
         |caller, jid| Box::pin(async move {
-            let closed = caller.call(CloseSessions { jid: jid.to_owned(), reason: REASON.to_owned() }).await?.closed_sessions;
+            let closed = caller.call(CloseSessions { jid: jid.to_owned(), reason: CLOSE_REASON.to_owned() }).await?.closed_sessions;
             Ok(counted(closed, "session closed", "sessions closed"))
         })),
     command!("http://jabber.org/protocol/admin#change-user-password", "Change a user's password", SetPassword, 1, accounts::password_form, accounts::set_password),
@@ -179,11 +179,11 @@ pub(super) const COMMANDS: &[Command] = &[
     command!("http://jabber.org/protocol/admin#get-online-users-num", "Number of online users", FilterSessions, 0, lists::no_form, online::online_count),
     command!("http://jabber.org/protocol/admin#get-active-users-num", "Number of active users", FilterSessions, 0, lists::no_form, online::active_count),
     command!("http://jabber.org/protocol/admin#get-idle-users-num", "Number of idle users", FilterSessions, 0, lists::no_form, online::idle_count),
-    command!("http://jabber.org/protocol/admin#get-registered-users-list", "Users", ListAccounts, 1, lists::limit_form, lists::registered),
-    command!("http://jabber.org/protocol/admin#get-disabled-users-list", "Locked users", ListLockedAccounts, 1, lists::limit_form, lists::disabled),
-    command!("http://jabber.org/protocol/admin#get-online-users-list", "Online users", FilterSessions, 1, lists::limit_form, online::online),
-    command!("http://jabber.org/protocol/admin#get-active-users", "Active users", FilterSessions, 1, lists::limit_form, online::active),
-    command!("http://jabber.org/protocol/admin#get-idle-users", "Idle users", FilterSessions, 1, lists::limit_form, online::idle),
+    command!("http://jabber.org/protocol/admin#get-registered-users-list", "Users", ListAccounts, 1, lists::limit_form, lists::list_registered),
+    command!("http://jabber.org/protocol/admin#get-disabled-users-list", "Locked users", ListLockedAccounts, 1, lists::limit_form, lists::list_disabled),
+    command!("http://jabber.org/protocol/admin#get-online-users-list", "Online users", FilterSessions, 1, lists::limit_form, online::list_online),
+    command!("http://jabber.org/protocol/admin#get-active-users", "Active users", FilterSessions, 1, lists::limit_form, online::list_active),
+    command!("http://jabber.org/protocol/admin#get-idle-users", "Idle users", FilterSessions, 1, lists::limit_form, online::list_idle),
     command!("http://jabber.org/protocol/admin#announce", "Send an announcement", Announce, 1, announcements::form, announcements::send),
     command!("http://jabber.org/protocol/admin#set-motd", "Set the message of the day", SetProperty, 1, greetings::new_motd_form, greetings::set_motd),
     command!("http://jabber.org/protocol/admin#edit-motd", "Change the message of the day", SetProperty, 1, greetings::edit_motd_form, greetings::set_motd),

@@ -9,16 +9,16 @@ use std::{
 };
 
 use logins::{LoginError, Logins};
-use ops::{Needs, OpsError, Role};
+use ops::{OpsError, Permission, Role};
 use parking_lot::Mutex;
 use protocol::xep::data_forms::{Field, FieldKind, Form};
 
 use super::{Caller, table::Command};
 
 /// Form field for the 2FA code. Not part of XEP-0133.
-const CODE: &str = "code";
+const CODE_FIELD: &str = "code";
 /// Maximum number of verified sessions. At the limit, the oldest is evicted and must enter a code again.
-const SESSIONS_MAX: usize = 1_000;
+const MAX_SESSIONS: usize = 1_000;
 
 /// Records when each XMPP session last passed 2FA. Sessions are identified by `Session::generation`.
 #[derive(Default)]
@@ -31,11 +31,14 @@ impl VerifiedSessions {
     /// Fails if 2FA is mandatory and the administrator has not enrolled, or on a database error.
     pub(super) async fn is_code_required(&self, caller: &Caller, command: &Command) -> Result<bool, OpsError> {
         // Regular users have no console login and therefore no second factor.
-        if matches!(command.needs, Needs::Account) || matches!(caller.actor.role(), Role::GroupAdmin | Role::User) {
+        if matches!(command.needs, Permission::AnyAccount)
+            || matches!(caller.actor.role(), Role::GroupAdmin | Role::User)
+        {
             return Ok(false);
         }
         let logins = caller.services.subsystem::<Logins>();
-        Ok(logins.needs_code(&caller.actor).await? && !self.is_fresh(caller.session, logins.reauth_interval()))
+        Ok(logins.needs_code(&caller.actor).await?
+            && !self.is_fresh(caller.session_generation, logins.reauth_interval()))
     }
 
     /// Verifies the submitted code and marks the session as verified.
@@ -43,13 +46,13 @@ impl VerifiedSessions {
     /// # Errors
     /// Fails if the code is incorrect or there have been too many attempts.
     pub(super) async fn check(&self, caller: &Caller, form: &Form) -> Result<(), LoginError> {
-        let code = form.get(CODE).unwrap_or_default();
+        let code = form.get(CODE_FIELD).unwrap_or_default();
         caller
             .services
             .subsystem::<Logins>()
             .confirm_code(&caller.actor, code)
             .await?;
-        self.add(caller.session, Instant::now());
+        self.add(caller.session_generation, Instant::now());
         Ok(())
     }
 
@@ -65,7 +68,7 @@ impl VerifiedSessions {
 
     fn add(&self, session: u64, now: Instant) {
         let mut sessions = self.0.lock();
-        if sessions.len() >= SESSIONS_MAX
+        if sessions.len() >= MAX_SESSIONS
             && let Some(oldest) = sessions.iter().min_by_key(|(_, at)| **at).map(|(session, _)| *session)
         {
             sessions.remove(&oldest);
@@ -77,11 +80,11 @@ impl VerifiedSessions {
 /// Returns whether the form contains no fields other than the code and `FORM_TYPE`.
 pub(super) fn has_only_code(form: &Form) -> bool {
     let mut names = form.fields.iter().filter_map(|field| field.var.as_deref());
-    names.all(|name| name == CODE || name == "FORM_TYPE")
+    names.all(|name| name == CODE_FIELD || name == "FORM_TYPE")
 }
 
 pub(super) fn code_field() -> Field {
-    Field::new(CODE, FieldKind::TextSingle)
+    Field::new(CODE_FIELD, FieldKind::TextSingle)
         .label("Authenticator app code or recovery code")
         .required()
 }
@@ -103,10 +106,10 @@ mod tests {
         );
         verified.remove(1);
         assert!(!verified.is_fresh(1, hour));
-        for session in 0..=SESSIONS_MAX as u64 {
+        for session in 0..=MAX_SESSIONS as u64 {
             verified.add(session, now + Duration::from_millis(session));
         }
-        assert_eq!(verified.0.lock().len(), SESSIONS_MAX);
+        assert_eq!(verified.0.lock().len(), MAX_SESSIONS);
         assert!(!verified.is_fresh(0, hour) && verified.is_fresh(1, hour));
     }
 }

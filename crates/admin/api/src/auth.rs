@@ -38,21 +38,21 @@ async fn authenticate(State(api): State<Api>, request: Request, next: Next) -> R
     let Some(client) = middleware::client_ip(&request) else {
         return Problem::new(StatusCode::FORBIDDEN, "The client's IP address is unknown.").into_response();
     };
-    let Some(token) = bearer(request.headers()) else {
+    let Some(token) = bearer_token(request.headers()) else {
         return unauthorized(
             HeaderValue::from_static("Bearer realm=\"hearth\""),
             "A token is required: Authorization: Bearer …",
         );
     };
 
-    match api.services.token_actor(token, client).await {
+    match api.services.authenticate_token(token, client).await {
         Ok(actor) => run(&api, actor, request, next).await,
         Err(error @ TokenError::Invalid) => {
             let challenge = HeaderValue::from_static("Bearer realm=\"hearth\", error=\"invalid_token\"");
-            unauthorized(challenge, &sentence(&error.to_string()))
+            unauthorized(challenge, &to_sentence(&error.to_string()))
         }
         Err(error @ TokenError::TooManyAttempts) => {
-            let problem = Problem::new(StatusCode::TOO_MANY_REQUESTS, &sentence(&error.to_string()));
+            let problem = Problem::new(StatusCode::TOO_MANY_REQUESTS, &to_sentence(&error.to_string()));
             ([(RETRY_AFTER, BLOCKED_RETRY_SECS)], problem).into_response()
         }
         Err(TokenError::Denied(denial)) => {
@@ -61,7 +61,7 @@ async fn authenticate(State(api): State<Api>, request: Request, next: Next) -> R
             } else {
                 StatusCode::FORBIDDEN
             };
-            Problem::new(status, &sentence(denial.to_string().trim_end_matches('.'))).into_response()
+            Problem::new(status, &to_sentence(denial.to_string().trim_end_matches('.'))).into_response()
         }
         Err(TokenError::Failed(error)) => Problem::from(error).into_response(),
     }
@@ -69,7 +69,7 @@ async fn authenticate(State(api): State<Api>, request: Request, next: Next) -> R
 
 /// Extracts the bearer token (RFC 6750 §2.1). Returns `None` if there are multiple `Authorization` headers, because a
 /// proxy may have checked a different one.
-fn bearer(headers: &HeaderMap) -> Option<&str> {
+fn bearer_token(headers: &HeaderMap) -> Option<&str> {
     let mut values = headers.get_all(AUTHORIZATION).iter();
     let (value, None) = (values.next()?.to_str().ok()?, values.next()) else {
         return None;
@@ -91,17 +91,17 @@ async fn run(api: &Api, actor: Actor, mut request: Request, next: Next) -> Respo
     }
 
     let (parts, body) = request.into_parts();
-    let limit = api.scope.body_bytes_max();
+    let limit = api.scope.max_body_bytes();
     let Ok(body) = to_bytes(body, limit).await else {
         let detail = format!("The request body is incomplete or exceeds {limit} bytes. No changes were made.");
         return Problem::new(StatusCode::PAYLOAD_TOO_LARGE, &detail).into_response();
     };
     let request = Request::from_parts(parts, Body::from(body));
-    run_change(&api.changes, async move { next.run(request).await }).await
+    run_mutation(&api.changes, async move { next.run(request).await }).await
 }
 
 /// Runs a mutation in its own task so that it completes and is audited even if the client disconnects.
-pub(crate) async fn run_change(
+pub(crate) async fn run_mutation(
     changes: &TaskTracker,
     change: impl Future<Output = Response> + Send + 'static,
 ) -> Response {
@@ -110,7 +110,7 @@ pub(crate) async fn run_change(
 }
 
 /// Capitalizes an error message and appends a period.
-fn sentence(clause: &str) -> String {
+fn to_sentence(clause: &str) -> String {
     let mut characters = clause.chars();
     let first = characters.next().map(|first| first.to_uppercase().to_string());
     format!("{}{}.", first.unwrap_or_default(), characters.as_str())
@@ -129,7 +129,7 @@ mod tests {
         for value in values {
             headers.append(AUTHORIZATION, HeaderValue::from_static(value));
         }
-        assert_eq!(bearer(&headers), expected, "{values:?}");
+        assert_eq!(bearer_token(&headers), expected, "{values:?}");
     }
 
     #[test]
@@ -152,7 +152,7 @@ mod tests {
             end.notified().await;
             StatusCode::NO_CONTENT.into_response()
         };
-        let request = timeout(Duration::ZERO, run_change(&changes, change)).await;
+        let request = timeout(Duration::ZERO, run_mutation(&changes, change)).await;
         assert!(request.is_err(), "the client disconnects first");
         assert_eq!(changes.len(), 1);
         may_end.notify_one();

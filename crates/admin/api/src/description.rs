@@ -2,7 +2,7 @@
 
 use ops::{
     Success,
-    integrations::{Event, HookAnswer, HookQuestion},
+    integrations::{Event, HookRequest, HookResponse},
 };
 use serde_json::{Map, Value, json};
 use utoipa::PartialSchema as _;
@@ -21,11 +21,11 @@ const ABOUT: &str = "Programmatic access to the features of the admin console. E
 
 /// Builds the OpenAPI document for all endpoints.
 #[must_use]
-pub fn description() -> Value {
+pub fn openapi_document() -> Value {
     let mut endpoints = Endpoints::new();
     endpoints.add_schema::<Event>();
-    endpoints.add_schema::<HookQuestion>();
-    endpoints.add_schema::<HookAnswer>();
+    endpoints.add_schema::<HookRequest>();
+    endpoints.add_schema::<HookResponse>();
     let mut schemas: Map<String, Value> = endpoints
         .schemas
         .into_iter()
@@ -43,7 +43,7 @@ pub fn description() -> Value {
     // Drop unreferenced schemas, such as types that are only flattened into requests.
     let webhooks = outgoing_requests();
     let text = json!([paths, schemas, webhooks]).to_string();
-    schemas.retain(|name, _| text.contains(&reference(name)["$ref"].to_string()));
+    schemas.retain(|name, _| text.contains(&schema_ref(name)["$ref"].to_string()));
 
     json!({
         "openapi": "3.1.0",
@@ -71,17 +71,17 @@ fn outgoing_requests() -> Value {
             "responses": responses,
         } })
     };
-    let events = json!({ "type": "array", "items": reference("Event") });
+    let events = json!({ "type": "array", "items": schema_ref("Event") });
     let batch = json!({ "type": "object", "required": ["events"], "properties": { "events": events } });
     let event_responses =
         json!({ "2XX": { "description": "The events were received. Any other status causes a retry." } });
     let hook_responses = json!({
-        "200": { "description": "The decision.", "content": content(reference("HookAnswer")) },
+        "200": { "description": "The decision.", "content": content(schema_ref("HookAnswer")) },
         "204": { "description": "The action is allowed." },
     });
     json!({
-        "events": post("webhook", "Events delivered to a webhook.", json!({ "oneOf": [batch, reference("Event")] }), event_responses),
-        "question": post("hook", "A decision request sent to a policy hook.", reference("HookQuestion"), hook_responses),
+        "events": post("webhook", "Events delivered to a webhook.", json!({ "oneOf": [batch, schema_ref("Event")] }), event_responses),
+        "question": post("hook", "A decision request sent to a policy hook.", schema_ref("HookQuestion"), hook_responses),
     })
 }
 
@@ -111,26 +111,26 @@ fn operation(method: &str, endpoint: &Endpoint) -> Value {
         operation["parameters"] = parameters.into();
     }
 
-    let local = if route.is_local && !details.contains(ONLY_LOCAL) {
-        format!("{ONLY_LOCAL}. ")
+    let local_notice = if route.is_local && !details.contains(LOCAL_ONLY_NOTICE) {
+        format!("{LOCAL_ONLY_NOTICE}. ")
     } else {
         String::new()
     };
     if route.is_local || !details.is_empty() {
-        operation["description"] = format!("{local}{details}").trim().into();
+        operation["description"] = format!("{local_notice}{details}").trim().into();
     }
     if !endpoint.effects.is_empty() {
         operation["x-effects"] = json!(endpoint.effects);
     }
     if let Some(body) = route.body {
-        let content = json!({ "application/json": { "schema": reference(body.schema) } });
+        let content = json!({ "application/json": { "schema": schema_ref(body.schema) } });
         operation["requestBody"] = json!({ "content": content, "required": !body.is_optional });
     }
     operation
 }
 
 /// Notice prepended to the description of a local-only operation, unless its doc comment already contains this text.
-const ONLY_LOCAL: &str = "Available only from the local command line";
+const LOCAL_ONLY_NOTICE: &str = "Available only from the local command line";
 
 /// Derives an ID such as `get_accounts_jid` from the route. OpenAPI requires unique IDs, and operation names are not
 /// unique.
@@ -143,7 +143,7 @@ fn operation_id(method: &str, path: &str) -> String {
 fn parameter(field: &Field, location: &str) -> Value {
     let mut schema = field.schema.clone();
     // An optional parameter is omitted rather than null.
-    if let Some(kind) = field.kind() {
+    if let Some(kind) = field.json_type() {
         schema["type"] = kind.into();
     }
     let mut description = take_description(&mut schema);
@@ -189,7 +189,7 @@ fn body_schema(endpoint: &Endpoint) -> Option<(String, Value)> {
 
 fn responses(endpoint: &Endpoint) -> Value {
     let response = |description: &str, media_type: &str, schema: Value| json!({ "description": description, "content": { media_type: { "schema": schema } } });
-    let mut responses = json!({ "default": response("Describes the error and how to resolve it.", problem::MEDIA_TYPE, reference("Problem")) });
+    let mut responses = json!({ "default": response("Describes the error and how to resolve it.", problem::MEDIA_TYPE, schema_ref("Problem")) });
     let statuses: &[&str] = match (&endpoint.content, endpoint.route.success) {
         (Content::None, _) => &["204"],
         (_, Success::Done) => &["200"],
@@ -200,14 +200,14 @@ fn responses(endpoint: &Endpoint) -> Value {
     for status in statuses {
         responses[status] = match &endpoint.content {
             Content::None => json!({ "description": "" }),
-            Content::Json(name) => response("", "application/json", reference(name)),
+            Content::Json(name) => response("", "application/json", schema_ref(name)),
             Content::File(media_type) => response("", media_type, json!({ "type": "string" })),
         };
     }
     responses
 }
 
-fn reference(name: &str) -> Value {
+fn schema_ref(name: &str) -> Value {
     json!({ "$ref": format!("#/components/schemas/{name}") })
 }
 
@@ -219,9 +219,9 @@ mod tests {
 
     #[test]
     fn operations_have_unique_routes_and_documentation() {
-        let api = description();
+        let api = openapi_document();
         let mut ids = HashSet::new();
-        for endpoint in crate::table() {
+        for endpoint in crate::all_endpoints() {
             let path = endpoint.route.path;
             let operation = &api["paths"][path][endpoint.route.method.name().to_lowercase()];
             assert!(path.starts_with('/'), "declared operation has no route: {operation}");
@@ -246,15 +246,15 @@ mod tests {
 
     #[test]
     fn bodies_with_same_name_share_schema() {
-        let api = description();
-        for (name, schema) in crate::table().iter().filter_map(body_schema) {
+        let api = openapi_document();
+        for (name, schema) in crate::all_endpoints().iter().filter_map(body_schema) {
             assert_eq!(api["components"]["schemas"][&name], schema, "{name}");
         }
     }
 
     #[test]
     fn schema_references_resolve() {
-        let json = description();
+        let json = openapi_document();
         let text = json.to_string();
         for reference in text.split("\"#/components/schemas/").skip(1) {
             let name = reference.split('"').next().unwrap_or_default();

@@ -11,7 +11,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures_util::future::BoxFuture;
-use ops::{Actor, Download, Effect, JsonOperation, Needs, Operation, Route, Services, Success, Table};
+use ops::{Actor, Download, Effect, JsonOperation, Operation, OperationTable, Permission, Route, Services, Success};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use utoipa::{
@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// Adds every operation that has a route to `table`. The REST API and the CLI are both generated from this list.
-pub fn declare(table: &mut impl Table) {
+pub fn declare(table: &mut impl OperationTable) {
     ops::declare(table);
     import::declare(table);
     backup::operations::declare(table);
@@ -39,7 +39,7 @@ pub struct Endpoint {
     /// Method and path.
     pub route: Route,
     /// Permission required to call the endpoint.
-    pub needs: Needs,
+    pub needs: Permission,
     /// Side effects that the operation declares, published as `x-effects` in the OpenAPI document.
     pub(crate) effects: &'static [Effect],
     pub(crate) request: RequestSchema,
@@ -76,22 +76,22 @@ impl Endpoints {
 
     /// Registers the schema for `T` and all types it references.
     pub(crate) fn add_schema<T: ToSchema>(&mut self) {
-        let schema = self.schema_of::<T>();
+        let schema = self.register_dependencies::<T>();
         self.schemas.insert(T::name().into_owned(), schema);
     }
 
     /// Registers the schemas that `T` references, and returns the schema for `T` itself.
-    fn schema_of<T: ToSchema>(&mut self) -> RefOr<Schema> {
-        let mut contained = Vec::new();
-        T::schemas(&mut contained);
-        self.schemas.extend(contained);
+    fn register_dependencies<T: ToSchema>(&mut self) -> RefOr<Schema> {
+        let mut dependencies = Vec::new();
+        T::schemas(&mut dependencies);
+        self.schemas.extend(dependencies);
         T::schema()
     }
 }
 
-impl Table for Endpoints {
+impl OperationTable for Endpoints {
     fn add<O: JsonOperation>(&mut self) {
-        let request = self.schema_of::<O>();
+        let request = self.register_dependencies::<O>();
         let name = O::Output::name().into_owned();
         let content = if is_empty::<O::Output>() {
             Content::None
@@ -101,7 +101,7 @@ impl Table for Endpoints {
         };
         self.all.push(Endpoint {
             route: O::ROUTE,
-            needs: O::NEEDS,
+            needs: O::PERMISSION,
             effects: O::EFFECTS,
             request: RequestSchema::new(&request, &self.schemas),
             content,
@@ -115,10 +115,10 @@ impl Table for Endpoints {
     where
         O: Operation<Output = Download> + DeserializeOwned + ToSchema,
     {
-        let request = self.schema_of::<O>();
+        let request = self.register_dependencies::<O>();
         self.all.push(Endpoint {
             route: O::ROUTE,
-            needs: O::NEEDS,
+            needs: O::PERMISSION,
             effects: O::EFFECTS,
             request: RequestSchema::new(&request, &self.schemas),
             content: Content::File(media_type),

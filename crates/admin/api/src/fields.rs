@@ -53,14 +53,14 @@ impl RequestSchema {
 
 impl Field {
     /// Returns the JSON type, such as `integer`. For a nullable field, this is the non-null type.
-    pub(crate) fn kind(&self) -> Option<&str> {
+    pub(crate) fn json_type(&self) -> Option<&str> {
         let kind = &self.schema["type"];
         kind.as_str().or_else(|| kind[0].as_str())
     }
 
     /// Parses a path or query parameter according to the field's type.
     pub(crate) fn parse(&self, text: &str) -> Result<Value, String> {
-        let parsed = match (self.kind(), self.schema["format"].as_str()) {
+        let parsed = match (self.json_type(), self.schema["format"].as_str()) {
             (Some("boolean"), _) => return text.parse::<bool>().map(Value::from).map_err(|error| error.to_string()),
             (Some("integer"), Some("int32")) => text.parse::<u32>().map(Value::from),
             (Some("integer"), _) => text.parse::<u64>().map(Value::from),

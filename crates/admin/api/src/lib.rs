@@ -37,19 +37,19 @@ use ops::Services;
 use tokio_util::task::TaskTracker;
 
 pub use aliases::DEPRECATION_NOTICE;
-pub use description::description;
+pub use description::openapi_document;
 pub use endpoint::{Endpoint, declare};
 pub use local::LocalApi;
 pub use problem::Problem;
 pub use room_webhooks::room_webhook_router;
-pub use routes::{PUBLIC, table};
+pub use routes::{OPENAPI_PATH, all_endpoints};
 pub use url::{encode_query, expand_path};
 
 /// Determines which clients a listener accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ListenerScope {
     /// Local clients only, because tokens must not cross the network without TLS.
-    ThisMachine,
+    Loopback,
     /// Clients on any machine.
     Anywhere,
     /// Local OS users who already have write access to the server's files. No token is needed: the caller of
@@ -60,9 +60,9 @@ pub enum ListenerScope {
 impl ListenerScope {
     /// Returns the request body limit in bytes. The network limit fits the longest property value with every character
     /// escaped. The control socket limit fits the largest importable document.
-    pub(crate) fn body_bytes_max(self) -> usize {
+    pub(crate) fn max_body_bytes(self) -> usize {
         match self {
-            Self::ThisMachine | Self::Anywhere => 256 * 1024,
+            Self::Loopback | Self::Anywhere => 256 * 1024,
             Self::ControlSocket => 80 * 1024 * 1024,
         }
     }
@@ -73,7 +73,7 @@ impl ListenerScope {
     /// work in-process.
     pub(crate) fn request_timeout(self) -> Duration {
         match self {
-            Self::ThisMachine | Self::Anywhere => Duration::from_secs(20),
+            Self::Loopback | Self::Anywhere => Duration::from_secs(20),
             Self::ControlSocket => Duration::MAX,
         }
     }

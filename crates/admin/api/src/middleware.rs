@@ -63,7 +63,7 @@ fn check_request(api: &Api, request: &Request) -> Option<Problem> {
 
     let peer = request.extensions().get::<ConnectInfo<SocketAddr>>();
     let is_local = peer.is_some_and(|ConnectInfo(peer)| peer.ip().to_canonical().is_loopback());
-    (api.scope == ListenerScope::ThisMachine && !is_local).then(|| {
+    (api.scope == ListenerScope::Loopback && !is_local).then(|| {
         Problem::new(
             StatusCode::FORBIDDEN,
             "Without TLS, the API accepts only clients on the same machine. Use the HTTPS listener \

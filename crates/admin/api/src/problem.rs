@@ -96,12 +96,14 @@ impl From<OpsError> for Problem {
     fn from(error: OpsError) -> Self {
         let detail = error.to_string();
         let (problem, field) = match &error {
-            OpsError::Invalid { field, .. } => (
+            OpsError::InvalidField { field, .. } => (
                 Self::new(StatusCode::UNPROCESSABLE_ENTITY, &detail),
                 (*field).to_owned(),
             ),
-            OpsError::Malformed { field, .. } => (Self::new(StatusCode::BAD_REQUEST, &detail), (*field).to_owned()),
-            OpsError::Values(invalid) => {
+            OpsError::MalformedField { field, .. } => {
+                (Self::new(StatusCode::BAD_REQUEST, &detail), (*field).to_owned())
+            }
+            OpsError::InvalidProperties(invalid) => {
                 let field = match invalid.keys().next() {
                     Some(name) if invalid.len() == 1 => format!("values.{name}"),
                     _ => "values".to_owned(),
@@ -110,9 +112,9 @@ impl From<OpsError> for Problem {
             }
             OpsError::Certificate(rejection) => {
                 let status = StatusCode::UNPROCESSABLE_ENTITY;
-                let why = rejection.why.to_string();
+                let reason = rejection.why.to_string();
                 (
-                    Self::with_type("bad-certificate", status, &why),
+                    Self::with_type("bad-certificate", status, &reason),
                     rejection.field.clone(),
                 )
             }
@@ -136,11 +138,11 @@ impl From<OpsError> for Problem {
 fn classify(error: &OpsError) -> (&'static str, StatusCode, Option<&'static str>) {
     use StatusCode as Status;
     match error {
-        OpsError::Denied { .. } => ("denied", Status::FORBIDDEN, None),
+        OpsError::PermissionDenied { .. } => ("denied", Status::FORBIDDEN, None),
         OpsError::InvalidAccountJid(_) => ("no-account-address", Status::UNPROCESSABLE_ENTITY, Some("jid")),
         OpsError::NoHost { .. } => ("no-host", Status::NOT_FOUND, None),
         OpsError::NoAccount(_) => ("no-account", Status::NOT_FOUND, Some("jid")),
-        OpsError::NoAdministrator(_) => ("no-administrator", Status::NOT_FOUND, Some("jid")),
+        OpsError::NotAdministrator(_) => ("no-administrator", Status::NOT_FOUND, Some("jid")),
         OpsError::NoProperty { .. } => ("no-property", Status::NOT_FOUND, Some("name")),
         OpsError::NoNode(_) => ("no-node", Status::NOT_FOUND, Some("node")),
         OpsError::NoSession(_) => ("no-session", Status::NOT_FOUND, Some("jid")),
@@ -148,15 +150,15 @@ fn classify(error: &OpsError) -> (&'static str, StatusCode, Option<&'static str>
         OpsError::NoIntegration(_) => ("no-integration", Status::NOT_FOUND, Some("name")),
         OpsError::NoScope(_) => ("no-scope", Status::FORBIDDEN, None),
         OpsError::EventsExpired(_) => ("events-expired", Status::GONE, Some("after")),
-        OpsError::NotSent(_) => ("not-sent", Status::UNPROCESSABLE_ENTITY, None),
-        OpsError::InDoubt => ("in-doubt", Status::GATEWAY_TIMEOUT, None),
+        OpsError::MessageNotSent(_) => ("not-sent", Status::UNPROCESSABLE_ENTITY, None),
+        OpsError::SendOutcomeUnknown => ("in-doubt", Status::GATEWAY_TIMEOUT, None),
         OpsError::TryLater(_) => ("try-later", Status::SERVICE_UNAVAILABLE, None),
         OpsError::RateLimited => ("too-fast", Status::TOO_MANY_REQUESTS, None),
         OpsError::NoRoom(_) => ("no-room", Status::NOT_FOUND, Some("room")),
         OpsError::InvalidRoomJid(_) => ("no-room-address", Status::UNPROCESSABLE_ENTITY, Some("room")),
         OpsError::RoomExists(_) => ("room-exists", Status::CONFLICT, Some("jid")),
         OpsError::NoGroup(_) => ("no-group", Status::NOT_FOUND, Some("group")),
-        OpsError::NoMember(_) => ("no-member", Status::NOT_FOUND, Some("jid")),
+        OpsError::NotMember(_) => ("no-member", Status::NOT_FOUND, Some("jid")),
         OpsError::NoInvitation => ("no-invitation", Status::NOT_FOUND, Some("id")),
         OpsError::NoFile => ("no-file", Status::NOT_FOUND, Some("id")),
         OpsError::NoMessage => ("no-message", Status::NOT_FOUND, Some("message")),
@@ -164,30 +166,30 @@ fn classify(error: &OpsError) -> (&'static str, StatusCode, Option<&'static str>
         OpsError::NoBackup(_) => ("no-backup", Status::NOT_FOUND, Some("backup")),
         OpsError::NoReport => ("no-report", Status::NOT_FOUND, Some("report")),
         OpsError::NoDevice => ("no-device", Status::NOT_FOUND, Some("device")),
-        OpsError::NoChange(_) => ("no-change", Status::NOT_FOUND, Some("change")),
+        OpsError::NoPropertyChange(_) => ("no-change", Status::NOT_FOUND, Some("change")),
         OpsError::NoCache(_) => ("no-cache", Status::NOT_FOUND, Some("cache")),
         OpsError::GroupExists(_) => ("group-exists", Status::CONFLICT, Some("name")),
         OpsError::HostExists(_) => ("host-exists", Status::CONFLICT, Some("domain")),
-        OpsError::ChangedSince(_) => ("changed-since", Status::CONFLICT, Some("change")),
+        OpsError::ChangeSuperseded(_) => ("changed-since", Status::CONFLICT, Some("change")),
         OpsError::DeletesMessages(_) => ("deletes-messages", Status::CONFLICT, Some("confirmed")),
         OpsError::SecretChange(_) => ("secret-change", Status::CONFLICT, Some("change")),
-        OpsError::NotCleared { .. } => ("not-cleared", Status::CONFLICT, Some("cache")),
+        OpsError::CacheNotCleared { .. } => ("not-cleared", Status::CONFLICT, Some("cache")),
         OpsError::StillRunning { .. } => ("still-lives", Status::CONFLICT, Some("node")),
         OpsError::BadGroupName => ("bad-group-name", Status::UNPROCESSABLE_ENTITY, Some("name")),
         OpsError::InvalidDomain(_) => ("no-domain", Status::UNPROCESSABLE_ENTITY, Some("domain")),
         OpsError::TooManyLines { .. } => ("too-many-members", Status::UNPROCESSABLE_ENTITY, Some("members")),
-        OpsError::Exists(_) => ("account-exists", Status::CONFLICT, Some("jid")),
+        OpsError::AccountExists(_) => ("account-exists", Status::CONFLICT, Some("jid")),
         OpsError::NameTaken => ("name-taken", Status::CONFLICT, Some("name")),
         OpsError::InAuthBackend(_) => ("account-in-directory", Status::CONFLICT, Some("jid")),
         OpsError::NoAuthBackend(_) => ("no-source", Status::NOT_FOUND, None),
-        OpsError::Reserved(_) => ("account-reserved", Status::CONFLICT, Some("jid")),
-        OpsError::LooksLike { .. } => ("account-looks-like-another", Status::CONFLICT, Some("jid")),
+        OpsError::NameReserved(_) => ("account-reserved", Status::CONFLICT, Some("jid")),
+        OpsError::LookalikeName { .. } => ("account-looks-like-another", Status::CONFLICT, Some("jid")),
         OpsError::TokenExists(_) => ("token-exists", Status::CONFLICT, Some("name")),
         OpsError::LastOwner(_) | OpsError::LastOwnerHost(_) => ("last-owner", Status::CONFLICT, None),
         OpsError::LastHost(_) => ("last-host", Status::CONFLICT, None),
-        OpsError::Pinned { .. } => ("pinned", Status::CONFLICT, Some("name")),
+        OpsError::PropertyPinned { .. } => ("pinned", Status::CONFLICT, Some("name")),
         OpsError::TooManyTokens(_) => ("too-many-tokens", Status::CONFLICT, None),
-        OpsError::NotDrained { .. } => ("not-drained", Status::CONFLICT, Some("node")),
+        OpsError::DrainFailed { .. } => ("not-drained", Status::CONFLICT, Some("node")),
         OpsError::AmbiguousNode { .. } => ("many-nodes", Status::CONFLICT, Some("node")),
         OpsError::BadCursor => ("bad-cursor", Status::BAD_REQUEST, Some("after")),
         OpsError::Password(_) => ("bad-password", Status::UNPROCESSABLE_ENTITY, Some("password")),
@@ -195,12 +197,12 @@ fn classify(error: &OpsError) -> (&'static str, StatusCode, Option<&'static str>
             ("bad-value", Status::UNPROCESSABLE_ENTITY, Some("value"))
         }
         OpsError::Placeholder(_) => ("bad-value", Status::UNPROCESSABLE_ENTITY, Some("value")),
-        OpsError::NothingToSeal(_) => ("not-set", Status::CONFLICT, Some("name")),
-        OpsError::Sealed(_) => ("no-key", Status::CONFLICT, Some("name")),
+        OpsError::NothingToEncrypt(_) => ("not-set", Status::CONFLICT, Some("name")),
+        OpsError::Encryption(_) => ("no-key", Status::CONFLICT, Some("name")),
         OpsError::ClusterWide(_) => ("bad-scope", Status::UNPROCESSABLE_ENTITY, Some("scope")),
-        OpsError::TokenName => ("bad-token-name", Status::UNPROCESSABLE_ENTITY, Some("name")),
-        OpsError::TokenOutlives => ("token-outlives", Status::UNPROCESSABLE_ENTITY, Some("expires_at")),
-        OpsError::TokenExpires => ("token-expires", Status::FORBIDDEN, None),
+        OpsError::InvalidTokenName => ("bad-token-name", Status::UNPROCESSABLE_ENTITY, Some("name")),
+        OpsError::TokenOutlivesParent => ("token-outlives", Status::UNPROCESSABLE_ENTITY, Some("expires_at")),
+        OpsError::ExpiringToken => ("token-expires", Status::FORBIDDEN, None),
         OpsError::ClusterTimeout { .. } | OpsError::NodeUnreachable { .. } => {
             ("no-answer", Status::GATEWAY_TIMEOUT, None)
         }

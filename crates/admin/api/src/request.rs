@@ -24,14 +24,14 @@ impl Endpoint {
     pub(crate) fn query_fields(&self) -> impl Iterator<Item = &Field> + Clone {
         let is_in_path = |field: &Field| self.route.path_fields().any(|name| name == field.name);
         let fields = self.request.fields.iter();
-        fields.filter(move |field| !is_in_path(field) && !self.route.has_in_body(&field.name))
+        fields.filter(move |field| !is_in_path(field) && !self.route.is_body_field(&field.name))
     }
 
     pub(crate) fn body_fields(&self) -> impl Iterator<Item = &Field> + Clone {
         self.request
             .fields
             .iter()
-            .filter(|field| self.route.has_in_body(&field.name))
+            .filter(|field| self.route.is_body_field(&field.name))
     }
 
     /// Parses the path parameters.
@@ -93,7 +93,7 @@ pub(crate) fn parse<O: Operation + DeserializeOwned>(values: Values) -> Result<O
 
 fn invalid_value(route: ops::Route, error: &serde_path_to_error::Error<serde_json::Error>) -> Problem {
     let path = error.path().to_string();
-    let problem = parse_error(if route.has_in_body(&path) { "body" } else { "query" }, error.inner());
+    let problem = parse_error(if route.is_body_field(&path) { "body" } else { "query" }, error.inner());
     // An error at the root cannot be attributed to a field.
     match path.strip_prefix("body.").unwrap_or(&path) {
         "." | WHOLE_BODY => problem,
@@ -102,37 +102,37 @@ fn invalid_value(route: ops::Route, error: &serde_path_to_error::Error<serde_jso
 }
 
 fn read_parameter<'a>(
-    part: &str,
+    location: &str,
     fields: impl Iterator<Item = &'a Field> + Clone,
     name: &str,
     text: &str,
 ) -> Result<(String, Value), Problem> {
-    let value = find_field(part, fields, name)?.parse(text);
+    let value = find_field(location, fields, name)?.parse(text);
     Ok((
         name.to_owned(),
-        value.map_err(|error| parse_error(part, error).with_field(name))?,
+        value.map_err(|error| parse_error(location, error).with_field(name))?,
     ))
 }
 
 fn find_field<'a>(
-    part: &str,
+    location: &str,
     fields: impl Iterator<Item = &'a Field> + Clone,
     name: &str,
 ) -> Result<&'a Field, Problem> {
     fields.clone().find(|field| field.name == name).ok_or_else(|| {
-        let known: Vec<String> = fields.map(|field| format!("`{}`", field.name)).collect();
+        let valid_names: Vec<String> = fields.map(|field| format!("`{}`", field.name)).collect();
         parse_error(
-            part,
-            format!("unknown field `{name}`, expected one of {}", known.join(", ")),
+            location,
+            format!("unknown field `{name}`, expected one of {}", valid_names.join(", ")),
         )
         .with_field(name)
     })
 }
 
-fn parse_error(part: &str, reason: impl Display) -> Problem {
+fn parse_error(location: &str, reason: impl Display) -> Problem {
     Problem::new(
         StatusCode::BAD_REQUEST,
-        &format!("Failed to parse the {part}: {reason}."),
+        &format!("Failed to parse the {location}: {reason}."),
     )
 }
 

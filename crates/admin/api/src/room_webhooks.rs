@@ -18,9 +18,9 @@ use ops::{
 use serde_json::Value;
 use tokio_util::task::TaskTracker;
 
-use crate::{auth::run_change, middleware, problem::Problem};
+use crate::{auth::run_mutation, middleware, problem::Problem};
 
-const BODY_BYTES_MAX: usize = 64 * 1024;
+const MAX_BODY_BYTES: usize = 64 * 1024;
 
 /// Builds the router for incoming room webhooks, which need no token. See [`router`](crate::router) for the purpose of
 /// `changes`.
@@ -37,7 +37,7 @@ async fn handle(
     let Some(client) = middleware::client_ip(&request) else {
         return Problem::new(StatusCode::FORBIDDEN, "The client's IP address is unknown.").into_response();
     };
-    let Ok(body) = to_bytes(request.into_body(), BODY_BYTES_MAX).await else {
+    let Ok(body) = to_bytes(request.into_body(), MAX_BODY_BYTES).await else {
         return Problem::new(
             StatusCode::PAYLOAD_TOO_LARGE,
             "The request body is incomplete or exceeds 64 KiB.",
@@ -53,11 +53,11 @@ async fn handle(
     };
 
     let post = async move {
-        let posted = match services.admit_room_webhook(&secret, client).await {
+        let result = match services.admit_room_webhook(&secret, client).await {
             Ok(grant) => services.call(&Actor::server(), PostToRoom { grant, text }).await,
             Err(error) => Err(error),
         };
-        match posted {
+        match result {
             // Some tools expect Slack's exact response body.
             Ok(()) => "ok".into_response(),
             Err(OpsError::NoIntegration(_)) => {
@@ -69,7 +69,7 @@ async fn handle(
             Err(error) => Problem::from(error).into_response(),
         }
     };
-    run_change(&changes, post).await
+    run_mutation(&changes, post).await
 }
 
 /// Extracts the message text from a JSON body, or from JSON in a form's `payload` field. Tries both, because tools
@@ -84,7 +84,7 @@ fn extract_text(body: &[u8]) -> Option<String> {
 
 /// Appends the text of a message, attachment, block or field, in Slack's display order.
 fn add_lines(part: &Value, lines: &mut Vec<String>) {
-    let before = lines.len();
+    let initial_len = lines.len();
     let text = |name: &str| part[name].as_str().filter(|text| !text.is_empty());
     let parts = |name: &str| part[name].as_array().into_iter().flatten();
     lines.extend(text("pretext").map(str::to_owned));
@@ -101,7 +101,7 @@ fn add_lines(part: &Value, lines: &mut Vec<String>) {
         .into_iter()
         .flat_map(parts)
         .for_each(|inner| add_lines(inner, lines));
-    if lines.len() == before {
+    if lines.len() == initial_len {
         lines.extend(text("fallback").map(str::to_owned));
     }
 }
@@ -118,7 +118,7 @@ fn to_plain_text(markup: &str) -> String {
             Some(((target, ""), rest)) => text.extend([
                 &target
                     .strip_prefix('!')
-                    .map_or(target.to_owned(), |all| format!("@{all}")),
+                    .map_or(target.to_owned(), |mention| format!("@{mention}")),
                 rest,
             ]),
             Some(((target, label), rest)) if target.starts_with("http") => {

@@ -17,26 +17,26 @@ use ops::{
 
 use crate::{
     Api, aliases,
-    description::description,
+    description::openapi_document,
     endpoint::{Endpoint, Endpoints},
     problem::Problem,
 };
 
 /// Version prefix, relative to [`crate::PREFIX`].
-const BASE: &str = "/v1";
+const VERSION_PREFIX: &str = "/v1";
 /// Path of the OpenAPI document. No token is required, because the document is identical on every server of this
 /// version.
-pub const PUBLIC: &str = "/openapi.json";
+pub const OPENAPI_PATH: &str = "/openapi.json";
 
 /// Returns all endpoints that require authentication.
 #[must_use]
-pub fn table() -> Vec<Endpoint> {
+pub fn all_endpoints() -> Vec<Endpoint> {
     Endpoints::new().all
 }
 
 /// Builds the router for authenticated endpoints, including their deprecated paths.
 pub(crate) fn protected() -> Router<Api> {
-    let router = table().into_iter().fold(Router::new(), |mut router, endpoint| {
+    let router = all_endpoints().into_iter().fold(Router::new(), |mut router, endpoint| {
         let method = match endpoint.route.method {
             Method::Get => MethodFilter::GET,
             Method::Post => MethodFilter::POST,
@@ -52,7 +52,7 @@ pub(crate) fn protected() -> Router<Api> {
             let handler = move |State(api): State<Api>, request: Request| async move {
                 respond(&api, &endpoint, alias, request).await
             };
-            router = router.route(&format!("{BASE}{path}"), on(method, handler));
+            router = router.route(&format!("{VERSION_PREFIX}{path}"), on(method, handler));
         }
         router
     });
@@ -63,9 +63,9 @@ pub(crate) fn protected() -> Router<Api> {
 
 /// Builds the unauthenticated router, which serves only the OpenAPI document.
 pub(crate) fn public() -> Router {
-    let describe = async || ([(CONTENT_TYPE, "application/json")], description().to_string());
+    let describe = async || ([(CONTENT_TYPE, "application/json")], openapi_document().to_string());
     Router::new()
-        .route(&format!("{BASE}{PUBLIC}"), get(describe))
+        .route(&format!("{VERSION_PREFIX}{OPENAPI_PATH}"), get(describe))
         .method_not_allowed_fallback(async || Problem::method_not_allowed())
 }
 
@@ -103,7 +103,7 @@ async fn handle(
     let mut values = endpoint.read_path(path.iter())?;
     values.extend(endpoint.read_query(parts.uri.query().unwrap_or_default())?);
     if endpoint.route.body.is_some() {
-        let bytes = to_bytes(body, api.scope.body_bytes_max()).await.unwrap_or_default();
+        let bytes = to_bytes(body, api.scope.max_body_bytes()).await.unwrap_or_default();
         values.extend(endpoint.read_body(&parts.headers, &bytes)?);
     }
     if let Some((name, field)) = endpoint.route.header

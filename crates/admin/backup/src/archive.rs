@@ -23,17 +23,17 @@ use sha2::{Digest, Sha256};
 use tar::{EntryType, Header};
 use tokio::{sync::mpsc, time::timeout};
 
-use crate::{BackupInfo, BackupStream, INFO};
+use crate::{BackupInfo, BackupStream, INFO_ENTRY};
 
 /// Tar block size. A header takes one block, and content is padded to a block boundary.
-const BLOCK: usize = 512;
+const BLOCK_BYTES: usize = 512;
 /// Name of the final checksum entry.
-const END: &str = "sha256";
-const NAME_BYTES_MAX: usize = 100;
+const CHECKSUM_ENTRY: &str = "sha256";
+const MAX_NAME_BYTES: usize = 100;
 /// Maximum entry size. A table chunk is about 1 MiB, plus at most one large row.
-const CONTENT_BYTES_MAX: u64 = 64 * 1024 * 1024;
+const MAX_CONTENT_BYTES: u64 = 64 * 1024 * 1024;
 /// Maximum wait for the next chunk of a streamed archive.
-const PART_TIMEOUT: Duration = Duration::from_secs(300);
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Encodes entries and computes the archive checksum.
 pub(super) struct ArchiveWriter {
@@ -64,7 +64,7 @@ pub enum ArchiveError {
     /// The file is truncated.
     Incomplete,
     /// The contents are malformed or do not match the checksum.
-    Damaged,
+    Corrupt,
 }
 
 impl ArchiveWriter {
@@ -77,7 +77,7 @@ impl ArchiveWriter {
 
     /// Encodes and compresses an entry. Fails unless `name` is a relative path of at most 100 bytes.
     pub(super) fn entry(&mut self, name: &str, content: &[u8]) -> io::Result<Vec<u8>> {
-        if name.len() > NAME_BYTES_MAX {
+        if name.len() > MAX_NAME_BYTES {
             return Err(io::ErrorKind::InvalidFilename.into());
         }
 
@@ -93,7 +93,7 @@ impl ArchiveWriter {
 
         let mut bytes = header.as_bytes().to_vec();
         bytes.extend_from_slice(content);
-        bytes.resize(bytes.len().next_multiple_of(BLOCK), 0);
+        bytes.resize(bytes.len().next_multiple_of(BLOCK_BYTES), 0);
         self.hash.update(&bytes);
         Ok(compress(&bytes))
     }
@@ -102,10 +102,10 @@ impl ArchiveWriter {
     pub(super) fn finish(mut self) -> Vec<u8> {
         let hash: [u8; 32] = self.hash.clone().finalize().into();
         let mut bytes = self
-            .entry(END, HEXLOWER.encode(&hash).as_bytes())
+            .entry(CHECKSUM_ENTRY, HEXLOWER.encode(&hash).as_bytes())
             .expect("the name is a short relative path");
         // Two empty blocks end an archive.
-        bytes.extend(compress(&[0; 2 * BLOCK]));
+        bytes.extend(compress(&[0; 2 * BLOCK_BYTES]));
         bytes
     }
 }
@@ -138,17 +138,17 @@ impl<R: Read> ArchiveReader<R> {
     pub(super) fn next_entry(&mut self) -> Result<Option<Entry>, ArchiveError> {
         let mut header = Header::new_old();
         self.source.read_exact(header.as_mut_bytes()).map_err(classify_error)?;
-        let (name, length) = parse_header(&header).ok_or(ArchiveError::Damaged)?;
-        let mut content = vec![0; length.next_multiple_of(BLOCK)];
+        let (name, length) = parse_header(&header).ok_or(ArchiveError::Corrupt)?;
+        let mut content = vec![0; length.next_multiple_of(BLOCK_BYTES)];
         self.source.read_exact(&mut content).map_err(classify_error)?;
 
-        if name == END {
+        if name == CHECKSUM_ENTRY {
             let hash: [u8; 32] = self.hash.clone().finalize().into();
             let is_intact = content.starts_with(HEXLOWER.encode(&hash).as_bytes());
             return if is_intact {
                 Ok(None)
             } else {
-                Err(ArchiveError::Damaged)
+                Err(ArchiveError::Corrupt)
             };
         }
 
@@ -164,24 +164,24 @@ pub(super) struct Entries(mpsc::Receiver<Result<Option<Entry>, ArchiveError>>);
 
 /// Adapts a channel of chunks to a blocking `Read`.
 struct ChunkReader {
-    parts: mpsc::Receiver<io::Result<Vec<u8>>>,
-    part: io::Cursor<Vec<u8>>,
+    chunks: mpsc::Receiver<io::Result<Vec<u8>>>,
+    current: io::Cursor<Vec<u8>>,
 }
 
 impl Entries {
     /// Starts decoding, and returns the backup metadata and a reader for the remaining entries.
-    pub(super) async fn open(mut parts: BackupStream) -> Result<(BackupInfo, Self), ArchiveError> {
+    pub(super) async fn open(mut chunks: BackupStream) -> Result<(BackupInfo, Self), ArchiveError> {
         let (chunk_tx, chunk_rx) = mpsc::channel(1);
         let (entry_tx, entries) = mpsc::channel(1);
         tokio::spawn(async move {
             loop {
-                let part = match timeout(PART_TIMEOUT, parts.next()).await {
-                    Ok(Some(part)) => part.map_err(|why| io::Error::other(why.to_string())),
+                let chunk = match timeout(CHUNK_TIMEOUT, chunks.next()).await {
+                    Ok(Some(chunk)) => chunk.map_err(|error| io::Error::other(error.to_string())),
                     Ok(None) => break,
                     Err(_) => Err(io::ErrorKind::TimedOut.into()),
                 };
-                let is_last = part.is_err();
-                if chunk_tx.send(part).await.is_err() || is_last {
+                let is_last = chunk.is_err();
+                if chunk_tx.send(chunk).await.is_err() || is_last {
                     break;
                 }
             }
@@ -189,8 +189,8 @@ impl Entries {
 
         tokio::task::spawn_blocking(move || {
             let mut reader = ArchiveReader::from_reader(ChunkReader {
-                parts: chunk_rx,
-                part: io::Cursor::default(),
+                chunks: chunk_rx,
+                current: io::Cursor::default(),
             });
             loop {
                 let entry = reader.next_entry();
@@ -202,7 +202,7 @@ impl Entries {
         });
 
         let mut entries = Self(entries);
-        let first = entries.next().await?.filter(|entry| entry.name == INFO);
+        let first = entries.next().await?.filter(|entry| entry.name == INFO_ENTRY);
         Ok((first.ok_or(ArchiveError::NotBackup)?.parse()?, entries))
     }
 
@@ -214,24 +214,24 @@ impl Entries {
 
 impl Read for ChunkReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.part.position() == self.part.get_ref().len() as u64 {
-            let Some(part) = self.parts.blocking_recv() else {
+        while self.current.position() == self.current.get_ref().len() as u64 {
+            let Some(chunk) = self.chunks.blocking_recv() else {
                 return Ok(0);
             };
-            self.part = io::Cursor::new(part?);
+            self.current = io::Cursor::new(chunk?);
         }
-        self.part.read(buffer)
+        self.current.read(buffer)
     }
 }
 
 impl Entry {
     pub(super) fn parse<T: DeserializeOwned>(&self) -> Result<T, ArchiveError> {
-        serde_json::from_slice(&self.content).map_err(|_| ArchiveError::Damaged)
+        serde_json::from_slice(&self.content).map_err(|_| ArchiveError::Corrupt)
     }
 
     /// Returns the path segment that follows `prefix` in the entry's name, which is a table name or a file ID. For
     /// example, `tables/accounts/000001.jsonl` with the prefix `tables/` yields `accounts`.
-    pub(super) fn part_of(&self, prefix: &str) -> Option<&str> {
+    pub(super) fn segment_after(&self, prefix: &str) -> Option<&str> {
         Some(self.name.strip_prefix(prefix)?.split_once('/')?.0)
     }
 }
@@ -242,7 +242,7 @@ impl Translatable for ArchiveError {
             Self::Io(error) => Text::untranslated(error),
             Self::NotBackup => text!("this is not a Hearth backup"),
             Self::Incomplete => text!("the backup is incomplete: unexpected end of file"),
-            Self::Damaged => text!("the backup is corrupt"),
+            Self::Corrupt => text!("the backup is corrupt"),
         }
     }
 }
@@ -252,7 +252,7 @@ i18n::impl_display!(ArchiveError);
 fn classify_error(error: io::Error) -> ArchiveError {
     match error.kind() {
         io::ErrorKind::UnexpectedEof => ArchiveError::Incomplete,
-        io::ErrorKind::InvalidInput | io::ErrorKind::InvalidData => ArchiveError::Damaged,
+        io::ErrorKind::InvalidInput | io::ErrorKind::InvalidData => ArchiveError::Corrupt,
         _ => ArchiveError::Io(error),
     }
 }
@@ -261,7 +261,7 @@ fn classify_error(error: io::Error) -> ArchiveError {
 fn parse_header(header: &Header) -> Option<(String, usize)> {
     let name = header.as_ustar()?.path_bytes().into_owned();
     let length = header.entry_size().ok()?;
-    if name.len() > NAME_BYTES_MAX || length > CONTENT_BYTES_MAX {
+    if name.len() > MAX_NAME_BYTES || length > MAX_CONTENT_BYTES {
         return None;
     }
     Some((String::from_utf8(name).ok()?, usize::try_from(length).ok()?))
@@ -323,16 +323,16 @@ mod tests {
         let mut writer = ArchiveWriter::new(Timestamp::UNIX_EPOCH);
         let mut other = writer.entry("a.json", b"[]").unwrap();
         other.extend(ArchiveWriter::new(Timestamp::UNIX_EPOCH).finish());
-        assert!(matches!(read(&other), Err(ArchiveError::Damaged)));
+        assert!(matches!(read(&other), Err(ArchiveError::Corrupt)));
         assert!(read(b"text").is_err());
     }
 
     #[test]
     fn oversized_or_non_ustar_header_is_rejected_early() {
         for (mut header, name, size) in [
-            (Header::new_ustar(), "a".to_owned(), CONTENT_BYTES_MAX + 1),
+            (Header::new_ustar(), "a".to_owned(), MAX_CONTENT_BYTES + 1),
             (Header::new_ustar(), "a".to_owned(), u64::MAX),
-            (Header::new_ustar(), format!("a/{}", "b".repeat(NAME_BYTES_MAX - 1)), 1),
+            (Header::new_ustar(), format!("a/{}", "b".repeat(MAX_NAME_BYTES - 1)), 1),
             (Header::new_gnu(), "a".to_owned(), 1),
         ] {
             header.set_path(&name).unwrap();
@@ -340,7 +340,7 @@ mod tests {
             header.set_cksum();
             let result = read(&compress(header.as_bytes()));
             assert!(
-                matches!(result, Err(ArchiveError::Damaged)),
+                matches!(result, Err(ArchiveError::Corrupt)),
                 "{name}, {size}: {result:?}"
             );
         }

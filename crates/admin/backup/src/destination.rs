@@ -58,7 +58,7 @@ impl BackupManager {
     /// Creates the backup's directory, and deletes any partial files left there by a node that was killed during a
     /// backup.
     pub(crate) fn prepare(record: &BackupRecord) -> Result<(), Text> {
-        if path(record).is_none() {
+        if file_path(record).is_none() {
             return Ok(());
         }
         let directory = Path::new(&record.location);
@@ -69,7 +69,7 @@ impl BackupManager {
                 &error,
             )
         })?;
-        for (name, _) in files_in(directory).unwrap_or_default() {
+        for (name, _) in list_files(directory).unwrap_or_default() {
             if name.strip_suffix(PARTIAL_SUFFIX).and_then(parse_file_name).is_some() {
                 // Best effort: a leftover file only wastes space.
                 let _ = fs::remove_file(directory.join(name));
@@ -79,19 +79,19 @@ impl BackupManager {
     }
 
     /// Writes a backup to its destination and returns its size in bytes.
-    pub(crate) async fn store(&self, record: &BackupRecord, parts: BackupStream) -> Result<u64, Text> {
-        if let Some(path) = path(record) {
-            return write_atomically(parts, &path)
+    pub(crate) async fn store(&self, record: &BackupRecord, chunks: BackupStream) -> Result<u64, Text> {
+        if let Some(path) = file_path(record) {
+            return write_atomically(chunks, &path)
                 .await
                 .map_err(|error| with_sandbox_hint(write_error(&path, &error), &error));
         }
         let writer = self.deps.files.write_to_bucket(self.bucket(record)?, &record.name);
         let mut writer = writer.map_err(Text::untranslated)?;
-        match upload(parts, &mut writer).await {
+        match upload(chunks, &mut writer).await {
             Ok(bytes) => writer.finish().await.map(|()| bytes).map_err(s3_error),
-            Err(why) => {
+            Err(reason) => {
                 writer.abort().await;
-                Err(why)
+                Err(reason)
             }
         }
     }
@@ -102,7 +102,7 @@ impl BackupManager {
     /// Fails if the directory or bucket cannot be read.
     #[crate::boxed]
     pub async fn read(&self, record: &BackupRecord) -> Result<Option<BackupStream>, Text> {
-        if path(record).is_none() {
+        if file_path(record).is_none() {
             let content = self
                 .bucket(record)?
                 .read(&record.name, 0..record.bytes.unwrap_or(0))
@@ -114,19 +114,19 @@ impl BackupManager {
         if read_chunk(record, 0, 0).await?.is_none() {
             return Ok(None);
         }
-        let parts = stream::try_unfold((record.clone(), 0), |(record, offset)| async move {
-            let part = read_chunk(&record, offset, CHUNK_BYTES)
+        let chunks = stream::try_unfold((record.clone(), 0), |(record, offset)| async move {
+            let chunk = read_chunk(&record, offset, CHUNK_BYTES)
                 .await?
                 .ok_or_else(missing_file_error)?;
-            let next = offset + part.len() as u64;
-            Ok((next > offset).then_some((part, (record, next))))
+            let next = offset + chunk.len() as u64;
+            Ok((next > offset).then_some((chunk, (record, next))))
         });
-        Ok(Some(parts.boxed()))
+        Ok(Some(chunks.boxed()))
     }
 
     /// Deletes a backup file. Returns `false` if it was written to a directory and this node does not have it.
     pub(crate) async fn delete(&self, record: &BackupRecord) -> Result<bool, Text> {
-        let Some(path) = path(record) else {
+        let Some(path) = file_path(record) else {
             if record.location == self.destination() {
                 self.bucket(record)?.delete(&record.name).await.map_err(s3_error)?;
             } else if record.bytes.is_some() {
@@ -153,32 +153,32 @@ impl BackupManager {
 /// Fails if the file cannot be read.
 #[crate::boxed]
 pub async fn read_chunk(record: &BackupRecord, offset: u64, bytes: u32) -> Result<Option<Vec<u8>>, Text> {
-    let Some(path) = path(record) else { return Ok(None) };
+    let Some(path) = file_path(record) else { return Ok(None) };
     let read = async {
         let mut file = tokio::fs::File::open(&path).await?;
-        let mut part = Vec::with_capacity(CHUNK_BYTES as usize);
+        let mut chunk = Vec::with_capacity(CHUNK_BYTES as usize);
         file.seek(SeekFrom::Start(offset)).await?;
-        file.take(bytes.min(CHUNK_BYTES).into()).read_to_end(&mut part).await?;
-        io::Result::Ok(part)
+        file.take(bytes.min(CHUNK_BYTES).into()).read_to_end(&mut chunk).await?;
+        io::Result::Ok(chunk)
     };
     match read.await {
-        Ok(part) => Ok(Some(part)),
+        Ok(chunk) => Ok(Some(chunk)),
         Err(error) if is_absent(&error) => Ok(None),
         Err(error) => Err(text!("failed to read {file}: {error}", file = path.display())),
     }
 }
 
-async fn upload(mut parts: BackupStream, writer: &mut BucketWriter) -> Result<u64, Text> {
+async fn upload(mut chunks: BackupStream, writer: &mut BucketWriter) -> Result<u64, Text> {
     let mut bytes = 0;
-    while let Some(part) = parts.try_next().await? {
-        writer.put(&part).await.map_err(s3_error)?;
-        bytes += part.len() as u64;
+    while let Some(chunk) = chunks.try_next().await? {
+        writer.put(&chunk).await.map_err(s3_error)?;
+        bytes += chunk.len() as u64;
     }
     Ok(bytes)
 }
 
 /// Returns the backup's file path, or `None` if it is stored in a bucket.
-pub(crate) fn path(record: &BackupRecord) -> Option<PathBuf> {
+pub(crate) fn file_path(record: &BackupRecord) -> Option<PathBuf> {
     (!record.location.starts_with(S3_PREFIX)).then(|| Path::new(&record.location).join(&record.name))
 }
 
@@ -195,7 +195,7 @@ pub(crate) fn parse_file_name(name: &str) -> Option<Timestamp> {
 }
 
 /// Lists the name and size of each file in a directory.
-pub(crate) fn files_in(directory: &Path) -> io::Result<Vec<(String, u64)>> {
+pub(crate) fn list_files(directory: &Path) -> io::Result<Vec<(String, u64)>> {
     let describe = |entry: fs::DirEntry| Some((entry.file_name().into_string().ok()?, entry.metadata().ok()?.len()));
     Ok(fs::read_dir(directory)?.flatten().filter_map(describe).collect())
 }
@@ -207,11 +207,11 @@ pub(crate) fn missing_file_error() -> Text {
 }
 
 /// Adds a hint to read-only file system errors, because the packaged systemd unit makes most paths read-only.
-fn with_sandbox_hint(why: Text, error: &io::Error) -> Text {
+fn with_sandbox_hint(reason: Text, error: &io::Error) -> Text {
     if error.kind() != io::ErrorKind::ReadOnlyFilesystem {
-        return why;
+        return reason;
     }
-    text!("{why}; under systemd, create the directory and add it to ReadWritePaths in hearth.service")
+    text!("{reason}; under systemd, create the directory and add it to ReadWritePaths in hearth.service")
 }
 
 fn is_absent(error: &io::Error) -> bool {

@@ -19,12 +19,12 @@ use tokio_util::io::ReaderStream;
 use uploads::{Content, StoreError};
 
 use crate::{
-    BackupInfo, BackupManager, BackupStream, FILES, TABLES,
+    BackupInfo, BackupManager, BackupStream, FILES_PREFIX, TABLES_PREFIX,
     archive::{Entries, Entry},
 };
 
 /// One account's or room's data from a verified backup. The temporary files are deleted on drop.
-pub struct Extracted {
+pub struct ExtractedData {
     /// Temporary database with the current schema. The account or room is absent if the backup did not contain it.
     pub storage: Storage,
     /// Metadata of the source backup.
@@ -38,22 +38,25 @@ impl BackupManager {
     /// # Errors
     /// Fails if the backup is corrupt or from a newer version, or the data directory is out of space.
     #[crate::boxed]
-    pub async fn extract(&self, parts: BackupStream, subject: ExtractSubject) -> Result<Extracted, Text> {
+    pub async fn extract(&self, chunks: BackupStream, subject: ExtractSubject) -> Result<ExtractedData, Text> {
         let work_dir = self.work_directory();
         let created = DirBuilder::new().recursive(true).mode(0o700).create(&work_dir);
         let directory = created
             .and_then(|()| TempDir::new_in(&work_dir))
             .map_err(Text::untranslated)?;
         let options = Options::new(format!("sqlite:{}", directory.path().join("extract.db").display()));
-        let (info, mut entries) = Entries::open(parts).await.map_err(|error| error.text())?;
+        let (info, mut entries) = Entries::open(chunks).await.map_err(|error| error.text())?;
         let mut extract = Extract::begin(&options, &info.tables, subject)
             .await
             .map_err(Text::untranslated)?;
 
         // Table entries precede file entries.
         let mut next = entries.next().await.map_err(|error| error.text())?;
-        while let Some(entry) = next.as_ref().filter(|entry| entry.part_of(FILES).is_none()) {
-            if let Some(table) = entry.part_of(TABLES) {
+        while let Some(entry) = next
+            .as_ref()
+            .filter(|entry| entry.segment_after(FILES_PREFIX).is_none())
+        {
+            if let Some(table) = entry.segment_after(TABLES_PREFIX) {
                 extract.add(table, &entry.content).await.map_err(Text::untranslated)?;
             }
             next = entries.next().await.map_err(|error| error.text())?;
@@ -61,7 +64,7 @@ impl BackupManager {
         extract.finish().await.map_err(Text::untranslated)?;
 
         let storage = Storage::open(&options).await.map_err(Text::untranslated)?;
-        let extracted = Extracted {
+        let extracted = ExtractedData {
             storage,
             info,
             directory,
@@ -95,10 +98,10 @@ impl BackupManager {
     }
 }
 
-impl Extracted {
+impl ExtractedData {
     /// Saves a chunk of an uploaded file if the file belongs to the extracted account.
     async fn save_chunk(&self, entry: &Entry) -> Result<(), StoreError> {
-        if let Some(id) = entry.part_of(FILES)
+        if let Some(id) = entry.segment_after(FILES_PREFIX)
             && self.storage.files().get(id).await?.is_some()
         {
             let path = content_path(self.directory.path(), id);
@@ -129,11 +132,11 @@ impl Extracted {
             },
             FileLocation::Database => {
                 let start = (self.storage.clone(), file.id.clone(), 0);
-                let pieces = stream::try_unfold(start, |(storage, id, number)| async move {
-                    let piece = storage.files().read_chunk(&id, number, 0..FILE_CHUNK_BYTES).await?;
-                    Ok(piece.map(|piece| (Bytes::from(piece), (storage, id, number + 1))))
+                let chunks = stream::try_unfold(start, |(storage, id, number)| async move {
+                    let chunk = storage.files().read_chunk(&id, number, 0..FILE_CHUNK_BYTES).await?;
+                    Ok(chunk.map(|chunk| (Bytes::from(chunk), (storage, id, number + 1))))
                 });
-                Ok(Some(pieces.boxed()))
+                Ok(Some(chunks.boxed()))
             }
         }
     }

@@ -19,19 +19,19 @@ use tokio::{
 ///
 /// # Errors
 /// Fails if a chunk cannot be read or written.
-pub async fn save_backup<P, E>(parts: impl Stream<Item = Result<P, E>> + Send, path: &Path) -> io::Result<u64>
+pub async fn save_backup<P, E>(chunks: impl Stream<Item = Result<P, E>> + Send, path: &Path) -> io::Result<u64>
 where
     P: AsRef<[u8]> + Send,
     E: Display + Send,
 {
-    write_atomically(parts, path)
+    write_atomically(chunks, path)
         .await
         .map_err(|error| io::Error::other(write_error(path, &error)))
 }
 
 /// Like [`save_backup`], but returns the bare I/O error.
 pub(crate) async fn write_atomically<P, E>(
-    parts: impl Stream<Item = Result<P, E>> + Send,
+    chunks: impl Stream<Item = Result<P, E>> + Send,
     path: &Path,
 ) -> io::Result<u64>
 where
@@ -39,7 +39,7 @@ where
     E: Display + Send,
 {
     let partial = PartialFile::new(path);
-    let bytes = write(parts, &partial.0).await?;
+    let bytes = write(chunks, &partial.0).await?;
     fs::rename(&partial.0, path)?;
     Ok(bytes)
 }
@@ -69,7 +69,7 @@ impl Drop for PartialFile {
     }
 }
 
-async fn write<P, E>(parts: impl Stream<Item = Result<P, E>> + Send, path: &Path) -> io::Result<u64>
+async fn write<P, E>(chunks: impl Stream<Item = Result<P, E>> + Send, path: &Path) -> io::Result<u64>
 where
     P: AsRef<[u8]> + Send,
     E: Display + Send,
@@ -79,7 +79,7 @@ where
     let mut options = OpenOptions::new();
     options.write(true).create_new(true).mode(0o600);
     let mut file = options.open(path).await?;
-    let bytes = copy_download(parts, &mut file).await?;
+    let bytes = copy_download(chunks, &mut file).await?;
     file.sync_all().await?;
     Ok(bytes)
 }
@@ -89,21 +89,21 @@ where
 /// # Errors
 /// Fails if a chunk cannot be read or written.
 pub async fn copy_download<P, E>(
-    parts: impl Stream<Item = Result<P, E>> + Send,
-    to: &mut (impl AsyncWrite + Unpin + Send),
+    chunks: impl Stream<Item = Result<P, E>> + Send,
+    writer: &mut (impl AsyncWrite + Unpin + Send),
 ) -> io::Result<u64>
 where
     P: AsRef<[u8]> + Send,
     E: Display + Send,
 {
-    let mut parts = pin!(parts);
+    let mut chunks = pin!(chunks);
     let mut bytes = 0;
-    while let Some(part) = parts.next().await {
-        let part = part.map_err(|error| io::Error::other(error.to_string()))?;
-        to.write_all(part.as_ref()).await?;
-        bytes += part.as_ref().len() as u64;
+    while let Some(chunk) = chunks.next().await {
+        let chunk = chunk.map_err(|error| io::Error::other(error.to_string()))?;
+        writer.write_all(chunk.as_ref()).await?;
+        bytes += chunk.as_ref().len() as u64;
     }
-    to.flush().await?;
+    writer.flush().await?;
     Ok(bytes)
 }
 

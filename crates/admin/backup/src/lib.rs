@@ -36,15 +36,15 @@ use storage::{SnapshotInfo, StorageError};
 
 pub use archive::ArchiveError;
 pub use destination::{CHUNK_BYTES, read_chunk};
-pub use extract::Extracted;
+pub use extract::ExtractedData;
 pub use file::{copy_download, save_backup};
 pub use list::{BackupList, State};
 pub use local_files::{LocalFiles, key_conflict};
-pub use manager::{BackupManager, BackupManagerDeps, BackupSource, BackupStream, busy_until, while_renewing};
+pub use manager::{BackupManager, BackupManagerDeps, BackupSource, BackupStream, lease_expiry, with_lease_renewal};
 pub use restore::{BackupError, BackupFile};
 pub use schedule::{BackupFailure, BackupJob, LastBackup};
 pub use settings::{BackupSettings, BucketSettings};
-pub use write::Contents;
+pub use write::BackupContents;
 
 /// An error while copying data into or out of a backup.
 #[derive(Debug, thiserror::Error)]
@@ -81,12 +81,12 @@ pub struct BackupInfo {
 }
 
 /// Name of the metadata entry.
-const INFO: &str = "hearth-backup.json";
+const INFO_ENTRY: &str = "hearth-backup.json";
 /// Name of the entry that holds the [`ServerFiles`].
-const SERVER: &str = "server.json";
+const SERVER_FILES_ENTRY: &str = "server.json";
 /// Name of the encryption key among the [`ServerFiles`].
-const KEY: &str = "secret.key";
+const KEY_FILE_NAME: &str = "secret.key";
 /// Name prefix for table entries, as in `tables/accounts/000001.jsonl`.
-const TABLES: &str = "tables/";
+const TABLES_PREFIX: &str = "tables/";
 /// Name prefix for uploaded file entries, as in `files/ID/000001`.
-const FILES: &str = "files/";
+const FILES_PREFIX: &str = "files/";

@@ -36,17 +36,17 @@ pub enum State {
 /// Delay before retrying a failed backup. Long, because backups can be expensive.
 const RETRY_DELAY: Duration = Duration::from_secs(3600);
 /// Backups dated further in the future than this are ignored for scheduling.
-const FUTURE_MAX: Duration = Duration::from_secs(3600);
+const MAX_CLOCK_SKEW: Duration = Duration::from_secs(3600);
 /// Number of failed attempts retained in the list.
-const FAILURES_KEPT: usize = 10;
+const MAX_RETAINED_FAILURES: usize = 10;
 
 impl State {
     /// Determines a backup's state as of `now`.
     #[must_use]
     pub fn from_record(record: &BackupRecord, now: Timestamp) -> Self {
         match (record.bytes, record.failure.clone()) {
-            (None, Some(why)) => Self::Failed(why),
-            (Some(_), Some(why)) => Self::Damaged(why),
+            (None, Some(error)) => Self::Failed(error),
+            (Some(_), Some(error)) => Self::Damaged(error),
             _ if record.checked_at.is_some() => Self::Good,
             _ if is_busy(record, now) => Self::Running,
             (None, None) => Self::Failed(text!("the node stopped before the backup completed")),
@@ -58,7 +58,7 @@ impl State {
     #[must_use]
     pub fn failure(self) -> Option<Text> {
         match self {
-            Self::Failed(why) | Self::Damaged(why) => Some(why),
+            Self::Failed(error) | Self::Damaged(error) => Some(error),
             Self::Running | Self::Good | Self::Unchecked => None,
         }
     }
@@ -89,21 +89,21 @@ impl BackupList {
     fn states(&self) -> impl Iterator<Item = (&BackupRecord, State)> {
         self.records
             .iter()
-            .filter(|record| record.started_at <= storage::later(self.now, FUTURE_MAX))
+            .filter(|record| record.started_at <= storage::later(self.now, MAX_CLOCK_SKEW))
             .map(|record| (record, State::from_record(record, self.now)))
     }
 
     /// Returns the newest backup in the given state.
     #[must_use]
-    pub fn newest(&self, wanted: &State) -> Option<&BackupRecord> {
+    pub fn newest(&self, target_state: &State) -> Option<&BackupRecord> {
         self.states()
-            .find(|(_, state)| state == wanted)
+            .find(|(_, state)| state == target_state)
             .map(|(record, _)| record)
     }
 
     /// Returns the most recently finished backup and its error, if it failed or is damaged.
     #[must_use]
-    pub fn failure(&self) -> Option<(&BackupRecord, Text)> {
+    pub fn latest_failure(&self) -> Option<(&BackupRecord, Text)> {
         let (record, state) = self.states().find(|(_, state)| *state != State::Running)?;
         Some((record, state.failure()?))
     }
@@ -118,11 +118,11 @@ impl BackupList {
 
     /// Returns when the next scheduled backup is due, possibly in the past, or `None` if scheduling is disabled.
     #[must_use]
-    pub fn next_at(&self, settings: &BackupSettings) -> Option<Timestamp> {
+    pub fn next_due_at(&self, settings: &BackupSettings) -> Option<Timestamp> {
         if settings.interval_days == 0 {
             return None;
         }
-        if let Some((failed, _)) = self.failure() {
+        if let Some((failed, _)) = self.latest_failure() {
             return Some(failed.started_at + RETRY_DELAY);
         }
         let Some(last) = self.scheduled().next() else {
@@ -147,7 +147,7 @@ impl BackupList {
         } else {
             usize::MAX
         };
-        let oldest = self.scheduled().nth(scheduled_max - 1).map(|record| record.started_at);
+        let cutoff = self.scheduled().nth(scheduled_max - 1).map(|record| record.started_at);
         let newest_good = self.newest(&State::Good);
 
         let mut manual = 0;
@@ -159,12 +159,12 @@ impl BackupList {
                 *count > max
             };
             let is_surplus = match state {
-                State::Failed(_) => count_exceeds(&mut failed, FAILURES_KEPT),
+                State::Failed(_) => count_exceeds(&mut failed, MAX_RETAINED_FAILURES),
                 State::Damaged(_) => count_exceeds(&mut damaged, settings.keep),
                 State::Running => false,
                 State::Good | State::Unchecked => !record.is_scheduled && count_exceeds(&mut manual, settings.keep),
             };
-            let is_old = oldest.is_some_and(|oldest| record.started_at < oldest);
+            let is_old = cutoff.is_some_and(|cutoff| record.started_at < cutoff);
             (is_surplus || is_old) && Some(*record) != newest_good && !is_busy(record, self.now)
         };
         self.states().filter(is_expired).map(|(record, _)| record).collect()
@@ -192,8 +192,8 @@ mod tests {
             failure: "df".contains(kind).then(Text::default),
             busy_until: [('r', at(101)), ('i', at(100))]
                 .iter()
-                .find(|it| it.0 == kind)
-                .map(|it| it.1),
+                .find(|lease| lease.0 == kind)
+                .map(|lease| lease.1),
             ..BackupRecord::default()
         };
         BackupList {
@@ -227,7 +227,7 @@ mod tests {
             ("rdg", 1, 2, Some(100)),
             ("gf", 1, 2, Some(122)),
         ] {
-            let next = list(kinds).next_at(&settings(days, hour));
+            let next = list(kinds).next_due_at(&settings(days, hour));
             assert_eq!(next, expected.map(at), "{kinds} {days} {hour}");
         }
     }
@@ -236,7 +236,7 @@ mod tests {
     fn future_dated_backups_are_ignored() {
         let mut list = list("ggg");
         list.records[0].started_at = at(10_000);
-        assert_eq!(list.next_at(&settings(1, 2)), Some(at(122)));
+        assert_eq!(list.next_due_at(&settings(1, 2)), Some(at(122)));
         assert!(list.expired(&settings(1, 2)).is_empty());
     }
 

@@ -13,10 +13,10 @@ use anyhow::{Context, anyhow, bail};
 use cluster::secrets::{KeyFile, KeyStore as _, SecretKey};
 use i18n::{Text, text};
 
-use crate::{KEY, ServerFiles};
+use crate::{KEY_FILE_NAME, ServerFiles};
 
 /// Name prefix for certificates in a backup.
-const CERTIFICATES: &str = "certs/";
+const CERTIFICATES_PREFIX: &str = "certs/";
 
 /// Reads and restores this node's encryption key and certificates.
 pub struct LocalFiles {
@@ -40,10 +40,10 @@ impl LocalFiles {
     /// Fails if a certificate name is invalid or a file cannot be written.
     pub fn write(&self, key: Option<&SecretKey>, files: &BTreeMap<String, String>) -> anyhow::Result<()> {
         if let Some(key) = key {
-            self.key.store(key).map_err(|why| anyhow!("{why}"))?;
+            self.key.store(key).map_err(|error| anyhow!("{error}"))?;
         }
         for (name, content) in files {
-            let Some(name) = name.strip_prefix(CERTIFICATES) else {
+            let Some(name) = name.strip_prefix(CERTIFICATES_PREFIX) else {
                 continue;
             };
             if name.is_empty() || name.starts_with('.') || name.contains('/') {
@@ -79,26 +79,26 @@ pub fn key_conflict(configured: Option<&str>, needed: Option<&SecretKey>) -> Opt
 
 impl ServerFiles for LocalFiles {
     fn read(&self) -> Result<BTreeMap<String, String>, Text> {
-        let unreadable = |path: &Path, error: io::Error| text!("failed to read {file}: {error}", file = path.display());
+        let read_error = |path: &Path, error: io::Error| text!("failed to read {file}: {error}", file = path.display());
         let mut files = BTreeMap::new();
         if let Some(key) = self.key.load()? {
-            files.insert(KEY.to_owned(), key.reveal());
+            files.insert(KEY_FILE_NAME.to_owned(), key.reveal());
         }
         let entries = match fs::read_dir(&self.certificates) {
             Ok(entries) => entries,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(files),
-            Err(error) => return Err(unreadable(&self.certificates, error)),
+            Err(error) => return Err(read_error(&self.certificates, error)),
         };
         for entry in entries {
-            let path = entry.map_err(|error| unreadable(&self.certificates, error))?.path();
+            let path = entry.map_err(|error| read_error(&self.certificates, error))?.path();
             let Some(name) = path.file_name().and_then(|name| name.to_str()) else {
                 continue;
             };
             // A `.new` file exists only briefly, while a certificate is being replaced.
             let is_temporary = name.ends_with(".new");
             if path.is_file() && !name.starts_with('.') && !is_temporary {
-                let content = fs::read_to_string(&path).map_err(|error| unreadable(&path, error))?;
-                files.insert(format!("{CERTIFICATES}{name}"), content);
+                let content = fs::read_to_string(&path).map_err(|error| read_error(&path, error))?;
+                files.insert(format!("{CERTIFICATES_PREFIX}{name}"), content);
             }
         }
         Ok(files)

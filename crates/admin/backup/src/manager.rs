@@ -16,7 +16,7 @@ use uploads::Files;
 use crate::{
     BackupList, BackupSettings, CopyError, State,
     archive::Entries,
-    destination::{file_name, files_in, missing_file_error, parse_file_name, path},
+    destination::{file_name, file_path, list_files, missing_file_error, parse_file_name},
     key::BackupKey,
     list::is_busy,
 };
@@ -61,9 +61,9 @@ const LEASE_DURATION: Duration = Duration::from_secs(60);
 impl BackupManager {
     /// Creates a manager without performing any I/O.
     #[must_use]
-    pub fn new(parts: BackupManagerDeps) -> Self {
+    pub fn new(dependencies: BackupManagerDeps) -> Self {
         Self {
-            deps: Arc::new(parts),
+            deps: Arc::new(dependencies),
             changed: Arc::default(),
         }
     }
@@ -82,9 +82,9 @@ impl BackupManager {
     pub async fn begin(&self, is_scheduled: bool) -> Result<BackupRecord, CopyError> {
         let storage = &self.deps.storage;
         let list = BackupList::read(storage).await?;
-        let running = || CopyError::Other(text!("a backup is already in progress: wait for it to finish"));
+        let already_running = || CopyError::Other(text!("a backup is already in progress: wait for it to finish"));
         if list.newest(&State::Running).is_some() {
-            return Err(running());
+            return Err(already_running());
         }
 
         // File names have one-second resolution, so advance the time until the name is unique.
@@ -99,12 +99,12 @@ impl BackupManager {
             location: self.destination(),
             is_scheduled,
             has_files: self.settings().with_files,
-            busy_until: Some(busy_until(storage)),
+            busy_until: Some(lease_expiry(storage)),
             ..BackupRecord::default()
         };
         match storage.backups().add(&record).await? {
             true => Ok(record),
-            false => Err(running()),
+            false => Err(already_running()),
         }
     }
 
@@ -123,12 +123,12 @@ impl BackupManager {
         let work = async {
             Self::prepare(&record)?;
             record.bytes = Some(self.store(&record, source.backup(record.has_files).await?).await?);
-            record.busy_until = Some(busy_until(storage));
+            record.busy_until = Some(lease_expiry(storage));
             storage.backups().update(&record).await.map_err(Text::untranslated)?;
             verify_archive(self.read(&record).await?.ok_or_else(missing_file_error)?).await
         };
-        let checked = while_renewing(work, || storage.backups().renew(&name, busy_until(storage))).await;
-        self.record_outcome(record, checked).await
+        let result = with_lease_renewal(work, || storage.backups().renew(&name, lease_expiry(storage))).await;
+        self.record_outcome(record, result).await
     }
 
     /// Marks a backup as being verified. Pass the record to [`BackupManager::check`] to verify it.
@@ -141,7 +141,7 @@ impl BackupManager {
         if is_busy(&record, storage.now()) {
             return Err(CopyError::Other(text!("this backup is already being verified")));
         }
-        record.busy_until = Some(busy_until(storage));
+        record.busy_until = Some(lease_expiry(storage));
         storage.backups().update(&record).await?;
         Ok(record)
     }
@@ -154,20 +154,20 @@ impl BackupManager {
     pub async fn check(
         &self,
         mut record: BackupRecord,
-        parts: Result<BackupStream, Text>,
+        chunks: Result<BackupStream, Text>,
     ) -> Result<BackupRecord, StorageError> {
         let storage = &self.deps.storage;
         // An unreachable node or bucket does not mean that the backup is corrupt.
-        if let Some(why) = parts.as_ref().err().filter(|why| **why != missing_file_error()) {
-            tracing::warn!(backup = record.name, "failed to verify backup: {why}");
+        if let Some(error) = chunks.as_ref().err().filter(|error| **error != missing_file_error()) {
+            tracing::warn!(backup = record.name, "failed to verify backup: {error}");
             record.busy_until = None;
             storage.backups().update(&record).await?;
             return Ok(record);
         }
 
-        let work = async { verify_archive(parts?).await };
-        let checked = while_renewing(work, || storage.backups().renew(&record.name, busy_until(storage))).await;
-        self.record_outcome(record, checked).await
+        let work = async { verify_archive(chunks?).await };
+        let result = with_lease_renewal(work, || storage.backups().renew(&record.name, lease_expiry(storage))).await;
+        self.record_outcome(record, result).await
     }
 
     /// Saves the verification result and releases the lease. An `Ok` result holds whether the backup includes uploaded
@@ -175,14 +175,14 @@ impl BackupManager {
     async fn record_outcome(
         &self,
         mut record: BackupRecord,
-        checked: Result<bool, Text>,
+        result: Result<bool, Text>,
     ) -> Result<BackupRecord, StorageError> {
         (record.busy_until, record.failure) = (None, None);
-        match checked {
+        match result {
             Ok(has_files) => (record.has_files, record.checked_at) = (has_files, Some(self.deps.storage.now())),
-            Err(why) => {
-                tracing::error!(backup = record.name, "backup failed: {why}");
-                record.failure = Some(why);
+            Err(error) => {
+                tracing::error!(backup = record.name, "backup failed: {error}");
+                record.failure = Some(error);
             }
         }
         self.deps.storage.backups().update(&record).await?;
@@ -201,24 +201,24 @@ impl BackupManager {
         let directory = self.directory();
         // Read the list first, because a backup's record is created before its file.
         let list = BackupList::read(&self.deps.storage).await?;
-        let own = list.records.iter().filter(|record| record.node == self.deps.node_name);
-        let own: Vec<_> = own
-            .filter_map(|record| Some((record.name.clone(), path(record)?)))
+        let local_backups = list.records.iter().filter(|record| record.node == self.deps.node_name);
+        let local_backups: Vec<_> = local_backups
+            .filter_map(|record| Some((record.name.clone(), file_path(record)?)))
             .collect();
         let location = directory.display().to_string();
 
         // I/O on a mounted directory can hang, so keep it off the async workers.
         let scan = tokio::task::spawn_blocking(move || {
-            let gone = own
+            let missing = local_backups
                 .into_iter()
                 .filter(|(_, path)| matches!(path.try_exists(), Ok(false)));
-            let gone: Vec<String> = gone.map(|(name, _)| name).collect();
+            let missing: Vec<String> = missing.map(|(name, _)| name).collect();
             // An unreadable directory is reported by the next backup.
-            (gone, files_in(&directory).unwrap_or_default())
+            (missing, list_files(&directory).unwrap_or_default())
         });
-        let (gone, files) = scan.await.unwrap_or_default();
+        let (missing, files) = scan.await.unwrap_or_default();
 
-        for record in list.records.iter().filter(|record| gone.contains(&record.name)) {
+        for record in list.records.iter().filter(|record| missing.contains(&record.name)) {
             if matches!(State::from_record(record, list.now), State::Good | State::Unchecked) {
                 tracing::warn!(backup = record.name, place = record.location, "backup file is missing");
                 let failure = Some(missing_file_error());
@@ -235,19 +235,19 @@ impl BackupManager {
             let Some(started_at) = parse_file_name(&name) else {
                 continue;
             };
-            let known = list.records.iter().find(|record| record.name == name);
-            let found = BackupRecord {
+            let existing = list.records.iter().find(|record| record.name == name);
+            let discovered = BackupRecord {
                 name,
-                started_at: known.map_or(started_at, |known| known.started_at),
+                started_at: existing.map_or(started_at, |existing| existing.started_at),
                 node: self.deps.node_name.clone(),
                 location: location.clone(),
-                is_scheduled: known.is_none_or(|known| known.is_scheduled),
+                is_scheduled: existing.is_none_or(|existing| existing.is_scheduled),
                 bytes: Some(bytes),
                 ..BackupRecord::default()
             };
-            match known {
-                None => _ = backups.add(&found).await?,
-                Some(known) if known.failure == Some(missing_file_error()) => backups.update(&found).await?,
+            match existing {
+                None => _ = backups.add(&discovered).await?,
+                Some(existing) if existing.failure == Some(missing_file_error()) => backups.update(&discovered).await?,
                 Some(_) => {}
             }
         }
@@ -266,25 +266,25 @@ impl BackupManager {
         let list = BackupList::read(storage).await?;
         let mut deleted = 0;
         for record in list.expired(&self.settings()) {
-            let is_own = record.node == self.deps.node_name;
+            let is_from_this_node = record.node == self.deps.node_name;
             // Only the leader prunes failed attempts and backups stored in a bucket.
-            if !is_leader && (record.bytes.is_none() || path(record).is_none()) {
+            if !is_leader && (record.bytes.is_none() || file_path(record).is_none()) {
                 continue;
             }
-            let is_gone = match self.delete(record).await {
+            let should_remove_record = match self.delete(record).await {
                 // Failed attempts rarely leave a file, so ignore the result.
                 _ if record.bytes.is_none() => true,
                 // The file is on the node that wrote it, and that node will delete it. If that node has been removed
                 // from the cluster, the leader drops the record. Should the node rejoin, it finds the file and lists it
                 // again.
-                Ok(false) if !is_own => {
-                    let servers = storage.cluster().nodes().await?;
-                    is_leader && servers.iter().all(|server| server.name != record.node)
+                Ok(false) if !is_from_this_node => {
+                    let nodes = storage.cluster().nodes().await?;
+                    is_leader && nodes.iter().all(|node| node.name != record.node)
                 }
-                Err(_) if !is_own && path(record).is_some() => false,
+                Err(_) if !is_from_this_node && file_path(record).is_some() => false,
                 outcome => outcome.map(|_| true).map_err(CopyError::Other)?,
             };
-            if is_gone {
+            if should_remove_record {
                 storage.backups().remove(&record.name).await?;
                 deleted += u64::from(record.bytes.is_some());
             }
@@ -295,8 +295,8 @@ impl BackupManager {
 
 /// Verifies that a backup is complete and intact and contains the right key. Returns whether it includes uploaded
 /// files.
-async fn verify_archive(parts: BackupStream) -> Result<bool, Text> {
-    let (info, mut entries) = Entries::open(parts).await.map_err(|error| error.text())?;
+async fn verify_archive(chunks: BackupStream) -> Result<bool, Text> {
+    let (info, mut entries) = Entries::open(chunks).await.map_err(|error| error.text())?;
     let mut key = BackupKey::default();
     while let Some(entry) = entries.next().await.map_err(|error| error.text())? {
         key.read_entry(&entry).map_err(|error| error.text())?;
@@ -307,12 +307,12 @@ async fn verify_archive(parts: BackupStream) -> Result<bool, Text> {
 
 /// Returns the expiry time for a lease taken or renewed now.
 #[must_use]
-pub fn busy_until(storage: &Storage) -> Timestamp {
+pub fn lease_expiry(storage: &Storage) -> Timestamp {
     storage.now() + LEASE_DURATION
 }
 
 /// Runs `work` while calling `renew` often enough to keep a lease from expiring.
-pub async fn while_renewing<T, F>(work: impl Future<Output = T>, renew: impl Fn() -> F) -> T
+pub async fn with_lease_renewal<T, F>(work: impl Future<Output = T>, renew: impl Fn() -> F) -> T
 where
     F: Future<Output = Result<(), StorageError>>,
 {

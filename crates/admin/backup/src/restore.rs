@@ -5,10 +5,10 @@ use std::{collections::BTreeMap, fs::File, path::Path};
 use cluster::secrets::{KeyFile, SecretKey};
 use i18n::Text;
 use storage::{Options, Restore, RestoreError, Storage};
-use uploads::{Files, RestoredContent};
+use uploads::{Files, RestoreWriter};
 
 use super::{
-    BackupInfo, FILES, INFO, SERVER, TABLES,
+    BackupInfo, FILES_PREFIX, INFO_ENTRY, SERVER_FILES_ENTRY, TABLES_PREFIX,
     archive::{ArchiveError, ArchiveReader},
 };
 use crate::{CopyError, key::BackupKey};
@@ -42,11 +42,11 @@ impl BackupFile {
         let file = File::open(path).map_err(ArchiveError::Io)?;
         let mut reader = ArchiveReader::new(&file)?;
         let first = reader.next_entry().map_err(|error| match error {
-            ArchiveError::Damaged => ArchiveError::NotBackup,
+            ArchiveError::Corrupt => ArchiveError::NotBackup,
             error => error,
         })?;
         let first = first
-            .filter(|entry| entry.name == INFO)
+            .filter(|entry| entry.name == INFO_ENTRY)
             .ok_or(ArchiveError::NotBackup)?;
         let info = first.parse()?;
 
@@ -54,7 +54,7 @@ impl BackupFile {
         let mut key = BackupKey::default();
         while let Some(entry) = reader.next_entry()? {
             key.read_entry(&entry)?;
-            if entry.name == SERVER {
+            if entry.name == SERVER_FILES_ENTRY {
                 server_files = entry.parse()?;
             }
         }
@@ -97,7 +97,7 @@ impl BackupFile {
         let mut restore = Restore::begin(options, &self.info.tables, replace).await?;
         let mut reader = ArchiveReader::new(&self.file)?;
         while let Some(entry) = reader.next_entry()? {
-            if let Some(table) = entry.part_of(TABLES) {
+            if let Some(table) = entry.segment_after(TABLES_PREFIX) {
                 restore.add(table, &entry.content).await?;
             }
         }
@@ -116,9 +116,9 @@ impl BackupFile {
         files.clear_directory().map_err(copy_error)?;
 
         let mut reader = ArchiveReader::new(&self.file).map_err(copy_error)?;
-        let mut current: Option<RestoredContent> = None;
+        let mut current: Option<RestoreWriter> = None;
         while let Some(entry) = reader.next_entry().map_err(copy_error)? {
-            let Some(id) = entry.part_of(FILES) else {
+            let Some(id) = entry.segment_after(FILES_PREFIX) else {
                 continue;
             };
             if current.as_ref().is_none_or(|current| current.id() != id) {
@@ -136,7 +136,7 @@ impl BackupFile {
     }
 }
 
-async fn finish(content: Option<RestoredContent>) -> Result<(), CopyError> {
+async fn finish(content: Option<RestoreWriter>) -> Result<(), CopyError> {
     match content {
         Some(content) => content.finish().await.map_err(copy_error),
         None => Ok(()),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use base::jobs::{Done, Job, MINUTE, Outcome};
+use base::jobs::{Job, JobSuccess, MINUTE, Outcome};
 use futures_util::stream;
 use i18n::{StaticText, Text, text};
 use jiff::Timestamp;
@@ -29,7 +29,7 @@ pub struct BackupFailure {
     /// The error recorded for the backup.
     pub reason: Text,
     /// Whether the scheduled job will retry the backup.
-    pub is_retried: bool,
+    pub will_retry: bool,
 }
 
 /// The backup job. Only the leader creates backups, but every node maintains its own backup directory.
@@ -55,15 +55,15 @@ impl LastBackup {
 }
 
 impl BackupFailure {
-    fn from_list(list: &BackupList, is_retried: bool) -> Option<Self> {
-        let (record, reason) = list.failure()?;
+    fn from_list(list: &BackupList, will_retry: bool) -> Option<Self> {
+        let (record, reason) = list.latest_failure()?;
         // With scheduled backups disabled, no later backup would clear the warning. In that case, report only a failed
         // manual backup, not an old scheduled one or a file that was moved elsewhere.
         let is_failed_manual = !record.is_scheduled && record.failure.is_some() && reason != missing_file_error();
-        (is_retried || is_failed_manual).then(|| Self {
+        (will_retry || is_failed_manual).then(|| Self {
             node: record.node.clone(),
             reason,
-            is_retried,
+            will_retry,
         })
     }
 }
@@ -84,28 +84,30 @@ impl BackupJob {
         let manager = &self.manager;
         let settings = self.manager.settings();
         let is_leader = self.source.is_leader();
-        let is_responsible = is_leader && settings.interval_days > 0;
+        let runs_schedule = is_leader && settings.interval_days > 0;
         manager.delete_work_files().await?;
         manager.reconcile_directory().await?;
 
         let mut list = self.list().await?;
         let mut created = None;
-        if is_responsible && self.is_due(&list, &settings) {
+        if runs_schedule && self.is_due(&list, &settings) {
             *self.last.last_attempt_settings.lock() = Some(settings);
             created = Some(manager.create(manager.begin(true).await?, &*self.source).await?);
             list = self.list().await?;
         } else if let Some(newest) = list.records.first()
             && State::from_record(newest, list.now) == State::Unchecked
             && newest.node == manager.deps.node_name
-            && let Some(parts) = manager.read(newest).await.transpose()
+            && let Some(chunks) = manager.read(newest).await.transpose()
         {
             // This node's newest backup has not been verified yet.
-            manager.check(manager.begin_check(newest.clone()).await?, parts).await?;
+            manager
+                .check(manager.begin_check(newest.clone()).await?, chunks)
+                .await?;
             list = self.list().await?;
         }
 
         let failure = if is_leader {
-            BackupFailure::from_list(&list, is_responsible)
+            BackupFailure::from_list(&list, runs_schedule)
         } else {
             None
         };
@@ -114,18 +116,18 @@ impl BackupJob {
 
         let deleted = manager.delete_expired(is_leader).await;
         if let Some(failure) = failure
-            && failure.is_retried
+            && failure.will_retry
         {
             return Err(failure.reason.on_node(&failure.node).into());
         }
         Ok(match (created, deleted?) {
-            (Some(created), _) => Done::with_summary(text!(
+            (Some(created), _) => JobSuccess::with_summary(text!(
                 "created backup: {file}, {bytes} bytes",
                 file = format!("{}/{}", created.location, created.name),
                 bytes = created.bytes.unwrap_or(0)
             )),
-            (None, 0) => Done::skipped(),
-            (None, deleted) => Done::deleted(deleted),
+            (None, 0) => JobSuccess::skipped(),
+            (None, deleted) => JobSuccess::deleted(deleted),
         })
     }
 
@@ -135,8 +137,8 @@ impl BackupJob {
 
     fn is_due(&self, list: &BackupList, settings: &BackupSettings) -> bool {
         let is_worth_retrying =
-            list.failure().is_some() && self.last.last_attempt_settings.lock().as_deref() != Some(settings);
-        let is_time = list.next_at(settings).is_some_and(|next| next <= list.now);
+            list.latest_failure().is_some() && self.last.last_attempt_settings.lock().as_deref() != Some(settings);
+        let is_time = list.next_due_at(settings).is_some_and(|next| next <= list.now);
         (is_time || is_worth_retrying) && list.newest(&State::Running).is_none()
     }
 }

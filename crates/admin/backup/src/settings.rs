@@ -24,7 +24,7 @@ pub struct BackupSettings {
     /// Directory to store backups in. If empty, the backups subdirectory of the data directory is used. It must be
     /// writable by the user that Hearth runs as. In a cluster, all nodes should share it.
     #[property("backup.directory", "Backup directory", text = DIRECTORY)]
-    #[effects(LastingAccess, FullControl)]
+    #[effects(PersistentAccess, FullControl)]
     pub directory: Option<PathBuf>,
     /// Number of automatic backups to retain. Older ones are deleted. Manual backups are counted separately.
     #[property("backup.keep", "Backups to keep", range = 1..=1000)]
@@ -42,7 +42,7 @@ pub struct BackupSettings {
 
 /// Settings for storing backups in an S3-compatible bucket.
 #[derive(Clone, PartialEq, Eq, Properties)]
-#[effects(LastingAccess, FullControl, Outbound)]
+#[effects(PersistentAccess, FullControl, Outbound)]
 pub struct BucketSettings {
     /// Existing bucket to store backups in. Anyone who can read the bucket can read all messages and impersonate this
     /// server. If empty, backups go to the backup directory.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster::secrets::{SealError, Sealing};
+use cluster::secrets::{SealError, SecretCipher};
 use futures_util::StreamExt;
 use i18n::{Text, text};
 use jiff::Timestamp;
@@ -11,14 +11,17 @@ use storage::{FileFilter, Storage, StoredFile};
 use tokio::{sync::mpsc::Sender, time::timeout};
 use uploads::Files;
 
-use crate::{BackupInfo, CopyError, FILES, INFO, SERVER, ServerFiles, TABLES, archive::ArchiveWriter, key::BackupKey};
+use crate::{
+    BackupInfo, CopyError, FILES_PREFIX, INFO_ENTRY, SERVER_FILES_ENTRY, ServerFiles, TABLES_PREFIX,
+    archive::ArchiveWriter, key::BackupKey,
+};
 
 /// The data sources for a backup.
-pub struct Contents<'a> {
+pub struct BackupContents<'a> {
     /// The database to snapshot.
     pub storage: &'a Storage,
     /// Fetches the database's encryption key if this node lacks it.
-    pub sealing: &'a Sealing,
+    pub cipher: &'a SecretCipher,
     /// Provides the encryption key and certificates.
     pub server_files: &'a dyn ServerFiles,
     /// The upload store, or `None` to omit uploaded files.
@@ -39,7 +42,7 @@ struct Output<'a> {
     sender: &'a Sender<Vec<u8>>,
 }
 
-impl Contents<'_> {
+impl BackupContents<'_> {
     /// Streams a point-in-time backup to a channel.
     ///
     /// # Errors
@@ -47,16 +50,16 @@ impl Contents<'_> {
     /// is then incomplete.
     #[crate::boxed]
     pub async fn write(&self, sender: &Sender<Vec<u8>>) -> Result<(), CopyError> {
-        self.sealing.find().await.map_err(|error| match error {
-            SealError::Key(why) => CopyError::Other(text!("this node cannot decrypt stored secrets: {why}")),
+        self.cipher.find_key().await.map_err(|error| match error {
+            SealError::Key(reason) => CopyError::Other(text!("this node cannot decrypt stored secrets: {reason}")),
             SealError::Storage(error) => CopyError::Storage(error),
         })?;
 
         let with_files = self.uploads.is_some();
         let mut snapshot = self.storage.backups().snapshot(with_files).await?;
-        let server = self.server_files.read().map_err(CopyError::Other)?;
+        let local_files = self.server_files.read().map_err(CopyError::Other)?;
         let mut key = BackupKey::default();
-        key.read_server_files(&server);
+        key.read_server_files(&local_files);
         let info = BackupInfo {
             program: env!("CARGO_PKG_VERSION").to_owned(),
             created_at: self.storage.now(),
@@ -68,13 +71,13 @@ impl Contents<'_> {
             archive: ArchiveWriter::new(info.created_at),
             sender,
         };
-        output.add(INFO.to_owned(), json(&info)).await?;
-        output.add(SERVER.to_owned(), json(&server)).await?;
+        output.add(INFO_ENTRY.to_owned(), json(&info)).await?;
+        output.add(SERVER_FILES_ENTRY.to_owned(), json(&local_files)).await?;
         let mut number = 0;
         while let Some(part) = snapshot.next_part().await? {
             number += 1;
             key.read_rows(part.table, &part.lines);
-            let name = format!("{TABLES}{}/{number:06}.jsonl", part.table);
+            let name = format!("{TABLES_PREFIX}{}/{number:06}.jsonl", part.table);
             output.add(name, part.lines).await?;
         }
 
@@ -129,14 +132,16 @@ impl Contents<'_> {
             }
             if chunk.len() >= FILE_CHUNK_BYTES {
                 number += 1;
-                let name = format!("{FILES}{}/{number:06}", file.id);
+                let name = format!("{FILES_PREFIX}{}/{number:06}", file.id);
                 output.add(name, std::mem::take(&mut chunk)).await?;
             }
         }
         if chunk.is_empty() {
             return Ok(());
         }
-        output.add(format!("{FILES}{}/{:06}", file.id, number + 1), chunk).await
+        output
+            .add(format!("{FILES_PREFIX}{}/{:06}", file.id, number + 1), chunk)
+            .await
     }
 }
 

@@ -26,7 +26,7 @@ use transport::{CertificateDirectory, CertificateError, CertificateFiles, Revoca
 pub use acme::*;
 pub use manager::CertificateManager;
 pub use operations::*;
-pub use ordered::OrderedCertificates;
+pub use ordered::AcmeCertificates;
 pub use shared::SharedCertificates;
 
 /// Locations that this node loads certificates from.
@@ -80,9 +80,9 @@ impl CertificateSources {
             return domains.iter().map(|domain| directory.ensure(domain)).collect();
         };
         let pair = configured.read()?;
-        let rest = domains.iter().filter(|domain| !pair.is_for(domain));
-        let rest = rest.filter_map(|domain| directory.installed(domain).filter(|files| files.read().is_ok()));
-        Ok(std::iter::once(configured.clone()).chain(rest).collect())
+        let imported = domains.iter().filter(|domain| !pair.is_for(domain));
+        let imported = imported.filter_map(|domain| directory.installed(domain).filter(|files| files.read().is_ok()));
+        Ok(std::iter::once(configured.clone()).chain(imported).collect())
     }
 }
 

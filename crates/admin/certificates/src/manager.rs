@@ -8,7 +8,7 @@ use ops::{
     accounts::Password,
     certificates::{
         CertificateAction, CertificateFacts, CertificateRejection, CertificateResponse, CertificateSource, ChainTrust,
-        CsrRequest, HostCertificate, ImportRequest, KeyAlgorithm, RequestInfo, RevocationListInfo, RevokedCertificate,
+        CsrRequest, HostCertificate, ImportRequest, KeyAlgorithm, PendingCsr, RevocationListInfo, RevokedCertificate,
     },
     cluster::NodeReply,
     timestamp,
@@ -46,14 +46,14 @@ pub struct CertificateManager {
 type Outcome = Result<CertificateResponse, CertificateRejection>;
 
 /// Maximum number of service domains per certificate. Public CAs allow at least 25 names.
-const SERVICES_MAX: usize = 20;
+const MAX_SERVICE_DOMAINS: usize = 20;
 
 impl LocalCertificates for CertificateManager {
-    fn handle(&self, params: CertificateAction) -> NodeReply<'_, Outcome> {
+    fn handle(&self, action: CertificateAction) -> NodeReply<'_, Outcome> {
         let manager = self.clone();
         Box::pin(async move {
             // File I/O, fsync and RSA key generation all block.
-            let result = tokio::task::spawn_blocking(move || manager.perform(params)).await;
+            let result = tokio::task::spawn_blocking(move || manager.perform(action)).await;
             result.unwrap_or_else(|_| Err(reject_without_field(text!("unexpected error; see the log"))))
         })
     }
@@ -68,9 +68,9 @@ impl LocalCertificates for CertificateManager {
         let domains = services.filter_map(|(domain, service)| service.needs_certificate().then_some(domain));
         let hosts = self.domains.load();
         domains
-            .filter(|domain| host_of(domain, &hosts) == Some(host))
+            .filter(|domain| parent_host(domain, &hosts) == Some(host))
             .filter_map(|domain| idna::domain_to_ascii(&domain).ok())
-            .take(SERVICES_MAX)
+            .take(MAX_SERVICE_DOMAINS)
             .collect()
     }
 }
@@ -141,28 +141,28 @@ impl CertificateManager {
         configured.is_some_and(|pair| pair.is_for(host))
     }
 
-    fn perform(&self, params: CertificateAction) -> Outcome {
+    fn perform(&self, action: CertificateAction) -> Outcome {
         let _guard = self.change_lock.lock();
-        match params {
+        match action {
             CertificateAction::List => Ok(CertificateResponse::Hosts(self.list())),
-            CertificateAction::Import(params) => self.import(&params),
+            CertificateAction::Import(action) => self.import(&action),
             CertificateAction::SelfSigned(host) => self.self_signed(&host),
-            CertificateAction::Request(params) => self.create_csr(&params),
+            CertificateAction::Request(action) => self.create_csr(&action),
             CertificateAction::Revocations => self.revocations(),
         }
     }
 
     fn list(&self) -> Vec<HostCertificate> {
-        let origins = self.sources.load();
+        let sources = self.sources.load();
         let domains = self.domains.load();
-        let anchors = read_trust_anchors(&origins.tls).unwrap_or_default();
+        let anchors = read_trust_anchors(&sources.tls).unwrap_or_default();
         let active = match &self.served {
             Some(served) => Some(Arc::clone(served)),
             None => self.certificates_on_disk(),
         };
         let info = |host: &String| {
             let pair = active.as_ref().and_then(|active| active.for_host(host));
-            let request = origins.directory().pending_request(host).map(|request| RequestInfo {
+            let request = sources.directory().pending_request(host).map(|request| PendingCsr {
                 pem: request.pem,
                 made_at: timestamp(request.created_at),
             });
@@ -201,13 +201,13 @@ impl CertificateManager {
     }
 
     fn source(&self, pair: &CertificateAndKey) -> CertificateSource {
-        let origins = self.sources.load();
-        if origins.tls.certificate.as_deref() == Some(pair.chain_file()) {
-            return CertificateSource::Configuration(origins.configured_by.clone());
+        let sources = self.sources.load();
+        if sources.tls.certificate.as_deref() == Some(pair.chain_file()) {
+            return CertificateSource::Configuration(sources.configured_by.clone());
         }
         match pair.chain_file().extension() {
-            Some(kind) if kind == "pem" => CertificateSource::PutIn,
-            _ => CertificateSource::Made,
+            Some(kind) if kind == "pem" => CertificateSource::Imported,
+            _ => CertificateSource::Generated,
         }
     }
 
@@ -253,8 +253,8 @@ impl CertificateManager {
         if let Some(host) = requested {
             let host = self.changeable_host(host)?;
             if !pair.is_for(&host) {
-                let why = text!("the certificate does not cover {host}, only {names}");
-                return Err(CertificateRejection::new("chain", why));
+                let reason = text!("the certificate does not cover {host}, only {names}");
+                return Err(CertificateRejection::new("chain", reason));
             }
             return Ok(vec![host]);
         }
@@ -262,11 +262,11 @@ impl CertificateManager {
         let domains = self.domains.load();
         let covered: Vec<&String> = domains.iter().filter(|host| pair.is_for(host)).collect();
         let Some(first) = covered.first() else {
-            let why = text!(
+            let reason = text!(
                 "the certificate covers none of the hosts ({hosts}), only {names}",
                 hosts = domains.join(", ")
             );
-            return Err(CertificateRejection::new("chain", why));
+            return Err(CertificateRejection::new("chain", reason));
         };
         let changeable: Vec<String> = covered
             .iter()
@@ -282,23 +282,26 @@ impl CertificateManager {
     /// Returns the host's canonical domain. Fails if the host is unknown or its certificate is set in the
     /// configuration.
     fn changeable_host(&self, host: &str) -> Result<String, CertificateRejection> {
-        let origins = self.sources.load();
+        let sources = self.sources.load();
         let domains = self.domains.load();
-        let Some(host) = domains.iter().find(|known| known.eq_ignore_ascii_case(host.trim())) else {
-            let why = text!(
+        let Some(host) = domains
+            .iter()
+            .find(|candidate| candidate.eq_ignore_ascii_case(host.trim()))
+        else {
+            let reason = text!(
                 "this server has no host {domain}; its hosts are {hosts}",
                 domain = host.trim(),
                 hosts = domains.join(", ")
             );
-            return Err(CertificateRejection::new("host", why));
+            return Err(CertificateRejection::new("host", reason));
         };
         if self.is_configured(host) {
-            let why = text!(
+            let reason = text!(
                 "the certificate for {host} is set by {place}: replace that file, and the node will reload it \
                  within seconds",
-                place = origins.configured_by
+                place = sources.configured_by
             );
-            return Err(CertificateRejection::new("host", why));
+            return Err(CertificateRejection::new("host", reason));
         }
         Ok(host.clone())
     }
@@ -339,13 +342,13 @@ impl CertificateManager {
         let mut domains = vec![host.clone()];
         for name in names {
             if !is_domain(name.strip_prefix("*.").unwrap_or(name)) {
-                let why = text!(
+                let reason = text!(
                     "{name} is not a valid domain: use a name like chat.example.org or *.example.org",
                     name = quoted(name)
                 );
-                return Err(CertificateRejection::new("names", why));
+                return Err(CertificateRejection::new("names", reason));
             }
-            if !domains.iter().any(|known| known == name) {
+            if !domains.iter().any(|existing| existing == name) {
                 domains.push(name.to_owned());
             }
         }
@@ -398,7 +401,7 @@ impl CertificateManager {
 }
 
 /// Returns the host that a service domain belongs to, preferring the longest suffix match.
-fn host_of<'a>(service: &str, hosts: &'a [String]) -> Option<&'a str> {
+fn parent_host<'a>(service: &str, hosts: &'a [String]) -> Option<&'a str> {
     let is_parent = |host: &&String| {
         let label = service.strip_suffix(host.as_str());
         label.is_some_and(|label| label.ends_with('.'))
@@ -443,7 +446,7 @@ mod tests {
     #[test]
     fn service_belongs_to_closest_host() {
         let hosts = ["example.org", "staff.example.org"].map(str::to_owned);
-        let host = |service: &str| host_of(service, &hosts).map(str::to_owned);
+        let host = |service: &str| parent_host(service, &hosts).map(str::to_owned);
         assert_eq!(host("conference.example.org").as_deref(), Some("example.org"));
         assert_eq!(
             host("conference.staff.example.org").as_deref(),

@@ -13,9 +13,9 @@ use ops::timestamp;
 /// Both values stay the same across renewals. A node that is still serving the previous certificate therefore
 /// recognizes it, even though the database already holds the renewed one.
 #[derive(Debug, Clone, Default)]
-pub struct OrderedCertificates(Vec<(String, Duration)>);
+pub struct AcmeCertificates(Vec<(String, Duration)>);
 
-impl OrderedCertificates {
+impl AcmeCertificates {
     /// Loads the ACME certificates from the database, skipping any that cannot be parsed.
     ///
     /// # Errors
@@ -23,9 +23,9 @@ impl OrderedCertificates {
     pub async fn read(storage: &Storage) -> Result<Self, StorageError> {
         let stored = storage.stored_certificates().list().await?.into_iter();
         let ordered = stored
-            .filter(|it| it.source == CertificateOrigin::Acme)
-            .filter_map(|it| {
-                let leaf = transport::read_chain(&it.chain).ok()?.into_iter().next()?;
+            .filter(|certificate| certificate.origin == CertificateOrigin::Acme)
+            .filter_map(|certificate| {
+                let leaf = transport::read_chain(&certificate.chain).ok()?.into_iter().next()?;
                 let lifetime = leaf.not_after.duration_since(leaf.not_before).ok()?;
                 Some((leaf.names.into_iter().next()?, lifetime))
             });
@@ -35,7 +35,9 @@ impl OrderedCertificates {
     /// Summarizes a certificate for administrators, including whether it came from ACME.
     pub fn describe(&self, info: &CertificateInfo) -> ops::server::Certificate {
         let lifetime = info.not_after.duration_since(info.not_before).ok();
-        let is_match = |(name, time): &(String, Duration)| Some(*time) == lifetime && info.subject_names.contains(name);
+        let is_match = |(name, acme_lifetime): &(String, Duration)| {
+            Some(*acme_lifetime) == lifetime && info.subject_names.contains(name)
+        };
         ops::server::Certificate {
             names: info.subject_names.clone(),
             not_before: timestamp(info.not_before),

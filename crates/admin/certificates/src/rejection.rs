@@ -29,9 +29,9 @@ pub(super) fn is_key_error(error: &CertificateError) -> bool {
 /// so it is replaced with a translatable one that refers to the submitted field.
 pub(super) fn reject(error: CertificateError) -> CertificateRejection {
     let is_key = is_key_error(&error);
-    let why = match error {
-        CertificateError::Pem(_, why) if is_key => text!("the key contains a malformed PEM block: {why}"),
-        CertificateError::Pem(_, why) => text!("the chain contains a malformed PEM block: {why}"),
+    let reason = match error {
+        CertificateError::Pem(_, reason) if is_key => text!("the key contains a malformed PEM block: {reason}"),
+        CertificateError::Pem(_, reason) => text!("the chain contains a malformed PEM block: {reason}"),
         CertificateError::NoCertificate { hint: None, .. } => text!("the chain contains no CERTIFICATE block"),
         CertificateError::NoCertificate { hint: Some(hint), .. } => {
             text!("the chain contains no CERTIFICATE block; found {hint}")
@@ -49,11 +49,11 @@ pub(super) fn reject(error: CertificateError) -> CertificateRejection {
                  first"
             )
         }
-        CertificateError::Malformed(_, why) => text!("failed to parse the first certificate in the chain: {why}"),
+        CertificateError::Malformed(_, reason) => text!("failed to parse the first certificate in the chain: {reason}"),
         CertificateError::NoDomain(_) => text!("the first certificate in the chain has no domain name"),
         error => error.text(),
     };
-    CertificateRejection::new(if is_key { "key" } else { "chain" }, why)
+    CertificateRejection::new(if is_key { "key" } else { "chain" }, reason)
 }
 
 pub(super) fn check_dates(pair: &CertificateAndKey) -> Result<(), CertificateRejection> {
@@ -65,18 +65,18 @@ pub(super) fn check_dates(pair: &CertificateAndKey) -> Result<(), CertificateRej
         let number = index + 1;
         let subject = details.subject;
         if now > details.not_after {
-            let why = text!("certificate {number} in the chain, {subject}, has expired: renew it");
-            return Err(CertificateRejection::new("chain", why));
+            let reason = text!("certificate {number} in the chain, {subject}, has expired: renew it");
+            return Err(CertificateRejection::new("chain", reason));
         }
         if now < details.not_before {
-            let why =
+            let reason =
                 text!("certificate {number} in the chain, {subject}, is not valid yet: check this machine's clock");
-            return Err(CertificateRejection::new("chain", why));
+            return Err(CertificateRejection::new("chain", reason));
         }
     }
     Ok(())
 }
 
-pub(super) fn reject_without_field(why: impl Translatable) -> CertificateRejection {
-    CertificateRejection::new("", why.text())
+pub(super) fn reject_without_field(reason: impl Translatable) -> CertificateRejection {
+    CertificateRejection::new("", reason.text())
 }

@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use base::jobs::{Done, Job};
+use base::jobs::{Job, JobSuccess};
 use i18n::{StaticText, text};
 use ops::OpsError;
-use storage::{Changes, StoredCertificate};
+use storage::{ChangeSubscription, StoredCertificate};
 
 use crate::{CertificateManager, Vault};
 
@@ -25,14 +25,14 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 impl SharedCertificates {
     /// Builds the job, which is also woken by database changes.
-    pub fn job(self, changes: Changes) -> Job {
+    pub fn job(self, changes: ChangeSubscription) -> Job {
         let job = Job::new(
             StaticText("Install cluster-wide certificates"),
             CHECK_INTERVAL,
             self,
-            |it| async move {
-                it.install_new().await?;
-                Ok(Done::quietly())
+            |this| async move {
+                this.install_new().await?;
+                Ok(JobSuccess::without_summary())
             },
         );
         job.on_every_node()
@@ -43,7 +43,7 @@ impl SharedCertificates {
     /// Installs each cluster-wide certificate that has changed since it was last installed. A certificate that was
     /// imported only on this node therefore stays in use until the cluster-wide one next changes.
     async fn install_new(&self) -> Result<(), OpsError> {
-        let mut failed = None;
+        let mut last_error = None;
         for stored in self.vault.certificates().await? {
             if self
                 .certificates
@@ -52,10 +52,10 @@ impl SharedCertificates {
                 continue;
             }
             if let Err(error) = self.install(&stored).await {
-                failed = Some(error);
+                last_error = Some(error);
             }
         }
-        failed.map_or(Ok(()), Err)
+        last_error.map_or(Ok(()), Err)
     }
 
     async fn install(&self, stored: &StoredCertificate) -> Result<(), OpsError> {

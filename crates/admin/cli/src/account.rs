@@ -8,11 +8,11 @@ use ops::{
         FindAccounts, ListAccounts, PolicyName, SetPassword, SetStrangerPolicy, ShowAccount, ShowStrangers, Strangers,
     },
     files::ListFiles,
-    groups::BULK_LINES_MAX,
+    format_timestamp,
+    groups::MAX_BULK_LINES,
     hosts::{SetHostStrangerPolicy, ShowHostStrangerPolicy},
     one_line, or_dash,
     sessions::Closed,
-    time_text,
 };
 
 use crate::{Client, Commands, Confirmation, Failure, password::PasswordSource, tree::CustomCommand};
@@ -150,14 +150,14 @@ impl CustomCommand for ChangePassword {
         let jid = self.address;
         // Check that the account exists before prompting for a password.
         client.call(&ShowAccount { jid: jid.clone() }).await?;
-        let done = format!("{jid} has a new password");
+        let message = format!("{jid} has a new password");
         let request = SetPassword {
             password: self.password.read(&jid)?,
             jid,
         };
         client
             .print(&request, |changed| {
-                let line = Closed::summary(&done, changed.closed_sessions);
+                let line = Closed::summary(&message, changed.closed_sessions);
                 match changed.reminder() {
                     Some(reminder) => format!("{line}\n{reminder}"),
                     None => line,
@@ -181,14 +181,14 @@ impl CustomCommand for Delete {
     const COMMAND: &str = "account.delete";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        let done = format!("{} deleted", self.address);
+        let message = format!("{} deleted", self.address);
         let jid = self.address;
         let account = client.call(&ShowAccount { jid: jid.clone() }).await?;
         self.confirmation
             .require(&format!("Delete {} with all its data?", account.jid))?;
         client
             .print(&DeleteAccount { jid }, |closed| {
-                Closed::summary(&done, closed.closed_sessions)
+                Closed::summary(&message, closed.closed_sessions)
             })
             .await
     }
@@ -255,7 +255,7 @@ impl CustomCommand for Bulk {
         while !jids.is_empty() {
             let request = ChangeAccounts {
                 action: self.action,
-                accounts: jids.drain(..jids.len().min(BULK_LINES_MAX)).collect(),
+                accounts: jids.drain(..jids.len().min(MAX_BULK_LINES)).collect(),
                 group: self.target_group.clone(),
                 reason: self.reason.clone(),
             };
@@ -293,12 +293,12 @@ impl CustomCommand for Policy {
     const COMMAND: &str = "stranger.policy";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        let new = self.policy.map(|policy| PolicyName {
+        let new_policy = self.policy.map(|policy| PolicyName {
             policy: Some(policy).filter(|policy| policy != DEFAULT),
         });
         if !self.address.contains('@') {
             let host = self.address;
-            if let Some(body) = new {
+            if let Some(body) = new_policy {
                 client
                     .call(&SetHostStrangerPolicy {
                         host: host.clone(),
@@ -307,17 +307,19 @@ impl CustomCommand for Policy {
                     .await?;
             }
             return client
-                .print(&ShowHostStrangerPolicy { host }, |it| or_dash(it.policy.as_ref()))
+                .print(&ShowHostStrangerPolicy { host }, |current| {
+                    or_dash(current.policy.as_ref())
+                })
                 .await;
         }
 
         let jid = self.address;
-        if let Some(body) = new {
+        if let Some(body) = new_policy {
             client.call(&SetStrangerPolicy { jid: jid.clone(), body }).await?;
         }
-        let describe = |it: &Strangers| match it.policy {
+        let describe = |current: &Strangers| match current.policy {
             Some(policy) => policy.as_str().to_owned(),
-            None => format!("{}, inherited from the host", it.host_policy.as_str()),
+            None => format!("{}, inherited from the host", current.host_policy.as_str()),
         };
         client.print(&ShowStrangers { jid }, describe).await
     }
@@ -355,7 +357,7 @@ impl CustomCommand for Files {
                 file.owner.clone(),
                 file.bytes.to_string(),
                 file.media_type.clone(),
-                time_text(file.expires_at),
+                format_timestamp(file.expires_at),
                 file.name.clone(),
             ]
         })

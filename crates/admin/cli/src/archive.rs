@@ -7,10 +7,10 @@ use ops::{
         Archive, ArchiveLimits, ArchivePage, DeleteArchive, DeletedArchive, MessageSearch, SearchArchive,
         SetArchiveLimits, ShowArchive,
     },
+    format_timestamp,
     hosts::{SetHostArchiveLimits, ShowHostArchiveLimits},
     or_dash,
     rooms::{DeleteRoomArchive, SearchRoomArchive},
-    time_text,
 };
 
 use crate::{Client, Commands, Confirmation, Failure, tree::CustomCommand};
@@ -37,17 +37,17 @@ impl CustomCommand for Show {
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         match self.address {
-            jid if jid.contains('@') => client.print(&ShowArchive { jid }, details).await,
+            jid if jid.contains('@') => client.print(&ShowArchive { jid }, format_archive).await,
             host => client.print(&ShowHostArchiveLimits { host }, format_limits).await,
         }
     }
 }
 
-fn details(archive: &Archive) -> String {
+fn format_archive(archive: &Archive) -> String {
     format!(
         "oldest message: {}\nnewest message: {}\n{}",
-        or_dash(archive.first_at.map(time_text)),
-        or_dash(archive.last_at.map(time_text)),
+        or_dash(archive.first_at.map(format_timestamp)),
+        or_dash(archive.last_at.map(format_timestamp)),
         format_limits(&archive.limits)
     )
 }
@@ -138,13 +138,13 @@ impl Filter {
         search: &impl JsonOperation<Output = ArchivePage>,
         client: &mut Client,
     ) -> Result<(), Failure> {
-        let found = client.call_paginated(search, self.limit).await?;
+        let page = client.call_paginated(search, self.limit).await?;
         client
             .output
-            .table(&found.messages, ["TIME", "", "JID", "TEXT"], |message| {
+            .table(&page.messages, ["TIME", "", "JID", "TEXT"], |message| {
                 let direction = if message.is_sent { "to" } else { "from" };
                 [
-                    time_text(message.at),
+                    format_timestamp(message.at),
                     direction.to_owned(),
                     message.other.clone(),
                     or_dash(message.body.as_ref()),
@@ -176,13 +176,13 @@ impl CustomCommand for Limit {
             keep_days: self.days,
             max_messages: self.messages,
         };
-        let done = format!(
+        let message = format!(
             "{} has new limits; they take effect at the next hourly cleanup",
             self.address
         );
         match self.address {
-            jid if jid.contains('@') => client.print(&SetArchiveLimits { jid, body }, |()| done).await,
-            host => client.print(&SetHostArchiveLimits { host, body }, |()| done).await,
+            jid if jid.contains('@') => client.print(&SetArchiveLimits { jid, body }, |()| message).await,
+            host => client.print(&SetHostArchiveLimits { host, body }, |()| message).await,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The `hearth audit` command.
 
 use clap::Args;
-use ops::{Printout, audit::ListAuditLog, or_dash, properties::truncate_value, time_text};
+use ops::{Printout, audit::ListAuditLog, format_timestamp, or_dash, properties::truncate_value};
 
 use crate::{Client, Commands, Failure, tree::CustomCommand};
 
@@ -41,7 +41,7 @@ impl CustomCommand for Audit {
                     (None, after) => after,
                 };
                 [
-                    time_text(entry.at),
+                    format_timestamp(entry.at),
                     entry.actor.clone(),
                     entry.operation.clone(),
                     entry.target.clone(),

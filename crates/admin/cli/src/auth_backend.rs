@@ -7,7 +7,7 @@ use std::{
 
 use clap::Args;
 use ops::{
-    auth_backends::{BackendChange, SetBackend, TestBackend, printout},
+    auth_backends::{BackendChange, SetBackend, TestBackend, format_report},
     settings::{Value, is_secret_name},
 };
 
@@ -19,7 +19,7 @@ pub(crate) fn declare(commands: &mut Commands) {
 }
 
 /// Maximum size of a setting read from a file.
-const VALUE_BYTES_MAX: u64 = 64 * 1024;
+const MAX_VALUE_BYTES: u64 = 64 * 1024;
 
 #[derive(Debug, Args)]
 struct BackendArgs {
@@ -56,8 +56,8 @@ impl CustomCommand for Set {
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         let body = self.backend.to_change()?;
         let BackendArgs { host, name, .. } = self.backend;
-        let done = format!("saved authentication backend {name} for {host}");
-        client.print(&SetBackend { host, name, body }, |()| done).await
+        let message = format!("saved authentication backend {name} for {host}");
+        client.print(&SetBackend { host, name, body }, |()| message).await
     }
 }
 
@@ -69,7 +69,7 @@ pub(crate) struct Test {
     /// Look up only this user. If a password is given, also try to log in. For a token-based backend, pass a token as
     /// the password.
     #[arg(long = "user", value_name = "NAME")]
-    person: Option<String>,
+    user: Option<String>,
     #[command(flatten)]
     password: PasswordSource,
 }
@@ -80,7 +80,7 @@ impl CustomCommand for Test {
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         let change = self.backend.to_change()?;
         let BackendArgs { host, name, .. } = self.backend;
-        let username = self.person.unwrap_or_default();
+        let username = self.user.unwrap_or_default();
         let password = self.password.read_if_given(&username)?;
         client
             .print(
@@ -91,7 +91,7 @@ impl CustomCommand for Test {
                     person: username,
                     password,
                 },
-                printout,
+                format_report,
             )
             .await
     }
@@ -136,8 +136,8 @@ fn read(path: &str) -> io::Result<String> {
     } else {
         Box::new(File::open(path)?)
     };
-    let text = io::read_to_string(file.take(VALUE_BYTES_MAX + 1))?;
-    if text.len() as u64 > VALUE_BYTES_MAX {
+    let text = io::read_to_string(file.take(MAX_VALUE_BYTES + 1))?;
+    if text.len() as u64 > MAX_VALUE_BYTES {
         return Err(io::Error::other("the value exceeds 64 KiB"));
     }
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())

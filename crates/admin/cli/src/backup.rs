@@ -14,7 +14,7 @@ use backup::{
     save_backup,
 };
 use clap::Args;
-use ops::{Download, Operation, Printout, time_text};
+use ops::{Download, Operation, Printout, format_timestamp};
 use serde::Serialize;
 use serde_json::json;
 
@@ -132,7 +132,7 @@ impl CustomCommand for Restore {
         let question = format!(
             "Restore {} from the backup taken {}?",
             plan.address,
-            time_text(plan.backup.started_at)
+            format_timestamp(plan.backup.started_at)
         );
         self.confirmation
             .require(&effects.chain([question]).collect::<Vec<_>>().join("\n"))?;
@@ -186,8 +186,8 @@ where
         )));
     }
     if let Some(directory) = missing_directory(path) {
-        let why = format!("directory {} does not exist: create it first", directory.display());
-        return Err(Failure::Operation(why));
+        let message = format!("directory {} does not exist: create it first", directory.display());
+        return Err(Failure::Operation(message));
     }
 
     let backup = client.download(request).await?;

@@ -7,7 +7,7 @@ use std::{
 };
 
 use certificates::{
-    AcmeOverview, ChangeAcme, ImportCertificate, InstalledCertificate, OrderCertificate, PEM_BYTES_MAX, ShowAcme,
+    AcmeOverview, ChangeAcme, ImportCertificate, InstalledCertificate, MAX_PEM_BYTES, OrderCertificate, ShowAcme,
 };
 use clap::Args;
 use ops::accounts::Password;
@@ -127,12 +127,12 @@ impl CustomCommand for Order {
 /// Reads a text file, stopping one byte past the PEM size limit. The extra byte makes the server reject an oversized
 /// file instead of accepting a truncated one.
 fn read(path: &Path) -> Result<String, Failure> {
-    let failed = |why: String| Failure::Operation(format!("failed to read {}: {why}", path.display()));
-    let file = File::open(path).map_err(|error| failed(error.to_string()))?;
+    let read_error = |reason: String| Failure::Operation(format!("failed to read {}: {reason}", path.display()));
+    let file = File::open(path).map_err(|error| read_error(error.to_string()))?;
     let mut text = String::new();
-    let limit = PEM_BYTES_MAX as u64 + 1;
+    let limit = MAX_PEM_BYTES as u64 + 1;
     file.take(limit)
         .read_to_string(&mut text)
-        .map_err(|error| failed(error.to_string()))?;
+        .map_err(|error| read_error(error.to_string()))?;
     Ok(text)
 }

@@ -14,7 +14,7 @@ use hyper::{
     header::{CONTENT_TYPE, HOST},
 };
 use hyper_util::rt::TokioIo;
-use ops::{Actor, Download, JsonOperation, Operation, OpsError, PAGE_MAX, Printout, Route, server::ShowServer};
+use ops::{Actor, Download, JsonOperation, MAX_PAGE_SIZE, Operation, OpsError, Printout, Route, server::ShowServer};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value, json};
 use tokio::net::UnixStream;
@@ -46,7 +46,7 @@ type ResponseBody = UnsyncBoxBody<Bytes, BodyError>;
 /// Timeout for requests to a running server. The server still completes a change after the client times out.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Response size limit, several times the size of a full page of exported accounts.
-const RESPONSE_BYTES_MAX: usize = 80 * 1024 * 1024;
+const MAX_RESPONSE_BYTES: usize = 80 * 1024 * 1024;
 
 impl Connection {
     /// Connects to the control socket, or returns `None` if no server is listening.
@@ -132,7 +132,7 @@ impl Client {
 
     async fn fetch_pages(&mut self, route: Route, mut fields: Value, max_entries: usize) -> Result<Value, Failure> {
         if let Some(limit) = fields.get_mut("limit") {
-            *limit = max_entries.clamp(1, PAGE_MAX as usize).into();
+            *limit = max_entries.clamp(1, MAX_PAGE_SIZE as usize).into();
         }
 
         let mut merged = self.send(route, &fields).await??;
@@ -150,7 +150,7 @@ impl Client {
             for (name, value) in page.as_object_mut().into_iter().flatten() {
                 match (&mut merged[name], value.take()) {
                     (Value::Array(list), Value::Array(more)) => list.extend(more),
-                    (before, value) => *before = value,
+                    (field, value) => *field = value,
                 }
             }
         }
@@ -255,13 +255,13 @@ impl Client {
 fn http_request(route: Route, fields: &Value) -> Result<Request<String>, Failure> {
     let Some(path) = api::expand_path(route.path, fields) else {
         // Usually caused by an unset shell variable.
-        let why = "an argument is empty: expected a name or JID";
-        return Err(Failure::Usage(why.to_owned()));
+        let message = "an argument is empty: expected a name or JID";
+        return Err(Failure::Usage(message.to_owned()));
     };
 
     let others = fields.as_object().into_iter().flatten();
     let others = others.filter(|(name, _)| route.path_fields().all(|field| field != *name));
-    let (body, query): (Vec<_>, Vec<_>) = others.partition(|(name, _)| route.has_in_body(name));
+    let (body, query): (Vec<_>, Vec<_>) = others.partition(|(name, _)| route.is_body_field(name));
     let body = match fields.get("body") {
         Some(whole) => whole.to_string(),
         None if route.body.is_none() => String::new(),
@@ -295,7 +295,7 @@ where
 }
 
 async fn read_body(response: Response<ResponseBody>) -> Result<Value, Failure> {
-    let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
+    let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
     let body = body.map_err(|error| anyhow!(error).context("the response is incomplete or too large"))?;
     match &body.to_bytes()[..] {
         [] => Ok(Value::Null),
@@ -308,6 +308,6 @@ fn deserialize<T: DeserializeOwned>(json: Value) -> Result<T, Failure> {
 }
 
 fn version_mismatch<E>(_: E) -> Failure {
-    let why = "the server is running a different version: use the matching `hearth` binary";
-    Failure::Operation(why.to_owned())
+    let message = "the server is running a different version: use the matching `hearth` binary";
+    Failure::Operation(message.to_owned())
 }

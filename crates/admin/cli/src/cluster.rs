@@ -4,7 +4,7 @@ use clap::Args;
 use ops::{
     OpsError, Printout,
     cluster::{CacheInfo, ListCaches, ListNodes, Node, SetClustering, ShowCluster, SlowCause},
-    or_dash, time_text, yes_or_no,
+    format_timestamp, or_dash, yes_or_no,
 };
 
 use crate::{Client, Commands, Failure, tree::CustomCommand};
@@ -43,7 +43,7 @@ impl CustomCommand for Disable {
 async fn set_clustering(enabled: bool, client: &mut Client) -> Result<(), Failure> {
     let cluster = client.call(&SetClustering { enabled }).await?;
     match &cluster.pending {
-        Some(why) => Err(Failure::Operation(why.to_string())),
+        Some(reason) => Err(Failure::Operation(reason.to_string())),
         None => client.output.print(&cluster, cluster.printout()),
     }
 }
@@ -64,7 +64,7 @@ impl CustomCommand for Nodes {
         let mut table = Printout::table(&list.nodes, headings, node_row);
         table
             .text
-            .extend(cluster.refused.iter().map(|server| format!("\n{}", server.summary())));
+            .extend(cluster.refused.iter().map(|node| format!("\n{}", node.summary())));
         client.output.print(&(), table)
     }
 }
@@ -82,7 +82,7 @@ fn node_row(node: &Node) -> [String; 8] {
         },
         yes_or_no(node.senior),
         or_dash(node.sessions),
-        or_dash(node.joined_at.map(time_text)),
+        or_dash(node.joined_at.map(format_timestamp)),
     ]
 }
 

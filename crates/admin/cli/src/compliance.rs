@@ -3,7 +3,7 @@
 use clap::Args;
 use ops::{
     compliance::{ComplianceFilter, ExportCompliance, SearchCompliance},
-    or_dash, time_text,
+    format_timestamp, or_dash,
 };
 use tokio::io::AsyncWriteExt as _;
 
@@ -39,12 +39,12 @@ impl CustomCommand for Search {
         let found = client.call_paginated(&request, limit).await?;
         client
             .output
-            .table(&found.messages, ["TIME", "FROM", "TO", "TEXT"], |it| {
+            .table(&found.messages, ["TIME", "FROM", "TO", "TEXT"], |message| {
                 [
-                    time_text(it.at),
-                    it.from.clone(),
-                    it.to.clone(),
-                    or_dash(it.body.as_ref()),
+                    format_timestamp(message.at),
+                    message.from.clone(),
+                    message.to.clone(),
+                    or_dash(message.body.as_ref()),
                 ]
             })
     }
@@ -67,10 +67,10 @@ impl CustomCommand for Export {
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         let Self { host, filter } = self;
         let mut out = tokio::io::stdout();
-        let mut parts = client.download(&ExportCompliance { host, filter }).await?;
-        while let Some(part) = futures_util::StreamExt::next(&mut parts).await {
+        let mut chunks = client.download(&ExportCompliance { host, filter }).await?;
+        while let Some(chunk) = futures_util::StreamExt::next(&mut chunks).await {
             let incomplete = |error| Failure::Operation(format!("the export is incomplete: {error}"));
-            out.write_all(&part.map_err(incomplete)?).await?;
+            out.write_all(&chunk.map_err(incomplete)?).await?;
         }
         Ok(out.flush().await?)
     }

@@ -2,12 +2,11 @@
 
 use clap::Args;
 use ops::{
-    Printout,
+    Printout, format_timestamp,
     groups::{
-        AddMembers, AddedMembers, BULK_LINES_MAX, ChangeGroup, CreateGroup, DeleteGroup, GrantGroupAdmin, Group,
-        ListGroups, ListMembers, RemoveMember, Sharing, ShowGroup, Shown,
+        AddMembers, AddedMembers, ChangeGroup, CreateGroup, DeleteGroup, GrantGroupAdmin, Group, ListGroups,
+        ListMembers, MAX_BULK_LINES, RemoveMember, Sharing, ShowGroup, Shown,
     },
-    time_text,
 };
 use serde_json::json;
 
@@ -61,7 +60,7 @@ impl CustomCommand for List {
                     group.host.clone(),
                     group.members.to_string(),
                     group.to_string(),
-                    time_text(group.created_at),
+                    format_timestamp(group.created_at),
                 ]
             })
     }
@@ -124,7 +123,7 @@ impl CustomCommand for Add {
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         let GroupArgs { host, group: name } = self.target;
-        let done = format!("{name} at {host}: added");
+        let message = format!("{name} at {host}: added");
         let request = CreateGroup {
             host,
             name,
@@ -132,7 +131,7 @@ impl CustomCommand for Add {
             description: self.description,
             sharing: Sharing::default(),
         };
-        client.print(&request, |_| done).await
+        client.print(&request, |_| message).await
     }
 }
 
@@ -148,8 +147,8 @@ impl CustomCommand for Delete {
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         let GroupArgs { host, group } = self.target;
-        let done = format!("{group} at {host}: deleted");
-        client.print(&DeleteGroup { host, group }, |()| done).await
+        let message = format!("{group} at {host}: deleted");
+        client.print(&DeleteGroup { host, group }, |()| message).await
     }
 }
 
@@ -180,12 +179,12 @@ impl CustomCommand for Share {
             ));
         }
         let GroupArgs { host, group } = self.target;
-        let before = client.call(&ShowGroup { host, group }).await?;
+        let current = client.call(&ShowGroup { host, group }).await?;
         let request = ChangeGroup {
-            host: before.host,
-            group: before.name,
-            display_name: self.display_name.unwrap_or(before.display_name),
-            description: before.description,
+            host: current.host,
+            group: current.name,
+            display_name: self.display_name.unwrap_or(current.display_name),
+            description: current.description,
             sharing: Sharing {
                 shown_to: self.with,
                 viewers: self.viewer,
@@ -222,7 +221,7 @@ impl CustomCommand for NewMembers {
         }
 
         let mut added = AddedMembers::default();
-        for (index, members) in self.members.chunks(BULK_LINES_MAX).enumerate() {
+        for (index, members) in self.members.chunks(MAX_BULK_LINES).enumerate() {
             let request = AddMembers {
                 host: host.clone(),
                 group: group.clone(),
@@ -240,7 +239,7 @@ impl CustomCommand for NewMembers {
             added.added += result.added;
             added.already += result.already;
             for mut rejected in result.refused {
-                rejected.line += index * BULK_LINES_MAX;
+                rejected.line += index * MAX_BULK_LINES;
                 added.refused.push(rejected);
             }
         }
@@ -249,7 +248,7 @@ impl CustomCommand for NewMembers {
         let rejected = added
             .refused
             .iter()
-            .map(|it| format!("rejected: {}: {}", it.jid, it.reason));
+            .map(|entry| format!("rejected: {}: {}", entry.jid, entry.reason));
         let printout: Printout = [counts].into_iter().chain(rejected).collect();
         let failure = (!added.refused.is_empty()).then_some("not all accounts were added");
         client.output.print(&added, printout.with_failure(failure))
@@ -274,8 +273,8 @@ impl CustomCommand for RemoveMembers {
         for jid in self.members {
             let host = host.clone();
             let group = group.clone();
-            let done = format!("{jid} is no longer a member");
-            client.print(&RemoveMember { host, group, jid }, |()| done).await?;
+            let message = format!("{jid} is no longer a member");
+            client.print(&RemoveMember { host, group, jid }, |()| message).await?;
         }
         Ok(())
     }

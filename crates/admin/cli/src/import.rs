@@ -18,7 +18,7 @@ use ops::{Printout, one_line};
 use crate::{Client, Commands, Confirmation, Failure, tree::CustomCommand};
 
 /// Maximum number of affected items listed per reason.
-const LISTED_ITEMS_MAX: usize = 50;
+const MAX_LISTED_ITEMS: usize = 50;
 
 pub(crate) fn declare(commands: &mut Commands) {
     commands.add_custom::<Import>();
@@ -48,7 +48,7 @@ impl CustomCommand for Import {
         let openfire = with_progress(&progress, Openfire::open(self.options, progress.clone())).await?;
         if !self.yes {
             let report = with_progress(&progress, openfire.transfer(client, true)).await?;
-            client.output.print(&report, describe(&report))?;
+            client.output.print(&report, format_report(&report))?;
             if self.dry_run {
                 return Ok(());
             }
@@ -57,7 +57,7 @@ impl CustomCommand for Import {
         }
 
         let report = with_progress(&progress, openfire.transfer(client, false)).await?;
-        client.output.print(&report, describe(&report))
+        client.output.print(&report, format_report(&report))
     }
 }
 
@@ -65,7 +65,7 @@ impl import::openfire::Target for Client {
     async fn store(&mut self, batch: &Batch) -> Result<Outcome, Text> {
         let stored = self.call(&ImportRecords::from_batch(batch)).await;
         stored
-            .map_err(|(Failure::Operation(why) | Failure::Usage(why))| Text::untranslated(why))?
+            .map_err(|(Failure::Operation(reason) | Failure::Usage(reason))| Text::untranslated(reason))?
             .outcome()
     }
 }
@@ -98,11 +98,11 @@ async fn with_progress<T>(progress: &Progress, work: impl Future<Output = Result
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
-fn failure(why: Text) -> Failure {
-    Failure::Operation(why.to_string())
+fn failure(reason: Text) -> Failure {
+    Failure::Operation(reason.to_string())
 }
 
-fn describe(report: &Report) -> String {
+fn format_report(report: &Report) -> String {
     let Report {
         is_rehearsal,
         host,
@@ -121,26 +121,26 @@ fn describe(report: &Report) -> String {
         .iter()
         .filter(|(_, count)| **count != Count::default())
         .collect();
-    let new = if *is_rehearsal { "TO IMPORT" } else { "IMPORTED" };
+    let imported_heading = if *is_rehearsal { "TO IMPORT" } else { "IMPORTED" };
     let table = Printout::table(
         &counts,
         [
             "",
             "IN OPENFIRE",
-            new,
+            imported_heading,
             "ALREADY IMPORTED",
             "SKIPPED",
             "DELETED IN OPENFIRE",
         ],
         |(category, count)| {
-        [
-        category.label().0.to_owned(),
-        count.found.to_string(),
-        count.new.to_string(),
-        count.unchanged.to_string(),
-        count.left_out.to_string(),
-        count.removed.to_string(),
-        ]
+            [
+                category.label().0.to_owned(),
+                count.found.to_string(),
+                count.new.to_string(),
+                count.unchanged.to_string(),
+                count.left_out.to_string(),
+                count.removed.to_string(),
+            ]
         },
     );
     text += &table.text;
@@ -156,15 +156,15 @@ fn describe(report: &Report) -> String {
             .iter()
             .filter(|group| group.is_loss == is_loss)
             .map(|group| {
-                let (items, more) = group.first_places(LISTED_ITEMS_MAX);
+                let (items, more) = group.format_locations(MAX_LISTED_ITEMS);
                 let more = if more > 0 {
                     format!(", and {more} more (--json lists them)")
                 } else {
                     String::new()
                 };
                 let label = group.category.label().0;
-                let why = one_line(&group.why.to_string());
-                format!("- {label} ({}): {why}\n    {}{more}", group.count, one_line(&items))
+                let reason = one_line(&group.why.to_string());
+                format!("- {label} ({}): {reason}\n    {}{more}", group.count, one_line(&items))
             });
         section(heading, groups.collect());
     }

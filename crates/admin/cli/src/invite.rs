@@ -5,12 +5,12 @@ use std::{fs, path::PathBuf};
 use clap::Args;
 use jiff::Timestamp;
 use ops::{
-    JsonOperation, Printout,
+    JsonOperation, Printout, format_timestamp,
     invitations::{
         CreateInvitation, CreatePasswordLink, CreatedInvitation, Invitation, InvitationFor, ListInvitations,
         MailPasswordLink,
     },
-    or_dash, time_text,
+    or_dash,
 };
 use serde::Serialize;
 
@@ -23,7 +23,7 @@ pub(crate) fn declare(commands: &mut Commands) {
 }
 
 /// Note printed when a link is not reachable from other machines.
-const LOCAL_LINKS: &str = "this link works only on the server's own machine: to share it, set http.tls_listen to a reachable socket \
+const LOCAL_LINK_NOTE: &str = "this link works only on the server's own machine: to share it, set http.tls_listen to a reachable socket \
      address, or http.public_url to your proxy's URL";
 
 /// Create an invitation link for a new account. The subcommands list and revoke invitations.
@@ -69,14 +69,14 @@ impl CustomCommand for Invite {
             uses: Some(self.uses),
             days: Some(self.days),
         };
-        client.print(&request, links).await
+        client.print(&request, format_links).await
     }
 }
 
 /// Formats a new invitation's links, one per line. They cannot be retrieved later.
-fn links(created: &CreatedInvitation) -> Printout {
+fn format_links(created: &CreatedInvitation) -> Printout {
     let printout: Printout = [created.page.clone()].into_iter().chain(created.uri.clone()).collect();
-    printout.with_note(created.is_local.then_some(LOCAL_LINKS))
+    printout.with_note(created.is_local.then_some(LOCAL_LINK_NOTE))
 }
 
 /// List valid invitations, newest first.
@@ -117,7 +117,7 @@ fn row(invitation: &Invitation) -> [String; 8] {
         or_dash(invitation.name.as_ref()),
         or_dash(invitation.account.as_ref()),
         invitation.uses.to_string(),
-        time_text(invitation.expires_at),
+        format_timestamp(invitation.expires_at),
         invitation.made_by.clone(),
     ]
 }
@@ -155,12 +155,12 @@ impl CustomCommand for PasswordLinks {
 
         if let ([jid], None) = (self.addresses.as_slice(), &self.file) {
             return client
-                .print(&CreatePasswordLink { jid: jid.clone(), days }, links)
+                .print(&CreatePasswordLink { jid: jid.clone(), days }, format_links)
                 .await;
         }
 
         let (created, failure) = self.for_each(client, |jid| CreatePasswordLink { jid, days }).await?;
-        let note = created.iter().any(|(_, link)| link.is_local).then_some(LOCAL_LINKS);
+        let note = created.iter().any(|(_, link)| link.is_local).then_some(LOCAL_LINK_NOTE);
         let links = created.into_iter().map(|(jid, link)| PasswordLink {
             jid,
             page: link.page,

@@ -40,7 +40,7 @@ use std::process::ExitCode;
 pub use client::{Client, Connection};
 pub use confirmation::Confirmation;
 pub use output::Output;
-pub use short_names::with_full_names;
+pub use short_names::expand_short_names;
 pub use tree::Commands;
 
 /// An error that aborts a command.

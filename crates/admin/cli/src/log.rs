@@ -5,9 +5,8 @@ use std::time::Duration;
 use clap::Args;
 use i18n::Translatable;
 use ops::{
-    Printout,
-    server::{LOG_PAGE_MAX, ListLogLines, MissingLog, ServerLine},
-    time_text,
+    Printout, format_timestamp,
+    server::{ListLogLines, MAX_LOG_PAGE, MissingLog, ServerLine},
 };
 
 use crate::{Client, Commands, Failure, tree::CustomCommand};
@@ -23,14 +22,14 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug, Args)]
 pub(crate) struct Log {
     /// Number of recent lines to print.
-    #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=i64::from(LOG_PAGE_MAX)))]
+    #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_LOG_PAGE)))]
     lines: u32,
     /// Minimum severity: error, warn, info, debug or trace.
     #[arg(long)]
     level: Option<String>,
     /// Only lines from this module, such as c2s.
     #[arg(long = "module", value_name = "MODULE", default_value = "")]
-    part: String,
+    module: String,
     /// Only lines that contain this text.
     #[arg(long, default_value = "")]
     text: String,
@@ -51,7 +50,7 @@ impl CustomCommand for Log {
             node: self.node.unwrap_or_default(),
             after: String::new(),
             level: self.level,
-            part: self.part,
+            part: self.module,
             text: self.text,
             limit: Some(self.lines),
         };
@@ -73,14 +72,14 @@ impl CustomCommand for Log {
             if !self.follow {
                 return Ok(());
             }
-            (request.after, request.limit, reported) = (page.last, Some(LOG_PAGE_MAX), page.missing);
+            (request.after, request.limit, reported) = (page.last, Some(MAX_LOG_PAGE), page.missing);
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
 
 fn format_line(ServerLine { server, line }: &ServerLine) -> String {
-    let at = time_text(line.at);
+    let at = format_timestamp(line.at);
     let level = line.level.name().to_uppercase();
     format!("{at} {server} {level:5} {}: {}", line.target, line.text)
 }

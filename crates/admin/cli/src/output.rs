@@ -39,7 +39,7 @@ impl Output {
         if let Some(note) = note {
             eprintln!("hearth: {note}");
         }
-        failure.map_or(Ok(()), |why| Err(Failure::Operation(why)))
+        failure.map_or(Ok(()), |message| Err(Failure::Operation(message)))
     }
 
     /// Prints a table, or its entries as JSON.

@@ -27,7 +27,7 @@ pub(crate) struct PasswordSource {
 }
 
 /// Read limit, far longer than any password.
-const BYTES_MAX: u64 = 4096;
+const MAX_LINE_BYTES: u64 = 4096;
 
 impl PasswordSource {
     /// Reads an optional password from a file or standard input, without prompting.
@@ -51,13 +51,13 @@ impl PasswordSource {
 }
 
 fn from_file(path: &Path) -> Result<String, Failure> {
-    let unreadable = |error: io::Error| Failure::Usage(format!("failed to read {}: {error}", path.display()));
-    first_line(BufReader::new(File::open(path).map_err(unreadable)?)).map_err(unreadable)
+    let file_error = |error: io::Error| Failure::Usage(format!("failed to read {}: {error}", path.display()));
+    first_line(BufReader::new(File::open(path).map_err(file_error)?)).map_err(file_error)
 }
 
 fn first_line(reader: impl BufRead) -> io::Result<String> {
     let mut line = String::new();
-    reader.take(BYTES_MAX).read_line(&mut line)?;
+    reader.take(MAX_LINE_BYTES).read_line(&mut line)?;
     line.truncate(line.trim_end_matches(['\r', '\n']).len());
     Ok(line)
 }

@@ -3,11 +3,10 @@
 
 use clap::Args;
 use ops::{
-    JsonOperation,
+    JsonOperation, format_timestamp,
     properties::{
         ListPropertyChanges, Property, PropertyChange, SetProperty, UndoPropertyChange, UnsetProperty, ValueScope,
     },
-    time_text,
 };
 
 use crate::{Client, Commands, Confirmation, Failure, tree::CustomCommand};
@@ -157,7 +156,7 @@ fn row(change: &PropertyChange) -> [String; 7] {
     };
     [
         change.id.clone(),
-        time_text(change.at),
+        format_timestamp(change.at),
         change.actor.clone(),
         change.node.clone().unwrap_or_else(|| "all nodes".to_owned()),
         change.name.clone(),

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use clap::Args;
 use jiff::Timestamp;
 use ops::{
-    Page, Printout, one_line, or_dash, parse_time,
+    Page, Printout, format_timestamp, one_line, or_dash, parse_time,
     rooms::{
         Affiliation, ConfigureRoom, CreateRoom, DestroyRoom, ListAffiliations, ListOccupants, ListRoomGroups,
         ListRooms, Occupant, RoomOrder, SearchVisits, SetAffiliation, SetRoomGroup, ShowRoom,
     },
-    time_text, yes_or_no,
+    yes_or_no,
 };
 use serde_json::json;
 
@@ -29,7 +29,7 @@ pub(crate) fn declare(commands: &mut Commands) {
 }
 
 /// Configuration field that holds the room's title.
-const TITLE: &str = "muc#roomconfig_roomname";
+const TITLE_FIELD: &str = "muc#roomconfig_roomname";
 
 /// List rooms.
 #[derive(Debug, Args)]
@@ -48,7 +48,7 @@ pub(crate) struct List {
     without_archive: bool,
     /// Sort order. Times are sorted newest first.
     #[arg(long = "sort", value_name = "ORDER", value_enum, default_value_t)]
-    by: RoomOrder,
+    order: RoomOrder,
 }
 
 impl CustomCommand for List {
@@ -60,8 +60,8 @@ impl CustomCommand for List {
             text: self.text,
             without_owner: self.without_owner,
             without_archive: self.without_archive,
-            order: self.by,
-            descending: self.by != RoomOrder::Name,
+            order: self.order,
+            descending: self.order != RoomOrder::Name,
             page: Page::default(),
         };
         let page = client.call_all_pages(&request).await?;
@@ -71,9 +71,9 @@ impl CustomCommand for List {
                 room.jid.clone(),
                 room.title.clone(),
                 or_dash(room.occupants),
-                or_dash(room.last_message_at.map(time_text)),
+                or_dash(room.last_message_at.map(format_timestamp)),
                 if room.has_owner { "yes" } else { "none" }.to_owned(),
-                time_text(room.created_at),
+                format_timestamp(room.created_at),
             ]
         })
     }
@@ -99,8 +99,8 @@ impl CustomCommand for Show {
             ("persistent", yes_or_no(room.is_persistent)),
             ("archive", yes_or_no(room.has_archive)),
             ("has an owner", yes_or_no(room.has_owner)),
-            ("created", time_text(room.created_at)),
-            ("last message", or_dash(room.last_message_at.map(time_text))),
+            ("created", format_timestamp(room.created_at)),
+            ("last message", or_dash(room.last_message_at.map(format_timestamp))),
             ("occupants", or_dash(room.occupants)),
         ]);
         for Occupant {
@@ -139,7 +139,7 @@ impl CustomCommand for Create {
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         let mut settings = parse_settings(&self.settings)?;
-        settings.extend(self.title.map(|title| (TITLE.to_owned(), vec![title])));
+        settings.extend(self.title.map(|title| (TITLE_FIELD.to_owned(), vec![title])));
         let request = CreateRoom {
             jid: self.room,
             owner: self.owner,
@@ -176,8 +176,8 @@ fn parse_settings(arguments: &[String]) -> Result<BTreeMap<String, Vec<String>>,
     let mut settings: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for text in arguments {
         let Some((name, value)) = text.split_once('=') else {
-            let why = format!("invalid setting {text}: expected NAME=VALUE");
-            return Err(Failure::Usage(why));
+            let message = format!("invalid setting {text}: expected NAME=VALUE");
+            return Err(Failure::Usage(message));
         };
         settings.entry(name.to_owned()).or_default().push(value.to_owned());
     }
@@ -239,8 +239,15 @@ impl CustomCommand for Visits {
         client
             .output
             .table(&page.visits, ["JOINED", "LEFT", "JID", "NICKNAME"], |visit| {
-                let left = visit.left_at.map_or_else(|| "still present".to_owned(), time_text);
-                [time_text(visit.entered_at), left, visit.jid.clone(), visit.nick.clone()]
+                let left = visit
+                    .left_at
+                    .map_or_else(|| "still present".to_owned(), format_timestamp);
+                [
+                    format_timestamp(visit.entered_at),
+                    left,
+                    visit.jid.clone(),
+                    visit.nick.clone(),
+                ]
             })
     }
 }
@@ -264,12 +271,12 @@ impl CustomCommand for Affiliations {
             })
             .await?;
         let headings = ["JID", "AFFILIATION", "NICKNAME", "REASON"];
-        let table = Printout::table(&page.affiliations, headings, |it| {
+        let table = Printout::table(&page.affiliations, headings, |entry| {
             [
-                it.jid.clone(),
-                it.affiliation.to_string(),
-                or_dash(it.nick.as_ref()),
-                or_dash(it.reason.as_ref()),
+                entry.jid.clone(),
+                entry.affiliation.to_string(),
+                or_dash(entry.nick.as_ref()),
+                or_dash(entry.reason.as_ref()),
             ]
         });
         let note = format!("this room also has group affiliations: see hearth room affiliation groups {room}");

@@ -36,17 +36,17 @@ pub(crate) fn with_optional_host(command: Command) -> Command {
     })
 }
 
-/// Parses the process arguments again, with short names expanded. `program` is the root command, and `arguments` is the
+/// Parses the process arguments again, with short names expanded. `root` is the root command, and `arguments` is the
 /// result of the first parse.
 ///
 /// # Errors
 /// Fails if a short name is used and the server has multiple hosts or does not respond.
-pub async fn with_full_names(
-    program: Command,
+pub async fn expand_short_names(
+    root: Command,
     arguments: ArgMatches,
     client: &mut Client,
 ) -> Result<ArgMatches, Failure> {
-    let mut command = &program;
+    let mut command = &root;
     let mut matches = &arguments;
     let mut path = Vec::new();
     while let Some((word, sub_matches)) = matches.subcommand()
@@ -68,7 +68,7 @@ pub async fn with_full_names(
             .filter_map(|value| value.to_str());
         for short in values.filter(|value| is_short(kind, value)) {
             let hosts = match &mut hosts {
-                Some(known) => known,
+                Some(cached) => cached,
                 unknown @ None => unknown.insert(client.hosts().await?),
             };
             if let Some(full) = full_name(argument, short, hosts, client).await? {
@@ -80,7 +80,7 @@ pub async fn with_full_names(
     if names.is_empty() {
         return Ok(arguments);
     }
-    let parsed = with_substitutions(program, &path, names).try_get_matches();
+    let parsed = with_substitutions(root, &path, names).try_get_matches();
     parsed.map_err(|error| Failure::Usage(error.to_string()))
 }
 

@@ -7,17 +7,16 @@ use ops::{
     Page, Printout,
     certificates::Severity,
     cluster::{ListNodes, Node},
-    one_line,
+    format_timestamp, one_line,
     server::{Certificate, DescribedWarning, ListWarnings, ReadSelfTest, SelfTest, Server, ShowServer, TestOutcome},
     sessions::ListSessions,
-    time_text,
 };
 use serde::Serialize;
 
 use crate::{Client, Commands, Failure, tree::CustomCommand};
 
 /// Maximum lines per section, so that the report fits on one screen.
-const LINES_MAX: usize = 6;
+const MAX_LINES: usize = 6;
 
 pub(crate) fn declare(commands: &mut Commands) {
     commands.add_custom::<Status>();
@@ -70,7 +69,7 @@ impl CustomCommand for Status {
 
 impl Report {
     fn problems(&self) -> Vec<&'static str> {
-        let has_serious_warning = self.warnings.iter().any(|it| it.severity == Severity::Bad);
+        let has_serious_warning = self.warnings.iter().any(|warning| warning.severity == Severity::Bad);
         let problems = [
             (!self.server.not_ready.is_empty()).then_some("the server is not ready"),
             has_serious_warning.then_some("there are serious warnings: see hearth warning list"),
@@ -87,12 +86,12 @@ impl Report {
             "{} on {}, running since {}",
             server.version,
             server.node,
-            time_text(server.started_at)
+            format_timestamp(server.started_at)
         );
         let not_ready = server
             .not_ready
             .iter()
-            .map(|it| format!("NO: {}: {}", it.part, it.reason));
+            .map(|check| format!("NO: {}: {}", check.part, check.reason));
         let sections = [
             section("Hearth", [version], ""),
             section("Ready", not_ready, "yes"),
@@ -113,13 +112,13 @@ impl Report {
     }
 }
 
-/// Formats a labeled section with one value per line, truncated to `LINES_MAX` lines.
+/// Formats a labeled section with one value per line, truncated to `MAX_LINES` lines.
 fn section(name: &str, values: impl IntoIterator<Item = String>, if_empty: &str) -> Vec<String> {
     let mut values: Vec<String> = values.into_iter().collect();
     if values.is_empty() {
         values.push(if_empty.to_owned());
-    } else if values.len() > LINES_MAX {
-        let more = values.split_off(LINES_MAX - 1).len();
+    } else if values.len() > MAX_LINES {
+        let more = values.split_off(MAX_LINES - 1).len();
         values.push(format!("and {more} more"));
     }
     let names = std::iter::once(name).chain(std::iter::repeat(""));
@@ -139,7 +138,7 @@ fn format_node(node: &Node) -> String {
 }
 
 fn format_self_test(test: &SelfTest) -> Option<String> {
-    let at = time_text(test.tested_at?);
+    let at = format_timestamp(test.tested_at?);
     Some(match &test.failure {
         Some(failure) => format!("FAILED at {at}: {failure}"),
         None if test.outcome == TestOutcome::Passed => format!("passed at {at}"),
@@ -149,7 +148,11 @@ fn format_self_test(test: &SelfTest) -> Option<String> {
 
 fn format_backup(last: &LastBackup) -> Vec<String> {
     let good = match &last.good {
-        Some(good) => format!("good, created at {} by {}", time_text(good.started_at), good.server),
+        Some(good) => format!(
+            "good, created at {} by {}",
+            format_timestamp(good.started_at),
+            good.server
+        ),
         None => "none yet".to_owned(),
     };
     let remarks = [
@@ -176,7 +179,7 @@ fn format_certificate(certificate: &Certificate) -> String {
     } else {
         ""
     };
-    format!("{name}: {kind}{state} {}", time_text(certificate.not_after))
+    format!("{name}: {kind}{state} {}", format_timestamp(certificate.not_after))
 }
 
 fn format_warning(warning: &DescribedWarning) -> String {

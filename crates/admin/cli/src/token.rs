@@ -36,8 +36,8 @@ impl CustomCommand for Add {
     const COMMAND: &str = "token.add";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        if let Some(why) = self.role.unwrap_or(RoleName::Owner).flag_error(self.host.as_deref()) {
-            return Err(Failure::Usage(why.to_owned()));
+        if let Some(message) = self.role.unwrap_or(RoleName::Owner).flag_error(self.host.as_deref()) {
+            return Err(Failure::Usage(message.to_owned()));
         }
         let request = CreateToken {
             name: self.name,

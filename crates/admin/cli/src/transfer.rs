@@ -14,10 +14,10 @@ use backup::copy_download;
 use clap::Args;
 use i18n::{Text, Translatable as _, counted};
 use import::accounts::{
-    AccountRecord, EXISTING_LISTED_MAX, ExportAccount, ExportAccounts, ImportAccounts, ImportResult, OmittedData,
-    RefusedAccount,
+    AccountRecord, ExportAccount, ExportAccounts, ImportAccounts, ImportResult, MAX_LISTED_EXISTING_ACCOUNTS,
+    OmittedData, RefusedAccount,
 };
-use ops::{PAGE_MAX, Page, properties::ShowProperty};
+use ops::{MAX_PAGE_SIZE, Page, properties::ShowProperty};
 
 use crate::{Client, Commands, Failure, account::Selection, tree::CustomCommand, xep0227};
 
@@ -27,9 +27,9 @@ pub(crate) fn declare(commands: &mut Commands) {
 }
 
 /// Property that sets the SCRAM iteration count.
-const ITERATIONS: &str = "sasl.scram_iterations";
+const ITERATIONS_PROPERTY: &str = "sasl.scram_iterations";
 /// Property that lists the hosts offering only SCRAM-SHA-1.
-const SHA_1_HOSTS: &str = "sasl.scram_sha_1_hosts";
+const SHA_1_HOSTS_PROPERTY: &str = "sasl.scram_sha_1_hosts";
 
 /// Export accounts and their SCRAM keys as JSON Lines.
 ///
@@ -82,18 +82,18 @@ struct ImportOptions {
 }
 
 /// Accounts per request.
-const BATCH: usize = 500;
+const BATCH_SIZE: usize = 500;
 
 /// Maximum line length in bytes, far longer than any record.
-const LINE_MAX: u64 = 64 * 1024;
+const MAX_LINE_BYTES: u64 = 64 * 1024;
 
 /// Input with more invalid lines than this is assumed not to be an account file.
-const BAD_LINES_MAX: usize = 1000;
+const MAX_BAD_LINES: usize = 1000;
 /// Maximum number of rejected records to list. The same limit applies to notes about skipped data.
-const LISTED_MAX: usize = 10_000;
+const MAX_LISTED_RECORDS: usize = 10_000;
 
 /// Appended to the list of existing accounts.
-const UNCHANGED: &str = "; they were not changed, and no contacts or messages were imported for them";
+const UNCHANGED_NOTE: &str = "; they were not changed, and no contacts or messages were imported for them";
 
 /// A parsed record, or the reason its line was rejected.
 type Line = Result<AccountRecord, RefusedAccount>;
@@ -132,7 +132,7 @@ async fn export(selection: Selection, file: Option<PathBuf>, client: &mut Client
             let request = ExportAccounts {
                 host: Some(host.clone()),
                 prefix: selection.prefix.clone(),
-                page: Page::after(&after, PAGE_MAX),
+                page: Page::after(&after, MAX_PAGE_SIZE),
             };
             let exported = client.call(&request).await?;
             for record in exported.records {
@@ -160,7 +160,7 @@ impl CustomCommand for ImportOptions {
         if imported.is_err() && totals.created > 0 {
             // Report partial results now. A rerun would treat these accounts as existing and not list the ones that
             // lack a password.
-            client.output.print(&totals, report(&totals))?;
+            client.output.print(&totals, format_report(&totals))?;
         }
         imported?;
         print_result(&totals, &self, client.output)
@@ -196,8 +196,8 @@ async fn import_file(
         return xep0227::import(file, source, host, allow_lookalikes, client, totals).await;
     }
     if is_sql(source.fill_buf().map_err(cannot_read)?) {
-        let why = "this is a database dump, not an account file: for Openfire, use hearth import openfire FILE";
-        return Err(Failure::Usage(why.to_owned()));
+        let message = "this is a database dump, not an account file: for Openfire, use hearth import openfire FILE";
+        return Err(Failure::Usage(message.to_owned()));
     }
 
     let mut lines = Lines {
@@ -209,7 +209,7 @@ async fn import_file(
         Some(iterations) => iterations,
         None => default_iterations(client).await?,
     };
-    while lines.invalid <= BAD_LINES_MAX {
+    while lines.invalid <= MAX_BAD_LINES {
         let mut batch = lines.next_batch().map_err(cannot_read)?;
         if batch.is_empty() {
             return Ok(());
@@ -225,7 +225,7 @@ async fn import_file(
         add_result(totals, client.call(&request).await?);
     }
     Err(Failure::Operation(format!(
-        "more than {BAD_LINES_MAX} lines are invalid, so this does not look like an account file: stopped at line \
+        "more than {MAX_BAD_LINES} lines are invalid, so this does not look like an account file: stopped at line \
          {}, {} created",
         lines.line_number,
         counted(totals.created, "account was", "accounts were")
@@ -250,28 +250,28 @@ fn is_xml(source: &mut Box<dyn BufRead>) -> io::Result<bool> {
 
 /// Returns whether the first bytes of a file look like a database dump.
 fn is_sql(start: &[u8]) -> bool {
-    let starts = ["--", "/*", "# ", "SET ", "CREATE ", "INSERT ", "DROP ", "USE ", "PGDMP"];
-    starts
+    let prefixes = ["--", "/*", "# ", "SET ", "CREATE ", "INSERT ", "DROP ", "USE ", "PGDMP"];
+    prefixes
         .iter()
-        .any(|it| start.trim_ascii_start().starts_with(it.as_bytes()))
+        .any(|prefix| start.trim_ascii_start().starts_with(prefix.as_bytes()))
 }
 
 /// Prints the import report, and fails if any accounts were not imported.
 fn print_result(totals: &ImportResult, options: &ImportOptions, output: crate::Output) -> Result<(), Failure> {
-    output.print(totals, report(totals))?;
+    output.print(totals, format_report(totals))?;
     if totals.created == 0 && totals.existing == 0 {
-        let why = match totals.refused.first() {
+        let reason = match totals.refused.first() {
             Some(rejected) => describe_rejected(rejected),
             None => "there are no accounts in the input".to_owned(),
         };
-        return Err(Failure::Operation(format!("nothing was imported: {why}")));
+        return Err(Failure::Operation(format!("nothing was imported: {reason}")));
     }
 
-    let are_existing_reported = totals.existing > 0 && !options.skip_existing;
-    if totals.refused.is_empty() && !are_existing_reported {
+    let fails_on_existing = totals.existing > 0 && !options.skip_existing;
+    if totals.refused.is_empty() && !fails_on_existing {
         return Ok(());
     }
-    let hint = if are_existing_reported {
+    let hint = if fails_on_existing {
         ": some already exist (use --skip-existing to ignore them)"
     } else {
         ""
@@ -283,11 +283,12 @@ fn print_result(totals: &ImportResult, options: &ImportOptions, output: crate::O
 async fn default_iterations(client: &mut Client) -> Result<u32, Failure> {
     let property = client
         .call(&ShowProperty {
-            name: ITERATIONS.to_owned(),
+            name: ITERATIONS_PROPERTY.to_owned(),
         })
         .await?;
     let iterations = property.value.to_string().parse();
-    iterations.map_err(|error| Failure::Operation(format!("the value of {ITERATIONS} is not a number: {error}")))
+    iterations
+        .map_err(|error| Failure::Operation(format!("the value of {ITERATIONS_PROPERTY} is not a number: {error}")))
 }
 
 fn open_input(file: Option<&Path>) -> Result<Box<dyn BufRead>, Failure> {
@@ -314,9 +315,9 @@ struct Lines {
 impl Lines {
     fn next_batch(&mut self) -> io::Result<Vec<Line>> {
         let mut batch = Vec::new();
-        while batch.len() < BATCH && self.invalid <= BAD_LINES_MAX {
+        while batch.len() < BATCH_SIZE && self.invalid <= MAX_BAD_LINES {
             let mut line = Vec::new();
-            if self.source.by_ref().take(LINE_MAX).read_until(b'\n', &mut line)? == 0 {
+            if self.source.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', &mut line)? == 0 {
                 break;
             }
             self.line_number += 1;
@@ -365,7 +366,7 @@ fn split_rejected(batch: Vec<Line>) -> (Vec<AccountRecord>, Vec<RefusedAccount>)
     for line in batch {
         match line {
             Ok(record) => records.push(record),
-            Err(why) => rejected.push(why),
+            Err(rejection) => rejected.push(rejection),
         }
     }
     (records, rejected)
@@ -374,23 +375,23 @@ fn split_rejected(batch: Vec<Line>) -> (Vec<AccountRecord>, Vec<RefusedAccount>)
 pub(super) fn add_result(totals: &mut ImportResult, result: ImportResult) {
     totals.created += result.created;
     totals.existing += result.existing;
-    let free = EXISTING_LISTED_MAX.saturating_sub(totals.existing_named.len());
+    let remaining = MAX_LISTED_EXISTING_ACCOUNTS.saturating_sub(totals.existing_named.len());
     totals
         .existing_named
-        .extend(result.existing_named.into_iter().take(free));
+        .extend(result.existing_named.into_iter().take(remaining));
     totals.without_password.extend(result.without_password);
     totals.sha_1_only += result.sha_1_only;
     add_rejected(totals, result.refused);
-    let free = LISTED_MAX.saturating_sub(totals.left_out.len());
-    totals.left_out.extend(result.left_out.into_iter().take(free));
+    let remaining = MAX_LISTED_RECORDS.saturating_sub(totals.left_out.len());
+    totals.left_out.extend(result.left_out.into_iter().take(remaining));
 }
 
 pub(super) fn add_rejected(totals: &mut ImportResult, rejected: Vec<RefusedAccount>) {
-    let free = LISTED_MAX.saturating_sub(totals.refused.len());
-    totals.refused.extend(rejected.into_iter().take(free));
+    let remaining = MAX_LISTED_RECORDS.saturating_sub(totals.refused.len());
+    totals.refused.extend(rejected.into_iter().take(remaining));
 }
 
-fn report(imported: &ImportResult) -> String {
+fn format_report(imported: &ImportResult) -> String {
     let mut text = format!("added: {}; already existing: {}", imported.created, imported.existing);
     text.push_str(&describe_existing(imported));
     if !imported.without_password.is_empty() {
@@ -406,15 +407,15 @@ fn report(imported: &ImportResult) -> String {
     if imported.sha_1_only > 0 {
         text.push_str(&format!(
             "\nonly SCRAM-SHA-1: {}; many clients choose SCRAM-SHA-256 and cannot log in to these accounts. Before \
-             users log in, run hearth property set {SHA_1_HOSTS} HOST for the accounts' host; see hearth property \
-             get {SHA_1_HOSTS} for details",
+             users log in, run hearth property set {SHA_1_HOSTS_PROPERTY} HOST for the accounts' host; see hearth property \
+             get {SHA_1_HOSTS_PROPERTY} for details",
             imported.sha_1_only
         ));
     }
     for rejected in &imported.refused {
         text.push_str(&format!("\nrejected: {}", describe_rejected(rejected)));
     }
-    if imported.refused.len() >= LISTED_MAX {
+    if imported.refused.len() >= MAX_LISTED_RECORDS {
         text.push_str("\nrejected: more records, not listed here");
     }
     text + &describe_omissions(&imported.left_out)
@@ -436,8 +437,8 @@ fn describe_existing(imported: &ImportResult) -> String {
     }
     let names = imported.existing_named.join(", ");
     match imported.existing - imported.existing_named.len() as u64 {
-        0 => format!(" ({names}){UNCHANGED}"),
-        more => format!(" ({names}, and {more} more){UNCHANGED}"),
+        0 => format!(" ({names}){UNCHANGED_NOTE}"),
+        more => format!(" ({names}, and {more} more){UNCHANGED_NOTE}"),
     }
 }
 
@@ -451,7 +452,7 @@ fn describe_omissions(omitted: &[OmittedData]) -> String {
         Some(jid) if accounts.len() == 1 => format!("\nskipped for {jid}: {what}"),
         _ => format!("\nskipped for {} accounts: {what}", accounts.len()),
     });
-    let more = if omitted.len() >= LISTED_MAX {
+    let more = if omitted.len() >= MAX_LISTED_RECORDS {
         "\nskipped: more data, not listed here"
     } else {
         ""

@@ -3,7 +3,7 @@
 
 use clap::{ArgMatches, Args};
 use futures_util::future::LocalBoxFuture;
-use ops::{Command, Download, JsonOperation, Operation, Table};
+use ops::{Command, Download, JsonOperation, Operation, OperationTable};
 
 use crate::{
     Client, Failure, account, archive, audit, auth_backend, backup, certificate, cluster, compliance, group, host,
@@ -208,7 +208,7 @@ impl Commands {
 
     fn subcommands(&self, parent: &str, order: &str) -> Vec<clap::Command> {
         // Returns the last segment of `path` if it is a direct child of `parent`.
-        let word_of = |path: &'static str| {
+        let child_name = |path: &'static str| {
             if !path.starts_with(parent) {
                 return None;
             }
@@ -216,7 +216,7 @@ impl Commands {
             (prefix == parent).then_some(word)
         };
         let verbs = self.0.iter().filter_map(|verb| {
-            let command = with_optional_host((verb.augment)(clap::Command::new(word_of(verb.path)?)));
+            let command = with_optional_host((verb.augment)(clap::Command::new(child_name(verb.path)?)));
             let children = self.subcommands(verb.path, "list");
             Some(
                 command
@@ -225,19 +225,19 @@ impl Commands {
             )
         });
         let nouns = NOUNS.iter().filter_map(|(path, help, order)| {
-            let command = clap::Command::new(word_of(path)?)
+            let command = clap::Command::new(child_name(path)?)
                 .about(help)
                 .subcommands(self.subcommands(path, order));
             let command = command.visible_aliases((*path == "certificate").then_some("cert"));
             Some(command.subcommand_required(true).arg_required_else_help(true))
         });
-        Self::in_order(verbs.chain(nouns).collect(), order)
+        Self::sort_by_order(verbs.chain(nouns).collect(), order)
     }
 
     /// Sorts commands by their position in the space-separated `order`. Unlisted commands follow in their original
     /// order.
     #[must_use]
-    pub fn in_order(mut commands: Vec<clap::Command>, order: &str) -> Vec<clap::Command> {
+    pub fn sort_by_order(mut commands: Vec<clap::Command>, order: &str) -> Vec<clap::Command> {
         commands.sort_by_key(|command| {
             order
                 .split(' ')
@@ -249,7 +249,7 @@ impl Commands {
     }
 }
 
-impl Table for Commands {
+impl OperationTable for Commands {
     fn add<O: JsonOperation>(&mut self) {}
 
     fn add_with_command<O: JsonOperation + Command>(&mut self) {
@@ -268,8 +268,8 @@ async fn run_operation<O: JsonOperation + Command>(arguments: &ArgMatches, clien
         client.require_running()?;
     }
     let request = parse::<O>(arguments)?;
-    if let Some(why) = request.usage_error() {
-        return Err(Failure::Usage(why.to_owned()));
+    if let Some(message) = request.usage_error() {
+        return Err(Failure::Usage(message.to_owned()));
     }
     let result = client.call_all_pages(&request).await?;
     client.output.print(&result, request.print(&result))
@@ -286,12 +286,12 @@ mod tests {
     #[test]
     fn every_command_is_reachable_and_documented() {
         let commands = Commands::default();
-        let program = clap::Command::new("hearth").subcommands(commands.top_level());
-        program.clone().debug_assert();
+        let root = clap::Command::new("hearth").subcommands(commands.top_level());
+        root.clone().debug_assert();
         for Verb { path, .. } in &commands.0 {
             let found = path
                 .split('.')
-                .try_fold(&program, |command, word| command.find_subcommand(word));
+                .try_fold(&root, |command, word| command.find_subcommand(word));
             let command = found.unwrap_or_else(|| panic!("{path} is not in the help: add its noun to NOUNS"));
             assert!(command.get_about().is_some(), "{path} has no help");
             for argument in command.get_arguments() {

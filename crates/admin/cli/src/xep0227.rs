@@ -47,8 +47,8 @@ pub(super) async fn import(
     totals: &mut ImportResult,
 ) -> Result<(), Failure> {
     let mut batch = Batch::default();
-    for found in AccountReader::new(file, source, host) {
-        let (address, xml, archive) = match found {
+    for item in AccountReader::new(file, source, host) {
+        let (address, xml, archive) = match item {
             ReaderItem::Account {
                 host,
                 user,
@@ -116,7 +116,9 @@ async fn import_with_archive(
         let last = Batch::single(address.clone(), xml);
         last.send(allow_lookalikes, client, totals).await
     };
-    completed.await.map_err(|failure| incomplete(&address, failure))
+    completed
+        .await
+        .map_err(|failure| incomplete_import_error(&address, failure))
 }
 
 /// Uploads a new account's message archive in chunks.
@@ -126,13 +128,13 @@ async fn send_archive(
     client: &mut Client,
     totals: &mut ImportResult,
 ) -> Result<(), Failure> {
-    let unreadable = |error: io::Error| {
+    let read_error = |error: io::Error| {
         Failure::Operation(format!(
             "failed to read the temporary file with the message archive for {address}: {error}"
         ))
     };
-    let mut parts = archive.into_parts().map_err(unreadable)?;
-    while let Some(part) = parts.next_part().map_err(unreadable)? {
+    let mut parts = archive.into_chunks().map_err(read_error)?;
+    while let Some(part) = parts.next_chunk().map_err(read_error)? {
         let request = ImportArchive {
             jid: address.to_owned(),
             archive: part,
@@ -159,10 +161,10 @@ async fn send_archive(
 }
 
 /// Adds context that identifies the partially imported account.
-fn incomplete(address: &str, failure: Failure) -> Failure {
-    let (Failure::Operation(why) | Failure::Usage(why)) = failure;
+fn incomplete_import_error(address: &str, failure: Failure) -> Failure {
+    let (Failure::Operation(reason) | Failure::Usage(reason)) = failure;
     Failure::Operation(format!(
-        "{why}; {address} is incomplete and remains locked until you import it again"
+        "{reason}; {address} is incomplete and remains locked until you import it again"
     ))
 }
 

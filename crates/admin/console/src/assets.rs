@@ -116,7 +116,7 @@ fn hashed_path(asset: &Asset) -> String {
 /// Serves `/assets/{version}/{name}`.
 pub(crate) async fn file(Path((version, name)): Path<(String, String)>) -> Response {
     let path = format!("/assets/{version}/{name}");
-    let found = PATHS.iter().zip(&ASSETS).find(|(known, _)| **known == path);
+    let found = PATHS.iter().zip(&ASSETS).find(|(asset_path, _)| **asset_path == path);
     match found {
         Some((_, asset)) => (
             [(CONTENT_TYPE, asset.content_type), (CACHE_CONTROL, CACHE_FOREVER)],

@@ -17,7 +17,7 @@ use axum::{
     routing::MethodRouter,
 };
 use logins::{Login, Logins};
-use ops::{Actor, Needs, access::Token};
+use ops::{Actor, Permission, access::Token};
 
 use crate::{
     Console, cookies,
@@ -29,7 +29,7 @@ use crate::{
 };
 
 /// Maximum form size, large enough for the longest property value with every character percent-encoded.
-pub(crate) const FORM_BYTES_MAX: usize = 256 * 1024;
+pub(crate) const MAX_FORM_BYTES: usize = 256 * 1024;
 
 /// The logged-in administrator.
 #[derive(Debug, Clone)]
@@ -56,7 +56,7 @@ pub(crate) fn require_login(pages: Router<Console>, console: &Console) -> Router
 }
 
 /// Wraps `page` in a check that the user's role satisfies `needs`.
-pub(crate) fn require_role(page: MethodRouter<Console>, needs: Needs) -> MethodRouter<Console> {
+pub(crate) fn require_role(page: MethodRouter<Console>, needs: Permission) -> MethodRouter<Console> {
     page.layer(from_fn(move |request: Request, next: Next| {
         check_role(needs, request, next)
     }))
@@ -64,11 +64,11 @@ pub(crate) fn require_role(page: MethodRouter<Console>, needs: Needs) -> MethodR
 
 async fn authenticate(State(console): State<Console>, request: Request, next: Next) -> Response {
     let Some(client) = request_checks::client_ip(&request) else {
-        return error_page::bare(StatusCode::FORBIDDEN, t("Could not determine your IP address."));
+        return error_page::without_layout(StatusCode::FORBIDDEN, t("Could not determine your IP address."));
     };
     // The browser requests live updates on its own, so they must not reset the idle timeout.
     let is_activity = !wants_events(&request);
-    let user = match cookies::login(request.headers(), console.channel) {
+    let user = match cookies::login_token(request.headers(), console.channel) {
         Some(token) => match console
             .services
             .subsystem::<Logins>()
@@ -76,7 +76,9 @@ async fn authenticate(State(console): State<Console>, request: Request, next: Ne
             .await
         {
             Ok(login) => login.map(|login| CurrentUser::new(login, token)),
-            Err(error) => return error_page::bare(StatusCode::SERVICE_UNAVAILABLE, &translate_message(&error)),
+            Err(error) => {
+                return error_page::without_layout(StatusCode::SERVICE_UNAVAILABLE, &translate_message(&error));
+            }
         },
         None => None,
     };
@@ -85,7 +87,7 @@ async fn authenticate(State(console): State<Console>, request: Request, next: Ne
         Some(user) if user.must_enroll() && !ENROLLMENT_PATHS.contains(&request.uri().path()) => {
             redirect_to_enrollment(&request)
         }
-        Some(user) if request.method() == Method::POST => run_change(&console, user, request, next).await,
+        Some(user) if request.method() == Method::POST => handle_form_post(&console, user, request, next).await,
         Some(user) => {
             let mut request = request;
             request.extensions_mut().insert(user);
@@ -101,7 +103,7 @@ impl CurrentUser {
             token,
             is_recently_authenticated: login.is_recently_authenticated,
             has_second_factor: login.has_second_factor,
-            is_factor_required: login.is_factor_required,
+            is_factor_required: login.is_second_factor_required,
         }
     }
 
@@ -127,14 +129,14 @@ fn wants_events(request: &Request) -> bool {
 }
 
 /// Event sent to an open page whose login has expired. The page shows a login link and closes the stream.
-const LOGIN_ENDED: &str = "event: ended\ndata: login\n\n";
+const LOGIN_EXPIRED_EVENT: &str = "event: ended\ndata: login\n\n";
 
 async fn handle_unauthenticated(console: &Console, request: Request) -> Response {
     if request.method() == Method::POST {
         return pages::login::preserve_form(console, request).await;
     }
     if wants_events(&request) {
-        return ([(CONTENT_TYPE, "text/event-stream")], LOGIN_ENDED).into_response();
+        return ([(CONTENT_TYPE, "text/event-stream")], LOGIN_EXPIRED_EVENT).into_response();
     }
     let next = request.uri().path_and_query().map_or("/", |path| path.as_str());
     let next = if next == "/" { "" } else { next };
@@ -143,7 +145,7 @@ async fn handle_unauthenticated(console: &Console, request: Request) -> Response
 
 /// Verifies a form's CSRF token and runs its handler in a separate task, so that the change completes and is audited
 /// even if the browser disconnects.
-async fn run_change(console: &Console, user: CurrentUser, request: Request, next: Next) -> Response {
+async fn handle_form_post(console: &Console, user: CurrentUser, request: Request, next: Next) -> Response {
     let (mut parts, fields) = match read_form(request).await {
         Ok(form) => form,
         Err(response) => return response,
@@ -166,7 +168,7 @@ async fn run_change(console: &Console, user: CurrentUser, request: Request, next
     let request = Request::from_parts(parts, Body::empty());
     let change = language::Locale::current().scope(async move { next.run(request).await });
     console.changes.spawn(change).await.unwrap_or_else(|_| {
-        error_page::bare(
+        error_page::without_layout(
             StatusCode::INTERNAL_SERVER_ERROR,
             t("The request failed. See the server log for details."),
         )
@@ -176,7 +178,7 @@ async fn run_change(console: &Console, user: CurrentUser, request: Request, next
 /// Parses the request body as a form, and returns the request head along with the fields.
 pub(crate) async fn read_form(request: Request) -> Result<(Parts, Fields), Response> {
     let (parts, body) = request.into_parts();
-    let Ok(bytes) = to_bytes(body, FORM_BYTES_MAX).await else {
+    let Ok(bytes) = to_bytes(body, MAX_FORM_BYTES).await else {
         let message = t("The form is too large. No changes were made.");
         return Err(PlainError(StatusCode::PAYLOAD_TOO_LARGE, message).into_response());
     };
@@ -192,11 +194,11 @@ pub(crate) async fn read_form(request: Request) -> Result<(Parts, Fields), Respo
     }
 }
 
-async fn check_role(needs: Needs, request: Request, next: Next) -> Response {
+async fn check_role(needs: Permission, request: Request, next: Next) -> Response {
     let user = request.extensions().get::<CurrentUser>();
     match user {
         Some(user) if needs.allows(user.actor.role()) => next.run(request).await,
-        Some(user) => error_page::bare(
+        Some(user) => error_page::without_layout(
             StatusCode::FORBIDDEN,
             &t2(
                 "{0} ({1}) does not have permission to do this.",

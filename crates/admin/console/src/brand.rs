@@ -11,7 +11,7 @@ use axum::{
 use data_encoding::HEXLOWER;
 use ops::{branding::Color, web_client::WebClient};
 
-use crate::{assets, fields::segment, static_files};
+use crate::{assets, fields::encode_segment, static_files};
 
 /// A host's branding, as used by templates.
 pub(crate) struct Brand {
@@ -23,7 +23,7 @@ pub(crate) struct Brand {
 }
 
 /// Minimum contrast ratio between text and its background (WCAG 2.2, level AA).
-const CONTRAST_MIN: f64 = 4.5;
+const MIN_CONTRAST: f64 = 4.5;
 /// Worst-case background for contrast in the light theme: no actual background is darker.
 const LIGHT_BACKGROUND: Color = Color([0xe4; 3]);
 /// Worst-case background for contrast in the dark theme: no actual background is lighter.
@@ -33,59 +33,61 @@ const DARK_BACKGROUND: Color = Color([0x40; 3]);
 const CACHE_POLICY: &str = "public, max-age=300";
 
 impl Brand {
-    pub(crate) fn for_host(page: &WebClient, domain: &str) -> Self {
-        let branding = page.branding(domain);
+    pub(crate) fn for_host(web_client: &WebClient, domain: &str) -> Self {
+        let branding = web_client.branding(domain);
         Self {
             name: branding.name,
             logo: match branding.logo {
-                Some(_) => format!("/brand/logo/{}", segment(domain)),
+                Some(_) => format!("/brand/logo/{}", encode_segment(domain)),
                 None => assets::icon().to_owned(),
             },
-            accent: branding.color.map(|colour| format!("/brand/accent/{}", hex(colour))),
+            accent: branding.color.map(|color| format!("/brand/accent/{}", hex(color))),
         }
     }
 }
 
 /// Serves a host's logo, or redirects to the default logo if the file cannot be read.
-pub(crate) async fn logo(page: &WebClient, domain: &str) -> Response {
-    let file = page.branding(domain).logo;
-    let sent = match &file {
+pub(crate) async fn logo(web_client: &WebClient, domain: &str) -> Response {
+    let file = web_client.branding(domain).logo;
+    let response = match &file {
         Some(file) => static_files::serve_file(file, CACHE_POLICY).await,
         None => None,
     };
-    sent.unwrap_or_else(|| Redirect::to(assets::icon()).into_response())
+    response.unwrap_or_else(|| Redirect::to(assets::icon()).into_response())
 }
 
 /// Serves a stylesheet that applies an accent color to both themes.
-pub(crate) async fn accent(Path(colour): Path<String>) -> Response {
-    let Some(colour) = Color::parse(&colour) else {
+pub(crate) async fn accent(Path(color): Path<String>) -> Response {
+    let Some(color) = Color::parse(&color) else {
         return StatusCode::NOT_FOUND.into_response();
     };
     let rule = |accent: Color, ink: &str| {
         let accent = hex(accent);
         format!(":root{{--accent:#{accent};--accent-ink:{ink};--accent-soft:#{accent}1a}}")
     };
-    let light = rule(readable(colour, LIGHT_BACKGROUND, 0), "#fff");
-    let dark = rule(readable(colour, DARK_BACKGROUND, u8::MAX), "#111");
+    let light = rule(ensure_contrast(color, LIGHT_BACKGROUND, 0), "#fff");
+    let dark = rule(ensure_contrast(color, DARK_BACKGROUND, u8::MAX), "#111");
     let headers = [(CONTENT_TYPE, "text/css;charset=utf-8"), (CACHE_CONTROL, CACHE_POLICY)];
     (headers, format!("{light}@media(prefers-color-scheme:dark){{{dark}}}")).into_response()
 }
 
 /// Blends a color toward black (0) or white (255), just far enough to be readable on the given background.
-fn readable(Color(channels): Color, background: Color, towards: u8) -> Color {
+fn ensure_contrast(Color(channels): Color, background: Color, towards: u8) -> Color {
     let mixed = |percent: u16| {
         Color(channels.map(|channel| {
             let sum = u16::from(channel) * (100 - percent) + u16::from(towards) * percent;
             u8::try_from(sum / 100).unwrap_or(towards)
         }))
     };
-    let found = (0..100).map(mixed).find(|it| contrast(*it, background) >= CONTRAST_MIN);
+    let found = (0..100)
+        .map(mixed)
+        .find(|candidate| contrast(*candidate, background) >= MIN_CONTRAST);
     found.unwrap_or(Color([towards; 3]))
 }
 
 /// Returns the WCAG 2.2 contrast ratio, from 1 to 21.
 fn contrast(one: Color, other: Color) -> f64 {
-    let [one, other] = [one, other].map(|colour| luminance(colour) + 0.05);
+    let [one, other] = [one, other].map(|color| luminance(color) + 0.05);
     one.max(other) / one.min(other)
 }
 
@@ -115,16 +117,16 @@ mod tests {
         assert!((4.5..4.6).contains(&contrast(Color([0x76; 3]), Color([0xff; 3]))));
         let steps = [0, 0x40, 0x80, 0xc0, 0xff];
         for index in 0..125 {
-            let colour = Color([steps[index / 25], steps[index / 5 % 5], steps[index % 5]]);
+            let color = Color([steps[index / 25], steps[index / 5 % 5], steps[index % 5]]);
             for (background, towards, ink) in [(LIGHT_BACKGROUND, 0, 0xff), (DARK_BACKGROUND, 0xff, 0x11)] {
-                let accent = readable(colour, background, towards);
+                let accent = ensure_contrast(color, background, towards);
                 let least = contrast(accent, background).min(contrast(accent, Color([ink; 3])));
-                assert!(least >= CONTRAST_MIN, "{colour:?} became {accent:?}");
+                assert!(least >= MIN_CONTRAST, "{color:?} became {accent:?}");
             }
         }
         let blue = Color([0x0b, 0x57, 0xd0]);
         assert_eq!(
-            readable(blue, LIGHT_BACKGROUND, 0),
+            ensure_contrast(blue, LIGHT_BACKGROUND, 0),
             blue,
             "an already readable color should be unchanged"
         );

@@ -65,16 +65,16 @@ const WIDTH: i32 = 360;
 /// Center of the ring of nodes.
 const CENTER: (i32, i32) = (180, 165);
 /// Largest cluster in which every link is labeled. In larger ones, only this node's links and broken links are labeled.
-const FULLY_LABELED_MAX: usize = 5;
+const MAX_FULLY_LABELED_NODES: usize = 5;
 /// Largest cluster that gets a diagram. Larger ones are shown only as a table.
-pub(crate) const DRAWN_MAX: usize = 12;
+pub(crate) const MAX_DIAGRAM_NODES: usize = 12;
 /// Maximum number of characters that fit under a dot.
-const NAME_CHARS: usize = 11;
+const MAX_NAME_CHARS: usize = 11;
 
 impl Diagram {
-    /// Lays out the diagram. Returns `None` for fewer than two members or more than `DRAWN_MAX`.
+    /// Lays out the diagram. Returns `None` for fewer than two members or more than `MAX_DIAGRAM_NODES`.
     pub(crate) fn new(members: &[Member<'_>]) -> Option<Self> {
-        if members.len() < 2 || members.len() > DRAWN_MAX {
+        if members.len() < 2 || members.len() > MAX_DIAGRAM_NODES {
             return None;
         }
         let (positions, height) = positions(members.len());
@@ -134,7 +134,7 @@ impl Line {
         let round_trip = ends.iter().filter_map(|end| end.round_trip_micros).max();
         // Both ends count the same bytes, one as sent and one as received.
         let traffic = ends.iter().filter_map(|end| end.per_sec).max();
-        let is_labeled = members.len() <= FULLY_LABELED_MAX || a.is_local || b.is_local || state == "cut";
+        let is_labeled = members.len() <= MAX_FULLY_LABELED_NODES || a.is_local || b.is_local || state == "cut";
 
         Self {
             from: positions[one],
@@ -187,7 +187,7 @@ fn label_position(members: &[Member<'_>], positions: &[(i32, i32)], (one, other)
     let to = positions[other];
     let are_adjacent = other - one == 1 || other - one == members.len() - 1;
     // How far along the link the label sits.
-    let percent = match (members.len() > FULLY_LABELED_MAX, are_adjacent) {
+    let percent = match (members.len() > MAX_FULLY_LABELED_NODES, are_adjacent) {
         (true, _) if members[one].is_local => 64,
         (true, _) if members[other].is_local => 36,
         (_, true) => 50,
@@ -203,10 +203,10 @@ fn rounded(coordinate: f64) -> i32 {
 }
 
 fn truncate_name(name: &str) -> String {
-    if name.chars().count() <= NAME_CHARS {
+    if name.chars().count() <= MAX_NAME_CHARS {
         return name.to_owned();
     }
-    let prefix: String = name.chars().take(NAME_CHARS - 1).collect();
+    let prefix: String = name.chars().take(MAX_NAME_CHARS - 1).collect();
     format!("{prefix}…")
 }
 
@@ -247,8 +247,8 @@ mod tests {
 
     #[track_caller]
     fn check(one: Option<&NodeReport>, other: Option<&NodeReport>, expected: (&str, &str, &str)) {
-        let drawing = Diagram::new(&[member(1, one), member(2, other)]).unwrap();
-        let [line] = drawing.lines.try_into().ok().unwrap();
+        let diagram = Diagram::new(&[member(1, one), member(2, other)]).unwrap();
+        let [line] = diagram.lines.try_into().ok().unwrap();
         assert_eq!((line.state, line.round_trip.as_str(), line.traffic.as_str()), expected);
     }
 
@@ -271,24 +271,29 @@ mod tests {
             is_silent: true,
             ..member(3, None)
         };
-        let drawing = Diagram::new(&[member(1, Some(&up)), member(2, Some(&back)), silent]).unwrap();
+        let diagram = Diagram::new(&[member(1, Some(&up)), member(2, Some(&back)), silent]).unwrap();
         assert_eq!(
-            drawing.lines.iter().map(|line| line.state).collect::<Vec<_>>(),
+            diagram.lines.iter().map(|line| line.state).collect::<Vec<_>>(),
             ["up", "cut", "cut"]
         );
-        assert_eq!(drawing.render().unwrap().matches("class=\"cross\"").count(), 1);
+        assert_eq!(diagram.render().unwrap().matches("class=\"cross\"").count(), 1);
     }
 
     #[test]
     fn layout_links_every_pair_and_stays_in_bounds() {
-        for count in 2..=DRAWN_MAX {
+        for count in 2..=MAX_DIAGRAM_NODES {
             let members: Vec<_> = (1..=count as u64).map(|node| member(node, None)).collect();
-            let drawing = Diagram::new(&members).unwrap();
-            assert_eq!(drawing.lines.len(), count * (count - 1) / 2);
-            let inside = |(x, y): (i32, i32)| (20..=WIDTH - 20).contains(&x) && (10..=drawing.height - 30).contains(&y);
-            assert!(drawing.dots.iter().all(|dot| inside((dot.x, dot.y))), "{count}");
-            assert!(drawing.dots.iter().all(|dot| dot.name.chars().count() <= NAME_CHARS));
-            let labels: Vec<_> = drawing.lines.iter().filter_map(|line| line.label).collect();
+            let diagram = Diagram::new(&members).unwrap();
+            assert_eq!(diagram.lines.len(), count * (count - 1) / 2);
+            let inside = |(x, y): (i32, i32)| (20..=WIDTH - 20).contains(&x) && (10..=diagram.height - 30).contains(&y);
+            assert!(diagram.dots.iter().all(|dot| inside((dot.x, dot.y))), "{count}");
+            assert!(
+                diagram
+                    .dots
+                    .iter()
+                    .all(|dot| dot.name.chars().count() <= MAX_NAME_CHARS)
+            );
+            let labels: Vec<_> = diagram.lines.iter().filter_map(|line| line.label).collect();
             assert!(labels.iter().all(|label| inside(*label)), "{count}");
             let are_apart = |(one, other): (&(i32, i32), &(i32, i32))| {
                 (one.0 - other.0).abs() >= 30 || (one.1 - other.1).abs() >= 22
@@ -298,7 +303,7 @@ mod tests {
                 assert!(others.map(|other| (label, other)).all(are_apart), "{count}: {labels:?}");
             }
         }
-        for count in [0, 1, DRAWN_MAX + 1] {
+        for count in [0, 1, MAX_DIAGRAM_NODES + 1] {
             let members: Vec<_> = (1..=count as u64).map(|node| member(node, None)).collect();
             assert!(Diagram::new(&members).is_none());
         }

@@ -95,17 +95,17 @@ impl Cookie {
 }
 
 /// Adds a `Set-Cookie` value to a response.
-pub(crate) fn with(cookie: Option<HeaderValue>, response: impl IntoResponse) -> Response {
+pub(crate) fn with_cookie(cookie: Option<HeaderValue>, response: impl IntoResponse) -> Response {
     (AppendHeaders(cookie.map(|cookie| (SET_COOKIE, cookie))), response).into_response()
 }
 
 /// Returns the request's login token, without validating it.
-pub(crate) fn login(headers: &HeaderMap, channel: Channel) -> Option<Token> {
+pub(crate) fn login_token(headers: &HeaderMap, channel: Channel) -> Option<Token> {
     Token::parse(Cookie::Login.read(headers, channel)?)
 }
 
 /// Returns the token for a login that is awaiting its 2FA code.
-pub(crate) fn code(headers: &HeaderMap, channel: Channel) -> Option<Token> {
+pub(crate) fn pending_login_token(headers: &HeaderMap, channel: Channel) -> Option<Token> {
     Token::parse(Cookie::Code.read(headers, channel)?)
 }
 

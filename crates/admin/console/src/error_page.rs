@@ -9,7 +9,7 @@ use ops::OpsError;
 
 use crate::{
     assets,
-    frame::Frame,
+    frame::PageLayout,
     language::{filters, t},
 };
 
@@ -28,31 +28,31 @@ struct BarePage<'a> {
 #[derive(Template)]
 #[template(path = "error.html")]
 struct FramedPage<'a> {
-    frame: Frame,
+    frame: PageLayout,
     why: &'a str,
 }
 
 /// Renders an error page without the menu and banner.
-pub(crate) fn bare(status: StatusCode, why: &str) -> Response {
+pub(crate) fn without_layout(status: StatusCode, message: &str) -> Response {
     let page = BarePage {
         style: assets::style(),
         icon: assets::icon(),
         title: title(status),
-        why,
+        why: message,
     };
-    (status, rendered(&page)).into_response()
+    (status, render_html(&page)).into_response()
 }
 
 /// Renders an error page with the menu and banner.
-pub(crate) fn framed(mut frame: Frame, status: StatusCode, why: &str) -> Response {
+pub(crate) fn with_layout(mut frame: PageLayout, status: StatusCode, message: &str) -> Response {
     frame.title = title(status).to_owned();
-    (status, rendered(&FramedPage { frame, why })).into_response()
+    (status, render_html(&FramedPage { frame, why: message })).into_response()
 }
 
 /// Maps an operation error to an HTTP status.
 pub(crate) fn status(error: &OpsError) -> StatusCode {
     match error {
-        OpsError::Denied { .. } => StatusCode::FORBIDDEN,
+        OpsError::PermissionDenied { .. } => StatusCode::FORBIDDEN,
         OpsError::NoHost { .. }
         | OpsError::NoAccount(_)
         | OpsError::NoProperty { .. }
@@ -60,7 +60,7 @@ pub(crate) fn status(error: &OpsError) -> StatusCode {
         | OpsError::NoRoom(_)
         | OpsError::InvalidRoomJid(_)
         | OpsError::NoGroup(_)
-        | OpsError::NoMember(_)
+        | OpsError::NotMember(_)
         | OpsError::NoMessage
         | OpsError::NoInvitation
         | OpsError::NoFile
@@ -74,10 +74,10 @@ pub(crate) fn status(error: &OpsError) -> StatusCode {
         | OpsError::InvalidSessionJid(_)
         | OpsError::NoToken(_)
         | OpsError::NoIntegration(_)
-        | OpsError::NoChange(_)
+        | OpsError::NoPropertyChange(_)
         | OpsError::InvalidAccountJid(_) => StatusCode::NOT_FOUND,
         OpsError::TooManyCodes | OpsError::TooManyAttempts => StatusCode::TOO_MANY_REQUESTS,
-        OpsError::BadCursor | OpsError::Malformed { .. } => StatusCode::BAD_REQUEST,
+        OpsError::BadCursor | OpsError::MalformedField { .. } => StatusCode::BAD_REQUEST,
         error if error.is_unavailable() => StatusCode::SERVICE_UNAVAILABLE,
         OpsError::Storage(_) => StatusCode::BAD_REQUEST,
         _ => StatusCode::UNPROCESSABLE_ENTITY,
@@ -85,7 +85,7 @@ pub(crate) fn status(error: &OpsError) -> StatusCode {
 }
 
 /// Renders a template as an HTML response. On failure, logs the error and responds with 500.
-pub(crate) fn rendered(page: &impl Template) -> Response {
+pub(crate) fn render_html(page: &impl Template) -> Response {
     match page.render() {
         Ok(html) => Html(html).into_response(),
         Err(error) => {
@@ -96,8 +96,8 @@ pub(crate) fn rendered(page: &impl Template) -> Response {
 }
 
 /// Renders a template with the HTTP status that corresponds to `error`, or 200 if there is none.
-pub(crate) fn rendered_with(page: &impl Template, error: Option<&OpsError>) -> Response {
-    (error.map_or(StatusCode::OK, status), rendered(page)).into_response()
+pub(crate) fn render_with_status(page: &impl Template, error: Option<&OpsError>) -> Response {
+    (error.map_or(StatusCode::OK, status), render_html(page)).into_response()
 }
 
 fn title(status: StatusCode) -> &'static str {
@@ -113,6 +113,6 @@ fn title(status: StatusCode) -> &'static str {
 
 impl IntoResponse for PlainError {
     fn into_response(self) -> Response {
-        bare(self.0, self.1)
+        without_layout(self.0, self.1)
     }
 }

@@ -15,12 +15,12 @@ pub(crate) struct Choice {
 }
 
 /// Fields beyond this count are ignored. No console form has that many.
-const FIELDS_MAX: usize = 256;
+const MAX_FIELDS: usize = 256;
 
 impl Fields {
     /// Parses `application/x-www-form-urlencoded`. Invalid UTF-8 is replaced.
     pub(crate) fn parse(bytes: &[u8]) -> Self {
-        let pairs = form_urlencoded::parse(bytes).take(FIELDS_MAX);
+        let pairs = form_urlencoded::parse(bytes).take(MAX_FIELDS);
         Self(
             pairs
                 .map(|(name, value)| (name.into_owned(), value.into_owned()))
@@ -33,7 +33,7 @@ impl Fields {
         let mut parts = Multipart::from_request(request, &()).await.ok()?;
         let mut fields = Vec::new();
         while let Some(part) = parts.next_field().await.ok()? {
-            if fields.len() == FIELDS_MAX {
+            if fields.len() == MAX_FIELDS {
                 break;
             }
             let name = part.name()?.to_owned();
@@ -55,16 +55,13 @@ impl Fields {
 
     /// Returns a field's raw value, or `None` if it is missing.
     pub(crate) fn raw_opt(&self, name: &str) -> Option<&str> {
-        let found = self.0.iter().find(|(known, _)| known == name);
+        let found = self.0.iter().find(|(key, _)| key == name);
         found.map(|(_, value)| value.as_str())
     }
 
     /// Returns all non-empty values of a repeated field.
     pub(crate) fn all(&self, name: &str) -> Vec<&str> {
-        let found = self
-            .0
-            .iter()
-            .filter(|(known, value)| known == name && !value.is_empty());
+        let found = self.0.iter().filter(|(key, value)| key == name && !value.is_empty());
         found.map(|(_, value)| value.as_str()).collect()
     }
 
@@ -100,7 +97,7 @@ pub(crate) fn with_query(path: &str, fields: &[(&str, &str)]) -> String {
 }
 
 /// Percent-encodes `text` as a single path segment.
-pub(crate) fn segment(text: &str) -> String {
+pub(crate) fn encode_segment(text: &str) -> String {
     const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'@');
     match text.strip_prefix('.') {
         // Browsers normalize `.` and `..` segments away.

@@ -7,7 +7,7 @@ use jiff::{Span, Timestamp, civil::Date, tz::TimeZone};
 use crate::language::{self, n, t, t1, t2};
 
 /// Beyond this many days from now, [`ago`] shows the date instead of a relative time.
-const AGO_DAYS_MAX: u64 = 30;
+const MAX_RELATIVE_DAYS: u64 = 30;
 
 /// Returns the browser's time zone, or UTC if it is not known yet. Pages display and parse all times in this zone.
 pub(crate) fn zone() -> TimeZone {
@@ -52,12 +52,12 @@ pub(crate) fn utc_day(time: &Timestamp) -> String {
 }
 
 /// Formats the time of day with millisecond precision.
-pub(crate) fn clock(time: &Timestamp) -> String {
+pub(crate) fn time_of_day(time: &Timestamp) -> String {
     local(time, "%H:%M:%S%.3f")
 }
 
 /// Formats a date and time with millisecond precision.
-pub(crate) fn moment(time: &Timestamp) -> String {
+pub(crate) fn time_with_millis(time: &Timestamp) -> String {
     local(time, "%Y-%m-%d %H:%M:%S%.3f")
 }
 
@@ -70,7 +70,7 @@ fn relative_time(time: Timestamp, now: Timestamp) -> String {
     let minutes = now.duration_since(time).as_secs().unsigned_abs() / 60;
     match (time <= now, minutes / 1_440, minutes / 60, minutes) {
         (.., 0) => t("just now").to_owned(),
-        (_, days, ..) if days > AGO_DAYS_MAX => day(&time),
+        (_, days, ..) if days > MAX_RELATIVE_DAYS => day(&time),
         (true, 0, 0, minutes) => n("{0} minute ago|{0} minutes ago", minutes),
         (true, 0, hours, _) => n("{0} hour ago|{0} hours ago", hours),
         (true, days, ..) => n("{0} day ago|{0} days ago", days),
@@ -173,7 +173,7 @@ pub(crate) fn minutes(secs: u64) -> String {
 }
 
 /// Describes a node that has not reported for `secs` seconds.
-pub(crate) fn silence(secs: u64, now: Timestamp) -> String {
+pub(crate) fn unresponsive_for(secs: u64, now: Timestamp) -> String {
     let since = now.checked_sub(Duration::from_secs(secs)).unwrap_or(Timestamp::MIN);
     t2("unresponsive for {0}, since {1}", span(secs), time(&since))
 }
@@ -274,7 +274,7 @@ mod tests {
         );
         assert_eq!(minute(&ops::time(59_000_000)), "1970-01-01 00:00 UTC");
         assert_eq!(
-            silence(10, ops::time(20_000_000)),
+            unresponsive_for(10, ops::time(20_000_000)),
             "unresponsive for 10\u{a0}s, since 1970-01-01 00:00:10 UTC"
         );
         assert_eq!(cpu(&1_234), "123.4\u{a0}%");

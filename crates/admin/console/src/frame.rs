@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Template data for the shared layout.
-pub(crate) struct Frame {
+pub(crate) struct PageLayout {
     pub(crate) title: String,
     /// Flash message confirming the user's last change.
     pub(crate) notice: Option<String>,
@@ -28,7 +28,7 @@ pub(crate) struct Frame {
     /// The user's JID.
     pub(crate) who: String,
     pub(crate) role: String,
-    /// Determines which buttons are shown; see [`Frame::may`].
+    /// Determines which buttons are shown; see [`PageLayout::may`].
     permissions: Role,
     /// CSRF token for all forms.
     pub(crate) csrf: String,
@@ -46,9 +46,9 @@ pub(crate) struct Banner {
 }
 
 /// Maximum number of failed or slow nodes that the banner lists by name.
-const NAMED_MAX: usize = 3;
+const MAX_NAMED_NODES: usize = 3;
 
-impl Frame {
+impl PageLayout {
     pub(crate) fn new(title: &str, path: &str, user: &CurrentUser, summary: &ClusterSummary) -> Self {
         let role = user.actor.role();
         let (menu, tabs) = menu::menu(role, path);
@@ -71,7 +71,7 @@ impl Frame {
 
     /// Returns whether the user's role permits operation `O`.
     pub(crate) fn may<O: ops::Operation>(&self) -> bool {
-        O::NEEDS.allows(&self.permissions)
+        O::PERMISSION.allows(&self.permissions)
     }
 }
 
@@ -125,24 +125,24 @@ impl Banner {
 
 /// Lists the slow nodes, or returns `None` if there are none.
 fn describe_slow_nodes(slow: &[SlowNode]) -> Option<String> {
-    let names: Vec<&str> = slow.iter().map(|server| server.name.as_str()).collect();
+    let names: Vec<&str> = slow.iter().map(|node| node.name.as_str()).collect();
     match names.len() {
         0 => None,
         1 => Some(t1("{0} is slow", names[0])),
-        2..=NAMED_MAX => Some(t1("{0} are slow", names.join(", "))),
+        2..=MAX_NAMED_NODES => Some(t1("{0} are slow", names.join(", "))),
         count => Some(t1("{0} nodes are slow", count)),
     }
 }
 
 /// Lists the failed nodes and when they stopped responding, or returns `None` if there are none.
 fn describe_failed_nodes(failed: &[FailedNode]) -> Option<String> {
-    let describe = |server: &FailedNode| match &server.silent_since {
-        Some(since) => t2("{0} unresponsive since {1}", &server.name, format::minute(since)),
-        None => t1("{0} fenced", &server.name),
+    let describe = |node: &FailedNode| match &node.silent_since {
+        Some(since) => t2("{0} unresponsive since {1}", &node.name, format::minute(since)),
+        None => t1("{0} fenced", &node.name),
     };
-    let mut all: Vec<String> = failed.iter().take(NAMED_MAX).map(describe).collect();
-    if failed.len() > NAMED_MAX {
-        all.push(t1("{0} more##failed nodes", failed.len() - NAMED_MAX));
+    let mut all: Vec<String> = failed.iter().take(MAX_NAMED_NODES).map(describe).collect();
+    if failed.len() > MAX_NAMED_NODES {
+        all.push(t1("{0} more##failed nodes", failed.len() - MAX_NAMED_NODES));
     }
     (!all.is_empty()).then(|| all.join(", "))
 }
@@ -167,7 +167,7 @@ mod tests {
     }
 
     fn check_failed(state: NodeState, members: usize, failed: &[(&str, Option<i64>)], expected: &str) {
-        let server = |(name, silent_since): &(&str, Option<i64>)| FailedNode {
+        let failed_node = |(name, silent_since): &(&str, Option<i64>)| FailedNode {
             node: 7,
             name: (*name).to_owned(),
             link_name: (*name).to_owned(),
@@ -178,7 +178,7 @@ mod tests {
             members,
             leader: Some("n1".to_owned()),
             problem: None,
-            failed: failed.iter().map(server).collect(),
+            failed: failed.iter().map(failed_node).collect(),
             slow: Vec::new(),
         });
         assert_eq!((banner.severity, banner.text.as_str()), ("bad", expected));
@@ -186,7 +186,7 @@ mod tests {
 
     #[test]
     fn banner_lists_slow_nodes() {
-        let server = |number| SlowNode {
+        let slow_node = |number| SlowNode {
             name: format!("n{number}"),
             link_name: format!("n{number}"),
             slowness: ops::cluster::Slow {
@@ -218,7 +218,7 @@ mod tests {
                 leader: Some("n1".to_owned()),
                 problem: None,
                 failed: Vec::new(),
-                slow: (1..=count).map(server).collect(),
+                slow: (1..=count).map(slow_node).collect(),
             });
             assert_eq!((banner.severity, banner.text.as_str()), (severity, text));
         }

@@ -8,7 +8,7 @@ use axum::{
 };
 use ops::access::Token;
 
-use crate::{assets, error_page::rendered, fields::Fields, language::filters, pages::login::safe_path};
+use crate::{assets, error_page::render_html, fields::Fields, language::filters, pages::login::safe_path};
 
 /// A form submission that is waiting for the user to log in again.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,9 +28,9 @@ struct ContinuePage<'a> {
 }
 
 /// Name of the hidden field that carries the original path.
-const PATH: &str = "kept-path";
+const PATH_FIELD: &str = "kept-path";
 /// Prefix added to the name of each preserved field.
-const PREFIX: &str = "kept:";
+const FIELD_PREFIX: &str = "kept:";
 /// Logout forms, which are pointless to resubmit.
 const LOGOUT_PATHS: [&str; 2] = ["/logout", "/me/logout-everywhere"];
 
@@ -39,8 +39,8 @@ impl PendingForm {
     /// an attacker cannot trick an administrator into resubmitting a cross-site form.
     pub(crate) fn capture(request: &Parts, fields: &Fields) -> Option<Self> {
         let path = safe_path(request.uri.path());
-        let is_kept = path != "/" && !LOGOUT_PATHS.contains(&path) && is_same_origin(&request.headers);
-        is_kept.then(|| Self {
+        let should_preserve = path != "/" && !LOGOUT_PATHS.contains(&path) && is_same_origin(&request.headers);
+        should_preserve.then(|| Self {
             path: path.to_owned(),
             fields: owned(fields.iter().filter(|(name, _)| *name != "csrf")),
         })
@@ -48,20 +48,20 @@ impl PendingForm {
 
     /// Recovers the original form from a login form's hidden fields.
     pub(crate) fn from_login_form(login: &Fields) -> Option<Self> {
-        let path = safe_path(login.raw(PATH));
-        let kept = login.iter();
-        let kept = kept.filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?, value)));
+        let path = safe_path(login.raw(PATH_FIELD));
+        let preserved = login.iter();
+        let preserved = preserved.filter_map(|(name, value)| Some((name.strip_prefix(FIELD_PREFIX)?, value)));
         (path != "/").then(|| Self {
             path: path.to_owned(),
-            fields: owned(kept),
+            fields: owned(preserved),
         })
     }
 
     /// Encodes the form as hidden fields for the login form.
     pub(crate) fn hidden_fields(&self) -> Vec<(String, String)> {
-        let path = (PATH.to_owned(), self.path.clone());
+        let path = (PATH_FIELD.to_owned(), self.path.clone());
         let fields = self.fields.iter();
-        let fields = fields.map(|(name, value)| (format!("{PREFIX}{name}"), value.clone()));
+        let fields = fields.map(|(name, value)| (format!("{FIELD_PREFIX}{name}"), value.clone()));
         [path].into_iter().chain(fields).collect()
     }
 
@@ -73,7 +73,7 @@ impl PendingForm {
             csrf: login.csrf(),
             form: self,
         };
-        (status, rendered(&page)).into_response()
+        (status, render_html(&page)).into_response()
     }
 }
 
@@ -119,14 +119,14 @@ mod tests {
 
     #[test]
     fn only_same_origin_forms_are_preserved() {
-        for (path, header, is_kept) in [
+        for (path, header, is_preserved) in [
             ("/accounts/new", ("sec-fetch-site", "same-origin"), true),
             ("/accounts/new", ("sec-fetch-site", "none"), false),
             ("/accounts/new", ("accept", "text/html"), false),
             ("/logout", ("sec-fetch-site", "same-origin"), false),
             ("/", ("sec-fetch-site", "same-origin"), false),
         ] {
-            assert_eq!(submit(path, header).is_some(), is_kept, "{path} {header:?}");
+            assert_eq!(submit(path, header).is_some(), is_preserved, "{path} {header:?}");
         }
         for login in [
             "",

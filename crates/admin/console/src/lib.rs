@@ -93,10 +93,10 @@ impl FromRef<Console> for Channel {
 }
 
 /// Maximum number of open pages with live updates.
-const LIVE_MAX: usize = 24;
+const MAX_LIVE_STREAMS: usize = 24;
 /// Maximum number of open pages that update only their cluster status banner, not counting background tabs. Each stream
 /// occupies a connection, so both limits are low enough to leave connections free for other requests.
-const BANNERS_MAX: usize = 24;
+const MAX_BANNER_STREAMS: usize = 24;
 
 /// Builds the console's router for one listener. `manual` is the directory containing the built manual.
 ///
@@ -117,8 +117,8 @@ pub fn pages(
         channel,
         stop: stop.clone(),
         changes: changes.clone(),
-        live_streams: Arc::new(Semaphore::new(LIVE_MAX)),
-        banner_streams: Arc::new(Semaphore::new(BANNERS_MAX)),
+        live_streams: Arc::new(Semaphore::new(MAX_LIVE_STREAMS)),
+        banner_streams: Arc::new(Semaphore::new(MAX_BANNER_STREAMS)),
     };
     let protected = auth::require_login(routes::protected(&console), &console);
     let all_routes = routes::public(&console).fallback_service(protected);

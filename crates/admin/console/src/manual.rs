@@ -19,7 +19,7 @@ use crate::{
     static_files,
 };
 
-const FIRST_PAGE: &str = "index.html";
+const INDEX_PAGE: &str = "index.html";
 
 /// Maps console paths to manual sections. A pattern also matches its subpaths, `*` matches any single segment, and the
 /// first match wins.
@@ -118,7 +118,7 @@ const CHAPTERS: &[(&str, &str)] = &[
 ];
 
 /// Translated chapters as `(language tag, file)`. Each is stored in a directory named after its language tag.
-const TRANSLATED: &[(&str, &str)] = &[
+const TRANSLATED_CHAPTERS: &[(&str, &str)] = &[
     ("zh-CN", "first-start.html"),
     ("zh-CN", "cluster.html"),
     ("zh-CN", "openfire.html"),
@@ -133,14 +133,14 @@ const POLICY: &str = "default-src 'none'; style-src 'self' 'unsafe-inline'; img-
 pub(crate) fn chapter(path: &str) -> String {
     let is_match = |pattern: &str| {
         let mut segments = path.split('/');
-        let is_next = |wanted: &str| segments.next().is_some_and(|name| wanted == "*" || wanted == name);
+        let is_next = |expected: &str| segments.next().is_some_and(|name| expected == "*" || expected == name);
         pattern.split('/').all(is_next)
     };
     let found = CHAPTERS.iter().find(|(pattern, _)| is_match(pattern));
-    let target = found.map_or(FIRST_PAGE, |(_, target)| target);
+    let target = found.map_or(INDEX_PAGE, |(_, target)| target);
     let file = target.split('#').next().unwrap_or(target);
     let language = language::current().tag;
-    if TRANSLATED.contains(&(language, file)) {
+    if TRANSLATED_CHAPTERS.contains(&(language, file)) {
         // Drop the fragment, because translated headings have different anchors.
         return format!("/manual/{language}/{file}");
     }
@@ -149,7 +149,7 @@ pub(crate) fn chapter(path: &str) -> String {
 
 /// Redirects `/manual` to the index page.
 pub(crate) async fn first_page() -> Redirect {
-    Redirect::to(&format!("/manual/{FIRST_PAGE}"))
+    Redirect::to(&format!("/manual/{INDEX_PAGE}"))
 }
 
 /// Serves `/manual/{*path}`.
@@ -162,10 +162,10 @@ pub(crate) async fn file(State(console): State<Console>, Path(path): Path<String
     };
     match found {
         Some(response) => response,
-        None if fs::metadata(directory.join(FIRST_PAGE)).await.is_ok() => {
-            error_page::bare(StatusCode::NOT_FOUND, t("Page not found."))
+        None if fs::metadata(directory.join(INDEX_PAGE)).await.is_ok() => {
+            error_page::without_layout(StatusCode::NOT_FOUND, t("Page not found."))
         }
-        None => error_page::bare(
+        None => error_page::without_layout(
             StatusCode::NOT_FOUND,
             t(
                 "The manual is not installed. It is included in Hearth’s packages. If you run Hearth from source, \

@@ -16,7 +16,7 @@ use crate::{
     cookies::{self, Cookie},
     error_page::{self, PlainError},
     fields::{Fields, with_query},
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, t, translate_message},
     paging::{self, Paging},
     request_checks,
@@ -106,8 +106,8 @@ impl PageRequest {
     }
 
     /// Returns whether the user's role permits operation `O`.
-    pub(crate) fn may<O: Operation>(&self) -> bool {
-        O::NEEDS.allows(self.actor().role())
+    pub(crate) fn can_call<O: Operation>(&self) -> bool {
+        O::PERMISSION.allows(self.actor().role())
     }
 
     /// Returns the user's identity and role, which are used to authorize operations.
@@ -127,51 +127,57 @@ impl PageRequest {
     /// Returns the hosts visible to the user, and the selected host, which defaults to the first.
     pub(crate) async fn hosts(&self) -> Result<(Vec<String>, String), OpsError> {
         let hosts = self.call(ListDomains).await?;
-        let named = [self.form.get("host"), self.query.get("host")];
-        let named = named.into_iter().find(|host| !host.is_empty());
-        let host = named.or_else(|| hosts.first().cloned()).unwrap_or_default();
+        let requested = [self.form.get("host"), self.query.get("host")];
+        let requested = requested.into_iter().find(|host| !host.is_empty());
+        let host = requested.or_else(|| hosts.first().cloned()).unwrap_or_default();
         Ok((hosts, host))
     }
 
     /// Returns the cursor and page size to pass to a list operation.
     ///
-    /// The cursor is read from the query parameter named by `field`. `size` applies unless the user has chosen another
+    /// The cursor is read from the query parameter named by `cursor_param`. `default_size` applies unless the user has chosen another
     /// page size.
-    pub(crate) fn page(&self, field: &str, size: u32) -> Page {
-        Page::after(self.query.raw(field), paging::size(&self.query, size))
+    pub(crate) fn page(&self, cursor_param: &str, default_size: u32) -> Page {
+        Page::after(self.query.raw(cursor_param), paging::size(&self.query, default_size))
     }
 
     /// Builds the pagination links; see [`Paging::new`].
     pub(crate) fn paging(
         &self,
-        field: &str,
-        size: u32,
+        cursor_param: &str,
+        default_size: u32,
         next: Option<impl ToString>,
         url: impl Fn(&str) -> String,
     ) -> Paging {
-        Paging::new(&self.query, field, size, next.map(|next| next.to_string()), url)
+        Paging::new(
+            &self.query,
+            cursor_param,
+            default_size,
+            next.map(|next| next.to_string()),
+            url,
+        )
     }
 
     /// Builds the shared layout for a page with the given title.
-    pub(crate) async fn frame(&self, title: &str) -> Frame {
+    pub(crate) async fn frame(&self, title: &str) -> PageLayout {
         let summary = self.services().clustering.summary().await;
-        let mut frame = Frame::new(title, &self.path, &self.user, &summary);
+        let mut frame = PageLayout::new(title, &self.path, &self.user, &summary);
         frame.notice = self.notice();
         frame
     }
 
     /// Redirects to `path` after a successful change, showing `notice` as a flash message.
-    pub(crate) fn done(&self, path: &str, notice: Label) -> Response {
-        self.done_with_message(path, notice.translate())
+    pub(crate) fn redirect_with_notice(&self, path: &str, notice: Label) -> Response {
+        self.redirect_with_message(path, notice.translate())
     }
 
-    /// Like [`PageRequest::done`], but takes an already translated notice.
-    pub(crate) fn done_with_message(&self, path: &str, notice: &str) -> Response {
+    /// Like [`PageRequest::redirect_with_notice`], but takes an already translated notice.
+    pub(crate) fn redirect_with_message(&self, path: &str, notice: &str) -> Response {
         let signature = self.user.token.sign(notice);
         Redirect::to(&with_query(path, &[("done", notice), ("signature", &signature)])).into_response()
     }
 
-    /// Returns the flash message from the query string. Its signature proves that it came from [`PageRequest::done`]
+    /// Returns the flash message from the query string. Its signature proves that it came from [`PageRequest::redirect_with_notice`]
     /// rather than a crafted link.
     fn notice(&self) -> Option<String> {
         let notice = self.query.raw_opt("done")?;
@@ -182,7 +188,7 @@ impl PageRequest {
     /// Converts a rejection into a response.
     pub(crate) async fn reject(&self, rejection: Rejection) -> Response {
         match rejection {
-            Rejection::Error(status, why) => error_page::framed(self.frame("").await, status, &why),
+            Rejection::Error(status, message) => error_page::with_layout(self.frame("").await, status, &message),
             Rejection::Confirmation(page) => *page,
         }
     }

@@ -12,7 +12,7 @@ use crate::{
 /// Page sizes that the user can choose from.
 const SIZES: [u32; 4] = [25, 50, 100, 200];
 /// Maximum size of the cursor trail before URL encoding. The oldest cursors are dropped first.
-const TRAIL_BYTES_MAX: usize = 1_000;
+const MAX_TRAIL_BYTES: usize = 1_000;
 /// Separates cursors in the trail. Cursors never contain control characters.
 const SEPARATOR: &str = "\t";
 
@@ -34,22 +34,22 @@ pub(crate) struct Paging {
 
 /// Returns the page size requested in the query, or `default` if it is missing or not allowed.
 pub(crate) fn size(query: &Fields, default: u32) -> u32 {
-    let chosen = query.raw("size").parse().ok();
-    chosen.filter(|size| SIZES.contains(size)).unwrap_or(default)
+    let requested = query.raw("size").parse().ok();
+    requested.filter(|size| SIZES.contains(size)).unwrap_or(default)
 }
 
 impl Paging {
-    /// Builds the links for the page whose cursor is in query parameter `field`.
+    /// Builds the links for the page whose cursor is in query parameter `cursor_param`.
     ///
     /// `next` is the following page's cursor. `url` maps a cursor to a page URL; the first page's cursor is empty.
     pub(crate) fn new(
         query: &Fields,
-        field: &str,
+        cursor_param: &str,
         default_size: u32,
         next: Option<String>,
         url: impl Fn(&str) -> String,
     ) -> Self {
-        let cursor = query.raw(field);
+        let cursor = query.raw(cursor_param);
         let size = size(query, default_size);
         let is_first = cursor.is_empty();
         let number: Option<u32> = if is_first {
@@ -72,7 +72,11 @@ impl Paging {
             )
         };
 
-        let mut trail: Vec<&str> = query.raw("back").split(SEPARATOR).filter(|it| !it.is_empty()).collect();
+        let mut trail: Vec<&str> = query
+            .raw("back")
+            .split(SEPARATOR)
+            .filter(|entry| !entry.is_empty())
+            .collect();
         let first = link("", None, &[], size);
         let previous = match trail.split_last() {
             _ if is_first => None,
@@ -100,13 +104,13 @@ impl Paging {
 
     /// Replaces the page number label with a range and total, such as "51–100 of 2,002".
     ///
-    /// `shown` is the number of entries on this page. `is_truncated` means that counting stopped early, so `total` is
+    /// `page_len` is the number of entries on this page. `is_truncated` means that counting stopped early, so `total` is
     /// only a lower bound.
-    pub(crate) fn with_total(mut self, shown: usize, total: u64, is_truncated: bool) -> Self {
+    pub(crate) fn with_total(mut self, page_len: usize, total: u64, is_truncated: bool) -> Self {
         if let Some(skipped) = self.offset
-            && shown > 0
+            && page_len > 0
         {
-            let last = skipped + shown as u64;
+            let last = skipped + page_len as u64;
             let [from, to, total] = [skipped + 1, last, total.max(last)].map(format::count);
             self.place = match is_truncated {
                 true => t3("{0}–{1} of more than {2}", from, to, total),
@@ -117,14 +121,14 @@ impl Paging {
     }
 }
 
-/// Joins as many of the most recent cursors as fit in `TRAIL_BYTES_MAX`.
+/// Joins as many of the most recent cursors as fit in `MAX_TRAIL_BYTES`.
 fn encode_trail(trail: &[&str]) -> String {
     let mut bytes = 0;
-    let too_many = trail.iter().rposition(|cursor| {
+    let last_dropped = trail.iter().rposition(|cursor| {
         bytes += cursor.len() + SEPARATOR.len();
-        bytes > TRAIL_BYTES_MAX
+        bytes > MAX_TRAIL_BYTES
     });
-    trail[too_many.map_or(0, |index| index + 1)..].join(SEPARATOR)
+    trail[last_dropped.map_or(0, |index| index + 1)..].join(SEPARATOR)
 }
 
 #[cfg(test)]

@@ -37,11 +37,11 @@ mod tests {
 
     #[test]
     fn qr_code_has_finder_pattern_and_quiet_zone() {
-        let picture = encode("otpauth://totp/x").expect("short input should fit");
+        let image = encode("otpauth://totp/x").expect("short input should fit");
         for corner in ["M4 4h1v1h-1z", "M10 10h1v1h-1z"] {
-            assert!(picture.path.contains(corner), "{corner}");
+            assert!(image.path.contains(corner), "{corner}");
         }
-        assert!(!picture.path.contains("M3 ") && !picture.path.contains(" 3h"));
+        assert!(!image.path.contains("M3 ") && !image.path.contains(" 3h"));
         assert!(encode(&"x".repeat(10_000)).is_none());
     }
 }

@@ -10,14 +10,14 @@ use axum::{
     routing::MethodRouter,
 };
 use logins::{LoginError, Logins};
-use ops::{Needs, accounts::Password};
+use ops::{Permission, accounts::Password};
 
 use crate::{
     Console,
     auth::CurrentUser,
-    error_page::{PlainError, rendered},
+    error_page::{PlainError, render_html},
     fields::Fields,
-    frame::Frame,
+    frame::PageLayout,
     language::{filters, t, translate_message},
     page_request::{PageRequest, PageResult},
     request_checks,
@@ -28,7 +28,7 @@ use crate::{
 #[derive(Template)]
 #[template(path = "reauth.html")]
 struct Page<'a> {
-    frame: Frame,
+    frame: PageLayout,
     /// The path that the original form was submitted to.
     path: &'a str,
     /// The original form's fields, which are resubmitted along with the credentials.
@@ -52,17 +52,17 @@ const CONFIRMED_PATH: &str = "/me/confirmed";
 #[derive(Template)]
 #[template(path = "confirmed.html")]
 struct ConfirmedPage {
-    frame: Frame,
+    frame: PageLayout,
     /// Whether re-authentication succeeded.
     is_proven: bool,
 }
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get(CONFIRMED_PATH, Needs::Login, confirmed)]
+    vec![Route::get(CONFIRMED_PATH, Permission::AnyAdmin, confirmed_page)]
 }
 
-async fn confirmed(request: PageRequest) -> PageResult {
-    Ok(rendered(&ConfirmedPage {
+async fn confirmed_page(request: PageRequest) -> PageResult {
+    Ok(render_html(&ConfirmedPage {
         frame: request.frame(t("Confirm your identity")).await,
         is_proven: request.user.is_recently_authenticated,
     }))
@@ -115,7 +115,7 @@ async fn show_form(
     let host = actor.rsplit('@').next();
     let page = Page {
         providers: sign_on::console_links(&console.services, host, CONFIRMED_PATH),
-        frame: Frame::new(t("Confirm your identity"), path, user, &summary),
+        frame: PageLayout::new(t("Confirm your identity"), path, user, &summary),
         path,
         fields: fields
             .iter()
@@ -130,5 +130,5 @@ async fn show_form(
             error => translate_message(&error),
         }),
     };
-    (status, rendered(&page)).into_response()
+    (status, render_html(&page)).into_response()
 }

@@ -47,7 +47,7 @@ async fn handle(State(console): State<Console>, request: Request, next: Next) ->
     let host = host.as_deref();
     let mut response = match rejection(&console, &request) {
         Some(response) => response,
-        None if !is_known_host(&console, host).await => error_page::bare(
+        None if !is_known_host(&console, host).await => error_page::without_layout(
             StatusCode::MISDIRECTED_REQUEST,
             t(
                 "The console does not accept this hostname, to protect against DNS rebinding. Use the server’s IP \
@@ -73,7 +73,7 @@ async fn handle(State(console): State<Console>, request: Request, next: Next) ->
 async fn run_with_timeout(request: Request, next: Next) -> Response {
     match tokio::time::timeout(REQUEST_TIMEOUT, next.run(request)).await {
         Ok(response) => response,
-        Err(_) => error_page::bare(StatusCode::GATEWAY_TIMEOUT, t("The request timed out. Try again.")),
+        Err(_) => error_page::without_layout(StatusCode::GATEWAY_TIMEOUT, t("The request timed out. Try again.")),
     }
 }
 
@@ -139,15 +139,15 @@ fn strip_trailing_slash(request: &Request) -> Option<String> {
 
 /// Returns the requested hostname without the port, or `None` if it is missing, malformed or ambiguous.
 pub(crate) fn hostname(request: &Request) -> Option<String> {
-    let mut lines = request.headers().get_all(HOST).iter();
-    let authority = match (request.uri().authority(), lines.next()) {
+    let mut host_headers = request.headers().get_all(HOST).iter();
+    let authority = match (request.uri().authority(), host_headers.next()) {
         // RFC 9112 §3.2.2: a host in the request line takes precedence.
         (Some(authority), _) => authority.as_str(),
-        (None, Some(line)) => line.to_str().ok()?,
+        (None, Some(value)) => value.to_str().ok()?,
         (None, None) => return None,
     };
     let authority: Authority = authority.parse().ok()?;
-    (lines.next().is_none() && !authority.as_str().contains('@')).then(|| authority.host().to_owned())
+    (host_headers.next().is_none() && !authority.as_str().contains('@')).then(|| authority.host().to_owned())
 }
 
 async fn is_known_host(console: &Console, host: Option<&str>) -> bool {
@@ -174,7 +174,7 @@ fn is_loopback(host: &str) -> bool {
 /// Returns an error response if the request's method, framing, transport, client network or origin is unacceptable.
 fn rejection(console: &Console, request: &Request) -> Option<Response> {
     if ![Method::GET, Method::HEAD, Method::POST].contains(request.method()) {
-        let mut response = error_page::bare(
+        let mut response = error_page::without_layout(
             StatusCode::METHOD_NOT_ALLOWED,
             t("Unsupported request method. Only GET, HEAD and POST are allowed."),
         );
@@ -187,7 +187,7 @@ fn rejection(console: &Console, request: &Request) -> Option<Response> {
     // RFC 9112 §6.1: a request with both `Transfer-Encoding` and `Content-Length` could be smuggled past a proxy.
     // Browsers never use chunked encoding for forms.
     if request.headers().contains_key(TRANSFER_ENCODING) {
-        let mut response = error_page::bare(
+        let mut response = error_page::without_layout(
             StatusCode::BAD_REQUEST,
             t("Forms require a Content-Length header. Chunked requests are not accepted."),
         );
@@ -198,7 +198,7 @@ fn rejection(console: &Console, request: &Request) -> Option<Response> {
     }
 
     if console.channel == Channel::Plain && !is_local(request) {
-        return Some(error_page::bare(
+        return Some(error_page::without_layout(
             StatusCode::FORBIDDEN,
             t(
                 "Unencrypted access to the console is only allowed from the server’s own machine. Use the HTTPS \
@@ -208,7 +208,7 @@ fn rejection(console: &Console, request: &Request) -> Option<Response> {
     }
 
     let Some(client) = client_ip(request) else {
-        return Some(error_page::bare(
+        return Some(error_page::without_layout(
             StatusCode::FORBIDDEN,
             t(
                 "This request came through a reverse proxy that is not trusted or does not forward your IP \
@@ -222,7 +222,7 @@ fn rejection(console: &Console, request: &Request) -> Option<Response> {
         .authenticator
         .is_network_allowed(ops::EntryPoint::ConsoleCookie, client)
     {
-        return Some(error_page::bare(
+        return Some(error_page::without_layout(
             StatusCode::FORBIDDEN,
             t(
                 "Access to this console is not allowed from your network. To allow it, run this on the server: \
@@ -232,7 +232,7 @@ fn rejection(console: &Console, request: &Request) -> Option<Response> {
     }
 
     (request.method() == Method::POST && is_cross_site(request.headers())).then(|| {
-        error_page::bare(
+        error_page::without_layout(
             StatusCode::FORBIDDEN,
             t("This form was submitted from another site. No changes were made."),
         )
@@ -276,12 +276,12 @@ fn is_secure_transport(channel: Channel, request: &Request) -> bool {
 /// proxy may have rewritten.
 fn is_cross_site(headers: &HeaderMap) -> bool {
     const SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
-    let text = |name: &HeaderName| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
-    if let Some(site) = text(&SITE) {
+    let header = |name: &HeaderName| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
+    if let Some(site) = header(&SITE) {
         return !["same-origin", "none"].contains(&site);
     }
-    let host = text(&HOST).unwrap_or_default();
-    text(&ORIGIN).is_some_and(|origin| {
+    let host = header(&HOST).unwrap_or_default();
+    header(&ORIGIN).is_some_and(|origin| {
         let origin = origin.parse::<Uri>().ok();
         origin
             .and_then(|origin| origin.authority().map(ToString::to_string))

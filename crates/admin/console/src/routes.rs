@@ -7,7 +7,7 @@ use axum::{
     routing::{MethodFilter, MethodRouter, get, on, post},
 };
 use futures_util::future::BoxFuture;
-use ops::Needs;
+use ops::Permission;
 use std::sync::Arc;
 
 use crate::{
@@ -27,7 +27,7 @@ pub struct RouteInfo {
     /// Path pattern, with parameters in braces.
     pub path: &'static str,
     /// The permission that the user's role must grant.
-    pub needs: Needs,
+    pub needs: Permission,
     /// Whether the route requires recent authentication because it grants access or is destructive. Always true for
     /// owner-only POST routes.
     pub needs_reauth: bool,
@@ -187,7 +187,7 @@ async fn no_icon() -> Response {
 
 impl Route {
     /// Declares a GET route.
-    pub(crate) fn get<F>(path: &'static str, needs: Needs, handler: fn(PageRequest) -> F) -> Self
+    pub(crate) fn get<F>(path: &'static str, needs: Permission, handler: fn(PageRequest) -> F) -> Self
     where
         F: Future<Output = PageResult> + Send + 'static,
     {
@@ -200,7 +200,7 @@ impl Route {
     }
 
     /// Declares a POST route.
-    pub(crate) fn post<F>(path: &'static str, needs: Needs, handler: fn(PageRequest) -> F) -> Self
+    pub(crate) fn post<F>(path: &'static str, needs: Permission, handler: fn(PageRequest) -> F) -> Self
     where
         F: Future<Output = PageResult> + Send + 'static,
     {
@@ -212,7 +212,7 @@ impl Route {
         )
     }
 
-    fn new(filter: MethodFilter, path: &'static str, needs: Needs, page: Handler) -> Self {
+    fn new(filter: MethodFilter, path: &'static str, needs: Permission, page: Handler) -> Self {
         let method = if filter == MethodFilter::GET { "GET" } else { "POST" };
         let handler = on(filter, |request: PageRequest| async move {
             match page(request.clone()).await {
@@ -224,7 +224,7 @@ impl Route {
             method,
             path,
             needs,
-            needs_reauth: method == "POST" && needs == Needs::Owner,
+            needs_reauth: method == "POST" && needs == Permission::Owner,
         };
         Self { info, handler }
     }

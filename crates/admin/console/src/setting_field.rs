@@ -9,11 +9,11 @@ use ops::{
 use crate::{
     fields::{Choice, Fields},
     language::{Label, t, t1, t2, translate_message},
-    setting_units::Measure,
+    setting_units::BaseUnit,
 };
 
 /// Lists longer than this many bytes get a text area instead of a single-line input.
-const LINE_MAX: usize = 60;
+const MAX_SINGLE_LINE_BYTES: usize = 60;
 
 /// The form control for a property or backend setting.
 pub(crate) struct SettingField {
@@ -47,10 +47,10 @@ pub(crate) struct SettingField {
 impl SettingField {
     /// Creates a control that shows the current value.
     pub(crate) fn new(info: Property, id: &str) -> Self {
-        let measure = Measure::for_property(&info.name);
+        let base_unit = BaseUnit::for_property(&info.name);
         let was = info.value.to_string();
         let (number, multiplier) = match info.value.as_int() {
-            Some(value) => measure.split(value),
+            Some(value) => base_unit.split(value),
             None => (0, 1),
         };
         // This is always false for secrets, because redacting a value discards its type.
@@ -60,21 +60,21 @@ impl SettingField {
             label: translate_message(&info.label),
             has_link: false,
             is_switch,
-            has_lines: (info.has_lines || is_long_list(&info.value)) && !info.is_secret,
+            has_lines: (info.is_multiline || is_long_list(&info.value)) && !info.is_secret,
             choices: if is_switch { Vec::new() } else { choices(&info, &was) },
             units: if info.value.as_int().is_some() {
-                units(measure)
+                units(base_unit)
             } else {
                 Vec::new()
             },
             value: match &info.value {
                 Value::Int(_) => number.to_string(),
-                Value::List(texts) => texts.join(", "),
+                Value::List(entries) => entries.join(", "),
                 Value::Bool(_) | Value::Text(_) => was.clone(),
             },
             was,
             default: display_value(&info, &info.default),
-            allowed: allowed(&info),
+            allowed: describe_allowed_values(&info),
             locked: None,
             needs_restart: info.needs_restart,
             to_confirm: None,
@@ -91,12 +91,12 @@ impl SettingField {
             return self;
         };
         self.value = match form.raw_opt(&self.id) {
-            Some(typed) if !self.is_switch => typed.to_owned(),
+            Some(input) if !self.is_switch => input.to_owned(),
             _ => value,
         };
         select(&mut self.units, form.raw_opt(&unit_field(&self.id)).unwrap_or("1"));
-        let chosen = self.value.clone();
-        select(&mut self.choices, &chosen);
+        let selected = self.value.clone();
+        select(&mut self.choices, &selected);
         if let Some(was) = original_value(form, &self.id) {
             self.was = was;
         }
@@ -131,9 +131,11 @@ pub(crate) fn submitted_value(form: &Fields, id: &str, info: &Property) -> Optio
     if matches!(info.value, Value::List(_)) {
         return Some(normalize_list(&text));
     }
-    let size = form.raw_opt(&unit_field(id)).and_then(|size| size.parse::<i64>().ok());
-    Some(match (size, text.parse::<i64>()) {
-        (Some(size), Ok(number)) => number.saturating_mul(size).to_string(),
+    let multiplier = form
+        .raw_opt(&unit_field(id))
+        .and_then(|multiplier| multiplier.parse::<i64>().ok());
+    Some(match (multiplier, text.parse::<i64>()) {
+        (Some(multiplier), Ok(number)) => number.saturating_mul(multiplier).to_string(),
         _ => text,
     })
 }
@@ -156,7 +158,7 @@ fn normalize_list(text: &str) -> String {
 
 /// Returns whether `value` is a list that is too long for a single-line input.
 fn is_long_list(value: &Value) -> bool {
-    matches!(value, Value::List(_)) && value.to_string().len() > LINE_MAX
+    matches!(value, Value::List(_)) && value.to_string().len() > MAX_SINGLE_LINE_BYTES
 }
 
 /// Returns the name of the hidden field that holds the value awaiting confirmation.
@@ -172,8 +174,8 @@ fn unit_field(id: &str) -> String {
 /// Formats a value for display, including its unit.
 pub(crate) fn display_value(info: &Property, value: &Value) -> String {
     match value {
-        Value::Int(number) => Measure::for_property(&info.name).format(*number),
-        Value::List(texts) => texts.join(", "),
+        Value::Int(number) => BaseUnit::for_property(&info.name).format(*number),
+        Value::List(entries) => entries.join(", "),
         Value::Bool(_) | Value::Text(_) => choice_label(info, &value.to_string()),
     }
 }
@@ -181,7 +183,7 @@ pub(crate) fn display_value(info: &Property, value: &Value) -> String {
 /// Returns a value's label, falling back to the value itself.
 fn choice_label(info: &Property, value: &str) -> String {
     let mut labels = info.choices.iter().zip(&info.choice_labels);
-    match (labels.find(|(word, _)| *word == value), value) {
+    match (labels.find(|(choice, _)| *choice == value), value) {
         (Some((_, label)), _) => translate_message(label),
         (None, "true") => t("on").to_owned(),
         (None, "false") => t("off").to_owned(),
@@ -190,7 +192,7 @@ fn choice_label(info: &Property, value: &str) -> String {
 }
 
 /// Describes where a property's effective value comes from.
-pub(crate) fn source(info: &Property) -> String {
+pub(crate) fn describe_source(info: &Property) -> String {
     match info.source {
         PropertySource::Default => t("default").to_owned(),
         PropertySource::Cluster => t("set for all nodes").to_owned(),
@@ -212,13 +214,13 @@ fn choices(info: &Property, current: &str) -> Vec<Choice> {
     choices
 }
 
-fn units(measure: Measure) -> Vec<Choice> {
-    let option = |(size, label): &(i64, Label)| Choice {
-        value: size.to_string(),
+fn units(base_unit: BaseUnit) -> Vec<Choice> {
+    let option = |(multiplier, label): &(i64, Label)| Choice {
+        value: multiplier.to_string(),
         label: label.to_string(),
         is_selected: false,
     };
-    measure.units().iter().map(option).collect()
+    base_unit.units().iter().map(option).collect()
 }
 
 fn select(choices: &mut [Choice], value: &str) {
@@ -227,11 +229,11 @@ fn select(choices: &mut [Choice], value: &str) {
     }
 }
 
-fn allowed(info: &Property) -> Option<String> {
-    let measure = Measure::for_property(&info.name);
+fn describe_allowed_values(info: &Property) -> Option<String> {
+    let base_unit = BaseUnit::for_property(&info.name);
     match info.range {
-        Some((min, max)) if measure != Measure::Count => {
-            Some(t2("from {0} to {1}", measure.format(min), measure.format(max)))
+        Some((min, max)) if base_unit != BaseUnit::Count => {
+            Some(t2("from {0} to {1}", base_unit.format(min), base_unit.format(max)))
         }
         _ if info.choices.is_empty() => Some(translate_message(&info.allowed)),
         _ => None,

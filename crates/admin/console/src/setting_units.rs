@@ -7,7 +7,7 @@ use crate::{
 
 /// The base unit of a numeric property.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Measure {
+pub(crate) enum BaseUnit {
     Count,
     Days,
     Seconds,
@@ -18,14 +18,14 @@ pub(crate) enum Measure {
 }
 
 /// Maps property name suffixes to units. The first match wins.
-const SUFFIXES: &[(&str, Measure)] = &[
-    ("bytes_per_second", Measure::BytesPerSecond),
-    ("_per_second", Measure::PerSecond),
-    ("bytes_per_day", Measure::Bytes),
-    ("_bytes", Measure::Bytes),
-    ("_secs", Measure::Seconds),
-    ("_ms", Measure::Milliseconds),
-    ("_days", Measure::Days),
+const SUFFIXES: &[(&str, BaseUnit)] = &[
+    ("bytes_per_second", BaseUnit::BytesPerSecond),
+    ("_per_second", BaseUnit::PerSecond),
+    ("bytes_per_day", BaseUnit::Bytes),
+    ("_bytes", BaseUnit::Bytes),
+    ("_secs", BaseUnit::Seconds),
+    ("_ms", BaseUnit::Milliseconds),
+    ("_days", BaseUnit::Days),
 ];
 
 const KIB: i64 = 1 << 10;
@@ -54,11 +54,11 @@ const SPEEDS: &[(i64, Label)] = &[
     (MIB, Label("MiB per second")),
 ];
 
-impl Measure {
+impl BaseUnit {
     /// Infers the unit from a property's name.
     pub(crate) fn for_property(name: &str) -> Self {
-        let found = SUFFIXES.iter().find(|(suffix, _)| name.ends_with(suffix));
-        found.map_or(Self::Count, |(_, measure)| *measure)
+        let entry = SUFFIXES.iter().find(|(suffix, _)| name.ends_with(suffix));
+        entry.map_or(Self::Count, |(_, unit)| *unit)
     }
 
     /// Returns the units to offer and their multipliers, smallest first.
@@ -76,9 +76,11 @@ impl Measure {
 
     /// Splits `value` into `(number, multiplier)`, using the largest unit that divides it evenly.
     pub(crate) fn split(self, value: i64) -> (i64, i64) {
-        let mut sizes = self.units().iter().rev().map(|(size, _)| *size);
-        let size = sizes.find(|size| value != 0 && value % size == 0).unwrap_or(1);
-        (value / size, size)
+        let mut multipliers = self.units().iter().rev().map(|(multiplier, _)| *multiplier);
+        let multiplier = multipliers
+            .find(|multiplier| value != 0 && value % multiplier == 0)
+            .unwrap_or(1);
+        (value / multiplier, multiplier)
     }
 
     /// Formats `value` with its unit.
@@ -114,9 +116,9 @@ mod tests {
             ("audit.retention_days", 1, (1, 1), "1 day"),
             ("c2s.conflict_policy", -1, (-1, 1), "-1"),
         ] {
-            let measure = Measure::for_property(name);
-            assert_eq!(measure.split(value), expected, "{name}");
-            assert_eq!(measure.format(value), text, "{name}");
+            let unit = BaseUnit::for_property(name);
+            assert_eq!(unit.split(value), expected, "{name}");
+            assert_eq!(unit.format(value), text, "{name}");
         }
     }
 }

@@ -19,7 +19,7 @@ use ops::{
 use crate::{
     Channel, assets,
     cookies::{self, Cookie},
-    error_page::{self, rendered},
+    error_page::{self, render_html},
     fields::{Fields, with_query},
     language::{filters, t, t1, translate_message},
     pages::login::safe_path,
@@ -36,7 +36,7 @@ pub(crate) const CALLBACK: &str = "/sign-on/callback";
 /// How long the user has to log in at the identity provider.
 const ATTEMPT_TTL_SECS: u32 = 1800;
 /// Query parameter that marks a callback request as a retry from `ContinuePage`.
-const REPEATED: &str = "repeated";
+const RETRY_PARAM: &str = "repeated";
 
 /// A "Log in with …" link for one identity provider.
 pub(crate) struct Link {
@@ -78,7 +78,7 @@ struct ContinuePage {
 /// logging in, the user is redirected to `next`.
 pub(crate) fn console_links(services: &Services, host: Option<&str>, next: &str) -> Vec<Link> {
     let providers = services.backends.providers();
-    let link = |provider: &ops::auth_backends::ProviderName| {
+    let link = |provider: &ops::auth_backends::SsoProviderInfo| {
         let is_ambiguous = host.is_none() && providers.iter().any(|other| other.host != provider.host);
         Link {
             label: if is_ambiguous {
@@ -132,7 +132,7 @@ impl Site<'_> {
                 ];
                 let state = URL_SAFE_NO_PAD.encode(with_query("", &state).trim_start_matches('?'));
                 let cookie = Cookie::SignOn.set(&format!("{state}; Max-Age={ATTEMPT_TTL_SECS}"), self.channel);
-                cookies::with(cookie, Redirect::to(&url))
+                cookies::with_cookie(cookie, Redirect::to(&url))
             }
             Err(error) => error_response(&attempt, &error),
         }
@@ -180,16 +180,16 @@ impl Site<'_> {
 
 /// Retries the callback once as a same-site request, and fails if the cookie is still missing.
 fn handle_missing_cookie(query: &str) -> Response {
-    if Fields::parse(query.as_bytes()).is_set(REPEATED) {
-        return error_page::bare(
+    if Fields::parse(query.as_bytes()).is_set(RETRY_PARAM) {
+        return error_page::without_layout(
             StatusCode::BAD_REQUEST,
             t("This login has expired or was started in another browser. Log in again."),
         );
     }
-    rendered(&ContinuePage {
+    render_html(&ContinuePage {
         style: assets::style(),
         icon: assets::icon(),
-        url: format!("{CALLBACK}?{REPEATED}=yes&{query}"),
+        url: format!("{CALLBACK}?{RETRY_PARAM}=yes&{query}"),
     })
 }
 
@@ -197,7 +197,7 @@ fn error_response(SsoAttempt { host, backend, .. }: &SsoAttempt, error: &Backend
     match error {
         BackendError::Entry(_) => {
             tracing::info!(target: "sources", ?host, source = ?backend, %error, "single sign-on rejected");
-            error_page::bare(
+            error_page::without_layout(
                 StatusCode::FORBIDDEN,
                 &t1("Login failed: {0}.", translate_message(error)),
             )
@@ -205,7 +205,7 @@ fn error_response(SsoAttempt { host, backend, .. }: &SsoAttempt, error: &Backend
         // The details are for administrators, who can find them in the log and in the console's warnings.
         BackendError::Failed(_) => {
             tracing::warn!(target: "sources", ?host, source = ?backend, %error, "single sign-on failed");
-            error_page::bare(
+            error_page::without_layout(
                 StatusCode::BAD_GATEWAY,
                 t(
                     "The login provider did not send a valid response. Try again later, or contact an \

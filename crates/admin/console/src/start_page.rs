@@ -18,7 +18,7 @@ use crate::{
     brand::Brand,
     chat,
     chat_apps::Platform,
-    error_page::{self, rendered},
+    error_page::{self, render_html},
     language::{self, filters, t},
     request_checks,
 };
@@ -52,19 +52,19 @@ async fn add_security_headers(request: Request, next: Next) -> Response {
 
 /// Redirects to the web client or, if it is unavailable, explains how to connect with an app.
 async fn start(State(self_service): State<Arc<SelfService>>, request: Request) -> Response {
-    let page = &self_service.services().web_client;
+    let web_client = &self_service.services().web_client;
     let host = request_checks::hostname(&request).unwrap_or_default();
     let device = Platform::from_headers(request.headers());
-    if page.package().await.is_some() {
+    if web_client.find_package().await.is_some() {
         return Redirect::to(chat::PATH).into_response();
     }
-    rendered(&StartPage {
-        brand: Brand::for_host(page, &page.domain_at(&host)),
+    render_html(&StartPage {
+        brand: Brand::for_host(web_client, &web_client.login_domain(&host)),
         device,
         has_account_page: self_service.is_enabled(),
     })
 }
 
 async fn not_found() -> Response {
-    error_page::bare(StatusCode::NOT_FOUND, t("Page not found."))
+    error_page::without_layout(StatusCode::NOT_FOUND, t("Page not found."))
 }

@@ -14,7 +14,7 @@ use protocol::xep::external_services::{Credentials, ExternalService, ServiceKind
 use turn_types::stun::attribute::ErrorCode;
 
 use super::{
-    Finding, addresses_of,
+    Finding, resolve_addresses,
     turn::{Client, TIMEOUT, TurnError},
 };
 use crate::coturn::is_private;
@@ -47,8 +47,8 @@ async fn check_server(server: &ExternalService, credentials: Option<&Credentials
         Err(finding) => return vec![finding],
     };
     let checks = targets.into_iter().map(async |target| {
-        let found = target.check(credentials).await;
-        found.unwrap_or_else(|error| vec![target.failure(&error)])
+        let result = target.check(credentials).await;
+        result.unwrap_or_else(|error| vec![target.error_finding(&error)])
     });
     join_all(checks).await.concat()
 }
@@ -62,7 +62,7 @@ pub(super) async fn allocate(
     for target in targets(server).await? {
         match target.allocate(credentials).await {
             Ok(relayed) => return Ok(relayed),
-            Err(error) => failure = failure.or(Some(target.failure(&error))),
+            Err(error) => failure = failure.or(Some(target.error_finding(&error))),
         }
     }
     Err(failure.expect("there is at least one target"))
@@ -75,7 +75,7 @@ async fn targets(server: &ExternalService) -> Result<Vec<Target<'_>>, Finding> {
         return Err(Finding::note(SUBJECT, message, text!("make a test call")));
     }
 
-    let addresses = addresses_of(&server.host).await;
+    let addresses = resolve_addresses(&server.host).await;
     if addresses.is_empty() {
         return Err(Finding::error(
             SUBJECT,
@@ -83,8 +83,8 @@ async fn targets(server: &ExternalService) -> Result<Vec<Target<'_>>, Finding> {
             text!("add a DNS record, or correct the server name in external_services.servers"),
         ));
     }
-    let first_of = |is_ipv4| addresses.iter().copied().find(|address| address.is_ipv4() == is_ipv4);
-    let addresses = [true, false].into_iter().filter_map(first_of);
+    let first_in_family = |is_ipv4| addresses.iter().copied().find(|address| address.is_ipv4() == is_ipv4);
+    let addresses = [true, false].into_iter().filter_map(first_in_family);
     Ok(addresses.map(|address| Target { server, address }).collect())
 }
 
@@ -127,11 +127,11 @@ impl Target<'_> {
     /// Checks an allocated relay for misconfiguration.
     async fn check_relay(self, client: &mut Client, relayed: IpAddr) -> Result<Vec<Finding>, TurnError> {
         let Self { server, address } = self;
-        let setup = text!("reconfigure the relay server: run hearth calls setup on its machine");
+        let setup_advice = text!("reconfigure the relay server: run hearth calls setup on its machine");
         let mut findings = Vec::new();
         if !client.was_challenged() {
             let message = text!("{server} is an open relay that requires no credentials");
-            findings.push(Finding::error(SUBJECT, message, setup.clone()));
+            findings.push(Finding::error(SUBJECT, message, setup_advice.clone()));
         }
 
         if is_private(relayed) {
@@ -165,14 +165,14 @@ impl Target<'_> {
         for peer in PRIVATE_PEERS {
             if client.create_permission(peer.into()).await? {
                 let message = text!("{server} lets users relay traffic into private networks, for example to {peer}");
-                findings.push(Finding::warning(SUBJECT, message, setup));
+                findings.push(Finding::warning(SUBJECT, message, setup_advice));
                 break;
             }
         }
         Ok(findings)
     }
 
-    fn failure(self, error: &TurnError) -> Finding {
+    fn error_finding(self, error: &TurnError) -> Finding {
         let Self { server, address } = self;
         let port = server.port;
         let transport = server.transport.as_str().to_uppercase();

@@ -7,16 +7,20 @@ use ops::certificates::Severity;
 use transport::{CertificateAndKey, CertificateInfo};
 
 use super::Finding;
-use ::certificates::{CertificateSources, OrderedCertificates};
+use ::certificates::{AcmeCertificates, CertificateSources};
 use ops::timestamp;
 
 const SUBJECT: StaticText = StaticText("certificate");
 
-pub(super) fn check(sources: &CertificateSources, domains: &[String], ordered: &OrderedCertificates) -> Vec<Finding> {
+pub(super) fn check(
+    sources: &CertificateSources,
+    domains: &[String],
+    acme_certificates: &AcmeCertificates,
+) -> Vec<Finding> {
     let Some(files) = sources.configured() else {
         return domains
             .iter()
-            .flat_map(|domain| check_stored(sources, domain, ordered))
+            .flat_map(|domain| check_stored(sources, domain, acme_certificates))
             .collect();
     };
     match files.read() {
@@ -28,11 +32,11 @@ pub(super) fn check(sources: &CertificateSources, domains: &[String], ordered: &
                 .into_iter()
                 .partition(|domain| sources.directory().installed(domain).is_some());
             let file = files.chain.display().to_string();
-            let mut findings = check_certificate(&file, &pair, &[covered, missing].concat(), ordered);
+            let mut findings = check_certificate(&file, &pair, &[covered, missing].concat(), acme_certificates);
             findings.extend(
                 imported
                     .iter()
-                    .flat_map(|domain| check_stored(sources, domain, ordered)),
+                    .flat_map(|domain| check_stored(sources, domain, acme_certificates)),
             );
             findings
         }
@@ -45,12 +49,17 @@ pub(super) fn check(sources: &CertificateSources, domains: &[String], ordered: &
 }
 
 /// Checks the certificate stored for `domain` in the data directory.
-fn check_stored(sources: &CertificateSources, domain: &str, ordered: &OrderedCertificates) -> Vec<Finding> {
+fn check_stored(sources: &CertificateSources, domain: &str, acme_certificates: &AcmeCertificates) -> Vec<Finding> {
     let Some(files) = sources.directory().installed(domain) else {
         return vec![self_signed(sources, domain)];
     };
     match files.read() {
-        Ok(pair) => check_certificate(&files.chain.display().to_string(), &pair, &[domain.to_owned()], ordered),
+        Ok(pair) => check_certificate(
+            &files.chain.display().to_string(),
+            &pair,
+            &[domain.to_owned()],
+            acme_certificates,
+        ),
         Err(error) => vec![Finding::error(
             SUBJECT,
             error.text(),
@@ -60,13 +69,13 @@ fn check_stored(sources: &CertificateSources, domain: &str, ordered: &OrderedCer
 }
 
 fn self_signed(sources: &CertificateSources, domain: &str) -> Finding {
-    let folder = sources.directory.display();
+    let directory = sources.directory.display();
     let message = if sources.directory.exists() {
         // Leave out the directory, which can differ between nodes. Warnings from several nodes are merged only if their
         // text is identical.
         text!("the certificate for {domain} is self-signed")
     } else {
-        text!("a self-signed certificate for {domain} will be created in {folder} when the server starts")
+        text!("a self-signed certificate for {domain} will be created in {directory} when the server starts")
     };
     let advice =
         text!("to avoid warnings in clients, enable automatic certificates (ACME) or import a CA-signed certificate");
@@ -77,9 +86,9 @@ fn check_certificate(
     file: &str,
     pair: &CertificateAndKey,
     domains: &[String],
-    ordered: &OrderedCertificates,
+    acme_certificates: &AcmeCertificates,
 ) -> Vec<Finding> {
-    let mut findings = vec![check_validity(file, pair.info(), ordered)];
+    let mut findings = vec![check_validity(file, pair.info(), acme_certificates)];
     findings.extend(domains.iter().map(|domain| check_name(file, pair.info(), domain)));
     if pair.info().self_signed {
         findings.push(Finding::warning(
@@ -91,7 +100,7 @@ fn check_certificate(
     findings
 }
 
-fn check_validity(file: &str, info: &CertificateInfo, ordered: &OrderedCertificates) -> Finding {
+fn check_validity(file: &str, info: &CertificateInfo, acme_certificates: &AcmeCertificates) -> Finding {
     let now = SystemTime::now();
     let from = format_date(info.not_before);
     let until = format_date(info.not_after);
@@ -109,7 +118,7 @@ fn check_validity(file: &str, info: &CertificateInfo, ordered: &OrderedCertifica
             text!("renew the certificate"),
         );
     }
-    match ordered.describe(info).expiry().severity(timestamp(now)) {
+    match acme_certificates.describe(info).expiry().severity(timestamp(now)) {
         Severity::Bad => Finding::error(
             SUBJECT,
             text!("{file} expires on {until}"),

@@ -29,9 +29,9 @@ fn member_status(status: &Cluster) -> Finding {
                 ),
             );
         }
-        (Some(state), Some(why)) => text!("clustering is enabled, but this node is {state}: {why}"),
+        (Some(state), Some(reason)) => text!("clustering is enabled, but this node is {state}: {reason}"),
         (Some(state), None) => text!("clustering is enabled, but this node is {state}"),
-        (None, Some(why)) => text!("clustering is enabled, but this node is not running: {why}"),
+        (None, Some(reason)) => text!("clustering is enabled, but this node is not running: {reason}"),
         (None, None) => text!("clustering is enabled, but this node is not running"),
     };
     let advice = text!("check the state of the cluster nodes (`hearth cluster nodes`) and this node's log");
@@ -91,8 +91,8 @@ mod tests {
 
     #[test]
     fn port_in_use_is_error_only_with_clustering() {
-        let taken = TcpListener::bind("127.0.0.1:0").unwrap();
-        let links = on_port(taken.local_addr().unwrap().port());
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let links = on_port(listener.local_addr().unwrap().port());
         assert_eq!(check(&links, false, None), None);
         let finding = check(&links, true, None).unwrap();
         assert_eq!(finding.level, Level::Error);
@@ -103,8 +103,8 @@ mod tests {
 
     #[test]
     fn running_node_reports_status_instead_of_checking_port() {
-        let taken = TcpListener::bind("127.0.0.1:0").unwrap();
-        let links = on_port(taken.local_addr().unwrap().port());
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let links = on_port(listener.local_addr().unwrap().port());
         for (status, level) in [
             (status(NodeState::Member, None), Level::Ok),
             (status(NodeState::Joining, None), Level::Error),

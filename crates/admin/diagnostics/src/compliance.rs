@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 
 use base::settings::Values;
 use i18n::{StaticText, Text, text};
-use muc::Creation;
+use muc::CreationPolicy;
 use protocol::xep::external_services::ExternalService;
 
 use super::{Finding, Listeners, dns::is_private, reachability::srv_target};
@@ -29,7 +29,7 @@ type Test = (&'static str, Option<Text>);
 pub(super) struct Settings {
     auth: auth::Settings,
     c2s: c2s::Settings,
-    features: im::Settings,
+    im: im::Settings,
     files: uploads::Settings,
     http: http_server::HttpSettings,
     muc: muc::Settings,
@@ -40,7 +40,7 @@ impl Settings {
         Self {
             auth: values.read(),
             c2s: values.read(),
-            features: values.read(),
+            im: values.read(),
             files: values.read(),
             http: values.read(),
             muc: values.read(),
@@ -64,12 +64,15 @@ fn evaluate(listeners: &Listeners, settings: &Settings, hosts: &[(&str, bool)]) 
     let mut scored = scored_tests(listeners, settings);
     let mut informational = informational_tests(listeners, settings);
     for (domain, has_record) in hosts {
-        scored.push(("XEP-0368 (direct TLS)", direct_tls(listeners, domain, *has_record)));
-        informational.push(("XEP-0156 (host-meta)", host_meta(listeners, settings, domain)));
+        scored.push((
+            "XEP-0368 (direct TLS)",
+            check_direct_tls(listeners, domain, *has_record),
+        ));
+        informational.push(("XEP-0156 (host-meta)", check_host_meta(listeners, settings, domain)));
     }
 
     let no_login =
-        login(settings).map(|fix| Finding::warning(SUBJECT, text!("the compliance tester cannot log in"), fix));
+        check_login(settings).map(|fix| Finding::warning(SUBJECT, text!("the compliance tester cannot log in"), fix));
     let mut findings: Vec<_> = no_login.into_iter().collect();
     findings.extend(scored.into_iter().filter_map(|(test, fix)| {
         let message = text!("the compliance test for {test} would fail");
@@ -87,7 +90,7 @@ fn evaluate(listeners: &Listeners, settings: &Settings, hosts: &[(&str, bool)]) 
 }
 
 fn scored_tests(listeners: &Listeners, settings: &Settings) -> Vec<Test> {
-    let calls = &settings.features.external_services;
+    let calls = &settings.im.external_services;
     let has_stun = calls.servers.iter().any(|server| !server.is_relay());
     let has_turn = calls.servers.iter().any(ExternalService::is_relay) && calls.secret.is_some();
     let setup = text!("set up calls with hearth calls setup");
@@ -95,16 +98,16 @@ fn scored_tests(listeners: &Listeners, settings: &Settings) -> Vec<Test> {
         "enable the file transfer proxy: set proxy65.listen = [\"0.0.0.0:7777\", \"[::]:7777\"] in the \
          configuration file and open that port"
     );
-    let archive = require_enabled("archive.enabled", settings.features.archive.is_enabled);
+    let archive = require_enabled("archive.enabled", settings.im.archive.is_enabled);
     let room_archive = require_enabled("muc.default_archived", settings.muc.defaults.is_archived);
     vec![
-        ("XEP-0045 (MUC)", rooms(settings)),
+        ("XEP-0045 (MUC)", check_rooms(settings)),
         ("XEP-0065 (SOCKS5 proxy)", listeners.proxy65.is_empty().then_some(proxy)),
-        ("XEP-0153 (MUC avatars)", new_room(settings)),
+        ("XEP-0153 (MUC avatars)", check_room_creation(settings)),
         ("XEP-0215 (STUN)", (!has_stun).then(|| setup.clone())),
         ("XEP-0215 (TURN)", (!has_turn).then_some(setup)),
         ("XEP-0313 (MAM)", archive),
-        ("XEP-0313 (MAM for MUC)", new_room(settings).or(room_archive)),
+        ("XEP-0313 (MAM for MUC)", check_room_creation(settings).or(room_archive)),
         (
             "XEP-0363 (HTTP upload)",
             require_enabled("files.enabled", settings.files.is_enabled),
@@ -122,9 +125,9 @@ fn informational_tests(listeners: &Listeners, settings: &Settings) -> Vec<Test> 
         ),
         (
             "XEP-0157 (abuse contact)",
-            settings.features.contacts.abuse.is_empty().then_some(abuse),
+            settings.im.contacts.abuse.is_empty().then_some(abuse),
         ),
-        ("XEP-0363 (CORS)", upload(listeners, settings)),
+        ("XEP-0363 (CORS)", check_upload(listeners, settings)),
     ]
 }
 
@@ -133,45 +136,46 @@ fn require_enabled(property: &str, is_enabled: bool) -> Option<Text> {
 }
 
 /// Checks that the tester can log in. It supports no mechanism newer than SCRAM-SHA-1.
-fn login(settings: &Settings) -> Option<Text> {
+fn check_login(settings: &Settings) -> Option<Text> {
     let has_mechanism = settings.auth.scram_sha_1 || settings.auth.plain;
     let network = text!("allow logins from the tester's network, or from all networks (c2s.allowed)");
-    require_enabled("sasl.scram_sha_1", has_mechanism).or((!settings.c2s.allowed.is_empty()).then_some(network))
+    require_enabled("sasl.scram_sha_1", has_mechanism)
+        .or((!settings.c2s.allowed_networks.is_empty()).then_some(network))
 }
 
-fn rooms(settings: &Settings) -> Option<Text> {
+fn check_rooms(settings: &Settings) -> Option<Text> {
     let fix = text!("enable chat rooms by resetting muc.subdomain to its default");
     settings.muc.subdomain.is_empty().then_some(fix)
 }
 
 /// Checks that the tester can create a room, which two of its tests require.
-fn new_room(settings: &Settings) -> Option<Text> {
+fn check_room_creation(settings: &Settings) -> Option<Text> {
     let fix = text!(
         "let the tester create rooms: reset muc.creation to its default, or add the tester's account to \
          muc.creators"
     );
-    rooms(settings).or((settings.muc.creation == Creation::Administrators).then_some(fix))
+    check_rooms(settings).or((settings.muc.creation == CreationPolicy::Administrators).then_some(fix))
 }
 
-fn upload(listeners: &Listeners, settings: &Settings) -> Option<Text> {
+fn check_upload(listeners: &Listeners, settings: &Settings) -> Option<Text> {
     let files = &settings.files;
     let (bytes, media_type) = UPLOAD;
-    let is_allowed = files.largest_file() >= bytes && files.allows(media_type);
+    let is_allowed = files.effective_max_bytes() >= bytes && files.allows(media_type);
     let limits = text!("allow {media_type} uploads of {bytes} bytes: check files.types and the upload limits");
     let fix = require_enabled("files.enabled", files.is_enabled).or((!is_allowed).then_some(limits));
-    fix.or_else(|| web_listener(listeners, settings))
+    fix.or_else(|| check_https(listeners, settings))
 }
 
 /// Checks that HTTPS is reachable from outside. If a public URL is configured, this assumes that a reverse proxy serves
 /// it, so a loopback listener is enough.
-fn web_listener(listeners: &Listeners, settings: &Settings) -> Option<Text> {
+fn check_https(listeners: &Listeners, settings: &Settings) -> Option<Text> {
     let is_reachable = !settings.http.public_url.is_empty() || public_ports(&listeners.http_tls).next().is_some();
     (!is_reachable).then(|| {
         text!("make HTTPS reachable: set http.tls_listen = [\"0.0.0.0:7443\", \"[::]:7443\"] in the configuration file")
     })
 }
 
-fn direct_tls(listeners: &Listeners, domain: &str, has_record: bool) -> Option<Text> {
+fn check_direct_tls(listeners: &Listeners, domain: &str, has_record: bool) -> Option<Text> {
     match listeners.c2s_tls.first().map(SocketAddr::port) {
         None => Some(text!(
             "enable direct TLS: set c2s.tls_listen = [\"0.0.0.0:5223\", \"[::]:5223\"] in the configuration file"
@@ -186,7 +190,7 @@ fn direct_tls(listeners: &Listeners, domain: &str, has_record: bool) -> Option<T
 
 /// Checks host-meta discovery. The tester fetches host-meta from the domain's default ports, then tries BOSH without an
 /// `Origin` header.
-fn host_meta(listeners: &Listeners, settings: &Settings, domain: &str) -> Option<Text> {
+fn check_host_meta(listeners: &Listeners, settings: &Settings, domain: &str) -> Option<Text> {
     let public_url = settings.http.public_url.trim_end_matches(":443");
     let is_served = match public_url.strip_prefix("https://") {
         Some(name) if name.eq_ignore_ascii_case(domain) => true,
@@ -223,8 +227,8 @@ mod tests {
             ..Listeners::default()
         };
         let mut settings = Settings::default();
-        settings.features.contacts.abuse = vec!["mailto:abuse@example.org".to_owned()];
-        let calls = &mut settings.features.external_services;
+        settings.im.contacts.abuse = vec!["mailto:abuse@example.org".to_owned()];
+        let calls = &mut settings.im.external_services;
         calls.servers = ["stun:example.org", "turn:example.org"]
             .iter()
             .flat_map(|uri| uri.parse())
@@ -232,8 +236,8 @@ mod tests {
         calls.secret = Some("north".to_owned());
         change(&mut listeners, &mut settings);
         let findings = evaluate(&listeners, &settings, &[("example.org", has_record)]);
-        let missed = findings.into_iter().filter(|finding| finding.level != Level::Ok);
-        missed
+        let failed = findings.into_iter().filter(|finding| finding.level != Level::Ok);
+        failed
             .map(|finding| {
                 format!(
                     "{}: {}",
@@ -249,67 +253,83 @@ mod tests {
         assert_eq!(failures(|_, _| {}, true), [""; 0]);
         assert!(failures(|_, _| {}, false)[0].contains("record _xmpps-client._tcp.example.org. SRV 0 5 5223"));
         let table: [(Change, &[&str], &str); 16] = [
-            (|c, _| c.proxy65.clear(), &["0065"], "proxy65.listen"),
-            (|c, _| c.c2s_tls.clear(), &["0368"], "c2s.tls_listen"),
-            (|c, _| c.http_tls[0].set_port(7443), &["0156"], "port 443"),
-            (|c, _| c.http_tls.clear(), &["CORS", "0156"], "http.tls_listen"),
-            (|_, s| s.http.origins.push(String::new()), &["0156"], "http.origins"),
+            (|listeners, _| listeners.proxy65.clear(), &["0065"], "proxy65.listen"),
+            (|listeners, _| listeners.c2s_tls.clear(), &["0368"], "c2s.tls_listen"),
             (
-                |_, s| s.features.external_services.servers.clear(),
+                |listeners, _| listeners.http_tls[0].set_port(7443),
+                &["0156"],
+                "port 443",
+            ),
+            (
+                |listeners, _| listeners.http_tls.clear(),
+                &["CORS", "0156"],
+                "http.tls_listen",
+            ),
+            (
+                |_, settings| settings.http.origins.push(String::new()),
+                &["0156"],
+                "http.origins",
+            ),
+            (
+                |_, settings| settings.im.external_services.servers.clear(),
                 &["STUN", "TURN"],
                 "calls setup",
             ),
             (
-                |_, s| s.features.external_services.secret = None,
+                |_, settings| settings.im.external_services.secret = None,
                 &["TURN"],
                 "calls setup",
             ),
             (
-                |_, s| s.features.archive.is_enabled = false,
+                |_, settings| settings.im.archive.is_enabled = false,
                 &["(MAM)"],
                 "archive.enabled",
             ),
-            (|_, s| s.features.contacts.abuse.clear(), &["0157"], "contacts.abuse"),
             (
-                |_, s| s.muc.subdomain.clear(),
+                |_, settings| settings.im.contacts.abuse.clear(),
+                &["0157"],
+                "contacts.abuse",
+            ),
+            (
+                |_, settings| settings.muc.subdomain.clear(),
                 &["0045", "0153", "MAM for MUC"],
                 "muc.subdomain",
             ),
             (
-                |_, s| s.muc.creation = Creation::Administrators,
+                |_, settings| settings.muc.creation = CreationPolicy::Administrators,
                 &["0153", "MAM for MUC"],
                 "muc.creation",
             ),
             (
-                |_, s| s.muc.defaults.is_archived = false,
+                |_, settings| settings.muc.defaults.is_archived = false,
                 &["MAM for MUC"],
                 "muc.default_archived",
             ),
             (
-                |_, s| s.files.is_enabled = false,
+                |_, settings| settings.files.is_enabled = false,
                 &["HTTP upload", "CORS"],
                 "files.enabled",
             ),
             (
-                |_, s| s.files.types.push("audio/*".to_owned()),
+                |_, settings| settings.files.types.push("audio/*".to_owned()),
                 &["CORS"],
                 "files.types",
             ),
             (
-                |_, s| s.c2s.accepts_invitations = false,
+                |_, settings| settings.c2s.accepts_invitations = false,
                 &["0077"],
                 "registration.by_invitation",
             ),
             (
-                |_, s| (s.auth.plain, s.auth.scram_sha_1) = (false, false),
+                |_, settings| (settings.auth.plain, settings.auth.scram_sha_1) = (false, false),
                 &["log in"],
                 "sasl.scram_sha_1",
             ),
         ];
         for (change, tests, fix) in table {
-            let missed = failures(change, true);
-            assert_eq!(missed.len(), tests.len(), "{fix}: {missed:#?}");
-            for (finding, test) in missed.iter().zip(tests) {
+            let failed = failures(change, true);
+            assert_eq!(failed.len(), tests.len(), "{fix}: {failed:#?}");
+            for (finding, test) in failed.iter().zip(tests) {
                 assert!(finding.contains(test) && finding.contains(fix), "{finding}");
             }
         }

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use base::settings::{Value, Values};
-use certificates::{AcmeSettings, OrderedCertificates};
+use certificates::{AcmeCertificates, AcmeSettings};
 use cluster::secrets::{KeyStore as _, SealError};
 use i18n::{StaticText, Text, Translatable, text};
 use ops::cluster::CLUSTER_ENABLED;
-use storage::{Inspection, Options, Storage, StorageError};
+use storage::{Options, SchemaStatus, Storage, StorageError};
 use tokio::net::TcpStream;
 
 use super::{Database, Deployment, Finding, will_be_created};
@@ -26,7 +26,7 @@ pub(super) struct DatabaseReport {
     pub(super) domains: Vec<String>,
     pub(super) is_clustered: bool,
     /// Certificates obtained through ACME.
-    pub(super) ordered: OrderedCertificates,
+    pub(super) acme_certificates: AcmeCertificates,
     /// Property values, or `None` if the database is unreadable or its schema is out of date.
     pub(super) settings: Option<Values>,
     pub(super) findings: Vec<Finding>,
@@ -39,7 +39,7 @@ pub(super) async fn check(deployment: &Deployment, is_running: bool) -> Database
     let report = |finding| DatabaseReport {
         domains: deployment.domains.clone(),
         is_clustered: is_clustering_pinned_on(deployment),
-        ordered: OrderedCertificates::default(),
+        acme_certificates: AcmeCertificates::default(),
         settings: None,
         findings: vec![finding],
     };
@@ -64,14 +64,18 @@ pub(super) async fn check(deployment: &Deployment, is_running: bool) -> Database
                  (database.url)"
             ),
         )),
-        Ok(Ok(SchemaState::Outdated(Inspection { found: 0, .. }))) => {
+        Ok(Ok(SchemaState::Outdated(SchemaStatus { current_version: 0, .. }))) => {
             let message = text!("{shown} is reachable; its tables will be created on first start");
             report(Finding::ok(SUBJECT, message))
         }
-        Ok(Ok(SchemaState::Outdated(Inspection { found, known, .. }))) => report(Finding::warning(
+        Ok(Ok(SchemaState::Outdated(SchemaStatus {
+            current_version,
+            latest_version,
+            ..
+        }))) => report(Finding::warning(
             SUBJECT,
             text!(
-                "{shown} is reachable; its schema will be upgraded from version {found} to {known} on the next \
+                "{shown} is reachable; its schema will be upgraded from version {current_version} to {latest_version} on the next \
                  start"
             ),
             text!("back up the database before starting the server, so that you can roll back"),
@@ -111,7 +115,9 @@ pub(super) async fn check(deployment: &Deployment, is_running: bool) -> Database
 pub async fn explain_open_error<T>(options: &Options, result: Result<T, StorageError>) -> anyhow::Result<T> {
     let error = match result {
         Ok(database) => return Ok(database),
-        Err(StorageError::Schema(why)) => return Err(anyhow::Error::new(why).context("failed to open the database")),
+        Err(StorageError::Schema(reason)) => {
+            return Err(anyhow::Error::new(reason).context("failed to open the database"));
+        }
         Err(error) => error,
     };
     let unreachable = if error.is_transient() {
@@ -119,8 +125,8 @@ pub async fn explain_open_error<T>(options: &Options, result: Result<T, StorageE
     } else {
         None
     };
-    let why = unreachable.unwrap_or_else(|| error.text());
-    Err(anyhow::anyhow!("failed to open the database: {why}"))
+    let reason = unreachable.unwrap_or_else(|| error.text());
+    Err(anyhow::anyhow!("failed to open the database: {reason}"))
 }
 
 /// Waits up to `database.wait_secs` for the database to accept connections. Any remaining error surfaces when the
@@ -132,10 +138,10 @@ pub async fn wait_for_database(database: &Database) {
     }
     let waiting = async {
         let mut logged = String::new();
-        while let Some(why) = transient_error(&database.options).await {
-            if why != logged {
-                tracing::warn!("waiting for the database: {why}");
-                logged = why;
+        while let Some(reason) = transient_error(&database.options).await {
+            if reason != logged {
+                tracing::warn!("waiting for the database: {reason}");
+                logged = reason;
             }
             tokio::time::sleep(RETRY_DELAY).await;
         }
@@ -145,8 +151,8 @@ pub async fn wait_for_database(database: &Database) {
 
 /// Returns the reason if the database is temporarily unavailable.
 async fn transient_error(options: &Options) -> Option<String> {
-    if let Some(why) = connect_error(options).await {
-        return Some(why.to_string());
+    if let Some(reason) = connect_error(options).await {
+        return Some(reason.to_string());
     }
     let error = Storage::inspect(options).await.err()?;
     error.is_transient().then(|| error.to_string())
@@ -161,19 +167,22 @@ async fn connect_error(options: &Options) -> Option<Text> {
 
     let connecting = addresses.iter().map(|address| Box::pin(TcpStream::connect(address)));
     let any = futures_util::future::select_ok(connecting);
-    let why = match tokio::time::timeout(CONNECT_TIMEOUT, any).await {
+    let reason = match tokio::time::timeout(CONNECT_TIMEOUT, any).await {
         Ok(Ok(_)) => return None,
         Ok(Err(error)) => Text::untranslated(error),
         Err(_) => text!("timed out after {secs} s", secs = CONNECT_TIMEOUT.as_secs()),
     };
-    Some(text!("no response from {place}: {why}", place = addresses.join(", ")))
+    Some(text!(
+        "no response from {place}: {reason}",
+        place = addresses.join(", ")
+    ))
 }
 
 fn check_contents(deployment: &Deployment, shown: &str, contents: Contents) -> DatabaseReport {
     let Contents {
         hosts,
         accounts,
-        ordered,
+        acme_certificates,
         secret_findings,
         settings,
     } = contents;
@@ -198,7 +207,7 @@ fn check_contents(deployment: &Deployment, shown: &str, contents: Contents) -> D
         is_clustered: settings
             .as_ref()
             .is_some_and(|settings| settings.read::<::cluster::Settings>().is_enabled),
-        ordered,
+        acme_certificates,
         settings,
         findings,
     }
@@ -217,7 +226,7 @@ enum SchemaState {
     /// The database rejected a write with this error message.
     ReadOnly(String),
     /// The schema needs a migration, which is left to the next start. A check must never apply it.
-    Outdated(Inspection),
+    Outdated(SchemaStatus),
     Current(Contents),
 }
 
@@ -226,7 +235,7 @@ struct Contents {
     hosts: Vec<String>,
     accounts: u64,
     /// Certificates obtained through ACME.
-    ordered: OrderedCertificates,
+    acme_certificates: AcmeCertificates,
     /// Findings about encrypted secrets.
     secret_findings: Vec<Finding>,
     settings: Option<Values>,
@@ -238,7 +247,7 @@ async fn open(deployment: &Deployment) -> Result<SchemaState, StorageError> {
     if let Some(error) = inspection.write_error {
         return Ok(SchemaState::ReadOnly(error));
     }
-    if inspection.found < inspection.known {
+    if inspection.current_version < inspection.latest_version {
         return Ok(SchemaState::Outdated(inspection));
     }
 
@@ -249,14 +258,14 @@ async fn open(deployment: &Deployment) -> Result<SchemaState, StorageError> {
         accounts += storage.accounts().count(host.id).await?;
     }
     let settings = settings(deployment, &storage).await;
-    let ordered = OrderedCertificates::read(&storage).await?;
+    let acme_certificates = AcmeCertificates::read(&storage).await?;
     let secret_findings = secret_findings(deployment, &storage).await;
     storage.close().await?;
     let hosts = hosts.into_iter().map(|host| host.domain).collect();
     Ok(SchemaState::Current(Contents {
         hosts,
         accounts,
-        ordered,
+        acme_certificates,
         secret_findings,
         settings,
     }))
@@ -264,8 +273,8 @@ async fn open(deployment: &Deployment) -> Result<SchemaState, StorageError> {
 
 /// Loads the current property values. Returns `None` on database errors, which other findings report.
 async fn settings(deployment: &Deployment, storage: &Storage) -> Option<Values> {
-    let sealing = deployment.key.sealing(storage);
-    let properties = deployment.properties(storage, &sealing);
+    let secrets = deployment.key.cipher(storage);
+    let properties = deployment.properties(storage, &secrets);
     properties.values().await.ok()
 }
 
@@ -288,30 +297,30 @@ fn check_acme_listener(deployment: &Deployment, settings: &Values) -> Option<Fin
 async fn secret_findings(deployment: &Deployment, storage: &Storage) -> Vec<Finding> {
     const SUBJECT: StaticText = StaticText("secrets");
     let key = &deployment.key;
-    let sealing = key.sealing(storage);
+    let secrets = key.cipher(storage);
     let advice = text!(
         "until this is fixed, the defaults apply, and administrators who use two-factor authentication can log in \
          only with a recovery code"
     );
-    if let Err(SealError::Key(why)) = sealing.check_key().await {
+    if let Err(SealError::Key(reason)) = secrets.check_key().await {
         // Database errors are reported by other checks.
-        let values = sealing.encrypted_values().await.unwrap_or_default();
+        let values = secrets.encrypted_values().await.unwrap_or_default();
         if values.is_empty() {
             let advice = text!(
                 "cluster members fetch the encryption key automatically; if the key is lost, move any other key \
                  file aside on every node, and Hearth will create a new key"
             );
-            return vec![Finding::warning(SUBJECT, why, advice)];
+            return vec![Finding::warning(SUBJECT, reason, advice)];
         }
         let advice = text!(
             "cluster members fetch the encryption key automatically; if the key is lost, remove these encrypted \
              values and run the check again: {values}",
             values = values.join(", ")
         );
-        return vec![Finding::error(SUBJECT, why, advice)];
+        return vec![Finding::error(SUBJECT, reason, advice)];
     }
 
-    let properties = deployment.properties(storage, &sealing);
+    let properties = deployment.properties(storage, &secrets);
     let effective_values = properties.effective_values().await.unwrap_or_default();
     let problems = effective_values
         .iter()

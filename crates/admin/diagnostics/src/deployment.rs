@@ -7,9 +7,9 @@ use base::settings::Catalogue;
 use certificates::CertificateSources;
 use cluster::{
     link::LinkSettings,
-    secrets::{KeyFile, Sealing},
+    secrets::{KeyFile, SecretCipher},
 };
-use ops::properties::{Pins, Properties};
+use ops::properties::{PinnedValues, Properties};
 use storage::Storage;
 
 /// The parts of a node's configuration that the checks inspect.
@@ -31,9 +31,9 @@ pub struct Deployment {
     /// Location of the encryption key.
     pub key: KeyFile,
     /// Definitions of all properties.
-    pub catalogue: Arc<Catalogue>,
+    pub catalog: Arc<Catalogue>,
     /// Properties whose values are fixed (pinned) in the configuration file.
-    pub pins: Pins,
+    pub pins: PinnedValues,
 }
 
 /// Configured listen addresses.
@@ -76,11 +76,11 @@ pub struct Database {
 }
 
 impl Deployment {
-    pub(crate) fn properties(&self, storage: &Storage, sealing: &Sealing) -> Properties {
+    pub(crate) fn properties(&self, storage: &Storage, secrets: &SecretCipher) -> Properties {
         Properties::new(
             storage.clone(),
-            sealing.clone(),
-            Arc::clone(&self.catalogue),
+            secrets.clone(),
+            Arc::clone(&self.catalog),
             Arc::new(ArcSwap::from_pointee(self.pins.clone())),
             self.node_name.clone(),
         )

@@ -70,7 +70,7 @@ pub(super) async fn check(listeners: &Listeners, domains: &[String]) -> Vec<Find
             continue;
         }
         match tokio::time::timeout(TIMEOUT, check_records(domain, &services)).await {
-            Ok(found) => findings.extend(found),
+            Ok(domain_findings) => findings.extend(domain_findings),
             Err(_) => {
                 let message = text!("{domain}: no response within {secs} s", secs = TIMEOUT.as_secs());
                 findings.push(Finding::warning(
@@ -95,8 +95,8 @@ fn unless_loopback_only(addresses: &[SocketAddr]) -> &[SocketAddr] {
 
 /// Returns whether `domain` cannot exist in public DNS, because it is an IP address or has a reserved top-level domain.
 pub(super) fn is_private(domain: &str) -> bool {
-    let last = domain.rsplit('.').next().unwrap_or_default();
-    PRIVATE_DOMAINS.contains(&last) || domain.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+    let tld = domain.rsplit('.').next().unwrap_or_default();
+    PRIVATE_DOMAINS.contains(&tld) || domain.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
 }
 
 async fn check_records(domain: &str, services: &[Services<'_>]) -> Vec<Finding> {
@@ -132,7 +132,9 @@ impl Service<'_> {
         let name = format!("{}.{domain}.", self.name);
         let lookup = match resolver.lookup(name.as_str(), RecordType::SRV).await {
             Ok(lookup) => lookup,
-            Err(error) if error.is_no_records_found() => return self.missing(resolver, domain, has_fallback).await,
+            Err(error) if error.is_no_records_found() => {
+                return self.report_missing(resolver, domain, has_fallback).await;
+            }
             Err(error) => {
                 let message = text!("failed to look up {name}: {error}");
                 let advice = text!("check this machine's name servers (/etc/resolv.conf)");
@@ -163,17 +165,17 @@ impl Service<'_> {
     }
 
     /// Reports on a missing SRV record, in which case connections fall back to the domain's A or AAAA record.
-    async fn missing(&self, resolver: &TokioResolver, domain: &str, has_fallback: bool) -> Finding {
+    async fn report_missing(&self, resolver: &TokioResolver, domain: &str, has_fallback: bool) -> Finding {
         let service = self.name;
         let port = self.ports[0].port();
         let advice = text!("add the DNS record {service}.{domain}. SRV 0 5 {port} <this server's name>.");
         let Some(default_port) = self.default_port else {
-            return self.missing_direct_tls(domain, advice, has_fallback);
+            return self.report_missing_direct_tls(domain, advice, has_fallback);
         };
         let has_address = resolver
             .lookup_ip(format!("{domain}."))
             .await
-            .is_ok_and(|found| found.iter().next().is_some());
+            .is_ok_and(|addresses| addresses.iter().next().is_some());
         if has_address && self.ports.iter().any(|address| address.port() == default_port) {
             return Finding::ok(
                 SUBJECT,
@@ -188,7 +190,7 @@ impl Service<'_> {
 
     /// Reports on a missing direct TLS record. The record is optional (XEP-0368) as long as the STARTTLS service is
     /// discoverable.
-    fn missing_direct_tls(&self, domain: &str, advice: Text, has_fallback: bool) -> Finding {
+    fn report_missing_direct_tls(&self, domain: &str, advice: Text, has_fallback: bool) -> Finding {
         let service = self.name;
         if has_fallback {
             return Finding::ok(
@@ -255,7 +257,7 @@ mod tests {
             default_port: None,
         };
         for (has_fallback, expected) in [(true, Level::Ok), (false, Level::Warning)] {
-            let finding = service.missing_direct_tls("example.org", text!("add it"), has_fallback);
+            let finding = service.report_missing_direct_tls("example.org", text!("add it"), has_fallback);
             assert_eq!(finding.level, expected, "{}", finding.message);
         }
     }

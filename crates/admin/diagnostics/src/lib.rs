@@ -35,7 +35,7 @@ use std::{
     path::Path,
 };
 
-use ::certificates::{CertificateSources, OrderedCertificates};
+use ::certificates::{AcmeCertificates, CertificateSources};
 use base::settings::Values;
 use i18n::{StaticText, Text, text};
 use ops::cluster::Cluster;
@@ -47,7 +47,7 @@ pub use backends::auth_backend_finding;
 pub use database::{explain_open_error, wait_for_database};
 pub use deployment::{Database, Deployment, Listeners};
 pub use monitor::{HealthMonitor, StoredState};
-pub use reachability::{addresses_of, public_name};
+pub use reachability::{public_name, resolve_addresses};
 
 /// Result of one check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -98,29 +98,29 @@ pub struct ServerStatus {
 /// Runs all checks except the [data directory](data_dir) check.
 pub async fn run(deployment: &Deployment, status: Option<&ServerStatus>) -> Vec<Finding> {
     let listeners = &deployment.listeners;
-    let found = database::check(deployment, status.is_some()).await;
+    let report = database::check(deployment, status.is_some()).await;
 
-    let mut findings = found.findings;
+    let mut findings = report.findings;
     findings.extend(failover::check(&deployment.database.options).await);
     findings.extend(certificates::check(
         &deployment.certificates,
-        &found.domains,
-        &found.ordered,
+        &report.domains,
+        &report.acme_certificates,
     ));
     findings.extend(ports::check(listeners, status.map(|status| &status.server)));
     findings.extend(cluster::check(
         &deployment.links,
-        found.is_clustered,
+        report.is_clustered,
         status.map(|status| &status.cluster),
     ));
-    findings.extend(dns::check(listeners, &found.domains).await);
+    findings.extend(dns::check(listeners, &report.domains).await);
     if let Some(status) = status {
-        findings.extend(reachability::check(listeners, &found.domains).await);
+        findings.extend(reachability::check(listeners, &report.domains).await);
         findings.extend_from_slice(&status.backends);
     }
-    if let Some(settings) = &found.settings {
+    if let Some(settings) = &report.settings {
         findings.extend(calls::check(&settings.read::<im::Settings>().external_services).await);
-        findings.extend(compliance::check(listeners, &Settings::from_values(settings), &found.domains).await);
+        findings.extend(compliance::check(listeners, &Settings::from_values(settings), &report.domains).await);
     }
     findings.push(limits::check());
     findings
@@ -140,7 +140,7 @@ pub async fn check_domain(deployment: &Deployment, running: &RunningServer, doma
     findings.extend(certificates::check(
         &deployment.certificates,
         &domains,
-        &OrderedCertificates::default(),
+        &AcmeCertificates::default(),
     ));
     findings
 }
@@ -149,9 +149,9 @@ pub async fn check_domain(deployment: &Deployment, running: &RunningServer, doma
 pub fn check_certificates(
     sources: &CertificateSources,
     domains: &[String],
-    ordered: &OrderedCertificates,
+    acme_certificates: &AcmeCertificates,
 ) -> Vec<Finding> {
-    certificates::check(sources, domains, ordered)
+    certificates::check(sources, domains, acme_certificates)
 }
 
 /// Runs the periodic DNS check for a running node. Private domains such as `localhost` are skipped, since they are not
@@ -174,7 +174,7 @@ pub(crate) fn certificate_order(message: Text, is_error: bool) -> Finding {
 
 /// Reports that the last backup failed.
 pub(crate) fn failed_backup(failure: &backup::BackupFailure) -> Finding {
-    let advice = if failure.is_retried {
+    let advice = if failure.will_retry {
         text!("free up space, change the backup destination, or lower backup.keep; the server retries every hour")
     } else {
         text!("fix the cause, then run `hearth backup now`")
@@ -214,7 +214,7 @@ pub(crate) fn lost_commits(at: jiff::Timestamp) -> Finding {
         text!(
             "the database lost changes made shortly before {time}, probably in a failover: messages, accounts and \
              properties from that time may be missing",
-            time = ops::time_text(at)
+            time = ops::format_timestamp(at)
         ),
         text!("redo the changes made at that time, and switch the standby to synchronous replication"),
     )

@@ -46,11 +46,11 @@ pub fn register(handlers: &Handlers, health: HealthMonitor) {
         if checks_again {
             health.check_locally();
         }
-        let found = health
+        let problems = health
             .local_findings()
             .into_iter()
             .filter(|(_, finding)| finding.severity != "good");
-        ready(Ok(found
+        ready(Ok(problems
             .map(|(node, finding)| Problem::from_finding(&node, finding))
             .collect()))
     });
@@ -58,7 +58,7 @@ pub fn register(handlers: &Handlers, health: HealthMonitor) {
 
 /// Polls peers for their problems and passes them to `health`. Never returns.
 pub async fn collect(cluster: Arc<Cluster>, health: HealthMonitor) {
-    let mut known: HashMap<NodeId, Vec<Problem>> = HashMap::new();
+    let mut problems_by_peer: HashMap<NodeId, Vec<Problem>> = HashMap::new();
     loop {
         // Wait for the next poll, or until an administrator requests a recheck.
         let requested = tokio::time::timeout(POLL_INTERVAL, health.recheck_peers.notified());
@@ -69,21 +69,26 @@ pub async fn collect(cluster: Arc<Cluster>, health: HealthMonitor) {
         let problems = responses.into_iter().filter_map(|(node, response)| match response {
             Ok(problems) => Some((node, problems)),
             // Keep a slow peer's last known problems.
-            Err(RpcError::Timeout) => known.remove_entry(&node),
+            Err(RpcError::Timeout) => problems_by_peer.remove_entry(&node),
             // The peer has left, or runs a version that does not support this request.
             Err(_) => None,
         });
-        known = problems.collect();
-        let mut others: Vec<_> = known.values().flatten().cloned().map(Problem::into_finding).collect();
-        others.sort_by(|(one, _), (other, _)| one.cmp(other));
-        health.set_peer_findings(others);
+        problems_by_peer = problems.collect();
+        let mut peer_findings: Vec<_> = problems_by_peer
+            .values()
+            .flatten()
+            .cloned()
+            .map(Problem::into_finding)
+            .collect();
+        peer_findings.sort_by(|(one, _), (other, _)| one.cmp(other));
+        health.set_peer_findings(peer_findings);
     }
 }
 
 impl Problem {
-    fn from_finding(server: &str, finding: Finding) -> Self {
+    fn from_finding(node_name: &str, finding: Finding) -> Self {
         Self {
-            server: server.to_owned(),
+            server: node_name.to_owned(),
             is_serious: finding.severity == "bad",
             subject: finding.subject,
             message: finding.message,

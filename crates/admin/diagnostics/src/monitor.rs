@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 use arc_swap::ArcSwap;
 use auth::Authenticator;
 use backup::{BackupFailure, BackupSettings, LastBackup};
-use certificates::{Acme, CertificateManager, CertificateSources, OrderedCertificates};
+use certificates::{Acme, AcmeCertificates, CertificateManager, CertificateSources};
 use cluster::secrets::KeyStatus;
 use i18n::text;
 use jiff::Timestamp;
@@ -31,7 +31,7 @@ const CHANGE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval for polling the database for changes.
 const DATABASE_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// A server with at most this many accounts counts as a trial installation and gets no warning about missing backups.
-const TRIAL_ACCOUNTS_MAX: u32 = 5;
+const MAX_TRIAL_ACCOUNTS: u32 = 5;
 /// Interval for polling limits, flooding senders, authentication backends and integrations.
 const LIMITS_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// How long to show the warning after a connection is rejected.
@@ -79,7 +79,7 @@ struct Results {
     /// Problems reported by peers, paired with the node name.
     peer_findings: Vec<(String, ops::server::Finding)>,
     /// Certificates obtained through ACME.
-    ordered: OrderedCertificates,
+    acme_certificates: AcmeCertificates,
 }
 
 /// Handles to the persistent state that the monitor checks.
@@ -95,8 +95,8 @@ pub struct StoredState {
 /// Snapshot of a check's inputs (hosts, certificates and the last backup result), used to detect changes.
 struct CheckInputs {
     domains: Arc<Vec<String>>,
-    origins: Arc<CertificateSources>,
-    served: Vec<Arc<CertificateAndKey>>,
+    certificate_sources: Arc<CertificateSources>,
+    served_certificates: Vec<Arc<CertificateAndKey>>,
     backup_failure: Option<BackupFailure>,
 }
 
@@ -158,7 +158,7 @@ impl HealthMonitor {
     /// Raises or clears the warning about this node's encryption key.
     pub fn set_key_status(&self, status: &KeyStatus) {
         self.results.lock().key = match status {
-            KeyStatus::Ready | KeyStatus::Awaited => None,
+            KeyStatus::Ready | KeyStatus::Pending => None,
             KeyStatus::Failed(reason) => Some(Finding::error(
                 KEY_TOPIC,
                 reason.clone(),
@@ -178,11 +178,14 @@ impl HealthMonitor {
     pub fn describe(&self, certificates: &Certificates) -> Vec<Certificate> {
         let pairs = certificates.pairs();
         let results = self.results.lock();
-        pairs.iter().map(|pair| results.ordered.describe(pair.info())).collect()
+        pairs
+            .iter()
+            .map(|pair| results.acme_certificates.describe(pair.info()))
+            .collect()
     }
 
     /// Reruns the checks on every node.
-    pub fn check_again(&self) {
+    pub fn recheck_all_nodes(&self) {
         self.check_locally();
         self.recheck_peers.notify_one();
     }
@@ -255,7 +258,8 @@ impl HealthMonitor {
     pub async fn watch_auth_backends(self, services: Arc<Services>) {
         loop {
             let warnings = services.backends.warnings().await.into_iter();
-            let findings = warnings.map(|(message, is_unreachable)| crate::backends::warning(message, is_unreachable));
+            let findings =
+                warnings.map(|(message, is_unreachable)| crate::backends::problem_finding(message, is_unreachable));
             let (unreachable, incomplete) = findings.partition(|finding| finding.level == crate::Level::Error);
             self.results.lock().unreachable_backends = unreachable;
             self.results.lock().incomplete_syncs = incomplete;
@@ -316,11 +320,12 @@ impl HealthMonitor {
             let inputs = CheckInputs::capture(&certificates, &backup);
             let stored_findings = stored.findings().await;
             // Database errors are reported by other checks.
-            if let Ok(ordered) = OrderedCertificates::read(&stored.storage).await {
-                self.results.lock().ordered = ordered;
+            if let Ok(acme_certificates) = AcmeCertificates::read(&stored.storage).await {
+                self.results.lock().acme_certificates = acme_certificates;
             }
-            let ordered = self.results.lock().ordered.clone();
-            let mut findings = crate::check_certificates(&inputs.origins, &inputs.domains, &ordered);
+            let acme_certificates = self.results.lock().acme_certificates.clone();
+            let mut findings =
+                crate::check_certificates(&inputs.certificate_sources, &inputs.domains, &acme_certificates);
             findings.extend(stored_findings.iter().cloned());
             self.results.lock().backup_failure.clone_from(&inputs.backup_failure);
 
@@ -333,9 +338,9 @@ impl HealthMonitor {
         }
     }
 
-    fn publish(&self, certificates: &[Finding], dns_findings: &[Finding], is_checking: bool) {
+    fn publish(&self, findings: &[Finding], dns_findings: &[Finding], is_checking: bool) {
         let mut results = self.results.lock();
-        results.checks = [certificates, dns_findings].concat();
+        results.checks = [findings, dns_findings].concat();
         results.is_checking = is_checking;
         if !is_checking {
             results.checked_at = Some(Timestamp::now());
@@ -372,8 +377,8 @@ impl CheckInputs {
     fn capture(certificates: &CertificateManager, backup: &LastBackup) -> Self {
         Self {
             domains: certificates.domains.load_full(),
-            origins: certificates.sources.load_full(),
-            served: certificates
+            certificate_sources: certificates.sources.load_full(),
+            served_certificates: certificates
                 .served
                 .as_ref()
                 .map_or_else(Vec::new, |served| served.pairs()),
@@ -389,10 +394,14 @@ impl CheckInputs {
             Arc::ptr_eq(before, now) || before.chain() == now.chain()
         };
         self.domains == now.domains
-            && self.origins == now.origins
+            && self.certificate_sources == now.certificate_sources
             && self.backup_failure == now.backup_failure
-            && self.served.len() == now.served.len()
-            && self.served.iter().zip(&now.served).all(is_same_certificate)
+            && self.served_certificates.len() == now.served_certificates.len()
+            && self
+                .served_certificates
+                .iter()
+                .zip(&now.served_certificates)
+                .all(is_same_certificate)
     }
 }
 
@@ -420,16 +429,15 @@ impl StoredState {
     /// Returns whether more than one standalone node is running against this database.
     async fn has_multiple_standalone_nodes(&self) -> Result<bool, StorageError> {
         let nodes = self.storage.cluster().nodes().await?;
-        let is_standalone = |server: &&RegisteredNode| {
-            server.state.node_status == NodeStatus::Standalone && !ops::cluster::is_silent(server)
-        };
+        let is_standalone =
+            |node: &&RegisteredNode| node.state.node_status == NodeStatus::Standalone && !ops::cluster::is_silent(node);
         Ok(nodes.iter().filter(is_standalone).count() > 1)
     }
 
     /// Returns whether the server has too many accounts to be a trial installation.
     async fn is_in_use(&self) -> Result<bool, StorageError> {
         let accounts = self.storage.accounts();
-        let limit = TRIAL_ACCOUNTS_MAX + 1;
+        let limit = MAX_TRIAL_ACCOUNTS + 1;
         let mut count = 0;
         for host in self.storage.hosts().list().await? {
             // Listing with a limit reads only a few rows, whereas counting would read all of them.
@@ -447,7 +455,7 @@ async fn certificate_orders(acme: &Acme) -> Vec<Finding> {
     // Database errors are reported by other checks.
     let failing = acme.failing_hosts().await.unwrap_or_default();
     let findings = failing.iter().map(|host| {
-        let (severity, state) = host.describe(&ops::time_text);
+        let (severity, state) = host.describe(&ops::format_timestamp);
         let message = text!("ACME certificate for {host}: {state}", host = host.host);
         crate::certificate_order(message, severity == Severity::Bad)
     });
@@ -461,7 +469,7 @@ mod tests {
     #[test]
     fn database_findings_are_not_attributed_to_local_node() {
         let monitor = HealthMonitor::new("chat1");
-        let finding = crate::backends::warning(text!("sync failed"), false);
+        let finding = crate::backends::problem_finding(text!("sync failed"), false);
         monitor.results.lock().incomplete_syncs = vec![finding];
 
         let warnings = monitor.warnings();

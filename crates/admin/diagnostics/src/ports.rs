@@ -28,18 +28,20 @@ pub(super) fn check(listeners: &Listeners, running: Option<&RunningServer>) -> V
     let configured = keys
         .into_iter()
         .flat_map(|(key, addresses)| addresses.iter().map(move |address| (key, *address)));
-    let mut findings: Vec<Finding> = configured.map(|(key, address)| port(key, address, running)).collect();
+    let mut findings: Vec<Finding> = configured
+        .map(|(key, address)| check_port(key, address, running))
+        .collect();
     findings.extend(
         listeners
             .admin
             .iter()
             .filter(|address| !address.ip().is_loopback())
-            .map(exposed),
+            .map(exposed_admin_warning),
     );
     findings
 }
 
-fn port(key: &str, address: SocketAddr, running: Option<&RunningServer>) -> Finding {
+fn check_port(key: &str, address: SocketAddr, running: Option<&RunningServer>) -> Finding {
     if running.is_some_and(|status| status.listeners.contains(&address)) {
         return Finding::ok(SUBJECT, text!("this node is listening on {address} ({key})"));
     }
@@ -59,7 +61,7 @@ fn port(key: &str, address: SocketAddr, running: Option<&RunningServer>) -> Find
     }
 }
 
-fn exposed(address: &SocketAddr) -> Finding {
+fn exposed_admin_warning(address: &SocketAddr) -> Finding {
     Finding::warning(
         SUBJECT,
         text!("{address} (admin.listen) can be reached from other machines"),

@@ -19,7 +19,7 @@ const SUBJECT: StaticText = StaticText("network");
 /// Timeout for each DNS query and connection attempt.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of IP addresses to try per domain.
-const ADDRESSES_MAX: usize = 4;
+const MAX_ADDRESSES: usize = 4;
 const CLIENT_SRV: &str = "_xmpp-client._tcp";
 
 pub(super) async fn check(listeners: &Listeners, domains: &[String]) -> Vec<Finding> {
@@ -50,14 +50,14 @@ async fn check_domain(domain: &str, port: u16) -> Vec<Finding> {
     };
     let announced = srv_target(CLIENT_SRV, domain).await;
     let (domain, port) = announced.unwrap_or_else(|| (domain.to_owned(), port));
-    let found = timeout(TIMEOUT, resolver.lookup_ip(format!("{domain}."))).await;
-    let Ok(Ok(found)) = found else {
+    let lookup = timeout(TIMEOUT, resolver.lookup_ip(format!("{domain}."))).await;
+    let Ok(Ok(lookup)) = lookup else {
         let message = text!("{domain} has no A or AAAA record that this machine can resolve");
         let advice = text!("add an A or AAAA record, or an SRV record that points to this server");
         return vec![Finding::warning(SUBJECT, message, advice)];
     };
     let mut findings = Vec::new();
-    for address in found.iter().take(ADDRESSES_MAX) {
+    for address in lookup.iter().take(MAX_ADDRESSES) {
         let target = SocketAddr::new(address, port);
         findings.push(match timeout(TIMEOUT, TcpStream::connect(target)).await {
             Ok(Ok(_)) => Finding::ok(
@@ -85,9 +85,9 @@ pub async fn public_name(domains: &[String]) -> Option<String> {
 }
 
 /// Resolves `name` to its IPv4 and IPv6 addresses with the system resolver. Returns an empty list on failure.
-pub async fn addresses_of(name: &str) -> Vec<IpAddr> {
-    let found = tokio::net::lookup_host((name, 0)).await.into_iter().flatten();
-    let mut addresses: Vec<_> = found.map(|address| address.ip()).collect();
+pub async fn resolve_addresses(name: &str) -> Vec<IpAddr> {
+    let resolved = tokio::net::lookup_host((name, 0)).await.into_iter().flatten();
+    let mut addresses: Vec<_> = resolved.map(|address| address.ip()).collect();
     addresses.sort_unstable();
     addresses.dedup();
     addresses

@@ -31,7 +31,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(8);
 const RESEND_AFTER: Duration = Duration::from_secs(1);
 const HEADER_BYTES: usize = 20;
 /// Maximum size of a UDP response.
-const DATAGRAM_BYTES_MAX: usize = 2048;
+const MAX_DATAGRAM_BYTES: usize = 2048;
 
 /// A connection to a STUN or TURN server.
 pub(super) struct Client {
@@ -178,7 +178,7 @@ impl Socket {
 /// Waits for the response to transaction `id`, discarding any late responses to earlier transactions.
 async fn receive(socket: &UdpSocket, id: TransactionId) -> io::Result<Vec<u8>> {
     loop {
-        let mut datagram = Vec::with_capacity(DATAGRAM_BYTES_MAX);
+        let mut datagram = Vec::with_capacity(MAX_DATAGRAM_BYTES);
         socket.recv_buf(&mut datagram).await?;
         if MessageHeader::from_bytes(&datagram).is_ok_and(|header| header.transaction_id() == id) {
             return Ok(datagram);

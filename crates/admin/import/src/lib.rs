@@ -16,7 +16,7 @@ pub mod xep0227;
 use async_recursion::async_recursion as boxed;
 
 /// Adds the operations that have a REST route to `table`.
-pub fn declare(table: &mut impl ops::Table) {
+pub fn declare(table: &mut impl ops::OperationTable) {
     accounts::declare(table);
     server::declare(table);
 }

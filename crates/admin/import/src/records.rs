@@ -23,8 +23,8 @@ pub struct Batch {
     /// treated as deleted.
     pub is_incomplete: bool,
     /// Description of the old server. It is set only in an import's first batch, which also makes Hearth create the
-    /// host and fill in [`Outcome::known`].
-    pub source: Option<String>,
+    /// host and fill in [`Outcome::previously_imported`].
+    pub old_server: Option<String>,
     /// Records to store, in order.
     pub records: Vec<Record>,
     /// Archived messages.
@@ -38,7 +38,7 @@ pub struct Batch {
 pub struct Outcome {
     /// Kind and name of the records that earlier imports stored: accounts, groups, rooms, PubSub nodes and day markers
     /// (see `RecordKind::Day`).
-    pub known: Vec<(RecordKind, String)>,
+    pub previously_imported: Vec<(RecordKind, String)>,
     /// Kind, name and database ID of each account and room in the batch that was accepted, and whose archived messages
     /// can therefore be imported. An ID may be 0 in a dry run.
     pub owners: Vec<(RecordKind, String, i64)>,
@@ -67,7 +67,7 @@ pub struct Note {
     /// The kind of part.
     pub category: Category,
     /// `true` if the part was skipped, `false` if it was imported with changes.
-    pub is_loss: bool,
+    pub is_skipped: bool,
     /// Explanation for the operator. The report groups notes by this text.
     pub reason: Text,
     /// The account or room, followed by the part's key or its line in the dump.
@@ -105,17 +105,17 @@ pub struct Record {
     /// on the old server.
     pub parts: Vec<Part>,
     /// An account's creation time and last logout time.
-    #[serde(serialize_with = "write_times", deserialize_with = "read_times")]
+    #[serde(serialize_with = "serialize_times", deserialize_with = "deserialize_times")]
     pub times: [Option<Timestamp>; 2],
 }
 
-fn write_times<S: Serializer>(times: &[Option<Timestamp>; 2], serializer: S) -> Result<S::Ok, S::Error> {
+fn serialize_times<S: Serializer>(times: &[Option<Timestamp>; 2], serializer: S) -> Result<S::Ok, S::Error> {
     times
         .map(|time| time.map(Timestamp::as_microsecond))
         .serialize(serializer)
 }
 
-fn read_times<'de, D: Deserializer<'de>>(deserializer: D) -> Result<[Option<Timestamp>; 2], D::Error> {
+fn deserialize_times<'de, D: Deserializer<'de>>(deserializer: D) -> Result<[Option<Timestamp>; 2], D::Error> {
     let micros = <[Option<i64>; 2]>::deserialize(deserializer)?;
     Ok(micros.map(|micros| micros.map(storage::time)))
 }
@@ -140,7 +140,7 @@ pub enum Part {
         keys: Option<Keys>,
         /// A value that changes whenever the password does, such as its ciphertext or a slow hash. The part's digest is
         /// computed from this value, because a fast digest of the password itself would be easy to brute-force.
-        stamp: Vec<u8>,
+        fingerprint: Vec<u8>,
     },
     /// An account lock, which is indefinite if `until` is `None`.
     Lock {
@@ -251,9 +251,9 @@ pub enum Part {
     },
     /// Message archive settings.
     Archives {
-    /// Retention in days, where 0 means unlimited.
+        /// Retention in days, where 0 means unlimited.
         keep_days: u32,
-    /// Whether to enable the compliance archive, which records all of a host's messages.
+        /// Whether to enable the compliance archive, which records all of a host's messages.
         is_compliance: bool,
     },
     /// An authentication backend. Its name is also its type, such as `ldap`.
@@ -271,9 +271,9 @@ pub enum Part {
     /// An access restriction on the old server that cannot be converted automatically. To avoid dropping it silently,
     /// the import fails until the operator has set the corresponding Hearth property.
     Unconvertible {
-    /// Name of the Hearth property that the operator must set.
+        /// Name of the Hearth property that the operator must set.
         name: String,
-    /// Name of the setting on the old server.
+        /// Name of the setting on the old server.
         origin: String,
     },
 }

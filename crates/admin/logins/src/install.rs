@@ -6,18 +6,18 @@ use i18n::Text;
 use ops::server::Finding;
 
 /// Process-level hooks for first-run setup.
-pub trait Install: Send + Sync {
+pub trait Installer: Send + Sync {
     /// Returns the current configuration, and which parts of it are pinned, meaning that setup cannot change them.
-    fn configured(&self) -> CurrentConfig;
+    fn current_config(&self) -> CurrentConfig;
 
     /// Checks a domain's DNS records, ports and certificate.
     fn check_domain<'a>(&'a self, domain: &'a str) -> CheckResults<'a>;
 
     /// Tests a database connection, with a timeout.
-    fn try_database<'a>(&'a self, url: &'a str) -> CheckResults<'a>;
+    fn test_database<'a>(&'a self, url: &'a str) -> CheckResults<'a>;
 
     /// Writes the database settings to the configuration file, unless that would overwrite existing content.
-    fn write(&self, database: &str, domain: &str) -> WriteOutcome;
+    fn write_config(&self, database: &str, domain: &str) -> WriteOutcome;
 
     /// Restarts the server, preserving the setup token.
     fn restart(&self, token: &str);
@@ -32,16 +32,16 @@ pub struct CurrentConfig {
     /// Database URL without its password.
     pub database: String,
     /// The file and line, environment variable or flag that pins the database, if any.
-    pub database_by: Option<String>,
+    pub database_pinned_by: Option<String>,
     /// The file and line, environment variable or flag that pins the domains, if any.
-    pub domains_by: Option<String>,
+    pub domains_pinned_by: Option<String>,
 }
 
 /// Result of writing the configuration file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WriteOutcome {
     /// The file was written.
-    Done(PathBuf),
+    Written(PathBuf),
     /// The file was left unchanged and must be edited manually.
     Skipped {
         /// Path to the configuration file.

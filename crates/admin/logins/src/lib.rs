@@ -19,16 +19,17 @@ mod setup;
 use async_recursion::async_recursion as boxed;
 
 pub use console::{
-    LOGIN_MAX, Login, LoginError, LoginInfo, LoginStep, Logins, finish_sign_on, log_out_everywhere, uses_sign_on,
+    Login, LoginError, LoginInfo, LoginStep, Logins, MAX_LOGIN_LIFETIME, finish_sign_on, log_out_everywhere,
+    uses_sign_on,
 };
-pub use install::{CheckResults, CurrentConfig, Install, WriteOutcome};
-pub use openfire::openfire_caller;
-pub use self_service::hand_over::chat_ticket;
-pub use setup::{Applied, Setup, SetupInfo, SetupToken};
+pub use install::{CheckResults, CurrentConfig, Installer, WriteOutcome};
+pub use openfire::authenticate_openfire_caller;
+pub use self_service::hand_over::issue_web_client_ticket;
+pub use setup::{ApplyOutcome, Setup, SetupInfo, SetupToken};
 
 /// Limits that this crate enforces.
 pub const LIMITS: &[&base::limits::Limit] = &[
-    &console::SIGN_ONS,
+    &console::SSO_CALLBACKS,
     &self_service::RESET_REQUESTS,
     &self_service::RESET_MAILS,
     &self_service::CONFIRMATION_MAILS,

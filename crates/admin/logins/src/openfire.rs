@@ -11,7 +11,7 @@ use ops::{
     Actor, Role, Services,
     access::{ConsoleSettings, SecondFactorPolicy, TokenError, is_api_token},
     accounts::Password,
-    openfire_api::{Authentication, CALLER, Credential, OpenfireApiSettings, Rejection},
+    openfire_api::{Authentication, Credential, OPENFIRE_ACTOR_NAME, OpenfireApiSettings, Rejection},
 };
 use protocol::Jid;
 use sha2::{Digest as _, Sha256};
@@ -23,7 +23,7 @@ use crate::{LoginError, Logins};
 ///
 /// # Errors
 /// Fails if the credential is wrong or the IP address is blocked.
-pub async fn openfire_caller(
+pub async fn authenticate_openfire_caller(
     services: &Services,
     settings: &OpenfireApiSettings,
     credential: Credential<'_>,
@@ -31,7 +31,9 @@ pub async fn openfire_caller(
 ) -> Result<Actor, Rejection> {
     let grant = match (credential, settings.authentication) {
         (Credential::Header(token) | Credential::Secret(token), _) if is_api_token(token) => {
-            let actor = services.token_actor_at(EntryPoint::OpenfireToken, token, from).await;
+            let actor = services
+                .authenticate_token_at(EntryPoint::OpenfireToken, token, from)
+                .await;
             return actor.map_err(|error| match error {
                 TokenError::Invalid => Rejection::Unauthorized,
                 TokenError::TooManyAttempts => Rejection::Blocked,
@@ -40,12 +42,14 @@ pub async fn openfire_caller(
             });
         }
         (Credential::Header(header), Authentication::Basic) => {
-            check_basic(services, &settings.host, header, from).await?
+            check_basic_auth(services, &settings.host, header, from).await?
         }
         (Credential::Header(secret) | Credential::Secret(secret), _) => {
             // Check whether the IP address is blocked before comparing the secret. Unlike a token, the shared secret
             // may be short enough to guess, so a blocked client must not learn whether its guess was correct.
-            let arrival = services.authenticator.arrive(EntryPoint::OpenfireSecret, from)?;
+            let admission = services
+                .authenticator
+                .begin_admission(EntryPoint::OpenfireSecret, from)?;
             let is_valid: bool = Sha256::digest(secret)[..]
                 .ct_eq(&Sha256::digest(&settings.secret)[..])
                 .into();
@@ -55,15 +59,15 @@ pub async fn openfire_caller(
             }
             let role = Role::Host(settings.host.clone());
             let jid = Jid::from_parts(None, &settings.host, None).map_err(|_| Rejection::Disabled)?;
-            arrival.admit(Subject::host(&settings.host), (jid, role)).await?
+            admission.admit(Subject::host(&settings.host), (jid, role)).await?
         }
     };
-    Ok(Actor::api_client(&grant, CALLER.to_owned(), None))
+    Ok(Actor::api_client(&grant, OPENFIRE_ACTOR_NAME.to_owned(), None))
 }
 
 /// Authenticates an administrator with HTTP Basic authentication. This always fails if two-factor authentication is
 /// mandatory, because the header cannot carry a code.
-async fn check_basic(
+async fn check_basic_auth(
     services: &Services,
     host: &str,
     header: &str,
@@ -88,11 +92,11 @@ async fn check_basic(
     } else {
         format!("{name}@{host}")
     };
-    let checked = services
+    let result = services
         .subsystem::<Logins>()
         .authenticate_api_client(&jid, &Password::new(password.to_owned()), from)
         .await;
-    checked.map_err(|error| match error {
+    result.map_err(|error| match error {
         LoginError::Denied(denial) => denial.into(),
         LoginError::Unavailable(_) => Rejection::Blocked,
         _ => Rejection::Unauthorized,

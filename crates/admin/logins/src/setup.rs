@@ -22,7 +22,7 @@ use protocol::Jid;
 use storage::{DatabaseKind, RoleChange};
 use subtle::ConstantTimeEq;
 
-use super::install::{CurrentConfig, Install, WriteOutcome};
+use super::install::{CurrentConfig, Installer, WriteOutcome};
 
 /// 144 bits of entropy, which makes guessing infeasible.
 const TOKEN_BYTES: usize = 18;
@@ -31,7 +31,7 @@ const TOKEN_BYTES: usize = 18;
 #[derive(Clone)]
 pub struct Setup {
     services: Services,
-    install: Arc<dyn Install>,
+    installer: Arc<dyn Installer>,
     token: String,
     /// Random per-process ID that lets the setup page detect a completed restart.
     instance_id: String,
@@ -57,12 +57,12 @@ pub struct SetupInfo {
     /// Number of accounts in the current database.
     pub accounts: u64,
     /// The configuration currently in effect.
-    pub configured: CurrentConfig,
+    pub current_config: CurrentConfig,
 }
 
 /// Result of applying the choices.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Applied {
+pub enum ApplyOutcome {
     /// The choices are already in effect.
     Unchanged,
     /// The server is restarting to apply the choices.
@@ -74,10 +74,10 @@ pub enum Applied {
 impl Setup {
     /// Creates the setup flow. After a restart, pass the previous process's `token`; otherwise a new one is generated.
     #[must_use]
-    pub fn new(services: Services, install: Arc<dyn Install>, token: Option<String>) -> Self {
+    pub fn new(services: Services, installer: Arc<dyn Installer>, token: Option<String>) -> Self {
         Self {
             services,
-            install,
+            installer,
             token: token.unwrap_or_else(new_token),
             instance_id: new_token(),
             choices: Arc::default(),
@@ -111,12 +111,12 @@ impl Setup {
     /// Fails if the IP address is denied or the token is wrong.
     #[crate::boxed]
     pub async fn admit(&self, token: &str, from: IpAddr) -> Result<Grant<SetupToken>, OpsError> {
-        let arrival = self.services.authenticator.arrive(EntryPoint::Setup, from)?;
+        let admission = self.services.authenticator.begin_admission(EntryPoint::Setup, from)?;
         if bool::from(token.trim().as_bytes().ct_eq(self.token.as_bytes())) {
-            return Ok(arrival.admit(Subject::default(), SetupToken(())).await?);
+            return Ok(admission.admit(Subject::default(), SetupToken(())).await?);
         }
         tracing::warn!("setup attempted with an invalid token");
-        Err(OpsError::WrongToken)
+        Err(OpsError::WrongSetupToken)
     }
 
     /// Returns the minimum password length for the first administrator, in characters.
@@ -149,7 +149,7 @@ impl Setup {
         Ok(SetupInfo {
             domain,
             accounts: self.count_accounts().await?,
-            configured: self.install.configured(),
+            current_config: self.installer.current_config(),
         })
     }
 
@@ -159,7 +159,7 @@ impl Setup {
     /// Fails if the domain is invalid.
     #[crate::boxed]
     pub async fn check_domain(&self, _grant: &Grant<SetupToken>, domain: &str) -> Result<Vec<Finding>, OpsError> {
-        Ok(self.install.check_domain(&normalize_domain(domain)?).await)
+        Ok(self.installer.check_domain(&normalize_domain(domain)?).await)
     }
 
     /// Selects the domain and returns it in normalized form. The choice takes effect in [`Setup::apply`].
@@ -174,8 +174,8 @@ impl Setup {
             self.choices.lock().domain = None;
             return Ok(domain);
         }
-        if let Some(by) = self.install.configured().domains_by {
-            return Err(OpsError::Fixed {
+        if let Some(by) = self.installer.current_config().domains_pinned_by {
+            return Err(OpsError::SetupValuePinned {
                 what: StaticText("the domain"),
                 by,
             });
@@ -186,14 +186,14 @@ impl Setup {
 
     /// Tests the connection to a database without selecting it.
     #[crate::boxed]
-    pub async fn try_database(&self, _grant: &Grant<SetupToken>, url: &str) -> Vec<Finding> {
-        self.install.try_database(url).await
+    pub async fn test_database(&self, _grant: &Grant<SetupToken>, url: &str) -> Vec<Finding> {
+        self.installer.test_database(url).await
     }
 
     /// Selects a new database, or keeps the current one if `url` is `None`. The choice takes effect in
     /// [`Setup::apply`].
     ///
-    /// Existing accounts are not copied. If there are any, `leaves_accounts` must confirm that they can be left behind.
+    /// Existing accounts are not copied. If there are any, `may_abandon_accounts` must confirm that they can be left behind.
     ///
     /// # Errors
     /// Fails if the database is unsupported, the configuration pins a different one, or that confirmation is missing.
@@ -202,11 +202,11 @@ impl Setup {
         &self,
         _grant: &Grant<SetupToken>,
         url: Option<&str>,
-        leaves_accounts: bool,
+        may_abandon_accounts: bool,
     ) -> Result<(), OpsError> {
         if let Some(url) = url {
-            if let Some(by) = self.install.configured().database_by {
-                return Err(OpsError::Fixed {
+            if let Some(by) = self.installer.current_config().database_pinned_by {
+                return Err(OpsError::SetupValuePinned {
                     what: StaticText("the database"),
                     by,
                 });
@@ -214,7 +214,7 @@ impl Setup {
             if DatabaseKind::from_url(url).is_none() {
                 return Err(OpsError::UnsupportedDatabase);
             }
-            if !leaves_accounts && self.count_accounts().await? > 0 {
+            if !may_abandon_accounts && self.count_accounts().await? > 0 {
                 return Err(OpsError::Rejected(text!(
                     "the accounts in the current database will not be copied to the new database: export them, or \
                      confirm that you want to leave them behind"
@@ -239,7 +239,7 @@ impl Setup {
     /// # Errors
     /// Fails if an administrator already exists, or on a database error.
     #[crate::boxed]
-    pub async fn apply(&self, _grant: &Grant<SetupToken>) -> Result<Applied, OpsError> {
+    pub async fn apply(&self, _grant: &Grant<SetupToken>) -> Result<ApplyOutcome, OpsError> {
         if !self.is_open().await? {
             return Err(OpsError::AlreadySetUp);
         }
@@ -248,28 +248,28 @@ impl Setup {
         let domain = self.info().await?.domain;
         if let Some(database) = &chosen.database {
             let entry = Entry::new("the configuration file").after(domain.clone());
-            let work = async { Ok(self.install.write(database, &domain)) };
+            let work = async { Ok(self.installer.write_config(database, &domain)) };
             match self
                 .services
                 .audit
-                .record_work(&actor(), "setup.database", entry, work)
+                .record_work(&setup_actor(), "setup.database", entry, work)
                 .await?
             {
-                WriteOutcome::Done(path) => tracing::info!(path = %path.display(), "setup changed the database"),
-                skipped => return Ok(Applied::Manual(skipped)),
+                WriteOutcome::Written(path) => tracing::info!(path = %path.display(), "setup changed the database"),
+                skipped => return Ok(ApplyOutcome::Manual(skipped)),
             }
         } else if let Some(domain) = &chosen.domain {
             let work = async { Ok(self.services.storage.hosts().reseed(domain).await?) };
             self.services
                 .audit
-                .record_work(&actor(), "setup.domain", Entry::new(domain), work)
+                .record_work(&setup_actor(), "setup.domain", Entry::new(domain), work)
                 .await?;
         } else {
-            return Ok(Applied::Unchanged);
+            return Ok(ApplyOutcome::Unchanged);
         }
 
-        self.install.restart(&self.token);
-        Ok(Applied::Restarting)
+        self.installer.restart(&self.token);
+        Ok(ApplyOutcome::Restarting)
     }
 
     /// Creates the first owner. If two requests race, only one succeeds.
@@ -283,13 +283,13 @@ impl Setup {
         jid: &str,
         password: &Password,
     ) -> Result<(), OpsError> {
-        let actor = actor();
+        let actor = setup_actor();
         self.services
             .audit
             .record_work(
                 &actor,
                 "admin.setup",
-                owner_entry(jid),
+                owner_audit_entry(jid),
                 self.create_and_grant(&actor, jid, password),
             )
             .await
@@ -310,15 +310,15 @@ impl Setup {
         }
 
         let domain = self.domains().await?.into_iter().next().unwrap_or_default();
-        let actor = actor();
+        let actor = setup_actor();
         let raw_jid = format!("{name}@{domain}");
         let (jid, _) = parse_account_jid(&raw_jid)?;
-        let added = self.services.call(&actor, new_owner(&raw_jid, password)).await;
+        let added = self.services.call(&actor, add_owner_request(&raw_jid, password)).await;
         let account = find_account(&self.services.storage, &jid).await?;
         // The account may already exist because another node created it but did not get to grant the role. Continue in
         // that case, unless the password differs, which means that the account belongs to someone else.
         if let Err(error) = added
-            && (account.is_none() || !self.has_password(&jid, password).await)
+            && (account.is_none() || !self.password_matches(&jid, password).await)
         {
             return if self.is_open().await? { Err(error) } else { Ok(None) };
         }
@@ -330,13 +330,13 @@ impl Setup {
         }
         self.services
             .audit
-            .record_work(&actor, "admin.setup", owner_entry(&raw_jid), async { Ok(()) })
+            .record_work(&actor, "admin.setup", owner_audit_entry(&raw_jid), async { Ok(()) })
             .await?;
         Ok(Some(raw_jid))
     }
 
     /// Returns whether a login from localhost with `password` would succeed.
-    async fn has_password(&self, account: &Jid, password: &Password) -> bool {
+    async fn password_matches(&self, account: &Jid, password: &Password) -> bool {
         let name = account.local().unwrap_or_default();
         let from = Ipv4Addr::LOCALHOST.into();
         let authenticator = &self.services.authenticator;
@@ -352,7 +352,7 @@ impl Setup {
         }
 
         let (jid, _) = parse_account_jid(raw_jid)?;
-        self.services.call(actor, new_owner(raw_jid, password)).await?;
+        self.services.call(actor, add_owner_request(raw_jid, password)).await?;
         let account = find_account(&self.services.storage, &jid).await?;
         let account = account.ok_or(OpsError::NoAccount(jid))?;
         let change = self
@@ -378,16 +378,16 @@ impl Setup {
     }
 }
 
-fn actor() -> Actor {
+fn setup_actor() -> Actor {
     Actor::Local { user: "set-up".into() }
 }
 
-fn owner_entry(jid: &str) -> Entry {
+fn owner_audit_entry(jid: &str) -> Entry {
     Entry::new(jid).after("owner".to_owned())
 }
 
 /// Builds the request that creates the first owner's account.
-fn new_owner(jid: &str, password: &Password) -> AddAccount {
+fn add_owner_request(jid: &str, password: &Password) -> AddAccount {
     AddAccount {
         jid: jid.to_owned(),
         password: password.clone(),

@@ -1,5 +1,5 @@
 //! Authorization for operations: who is calling (`Actor`), which role they have (`Role`), and what an operation
-//! requires (`Needs`).
+//! requires (`Permission`).
 
 use std::{fmt, net::IpAddr};
 
@@ -59,7 +59,7 @@ pub enum Role {
     /// The role of a scoped token, which can only do what its scopes allow.
     Scoped {
         /// The role the token would have without scopes: [`Role::Owner`] or [`Role::Host`].
-        within: Box<Role>,
+        base_role: Box<Role>,
         /// The permitted actions.
         scopes: Vec<Scope>,
     },
@@ -68,34 +68,34 @@ pub enum Role {
 /// The permission that an operation requires, expressed as the roles that may call it. The operation itself then checks
 /// which accounts and hosts the actor can access.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Needs {
+pub enum Permission {
     /// Any account, including ordinary users.
-    Account,
+    AnyAccount,
     /// Any server or host administrator.
-    Login,
+    AnyAdmin,
     /// A role that can read the whole server.
-    Server,
+    ReadServer,
     /// A role that can modify the whole server or one host.
-    Change,
+    Write,
     /// A role that can manage a group's members.
-    Members,
+    ManageMembers,
     /// A scoped token, or a role that can modify the whole server or one host. The operation checks the scope itself.
     Scope,
     /// The owner role.
     Owner,
 }
 
-impl Needs {
+impl Permission {
     /// Returns whether `role` meets this requirement.
     #[must_use]
     pub fn allows(self, role: &Role) -> bool {
         match self {
-            Self::Account => !matches!(role, Role::Scoped { .. }),
+            Self::AnyAccount => !matches!(role, Role::Scoped { .. }),
             Self::Scope => matches!(role, Role::Owner | Role::Host(_) | Role::Scoped { .. }),
-            Self::Login => matches!(role, Role::Owner | Role::Host(_) | Role::ReadOnly),
-            Self::Server => matches!(role, Role::Owner | Role::ReadOnly),
-            Self::Change => matches!(role, Role::Owner | Role::Host(_)),
-            Self::Members => matches!(role, Role::Owner | Role::Host(_) | Role::GroupAdmin),
+            Self::AnyAdmin => matches!(role, Role::Owner | Role::Host(_) | Role::ReadOnly),
+            Self::ReadServer => matches!(role, Role::Owner | Role::ReadOnly),
+            Self::Write => matches!(role, Role::Owner | Role::Host(_)),
+            Self::ManageMembers => matches!(role, Role::Owner | Role::Host(_) | Role::GroupAdmin),
             Self::Owner => matches!(role, Role::Owner),
         }
     }
@@ -123,10 +123,10 @@ impl Actor {
     }
 
     /// Checks that the actor's role has the given permission.
-    pub(crate) fn require(&self, needs: Needs) -> Result<(), OpsError> {
-        match needs.allows(self.role()) {
+    pub(crate) fn require(&self, permission: Permission) -> Result<(), OpsError> {
+        match permission.allows(self.role()) {
             true => Ok(()),
-            false => Err(self.denied(text!("the server"))),
+            false => Err(self.permission_denied(text!("the server"))),
         }
     }
 
@@ -136,8 +136,10 @@ impl Actor {
     /// Fails if the actor administers a different host, or none at all.
     pub fn require_host(&self, domain: &str) -> Result<(), OpsError> {
         match self.role() {
-            Role::Host(own) if own != domain => Err(self.denied(Text::untranslated(domain))),
-            Role::GroupAdmin | Role::User | Role::Scoped { .. } => Err(self.denied(Text::untranslated(domain))),
+            Role::Host(own) if own != domain => Err(self.permission_denied(Text::untranslated(domain))),
+            Role::GroupAdmin | Role::User | Role::Scoped { .. } => {
+                Err(self.permission_denied(Text::untranslated(domain)))
+            }
             Role::Owner | Role::Host(_) | Role::ReadOnly => Ok(()),
         }
     }
@@ -182,27 +184,30 @@ impl Actor {
         let (is_allowed, rejection) = match effect {
             Effect::RevealsContent => (
                 may_read,
-                self.denied(text!("message content, which requires the owner role")),
+                self.permission_denied(text!("message content, which requires the owner role")),
             ),
             Effect::RevealsMetadata => (
                 may_read,
-                self.denied(text!("message metadata, which requires the owner role")),
+                self.permission_denied(text!("message metadata, which requires the owner role")),
             ),
-            Effect::LastingAccess => (self.expires_at().is_none(), OpsError::TokenExpires),
+            Effect::PersistentAccess => (self.expires_at().is_none(), OpsError::ExpiringToken),
             Effect::FullControl => (
                 *self.role() == Role::Owner && !matches!(self, Self::Token { .. }),
-                self.denied(text!(
+                self.permission_denied(text!(
                     "backups, mail, authentication or owner access: an owner must use the console or the command line"
                 )),
             ),
-            Effect::Outbound => (Needs::Change.allows(self.role()), self.denied(text!("the server"))),
+            Effect::Outbound => (
+                Permission::Write.allows(self.role()),
+                self.permission_denied(text!("the server")),
+            ),
         };
         is_allowed.then_some(()).ok_or(rejection)
     }
 
     /// Builds an access-denied error for the resource described by `what`.
-    pub fn denied(&self, what: Text) -> OpsError {
-        OpsError::Denied {
+    pub fn permission_denied(&self, what: Text) -> OpsError {
+        OpsError::PermissionDenied {
             actor: self.to_string(),
             what,
         }

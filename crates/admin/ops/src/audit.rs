@@ -13,7 +13,7 @@ use storage::{AuditFilter, AuditLog, NewAuditEntry, Storage};
 
 use crate::operation::prelude::*;
 
-pub(crate) fn declare(table: &mut impl Table) {
+pub(crate) fn declare(table: &mut impl OperationTable) {
     table.add::<ListAuditLog>();
 }
 
@@ -22,7 +22,7 @@ pub(crate) fn declare(table: &mut impl Table) {
 pub struct RetentionSettings {
     /// Audit log entries older than this are deleted.
     #[property("audit.retention_days", "Audit log retention", range = 1..=36_500)]
-    #[effects(LastingAccess)]
+    #[effects(PersistentAccess)]
     #[default(365)]
     pub audit_days: u32,
     /// A property change can be undone for as long as it remains in the history.
@@ -40,7 +40,7 @@ pub struct Audit {
 }
 
 /// Callback that writes to the server log, given the actor, the operation name and the target.
-type Log = fn(&Actor, &str, &str);
+type LogFn = fn(&Actor, &str, &str);
 
 /// The audit details of an operation that is about to run.
 #[derive(Debug, Default)]
@@ -50,7 +50,7 @@ pub struct Entry {
     target: String,
     before: Option<String>,
     after: Option<String>,
-    log: Option<Log>,
+    log: Option<LogFn>,
 }
 
 impl Entry {
@@ -79,7 +79,7 @@ impl Entry {
     }
 
     /// Records the entry under `name` instead of the operation's name.
-    pub fn named(self, name: &'static str) -> Self {
+    pub fn with_name(self, name: &'static str) -> Self {
         Self {
             name: Some(name),
             ..self
@@ -87,12 +87,12 @@ impl Entry {
     }
 
     /// Also writes to the server log if the operation succeeds.
-    pub fn logged(self, log: Log) -> Self {
+    pub fn with_log(self, log: LogFn) -> Self {
         Self { log: Some(log), ..self }
     }
 }
 
-pub(crate) fn job(services: &Arc<Services>) -> Job {
+pub(crate) fn prune_job(services: &Arc<Services>) -> Job {
     Job::new(
         StaticText("Prune the audit log and property history"),
         HOUR,
@@ -100,7 +100,7 @@ pub(crate) fn job(services: &Arc<Services>) -> Job {
         |cx| async move {
             let retention = cx.properties.values().await?.read();
             let (entries, changes) = cx.audit.prune(&retention).await?;
-            Ok(Done::deleted(entries + changes))
+            Ok(JobSuccess::deleted(entries + changes))
         },
     )
 }
@@ -123,7 +123,7 @@ impl Audit {
     ) -> Result<T, OpsError> {
         let name = entry.name.unwrap_or(name);
         let id = self.begin(actor, name, &entry).await?;
-        let result = self.storage.audit().during(id, work).await;
+        let result = self.storage.audit().in_scope(id, work).await;
         self.end(
             id,
             actor,
@@ -154,9 +154,9 @@ impl Audit {
             address: actor.address().map(|address| address.to_string()),
             node: self.node.clone(),
             operation: name.to_owned(),
-            target: storable(&entry.target),
-            before: entry.before.as_deref().map(storable),
-            after: entry.after.as_deref().map(storable),
+            target: replace_nul(&entry.target),
+            before: entry.before.as_deref().map(replace_nul),
+            after: entry.after.as_deref().map(replace_nul),
         };
         Ok(self.storage.audit().begin(&entry).await?)
     }
@@ -166,7 +166,7 @@ impl Audit {
         if let (Some(log), Ok(_)) = (entry.log, &outcome) {
             log(actor, operation, &entry.target);
         }
-        let outcome = outcome.unwrap_or_else(|error| storable(&format!("refused: {error}")));
+        let outcome = outcome.unwrap_or_else(|error| replace_nul(&format!("refused: {error}")));
         if let Err(error) = self.storage.audit().end(id, &outcome).await {
             tracing::error!(%error, operation, "failed to record audit outcome: {outcome}");
         }
@@ -179,7 +179,7 @@ impl Audit {
             address: Some(from.to_string()),
             node: self.node.clone(),
             operation: "console.login-failed".to_owned(),
-            target: storable(target),
+            target: replace_nul(target),
             ..NewAuditEntry::default()
         };
         Ok(self.storage.audit().begin(&entry).await?)
@@ -196,11 +196,11 @@ impl Audit {
     /// Fails on a database error.
     #[crate::boxed]
     pub async fn prune(&self, retention: &RetentionSettings) -> Result<(u64, u64), OpsError> {
-        let before = |days| self.storage.cutoff_days(days);
+        let cutoff = |days| self.storage.cutoff_days(days);
         let audit = self.storage.audit();
         let mut entries = 0;
         loop {
-            let deleted = audit.delete_batch_before(before(retention.audit_days)).await?;
+            let deleted = audit.delete_batch_before(cutoff(retention.audit_days)).await?;
             entries += deleted;
             if deleted < AuditLog::DELETE_BATCH_SIZE {
                 break;
@@ -209,14 +209,14 @@ impl Audit {
         let changes = self
             .storage
             .properties()
-            .prune_history(before(retention.history_days))
+            .prune_history(cutoff(retention.history_days))
             .await?;
         Ok((entries, changes))
     }
 }
 
 /// Replaces NUL characters, which client-supplied text may contain but databases cannot store.
-fn storable(text: &str) -> String {
+fn replace_nul(text: &str) -> String {
     text.replace('\0', "\u{fffd}")
 }
 
@@ -298,7 +298,7 @@ pub struct AuditEntry {
 impl Operation for ListAuditLog {
     const NAME: &str = "audit.list";
     const ROUTE: Route = Route::get("/audit").aliases(NameKind::Property, "target");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = AuditPage;
 

@@ -6,19 +6,19 @@ use base::settings::{Check, Properties};
 use i18n::StaticText;
 
 /// Maximum number of lines per property.
-const LINES_MAX: usize = 256;
+const MAX_LINES: usize = 256;
 
-const NAMES: Check = Check {
+const NAME_CHECK: Check = Check {
     allowed: StaticText("names of up to 60 characters"),
     is_allowed: |text| all_values_valid(text, |name| name.chars().count() <= 60),
 };
 
-const COLORS: Check = Check {
+const COLOR_CHECK: Check = Check {
     allowed: StaticText("colors such as #0b57d0"),
     is_allowed: |text| all_values_valid(text, |color| Color::parse(color).is_some()),
 };
 
-const LOGOS: Check = Check {
+const LOGO_CHECK: Check = Check {
     allowed: StaticText("absolute paths ending in .svg, .png or .webp"),
     is_allowed: |text| {
         all_values_valid(text, |file| {
@@ -37,17 +37,17 @@ const LOGOS: Check = Check {
 pub struct BrandingSettings {
     /// Shown in the web client, on invitations and in the account portal. Defaults to the domain. Add a line such as
     /// example.org=Example to override it for one host.
-    #[property("branding.name", "Service name", text = NAMES, lines)]
+    #[property("branding.name", "Service name", text = NAME_CHECK, lines)]
     #[effects(none)]
     pub name: String,
     /// Color of buttons and links on user-facing pages, such as #0b57d0. It is darkened or lightened as needed for
     /// contrast. Add a line such as example.org=#0b57d0 to override it for one host.
-    #[property("branding.color", "Accent color", text = COLORS, lines)]
+    #[property("branding.color", "Accent color", text = COLOR_CHECK, lines)]
     #[effects(none)]
     pub color: String,
     /// Path to a square SVG, PNG or WebP image. The path must be the same on every node. Add a line such as
     /// example.org=/etc/hearth/logo.svg to override it for one host.
-    #[property("branding.logo", "Logo", text = LOGOS, lines)]
+    #[property("branding.logo", "Logo", text = LOGO_CHECK, lines)]
     #[effects(none)]
     pub logo: String,
 }
@@ -100,13 +100,13 @@ fn entries(text: &str) -> impl Iterator<Item = (Option<&str>, &str)> {
 }
 
 fn all_values_valid(text: &str, is_allowed: fn(&str) -> bool) -> bool {
-    entries(text).count() <= LINES_MAX && entries(text).all(|(_, value)| !value.is_empty() && is_allowed(value))
+    entries(text).count() <= MAX_LINES && entries(text).all(|(_, value)| !value.is_empty() && is_allowed(value))
 }
 
 fn value_for<'a>(text: &'a str, domain: &str) -> Option<&'a str> {
-    let own = entries(text).find(|(host, _)| host.is_some_and(|host| host.eq_ignore_ascii_case(domain)));
-    let found = own.or_else(|| entries(text).find(|(host, _)| host.is_none()));
-    found.map(|(_, value)| value)
+    let host_entry = entries(text).find(|(host, _)| host.is_some_and(|host| host.eq_ignore_ascii_case(domain)));
+    let entry = host_entry.or_else(|| entries(text).find(|(host, _)| host.is_none()));
+    entry.map(|(_, value)| value)
 }
 
 #[cfg(test)]
@@ -120,9 +120,11 @@ mod tests {
             color: "#000001\r\none.example=#0b57D0".to_owned(),
             logo: String::new(),
         };
-        let found = ["one.example", "two.example"].map(|domain| settings.for_host(domain));
+        let brandings = ["one.example", "two.example"].map(|domain| settings.for_host(domain));
         assert_eq!(
-            found.each_ref().map(|it| (it.name.as_str(), it.color)),
+            brandings
+                .each_ref()
+                .map(|branding| (branding.name.as_str(), branding.color)),
             [
                 ("One, Ltd.", Some(Color([0x0b, 0x57, 0xd0]))),
                 ("two.example", Some(Color([0, 0, 1])))
@@ -133,14 +135,14 @@ mod tests {
     #[test]
     fn invalid_colors_and_logo_paths_are_rejected() {
         for text in ["red", "#fff", "#+12345", "#123456;}", "a.example="] {
-            assert!(!(COLORS.is_allowed)(text), "{text}");
+            assert!(!(COLOR_CHECK.is_allowed)(text), "{text}");
         }
         for text in [
             "logo.png",
             "/var/lib/hearth/secret.key",
             "/a.png\na.example=/etc/passwd",
         ] {
-            assert!(!(LOGOS.is_allowed)(text), "{text}");
+            assert!(!(LOGO_CHECK.is_allowed)(text), "{text}");
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::certificates::CertificateRejection;
 #[non_exhaustive]
 pub enum OpsError {
     /// The actor lacks permission.
-    Denied {
+    PermissionDenied {
         /// The actor's display name.
         actor: String,
         /// The resource that access was denied to.
@@ -40,13 +40,13 @@ pub enum OpsError {
     /// Unknown account.
     NoAccount(Jid),
     /// The account already exists.
-    Exists(Jid),
+    AccountExists(Jid),
     /// The account already exists in an authentication backend.
     InAuthBackend(Jid),
     /// Unknown authentication backend.
     NoAuthBackend(String),
     /// The name is reserved by an invitation.
-    Reserved(Jid),
+    NameReserved(Jid),
     /// The requested account name is taken. The message does not reveal by whom.
     NameTaken,
     /// Unknown, used or expired invitation.
@@ -56,7 +56,7 @@ pub enum OpsError {
     /// Unknown or expired file.
     NoFile,
     /// The name is confusable with an existing one.
-    LooksLike {
+    LookalikeName {
         /// Existing account.
         other: Jid,
     },
@@ -73,7 +73,7 @@ pub enum OpsError {
     /// Not a valid group name.
     BadGroupName,
     /// Not a member of the group.
-    NoMember(String),
+    NotMember(String),
     /// Too many lines in one request.
     TooManyLines {
         /// Number of lines.
@@ -94,7 +94,7 @@ pub enum OpsError {
     /// Unknown PubSub node.
     NoPubsubNode(String),
     /// The account has no role.
-    NoAdministrator(String),
+    NotAdministrator(String),
     /// The last owner cannot be removed.
     LastOwner(String),
     /// Unknown token.
@@ -102,39 +102,39 @@ pub enum OpsError {
     /// The token name is already in use.
     TokenExists(String),
     /// Not a valid token name.
-    TokenName,
+    InvalidTokenName,
     /// A token cannot create a token that outlives it.
-    TokenOutlives,
+    TokenOutlivesParent,
     /// An expiring token cannot grant permanent access.
-    TokenExpires,
+    ExpiringToken,
     /// The request does not specify an owner for the token.
     TokenWithoutOwner,
     /// Too many tokens exist. Holds the limit.
     TooManyTokens(i64),
-    /// Some input is missing or invalid. Unlike `Invalid`, this does not identify the field.
-    Field(Text),
+    /// Some input is missing or invalid. Unlike `InvalidField`, this does not identify the field.
+    InvalidInput(Text),
     /// A request field is well-formed, but its value is not allowed.
-    Invalid {
+    InvalidField {
         /// Field name in the REST API. Empty if several fields are involved.
         field: &'static str,
         /// The problem and how to fix it.
-        why: Text,
+        reason: Text,
     },
     /// A request field could not be parsed.
-    Malformed {
+    MalformedField {
         /// Field name in the REST API.
         field: &'static str,
         /// The problem and how to fix it.
-        why: Text,
+        reason: Text,
     },
     /// A batch of property changes was rejected as a whole. Holds the error for each invalid property.
-    Values(BTreeMap<String, OpsError>),
+    InvalidProperties(BTreeMap<String, OpsError>),
     /// The server already has an administrator.
     AlreadySetUp,
     /// Invalid setup token.
-    WrongToken,
+    WrongSetupToken,
     /// First-run setup cannot change the domain or the database, because the configuration pins it.
-    Fixed {
+    SetupValuePinned {
         /// Name of the value.
         what: StaticText,
         /// The file and line, environment variable or flag that sets it.
@@ -161,7 +161,7 @@ pub enum OpsError {
     /// The password is not valid.
     Password(#[from] PasswordError),
     /// A record in an import is not valid.
-    Record(Text),
+    InvalidRecord(Text),
     /// Unknown property.
     NoProperty {
         /// Requested name.
@@ -179,7 +179,7 @@ pub enum OpsError {
         allowed: Text,
     },
     /// The property is pinned in the configuration.
-    Pinned {
+    PropertyPinned {
         /// Name of the property.
         name: &'static str,
         /// The file and line, or the environment variable, that pins it.
@@ -190,9 +190,9 @@ pub enum OpsError {
     /// The database does not support this value. Holds the reason and the remedy.
     UnsupportedValue(Text),
     /// The property history has no change with this ID.
-    NoChange(i64),
+    NoPropertyChange(i64),
     /// Only a property's most recent change can be undone.
-    ChangedSince(&'static str),
+    ChangeSuperseded(&'static str),
     /// The change would delete archived messages older than this many days, and was not confirmed.
     DeletesMessages(i64),
     /// The change cannot be undone because a secret's previous value is not stored.
@@ -215,11 +215,11 @@ pub enum OpsError {
     /// The property was changed, but this node did not join or leave the cluster in time.
     ClusterTimeout {
         /// Whether clustering was enabled or disabled.
-        is_on: bool,
+        is_enabled: bool,
         /// Timeout in seconds.
         secs: u64,
         /// Reason, if known.
-        why: Text,
+        reason: Text,
     },
     /// A peer did not respond.
     NodeUnreachable {
@@ -228,37 +228,37 @@ pub enum OpsError {
         /// Node name, or the ID if the name is unavailable.
         name: String,
         /// The underlying error.
-        why: Text,
+        reason: Text,
     },
     /// The node cannot be drained.
-    NotDrained {
+    DrainFailed {
         /// Node name.
         name: String,
         /// The underlying error.
-        why: Text,
+        reason: Text,
     },
     /// The node cannot be removed because it may still be running.
     StillRunning {
         /// Node name.
         name: String,
         /// Evidence that it is running.
-        why: Text,
+        reason: Text,
     },
     /// Unknown cache.
     NoCache(String),
     /// The cache cannot be cleared.
-    NotCleared {
+    CacheNotCleared {
         /// Name of the cache.
         name: String,
         /// The restriction or error that prevented it.
-        why: Text,
+        reason: Text,
     },
     /// A stored secret could not be encrypted or decrypted. Holds the reason and the remedy.
-    Sealed(Text),
+    Encryption(Text),
     /// The placeholder for a redacted secret was submitted as its value.
     Placeholder(&'static str),
     /// The property has no value to encrypt.
-    NothingToSeal(&'static str),
+    NothingToEncrypt(&'static str),
     /// The certificate was rejected.
     Certificate(CertificateRejection),
     /// Not a valid full JID.
@@ -272,9 +272,9 @@ pub enum OpsError {
     /// Events in a feed expired before the client read them. Holds the cursor of the last expired event.
     EventsExpired(i64),
     /// The server or the recipient rejected the message.
-    NotSent(Text),
+    MessageNotSent(Text),
     /// It is not known yet whether a message was sent.
-    InDoubt,
+    SendOutcomeUnknown,
     /// Nothing was done, but a later attempt may succeed.
     TryLater(Text),
     /// The API client exceeded its rate limit.
@@ -295,11 +295,11 @@ impl From<crate::Denial> for OpsError {
 impl OpsError {
     /// Creates the error for a node that did not respond. [`Services::call`](crate::Services::call) fills in its name.
     #[must_use]
-    pub fn node_unreachable(node: u64, why: Text) -> Self {
+    pub fn node_unreachable(node: u64, reason: Text) -> Self {
         Self::NodeUnreachable {
             node,
             name: node.to_string(),
-            why,
+            reason,
         }
     }
 
@@ -311,14 +311,14 @@ impl OpsError {
         }
     }
 
-    pub(crate) fn invalid(field: &'static str, why: Text) -> Self {
-        Self::Invalid { field, why }
+    pub(crate) fn invalid(field: &'static str, reason: Text) -> Self {
+        Self::InvalidField { field, reason }
     }
 
     /// Returns the first error from a batch of property errors. Any other error is returned unchanged.
-    pub fn first(self) -> Self {
+    pub fn into_first_error(self) -> Self {
         match &self {
-            Self::Values(errors) => errors.values().next().cloned().unwrap_or(self),
+            Self::InvalidProperties(errors) => errors.values().next().cloned().unwrap_or(self),
             _ => self,
         }
     }
@@ -334,7 +334,7 @@ impl OpsError {
 impl From<SealError> for OpsError {
     fn from(error: SealError) -> Self {
         match error {
-            SealError::Key(why) => Self::Sealed(why),
+            SealError::Key(reason) => Self::Encryption(reason),
             SealError::Storage(error) => Self::Storage(error),
         }
     }

@@ -7,9 +7,9 @@ use crate::OpsError;
 impl Translatable for OpsError {
     fn text(&self) -> Text {
         match self {
-            Self::Denied { actor, what } => text!("{actor} does not have permission to do this on {what}"),
-            Self::Invalid { why, .. } | Self::Malformed { why, .. } => why.clone(),
-            Self::Values(invalid) => {
+            Self::PermissionDenied { actor, what } => text!("{actor} does not have permission to do this on {what}"),
+            Self::InvalidField { reason, .. } | Self::MalformedField { reason, .. } => reason.clone(),
+            Self::InvalidProperties(invalid) => {
                 let mut errors: Vec<_> = invalid.values().map(ToString::to_string).collect();
                 errors.sort();
                 text!("nothing was set: {errors}", errors = errors.join("; "))
@@ -24,7 +24,7 @@ impl Translatable for OpsError {
                 text!("all owners have their accounts on {domain}: first make an account on another host an owner")
             }
             Self::NoAccount(account) => text!("account {account} not found"),
-            Self::Exists(account) => text!("the account {account} already exists"),
+            Self::AccountExists(account) => text!("the account {account} already exists"),
             Self::InAuthBackend(account) => {
                 text!(
                     "{account} is managed by an authentication backend: the user logs in with the password stored \
@@ -32,14 +32,14 @@ impl Translatable for OpsError {
                 )
             }
             Self::NoAuthBackend(name) => text!("this host has no authentication backend named {name}"),
-            Self::Reserved(account) => {
+            Self::NameReserved(account) => {
                 text!("{account} is reserved by an invitation: revoke the invitation first")
             }
             Self::NameTaken => text!("this name is taken: choose another one"),
             Self::NoInvitation => text!("this invitation is not valid: it was used, has expired, or was revoked"),
             Self::TooManyAttempts => text!("too many attempts from your IP address; try again later"),
             Self::NoFile => text!("file not found: it may have expired"),
-            Self::LooksLike { other } => text!(
+            Self::LookalikeName { other } => text!(
                 "this name looks like the existing account {other}: choose another name, or allow lookalike names"
             ),
             Self::NoRoom(room) => text!("chat room {room} not found"),
@@ -53,19 +53,19 @@ impl Translatable for OpsError {
             Self::BadGroupName => text!(
                 "a group name must not be empty or only dots, begin or end with a space, or contain control characters"
             ),
-            Self::NoMember(account) => text!("{account} is not a member of this group"),
+            Self::NotMember(account) => text!("{account} is not a member of this group"),
             Self::TooManyLines { count, limit } => text!("too many lines ({count}): add at most {limit} at a time"),
-            Self::Rejected(why)
-            | Self::Field(why)
-            | Self::Record(why)
-            | Self::UnsupportedValue(why)
-            | Self::Sealed(why) => why.clone(),
+            Self::Rejected(reason)
+            | Self::InvalidInput(reason)
+            | Self::InvalidRecord(reason)
+            | Self::UnsupportedValue(reason)
+            | Self::Encryption(reason) => reason.clone(),
             Self::NoMessage => text!("message not found"),
             Self::NoPubsubNode(name) => text!("PubSub node {name} not found"),
             Self::NoBackup(name) => text!("backup {name} not found; it may have been deleted"),
             Self::NoReport => text!("report not found; it may have been dismissed"),
             Self::NoDevice => text!("device not found; it may already be logged out"),
-            Self::NoAdministrator(account) => text!("{account} is not an administrator"),
+            Self::NotAdministrator(account) => text!("{account} is not an administrator"),
             Self::LastOwner(account) => text!("{account} is the only owner: make another account an owner first"),
             Self::NoIntegration(name) => text!("integration {name} not found"),
             Self::NoScope(scope) => text!("this requires a token with the scope {scope}"),
@@ -75,31 +75,35 @@ impl Translatable for OpsError {
                     cursor = cursor.to_string()
                 )
             }
-            Self::NotSent(why) | Self::TryLater(why) => why.clone(),
-            Self::InDoubt => text!("the message may still be sent: retry the request with the same idempotency key"),
+            Self::MessageNotSent(reason) | Self::TryLater(reason) => reason.clone(),
+            Self::SendOutcomeUnknown => {
+                text!("the message may still be sent: retry the request with the same idempotency key")
+            }
             Self::RateLimited => text!("too many requests: try again in a second"),
             Self::NoToken(name) => text!("token {name} not found"),
             Self::TokenExists(name) => text!("the token {name} already exists"),
-            Self::TokenName => text!("a token name must be 1 to 64 characters long: letters a to z, digits, and - _ ."),
-            Self::TokenOutlives => {
+            Self::InvalidTokenName => {
+                text!("a token name must be 1 to 64 characters long: letters a to z, digits, and - _ .")
+            }
+            Self::TokenOutlivesParent => {
                 text!(
                     "a token cannot create another token that expires later than it does: log in to the console \
                      to do this"
                 )
             }
-            Self::TokenExpires => {
+            Self::ExpiringToken => {
                 text!("an expiring token cannot grant permanent access: log in to the console to do this")
             }
             Self::TokenWithoutOwner => text!("specify the administrator who will own the token"),
             Self::TooManyTokens(count) => text!("there are already {count} tokens: revoke any that are not in use"),
             Self::AlreadySetUp => text!("this server already has an administrator"),
-            Self::WrongToken => {
+            Self::WrongSetupToken => {
                 text!(
                     "invalid setup token: copy it from the server's terminal, or restart the server to print a new \
                      one"
                 )
             }
-            Self::Fixed { what, by } => text!("{what} is set by {by}: change it there"),
+            Self::SetupValuePinned { what, by } => text!("{what} is set by {by}: change it there"),
             Self::InvalidDomain(domain) => text!(
                 "{domain} is not a valid domain: it must look like example.org, or be localhost",
                 domain = quoted(domain)
@@ -136,14 +140,14 @@ impl Translatable for OpsError {
                 "{name} = {value} is not allowed (expected: {allowed})",
                 value = quoted(value)
             ),
-            Self::Pinned { name, by } => text!("{name} is pinned by {by}: change it there"),
+            Self::PropertyPinned { name, by } => text!("{name} is pinned by {by}: change it there"),
             Self::ClusterWide(name) => {
                 text!("{name} applies to all nodes that share the database: it cannot be set per node")
             }
-            Self::NoChange(number) => {
+            Self::NoPropertyChange(number) => {
                 text!("property change {number} not found: it may have been deleted")
             }
-            Self::ChangedSince(name) => {
+            Self::ChangeSuperseded(name) => {
                 text!("{name} has since been changed again: undo the later change first, or set the value manually")
             }
             Self::DeletesMessages(days) => text!(
@@ -162,25 +166,29 @@ impl Translatable for OpsError {
             Self::AmbiguousNode { name, numbers } => {
                 text!("several nodes are named {name}: use one of their IDs instead ({numbers})")
             }
-            Self::ClusterTimeout { is_on: true, secs, why } => {
-                text!("clustering is enabled, but this node did not join the cluster within {secs} s: {why}")
+            Self::ClusterTimeout {
+                is_enabled: true,
+                secs,
+                reason,
+            } => {
+                text!("clustering is enabled, but this node did not join the cluster within {secs} s: {reason}")
             }
             Self::ClusterTimeout {
-                is_on: false,
+                is_enabled: false,
                 secs,
-                why,
+                reason,
             } => {
-                text!("clustering is disabled, but this node did not leave the cluster within {secs} s: {why}")
+                text!("clustering is disabled, but this node did not leave the cluster within {secs} s: {reason}")
             }
-            Self::NodeUnreachable { name, why, .. } => text!("node {node} is not responding: {why}", node = name),
-            Self::NotDrained { name, why } => text!("{name} cannot be drained: {why}"),
-            Self::StillRunning { name, why } => text!("{name} cannot be removed: {why}"),
+            Self::NodeUnreachable { name, reason, .. } => text!("node {node} is not responding: {reason}", node = name),
+            Self::DrainFailed { name, reason } => text!("{name} cannot be drained: {reason}"),
+            Self::StillRunning { name, reason } => text!("{name} cannot be removed: {reason}"),
             Self::NoCache(name) => text!("cache {name} not found"),
-            Self::NotCleared { name, why } => text!("{name} cannot be cleared: {why}"),
+            Self::CacheNotCleared { name, reason } => text!("{name} cannot be cleared: {reason}"),
             Self::Placeholder(name) => {
                 text!("this is the placeholder for the redacted value of {name}: enter the actual value")
             }
-            Self::NothingToSeal(name) => text!("{name} is not set, so there is nothing to encrypt: set it first"),
+            Self::NothingToEncrypt(name) => text!("{name} is not set, so there is nothing to encrypt: set it first"),
             Self::Certificate(rejection) => rejection.why.clone(),
             Self::InvalidSessionJid(address) => text!(
                 "{address} is not a full JID: it must look like user@host/resource",
@@ -205,7 +213,10 @@ fn explain_invalid_jid(address: &str) -> Text {
     if name.contains(char::is_whitespace) || rest.contains(char::is_whitespace) {
         return text!("{address} must not contain spaces");
     }
-    if let Some(character) = name.chars().find(|character| FORBIDDEN.contains(character)) {
+    if let Some(character) = name
+        .chars()
+        .find(|character| FORBIDDEN_LOCALPART_CHARS.contains(character))
+    {
         return text!("the name in {address} must not contain the character {character}");
     }
     if rest.contains('/') {
@@ -215,6 +226,6 @@ fn explain_invalid_jid(address: &str) -> Text {
 }
 
 /// Characters that are not allowed in a localpart (RFC 7622 §3.3.1).
-const FORBIDDEN: [char; 7] = ['"', '&', '\'', '/', ':', '<', '>'];
+const FORBIDDEN_LOCALPART_CHARS: [char; 7] = ['"', '&', '\'', '/', ':', '<', '>'];
 
 i18n::impl_display!(OpsError);

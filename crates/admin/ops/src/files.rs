@@ -7,7 +7,7 @@ use storage::{FileFilter, StoredFile};
 
 use crate::{lookup::parse_account_jid, operation::prelude::*};
 
-pub(crate) fn declare(table: &mut impl Table) {
+pub(crate) fn declare(table: &mut impl OperationTable) {
     table.add::<ListFiles>();
     table.add_with_command::<DeleteFile>();
 }
@@ -60,7 +60,7 @@ pub struct File {
 impl Operation for ListFiles {
     const NAME: &str = "file.list";
     const ROUTE: Route = Route::get("/files");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = FilePage;
 
@@ -105,7 +105,10 @@ impl Operation for ListFiles {
 async fn parse_cursor(cx: Call<'_>, cursor: &str) -> Result<(u64, String), OpsError> {
     let (bytes, handle) = cursor.split_once('.').ok_or(OpsError::BadCursor)?;
     let bytes = bytes.parse().map_err(|_| OpsError::BadCursor)?;
-    Ok((bytes, cx.storage.files().id_of(handle).await?.unwrap_or_default()))
+    Ok((
+        bytes,
+        cx.storage.files().resolve_handle(handle).await?.unwrap_or_default(),
+    ))
 }
 
 /// Delete an uploaded file so that it can no longer be downloaded.
@@ -118,7 +121,7 @@ pub struct DeleteFile {
 impl Operation for DeleteFile {
     const NAME: &str = "file.delete";
     const ROUTE: Route = Route::delete("/files/{id}");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
@@ -152,7 +155,7 @@ impl Command for DeleteFile {
 
 impl DeleteFile {
     async fn find(&self, cx: Call<'_>) -> Result<StoredFile, OpsError> {
-        let resolved_id = cx.storage.files().id_of(&self.id).await?;
+        let resolved_id = cx.storage.files().resolve_handle(&self.id).await?;
         let file = cx
             .storage
             .files()

@@ -1,6 +1,6 @@
 //! Virtual hosts: the XMPP domains that this server serves. They can be added, disabled and deleted at runtime.
 
-use storage::{HostChange, StrangerPolicy};
+use storage::{HostChangeOutcome, StrangerPolicy};
 
 use crate::{
     Success,
@@ -9,7 +9,7 @@ use crate::{
     operation::prelude::*,
 };
 
-pub(crate) fn declare(table: &mut impl Table) {
+pub(crate) fn declare(table: &mut impl OperationTable) {
     table.add_with_command::<ListHosts>();
     table.add_with_command::<AddHost>();
     table.add_with_command::<DisableHost>();
@@ -23,9 +23,9 @@ pub(crate) fn declare(table: &mut impl Table) {
 }
 
 /// Retention period for statistics, in days (three years).
-pub const STATISTICS_DAYS_MAX: u32 = 1_096;
+pub const MAX_STATISTICS_DAYS: u32 = 1_096;
 /// Number of days of statistics shown by default.
-const STATISTICS_DAYS: u32 = 30;
+const DEFAULT_STATISTICS_DAYS: u32 = 30;
 
 /// List the host domains that the actor can access, with the default host first.
 #[derive(Debug, Default)]
@@ -33,7 +33,7 @@ pub struct ListDomains;
 
 impl Operation for ListDomains {
     const NAME: &str = "host.domains";
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = Vec<String>;
 
@@ -71,7 +71,7 @@ pub struct Host {
 impl Operation for ListHosts {
     const NAME: &str = "host.list";
     const ROUTE: Route = Route::get("/hosts");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = HostList;
 
@@ -113,12 +113,12 @@ impl Operation for AddHost {
     const ROUTE: Route = Route::post("/hosts")
         .body("NewHost")
         .success(Success::Created("/hosts"));
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = Host;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::new(&self.domain).logged(|actor, _, domain| tracing::info!(%actor, domain, "host added")))
+        Some(Entry::new(&self.domain).with_log(|actor, _, domain| tracing::info!(%actor, domain, "host added")))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Host, OpsError> {
@@ -153,12 +153,12 @@ pub struct DisableHost {
 impl Operation for DisableHost {
     const NAME: &str = "host.disable";
     const ROUTE: Route = Route::put("/hosts/{host}/disabled");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::new(&self.host).logged(|actor, _, domain| tracing::info!(%actor, domain, "host disabled")))
+        Some(Entry::new(&self.host).with_log(|actor, _, domain| tracing::info!(%actor, domain, "host disabled")))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -183,12 +183,12 @@ pub struct EnableHost {
 impl Operation for EnableHost {
     const NAME: &str = "host.enable";
     const ROUTE: Route = Route::delete("/hosts/{host}/disabled");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::new(&self.host).logged(|actor, _, domain| tracing::info!(%actor, domain, "host enabled")))
+        Some(Entry::new(&self.host).with_log(|actor, _, domain| tracing::info!(%actor, domain, "host enabled")))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -228,12 +228,12 @@ pub struct DeletedHost {
 impl Operation for DeleteHost {
     const NAME: &str = "host.delete";
     const ROUTE: Route = Route::delete("/hosts/{host}");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = DeletedHost;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::new(&self.host).logged(|actor, _, domain| tracing::info!(%actor, domain, "host deleted")))
+        Some(Entry::new(&self.host).with_log(|actor, _, domain| tracing::info!(%actor, domain, "host deleted")))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<DeletedHost, OpsError> {
@@ -274,12 +274,12 @@ impl DeletedHost {
 }
 
 /// Converts the database's response to a host change into a `Result`.
-async fn check_host_change<T>(cx: Call<'_>, domain: &str, change: HostChange<T>) -> Result<T, OpsError> {
+async fn check_host_change<T>(cx: Call<'_>, domain: &str, change: HostChangeOutcome<T>) -> Result<T, OpsError> {
     match change {
-        HostChange::Done(value) => Ok(value),
-        HostChange::LastHost => Err(OpsError::LastHost(domain.to_owned())),
-        HostChange::LastOwner => Err(OpsError::LastOwnerHost(domain.to_owned())),
-        HostChange::NoHost => Err(cx.no_host(domain).await),
+        HostChangeOutcome::Done(value) => Ok(value),
+        HostChangeOutcome::LastHost => Err(OpsError::LastHost(domain.to_owned())),
+        HostChangeOutcome::LastOwner => Err(OpsError::LastOwnerHost(domain.to_owned())),
+        HostChangeOutcome::NotFound => Err(cx.unknown_host_error(domain).await),
     }
 }
 
@@ -318,17 +318,21 @@ pub struct HostDay {
 impl Operation for ShowStatistics {
     const NAME: &str = "host.statistics";
     const ROUTE: Route = Route::get("/hosts/{host}/statistics");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = HostStatistics;
 
     async fn run(self, cx: Call<'_>) -> Result<HostStatistics, OpsError> {
         let host = cx.host(&self.host).await?;
-        let earlier = self.days.unwrap_or(STATISTICS_DAYS).clamp(1, STATISTICS_DAYS_MAX) - 1;
+        let days_back = self
+            .days
+            .unwrap_or(DEFAULT_STATISTICS_DAYS)
+            .clamp(1, MAX_STATISTICS_DAYS)
+            - 1;
         let stored = cx
             .storage
             .statistics()
-            .since(host, cx.storage.days_ago(earlier))
+            .since(host, cx.storage.days_ago(days_back))
             .await?;
         let days = stored.into_iter().map(|day| HostDay {
             day: day.at,
@@ -369,7 +373,7 @@ pub struct ShowHostArchiveLimits {
 impl Operation for ShowHostArchiveLimits {
     const NAME: &str = "host.archive.show";
     const ROUTE: Route = Route::get("/hosts/{host}/archive");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = ArchiveLimits;
 
@@ -391,7 +395,7 @@ pub struct SetHostArchiveLimits {
 impl Operation for SetHostArchiveLimits {
     const NAME: &str = "host.archive.limits";
     const ROUTE: Route = Route::put("/hosts/{host}/archive").body("ArchiveLimits");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
@@ -419,7 +423,7 @@ pub struct ShowHostStrangerPolicy {
 impl Operation for ShowHostStrangerPolicy {
     const NAME: &str = "host.strangers.show";
     const ROUTE: Route = Route::get("/hosts/{host}/strangers");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = PolicyName;
 
@@ -443,7 +447,7 @@ pub struct SetHostStrangerPolicy {
 impl Operation for SetHostStrangerPolicy {
     const NAME: &str = "host.strangers";
     const ROUTE: Route = Route::put("/hosts/{host}/strangers").body("StrangerPolicy");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 

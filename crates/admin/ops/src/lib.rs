@@ -41,30 +41,31 @@ mod subsystems;
 use async_recursion::async_recursion as boxed;
 use protocol::xep::Xep;
 
-pub use actor::{Actor, Needs, Role};
+pub use actor::{Actor, Permission, Role};
 pub use auth::admission::{Denial, EntryPoint, Grant, on_behalf_of};
 pub use base::aliases;
 pub use base::settings::{self, Effect};
 pub use error::OpsError;
 pub use operation::{
-    Body, Call, Command, Download, JsonOperation, Method, Operation, PAGE_MAX, Page, Printout, Route, Success, Table,
-    csv_line, one_line, or_dash, parse_time, prelude, time, time_text, timestamp, truncate_page, yes_or_no,
+    Body, Call, Command, Download, JsonOperation, MAX_PAGE_SIZE, Method, Operation, OperationTable, Page, Printout,
+    Route, Success, csv_line, format_timestamp, one_line, or_dash, parse_time, prelude, time, timestamp, truncate_page,
+    yes_or_no,
 };
 pub use services::Services;
 pub use storage::{
-    COUNTED_ROWS_MAX, DatabaseServerStatus, Health, OriginKind, PoolUsage, Probed, QueueUsage, SharedListState,
+    DatabaseServerStatus, Health, MAX_COUNTED_ROWS, OriginKind, PoolUsage, ProbeResult, QueueUsage, SharedListState,
     SlowStatement, StrangerPolicy, TableUsage,
 };
 pub use subsystems::{Subsystem, Subsystems};
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&base::limits::Limit] = &[&abuse::ENTRIES, &abuse::LISTS];
+pub const LIMITS: &[&base::limits::Limit] = &[&abuse::BLOCKLIST_ENTRIES, &abuse::SHARED_LISTS];
 
 /// XEPs implemented by this crate.
 pub const XEPS: &[Xep] = &[Xep(106, "1.1.1"), Xep(227, "1.1")];
 
 /// Registers every operation in this crate that has a REST route.
-pub fn declare(table: &mut impl Table) {
+pub fn declare(table: &mut impl OperationTable) {
     abuse::declare(table);
     access::declare(table);
     accounts::declare(table);

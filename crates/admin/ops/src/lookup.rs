@@ -19,7 +19,7 @@ impl Call<'_> {
         self.actor.require_host(domain)?;
         match self.storage.hosts().find(domain).await? {
             Some(host) => Ok(host),
-            None => Err(self.no_host(domain).await),
+            None => Err(self.unknown_host_error(domain).await),
         }
     }
 
@@ -29,12 +29,12 @@ impl Call<'_> {
         let hosts = self.storage.hosts().list().await?;
         match hosts.into_iter().find(|host| host.domain == domain) {
             Some(host) => Ok(host),
-            None => Err(self.no_host(domain).await),
+            None => Err(self.unknown_host_error(domain).await),
         }
     }
 
     /// Builds the error for an unknown host, listing the hosts visible to the actor.
-    pub(crate) async fn no_host(self, domain: &str) -> OpsError {
+    pub(crate) async fn unknown_host_error(self, domain: &str) -> OpsError {
         match self.domains().await {
             Ok(domains) => OpsError::no_host(domain, domains.into_iter()),
             Err(error) => error,
@@ -93,7 +93,7 @@ impl Call<'_> {
         }
         match find_account(&self.storage, account).await? {
             Some(account) if self.is_administrator(&account).await? => {
-                Err(self.actor.denied(text!("an administrator's account")))
+                Err(self.actor.permission_denied(text!("an administrator's account")))
             }
             _ => Ok(()),
         }
@@ -141,11 +141,11 @@ pub fn normalize_domain(domain: &str) -> String {
 
 /// Validates and normalizes a domain (RFC 7622).
 pub(crate) fn parse_domain(domain: &str) -> Result<String, OpsError> {
-    let bad = || OpsError::InvalidDomain(domain.to_owned());
-    let jid: Jid = domain.trim().parse().map_err(|_| bad())?;
+    let invalid_domain = || OpsError::InvalidDomain(domain.to_owned());
+    let jid: Jid = domain.trim().parse().map_err(|_| invalid_domain())?;
     match (jid.local(), jid.is_bare()) {
         (None, true) => Ok(jid.domain().to_owned()),
-        _ => Err(bad()),
+        _ => Err(invalid_domain()),
     }
 }
 

@@ -7,7 +7,7 @@ use storage::{ItemStart, PubsubNode};
 
 use crate::{export, lookup::normalize_domain, operation::prelude::*};
 
-pub(crate) fn declare(table: &mut impl Table) {
+pub(crate) fn declare(table: &mut impl OperationTable) {
     table.add_with_command::<ListPubsubNodes>();
     table.add_with_command::<ListSubscribers>();
     table.add_with_command::<ListPubsubItems>();
@@ -67,7 +67,7 @@ pub struct PubsubNodeInfo {
 impl Operation for ListPubsubNodes {
     const NAME: &str = "published.list";
     const ROUTE: Route = Route::get("/pubsub/{owner}");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = PubsubNodePage;
 
@@ -103,7 +103,7 @@ impl Command for ListPubsubNodes {
                 node.access.clone(),
                 node.items.to_string(),
                 node.bytes.to_string(),
-                time_text(node.created_at),
+                format_timestamp(node.created_at),
             ]
         })
     }
@@ -150,7 +150,7 @@ pub struct PubsubAffiliationInfo {
 impl Operation for ListSubscribers {
     const NAME: &str = "published.people";
     const ROUTE: Route = Route::get("/pubsub/{owner}/{node}/subscribers");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = Subscribers;
 
@@ -160,15 +160,15 @@ impl Operation for ListSubscribers {
         let affiliations = cx.storage.pubsub().affiliations(&node).await?.into_iter();
         Ok(Subscribers {
             subscribers: subscribers
-                .map(|it| Subscriber {
-                    jid: it.jid,
-                    state: it.state,
+                .map(|entry| Subscriber {
+                    jid: entry.jid,
+                    state: entry.state,
                 })
                 .collect(),
             affiliations: affiliations
-                .map(|it| PubsubAffiliationInfo {
-                    jid: it.jid,
-                    affiliation: it.affiliation,
+                .map(|entry| PubsubAffiliationInfo {
+                    jid: entry.jid,
+                    affiliation: entry.affiliation,
                 })
                 .collect(),
         })
@@ -179,11 +179,14 @@ impl Command for ListSubscribers {
     const COMMAND: &str = "pubsub.subscribers";
 
     fn print(&self, found: &Subscribers) -> Printout {
-        let subscribers = found.subscribers.iter().map(|it| format!("{}: {}", it.jid, it.state));
+        let subscribers = found
+            .subscribers
+            .iter()
+            .map(|entry| format!("{}: {}", entry.jid, entry.state));
         let affiliations = found
             .affiliations
             .iter()
-            .map(|it| format!("{}: {}", it.jid, it.affiliation));
+            .map(|entry| format!("{}: {}", entry.jid, entry.affiliation));
         subscribers.chain(affiliations).collect()
     }
 }
@@ -227,7 +230,7 @@ pub struct PubsubItemInfo {
 impl Operation for ListPubsubItems {
     const NAME: &str = "published.items";
     const ROUTE: Route = Route::get("/pubsub/{owner}/{node}/items");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = PubsubItemPage;
 
@@ -260,7 +263,7 @@ impl Command for ListPubsubItems {
                 item.id.clone(),
                 item.publisher.clone(),
                 item.bytes.to_string(),
-                time_text(item.published_at),
+                format_timestamp(item.published_at),
             ]
         })
     }
@@ -281,12 +284,12 @@ pub struct DeletePubsubItem {
 impl Operation for DeletePubsubItem {
     const NAME: &str = "published.item.delete";
     const ROUTE: Route = Route::delete("/pubsub/{owner}/{node}/items/{item}");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(node_change(&self.owner).before(format!("{}: {}", self.node, self.item)))
+        Some(audit_entry(&self.owner).before(format!("{}: {}", self.node, self.item)))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -294,7 +297,7 @@ impl Operation for DeletePubsubItem {
             .attr("node", &self.node)
             .attr("notify", "true")
             .child(Element::new("item", ns::PUBSUB).attr("id", &self.item));
-        change(
+        submit_change(
             cx,
             &self.owner,
             &self.node,
@@ -332,7 +335,7 @@ pub struct PubsubExport {
 impl Operation for ExportPubsubNode {
     const NAME: &str = "published.export";
     const ROUTE: Route = Route::get("/pubsub/{owner}/{node}");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[Effect::RevealsContent];
     type Output = PubsubExport;
 
@@ -369,17 +372,17 @@ pub struct DeletePubsubNode {
 impl Operation for DeletePubsubNode {
     const NAME: &str = "published.delete";
     const ROUTE: Route = Route::delete("/pubsub/{owner}/{node}");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(node_change(&self.owner).before(self.node.clone()))
+        Some(audit_entry(&self.owner).before(self.node.clone()))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let delete = Element::new("delete", ns::PUBSUB_OWNER).attr("node", &self.node);
-        change(
+        submit_change(
             cx,
             &self.owner,
             &self.node,
@@ -397,19 +400,20 @@ impl Command for DeletePubsubNode {
     }
 }
 
-fn node_change(owner: &str) -> Entry {
-    Entry::new(owner).logged(|actor, operation, owner| tracing::info!(%actor, owner, operation, "PubSub node changed"))
+fn audit_entry(owner: &str) -> Entry {
+    Entry::new(owner)
+        .with_log(|actor, operation, owner| tracing::info!(%actor, owner, operation, "PubSub node changed"))
 }
 
 /// Submits a request that modifies a PubSub node to the running server.
-async fn change(cx: Call<'_>, owner: &str, name: &str, payload: Element) -> Result<(), OpsError> {
+async fn submit_change(cx: Call<'_>, owner: &str, name: &str, payload: Element) -> Result<(), OpsError> {
     if owner.contains('@') {
         let found = cx.account_to_change(owner).await?;
         find_node(cx, owner, name).await?;
-        return found.send(cx, payload).await;
+        return found.send_request(cx, payload).await;
     }
     let node = find_node(cx, owner, name).await?;
-    cx.sessions.change_service(&node.owner, payload).await
+    cx.sessions.request_as_host(&node.owner, payload).await
 }
 
 async fn find_node(cx: Call<'_>, owner: &str, name: &str) -> Result<PubsubNode, OpsError> {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use auth::Authenticator;
-use cluster::secrets::Sealing;
+use cluster::secrets::SecretCipher;
 use jiff::Timestamp;
 use protocol::{Element, Jid, MessageType, Stanza, ns};
 use router::Router;
@@ -18,7 +18,7 @@ use crate::{
     invitations::Invitations,
     properties::Properties,
     rooms::RoomControl,
-    server::ThisNode,
+    server::LocalNodeHandle,
     sessions::SessionControl,
     web_client::WebClient,
 };
@@ -57,9 +57,9 @@ pub struct Services {
     /// The router, or `None` if the server is not running.
     pub router: Option<Arc<Router>>,
     /// Encryption of secrets in the database.
-    pub sealing: Sealing,
+    pub sealing: SecretCipher,
     /// This node's status and health checks.
-    pub server: ThisNode,
+    pub server: LocalNodeHandle,
     /// Live sessions.
     pub sessions: Arc<dyn SessionControl>,
     /// Authentication backends.

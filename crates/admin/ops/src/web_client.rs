@@ -60,7 +60,7 @@ impl WebClient {
     ///
     /// The result is not cached, so the package can be installed while the server is running.
     #[crate::boxed]
-    pub async fn package(&self) -> Option<PathBuf> {
+    pub async fn find_package(&self) -> Option<PathBuf> {
         if !self.is_enabled() {
             return None;
         }
@@ -76,12 +76,12 @@ impl WebClient {
     ///
     /// This is `host` itself if it is served here, otherwise the first domain, or empty if there are none.
     #[must_use]
-    pub fn domain_at(&self, host: &str) -> String {
+    pub fn login_domain(&self, host: &str) -> String {
         let domains = self.parts.domains.load();
         // Browsers send internationalized domain names as Punycode (`xn--…`).
         let host = Jid::from_parts(None, host, None).ok();
-        let named = host.and_then(|host| domains.iter().find(|domain| *domain == host.domain()));
-        named.or(domains.first()).cloned().unwrap_or_default()
+        let matching = host.and_then(|host| domains.iter().find(|domain| *domain == host.domain()));
+        matching.or(domains.first()).cloned().unwrap_or_default()
     }
 
     /// Returns a host's branding, for the web client and other user-facing pages.
@@ -101,7 +101,7 @@ impl WebClient {
     /// plain HTTP.
     #[must_use]
     pub fn upload_origins(&self, domain: &str) -> Vec<String> {
-        let mut origins = vec![self.origin(domain), self.parts.public_url.encrypted(domain)];
+        let mut origins = vec![self.origin(domain), self.parts.public_url.https_for_domain(domain)];
         origins.dedup();
         origins
     }
@@ -111,7 +111,7 @@ impl WebClient {
 mod tests {
     use super::*;
 
-    fn page(directories: Vec<PathBuf>, domains: &[&str], is_enabled: bool) -> WebClient {
+    fn web_client(directories: Vec<PathBuf>, domains: &[&str], is_enabled: bool) -> WebClient {
         let domains = domains.iter().map(|domain| (*domain).to_owned()).collect::<Vec<_>>();
         WebClient::new(WebClientParts {
             directories,
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn domain_matches_hostname_or_falls_back_to_first() {
-        let both = page(Vec::new(), &["example.org", "m\u{fc}ller.example"], true);
+        let client = web_client(Vec::new(), &["example.org", "m\u{fc}ller.example"], true);
         for (host, expected) in [
             ("example.org", "example.org"),
             ("xn--mller-kva.example", "m\u{fc}ller.example"),
@@ -135,14 +135,14 @@ mod tests {
             ("chat.example.org", "example.org"),
             ("", "example.org"),
         ] {
-            assert_eq!(both.domain_at(host), expected, "{host}");
+            assert_eq!(client.login_domain(host), expected, "{host}");
         }
-        assert_eq!(page(Vec::new(), &[], true).domain_at("example.org"), "");
+        assert_eq!(web_client(Vec::new(), &[], true).login_domain("example.org"), "");
     }
 
     #[test]
     fn localhost_has_http_and_https_upload_origins() {
-        let page = WebClient::new(WebClientParts {
+        let client = WebClient::new(WebClientParts {
             directories: Vec::new(),
             domains: Arc::default(),
             settings: Arc::default(),
@@ -152,7 +152,7 @@ mod tests {
             ("localhost", &["http://localhost:7070", "https://localhost:7443"][..]),
             ("example.org", &["https://example.org:7443"][..]),
         ] {
-            assert_eq!(page.upload_origins(domain), expected);
+            assert_eq!(client.upload_origins(domain), expected);
         }
     }
 
@@ -165,9 +165,9 @@ mod tests {
         std::fs::create_dir_all(complete.join("dist")).expect("failed to create directory");
         std::fs::write(complete.join(MAIN_FILE), "").expect("failed to write file");
         let directories = vec![directory.join("missing"), empty.clone(), complete.clone()];
-        let found = page(directories.clone(), &[], true).package().await;
-        let found_when_disabled = page(directories, &[], false).package().await;
-        let found_without = page(vec![empty], &[], true).package().await;
+        let found = web_client(directories.clone(), &[], true).find_package().await;
+        let found_when_disabled = web_client(directories, &[], false).find_package().await;
+        let found_without = web_client(vec![empty], &[], true).find_package().await;
         std::fs::remove_dir_all(&directory).expect("failed to remove temporary directory");
         assert_eq!(
             (found, found_when_disabled, found_without),

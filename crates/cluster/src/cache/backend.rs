@@ -1,6 +1,6 @@
 //! Backing store for the clustered cache, which switches between local and replicated state.
 //!
-//! A standalone node keeps its entries in a private copy of the state machine (`Machine`). When it joins a Raft group,
+//! A standalone node keeps its entries in a private copy of the state machine (`StateMachine`). When it joins a Raft group,
 //! it switches to the replicated one and *publishes* its existing entries, which means proposing them to the group.
 //! When it leaves or is *cut off* (loses its membership involuntarily), it goes back to a private copy. That copy holds
 //! the entries that this node owns and the *shared* entries, which have no owner.
@@ -14,13 +14,13 @@ use tokio::time::{Instant, timeout_at};
 
 use super::Definition;
 use crate::lease::ServerId;
-use crate::state::{CacheId, Command, Entry, Expect, Machine, Member, Outcome, Put};
+use crate::state::{CacheId, Command, Entry, Expect, Member, Outcome, Put, StateMachine};
 use crate::{Group, Membership, NodeId, ProposeError};
 
 /// Placeholder owner of a standalone node's entries. This ID is never assigned to a member.
 pub(super) const STANDALONE: NodeId = NodeId(0);
 /// Maximum time a write waits for this node to finish joining. Matches the proposal timeout.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const READY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Holds the entries of all tables.
 pub(super) struct CacheBackend {
@@ -31,22 +31,22 @@ pub(super) struct CacheBackend {
 
 pub(super) enum BackendState {
     /// The entries exist only on this node.
-    Standalone(Machine),
+    Standalone(StateMachine),
     /// This node was cut off from the given group and is looking for a group to join.
-    CutOff(Machine, Group),
+    CutOff(StateMachine, Group),
     /// The entries are replicated, except for those that this node has yet to publish.
     Member(Arc<Membership>, Option<Arc<UnpublishedEntries>>),
 }
 
 /// Entries that this node had before it became a member.
 pub(super) struct UnpublishedEntries {
-    pub(super) machine: Machine,
+    pub(super) machine: StateMachine,
     /// The group that the node was cut off from, or `None` if it was standalone.
     pub(super) previous_group: Option<Group>,
 }
 
 /// Result of routing a command.
-enum Route {
+enum WriteRoute {
     /// The command was applied locally.
     Done(Outcome),
     /// The command must be proposed to the cluster.
@@ -65,7 +65,7 @@ impl CacheBackend {
 
     /// Runs `read` on the current state, falling back to the unpublished entries if it returns `None`. The closure also
     /// receives the ID under which this node owns entries in that state.
-    pub(super) fn read<T>(&self, read: impl Fn(&Machine, NodeId) -> Option<T>) -> Option<T> {
+    pub(super) fn read<T>(&self, read: impl Fn(&StateMachine, NodeId) -> Option<T>) -> Option<T> {
         // Release our lock before taking the replicated state's, because joining takes them in the opposite order.
         let (membership, unpublished) = match &*self.state.read() {
             BackendState::Standalone(machine) | BackendState::CutOff(machine, _) => return read(machine, STANDALONE),
@@ -95,22 +95,22 @@ impl CacheBackend {
     /// Builds a command and executes it, locally or through Raft. `build` receives the ID under which this node
     /// currently owns entries, which is `STANDALONE` outside a cluster.
     pub(super) async fn write(&self, build: impl Fn(NodeId) -> Command) -> Result<Outcome, ProposeError> {
-        let deadline = Instant::now() + TIMEOUT;
+        let deadline = Instant::now() + READY_TIMEOUT;
         loop {
             let mut ready = self.is_ready.subscribe();
             match self.route(&build) {
-                Route::Done(outcome) => return Ok(outcome),
-                Route::Cluster(membership) => {
+                WriteRoute::Done(outcome) => return Ok(outcome),
+                WriteRoute::Cluster(membership) => {
                     let outcome = membership.propose(build(membership.me())).await?;
                     // When a membership ends, this node copies the replicated entries into local state. That copy may
                     // predate this write, so success cannot be reported.
-                    return if membership.is_over() {
+                    return if membership.has_ended() {
                         Err(ProposeError::Undecided)
                     } else {
                         Ok(outcome)
                     };
                 }
-                Route::Later => {
+                WriteRoute::Later => {
                     let waiting = ready.wait_for(|is_ready| *is_ready);
                     if timeout_at(deadline, waiting).await.is_err() {
                         return Err(ProposeError::Undecided);
@@ -120,11 +120,11 @@ impl CacheBackend {
         }
     }
 
-    fn route(&self, build: impl Fn(NodeId) -> Command) -> Route {
+    fn route(&self, build: impl Fn(NodeId) -> Command) -> WriteRoute {
         match &mut *self.state.write() {
-            BackendState::Standalone(machine) => Route::Done(machine.apply(build(STANDALONE), &mut Vec::new())),
-            BackendState::Member(membership, None) => Route::Cluster(Arc::clone(membership)),
-            BackendState::Member(_, Some(_)) | BackendState::CutOff(..) => Route::Later,
+            BackendState::Standalone(machine) => WriteRoute::Done(machine.apply(build(STANDALONE), &mut Vec::new())),
+            BackendState::Member(membership, None) => WriteRoute::Cluster(Arc::clone(membership)),
+            BackendState::Member(_, Some(_)) | BackendState::CutOff(..) => WriteRoute::Later,
         }
     }
 
@@ -136,14 +136,14 @@ impl CacheBackend {
     }
 
     /// Switches to the replicated state. Called while that state is locked.
-    pub(super) fn join(&self, membership: &Arc<Membership>, caches: &[Definition]) {
+    pub(super) fn join(&self, membership: &Arc<Membership>, definitions: &[Definition]) {
         let mut state = self.state.write();
         let (machine, previous_group) =
-            match std::mem::replace(&mut *state, BackendState::Standalone(Machine::default())) {
+            match std::mem::replace(&mut *state, BackendState::Standalone(StateMachine::default())) {
                 BackendState::Standalone(machine) => (machine, None),
                 BackendState::CutOff(machine, previous_group) => (machine, Some(previous_group)),
                 BackendState::Member(previous, unpublished) => (
-                    retained_state(&previous, unpublished.as_deref(), caches, Locks::Discard),
+                    retained_state(&previous, unpublished.as_deref(), definitions, LockRetention::Discard),
                     Some(previous.group()),
                 ),
             };
@@ -174,28 +174,30 @@ impl CacheBackend {
     }
 
     /// Leaves the cluster. This node keeps its own entries and locks, and the shared entries.
-    pub(super) fn leave(&self, caches: &[Definition]) {
-        self.end_membership(caches, Locks::Keep, |machine, _| BackendState::Standalone(machine));
+    pub(super) fn leave(&self, definitions: &[Definition]) {
+        self.end_membership(definitions, LockRetention::Keep, |machine, _| {
+            BackendState::Standalone(machine)
+        });
     }
 
     /// Marks this node as cut off and discards its locks, which another node may soon acquire.
-    pub(super) fn cut_off(&self, caches: &[Definition]) {
-        self.end_membership(caches, Locks::Discard, BackendState::CutOff);
+    pub(super) fn cut_off(&self, definitions: &[Definition]) {
+        self.end_membership(definitions, LockRetention::Discard, BackendState::CutOff);
     }
 
     fn end_membership(
         &self,
-        caches: &[Definition],
-        locks: Locks,
-        next_state: impl FnOnce(Machine, Group) -> BackendState,
+        definitions: &[Definition],
+        locks: LockRetention,
+        next_state: impl FnOnce(StateMachine, Group) -> BackendState,
     ) {
         let mut state = self.state.write();
-        *state = match std::mem::replace(&mut *state, BackendState::Standalone(Machine::default())) {
+        *state = match std::mem::replace(&mut *state, BackendState::Standalone(StateMachine::default())) {
             BackendState::Standalone(machine) => BackendState::Standalone(machine),
             BackendState::CutOff(machine, group) => next_state(machine, group),
             BackendState::Member(membership, unpublished) => {
-                let kept = retained_state(&membership, unpublished.as_deref(), caches, locks);
-                next_state(kept, membership.group())
+                let retained = retained_state(&membership, unpublished.as_deref(), definitions, locks);
+                next_state(retained, membership.group())
             }
         };
         self.is_ready
@@ -205,20 +207,20 @@ impl CacheBackend {
 
 /// Whether this node keeps its locks when a membership ends.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Locks {
+enum LockRetention {
     Keep,
     Discard,
 }
 
 /// Returns an empty state whose only member is `STANDALONE`.
-fn empty_standalone() -> Machine {
-    let mut machine = Machine::default();
-    let me = Command::Up(Member {
+fn empty_standalone() -> StateMachine {
+    let mut machine = StateMachine::default();
+    let add_self = Command::Up(Member {
         node: STANDALONE,
         server: ServerId(0),
         joined_at_micros: 0,
     });
-    machine.apply(me, &mut Vec::new());
+    machine.apply(add_self, &mut Vec::new());
     machine
 }
 
@@ -226,28 +228,34 @@ fn empty_standalone() -> Machine {
 fn retained_state(
     membership: &Membership,
     unpublished: Option<&UnpublishedEntries>,
-    caches: &[Definition],
-    locks: Locks,
-) -> Machine {
-    let mut kept = empty_standalone();
+    definitions: &[Definition],
+    locks: LockRetention,
+) -> StateMachine {
+    let mut retained = empty_standalone();
     if let Some(unpublished) = unpublished {
-        copy(&unpublished.machine, STANDALONE, caches, locks, &mut kept);
+        copy_retained_entries(&unpublished.machine, STANDALONE, definitions, locks, &mut retained);
     }
     // Work on a clone to avoid blocking the Raft state machine.
-    let machine = membership.with_state(Machine::clone);
-    copy(&machine, membership.me(), caches, locks, &mut kept);
-    kept
+    let machine = membership.with_state(StateMachine::clone);
+    copy_retained_entries(&machine, membership.me(), definitions, locks, &mut retained);
+    retained
 }
 
 /// Copies each table's size limits, shared entries and entries owned by `me`, which become owned by `STANDALONE`.
-fn copy(from: &Machine, me: NodeId, caches: &[Definition], locks: Locks, to: &mut Machine) {
-    for definition in caches {
+fn copy_retained_entries(
+    from: &StateMachine,
+    me: NodeId,
+    definitions: &[Definition],
+    locks: LockRetention,
+    to: &mut StateMachine,
+) {
+    for definition in definitions {
         to.apply(Command::Bound(definition.table.id, definition.bound), &mut Vec::new());
         for put in owned_puts(from, me, definition.table.id, STANDALONE).chain(shared_puts(from, definition.table.id)) {
             to.apply(Command::Put(put), &mut Vec::new());
         }
-        if locks == Locks::Keep {
-            for put in owned_puts(from, me, Definition::locks(definition.table.id), STANDALONE) {
+        if locks == LockRetention::Keep {
+            for put in owned_puts(from, me, Definition::lock_table_id(definition.table.id), STANDALONE) {
                 to.apply(Command::Put(put), &mut Vec::new());
             }
         }
@@ -256,7 +264,7 @@ fn copy(from: &Machine, me: NodeId, caches: &[Definition], locks: Locks, to: &mu
 
 /// Returns writes that recreate the entries owned by `me`, with `new_owner` as their owner.
 pub(super) fn owned_puts(
-    machine: &Machine,
+    machine: &StateMachine,
     me: NodeId,
     cache: CacheId,
     new_owner: NodeId,
@@ -274,8 +282,8 @@ pub(super) fn owned_puts(
 }
 
 /// Returns writes that recreate the shared entries, oldest first.
-pub(super) fn shared_puts(machine: &Machine, cache: CacheId) -> impl Iterator<Item = Put> {
-    machine.shared(cache).map(move |entry| Put {
+pub(super) fn shared_puts(machine: &StateMachine, cache: CacheId) -> impl Iterator<Item = Put> {
+    machine.shared_entries(cache).map(move |entry| Put {
         cache,
         key: entry.to_key(),
         entry: entry.to_entry(),

@@ -6,13 +6,13 @@ use jiff::Timestamp;
 
 use super::definition::CacheDescription;
 use super::registry::ClusteredCache;
-use super::value::is_alive;
+use super::value::is_unexpired;
 use crate::state::{CacheId, Command, Remove};
 use crate::{NodeId, ProposeError};
 
 /// Filter and pagination for a cache search.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Search {
+pub struct CacheQuery {
     /// Case-sensitive substring to find in the key or value. An empty string matches every entry.
     pub text: String,
     /// Pagination cursor: only entries whose formatted key sorts after this one are returned.
@@ -23,7 +23,7 @@ pub struct Search {
 
 /// One page of search results.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct FoundEntries {
+pub struct CacheSearchResults {
     /// Number of matches across all pages.
     pub total: usize,
     /// The matches on this page, sorted by key.
@@ -49,7 +49,7 @@ pub struct EntryText {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ClearError {
     /// No cache has this name.
-    Unknown,
+    NotFound,
     /// The cache cannot be cleared safely, for the given reason.
     Protected(StaticText),
     /// A removal was not confirmed. The cache may be partly cleared.
@@ -59,7 +59,7 @@ pub enum ClearError {
 impl Translatable for ClearError {
     fn text(&self) -> Text {
         match self {
-            Self::Unknown => text!("cache not found"),
+            Self::NotFound => text!("cache not found"),
             Self::Protected(reason) => reason.text(),
             Self::Incomplete(error) => error.text(),
         }
@@ -75,13 +75,13 @@ impl ClusteredCache {
     /// Searches the named cache, or returns `None` if it does not exist. This scans every entry, so it is meant for
     /// administration only.
     #[must_use]
-    pub fn search(&self, name: &str, search: &Search) -> Option<FoundEntries> {
+    pub fn search(&self, name: &str, search: &CacheQuery) -> Option<CacheSearchResults> {
         let (id, description) = self.description(name)?;
         // Cloning is cheap, and keeps the scan from blocking the Raft state machine.
         let machine = self.inner.backend.read(|machine, _| Some(machine.clone()))?;
         let mut entries: Vec<EntryText> = machine
             .entries(id)
-            .filter(|entry| is_alive(entry.expires_at_micros))
+            .filter(|entry| is_unexpired(entry.expires_at_micros))
             .map(|entry| {
                 let (key, value) = (description.describe)(entry.key, entry.value);
                 EntryText {
@@ -98,7 +98,7 @@ impl ClusteredCache {
         entries.retain(|entry| entry.key > search.after);
         entries.sort_unstable_by(|a, b| a.key.cmp(&b.key));
         entries.truncate(search.limit);
-        Some(FoundEntries { total, entries })
+        Some(CacheSearchResults { total, entries })
     }
 
     /// Clears the named cache on all nodes and returns the number of entries it held.
@@ -107,7 +107,7 @@ impl ClusteredCache {
     /// Fails if the cache does not exist or is protected, or if a removal is not confirmed.
     #[crate::boxed]
     pub async fn clear(&self, name: &str) -> Result<usize, ClearError> {
-        let (id, description) = self.description(name).ok_or(ClearError::Unknown)?;
+        let (id, description) = self.description(name).ok_or(ClearError::NotFound)?;
         if let Some(reason) = description.protected_reason {
             return Err(ClearError::Protected(reason));
         }

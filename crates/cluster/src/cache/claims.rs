@@ -92,7 +92,7 @@ impl<K: Serialize> Claims<K> {
         };
         let claims = Arc::new(Inner {
             caches: caches.clone(),
-            cache: Definition::locks(table.id),
+            lock_table: Definition::lock_table_id(table.id),
             reserved: Mutex::default(),
             lookups: Counters::default(),
         });
@@ -100,7 +100,7 @@ impl<K: Serialize> Claims<K> {
         caches.register(table, definition.description, Some(definition), move || {
             weak.upgrade().map_or((0, 0), |claims| claims.lookups.read())
         });
-        tokio::spawn(clean_up(Arc::downgrade(&claims)));
+        tokio::spawn(release_orphans_periodically(Arc::downgrade(&claims)));
         Self {
             claims,
             retained: Mutex::default(),
@@ -124,14 +124,14 @@ impl<K: Serialize> Claims<K> {
     /// # Errors
     /// See [`Self::claim`].
     pub async fn owner_or_claim(&self, key: &K) -> Result<Option<NodeId>, ProposeError> {
-        let name = encode(key);
+        let encoded_key = encode(key);
         self.retained.lock().retain(|_, claim| claim.is_valid());
-        if let Some((Some(other), _)) = self.claims.owner(&name) {
+        if let Some((Some(other), _)) = self.claims.owner(&encoded_key) {
             return Ok(Some(other));
         }
-        match claim(Arc::clone(&self.claims), name.clone()).await? {
+        match claim(Arc::clone(&self.claims), encoded_key.clone()).await? {
             ClaimOutcome::OwnedBy(other) => return Ok(Some(other)),
-            ClaimOutcome::Acquired(claim) => drop(self.retained.lock().insert(name, claim)),
+            ClaimOutcome::Acquired(claim) => drop(self.retained.lock().insert(encoded_key, claim)),
             ClaimOutcome::AlreadyHeld => {}
         }
         Ok(None)
@@ -202,7 +202,7 @@ impl Claim {
 struct Inner {
     caches: ClusteredCache,
     /// The table that stores the locks.
-    cache: CacheId,
+    lock_table: CacheId,
     /// Keys for which this node holds or is acquiring a [`Claim`].
     reserved: Mutex<HashSet<Bytes>>,
     lookups: Counters,
@@ -229,7 +229,7 @@ impl Inner {
         };
         let period = self.caches.inner.period.number();
         loop {
-            if let Some(lock) = Lock::try_acquire(&self.caches, self.cache, key.clone(), LEASE).await? {
+            if let Some(lock) = Lock::try_acquire(&self.caches, self.lock_table, key.clone(), LEASE).await? {
                 let claim = Claim {
                     lock,
                     period,
@@ -244,7 +244,7 @@ impl Inner {
             match self.owner(&key) {
                 Some((Some(other), _)) => return Ok(ClaimOutcome::OwnedBy(other)),
                 // This node owns the key through an orphaned claim.
-                Some((None, token)) => release(&self.caches, self.cache, &key, token).await?,
+                Some((None, token)) => release(&self.caches, self.lock_table, &key, token).await?,
                 // Released in the meantime.
                 None => {}
             }
@@ -254,7 +254,7 @@ impl Inner {
     /// Returns a key's owner (`None` for this node) and fencing token, if the key is claimed.
     fn owner(&self, key: &[u8]) -> Option<(Option<NodeId>, u64)> {
         self.caches.inner.backend.read(|machine, me| {
-            let entry = machine.get(self.cache, key)?;
+            let entry = machine.get(self.lock_table, key)?;
             Some((entry.owner.filter(|owner| *owner != me), entry.stamp))
         })
     }
@@ -280,20 +280,20 @@ impl Inner {
         // Read the reservations after cloning the state. A key is reserved before it is claimed, so this order ensures
         // that a claim in progress is never mistaken for an orphan.
         let reserved = self.reserved.lock();
-        let own = machine.entries(self.cache).filter(|entry| entry.owner == Some(me));
+        let own = machine.entries(self.lock_table).filter(|entry| entry.owner == Some(me));
         let own = own.filter(|entry| !reserved.contains(entry.key));
         own.map(|entry| (entry.to_key(), entry.stamp)).collect()
     }
 }
 
 /// Periodically releases orphaned claims, until the table and all its claims are dropped.
-async fn clean_up(table: Weak<Inner>) {
+async fn release_orphans_periodically(table: Weak<Inner>) {
     loop {
         sleep(CLEANUP_INTERVAL).await;
         let Some(claims) = table.upgrade() else { return };
         for (key, token) in claims.orphans() {
             // Failures are retried on the next scan.
-            if release(&claims.caches, claims.cache, &key, token).await.is_err() {
+            if release(&claims.caches, claims.lock_table, &key, token).await.is_err() {
                 break;
             }
         }

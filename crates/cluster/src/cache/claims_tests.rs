@@ -6,7 +6,7 @@ use super::claims::CLEANUP_INTERVAL;
 use super::lock::Lock;
 use super::tables::ROOMS;
 use super::value::encode;
-use super::{Claim, ClaimOutcome, Claims, ClearError, ClusteredCache, Definition, Search};
+use super::{CacheQuery, Claim, ClaimOutcome, Claims, ClearError, ClusteredCache, Definition};
 use crate::NodeId;
 
 fn rooms(caches: &ClusteredCache) -> Claims<String> {
@@ -55,7 +55,7 @@ async fn orphaned_claim_is_released() {
     let garden = "garden".to_owned();
     let late = Lock::try_acquire(
         &caches,
-        Definition::locks(ROOMS.id),
+        Definition::lock_table_id(ROOMS.id),
         encode(&garden),
         CLEANUP_INTERVAL * 10,
     );
@@ -74,9 +74,9 @@ async fn claims_can_be_listed_but_not_cleared() {
     let found = caches
         .search(
             "rooms",
-            &Search {
+            &CacheQuery {
                 limit: 9,
-                ..Search::default()
+                ..CacheQuery::default()
             },
         )
         .unwrap();

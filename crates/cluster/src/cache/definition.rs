@@ -46,7 +46,7 @@ pub enum Ttl {
 
 /// A table's definition and current statistics.
 #[derive(Debug, Clone, Copy)]
-pub struct Info {
+pub struct TableInfo {
     /// Table name, as shown to administrators.
     pub name: &'static str,
     /// Ownership model of the entries.
@@ -78,7 +78,7 @@ impl CacheDescription {
 
     /// Decodes an entry and formats it with `to_text`. Falls back to showing the size if decoding fails, for example
     /// because another version wrote the entry.
-    pub fn decoded<K: DeserializeOwned, V: DeserializeOwned>(
+    pub fn describe_decoded<K: DeserializeOwned, V: DeserializeOwned>(
         key: &[u8],
         value: &[u8],
         to_text: impl FnOnce(K, V) -> (String, String),
@@ -99,11 +99,11 @@ pub(super) struct Counters {
 
 impl Definition {
     /// Bit that marks a table ID as that of a lock table.
-    pub(super) const LOCKS: u8 = 0x80;
+    pub(super) const LOCK_TABLE_BIT: u8 = 0x80;
 
     /// Returns the ID of the companion table that stores the locks for `id`.
-    pub(super) fn locks(id: CacheId) -> CacheId {
-        CacheId(id.0 | Self::LOCKS)
+    pub(super) fn lock_table_id(id: CacheId) -> CacheId {
+        CacheId(id.0 | Self::LOCK_TABLE_BIT)
     }
 }
 
@@ -112,7 +112,7 @@ impl Ttl {
     pub(super) fn expires_at_micros(self) -> Option<i64> {
         match self {
             Self::Forever => None,
-            Self::For(time) => Some(clock::unix_micros().saturating_add(micros(time))),
+            Self::For(time) => Some(clock::unix_micros().saturating_add(duration_micros(time))),
             Self::Until(moment) => Some(moment.as_microsecond()),
         }
     }
@@ -130,6 +130,6 @@ impl Counters {
     }
 }
 
-pub(super) fn micros(time: Duration) -> i64 {
+pub(super) fn duration_micros(time: Duration) -> i64 {
     i64::try_from(time.as_micros()).unwrap_or(i64::MAX)
 }

@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 
 use super::updates::PendingUpdates;
-use crate::state::{CacheId, Change, Command, Entry, Expect, Machine, Outcome, Put, Remove};
+use crate::state::{CacheId, Change, Command, Entry, Expect, Outcome, Put, Remove, StateMachine};
 use crate::{Membership, NodeId};
 
 /// Delay before retrying a removal.
@@ -95,20 +95,20 @@ impl<V: DeserializeOwned> Directory<V> {
     }
 
     /// Returns the entries of all nodes, in arbitrary order.
-    pub fn entries(&self, machine: &Machine) -> impl Iterator<Item = DirectoryEntry<V>> {
+    pub fn entries(&self, machine: &StateMachine) -> impl Iterator<Item = DirectoryEntry<V>> {
         let entries = machine.entries(self.id);
         entries.filter_map(|entry| decode(entry.to_key(), entry.owner, entry.stamp, entry.value))
     }
 
     /// Returns the number of entries owned by `node`.
     #[must_use]
-    pub fn count(&self, machine: &Machine, node: NodeId) -> u64 {
-        machine.owned_by(self.id, node)
+    pub fn count(&self, machine: &StateMachine, node: NodeId) -> u64 {
+        machine.count_owned_by(self.id, node)
     }
 
     /// Decodes a change to the replicated state. Returns `None` if it does not affect this directory.
     #[must_use]
-    pub fn change(&self, change: &Change) -> Option<DirectoryChange<V>> {
+    pub fn decode_change(&self, change: &Change) -> Option<DirectoryChange<V>> {
         match change {
             Change::Put(id, key, entry) if *id == self.id => {
                 decode(key.clone(), entry.owner, entry.stamp, &entry.value).map(DirectoryChange::Put)
@@ -142,7 +142,10 @@ impl<V: Serialize + DeserializeOwned> DirectoryWriter<V> {
     /// Changes the value of an entry in the background. Bursts are coalesced, and the latest value wins.
     pub fn update(&self, entry: &DirectoryEntry<V>, runtime: &Handle) {
         let generation = entry.generation;
-        let Some(first) = self.updates.begin(generation, || self.put(entry, Expect::Earlier)) else {
+        let Some(first) = self
+            .updates
+            .begin(generation, || self.put_command(entry, Expect::Earlier))
+        else {
             return;
         };
 
@@ -167,7 +170,7 @@ impl<V: Serialize + DeserializeOwned> DirectoryWriter<V> {
             owner: Some(self.membership.me()),
             stamp: generation,
         });
-        while !self.membership.is_over() {
+        while !self.membership.has_ended() {
             if self.membership.propose(remove.clone()).await.is_ok() {
                 return;
             }
@@ -180,7 +183,7 @@ impl<V: Serialize + DeserializeOwned> DirectoryWriter<V> {
             return Err(InsertError::Undecided);
         }
 
-        let put = self.put(&entry, expect);
+        let put = self.put_command(&entry, expect);
         match self.membership.propose(put).await {
             Ok(Outcome::Done) => Ok(()),
             Ok(Outcome::Taken(other)) => {
@@ -193,7 +196,7 @@ impl<V: Serialize + DeserializeOwned> DirectoryWriter<V> {
         }
     }
 
-    fn put(&self, entry: &DirectoryEntry<V>, expect: Expect) -> Command {
+    fn put_command(&self, entry: &DirectoryEntry<V>, expect: Expect) -> Command {
         Command::Put(Put {
             cache: self.directory.id,
             key: entry.key.clone(),

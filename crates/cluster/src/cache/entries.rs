@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use super::definition::{Counters, Definition, Ttl};
 use super::registry::{ClusteredCache, random_id};
 use super::tables::TableKind;
-use super::value::{CachedValue, WriteResult, encode, is_alive};
+use super::value::{CachedValue, WriteResult, encode, is_unexpired};
 use crate::state::{Command, Entry, Expect, Outcome, Put, Remove};
 use crate::{NodeId, ProposeError};
 
@@ -50,7 +50,7 @@ where
     pub fn get(&self, key: &K) -> Option<V> {
         let found = self
             .find(&encode(key))
-            .filter(|(entry, _)| is_alive(entry.expires_at_micros));
+            .filter(|(entry, _)| is_unexpired(entry.expires_at_micros));
         let cached = found.and_then(|(entry, me)| self.decode(&entry, me));
         self.counters.record(cached.is_some());
         cached.map(|cached| cached.value)
@@ -59,15 +59,15 @@ where
     /// Returns all unexpired entries, in arbitrary order.
     #[must_use]
     pub fn entries(&self) -> Vec<(K, CachedValue<V>)> {
-        let seen = self.caches.inner.backend.read(|machine, me| {
+        let live_entries = self.caches.inner.backend.read(|machine, me| {
             let entries = machine.entries(self.definition.table.id);
             let entries = entries.map(|entry| (entry.key, entry.to_entry()));
-            let entries = entries.filter(|(_, entry)| is_alive(entry.expires_at_micros));
+            let entries = entries.filter(|(_, entry)| is_unexpired(entry.expires_at_micros));
             let entries =
                 entries.filter_map(|(key, entry)| Some((postcard::from_bytes(key).ok()?, self.decode(&entry, me)?)));
             Some(entries.collect())
         });
-        seen.unwrap_or_default()
+        live_entries.unwrap_or_default()
     }
 
     /// Inserts or overwrites a value. An entry owned by another node is left unchanged.
@@ -77,22 +77,24 @@ where
     pub async fn put(&self, key: &K, value: &V, ttl: Ttl) -> Result<WriteResult<V>, ProposeError> {
         let key = encode(key);
         let value = encode(value);
-        let until = ttl.expires_at_micros();
+        let expires_at = ttl.expires_at_micros();
         if self.definition.table.kind == TableKind::Shared {
-            return self.write(&key, &value, until, random_id(), Expect::Anything).await;
+            return self
+                .write(&key, &value, expires_at, random_id(), Expect::Anything)
+                .await;
         }
-        let own = self.caches.inner.own_stamp;
-        let mut written = self.write(&key, &value, until, own, Expect::Free).await?;
+        let stamp = self.caches.inner.own_stamp;
+        let mut result = self.write(&key, &value, expires_at, stamp, Expect::Free).await?;
         for _ in 0..MAX_TRIES {
             // Overwrite an entry that is ours under a different stamp, or that has expired but not yet been removed.
-            let expect = match &written {
+            let expect = match &result {
                 WriteResult::Taken(cached) if cached.is_mine || cached.is_expired() => Expect::Stamp(cached.stamp),
                 WriteResult::Stale => Expect::Free,
                 _ => break,
             };
-            written = self.write(&key, &value, until, own, expect).await?;
+            result = self.write(&key, &value, expires_at, stamp, expect).await?;
         }
-        Ok(written)
+        Ok(result)
     }
 
     /// Atomically replaces an entry with the result of `change`, retrying on conflict. Returning `None` removes the
@@ -112,12 +114,14 @@ where
         let encoded_key = encode(key);
         for _ in 0..MAX_TRIES {
             let found = self.find(&encoded_key);
-            let cached = found.as_ref().filter(|(entry, _)| is_alive(entry.expires_at_micros));
+            let cached = found
+                .as_ref()
+                .filter(|(entry, _)| is_unexpired(entry.expires_at_micros));
             let cached = cached.and_then(|(entry, me)| self.decode(entry, *me));
             let expect = found
                 .as_ref()
                 .map_or(Expect::Free, |(entry, _)| Expect::Stamp(entry.stamp));
-            let written = match (change(cached.as_ref()), &found) {
+            let result = match (change(cached.as_ref()), &found) {
                 (Some((value, ttl)), _) => {
                     self.write(
                         &encoded_key,
@@ -131,8 +135,8 @@ where
                 (None, Some((entry, _))) => self.remove_entry(&encoded_key, entry.owner, entry.stamp).await?,
                 (None, None) => WriteResult::Done,
             };
-            if !matches!(written, WriteResult::Taken(_) | WriteResult::Stale) {
-                return Ok(written);
+            if !matches!(result, WriteResult::Taken(_) | WriteResult::Stale) {
+                return Ok(result);
             }
         }
         Err(ProposeError::Busy)
@@ -178,7 +182,7 @@ where
         &self,
         key: &Bytes,
         value: &Bytes,
-        until: Option<i64>,
+        expires_at: Option<i64>,
         stamp: u64,
         expect: Expect,
     ) -> Result<WriteResult<V>, ProposeError> {
@@ -193,7 +197,7 @@ where
                     owner: (self.definition.table.kind == TableKind::Directory).then_some(me),
                     stamp,
                     seq,
-                    expires_at_micros: until,
+                    expires_at_micros: expires_at,
                     value: value.clone(),
                 },
                 expect,

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-use super::definition::micros;
+use super::definition::duration_micros;
 use super::registry::{ClusteredCache, random_id};
 use crate::state::{CacheId, Command, LockRequest, Outcome, Remove};
 use crate::{NodeId, ProposeError, clock};
@@ -20,35 +20,35 @@ use crate::{NodeId, ProposeError, clock};
 #[must_use = "a lock is released when it is dropped"]
 pub(super) struct Lock {
     caches: ClusteredCache,
-    cache: CacheId,
+    lock_table: CacheId,
     key: Bytes,
     /// Random request ID that makes acquisition idempotent.
     request: u64,
     /// Fencing token, or 0 if the lock has not been acquired or has been released.
     token: u64,
     /// Expiry of the lease, by this node's clock.
-    until: Instant,
+    expires_at: Instant,
     runtime: Handle,
 }
 
 impl Lock {
-    /// Tries to acquire `key` in the lock table `cache`. Returns `None` if it is already locked.
+    /// Tries to acquire `key` in the lock table `lock_table`. Returns `None` if it is already locked.
     pub(super) async fn try_acquire(
         caches: &ClusteredCache,
-        cache: CacheId,
+        lock_table: CacheId,
         key: Bytes,
         lease: Duration,
     ) -> Result<Option<Self>, ProposeError> {
         let mut lock = Self {
             caches: caches.clone(),
-            cache,
+            lock_table,
             key,
             request: random_id(),
             token: 0,
-            until: Instant::now(),
+            expires_at: Instant::now(),
             runtime: Handle::current(),
         };
-        let is_acquired = lock.claim(lease).await?;
+        let is_acquired = lock.request_lock(lease).await?;
         Ok(is_acquired.then_some(lock))
     }
 
@@ -63,10 +63,10 @@ impl Lock {
     pub(super) fn is_held(&self) -> bool {
         let backend = &self.caches.inner.backend;
         let has_token = || {
-            let entry = backend.read(|machine, _| machine.get(self.cache, &self.key).map(|entry| entry.stamp));
+            let entry = backend.read(|machine, _| machine.get(self.lock_table, &self.key).map(|entry| entry.stamp));
             entry == Some(self.token)
         };
-        Instant::now() < self.until && backend.is_active() && has_token()
+        Instant::now() < self.expires_at && backend.is_active() && has_token()
     }
 
     /// Releases the lock and waits for the release to be committed.
@@ -75,28 +75,28 @@ impl Lock {
     /// Fails if the release is not confirmed in time. The lock is then freed when its lease expires.
     pub(super) async fn release(mut self) -> Result<(), ProposeError> {
         let token = std::mem::take(&mut self.token);
-        release(&self.caches, self.cache, &self.key, token).await
+        release(&self.caches, self.lock_table, &self.key, token).await
     }
 
-    async fn claim(&mut self, lease: Duration) -> Result<bool, ProposeError> {
+    async fn request_lock(&mut self, lease: Duration) -> Result<bool, ProposeError> {
         // Start the clock before sending the request, so that this node considers the lease expired before the cluster
         // does.
         let until = Instant::now() + lease;
         let now = clock::unix_micros();
         let claim = |me: NodeId| {
             Command::Lock(LockRequest {
-                cache: self.cache,
+                cache: self.lock_table,
                 key: self.key.clone(),
                 owner: me,
                 request: self.request,
                 min_token: now.unsigned_abs(),
-                until_micros: now.saturating_add(micros(lease)),
+                until_micros: now.saturating_add(duration_micros(lease)),
             })
         };
         match self.caches.inner.backend.write(claim).await? {
             Outcome::Locked(token) => {
                 self.token = token;
-                self.until = until;
+                self.expires_at = until;
                 Ok(true)
             }
             Outcome::Taken(_) => Ok(false),
@@ -112,7 +112,7 @@ impl Drop for Lock {
             return;
         }
         let caches = self.caches.clone();
-        let cache = self.cache;
+        let cache = self.lock_table;
         let key = std::mem::take(&mut self.key);
         self.runtime.spawn(async move {
             // If this fails, the lock is freed when its lease expires.

@@ -29,9 +29,9 @@ mod claims_tests;
 #[cfg(test)]
 mod tests;
 
-pub use browse::{ClearError, EntryText, FoundEntries, Search};
+pub use browse::{CacheQuery, CacheSearchResults, ClearError, EntryText};
 pub use claims::{Claim, ClaimOutcome, Claims};
-pub use definition::{CacheDescription, Definition, Info, Ttl};
+pub use definition::{CacheDescription, Definition, TableInfo, Ttl};
 pub use directory::{Directory, DirectoryChange, DirectoryEntry, DirectoryWriter, InsertError};
 pub use entries::Entries;
 pub use registry::ClusteredCache;

@@ -13,13 +13,13 @@ use crate::Fence;
 
 /// Tracks the current validity period. Claims from this period are valid except while the node is fenced.
 #[derive(Default)]
-pub(super) struct Period {
+pub(super) struct ValidityPeriod {
     /// The process's fence. Unset until the cluster is started.
     fence: ArcSwapOption<Fence>,
     number: watch::Sender<u64>,
 }
 
-impl Period {
+impl ValidityPeriod {
     pub(super) fn number(&self) -> u64 {
         *self.number.borrow()
     }
@@ -63,7 +63,7 @@ impl Period {
     }
 
     /// Starts a new period, invalidating all of this node's claims.
-    pub(super) fn end(&self) {
+    pub(super) fn start_next(&self) {
         self.number.send_modify(|number| *number += 1);
     }
 }

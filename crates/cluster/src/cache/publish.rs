@@ -17,13 +17,13 @@ const MAX_IN_FLIGHT: usize = 512;
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Publishes all entries, unless the membership ends first.
-pub(super) async fn publish(backend: &CacheBackend, membership: &Arc<Membership>, caches: &[Definition]) {
+pub(super) async fn publish(backend: &CacheBackend, membership: &Arc<Membership>, definitions: &[Definition]) {
     let Some(unpublished) = backend.unpublished(membership) else {
         return;
     };
     let conflicts = AtomicU64::new(0);
     let counter = &conflicts;
-    stream::iter(commands(&unpublished, membership, caches))
+    stream::iter(build_commands(&unpublished, membership, definitions))
         .for_each_concurrent(MAX_IN_FLIGHT, |command| async move {
             let is_own = matches!(&command, Command::Put(put) if put.entry.owner.is_some());
             let outcome = propose_with_retry(membership, command).await;
@@ -32,7 +32,7 @@ pub(super) async fn publish(backend: &CacheBackend, membership: &Arc<Membership>
             }
         })
         .await;
-    if membership.is_over() {
+    if membership.has_ended() {
         return;
     }
     backend.mark_published(membership);
@@ -52,7 +52,7 @@ async fn propose_with_retry(membership: &Membership, command: Command) -> Option
     loop {
         match membership.propose(command.clone()).await {
             Ok(outcome) => return Some(outcome),
-            Err(_) if membership.is_over() => return None,
+            Err(_) if membership.has_ended() => return None,
             Err(_) => tokio::time::sleep(RETRY_DELAY).await,
         }
     }
@@ -60,14 +60,18 @@ async fn propose_with_retry(membership: &Membership, command: Command) -> Option
 
 /// Builds the commands that set each table's size limits and insert this node's entries, without overwriting existing
 /// keys.
-fn commands(unpublished: &UnpublishedEntries, membership: &Membership, caches: &[Definition]) -> Vec<Command> {
+fn build_commands(
+    unpublished: &UnpublishedEntries,
+    membership: &Membership,
+    definitions: &[Definition],
+) -> Vec<Command> {
     let me = membership.me();
     let mut commands = Vec::new();
-    for definition in caches {
+    for definition in definitions {
         if membership.with_state(|machine| machine.bound(definition.table.id)) != definition.bound {
             commands.push(Command::Bound(definition.table.id, definition.bound));
         }
-        let puts = puts(unpublished, membership, me, definition);
+        let puts = table_puts(unpublished, membership, me, definition);
         commands.extend(puts.into_iter().map(|put| {
             Command::Put(Put {
                 expect: Expect::Free,
@@ -78,12 +82,17 @@ fn commands(unpublished: &UnpublishedEntries, membership: &Membership, caches: &
     commands
 }
 
-fn puts(unpublished: &UnpublishedEntries, membership: &Membership, me: NodeId, definition: &Definition) -> Vec<Put> {
+fn table_puts(
+    unpublished: &UnpublishedEntries,
+    membership: &Membership,
+    me: NodeId,
+    definition: &Definition,
+) -> Vec<Put> {
     let mut puts: Vec<Put> = owned_puts(&unpublished.machine, STANDALONE, definition.table.id, me).collect();
     puts.extend(owned_puts(
         &unpublished.machine,
         STANDALONE,
-        Definition::locks(definition.table.id),
+        Definition::lock_table_id(definition.table.id),
         me,
     ));
     // Skip the shared (ownerless) entries when rejoining the same Raft group. It has kept running in the meantime, and

@@ -9,8 +9,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::backend::CacheBackend;
-use super::definition::{CacheDescription, Counters, Definition, Info};
-use super::period::Period;
+use super::definition::{CacheDescription, Counters, Definition, TableInfo};
+use super::period::ValidityPeriod;
 use super::tables::{Table, TableKind};
 use super::{Claims, Directory, Entries, publish};
 use crate::state::{CacheId, Command};
@@ -28,7 +28,7 @@ pub(super) struct Inner {
     /// Version tag that `Entries::put` gives to the entries this process owns.
     pub(super) own_stamp: u64,
     /// Current validity period for claims.
-    pub(super) period: Period,
+    pub(super) period: ValidityPeriod,
 }
 
 #[derive(Clone)]
@@ -56,7 +56,7 @@ impl ClusteredCache {
             backend: CacheBackend::new(),
             registered: Mutex::default(),
             own_stamp: random_id(),
-            period: Period::default(),
+            period: ValidityPeriod::default(),
         };
         Self { inner: Arc::new(inner) }
     }
@@ -115,7 +115,7 @@ impl ClusteredCache {
     pub fn claims<K: Serialize + DeserializeOwned + Display>(&self, table: Table) -> Claims<K> {
         assert_eq!(table.kind, TableKind::Claims, "{}", table.name);
         Claims::new(self, table, |key, value| {
-            CacheDescription::decoded(key, value, |key: K, ()| (key.to_string(), String::new()))
+            CacheDescription::describe_decoded(key, value, |key: K, ()| (key.to_string(), String::new()))
         })
     }
 
@@ -128,7 +128,7 @@ impl ClusteredCache {
     ) {
         let Table { id, name, kind } = table;
         let id = match kind {
-            TableKind::Claims => Definition::locks(id),
+            TableKind::Claims => Definition::lock_table_id(id),
             TableKind::Directory | TableKind::Shared => id,
         };
         let mut registered = self.inner.registered.lock();
@@ -144,32 +144,32 @@ impl ClusteredCache {
             lookups: Arc::new(lookups),
         };
         // Compare IDs while ignoring the lock bit, because a claims table occupies both variants of its ID.
-        let is_same = |other: &CacheId| other.0 | Definition::LOCKS == id.0 | Definition::LOCKS;
+        let is_same = |other: &CacheId| other.0 | Definition::LOCK_TABLE_BIT == id.0 | Definition::LOCK_TABLE_BIT;
         assert!(!registered.keys().any(is_same), "duplicate ID for table {name}");
         registered.insert(id, new);
     }
 
     /// Returns the statistics of all tables, sorted by name.
     #[must_use]
-    pub fn info(&self) -> Vec<Info> {
+    pub fn info(&self) -> Vec<TableInfo> {
         // Release our lock before taking the replicated state's.
         let registered = self.inner.registered.lock().clone();
-        let mut infos: Vec<Info> = registered
+        let mut infos: Vec<TableInfo> = registered
             .iter()
-            .map(|(id, registered)| self.info_of(*id, registered))
+            .map(|(id, registered)| self.table_info(*id, registered))
             .collect();
         infos.sort_unstable_by_key(|info| info.name);
         infos
     }
 
-    fn info_of(&self, id: CacheId, registered: &RegisteredCache) -> Info {
-        let seen = self.inner.backend.read(|machine, _| {
+    fn table_info(&self, id: CacheId, registered: &RegisteredCache) -> TableInfo {
+        let stats = self.inner.backend.read(|machine, _| {
             let bound = machine.bound(id);
-            Some((machine.size(id), bound, machine.evicted(id)))
+            Some((machine.size(id), bound, machine.eviction_count(id)))
         });
-        let (size, bound, evictions) = seen.unwrap_or_default();
+        let (size, bound, evictions) = stats.unwrap_or_default();
         let (hits, misses) = (registered.lookups)();
-        Info {
+        TableInfo {
             name: registered.name,
             kind: registered.kind,
             size,
@@ -203,7 +203,7 @@ impl ClusteredCache {
     pub(crate) fn join(&self, membership: &Arc<Membership>) {
         if !self.inner.period.is_active() {
             // Other nodes may have owned our keys while we were fenced.
-            self.inner.period.end();
+            self.inner.period.start_next();
         }
         self.inner.backend.join(membership, &self.definitions());
     }
@@ -218,13 +218,13 @@ impl ClusteredCache {
     /// Switches to local entries after this node has left the cluster.
     pub(crate) fn leave(&self) {
         // The cluster is now free to reassign this node's keys.
-        self.inner.period.end();
+        self.inner.period.start_next();
         self.inner.backend.leave(&self.definitions());
     }
 
     /// Marks this node as cut off, meaning that it lost its membership without leaving voluntarily.
     pub(crate) fn cut_off(&self) {
-        self.inner.period.end();
+        self.inner.period.start_next();
         self.inner.backend.cut_off(&self.definitions());
     }
 

@@ -56,7 +56,7 @@ impl Table {
     /// Panics if `id` is 128 or greater, because claims are stored under their table's ID with the high bit set.
     #[must_use]
     pub const fn new(id: u8, name: &'static str, kind: TableKind) -> Self {
-        assert!(id < super::Definition::LOCKS, "table ID must be less than 128");
+        assert!(id < super::Definition::LOCK_TABLE_BIT, "table ID must be less than 128");
         Self {
             id: CacheId(id),
             name,

@@ -8,7 +8,7 @@ use i18n::StaticText;
 
 use super::lock::Lock;
 use super::{
-    CacheDescription, ClearError, ClusteredCache, Definition, Entries, Search, Table, TableKind, Ttl, WriteResult,
+    CacheDescription, CacheQuery, ClearError, ClusteredCache, Definition, Entries, Table, TableKind, Ttl, WriteResult,
     tables,
 };
 use crate::state::{Bound, CacheId};
@@ -24,7 +24,7 @@ fn cache(caches: &ClusteredCache, kind: TableKind, max_entries: Option<u64>) -> 
             lifetime: StaticText("for ever"),
             protected_reason: None,
             describe: |key, value| {
-                CacheDescription::decoded(key, value, |word: String, number: u32| {
+                CacheDescription::describe_decoded(key, value, |word: String, number: u32| {
                     (word, format!("number {number}"))
                 })
             },
@@ -33,7 +33,7 @@ fn cache(caches: &ClusteredCache, kind: TableKind, max_entries: Option<u64>) -> 
 }
 
 async fn take_lock(caches: &ClusteredCache, lease: Duration) -> Option<Lock> {
-    let locks = Definition::locks(CacheId(9));
+    let locks = Definition::lock_table_id(CacheId(9));
     Lock::try_acquire(caches, locks, "a".into(), lease).await.unwrap()
 }
 
@@ -139,7 +139,7 @@ async fn search_filters_and_paginates() {
     let expired = Ttl::For(Duration::ZERO);
     words.put(&key("forgotten"), &1, expired).await.unwrap();
     let check = |text: &str, after: &str, limit, total, expected: &[&str]| {
-        let search = Search {
+        let search = CacheQuery {
             text: text.into(),
             after: after.into(),
             limit,
@@ -153,7 +153,7 @@ async fn search_filters_and_paginates() {
     check("", "one", 2, 4, &["three", "two"]);
     check("number 2", "", 9, 1, &["three"]);
     check("nothing", "", 9, 0, &[]);
-    assert_eq!(caches.search("others", &Search::default()), None);
+    assert_eq!(caches.search("others", &CacheQuery::default()), None);
 }
 
 #[tokio::test]
@@ -165,7 +165,7 @@ async fn clear_rejects_protected_and_unknown_caches() {
         words.put(&key(word), &1, Ttl::Forever).await.unwrap();
     }
     assert!(matches!(caches.clear("sessions").await, Err(ClearError::Protected(_))));
-    assert_eq!(caches.clear("others").await, Err(ClearError::Unknown));
+    assert_eq!(caches.clear("others").await, Err(ClearError::NotFound));
     assert_eq!(words.entries().len(), 2);
     assert_eq!(caches.clear("words").await, Ok(2));
     assert_eq!(words.entries(), []);
@@ -174,7 +174,7 @@ async fn clear_rejects_protected_and_unknown_caches() {
 #[test]
 fn undecodable_bytes_are_never_shown() {
     let words = |key: String, value: u32| (key, value.to_string());
-    let (key, value) = CacheDescription::decoded(&[0xff, 0xfe], &[1], words);
+    let (key, value) = CacheDescription::describe_decoded(&[0xff, 0xfe], &[1], words);
     assert_eq!(
         (key.as_str(), value.as_str()),
         ("a key of 2 bytes", "a value of 1 bytes")

@@ -8,12 +8,12 @@ use std::collections::HashMap;
 use parking_lot::Mutex;
 
 /// Maximum number of concurrent proposals per session. A typical login needs fewer.
-const PROPOSALS_MAX: usize = 4;
+const MAX_PROPOSALS: usize = 4;
 
 /// In-flight and queued updates for each session, keyed by the generation number that identifies its directory entry.
-pub(super) struct PendingUpdates<T>(Mutex<HashMap<u64, Updates<T>>>);
+pub(super) struct PendingUpdates<T>(Mutex<HashMap<u64, SessionUpdates<T>>>);
 
-struct Updates<T> {
+struct SessionUpdates<T> {
     in_flight: usize,
     queued: Option<T>,
 }
@@ -30,11 +30,11 @@ impl<T> PendingUpdates<T> {
     pub(super) fn begin(&self, generation: u64, create: impl FnOnce() -> T) -> Option<T> {
         let mut sessions = self.0.lock();
         let change = create();
-        let updates = sessions.entry(generation).or_insert(Updates {
+        let updates = sessions.entry(generation).or_insert(SessionUpdates {
             in_flight: 0,
             queued: None,
         });
-        if updates.in_flight == PROPOSALS_MAX {
+        if updates.in_flight == MAX_PROPOSALS {
             updates.queued = Some(change);
             return None;
         }
@@ -65,11 +65,11 @@ mod tests {
     fn only_latest_update_is_queued() {
         let updates = PendingUpdates::default();
         let proposed = (0..100).filter_map(|change| updates.begin(1, || change));
-        assert_eq!(proposed.count(), PROPOSALS_MAX);
+        assert_eq!(proposed.count(), MAX_PROPOSALS);
         assert_eq!(updates.begin(2, || 7), Some(7), "other sessions should be unaffected");
         assert_eq!(updates.next(2), None);
         assert_eq!(updates.next(1), Some(99));
-        assert!((0..PROPOSALS_MAX).all(|_| updates.next(1).is_none()));
+        assert!((0..MAX_PROPOSALS).all(|_| updates.next(1).is_none()));
         assert!(updates.0.lock().is_empty());
     }
 }

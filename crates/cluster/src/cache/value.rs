@@ -43,7 +43,7 @@ impl<V> CachedValue<V> {
 }
 
 /// Returns `true` if an entry has not expired. Expired entries may still be stored for a short time.
-pub(super) fn is_alive(expires_at_micros: Option<i64>) -> bool {
+pub(super) fn is_unexpired(expires_at_micros: Option<i64>) -> bool {
     expires_at_micros.is_none_or(|at| at > clock::unix_micros())
 }
 

@@ -74,7 +74,7 @@ impl Rejection {
 
 impl Beacon {
     /// Encodes and signs the beacon. Addresses beyond [`MAX_ADDRESSES`] are omitted.
-    pub(super) fn seal(&self, key: &BeaconKey) -> Vec<u8> {
+    pub(super) fn encode_signed(&self, key: &BeaconKey) -> Vec<u8> {
         let addresses = &self.addresses[..self.addresses.len().min(MAX_ADDRESSES)];
         let count = u8::try_from(addresses.len()).expect("count is at most MAX_ADDRESSES");
         let mut bytes = Vec::with_capacity(MAX_BYTES);
@@ -102,7 +102,7 @@ impl Beacon {
     }
 
     /// Verifies and decodes a received datagram.
-    pub(super) fn open(datagram: &[u8], key: &BeaconKey) -> Result<Self, Rejection> {
+    pub(super) fn verify_and_decode(datagram: &[u8], key: &BeaconKey) -> Result<Self, Rejection> {
         if !(HEADER_BYTES + TAG_BYTES..=MAX_BYTES).contains(&datagram.len()) {
             return Err(Rejection::Malformed);
         }
@@ -116,10 +116,10 @@ impl Beacon {
         mac.update(signed);
         // Compares in constant time.
         mac.verify_truncated_left(tag).map_err(|_| Rejection::Signature)?;
-        Self::read(&signed[MAGIC.len() + 1..]).ok_or(Rejection::Malformed)
+        Self::decode_payload(&signed[MAGIC.len() + 1..]).ok_or(Rejection::Malformed)
     }
 
-    fn read(bytes: &[u8]) -> Option<Self> {
+    fn decode_payload(bytes: &[u8]) -> Option<Self> {
         let (sender, bytes) = bytes.split_first_chunk()?;
         let (count, mut bytes) = bytes.split_first()?;
         let mut addresses = Vec::new();
@@ -186,15 +186,15 @@ mod tests {
         ];
         for addresses in [&eight[..0], &eight[..2], &eight] {
             let sent = beacon(addresses);
-            let datagram = sent.seal(&key());
+            let datagram = sent.encode_signed(&key());
             assert!(datagram.len() <= MAX_BYTES);
-            assert_eq!(Beacon::open(&datagram, &key()), Ok(sent));
+            assert_eq!(Beacon::verify_and_decode(&datagram, &key()), Ok(sent));
         }
     }
 
     #[test]
     fn tampered_truncated_or_foreign_beacon_is_rejected() {
-        let datagram = beacon(&["1.2.3.4:5701", "[fd00::1]:5701"]).seal(&key());
+        let datagram = beacon(&["1.2.3.4:5701", "[fd00::1]:5701"]).encode_signed(&key());
         for index in 0..datagram.len() {
             let mut changed = datagram.clone();
             changed[index] ^= 1;
@@ -203,28 +203,38 @@ mod tests {
                 4 => Rejection::Version,
                 _ => Rejection::Signature,
             };
-            assert_eq!(Beacon::open(&changed, &key()), Err(expected), "byte {index}");
-            assert!(Beacon::open(&datagram[..index], &key()).is_err(), "{index} bytes");
+            assert_eq!(
+                Beacon::verify_and_decode(&changed, &key()),
+                Err(expected),
+                "byte {index}"
+            );
+            assert!(
+                Beacon::verify_and_decode(&datagram[..index], &key()).is_err(),
+                "{index} bytes"
+            );
         }
         let longer = [&datagram[..], b"x"].concat();
-        assert_eq!(Beacon::open(&longer, &key()), Err(Rejection::Signature));
+        assert_eq!(Beacon::verify_and_decode(&longer, &key()), Err(Rejection::Signature));
         let foreign_key = BeaconKey::derive(b"another cluster's");
-        assert_eq!(Beacon::open(&datagram, &foreign_key), Err(Rejection::Signature));
+        assert_eq!(
+            Beacon::verify_and_decode(&datagram, &foreign_key),
+            Err(Rejection::Signature)
+        );
     }
 
     proptest! {
         #[test]
         fn random_datagrams_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..300), header: bool) {
             let datagram = if header { [&b"HRTH\x01"[..], &bytes].concat() } else { bytes };
-            prop_assert!(Beacon::open(&datagram, &key()).is_err());
+            prop_assert!(Beacon::verify_and_decode(&datagram, &key()).is_err());
             // The parser behind the signature check must not panic either.
-            let _ = Beacon::read(&datagram);
+            let _ = Beacon::decode_payload(&datagram);
         }
     }
 
     #[test]
     fn beacons_match_their_wire_snapshots() {
-        let datagram = beacon(&["192.0.2.1:7800", "[2001:db8::1]:7800"]).seal(&key());
+        let datagram = beacon(&["192.0.2.1:7800", "[2001:db8::1]:7800"]).encode_signed(&key());
         testkit::node_wire::check_bytes("discovery.beacon", &datagram);
     }
 }

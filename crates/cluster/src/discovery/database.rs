@@ -10,13 +10,13 @@ use super::{CandidateSender, HostPorts};
 use crate::NodeId;
 
 /// A server whose last heartbeat is older than this is skipped until it updates the registry again.
-const SILENT_LIMIT_MILLIS: i64 = 30_000;
+const HEARTBEAT_TIMEOUT_MILLIS: i64 = 30_000;
 /// Registry polling interval. Change notifications are not enough, because missed heartbeats do not trigger one.
 const READ_INTERVAL: Duration = Duration::from_secs(5);
 
-pub(super) async fn run(registry: storage::Cluster, me: NodeId, found: CandidateSender) {
+pub(super) async fn run(registry: storage::Cluster, me: NodeId, publisher: CandidateSender) {
     let mut changes = registry.changes();
-    let mut names = Resolver::default();
+    let mut resolver = Resolver::default();
     loop {
         tokio::select! {
             changed = changes.changed() => {
@@ -28,17 +28,17 @@ pub(super) async fn run(registry: storage::Cluster, me: NodeId, found: Candidate
             () = tokio::time::sleep(READ_INTERVAL) => {}
         }
         match registry.nodes().await {
-            Ok(servers) => found.publish(names.addresses(&hosts(&servers, me)).await),
+            Ok(servers) => publisher.publish(resolver.addresses(&peer_hosts(&servers, me)).await),
             Err(error) => debug!(%error, "failed to read server registry"),
         }
     }
 }
 
 /// Returns the addresses advertised by live peers. Unparsable ones must come from a newer version, and are skipped.
-fn hosts(servers: &[RegisteredNode], me: NodeId) -> Vec<HostPorts> {
+fn peer_hosts(servers: &[RegisteredNode], me: NodeId) -> Vec<HostPorts> {
     let others = servers
         .iter()
-        .filter(|server| server.id != me.0 && server.silent_millis <= SILENT_LIMIT_MILLIS);
+        .filter(|server| server.id != me.0 && server.silent_millis <= HEARTBEAT_TIMEOUT_MILLIS);
     let addresses = others.flat_map(|server| &server.state.addresses);
     addresses.filter_map(|address| address.parse().ok()).collect()
 }
@@ -89,9 +89,9 @@ mod tests {
             protocol_max: 1,
             link_key: [0; 32],
             state: state(addresses),
-            known_millis: silent_millis,
+            age_millis: silent_millis,
             silent_millis,
-            slowness: None,
+            slowdown: None,
         }
     }
 
@@ -101,9 +101,9 @@ mod tests {
             server(1, &["10.0.0.1:5701"], 0),
             server(2, &["10.0.0.2:5701", "??", "chat2:5702"], 1_000),
             server(3, &[], 1_000),
-            server(4, &["10.0.0.4:5701"], SILENT_LIMIT_MILLIS + 1),
+            server(4, &["10.0.0.4:5701"], HEARTBEAT_TIMEOUT_MILLIS + 1),
         ];
-        let hosts = hosts(&servers, NodeId(1));
+        let hosts = peer_hosts(&servers, NodeId(1));
         let hosts: Vec<_> = hosts.iter().map(|host_ports| host_ports.host.as_str()).collect();
         assert_eq!(hosts, ["10.0.0.2", "chat2"]);
     }

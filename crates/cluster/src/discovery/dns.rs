@@ -21,11 +21,11 @@ const MAX_TARGETS: usize = 64;
 /// Polls DNS for the configured name.
 pub(super) struct DnsDiscovery {
     resolver: TokioResolver,
-    name: Name,
+    name: QueryName,
 }
 
 #[derive(Debug, PartialEq)]
-enum Name {
+enum QueryName {
     /// Resolved through SRV records.
     Service(String),
     /// Resolved through A/AAAA records and combined with the given port.
@@ -34,7 +34,7 @@ enum Name {
 
 impl DnsDiscovery {
     pub(super) fn open(name: &str) -> Result<Self, DiscoveryError> {
-        let name = Name::parse(name)?;
+        let name = QueryName::parse(name)?;
         let failed = |error: NetError| DiscoveryError::Resolver(error.to_string());
         let mut builder = TokioResolver::builder_tokio().map_err(failed)?;
         builder.options_mut().cache_size = 0;
@@ -42,10 +42,10 @@ impl DnsDiscovery {
         Ok(Self { resolver, name })
     }
 
-    pub(super) async fn run(self, found: CandidateSender) {
+    pub(super) async fn run(self, publisher: CandidateSender) {
         loop {
             match timeout(TIMEOUT, self.addresses()).await {
-                Ok(Ok(addresses)) => found.publish(addresses),
+                Ok(Ok(addresses)) => publisher.publish(addresses),
                 Ok(Err(error)) => debug!(%error, "DNS discovery lookup failed"),
                 Err(_) => debug!("DNS discovery lookup timed out"),
             }
@@ -55,8 +55,8 @@ impl DnsDiscovery {
 
     async fn addresses(&self) -> Result<Vec<SocketAddr>, NetError> {
         match &self.name {
-            Name::Host(host, port) => self.resolve_host(host, *port).await,
-            Name::Service(service) => self.resolve_service(service).await,
+            QueryName::Host(host, port) => self.resolve_host(host, *port).await,
+            QueryName::Service(service) => self.resolve_service(service).await,
         }
     }
 
@@ -86,7 +86,7 @@ impl DnsDiscovery {
     }
 }
 
-impl Name {
+impl QueryName {
     fn parse(text: &str) -> Result<Self, DiscoveryError> {
         let text = text.trim();
         if text.is_empty() {

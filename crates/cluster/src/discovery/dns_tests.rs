@@ -37,7 +37,7 @@ impl NameServer {
         }
     }
 
-    fn source(&self, name: &str) -> DnsDiscovery {
+    fn discovery(&self, name: &str) -> DnsDiscovery {
         let mut connection = ConnectionConfig::udp();
         connection.port = self.address.port();
         let server = NameServerConfig::new(self.address.ip(), true, vec![connection]);
@@ -46,7 +46,7 @@ impl NameServer {
         builder.options_mut().cache_size = 0;
         DnsDiscovery {
             resolver: builder.build().unwrap(),
-            name: Name::parse(name).unwrap(),
+            name: QueryName::parse(name).unwrap(),
         }
     }
 }
@@ -67,14 +67,15 @@ fn respond(request: &Message, zone: &Zone) -> Message {
     match &*zone.lock() {
         None => response.metadata.response_code = ResponseCode::ServFail,
         Some(records) => {
-            let wanted = |record: &&Record| record.name == query.name && record.record_type() == query.query_type;
-            response.add_answers(records.iter().filter(wanted).cloned());
+            let matches_query =
+                |record: &&Record| record.name == query.name && record.record_type() == query.query_type;
+            response.add_answers(records.iter().filter(matches_query).cloned());
         }
     }
     response
 }
 
-fn a(name: &str, ip: [u8; 4]) -> Record {
+fn a_record(name: &str, ip: [u8; 4]) -> Record {
     Record::from_rdata(
         DnsName::from_ascii(name).unwrap(),
         3_600,
@@ -82,7 +83,7 @@ fn a(name: &str, ip: [u8; 4]) -> Record {
     )
 }
 
-fn srv(name: &str, target: &str, port: u16) -> Record {
+fn srv_record(name: &str, target: &str, port: u16) -> Record {
     let data = SRV::new(0, 5, port, DnsName::from_ascii(target).unwrap());
     Record::from_rdata(DnsName::from_ascii(name).unwrap(), 3_600, RData::SRV(data))
 }
@@ -94,60 +95,69 @@ fn addresses(expected: &[([u8; 4], u16)]) -> Candidates {
         .collect()
 }
 
-async fn resolve(source: &DnsDiscovery) -> Candidates {
-    source.addresses().await.unwrap().into_iter().collect()
+async fn resolve(discovery: &DnsDiscovery) -> Candidates {
+    discovery.addresses().await.unwrap().into_iter().collect()
 }
 
 #[tokio::test]
 async fn headless_service_resolves_to_all_nodes() {
     let server = NameServer::start(vec![
-        a("hearth.chat.svc.", [10, 0, 0, 1]),
-        a("hearth.chat.svc.", [10, 0, 0, 2]),
-        a("other.chat.svc.", [10, 0, 0, 3]),
+        a_record("hearth.chat.svc.", [10, 0, 0, 1]),
+        a_record("hearth.chat.svc.", [10, 0, 0, 2]),
+        a_record("other.chat.svc.", [10, 0, 0, 3]),
     ])
     .await;
-    let here = [([10, 0, 0, 1], 5701), ([10, 0, 0, 2], 5701)];
-    assert_eq!(resolve(&server.source("hearth.chat.svc")).await, addresses(&here));
-    let here = here.map(|(ip, _)| (ip, 6000));
-    assert_eq!(resolve(&server.source("hearth.chat.svc:6000")).await, addresses(&here));
-    assert_eq!(resolve(&server.source("nobody.chat.svc")).await, addresses(&[]));
+    let expected = [([10, 0, 0, 1], 5701), ([10, 0, 0, 2], 5701)];
+    assert_eq!(
+        resolve(&server.discovery("hearth.chat.svc")).await,
+        addresses(&expected)
+    );
+    let expected = expected.map(|(ip, _)| (ip, 6000));
+    assert_eq!(
+        resolve(&server.discovery("hearth.chat.svc:6000")).await,
+        addresses(&expected)
+    );
+    assert_eq!(resolve(&server.discovery("nobody.chat.svc")).await, addresses(&[]));
 }
 
 #[tokio::test]
 async fn srv_records_provide_hosts_and_ports() {
     let server = NameServer::start(vec![
-        srv("_cluster._tcp.chat.example.", "one.chat.example.", 5701),
-        srv("_cluster._tcp.chat.example.", "two.chat.example.", 5702),
-        srv("_cluster._tcp.chat.example.", "gone.chat.example.", 5703),
-        srv("_none._tcp.chat.example.", ".", 0),
-        a("one.chat.example.", [10, 0, 0, 1]),
-        a("two.chat.example.", [10, 0, 0, 2]),
+        srv_record("_cluster._tcp.chat.example.", "one.chat.example.", 5701),
+        srv_record("_cluster._tcp.chat.example.", "two.chat.example.", 5702),
+        srv_record("_cluster._tcp.chat.example.", "gone.chat.example.", 5703),
+        srv_record("_none._tcp.chat.example.", ".", 0),
+        a_record("one.chat.example.", [10, 0, 0, 1]),
+        a_record("two.chat.example.", [10, 0, 0, 2]),
     ])
     .await;
     let expected = addresses(&[([10, 0, 0, 1], 5701), ([10, 0, 0, 2], 5702)]);
-    assert_eq!(resolve(&server.source("_cluster._tcp.chat.example")).await, expected);
-    assert_eq!(resolve(&server.source("_none._tcp.chat.example")).await, addresses(&[]));
+    assert_eq!(resolve(&server.discovery("_cluster._tcp.chat.example")).await, expected);
     assert_eq!(
-        resolve(&server.source("_unknown._tcp.chat.example")).await,
+        resolve(&server.discovery("_none._tcp.chat.example")).await,
+        addresses(&[])
+    );
+    assert_eq!(
+        resolve(&server.discovery("_unknown._tcp.chat.example")).await,
         addresses(&[])
     );
 }
 
 #[tokio::test]
 async fn lookups_ignore_ttl_and_failures_keep_candidates() {
-    let server = NameServer::start(vec![a("hearth.svc.", [10, 0, 0, 1])]).await;
-    let source = server.source("hearth.svc");
-    let again = server.source("hearth.svc");
+    let server = NameServer::start(vec![a_record("hearth.svc.", [10, 0, 0, 1])]).await;
+    let polling = server.discovery("hearth.svc");
+    let direct = server.discovery("hearth.svc");
     let (sender, mut candidates) = watch::channel(Candidates::new());
     let own = Candidates::new();
-    let _task = AbortOnDropHandle::new(tokio::spawn(source.run(CandidateSender { sender, own })));
+    let _task = AbortOnDropHandle::new(tokio::spawn(polling.run(CandidateSender { sender, own })));
     let first = addresses(&[([10, 0, 0, 1], 5701)]);
     candidates.wait_for(|found| *found == first).await.unwrap();
 
     *server.zone.lock() = None;
-    assert!(again.addresses().await.is_err());
+    assert!(direct.addresses().await.is_err());
     assert_eq!(*candidates.borrow(), first);
-    *server.zone.lock() = Some(vec![a("hearth.svc.", [10, 0, 0, 2])]);
+    *server.zone.lock() = Some(vec![a_record("hearth.svc.", [10, 0, 0, 2])]);
     let second = addresses(&[([10, 0, 0, 2], 5701)]);
     candidates
         .wait_for(|found| *found == second || *found != first)
@@ -159,14 +169,17 @@ async fn lookups_ignore_ttl_and_failures_keep_candidates() {
 #[test]
 fn parses_valid_names_and_rejects_invalid_ones() {
     for (text, expected) in [
-        ("hearth", Name::Host("hearth".into(), 5701)),
-        (" hearth.svc:6000 ", Name::Host("hearth.svc".into(), 6000)),
-        ("_c._tcp.chat.example", Name::Service("_c._tcp.chat.example".into())),
+        ("hearth", QueryName::Host("hearth".into(), 5701)),
+        (" hearth.svc:6000 ", QueryName::Host("hearth.svc".into(), 6000)),
+        (
+            "_c._tcp.chat.example",
+            QueryName::Service("_c._tcp.chat.example".into()),
+        ),
     ] {
-        assert_eq!(Name::parse(text).unwrap(), expected);
+        assert_eq!(QueryName::parse(text).unwrap(), expected);
     }
     for (text, reason) in [("", "requires a name"), ("a b", "\"a b\" is not")] {
-        let error = Name::parse(text).unwrap_err().to_string();
+        let error = QueryName::parse(text).unwrap_err().to_string();
         assert!(error.contains(reason), "{text}: {error}");
     }
 }

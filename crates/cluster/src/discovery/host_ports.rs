@@ -23,7 +23,7 @@ pub struct InvalidHost(String);
 impl HostPorts {
     /// Number of ports to try, starting at [`DEFAULT_PORT`], when none is specified. Matches Hazelcast. Running more
     /// nodes than this on one machine requires explicit ports.
-    pub const PORTS_TRIED: u16 = 3;
+    pub const DEFAULT_PORT_COUNT: u16 = 3;
     /// Maximum length of a DNS name.
     const MAX_HOST_BYTES: usize = 253;
 
@@ -34,7 +34,7 @@ impl HostPorts {
             host: host.to_owned(),
             ports: match port {
                 Some(port) => port..=port,
-                None => DEFAULT_PORT..=DEFAULT_PORT + (Self::PORTS_TRIED - 1),
+                None => DEFAULT_PORT..=DEFAULT_PORT + (Self::DEFAULT_PORT_COUNT - 1),
             },
         })
     }

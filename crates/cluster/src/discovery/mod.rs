@@ -66,7 +66,7 @@ impl Choice for Method {
 
 /// Settings for discovery.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
-#[effects(LastingAccess, Outbound)]
+#[effects(PersistentAccess, Outbound)]
 pub struct Settings {
     /// Nodes can discover each other through their shared database, multicast on the local network, a static list, or a
     /// DNS name. Replaces the choice between multicast and tcp-ip in hazelcast-local-config.xml.
@@ -153,15 +153,15 @@ impl Discovery {
     /// Fails if the settings are unusable, with a message intended for the administrator.
     pub fn start(settings: &Settings, local: LocalNode) -> Result<Self, DiscoveryError> {
         let (sender, candidates) = watch::channel(Candidates::new());
-        let found = CandidateSender {
+        let publisher = CandidateSender {
             sender,
             own: local.addresses.iter().copied().collect(),
         };
         let task: BoxFuture<'static, ()> = match settings.method {
-            Method::Database => Box::pin(database::run(local.registry, local.node, found)),
-            Method::Multicast => Box::pin(multicast::MulticastSocket::open(settings, &local)?.run(found)),
-            Method::Static => Box::pin(static_list::run(static_list::hosts(settings)?, found)),
-            Method::Dns => Box::pin(dns::DnsDiscovery::open(&settings.dns_name)?.run(found)),
+            Method::Database => Box::pin(database::run(local.registry, local.node, publisher)),
+            Method::Multicast => Box::pin(multicast::MulticastSocket::open(settings, &local)?.run(publisher)),
+            Method::Static => Box::pin(static_list::run(static_list::parse_hosts(settings)?, publisher)),
+            Method::Dns => Box::pin(dns::DnsDiscovery::open(&settings.dns_name)?.run(publisher)),
         };
         Ok(Self {
             candidates,
@@ -235,15 +235,15 @@ mod tests {
     fn candidates_exclude_own_address_and_are_capped() {
         let address = |port: usize| SocketAddr::from(([10, 0, 0, 1], u16::try_from(port).unwrap()));
         let (sender, candidates) = watch::channel(Candidates::new());
-        let found = CandidateSender {
+        let publisher = CandidateSender {
             sender,
             own: [address(1)].into(),
         };
-        found.publish([address(1), address(2)]);
+        publisher.publish([address(1), address(2)]);
         assert_eq!(*candidates.borrow(), [address(2)].into());
-        found.publish((1..=2 * MAX_CANDIDATES).map(address));
+        publisher.publish((1..=2 * MAX_CANDIDATES).map(address));
         assert_eq!(candidates.borrow().len(), MAX_CANDIDATES);
-        found.publish([]);
+        publisher.publish([]);
         assert!(candidates.borrow().is_empty());
     }
 
@@ -251,14 +251,14 @@ mod tests {
     fn unchanged_addresses_are_not_published_again() {
         let address = SocketAddr::from(([10, 0, 0, 1], 5701));
         let (sender, mut candidates) = watch::channel(Candidates::new());
-        let found = CandidateSender {
+        let publisher = CandidateSender {
             sender,
             own: Candidates::new(),
         };
-        found.publish([address]);
+        publisher.publish([address]);
         assert!(candidates.has_changed().unwrap());
         candidates.mark_unchanged();
-        found.publish([address]);
+        publisher.publish([address]);
         assert!(!candidates.has_changed().unwrap());
     }
 }

@@ -17,7 +17,7 @@ use super::{BeaconKey, CandidateSender, DiscoveryError, LocalNode, MAX_CANDIDATE
 /// Interval between periodic beacons. An extra one is sent whenever a new node appears.
 const BEACON_INTERVAL: Duration = Duration::from_secs(1);
 /// Time without a beacon after which an address expires. Tolerates occasional packet loss.
-const SILENT_LIMIT: Duration = Duration::from_secs(10);
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Sends beacons and receives those of other nodes.
 pub(super) struct MulticastSocket {
@@ -47,8 +47,8 @@ impl MulticastSocket {
         })
     }
 
-    pub(super) async fn run(self, found: CandidateSender) {
-        let mut heard = HeardAddresses::default();
+    pub(super) async fn run(self, publisher: CandidateSender) {
+        let mut tracker = AnnouncementTracker::default();
         let mut ticks = interval(BEACON_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // One extra byte, to detect oversized datagrams.
@@ -57,10 +57,10 @@ impl MulticastSocket {
             let has_changed = tokio::select! {
                 _ = ticks.tick() => {
                     self.send_beacon().await;
-                    heard.remove_expired(Instant::now())
+                    tracker.remove_expired(Instant::now())
                 }
                 received = self.recv_socket.recv_from(&mut buffer) => match received {
-                    Ok((length, from)) => self.on_datagram(&buffer[..length], from, &mut heard).await,
+                    Ok((length, from)) => self.on_datagram(&buffer[..length], from, &mut tracker).await,
                     Err(error) => {
                         debug!(%error, "failed to receive multicast beacon");
                         // Wait for the next tick to avoid spinning on a persistent error.
@@ -70,14 +70,14 @@ impl MulticastSocket {
                 }
             };
             if has_changed {
-                found.publish(heard.addresses());
+                publisher.publish(tracker.addresses());
             }
         }
     }
 
     /// Handles a datagram. Returns whether it contained a new address.
-    async fn on_datagram(&self, datagram: &[u8], from: SocketAddr, heard: &mut HeardAddresses) -> bool {
-        let beacon = match Beacon::open(datagram, &self.key) {
+    async fn on_datagram(&self, datagram: &[u8], from: SocketAddr, tracker: &mut AnnouncementTracker) -> bool {
+        let beacon = match Beacon::verify_and_decode(datagram, &self.key) {
             Ok(beacon) => beacon,
             Err(rejection) => {
                 base::metrics::CLUSTER_BEACONS_REJECTED
@@ -92,7 +92,7 @@ impl MulticastSocket {
         let now = Instant::now();
         let mut is_new = false;
         for address in beacon.addresses {
-            is_new |= heard.record(with_source_ip(address, from), now);
+            is_new |= tracker.record(with_source_ip(address, from), now);
         }
         if is_new {
             // Reply immediately so that the new node need not wait for the next periodic beacon.
@@ -105,7 +105,7 @@ impl MulticastSocket {
         if self.beacon.addresses.is_empty() {
             return;
         }
-        let datagram = self.beacon.seal(&self.key);
+        let datagram = self.beacon.encode_signed(&self.key);
         if let Err(error) = self.send_socket.send_to(&datagram, self.group).await {
             debug!(%error, "failed to send multicast beacon");
         }
@@ -148,11 +148,11 @@ fn socket() -> io::Result<Socket> {
 
 /// Tracks when each address was last announced.
 #[derive(Default)]
-struct HeardAddresses {
+struct AnnouncementTracker {
     last_seen: BTreeMap<SocketAddr, Instant>,
 }
 
-impl HeardAddresses {
+impl AnnouncementTracker {
     /// Records an announcement and returns whether the address was added. New addresses are ignored once the limit is
     /// reached.
     fn record(&mut self, address: SocketAddr, now: Instant) -> bool {
@@ -171,7 +171,7 @@ impl HeardAddresses {
     fn remove_expired(&mut self, now: Instant) -> bool {
         let before = self.last_seen.len();
         self.last_seen
-            .retain(|_, last| now.duration_since(*last) <= SILENT_LIMIT);
+            .retain(|_, last| now.duration_since(*last) <= SILENCE_TIMEOUT);
         self.last_seen.len() < before
     }
 

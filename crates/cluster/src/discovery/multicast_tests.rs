@@ -85,20 +85,20 @@ async fn non_multicast_group_address_is_rejected() {
 fn silent_addresses_are_removed() {
     let start = Instant::now();
     let [a, b] = [1, 2].map(|port| SocketAddr::from(([10, 0, 0, 1], port)));
-    let mut heard = HeardAddresses::default();
-    assert!(heard.record(a, start) && heard.record(b, start));
-    assert!(!heard.record(a, start + SILENT_LIMIT));
-    assert!(!heard.remove_expired(start + SILENT_LIMIT));
-    assert!(heard.remove_expired(start + SILENT_LIMIT + Duration::from_millis(1)));
-    assert_eq!(heard.addresses().collect::<Vec<_>>(), [a]);
+    let mut tracker = AnnouncementTracker::default();
+    assert!(tracker.record(a, start) && tracker.record(b, start));
+    assert!(!tracker.record(a, start + SILENCE_TIMEOUT));
+    assert!(!tracker.remove_expired(start + SILENCE_TIMEOUT));
+    assert!(tracker.remove_expired(start + SILENCE_TIMEOUT + Duration::from_millis(1)));
+    assert_eq!(tracker.addresses().collect::<Vec<_>>(), [a]);
 }
 
 #[test]
 fn address_count_is_capped() {
     let now = Instant::now();
     let address = |port: usize| SocketAddr::from(([10, 0, 0, 1], u16::try_from(port).unwrap()));
-    let mut heard = HeardAddresses::default();
-    assert!((1..=MAX_CANDIDATES).all(|port| heard.record(address(port), now)));
-    assert!(!heard.record(address(MAX_CANDIDATES + 1), now));
-    assert_eq!(heard.addresses().count(), MAX_CANDIDATES);
+    let mut tracker = AnnouncementTracker::default();
+    assert!((1..=MAX_CANDIDATES).all(|port| tracker.record(address(port), now)));
+    assert!(!tracker.record(address(MAX_CANDIDATES + 1), now));
+    assert_eq!(tracker.addresses().count(), MAX_CANDIDATES);
 }

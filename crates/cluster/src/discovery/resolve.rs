@@ -19,7 +19,7 @@ const MAX_ADDRESSES: usize = 16;
 /// A resolver that falls back to a name's last known addresses when a lookup fails.
 #[derive(Default)]
 pub(super) struct Resolver {
-    known: HashMap<String, Vec<IpAddr>>,
+    last_known_ips: HashMap<String, Vec<IpAddr>>,
 }
 
 impl Resolver {
@@ -27,11 +27,11 @@ impl Resolver {
     /// no longer listed.
     pub(super) async fn addresses(&mut self, hosts: &[HostPorts]) -> Vec<SocketAddr> {
         let lookups = join_all(hosts.iter().map(look_up)).await;
-        let mut previous = std::mem::take(&mut self.known);
+        let mut previous = std::mem::take(&mut self.last_known_ips);
         let mut addresses = Vec::new();
         for (host_ports, looked_up) in hosts.iter().zip(lookups) {
             let ips = looked_up
-                .or_else(|| self.known.get(&host_ports.host).cloned())
+                .or_else(|| self.last_known_ips.get(&host_ports.host).cloned())
                 .or_else(|| previous.remove(&host_ports.host))
                 .unwrap_or_default();
             let with_ports = |ip: &IpAddr| {
@@ -42,7 +42,7 @@ impl Resolver {
                     .collect::<Vec<_>>()
             };
             addresses.extend(ips.iter().flat_map(with_ports));
-            self.known.insert(host_ports.host.clone(), ips);
+            self.last_known_ips.insert(host_ports.host.clone(), ips);
         }
         addresses
     }
@@ -71,17 +71,17 @@ mod tests {
 
     #[tokio::test]
     async fn failed_lookup_keeps_last_known_addresses() {
-        let mut names = Resolver::default();
-        let kept = IpAddr::from([10, 0, 0, 9]);
+        let mut resolver = Resolver::default();
+        let cached_ip = IpAddr::from([10, 0, 0, 9]);
         for host in ["gone.invalid", "unasked.invalid"] {
-            names.known.insert(host.to_owned(), vec![kept]);
+            resolver.last_known_ips.insert(host.to_owned(), vec![cached_ip]);
         }
         let hosts = ["gone.invalid:1", "gone.invalid:2", "127.0.0.1:3", "never.invalid:4"];
         let hosts: Vec<HostPorts> = hosts.iter().map(|text| text.parse().unwrap()).collect();
-        let addresses = names.addresses(&hosts).await;
-        let expected = [(kept, 1), (kept, 2), (IpAddr::from([127, 0, 0, 1]), 3)];
+        let addresses = resolver.addresses(&hosts).await;
+        let expected = [(cached_ip, 1), (cached_ip, 2), (IpAddr::from([127, 0, 0, 1]), 3)];
         assert_eq!(addresses, expected.map(|(ip, port)| SocketAddr::new(ip, port)));
-        assert!(!names.known.contains_key("unasked.invalid"));
+        assert!(!resolver.last_known_ips.contains_key("unasked.invalid"));
     }
 
     #[tokio::test]

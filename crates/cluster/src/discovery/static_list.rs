@@ -11,7 +11,7 @@ pub(super) const MAX_HOSTS: usize = 64;
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Parses and validates the configured peer list.
-pub(super) fn hosts(settings: &Settings) -> Result<Vec<HostPorts>, DiscoveryError> {
+pub(super) fn parse_hosts(settings: &Settings) -> Result<Vec<HostPorts>, DiscoveryError> {
     let hosts = settings.hosts.iter().map(|text| text.parse());
     match hosts.collect::<Result<Vec<HostPorts>, _>>()? {
         hosts if hosts.is_empty() => Err(DiscoveryError::NoHosts),
@@ -20,10 +20,10 @@ pub(super) fn hosts(settings: &Settings) -> Result<Vec<HostPorts>, DiscoveryErro
     }
 }
 
-pub(super) async fn run(hosts: Vec<HostPorts>, found: CandidateSender) {
+pub(super) async fn run(hosts: Vec<HostPorts>, publisher: CandidateSender) {
     let mut resolver = Resolver::default();
     loop {
-        found.publish(resolver.addresses(&hosts).await);
+        publisher.publish(resolver.addresses(&hosts).await);
         tokio::time::sleep(LOOKUP_INTERVAL).await;
     }
 }
@@ -49,14 +49,14 @@ mod tests {
             (vec!["10.0.0.1", "a b"], "\"a b\" is not a host"),
             (vec!["10.0.0.1"; 65], "at most 64"),
         ] {
-            let error = hosts(&settings(&list)).unwrap_err().to_string();
+            let error = parse_hosts(&settings(&list)).unwrap_err().to_string();
             assert!(error.contains(reason), "{error}");
         }
     }
 
     #[tokio::test]
     async fn listed_addresses_are_candidates_except_own() {
-        let hosts = hosts(&settings(&["127.0.0.1:5701", "127.0.0.1:5702", "[::1]:5703"])).unwrap();
+        let hosts = parse_hosts(&settings(&["127.0.0.1:5701", "127.0.0.1:5702", "[::1]:5703"])).unwrap();
         let (sender, mut candidates) = watch::channel(Candidates::new());
         let own = ["127.0.0.1:5702".parse().unwrap()].into();
         let task = tokio::spawn(run(hosts, CandidateSender { sender, own }));

@@ -11,7 +11,7 @@ use storage::{HeartbeatState, NodeRegistration, NodeStatus, StorageError};
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::driver::{Driver, Parts};
+use super::driver::{Driver, DriverParts};
 use super::fence::Fence;
 use super::handler::ClusterServices;
 use super::heartbeat::{Registration, keep_registered};
@@ -168,7 +168,7 @@ impl Cluster {
             },
         };
         let node_id = registry.register(&server).await?;
-        let registered_for = registered_for(&registry, node_id).await?;
+        let registration_age = read_registration_age(&registry, node_id).await?;
 
         let (runtime, own_runtime) = match runtime {
             Some(runtime) => (runtime, None),
@@ -184,14 +184,14 @@ impl Cluster {
         services.caches.set_fence(&fence);
 
         let (inbox, inputs) = mpsc::channel(INBOX_CAPACITY);
-        let registered = watch::Sender::new(Registration {
+        let registration = watch::Sender::new(Registration {
             node_id,
             state: server.state.clone(),
         });
         let heartbeat = runtime.spawn(keep_registered(
             registry.clone(),
             server,
-            registered.subscribe(),
+            registration.subscribe(),
             node_id,
         ));
 
@@ -199,7 +199,7 @@ impl Cluster {
         let caches = services.caches.clone();
         let endpoint = Endpoint::new(&services);
         let own_settings = settings.clone();
-        let parts = Parts {
+        let parts = DriverParts {
             options,
             settings,
             server_keys: Arc::new(ServerKeys::new(registry.clone(), process_key.hash())),
@@ -209,10 +209,10 @@ impl Cluster {
             events: Arc::clone(&events),
             fence: Arc::clone(&fence),
             inbox: inbox.clone(),
-            registered,
+            registration,
             heartbeat,
         };
-        let (driver, status) = Driver::new(parts, NodeId(node_id), registered_for);
+        let (driver, status) = Driver::new(parts, NodeId(node_id), registration_age);
         runtime.spawn(driver.run(inputs));
         Ok(Self {
             inbox,
@@ -247,7 +247,7 @@ impl Cluster {
     /// Returns the current membership, or `None` if this node is not a member.
     #[must_use]
     pub fn membership(&self) -> Option<Arc<Membership>> {
-        self.caches.membership().filter(|membership| !membership.is_over())
+        self.caches.membership().filter(|membership| !membership.has_ended())
     }
 
     /// Registers an event listener, which first receives events describing the current state.
@@ -324,10 +324,10 @@ fn dedicated_runtime() -> std::io::Result<Runtime> {
 }
 
 /// Returns how long ago the installation with this node ID first registered in the database.
-async fn registered_for(registry: &storage::Cluster, node_id: u64) -> Result<Duration, StorageError> {
+async fn read_registration_age(registry: &storage::Cluster, node_id: u64) -> Result<Duration, StorageError> {
     let servers = registry.nodes().await?;
     let mine = servers.iter().find(|server| server.id == node_id);
-    let millis = mine.map_or(0, |server| server.known_millis);
+    let millis = mine.map_or(0, |server| server.age_millis);
     Ok(Duration::from_millis(u64::try_from(millis).unwrap_or(0)))
 }
 

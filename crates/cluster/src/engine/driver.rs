@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use storage::{Changes, ClusterRow, RegisteredNode};
+use storage::{ChangeSubscription, ClusterRow, RegisteredNode};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
@@ -19,9 +19,9 @@ use super::fence::Fence;
 use super::handler::ClusterServices;
 use super::heartbeat::Registration;
 use super::incarnation::Incarnation;
-use super::input::{Attempts, Input};
+use super::input::{Input, PendingOperations};
 use super::keys::SharedKeys;
-use super::registry_view::{RegistryView, row, server_id};
+use super::registry_view::{RegistryView, server_id, to_lease_row};
 use crate::events::Events;
 use crate::lease::{Lease, Message, Micros, NEVER, SECOND, ServerId, Settings as LeaseSettings};
 use crate::link::{LinkEvent, Port, ProcessKey, Purpose, ServerKeys};
@@ -44,7 +44,7 @@ pub(super) struct Driver {
     pub(super) settings: Settings,
     pub(super) settings_updates: watch::Receiver<Settings>,
     /// The registry row that the heartbeat task should maintain.
-    pub(super) registered: watch::Sender<Registration>,
+    pub(super) registration: watch::Sender<Registration>,
     heartbeat: JoinHandle<()>,
     pub(super) status: watch::Sender<ClusterStatus>,
     pub(super) server: ServerId,
@@ -62,7 +62,7 @@ pub(super) struct Driver {
     pub(super) port: Option<Port>,
     /// Messages that earlier incarnations failed to deliver. Bounded by their links' send windows.
     pub(super) undelivered: Vec<(NodeId, Vec<Bytes>)>,
-    pub(super) attempts: Attempts,
+    pub(super) pending: PendingOperations,
     /// The reason this node has not joined, for status reports.
     pub(super) problem: Option<String>,
     /// Deadline until which a previously standalone node may act without having joined.
@@ -84,7 +84,7 @@ pub(super) struct Driver {
 }
 
 /// Dependencies for constructing a driver.
-pub(super) struct Parts {
+pub(super) struct DriverParts {
     pub(super) options: Options,
     pub(super) settings: watch::Receiver<Settings>,
     pub(super) process_key: Arc<ProcessKey>,
@@ -94,19 +94,19 @@ pub(super) struct Parts {
     pub(super) events: Arc<Events>,
     pub(super) fence: Arc<Fence>,
     pub(super) inbox: mpsc::Sender<Input>,
-    pub(super) registered: watch::Sender<Registration>,
-    /// The task that keeps this node registered. It exits once `registered` is dropped.
+    pub(super) registration: watch::Sender<Registration>,
+    /// The task that keeps this node registered. It exits once `registration` is dropped.
     pub(super) heartbeat: JoinHandle<()>,
 }
 
 impl Driver {
-    /// Creates the driver. `registered_for` is the time since this server was first registered.
+    /// Creates the driver. `registration_age` is the time since this server was first registered.
     pub(super) fn new(
-        parts: Parts,
+        parts: DriverParts,
         node_id: NodeId,
-        registered_for: Duration,
+        registration_age: Duration,
     ) -> (Self, watch::Receiver<ClusterStatus>) {
-        let Parts {
+        let DriverParts {
             options,
             settings,
             process_key,
@@ -116,14 +116,14 @@ impl Driver {
             events,
             fence,
             inbox,
-            registered,
+            registration,
             heartbeat,
         } = parts;
         let server = server_id(&options.server_key);
         let now = clock::now();
-        let registered_for = Micros::try_from(registered_for.as_micros()).unwrap_or(Micros::MAX / 4);
+        let registration_age = Micros::try_from(registration_age.as_micros()).unwrap_or(Micros::MAX / 4);
         let current = settings.borrow().clone();
-        let lease = Lease::new(node_id, server, registered_for, lease_settings(&current), now);
+        let lease = Lease::new(node_id, server, registration_age, lease_settings(&current), now);
         let delay = Micros::from(current.start_delay_secs) * SECOND;
         let status = watch::Sender::new(ClusterStatus {
             member_status: if current.is_enabled {
@@ -149,7 +149,7 @@ impl Driver {
             inbox,
             settings: current,
             settings_updates: settings,
-            registered,
+            registration,
             heartbeat,
             status,
             server,
@@ -163,10 +163,10 @@ impl Driver {
             incarnation: None,
             port: None,
             undelivered: Vec::new(),
-            attempts: Attempts {
+            pending: PendingOperations {
                 next_start_at: now + delay,
                 next_allocation_at: NEVER,
-                ..Attempts::default()
+                ..PendingOperations::default()
             },
             problem: None,
             standalone_until: NEVER,
@@ -196,12 +196,12 @@ impl Driver {
                     last_tick = Instant::now();
                     self.tick();
                 }
-                Some(()) = changed(&mut changes) => self.read_row(),
+                Some(()) = next_change(&mut changes) => self.read_row(),
                 Ok(()) = self.settings_updates.changed() => self.on_settings_changed(),
                 Some(input) = inputs.recv() => self.handle(input).await,
             }
             self.apply_results();
-            if self.stop.is_some() && self.incarnation.is_none() && !self.attempts.is_leaving {
+            if self.stop.is_some() && self.incarnation.is_none() && !self.pending.is_leaving {
                 return self.finish().await;
             }
         }
@@ -226,33 +226,33 @@ impl Driver {
             }
             Input::RaftRequest(incarnation, group) if me == Some(incarnation) => self.on_raft_request(group, now).await,
             Input::Link(incarnation, event) if me == Some(incarnation) => self.on_link_event(&event, now),
-            Input::Located(incarnation, located) if me == Some(incarnation) => {
+            Input::PeersLocated(incarnation, located) if me == Some(incarnation) => {
                 self.registry_view.update_addresses(located);
             }
-            Input::Renewed(incarnation, group, is_ours, sent) if me == Some(incarnation) => {
+            Input::RenewalFinished(incarnation, group, is_ours, sent) if me == Some(incarnation) => {
                 self.lease.on_renewed(group, is_ours, sent, now);
             }
-            Input::Listed(incarnation, group, node, server, is_listed) if me == Some(incarnation) => {
+            Input::ListMemberFinished(incarnation, group, node, server, is_listed) if me == Some(incarnation) => {
                 self.lease.on_listed(group, node, server, is_listed, now);
             }
-            Input::Published(incarnation) if me == Some(incarnation) => self.on_published(),
-            Input::Read(began, row, servers) => self.on_row_read(began, row, &servers, now),
-            Input::ReadFailed => self.attempts.is_reading = false,
-            Input::TookOver(node_id, group, sent) => {
-                self.attempts.is_taking_over = false;
+            Input::EntriesPublished(incarnation) if me == Some(incarnation) => self.on_published(),
+            Input::RowRead(began, row, servers) => self.on_row_read(began, row, &servers, now),
+            Input::RowReadFailed => self.pending.is_reading = false,
+            Input::TakeoverSucceeded(node_id, group, sent) => {
+                self.pending.is_taking_over = false;
                 self.on_takeover(node_id, group, sent, now).await;
             }
-            Input::TakeoverFailed => self.attempts.is_taking_over = false,
-            Input::Probed(server, response, began) => {
-                self.attempts.probing.remove(&server);
+            Input::TakeoverFailed => self.pending.is_taking_over = false,
+            Input::ProbeFinished(server, response, began) => {
+                self.pending.probing.remove(&server);
                 if let Some(response) = response {
                     self.lease.on_probe_result(server, response, began, now);
                 }
             }
-            Input::Keys(keys) => self.on_keys(keys, now),
+            Input::KeysLoaded(keys) => self.on_keys(keys, now),
             Input::NewNodeId(node_id) => self.on_node_id(node_id, now),
             Input::Left(incarnation) => {
-                self.attempts.is_leaving = false;
+                self.pending.is_leaving = false;
                 if me == Some(incarnation) {
                     self.end_incarnation();
                     self.hand_over_undelivered();
@@ -270,22 +270,22 @@ impl Driver {
             Input::LeaseMessage(..)
             | Input::RaftRequest(..)
             | Input::Link(..)
-            | Input::Located(..)
-            | Input::Renewed(..)
-            | Input::Listed(..)
-            | Input::Published(_) => {}
+            | Input::PeersLocated(..)
+            | Input::RenewalFinished(..)
+            | Input::ListMemberFinished(..)
+            | Input::EntriesPublished(_) => {}
         }
     }
 
-    fn on_row_read(&mut self, began: Micros, read: ClusterRow, servers: &[RegisteredNode], now: Micros) {
-        self.attempts.is_reading = false;
-        self.registry_view.update(&read, servers);
+    fn on_row_read(&mut self, began: Micros, stored_row: ClusterRow, servers: &[RegisteredNode], now: Micros) {
+        self.pending.is_reading = false;
+        self.registry_view.update(&stored_row, servers);
         if self.server_keys.update(servers) {
             self.send_keys(self.registry_view.nodes());
         }
-        self.lease.on_servers(self.registry_view.registered());
-        self.lease.on_row(&row(&read), began, now);
-        self.row = Some(read);
+        self.lease.on_servers(self.registry_view.registered_servers());
+        self.lease.on_row(&to_lease_row(&stored_row), began, now);
+        self.row = Some(stored_row);
     }
 
     fn on_link_event(&mut self, event: &LinkEvent, now: Micros) {
@@ -307,7 +307,7 @@ impl Driver {
             LinkEvent::RejectedAsDead { node } => {
                 // A peer that considers this node dead rejects its connections, so the `Gone` message that normally
                 // announces this cannot arrive. Synthesize it, unless this node is leaving and expects the rejection.
-                if !self.attempts.is_leaving
+                if !self.pending.is_leaving
                     && let Some(group) = self.lease.group()
                 {
                     self.exclusion.is_declared_dead = true;
@@ -323,8 +323,8 @@ impl Driver {
         match (old.is_enabled, self.settings.is_enabled) {
             (false, true) => {
                 tracing::info!(target: "cluster", "clustering enabled");
-                self.attempts.failures = 0;
-                self.attempts.next_start_at = NEVER;
+                self.pending.failures = 0;
+                self.pending.next_start_at = NEVER;
                 self.standalone_until = clock::now() + STANDALONE_GRACE;
             }
             (true, false) => {
@@ -363,12 +363,12 @@ impl Driver {
             return;
         };
         incarnation.is_published = true;
-        if !self.attempts.is_leaving
+        if !self.pending.is_leaving
             && let Some(consensus) = &incarnation.consensus
         {
             // Hold the state lock so that this cannot race with a membership change.
             let machine = consensus.machine();
-            self.events.joined(incarnation.me, machine.members().keys().copied());
+            self.events.on_joined(incarnation.me, machine.members().keys().copied());
         }
     }
 
@@ -382,9 +382,9 @@ impl Driver {
     async fn finish(self) {
         // Refused connections prove to peers that this node is gone, even if the database is unreachable.
         drop(self.port);
-        let node_id = self.registered.borrow().node_id;
+        let node_id = self.registration.borrow().node_id;
         // Stop the heartbeat task first, or it could register this node again.
-        drop(self.registered);
+        drop(self.registration);
         let _ = self.heartbeat.await;
         if let Err(error) = self.registry.leave(node_id).await {
             tracing::warn!(target: "cluster", %error, "failed to remove this node from the registry");
@@ -396,7 +396,7 @@ impl Driver {
     }
 }
 
-async fn changed(changes: &mut Changes) -> Option<()> {
+async fn next_change(changes: &mut ChangeSubscription) -> Option<()> {
     match changes.changed().await {
         Some(_) => Some(()),
         // Storage has been closed, so there will be no further changes.
@@ -406,7 +406,7 @@ async fn changed(changes: &mut Changes) -> Option<()> {
 
 pub(super) fn lease_settings(settings: &Settings) -> LeaseSettings {
     LeaseSettings {
-        max_database_outage: Micros::from(settings.database_away_secs) * SECOND,
+        max_database_outage: Micros::from(settings.database_outage_grace_secs) * SECOND,
         trust_refused: settings.trust_refused,
         ..LeaseSettings::default()
     }

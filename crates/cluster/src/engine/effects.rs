@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use super::driver::{Driver, lease_settings};
 use super::input::Input;
 use super::registry_view;
-use crate::lease::{Effect, Message, Micros, Peer, ProbeResult, RowKey, SECOND, ServerId, TakeoverReason};
+use crate::lease::{Effect, Message, Micros, Peer, ProbeResult, RowVersion, SECOND, ServerId, TakeoverReason};
 use crate::link::{HandshakeError, Links, Purpose, Rejection};
 use crate::state::Command;
 use crate::{Group, NodeId, clock, message_kind};
@@ -31,7 +31,7 @@ impl Driver {
             match effect {
                 Effect::ReadRow => self.read_row(),
                 // A node outside the cluster only watches the row.
-                _ if self.incarnation.is_none() || !self.should_be_member() && !self.attempts.is_leaving => {}
+                _ if self.incarnation.is_none() || !self.should_be_member() && !self.pending.is_leaving => {}
                 // Hold back a join request until every member is reachable.
                 Effect::Send(_, Message::Join { .. }) if self.check_unreachable_member() => {}
                 Effect::Send(to, message) => self.send(to, &message),
@@ -56,7 +56,7 @@ impl Driver {
 
     /// Starts reading the cluster row and the server registry, unless a read is already in progress.
     pub(super) fn read_row(&mut self) {
-        if std::mem::replace(&mut self.attempts.is_reading, true) {
+        if std::mem::replace(&mut self.pending.is_reading, true) {
             return;
         }
         let registry = self.registry.clone();
@@ -65,10 +65,10 @@ impl Driver {
         tokio::spawn(async move {
             let read = async { Ok::<_, storage::StorageError>((registry.read().await?, registry.nodes().await?)) };
             let input = match read.await {
-                Ok((row, servers)) => Input::Read(began, row, servers),
+                Ok((row, servers)) => Input::RowRead(began, row, servers),
                 Err(error) => {
                     tracing::debug!(target: "cluster", %error, "failed to read cluster row");
-                    Input::ReadFailed
+                    Input::RowReadFailed
                 }
             };
             // The driver may have stopped.
@@ -139,7 +139,7 @@ impl Driver {
         let listed: BTreeSet<ListedMember> = self.row.iter().flat_map(|row| row.members.iter().copied()).collect();
         let list: Vec<ListedMember> = list
             .into_iter()
-            .map(to_listed)
+            .map(to_listed_member)
             .filter(|new| !listed.contains(new))
             .collect();
         let unlist: Vec<u64> = unlist.into_iter().map(|node| node.0).collect();
@@ -151,10 +151,12 @@ impl Driver {
             let renewed = if list.is_empty() && unlist.is_empty() {
                 registry.renew(group_id(group), lease_millis).await
             } else {
-                registry.renew_with(group_id(group), lease_millis, &list, &unlist).await
+                registry
+                    .renew_and_update_members(group_id(group), lease_millis, &list, &unlist)
+                    .await
             };
             match renewed {
-                Ok(is_ours) => _ = inbox.send(Input::Renewed(me, group, is_ours, sent)).await,
+                Ok(is_ours) => _ = inbox.send(Input::RenewalFinished(me, group, is_ours, sent)).await,
                 Err(error) => tracing::debug!(target: "cluster", %error, "failed to renew group lease"),
             }
         });
@@ -167,8 +169,15 @@ impl Driver {
         let registry = self.registry.clone();
         let inbox = self.inbox.clone();
         tokio::spawn(async move {
-            match registry.add_member(group_id(group), to_listed((node, server))).await {
-                Ok(is_listed) => _ = inbox.send(Input::Listed(me, group, node, server, is_listed)).await,
+            match registry
+                .add_member(group_id(group), to_listed_member((node, server)))
+                .await
+            {
+                Ok(is_listed) => {
+                    _ = inbox
+                        .send(Input::ListMemberFinished(me, group, node, server, is_listed))
+                        .await;
+                }
                 Err(error) => {
                     tracing::debug!(target: "cluster", %error, %node, "failed to add new member to the cluster row")
                 }
@@ -177,17 +186,17 @@ impl Driver {
     }
 
     /// Tries to write a new group to the cluster row, provided that the row is still at version `expected`.
-    fn take_over(&mut self, expected: RowKey, reason: TakeoverReason, asked_at: Micros) {
-        let Some(seen) = self.row.clone().filter(|row| matches_key(row, expected)) else {
+    fn take_over(&mut self, expected: RowVersion, reason: TakeoverReason, requested_at: Micros) {
+        let Some(observed_row) = self.row.clone().filter(|row| matches_version(row, expected)) else {
             return;
         };
-        if !self.should_be_member() || std::mem::replace(&mut self.attempts.is_taking_over, true) {
+        if !self.should_be_member() || std::mem::replace(&mut self.pending.is_taking_over, true) {
             return;
         }
         let registry = self.registry.clone();
         let inbox = self.inbox.clone();
         let server = self.server;
-        let listed = self.lease.me().0;
+        let member_id = self.lease.me().0;
         let lease_millis = lease_millis(self);
         tokio::spawn(async move {
             let attempt = async {
@@ -197,21 +206,21 @@ impl Driver {
                     .map_err(|_| "timed out allocating a node ID".to_owned())?
                     .map_err(|error| error.to_string())?;
                 let takeover = Takeover {
-                    me: to_listed((NodeId(node_id), server)),
+                    me: to_listed_member((NodeId(node_id), server)),
                     new_group: random_group_id(),
                     lease_millis,
                     reason: match reason {
                         TakeoverReason::Expired => storage::TakeoverReason::Expired,
-                        TakeoverReason::AllDead => storage::TakeoverReason::AllDead { listed },
+                        TakeoverReason::AllDead => storage::TakeoverReason::AllDead { member_id },
                         TakeoverReason::Released => storage::TakeoverReason::Released,
                     },
                 };
-                let taken = registry.take_over(&seen, &takeover).await;
+                let taken = registry.take_over(&observed_row, &takeover).await;
                 Ok::<_, String>((node_id, taken.map_err(|error| error.to_string())?))
             };
             let input = match attempt.await {
                 Ok((node_id, Some(GroupId { epoch, id }))) => {
-                    Input::TookOver(NodeId(node_id), Group { epoch, id }, asked_at)
+                    Input::TakeoverSucceeded(NodeId(node_id), Group { epoch, id }, requested_at)
                 }
                 Ok((_, None)) => Input::TakeoverFailed,
                 Err(error) => {
@@ -252,7 +261,7 @@ impl Driver {
         let Some(incarnation) = &self.incarnation else {
             return;
         };
-        if !self.attempts.probing.insert(server) {
+        if !self.pending.probing.insert(server) {
             return;
         }
         let links = Arc::clone(&incarnation.links);
@@ -261,7 +270,7 @@ impl Driver {
         tokio::spawn(async move {
             let response = probe_addresses(&links, &addresses).await;
             // The driver may have stopped.
-            let _ = inbox.send(Input::Probed(server, response, began)).await;
+            let _ = inbox.send(Input::ProbeFinished(server, response, began)).await;
         });
     }
 }
@@ -282,11 +291,11 @@ async fn probe_addresses(links: &Links, addresses: &[SocketAddr]) -> Option<Prob
     all_refuse.then_some(ProbeResult::Refused)
 }
 
-fn matches_key(row: &ClusterRow, expected: RowKey) -> bool {
-    (registry_view::group(row), row.lease_seq) == (expected.group, expected.lease_seq)
+fn matches_version(row: &ClusterRow, expected: RowVersion) -> bool {
+    (registry_view::row_group(row), row.lease_seq) == (expected.group, expected.lease_seq)
 }
 
-fn to_listed((node, server): (NodeId, ServerId)) -> ListedMember {
+fn to_listed_member((node, server): (NodeId, ServerId)) -> ListedMember {
     ListedMember {
         id: node.0,
         server: server.0,

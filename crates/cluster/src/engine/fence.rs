@@ -19,14 +19,14 @@ const ALWAYS: Micros = Micros::MAX;
 pub struct Fence {
     until: AtomicI64,
     /// Wakes waiting tasks when the deadline changes.
-    moved: watch::Sender<Micros>,
+    deadline_updates: watch::Sender<Micros>,
 }
 
 impl Fence {
     pub(super) fn new() -> Self {
         Self {
             until: AtomicI64::new(NEVER),
-            moved: watch::Sender::new(NEVER),
+            deadline_updates: watch::Sender::new(NEVER),
         }
     }
 
@@ -41,19 +41,19 @@ impl Fence {
     /// Waits until the fence is open.
     #[crate::boxed]
     pub async fn opened(&self) {
-        let mut moved = self.moved.subscribe();
+        let mut updates = self.deadline_updates.subscribe();
         while !self.is_open() {
             // Cannot fail: the sender lives as long as `self`.
-            let _ = moved.changed().await;
+            let _ = updates.changed().await;
         }
     }
 
     /// Sleeps until the current deadline. On a standalone node, waits until a deadline is set.
     pub(crate) async fn sleep_until_deadline(&self) {
-        let mut moved = self.moved.subscribe();
+        let mut updates = self.deadline_updates.subscribe();
         match self.until.load(Ordering::Acquire) {
             // Cannot fail: the sender lives as long as `self`.
-            ALWAYS => _ = moved.changed().await,
+            ALWAYS => _ = updates.changed().await,
             until => {
                 let remaining = u64::try_from(until.saturating_sub(clock::now())).unwrap_or(0);
                 sleep(Duration::from_micros(remaining)).await;
@@ -63,7 +63,7 @@ impl Fence {
 
     pub(super) fn open_until(&self, until: Micros) {
         self.until.store(until, Ordering::Release);
-        self.moved
+        self.deadline_updates
             .send_if_modified(|before| std::mem::replace(before, until) != until);
     }
 

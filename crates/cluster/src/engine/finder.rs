@@ -30,19 +30,19 @@ pub(super) fn spawn_finder(
 ) -> AbortOnDropHandle<()> {
     let runtime = links.runtime().clone();
     AbortOnDropHandle::new(runtime.spawn(async move {
-        let mut known: BTreeMap<SocketAddr, NodeId> = BTreeMap::new();
-        let mut reported = None;
+        let mut nodes_by_address: BTreeMap<SocketAddr, NodeId> = BTreeMap::new();
+        let mut last_reported = None;
         let mut incompatible = BTreeSet::new();
         loop {
             let addresses = candidates.borrow_and_update().clone();
-            known.retain(|address, _| addresses.contains(address));
+            nodes_by_address.retain(|address, _| addresses.contains(address));
             let is_unconnected = |address: &SocketAddr| {
-                known
+                nodes_by_address
                     .get(address)
                     .is_none_or(|node| !links.is_up(*node, Purpose::Control))
             };
             let unconnected: Vec<SocketAddr> = addresses.iter().copied().filter(is_unconnected).collect();
-            let found: Vec<_> = stream::iter(unconnected)
+            let probe_results: Vec<_> = stream::iter(unconnected)
                 .map(|address| {
                     let links = &links;
                     async move { (address, links.probe(address).await) }
@@ -52,27 +52,27 @@ pub(super) fn spawn_finder(
                 .await;
 
             let already_logged = std::mem::take(&mut incompatible);
-            for (address, result) in found {
+            for (address, result) in probe_results {
                 if let Err(error @ HandshakeError::Rejected(Rejection::Protocol)) = &result {
                     incompatible.insert(address);
                     if !already_logged.contains(&address) {
                         tracing::error!(target: "cluster", %address, %error, "peer runs an incompatible release");
                     }
                 }
-                match node_at(address, result) {
-                    Some(node) => known.insert(address, node),
-                    None => known.remove(&address),
+                match responding_node(address, result) {
+                    Some(node) => nodes_by_address.insert(address, node),
+                    None => nodes_by_address.remove(&address),
                 };
             }
 
             let mut located = NodeAddresses::new();
-            for (address, node) in &known {
+            for (address, node) in &nodes_by_address {
                 located.entry(*node).or_default().push(*address);
             }
-            if reported.as_ref() != Some(&located) {
+            if last_reported.as_ref() != Some(&located) {
                 links.set_peers(&located);
-                reported = Some(located.clone());
-                if inbox.send(Input::Located(links.node(), located)).await.is_err() {
+                last_reported = Some(located.clone());
+                if inbox.send(Input::PeersLocated(links.node(), located)).await.is_err() {
                     return;
                 }
             }
@@ -85,7 +85,7 @@ pub(super) fn spawn_finder(
     }))
 }
 
-fn node_at(address: SocketAddr, probed: Result<Hello, HandshakeError>) -> Option<NodeId> {
+fn responding_node(address: SocketAddr, probed: Result<Hello, HandshakeError>) -> Option<NodeId> {
     match probed {
         Ok(hello) => Some(hello.node),
         Err(HandshakeError::OtherNode(hello)) => Some(hello.node),

@@ -19,7 +19,7 @@ use tokio::runtime::Handle;
 use super::{Fence, Membership};
 use crate::NodeId;
 use crate::cache::ClusteredCache;
-use crate::state::{Change, Machine};
+use crate::state::{Change, StateMachine};
 
 /// Services provided by the rest of the server. The cache is always updated before the handler is called.
 #[derive(Clone)]
@@ -36,7 +36,7 @@ pub struct ClusterServices {
 pub trait ClusterHandler: Send + Sync + 'static {
     /// Called when this node becomes a member under a new node ID. `machine` is the current replicated state, and later
     /// changes arrive through [`ClusterHandler::on_state_changed`]. Blocks Raft, so it must return promptly.
-    fn on_joined(&self, membership: &Arc<Membership>, machine: &Machine);
+    fn on_joined(&self, membership: &Arc<Membership>, machine: &StateMachine);
 
     /// Called after [`ClusterHandler::on_joined`]. The handler must publish this node's cache entries, and reroute the
     /// messages in `undelivered`, which this node failed to deliver under an earlier node ID (see
@@ -47,7 +47,7 @@ pub trait ClusterHandler: Send + Sync + 'static {
     fn publish(&self, membership: Arc<Membership>, undelivered: Vec<(NodeId, Vec<Bytes>)>) -> BoxFuture<'static, ()>;
 
     /// Called, in log order, when the replicated state changes. Blocks Raft, so it must return promptly.
-    fn on_state_changed(&self, membership: &Arc<Membership>, machine: &Machine, changes: &[Change]);
+    fn on_state_changed(&self, membership: &Arc<Membership>, machine: &StateMachine, changes: &[Change]);
 
     /// Called after [`ClusterHandler::on_state_changed`] has reported the loss of a member. `undelivered` holds the
     /// stream messages that the member is not known to have handled. Blocks Raft, so it must return promptly.

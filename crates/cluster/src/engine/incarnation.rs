@@ -22,7 +22,7 @@ use super::proposer::Proposer;
 use crate::discovery::{Discovery, LocalNode};
 use crate::lease::{Micros, SECOND};
 use crate::link::{ClusterCa, Identity, LinkSettings, Links, Port};
-use crate::raft::{Consensus, Watcher};
+use crate::raft::{ChangeListener, Consensus};
 use crate::state::{Change, Command, Member};
 use crate::{Group, NodeId, clock};
 
@@ -30,7 +30,7 @@ use crate::{Group, NodeId, clock};
 pub(super) struct Incarnation {
     pub(super) me: NodeId,
     pub(super) links: Arc<Links>,
-    pub(super) advertised: Vec<String>,
+    pub(super) advertised_addresses: Vec<String>,
     pub(super) consensus: Option<Arc<Consensus>>,
     pub(super) membership: Option<Arc<Membership>>,
     /// Whether this node has finished publishing its entries after joining.
@@ -46,7 +46,7 @@ pub(super) struct Incarnation {
 impl Driver {
     /// Starts an incarnation once the keys and a node ID are available, loading the keys if necessary.
     pub(super) fn try_start_incarnation(&mut self, now: Micros) {
-        if now < self.attempts.next_start_at || self.attempts.is_leaving {
+        if now < self.pending.next_start_at || self.pending.is_leaving {
             return;
         }
         if self.keys.is_none() {
@@ -56,7 +56,7 @@ impl Driver {
         match self.start_incarnation(node_id) {
             Ok(incarnation) => {
                 self.problem = None;
-                self.attempts.failures = 0;
+                self.pending.failures = 0;
                 self.incarnation = Some(incarnation);
             }
             Err(problem) => self.on_start_failed(problem, now),
@@ -65,9 +65,9 @@ impl Driver {
 
     /// Records a failed start and schedules a retry. Failures beyond the configured retry count are logged as errors.
     fn on_start_failed(&mut self, problem: String, now: Micros) {
-        self.attempts.failures = self.attempts.failures.saturating_add(1);
-        self.attempts.next_start_at = now + Micros::from(self.settings.start_retry_secs.max(1)) * SECOND;
-        if self.attempts.failures > self.settings.start_retry_count {
+        self.pending.failures = self.pending.failures.saturating_add(1);
+        self.pending.next_start_at = now + Micros::from(self.settings.start_retry_secs.max(1)) * SECOND;
+        if self.pending.failures > self.settings.start_retry_count {
             tracing::error!(target: "cluster", problem, "failed to join the cluster; retrying");
         } else {
             tracing::warn!(target: "cluster", problem, "unable to join the cluster yet; retrying");
@@ -76,7 +76,7 @@ impl Driver {
     }
 
     fn load_keys(&mut self) {
-        if std::mem::replace(&mut self.attempts.is_loading_keys, true) {
+        if std::mem::replace(&mut self.pending.is_loading_keys, true) {
             return;
         }
         let registry = self.registry.clone();
@@ -85,12 +85,12 @@ impl Driver {
         tokio::spawn(async move {
             let keys = load_keys(registry, secret).await.map_err(|error| error.to_string());
             // The driver may have stopped.
-            let _ = inbox.send(Input::Keys(keys)).await;
+            let _ = inbox.send(Input::KeysLoaded(keys)).await;
         });
     }
 
     pub(super) fn on_keys(&mut self, keys: Result<SharedKeys, String>, now: Micros) {
-        self.attempts.is_loading_keys = false;
+        self.pending.is_loading_keys = false;
         match keys {
             Ok(keys) => self.keys = Some(keys),
             Err(problem) => self.on_start_failed(problem, now),
@@ -98,7 +98,7 @@ impl Driver {
     }
 
     pub(super) fn request_node_id(&mut self) {
-        if std::mem::replace(&mut self.attempts.is_allocating_node_id, true) {
+        if std::mem::replace(&mut self.pending.is_allocating_node_id, true) {
             return;
         }
         let registry = self.registry.clone();
@@ -114,25 +114,25 @@ impl Driver {
     }
 
     pub(super) fn on_node_id(&mut self, node_id: Option<NodeId>, now: Micros) {
-        self.attempts.is_allocating_node_id = false;
+        self.pending.is_allocating_node_id = false;
         match node_id {
             Some(node_id) if self.node_id.is_none() => {
                 self.node_id = Some(node_id);
                 self.lease = self.lease.next_incarnation(node_id, now);
             }
             Some(_) => {}
-            None => self.attempts.next_allocation_at = now + SECOND,
+            None => self.pending.next_allocation_at = now + SECOND,
         }
     }
 
     /// Starts links and discovery for a new incarnation, reusing the cluster port if it is already open.
     pub(super) fn start_incarnation(&mut self, me: NodeId) -> Result<Incarnation, String> {
         let keys = self.keys.clone().ok_or("cluster keys are not loaded yet")?;
-        let authority = keys.ca.map(|authority| ClusterCa::from_bytes(&authority, None));
-        let authority = authority.transpose().map_err(|error| error.to_string())?;
+        let cluster_ca = keys.ca.map(|cluster_ca| ClusterCa::from_bytes(&cluster_ca, None));
+        let cluster_ca = cluster_ca.transpose().map_err(|error| error.to_string())?;
         let process_key = Arc::clone(&self.process_key);
         let server_keys = Arc::clone(&self.server_keys);
-        let identity = Identity::registered(me, process_key, server_keys, authority);
+        let identity = Identity::with_registered_keys(me, process_key, server_keys, cluster_ca);
         let identity = identity.map_err(|error| error.to_string())?;
 
         let settings = LinkSettings {
@@ -181,7 +181,7 @@ impl Driver {
         tracing::info!(target: "cluster", server = self.options.name, node = %me, addresses = ?links.addresses(), "listening for other nodes");
         Ok(Incarnation {
             me,
-            advertised: self.advertised(links.addresses()),
+            advertised_addresses: self.advertised_addresses(links.addresses()),
             links,
             consensus: None,
             membership: None,
@@ -195,7 +195,7 @@ impl Driver {
     }
 
     /// Returns the addresses at which peers can reach this node.
-    fn advertised(&self, addresses: &[SocketAddr]) -> Vec<String> {
+    fn advertised_addresses(&self, addresses: &[SocketAddr]) -> Vec<String> {
         if let Some(advertised) = &self.options.advertise {
             return vec![advertised.clone()];
         }
@@ -211,15 +211,15 @@ impl Driver {
 
     /// Handles a Raft request from a group that this node is not part of, joining that group if the node has none yet.
     pub(super) async fn on_raft_request(&mut self, group: Group, now: Micros) {
-        let has_log = self
+        let has_consensus = self
             .incarnation
             .as_ref()
             .is_some_and(|incarnation| incarnation.consensus.is_some());
-        if has_log || self.lease.group().is_some() || !self.should_be_member() {
+        if has_consensus || self.lease.group().is_some() || !self.should_be_member() {
             return self.lease.on_group_seen(group, now);
         }
         let Some(incarnation) = &self.incarnation else { return };
-        let watcher = self.watcher(incarnation);
+        let watcher = self.state_watcher(incarnation);
         match Consensus::join(incarnation.links.clone(), group, watcher).await {
             Ok(consensus) => self.join_group(consensus),
             Err(problem) => self.on_start_failed(problem, now),
@@ -227,9 +227,9 @@ impl Driver {
     }
 
     /// Handles a successful takeover by bootstrapping the new group in a new incarnation.
-    pub(super) async fn on_takeover(&mut self, node_id: NodeId, group: Group, sent: Micros, now: Micros) {
+    pub(super) async fn on_takeover(&mut self, node_id: NodeId, group: Group, requested_at: Micros, now: Micros) {
         let next = if self.should_be_member() {
-            self.lease.after_takeover(node_id, group, sent, now)
+            self.lease.after_takeover(node_id, group, requested_at, now)
         } else {
             None
         };
@@ -242,7 +242,7 @@ impl Driver {
         self.node_id = Some(node_id);
         let result = match self.start_incarnation(node_id) {
             Ok(incarnation) => {
-                let watcher = self.watcher(&incarnation);
+                let watcher = self.state_watcher(&incarnation);
                 let result = Consensus::bootstrap(incarnation.links.clone(), group, watcher).await;
                 self.incarnation = Some(incarnation);
                 result
@@ -309,7 +309,7 @@ impl Driver {
     }
 
     /// Builds the callback that passes state changes to the handler and drops links to dead members.
-    fn watcher(&self, incarnation: &Incarnation) -> Watcher {
+    fn state_watcher(&self, incarnation: &Incarnation) -> ChangeListener {
         let active_membership = Arc::clone(&incarnation.active_membership);
         let handler = Arc::clone(&self.services.handler);
         let me = incarnation.me;
@@ -347,7 +347,7 @@ impl Driver {
         else {
             return;
         };
-        if !is_active || self.attempts.is_leaving {
+        if !is_active || self.pending.is_leaving {
             return;
         }
         let machine = consensus.machine();
@@ -377,7 +377,7 @@ impl Driver {
             services.caches.publish(&membership).await;
             services.handler.publish(membership, undelivered).await;
             // The driver may have stopped.
-            let _ = inbox.send(Input::Published(me)).await;
+            let _ = inbox.send(Input::EntriesPublished(me)).await;
         });
     }
 
@@ -393,12 +393,12 @@ impl Driver {
             membership.end();
             if self.has_joined {
                 self.services.caches.cut_off();
-                self.events.left();
+                self.events.on_left();
             }
         }
         incarnation.links.shutdown();
         if incarnation.membership.is_some() {
-            self.undelivered.extend(incarnation.links.take_unhandled());
+            self.undelivered.extend(incarnation.links.take_unacked());
         }
         if let Some(consensus) = incarnation.consensus {
             tokio::spawn(async move { consensus.shutdown().await });

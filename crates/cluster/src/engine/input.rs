@@ -29,27 +29,27 @@ pub(super) enum Input {
     /// A link to a peer went up or down, or was rejected.
     Link(NodeId, LinkEvent),
     /// The socket addresses at which peers were found have changed.
-    Located(NodeId, NodeAddresses),
+    PeersLocated(NodeId, NodeAddresses),
     /// The server registry and the cluster row, which records the current group and its lease, have been read from the
     /// database.
-    Read(Micros, ClusterRow, Vec<RegisteredNode>),
-    ReadFailed,
+    RowRead(Micros, ClusterRow, Vec<RegisteredNode>),
+    RowReadFailed,
     /// An attempt to renew the group's lease finished. The flag indicates whether the cluster row still belongs to the
     /// group.
-    Renewed(NodeId, Group, bool, Micros),
+    RenewalFinished(NodeId, Group, bool, Micros),
     /// An attempt to add a new member, given by its node and server IDs, to the cluster row finished. The flag
     /// indicates success.
-    Listed(NodeId, Group, NodeId, ServerId, bool),
+    ListMemberFinished(NodeId, Group, NodeId, ServerId, bool),
     /// This node has written a new group to the cluster row, with the given new node ID as its only member.
-    TookOver(NodeId, Group, Micros),
+    TakeoverSucceeded(NodeId, Group, Micros),
     TakeoverFailed,
     /// A probe finished, with `None` if it was inconclusive.
-    Probed(ServerId, Option<ProbeResult>, Micros),
-    Keys(Result<SharedKeys, String>),
+    ProbeFinished(ServerId, Option<ProbeResult>, Micros),
+    KeysLoaded(Result<SharedKeys, String>),
     /// An attempt to allocate a node ID finished, with `None` if it failed.
     NewNodeId(Option<NodeId>),
     /// This node has finished publishing its cache entries after joining.
-    Published(NodeId),
+    EntriesPublished(NodeId),
     /// This node has finished leaving the cluster.
     Left(NodeId),
     /// A request to shut down. The sender is signaled on completion.
@@ -58,7 +58,7 @@ pub(super) enum Input {
 
 /// Tracks in-progress operations so that none is started twice.
 #[derive(Debug, Default)]
-pub(super) struct Attempts {
+pub(super) struct PendingOperations {
     pub(super) is_reading: bool,
     pub(super) is_taking_over: bool,
     pub(super) is_allocating_node_id: bool,

@@ -31,7 +31,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(25);
 impl Driver {
     /// Starts leaving the cluster. Completion is reported as [`Input::Left`].
     pub(super) fn leave(&mut self) {
-        if self.incarnation.is_none() && !self.has_joined || std::mem::replace(&mut self.attempts.is_leaving, true) {
+        if self.incarnation.is_none() && !self.has_joined || std::mem::replace(&mut self.pending.is_leaving, true) {
             return;
         }
         let had_joined = std::mem::take(&mut self.has_joined);
@@ -58,9 +58,9 @@ impl Driver {
         tokio::spawn(async move {
             if had_joined {
                 services.handler.on_left(fence).await;
-                events.left();
+                events.on_left();
             }
-            let listed_in = match group_member {
+            let former_group = match group_member {
                 Some((consensus, links)) => leave_group(&consensus, &links, &registry, timeout).await,
                 None => None,
             };
@@ -69,7 +69,7 @@ impl Driver {
 
             // Remove this node from the member list in the database, so that it cannot delay the formation of a new
             // group later. If this fails, the leader removes it with its next lease renewal.
-            if let Some(group) = listed_in
+            if let Some(group) = former_group
                 && let Err(error) = registry.remove_member(group, me.0).await
             {
                 tracing::debug!(target: "cluster", %error, "failed to remove this node from the member list");
@@ -91,10 +91,10 @@ async fn leave_group(
     let me = links.node();
     let group = group_id(consensus.group());
     let deadline = Instant::now() + timeout;
-    while consensus.leader() == Some(me) && !is_last(consensus) && Instant::now() < deadline {
+    while consensus.leader() == Some(me) && !is_last_member(consensus) && Instant::now() < deadline {
         sleep(POLL_INTERVAL).await;
     }
-    if consensus.leader() == Some(me) && is_last(consensus) {
+    if consensus.leader() == Some(me) && is_last_member(consensus) {
         let released = async {
             for member in registry.read().await?.members {
                 if member.id != me.0 {
@@ -116,7 +116,7 @@ async fn leave_group(
 }
 
 /// Returns `true` if all other members have left.
-fn is_last(consensus: &Consensus) -> bool {
+fn is_last_member(consensus: &Consensus) -> bool {
     consensus.machine().members().len() <= 1
 }
 

@@ -16,8 +16,8 @@ use super::input::Input;
 use super::proposer::propose_forwarded;
 use crate::calls::Endpoint;
 use crate::lease::Message;
-use crate::link::{Failure, LinkEvent, Origin, Receiver, ServerKeys};
-use crate::raft::{Consensus, LEADER_TIMEOUT, group_of};
+use crate::link::{HandlerError, LinkEvent, Origin, Receiver, ServerKeys};
+use crate::raft::{Consensus, LEADER_TIMEOUT, peek_group};
 use crate::state::{Batch, Command};
 use crate::{NodeId, message_kind};
 
@@ -47,7 +47,7 @@ impl LinkHandler {
         }
     }
 
-    async fn call(
+    async fn handle_request(
         consensus: Option<Arc<Consensus>>,
         services: ClusterServices,
         from: Origin,
@@ -114,20 +114,20 @@ async fn stand_for_election(consensus: Arc<Consensus>) {
 }
 
 impl Receiver for LinkHandler {
-    fn on_call(&self, from: Origin, kind: u8, body: Bytes) -> BoxFuture<'static, Result<Bytes, Failure>> {
+    fn on_call(&self, from: Origin, kind: u8, body: Bytes) -> BoxFuture<'static, Result<Bytes, HandlerError>> {
         let consensus = self.consensus.load_full();
         if kind == message_kind::RAFT
-            && let Some(group) = group_of(&body)
+            && let Some(group) = peek_group(&body)
             && consensus.as_ref().is_none_or(|consensus| consensus.group() != group)
         {
             // Let the driver decide whether to join the sender's group.
             self.send_input(Input::RaftRequest(self.me, group));
-            return std::future::ready(Err(Failure(Bytes::new()))).boxed();
+            return std::future::ready(Err(HandlerError(Bytes::new()))).boxed();
         }
         let services = self.services.clone();
         async move {
-            let response = Self::call(consensus, services, from, kind, body).await;
-            response.ok_or_else(|| Failure(Bytes::new()))
+            let response = Self::handle_request(consensus, services, from, kind, body).await;
+            response.ok_or_else(|| HandlerError(Bytes::new()))
         }
         .boxed()
     }

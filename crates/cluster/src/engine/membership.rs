@@ -19,7 +19,7 @@ use super::fence::Fence;
 use super::proposer::Proposer;
 use crate::link::{CallError, Links, PeerStats};
 use crate::raft::Consensus;
-use crate::state::{Command, Machine, Outcome};
+use crate::state::{Command, Outcome, StateMachine};
 use crate::{Group, NodeId, message_kind};
 
 /// Raft progress and link statistics, for the admin console.
@@ -43,7 +43,7 @@ pub struct Membership {
     fence: Arc<Fence>,
     ended: CancellationToken,
     /// Mirrors the cancellation token, but is cheaper to check on hot paths.
-    is_over: AtomicBool,
+    has_ended: AtomicBool,
 }
 
 impl Membership {
@@ -59,7 +59,7 @@ impl Membership {
             proposer,
             fence,
             ended: CancellationToken::new(),
-            is_over: AtomicBool::new(false),
+            has_ended: AtomicBool::new(false),
         }
     }
 
@@ -83,12 +83,12 @@ impl Membership {
 
     /// Returns `true` if this membership has ended and the handle is no longer usable.
     #[must_use]
-    pub fn is_over(&self) -> bool {
-        self.is_over.load(Ordering::Acquire)
+    pub fn has_ended(&self) -> bool {
+        self.has_ended.load(Ordering::Acquire)
     }
 
     pub(super) fn end(&self) {
-        self.is_over.store(true, Ordering::Release);
+        self.has_ended.store(true, Ordering::Release);
         self.ended.cancel();
     }
 
@@ -98,14 +98,14 @@ impl Membership {
     }
 
     /// Runs `read` on the local replica of the state. Raft cannot apply entries until it returns.
-    pub fn with_state<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
+    pub fn with_state<T>(&self, read: impl FnOnce(&StateMachine) -> T) -> T {
         read(&self.consensus.machine())
     }
 
     /// Returns the last applied log index and a cheap copy of the replicated state. All members have the same state at
     /// the same index.
     #[must_use]
-    pub fn snapshot(&self) -> (u64, Machine) {
+    pub fn snapshot(&self) -> (u64, StateMachine) {
         self.consensus.snapshot()
     }
 
@@ -147,8 +147,8 @@ impl Membership {
     /// # Errors
     /// Hands the message back if the member is gone or is not keeping up.
     pub fn send(&self, node: NodeId, message: Bytes) -> Result<Duration, Bytes> {
-        use crate::link::SendError::{Full, TooLong, Unknown};
-        if self.is_over() {
+        use crate::link::SendError::{Full, TooLong, UnknownPeer};
+        if self.has_ended() {
             return Err(message);
         }
         match self.links.send(node, message) {
@@ -157,7 +157,7 @@ impl Membership {
                 base::metrics::CLUSTER_MESSAGES_REJECTED.increment();
                 Err(message)
             }
-            Err(Unknown(message) | TooLong(message)) => Err(message),
+            Err(UnknownPeer(message) | TooLong(message)) => Err(message),
         }
     }
 
@@ -179,7 +179,7 @@ impl Membership {
 
     async fn call_node(&self, node: NodeId, request: Bytes, deadline: Instant) -> Result<Bytes, RpcError> {
         loop {
-            if self.is_over() {
+            if self.has_ended() {
                 // Not `Gone`: our membership has ended, but the target may still be a member.
                 return Err(RpcError::Timeout);
             }

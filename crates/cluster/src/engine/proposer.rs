@@ -11,17 +11,17 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::link::Links;
 use crate::message_kind;
-use crate::raft::{Consensus, NotProposed};
+use crate::raft::{Consensus, RaftProposeError};
 use crate::state::{Batch, Command, MAX_BATCH_BYTES, MAX_BATCH_COMMANDS, Outcome};
 
 /// Maximum number of batches in flight. Further commands accumulate in the next batch.
 const MAX_BATCHES_IN_FLIGHT: usize = 2;
 /// Proposal timeout, long enough to cover an election.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay before resending a batch that no leader has accepted.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Maximum number of queued commands. This is more than a node's clients can generate before their requests time out.
-const MAX_WAITING: usize = 64 * 1024;
+const MAX_QUEUED_COMMANDS: usize = 64 * 1024;
 
 /// Reasons why a proposal can fail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -52,7 +52,7 @@ struct QueuedCommand {
 pub(super) struct Proposer {
     consensus: Arc<Consensus>,
     links: Arc<Links>,
-    waiting: Mutex<Vec<QueuedCommand>>,
+    queue: Mutex<Vec<QueuedCommand>>,
     batch_permits: Arc<Semaphore>,
 }
 
@@ -61,7 +61,7 @@ impl Proposer {
         Arc::new(Self {
             consensus,
             links,
-            waiting: Mutex::default(),
+            queue: Mutex::default(),
             batch_permits: Arc::new(Semaphore::new(MAX_BATCHES_IN_FLIGHT)),
         })
     }
@@ -70,11 +70,11 @@ impl Proposer {
     pub(super) async fn propose(self: &Arc<Self>, command: Command) -> Result<Outcome, ProposeError> {
         let (reply, outcome) = oneshot::channel();
         {
-            let mut waiting = self.waiting.lock();
-            if waiting.len() >= MAX_WAITING {
+            let mut queue = self.queue.lock();
+            if queue.len() >= MAX_QUEUED_COMMANDS {
                 return Err(ProposeError::Busy);
             }
-            waiting.push(QueuedCommand { command, reply });
+            queue.push(QueuedCommand { command, reply });
         }
         if let Ok(next_permit) = Arc::clone(&self.batch_permits).try_acquire_owned() {
             let this = Arc::clone(self);
@@ -88,7 +88,7 @@ impl Proposer {
                     drop(permit);
                     // Check again, because a command queued just before the permit was released has no task to submit
                     // it.
-                    if !this.waiting.lock().is_empty() {
+                    if !this.queue.lock().is_empty() {
                         next_permit = Arc::clone(&this.batch_permits).try_acquire_owned().ok();
                     }
                 }
@@ -98,23 +98,24 @@ impl Proposer {
     }
 
     fn next_batch(&self) -> Option<Vec<QueuedCommand>> {
-        let mut waiting = self.waiting.lock();
+        let mut queue = self.queue.lock();
         let mut count = 0;
         let mut bytes = 0;
-        for next in waiting.iter().take(MAX_BATCH_COMMANDS) {
+        for next in queue.iter().take(MAX_BATCH_COMMANDS) {
             bytes += next.command.wire_size();
             if count > 0 && bytes > MAX_BATCH_BYTES {
                 break;
             }
             count += 1;
         }
-        (count > 0).then(|| waiting.drain(..count).collect())
+        (count > 0).then(|| queue.drain(..count).collect())
     }
 
-    async fn submit(&self, waiting: Vec<QueuedCommand>) {
-        let (commands, replies): (Vec<_>, Vec<_>) = waiting.into_iter().map(|one| (one.command, one.reply)).unzip();
-        let decided = self.commit(Batch { commands }).await;
-        if let Some(outcomes) = decided.filter(|outcomes| outcomes.len() == replies.len()) {
+    async fn submit(&self, batch: Vec<QueuedCommand>) {
+        let (commands, replies): (Vec<_>, Vec<_>) =
+            batch.into_iter().map(|queued| (queued.command, queued.reply)).unzip();
+        let result = self.commit(Batch { commands }).await;
+        if let Some(outcomes) = result.filter(|outcomes| outcomes.len() == replies.len()) {
             for (reply, outcome) in replies.into_iter().zip(outcomes) {
                 // The caller may have stopped waiting.
                 let _ = reply.send(Ok(outcome));
@@ -125,14 +126,14 @@ impl Proposer {
     /// Sends a batch to the leader, retrying until the timeout, and waits for it to be applied locally. A retry may
     /// apply the batch twice, which commands are designed to tolerate.
     async fn commit(&self, batch: Batch) -> Option<Vec<Outcome>> {
-        let deadline = Instant::now() + TIMEOUT;
+        let deadline = Instant::now() + PROPOSAL_TIMEOUT;
         let body: Bytes = postcard::to_allocvec(&batch)
             .expect("serializing plain data cannot fail")
             .into();
         while Instant::now() < deadline {
             let sent = self.send_to_leader(&batch, &body, deadline);
             if let Ok(Some((index, outcomes))) = timeout_at(deadline, sent).await {
-                let mut applied = self.consensus.applied();
+                let mut applied = self.consensus.watch_applied_index();
                 let reached = timeout_at(deadline, applied.wait_for(|applied| *applied >= index)).await;
                 return reached.is_ok_and(|reached| reached.is_ok()).then_some(outcomes);
             }
@@ -161,6 +162,6 @@ pub(super) async fn propose_forwarded(consensus: &Consensus, body: &[u8]) -> Opt
     let batch: Batch = postcard::from_bytes(body).ok()?;
     match consensus.propose(batch).await {
         Ok(written) => postcard::to_allocvec(&written).ok().map(Bytes::from),
-        Err(NotProposed::NotLeader | NotProposed::Stopped) => None,
+        Err(RaftProposeError::NotLeader | RaftProposeError::Stopped) => None,
     }
 }

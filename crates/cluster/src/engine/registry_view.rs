@@ -15,7 +15,7 @@ use crate::lease::{Row, ServerId};
 /// several per server.
 const MAX_NODES: usize = 1_024;
 /// Heartbeat age at which a registered server no longer counts as alive. Heartbeats are sent every 2 s.
-const SILENT_MILLIS: i64 = 3_000;
+const HEARTBEAT_TIMEOUT_MILLIS: i64 = 3_000;
 
 /// Derives a server's ID from its key.
 pub(super) fn server_id(key: &str) -> ServerId {
@@ -32,7 +32,7 @@ pub(super) struct RegistryView {
     /// Latest node ID of each registered server.
     newest_nodes: BTreeMap<ServerId, NodeId>,
     /// Socket addresses at which the `finder` task last reached each node.
-    located: NodeAddresses,
+    node_addresses: NodeAddresses,
     /// Nodes that report themselves as members, with their servers' names.
     members: BTreeMap<NodeId, String>,
     /// Last known addresses of each server.
@@ -62,12 +62,12 @@ impl RegistryView {
 
     /// Records the addresses at which the finder has located nodes.
     pub(super) fn update_addresses(&mut self, located: NodeAddresses) {
-        self.located = located;
+        self.node_addresses = located;
         self.apply_addresses();
     }
 
     fn apply_addresses(&mut self) {
-        for (node, addresses) in &self.located {
+        for (node, addresses) in &self.node_addresses {
             if let Some(server) = self.servers.get(node) {
                 self.addresses.insert(*server, addresses.iter().copied().collect());
             }
@@ -75,7 +75,7 @@ impl RegistryView {
     }
 
     /// Returns all registered servers.
-    pub(super) fn registered(&self) -> impl Iterator<Item = ServerId> + '_ {
+    pub(super) fn registered_servers(&self) -> impl Iterator<Item = ServerId> + '_ {
         self.newest_nodes.keys().copied()
     }
 
@@ -106,28 +106,28 @@ impl RegistryView {
 
 /// Returns `true` if a server has recently reported itself as a member, which rules out dead and cut-off servers.
 fn is_live_member(server: &RegisteredNode) -> bool {
-    server.state.node_status == NodeStatus::Member && server.silent_millis < SILENT_MILLIS
+    server.state.node_status == NodeStatus::Member && server.silent_millis < HEARTBEAT_TIMEOUT_MILLIS
 }
 
 /// Converts the stored cluster row to the form that the lease state machine uses.
-pub(super) fn row(read: &ClusterRow) -> Row {
-    let members = read
+pub(super) fn to_lease_row(stored: &ClusterRow) -> Row {
+    let members = stored
         .members
         .iter()
         .map(|member| (NodeId(member.id), ServerId(member.server)));
     Row {
-        group: group(read),
-        lease_seq: read.lease_seq,
-        is_expired: read.lease_left_millis < 0,
-        is_released: read.is_released,
+        group: row_group(stored),
+        lease_seq: stored.lease_seq,
+        is_expired: stored.lease_left_millis < 0,
+        is_released: stored.is_released,
         members: members.collect(),
     }
 }
 
 /// Returns the row's group, or `None` if there has never been one.
-pub(super) fn group(read: &ClusterRow) -> Option<Group> {
-    (read.group.epoch > 0).then_some(Group {
-        epoch: read.group.epoch,
-        id: read.group.id,
+pub(super) fn row_group(stored: &ClusterRow) -> Option<Group> {
+    (stored.group.epoch > 0).then_some(Group {
+        epoch: stored.group.epoch,
+        id: stored.group.id,
     })
 }

@@ -11,7 +11,7 @@ use crate::lease::Micros;
 impl Driver {
     /// Returns `true` during the grace period after clustering is enabled, in which a previously standalone node keeps
     /// serving its clients while it joins.
-    fn is_still_standalone(&self, now: Micros) -> bool {
+    fn is_in_standalone_grace(&self, now: Micros) -> bool {
         now < self.standalone_until
     }
 
@@ -26,7 +26,7 @@ impl Driver {
             .as_ref()
             .filter(|incarnation| incarnation.membership.is_some());
         match incarnation {
-            Some(incarnation) if incarnation.is_published || self.is_still_standalone(now) => {
+            Some(incarnation) if incarnation.is_published || self.is_in_standalone_grace(now) => {
                 let until = self.lease.active_until(now);
                 self.fence.open_until(until);
                 let is_active = now < until;
@@ -41,7 +41,7 @@ impl Driver {
                 }
                 self.was_active = is_active;
             }
-            _ if self.is_still_standalone(now) => {
+            _ if self.is_in_standalone_grace(now) => {
                 self.fence.open_until(self.standalone_until);
                 self.was_active = true;
             }
@@ -61,7 +61,7 @@ impl Driver {
             .as_ref()
             .is_some_and(|incarnation| incarnation.membership.is_some());
         match (self.should_be_member(), is_member) {
-            _ if self.attempts.is_leaving => MemberStatus::Leaving,
+            _ if self.pending.is_leaving => MemberStatus::Leaving,
             (false, _) => MemberStatus::Standalone,
             (true, true) if self.lease.is_active(now) => MemberStatus::Member,
             (true, true) => MemberStatus::Fenced,
@@ -94,7 +94,7 @@ impl Driver {
                 .as_ref()
                 .map(|incarnation| incarnation.links.addresses().to_vec())
                 .unwrap_or_default(),
-            rejected: self.server_keys.rejected(),
+            rejected: self.server_keys.rejected_peers(),
         };
         if let Some(consensus) = self
             .incarnation
@@ -124,23 +124,23 @@ impl Driver {
             is_new
         });
 
-        let registered = Registration {
+        let registration = Registration {
             node_id: self.lease.me().0,
             state: HeartbeatState {
                 node_status: member_status.node_status(),
                 addresses: self
                     .incarnation
                     .as_ref()
-                    .map(|incarnation| incarnation.advertised.clone())
+                    .map(|incarnation| incarnation.advertised_addresses.clone())
                     .unwrap_or_default(),
             },
         };
         // ID 0 is a placeholder that is used after leaving, until a new node ID has been allocated. Keep the old ID
         // registered until then.
-        if registered.node_id > 0 {
-            self.registered.send_if_modified(|current| {
-                let is_new = *current != registered;
-                *current = registered;
+        if registration.node_id > 0 {
+            self.registration.send_if_modified(|current| {
+                let is_new = *current != registration;
+                *current = registration;
                 is_new
             });
         }

@@ -23,7 +23,7 @@ const EXPIRY_INTERVAL: Micros = 250_000;
 impl Driver {
     pub(super) fn tick(&mut self) {
         let now = clock::now();
-        if self.incarnation.is_none() && self.node_id.is_none() && now >= self.attempts.next_allocation_at {
+        if self.incarnation.is_none() && self.node_id.is_none() && now >= self.pending.next_allocation_at {
             // Even a standalone node needs a current ID for its registry row.
             self.request_node_id();
         }
@@ -64,9 +64,9 @@ impl Driver {
             return;
         };
         let due = consensus.machine().next_expiry();
-        let moment = clock::unix_micros();
-        if due.is_some_and(|due| due <= moment) {
-            self.spawn_proposal(Command::Expire(moment));
+        let unix_now = clock::unix_micros();
+        if due.is_some_and(|due| due <= unix_now) {
+            self.spawn_proposal(Command::Expire(unix_now));
         }
     }
 
@@ -122,12 +122,12 @@ impl Driver {
     /// a failed election, the previous one is still returned.
     fn find_dead_leader(&mut self, now: Micros) -> Option<(NodeId, Micros)> {
         let incarnation = self.incarnation.as_ref()?;
-        let known = self.dead_leader;
+        let previous = self.dead_leader;
         let leader = incarnation.consensus.as_ref()?.leader();
-        let leader = leader.or_else(|| known.map(|(leader, _)| leader));
+        let leader = leader.or_else(|| previous.map(|(leader, _)| leader));
         let dead = leader.filter(|leader| *leader != incarnation.me && self.lease.is_proven_dead(*leader));
         self.dead_leader = dead.map(|leader| {
-            let since = known.filter(|(before, _)| *before == leader);
+            let since = previous.filter(|(before, _)| *before == leader);
             since.unwrap_or((leader, now))
         });
         self.dead_leader

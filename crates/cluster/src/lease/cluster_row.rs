@@ -13,22 +13,22 @@
 
 use std::collections::BTreeMap;
 
-use super::lease::Periodic;
-use super::{Bug, Effect, Lease, Message, Micros, NEVER, Row, RowKey, ServerId, TakeoverReason};
+use super::lease::IntervalTimer;
+use super::{Bug, Effect, Lease, Message, Micros, NEVER, Row, RowVersion, ServerId, TakeoverReason};
 use crate::{Group, NodeId};
 
 /// Tracks what successive reads of the cluster row have shown.
 #[derive(Debug, Clone)]
 pub(super) struct RowWatch {
-    pub(super) read: Periodic,
+    pub(super) read_timer: IntervalTimer,
     /// The members listed in the row at the last read.
     pub(super) members: BTreeMap<NodeId, ServerId>,
     /// Time of the last known renewal of this group's lease.
     pub(super) renewed_at: Micros,
     /// The row's current version, and since when it has been observed without a gap.
-    seen: Option<(RowKey, Micros)>,
+    observed_version: Option<(RowVersion, Micros)>,
     /// The current unbroken run of reads showing one group, as (group, end of first read, start of latest read).
-    steady: Option<(Option<Group>, Micros, Micros)>,
+    group_streak: Option<(Option<Group>, Micros, Micros)>,
     /// Start of the current unbroken series of reads, regardless of group.
     gapless_since: Micros,
 }
@@ -36,32 +36,32 @@ pub(super) struct RowWatch {
 impl Default for RowWatch {
     fn default() -> Self {
         Self {
-            read: Periodic::default(),
+            read_timer: IntervalTimer::default(),
             members: BTreeMap::new(),
             renewed_at: NEVER,
-            seen: None,
-            steady: None,
+            observed_version: None,
+            group_streak: None,
             gapless_since: NEVER,
         }
     }
 }
 
 impl RowWatch {
-    /// Records a read that started at `began` and completed at `now`. An interruption longer than `gap` restarts all
+    /// Records a read that started at `began` and completed at `now`. An interruption longer than `max_gap` restarts all
     /// observation periods.
-    fn record(&mut self, row: &Row, key: RowKey, began: Micros, gap: Micros, now: Micros) {
+    fn record(&mut self, row: &Row, key: RowVersion, began: Micros, max_gap: Micros, now: Micros) {
         self.members.clone_from(&row.members);
-        let last = self.steady.map_or(NEVER, |(_, _, last)| last);
-        let has_gap = now - last > gap;
+        let last = self.group_streak.map_or(NEVER, |(_, _, last)| last);
+        let has_gap = now - last > max_gap;
         if has_gap {
             self.gapless_since = now;
         }
-        if has_gap || self.seen.is_none_or(|(seen, _)| seen != key) {
-            self.seen = Some((key, now));
+        if has_gap || self.observed_version.is_none_or(|(seen, _)| seen != key) {
+            self.observed_version = Some((key, now));
         }
         // A read that completes out of order must not move this time backward and create a false gap.
         let last = last.max(began);
-        self.steady = match self.steady {
+        self.group_streak = match self.group_streak {
             Some((group, since, _)) if group == row.group && !has_gap => Some((group, since, last)),
             _ => Some((row.group, now, last)),
         };
@@ -69,25 +69,25 @@ impl RowWatch {
 
     /// Returns `true` if the row has shown this group, unchanged, for at least `duration`.
     pub(super) fn is_unchanged_for(&self, group: Group, now: Micros, duration: Micros) -> bool {
-        self.seen
+        self.observed_version
             .is_some_and(|(key, since)| key.group == Some(group) && now - since >= duration)
     }
 
     /// Returns the time since which the current group has been observed without a gap.
     pub(super) fn group_seen_at(&self) -> Micros {
-        self.steady.map_or(Micros::MAX, |(_, since, _)| since)
+        self.group_streak.map_or(Micros::MAX, |(_, since, _)| since)
     }
 
     /// Returns `true` if reads have succeeded without a gap for at least `duration`.
-    fn has_read_without_gap_for(&self, now: Micros, duration: Micros, gap: Micros) -> bool {
-        self.steady
-            .is_some_and(|(_, _, last)| now - self.gapless_since >= duration && now - last <= gap)
+    fn has_read_without_gap_for(&self, now: Micros, duration: Micros, max_gap: Micros) -> bool {
+        self.group_streak
+            .is_some_and(|(_, _, last)| now - self.gapless_since >= duration && now - last <= max_gap)
     }
 
     /// Returns `true` if reads have shown `group` for at least `duration`, with no gap that could hide another group.
-    fn has_shown_group_for(&self, group: Group, now: Micros, duration: Micros, gap: Micros) -> bool {
-        self.steady
-            .is_some_and(|(seen, since, last)| seen == Some(group) && now - since >= duration && now - last <= gap)
+    fn has_shown_group_for(&self, group: Group, now: Micros, duration: Micros, max_gap: Micros) -> bool {
+        self.group_streak
+            .is_some_and(|(seen, since, last)| seen == Some(group) && now - since >= duration && now - last <= max_gap)
     }
 }
 
@@ -98,18 +98,18 @@ impl Lease {
             return;
         }
         self.refresh_deadline(now);
-        let key = RowKey {
+        let key = RowVersion {
             group: row.group,
             lease_seq: row.lease_seq,
         };
-        self.watch.record(row, key, began, self.settings.read_gap, now);
+        self.row_watch.record(row, key, began, self.settings.max_read_gap, now);
         if let Some(group) = row.group
             && self.group().is_some_and(|mine| mine.epoch < group.epoch)
         {
             return self.leave();
         }
         if let Some(reason) = self.takeover_reason(row, now) {
-            self.membership.takeover_tried_at = now;
+            self.member_state.takeover_tried_at = now;
             self.emit(Effect::TakeOver {
                 expected: key,
                 reason,
@@ -135,7 +135,7 @@ impl Lease {
         match (is_ours, self.leadership.is_some()) {
             (false, _) => self.leave(),
             (true, true) => self.apply_renewal(sent, now),
-            (true, false) => self.renewed_for_leader(sent),
+            (true, false) => self.on_renewed_for_leader(sent),
         }
     }
 
@@ -154,17 +154,17 @@ impl Lease {
     pub(super) fn apply_renewal(&mut self, sent: Micros, now: Micros) {
         let Some(group) = self.group() else { return };
         let until = sent + self.usable_group_lease();
-        let is_steady = self
-            .watch
-            .has_shown_group_for(group, now, self.settings.watch_time, self.settings.read_gap);
+        let is_steady =
+            self.row_watch
+                .has_shown_group_for(group, now, self.settings.watch_time, self.settings.max_read_gap);
         let may_revive = is_steady || self.has_bug(Bug::IgnoreLostTakeover);
         let watch_time = self.settings.watch_time;
-        let gap = self.settings.renewal_gap;
+        let gap = self.settings.max_renewal_gap;
         let Some(leadership) = &mut self.leadership else { return };
         let is_continuous = leadership.record_renewal(sent, now, gap, watch_time);
         if now < leadership.deadline || may_revive || is_continuous {
             leadership.database_until = leadership.database_until.max(until);
-            self.watch.renewed_at = self.watch.renewed_at.max(sent);
+            self.row_watch.renewed_at = self.row_watch.renewed_at.max(sent);
         }
     }
 
@@ -185,12 +185,12 @@ impl Lease {
     }
 
     fn may_admit(&self, node: NodeId, now: Micros) -> bool {
-        let has_row = self
+        let holds_database_lease = self
             .leadership
             .as_ref()
             .is_some_and(|leadership| now < leadership.database_until);
         let is_new = !self.members().contains_key(&node) && !self.is_departed(node);
-        has_row && is_new && self.is_active(now) && self.members().len() < super::MAX_SERVERS
+        holds_database_lease && is_new && self.is_active(now) && self.members().len() < super::MAX_SERVERS
     }
 
     /// Returns `true` if `node` is a former member. Admission checks this again after listing a node, which may have
@@ -217,10 +217,10 @@ impl Lease {
     /// No other node can be active unless a takeover was lost. To rule that out, either all other servers must be idle,
     /// or reads must have been unbroken for long enough that a lost group's lease has expired.
     fn may_take_released(&self, now: Micros) -> bool {
-        let is_quiet = now - self.membership.active_seen_at > self.settings.quiet_time;
+        let is_quiet = now - self.member_state.peer_active_at > self.settings.quiet_time;
         let watch_time = self.settings.watch_time;
-        let gap = self.settings.read_gap;
-        self.all_others_idle(now) || is_quiet && self.watch.has_read_without_gap_for(now, watch_time, gap)
+        let gap = self.settings.max_read_gap;
+        self.all_others_idle(now) || is_quiet && self.row_watch.has_read_without_gap_for(now, watch_time, gap)
     }
 
     /// Returns `true` if this node may take over without waiting for the lease to expire.
@@ -232,14 +232,14 @@ impl Lease {
     /// therefore be idle, or reads must have been unbroken for as long as such a group can last.
     fn may_take_over_immediately(&self, row: &Row, now: Micros) -> bool {
         let watch_time = self.settings.watch_time;
-        let gap = self.settings.read_gap;
-        let is_safe = self.all_others_idle(now) || self.watch.has_read_without_gap_for(now, watch_time, gap);
+        let gap = self.settings.max_read_gap;
+        let is_safe = self.all_others_idle(now) || self.row_watch.has_read_without_gap_for(now, watch_time, gap);
         if !is_safe && !self.has_bug(Bug::IgnoreLostTakeover) {
             return false;
         }
 
         let is_listed = self.group().is_some() && self.group() == row.group && row.members.contains_key(&self.me);
-        let is_dead = |node: &NodeId| *node == self.me || self.proofs.is_dead(*node);
+        let is_dead = |node: &NodeId| *node == self.me || self.liveness.is_dead(*node);
         if let (true, true, Some(view)) = (is_listed, self.has_bug(Bug::IgnoreLearners), &self.view) {
             return view.voters.iter().all(is_dead);
         }
@@ -260,19 +260,21 @@ impl Lease {
     fn may_take_expired(&self, row: &Row, now: Micros) -> bool {
         let settings = &self.settings;
         let is_unchanged = self
-            .watch
-            .seen
+            .row_watch
+            .observed_version
             .is_some_and(|(_, since)| now - since >= settings.watch_time)
             || self.has_bug(Bug::SkipRowWatch);
-        let waited =
-            now - self.membership.last_grant_received >= settings.grant_wait || self.has_bug(Bug::SkipGrantWait);
-        let is_quiet = now - self.membership.active_seen_at > settings.quiet_time;
+        let has_grant_expired =
+            now - self.member_state.last_grant_received >= settings.grant_wait || self.has_bug(Bug::SkipGrantWait);
+        let is_quiet = now - self.member_state.peer_active_at > settings.quiet_time;
         // A group that is running without the database does not know about recently registered servers, so it may still
         // be active although its lease in the row has expired. A new server must wait until any such group has stopped,
         // unless there has never been a group, no other server exists, or it is itself a member.
-        let is_known =
-            row.group.is_none() || self.others().is_empty() || now >= self.unknown_until || self.is_member_of(row);
-        self.all_others_idle(now) || is_unchanged && waited && is_quiet && is_known
+        let is_known_to_group = row.group.is_none()
+            || self.other_servers().is_empty()
+            || now >= self.unknown_until
+            || self.is_member_of(row);
+        self.all_others_idle(now) || is_unchanged && has_grant_expired && is_quiet && is_known_to_group
     }
 }
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use crate::lease::{
-    Departed, Effect, Lease, Message, Micros, NEVER, ProbeResult, RaftView, Row, SECOND, ServerId, Settings,
+    DepartedNodes, Effect, Lease, Message, Micros, NEVER, ProbeResult, RaftView, Row, SECOND, ServerId, Settings,
     TakeoverReason,
 };
 use crate::{Group, NodeId};
@@ -18,7 +18,7 @@ const GROUP: Group = Group { epoch: 1, id: 1 };
 /// has no valid grant. It reads the row at the times in `reads`, and probes server 0 at `probed_at`. Times are in
 /// seconds.
 #[track_caller]
-fn check(reads: &[Micros], probed_at: Micros, probe_result: ProbeResult, expected: bool) {
+fn check_immediate_takeover(reads: &[Micros], probed_at: Micros, probe_result: ProbeResult, expected: bool) {
     let members: BTreeMap<_, _> = [(NodeId(1), ServerId(0)), (NodeId(2), ServerId(1))].into();
     // `1 << 50` µs means that the server registered long ago.
     let mut lease = Lease::new(NodeId(2), ServerId(1), 1 << 50, Settings::default(), 0);
@@ -30,7 +30,7 @@ fn check(reads: &[Micros], probed_at: Micros, probe_result: ProbeResult, expecte
         members: members.clone(),
         voters: [NodeId(1)].into(),
         quorum_round: NEVER,
-        departed: Departed::default(),
+        departed: DepartedNodes::default(),
     };
     lease.on_raft(view, 0);
     let row = Row {
@@ -68,15 +68,15 @@ fn check(reads: &[Micros], probed_at: Micros, probe_result: ProbeResult, expecte
 fn survivor_takes_over_immediately_only_if_no_lost_group_can_act() {
     let without_gap: Vec<Micros> = (1..=9).collect();
     let next_node = ProbeResult::Alive(NodeId(3));
-    check(&without_gap, 8, next_node, true);
+    check_immediate_takeover(&without_gap, 8, next_node, true);
     // Reads start failing at 9 s and recover at 12 s, with the row unchanged.
     let with_gap: Vec<Micros> = (1..=8).chain([12]).collect();
-    check(&with_gap, 11, next_node, false);
+    check_immediate_takeover(&with_gap, 11, next_node, false);
     let long_after_gap: Vec<Micros> = (1..=8).chain(12..=18).collect();
-    check(&long_after_gap, 11, next_node, true);
+    check_immediate_takeover(&long_after_gap, 11, next_node, true);
     // No process is running on server 0, so it cannot be active in another group.
-    check(&[1, 2], 2, ProbeResult::Refused, true);
-    check(&[1, 2], 2, next_node, false);
+    check_immediate_takeover(&[1, 2], 2, ProbeResult::Refused, true);
+    check_immediate_takeover(&[1, 2], 2, next_node, false);
 }
 
 /// Asserts whether a node takes over after reading the row at the times in `reads` (in seconds). Only the last read
@@ -161,7 +161,7 @@ fn released_lease_is_taken_immediately_when_others_are_idle() {
 
 #[test]
 fn expired_lease_is_taken_immediately_when_no_other_process_runs() {
-    let check = |rejected: &[u64], is_expired: bool, expected: bool| {
+    let check = |refusing_servers: &[u64], is_expired: bool, expected: bool| {
         let mut lease = Lease::new(NodeId(2), ServerId(1), 0, Settings::default(), 0);
         lease.on_servers([ServerId(0), ServerId(1), ServerId(2)]);
         let row = Row {
@@ -172,12 +172,16 @@ fn expired_lease_is_taken_immediately_when_no_other_process_runs() {
             members: [(NodeId(1), ServerId(0))].into(),
         };
         lease.on_row(&row, SECOND / 2, SECOND / 2);
-        for server in rejected {
+        for server in refusing_servers {
             lease.on_probe_result(ServerId(*server), ProbeResult::Refused, SECOND, SECOND);
         }
         lease.on_row(&row, SECOND, SECOND);
         let is_takeover = |effect: &Effect| matches!(effect, Effect::TakeOver { .. });
-        assert_eq!(lease.take_effects().iter().any(is_takeover), expected, "{rejected:?}");
+        assert_eq!(
+            lease.take_effects().iter().any(is_takeover),
+            expected,
+            "{refusing_servers:?}"
+        );
     };
     check(&[0, 2], true, true);
     check(&[0, 2], false, false);
@@ -225,8 +229,9 @@ fn single_idle_report_does_not_prove_simultaneous_idleness() {
         lease.take_effects().iter().any(is_takeover)
     };
     assert!(!takes_over(&mut lease, SECOND));
-    let report_idle =
-        |lease: &mut Lease, asked_at: Micros, at: Micros| lease.on_message(NodeId(9), idle(ServerId(2), asked_at), at);
+    let report_idle = |lease: &mut Lease, pinged_at: Micros, at: Micros| {
+        lease.on_message(NodeId(9), idle(ServerId(2), pinged_at), at);
+    };
     report_idle(&mut lease, SECOND, SECOND + 1);
     lease.on_probe_result(ServerId(0), ProbeResult::Refused, SECOND + 2, SECOND + 3);
     assert!(!takes_over(&mut lease, SECOND + 4));

@@ -15,15 +15,15 @@ const UNREACHABLE_AFTER: Micros = 2_000_000;
 /// The leader ignores reports about a member that it has not heard from itself within this time, so that a dead member
 /// is not mistaken for a broken link. This is shorter than [`UNREACHABLE_AFTER`], so by the time peers report a paused
 /// member, the leader already ignores those reports.
-const HEARD_WITHIN: Micros = 1_500_000;
+const LIVENESS_WINDOW: Micros = 1_500_000;
 
 /// The leader's view of broken links, as reported in lease requests.
 #[derive(Debug, Default)]
 pub(super) struct Connectivity {
     /// The peers that each member last reported as unreachable.
-    down: BTreeMap<NodeId, BTreeSet<NodeId>>,
+    unreachable_peers: BTreeMap<NodeId, BTreeSet<NodeId>>,
     /// Time of the first report for each (reporter, unreachable peer) pair.
-    since: BTreeMap<(NodeId, NodeId), Micros>,
+    first_reported_at: BTreeMap<(NodeId, NodeId), Micros>,
 }
 
 impl Connectivity {
@@ -33,35 +33,41 @@ impl Connectivity {
             .iter()
             .copied()
             .filter(|node| is_member(node) && *node != from);
-        self.down.insert(from, unreachable.take(MAX_SERVERS).collect());
-        self.down.retain(|node, _| is_member(node));
-        let down = &self.down;
+        self.unreachable_peers
+            .insert(from, unreachable.take(MAX_SERVERS).collect());
+        self.unreachable_peers.retain(|node, _| is_member(node));
+        let down = &self.unreachable_peers;
         let is_cut = |a: &NodeId, b: &NodeId| down.get(a).is_some_and(|others| others.contains(b));
-        self.since.retain(|(a, b), _| is_member(b) && is_cut(a, b));
-        for other in &self.down[&from] {
-            self.since.entry((from, *other)).or_insert(now);
+        self.first_reported_at.retain(|(a, b), _| is_member(b) && is_cut(a, b));
+        for other in &self.unreachable_peers[&from] {
+            self.first_reported_at.entry((from, *other)).or_insert(now);
         }
     }
 
     /// Returns the members that `node` has been disconnected from for at least `duration`.
     fn disconnected_peers(&self, node: NodeId, duration: Micros, now: Micros) -> BTreeSet<NodeId> {
-        let old = self.since.iter().filter(|(_, since)| now - **since >= duration);
-        old.filter_map(|((a, b), _)| {
-            if *a == node {
-                Some(*b)
-            } else {
-                (*b == node).then_some(*a)
-            }
-        })
-        .collect()
+        let broken_links = self
+            .first_reported_at
+            .iter()
+            .filter(|(_, since)| now - **since >= duration);
+        broken_links
+            .filter_map(|((a, b), _)| {
+                if *a == node {
+                    Some(*b)
+                } else {
+                    (*b == node).then_some(*a)
+                }
+            })
+            .collect()
     }
 
     /// Returns `true` if `node` is the end of a broken link that must leave: the one with more broken links or, on a
     /// tie, the higher ID.
     fn must_leave(&self, node: NodeId, duration: Micros, now: Micros) -> bool {
-        let mine = self.disconnected_peers(node, duration, now);
-        mine.iter()
-            .any(|other| (mine.len(), node) > (self.disconnected_peers(*other, duration, now).len(), *other))
+        let own_broken_links = self.disconnected_peers(node, duration, now);
+        own_broken_links.iter().any(|other| {
+            (own_broken_links.len(), node) > (self.disconnected_peers(*other, duration, now).len(), *other)
+        })
     }
 }
 
@@ -69,11 +75,11 @@ impl Lease {
     /// Returns the members, other than the leader, that have been silent for [`UNREACHABLE_AFTER`]. A healthy link carries a
     /// message at least once a second.
     pub(super) fn links_down(&self, now: Micros) -> BTreeSet<NodeId> {
-        let unheard = self
-            .silence(now)
+        let silent_members = self
+            .time_since_heard(now)
             .into_iter()
             .filter(|(_, silence)| *silence > UNREACHABLE_AFTER);
-        unheard
+        silent_members
             .map(|(node, _)| node)
             .filter(|node| Some(*node) != self.leader())
             .take(MAX_SERVERS)
@@ -87,11 +93,11 @@ impl Lease {
         let (Some(view), Some(leadership)) = (&self.view, &mut self.leadership) else {
             return false;
         };
-        let proofs = &self.proofs;
+        let proofs = &self.liveness;
         let is_heard = |node: &NodeId| {
             proofs
                 .last_heard(*node)
-                .is_some_and(|heard_at| now - heard_at <= HEARD_WITHIN)
+                .is_some_and(|heard_at| now - heard_at <= LIVENESS_WINDOW)
         };
         let is_member = |node: &NodeId| *node != leader && view.members.contains_key(node) && is_heard(node);
         leadership.connectivity.record(from, request, is_member, now);

@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::connectivity::Connectivity;
-use super::lease::Periodic;
+use super::lease::IntervalTimer;
 use super::{Bug, Effect, Grant, Lease, LeaseRequest, Message, Micros, NEVER, ServerId};
 use crate::NodeId;
 
@@ -22,7 +22,7 @@ const MAX_UNCONFIRMED: usize = 32;
 #[derive(Debug)]
 pub(super) struct Leadership {
     pub(super) term: u64,
-    pub(super) began: Micros,
+    pub(super) started_at: Micros,
     /// Expiry of the group lease. Once it has passed, only a database renewal can revive the lease.
     pub(super) deadline: Micros,
     /// Expiry of the lease as last renewed in the database, excluding extensions during an outage.
@@ -30,25 +30,25 @@ pub(super) struct Leadership {
     /// Start time of the latest refused connection attempt to each server.
     pub(super) refused_at: BTreeMap<ServerId, Micros>,
     pub(super) connectivity: Connectivity,
-    granted: BTreeMap<NodeId, MemberGrants>,
+    member_grants: BTreeMap<NodeId, MemberGrants>,
     marked_dead: BTreeSet<NodeId>,
-    renew: Periodic,
+    renewal_timer: IntervalTimer,
     /// The current unbroken series of renewals, as (start of series, start of latest renewal).
-    renewing: Option<(Micros, Micros)>,
+    renewal_streak: Option<(Micros, Micros)>,
 }
 
 impl Leadership {
     /// Records a renewal that began at `sent`, and returns whether renewals have succeeded for `duration`, with no
-    /// interruption longer than `gap`.
+    /// interruption longer than `max_gap`.
     ///
     /// If so, no other group can be active. The interruptions were too short for another node to take over, and a group
     /// from before that period, whose takeover a database failover may have erased, has run out of lease.
-    pub(super) fn record_renewal(&mut self, sent: Micros, now: Micros, gap: Micros, duration: Micros) -> bool {
-        let (since, last) = match self.renewing {
-            Some((since, last)) if now - last <= gap => (since, last.max(sent)),
+    pub(super) fn record_renewal(&mut self, sent: Micros, now: Micros, max_gap: Micros, duration: Micros) -> bool {
+        let (since, last) = match self.renewal_streak {
+            Some((since, last)) if now - last <= max_gap => (since, last.max(sent)),
             _ => (now, sent),
         };
-        self.renewing = Some((since, last));
+        self.renewal_streak = Some((since, last));
         now - since >= duration
     }
 }
@@ -60,7 +60,7 @@ struct MemberGrants {
     /// Issue time of the latest grant with a nonzero duration.
     issued_at: Micros,
     /// Issue time of the latest grant that the member has confirmed.
-    confirmed: Micros,
+    confirmed_issue_time: Micros,
     /// Number and issue time of each grant awaiting confirmation.
     unconfirmed: VecDeque<(u64, Micros)>,
     /// Number and issue time of recently confirmed grants.
@@ -71,11 +71,11 @@ struct MemberGrants {
 }
 
 impl MemberGrants {
-    fn since(joined_at: Micros) -> Self {
+    fn new(joined_at: Micros) -> Self {
         Self {
             joined_at,
             issued_at: joined_at,
-            confirmed: NEVER,
+            confirmed_issue_time: NEVER,
             unconfirmed: VecDeque::new(),
             confirmed_grants: VecDeque::new(),
         }
@@ -98,7 +98,7 @@ impl MemberGrants {
         else {
             return;
         };
-        self.confirmed = self.confirmed.max(at);
+        self.confirmed_issue_time = self.confirmed_issue_time.max(at);
         self.unconfirmed.retain(|(number, _)| *number > newest_grant);
         if self.confirmed_grants.len() == MAX_UNCONFIRMED {
             self.confirmed_grants.pop_front();
@@ -109,39 +109,39 @@ impl MemberGrants {
     fn issue_time(&self, number: u64) -> Option<Micros> {
         self.confirmed_grants
             .iter()
-            .find(|(known, _)| *known == number)
+            .find(|(grant_number, _)| *grant_number == number)
             .map(|(_, at)| *at)
     }
 }
 
 impl Lease {
     pub(super) fn become_leader(&mut self, now: Micros) {
-        let inherited = self.membership.lease;
-        let database_until = std::mem::replace(&mut self.founded_until, NEVER);
+        let inherited = self.member_state.lease_until;
+        let database_until = std::mem::replace(&mut self.initial_lease_until, NEVER);
         if database_until > NEVER {
-            self.watch.renewed_at = database_until - self.usable_group_lease();
+            self.row_watch.renewed_at = database_until - self.usable_group_lease();
         }
         self.leadership = Some(Leadership {
             term: self.term().unwrap_or_default(),
-            began: now,
+            started_at: now,
             // A grant from the previous leader remains valid.
             deadline: inherited.max(database_until),
             database_until,
             refused_at: BTreeMap::new(),
             connectivity: Connectivity::default(),
-            granted: BTreeMap::new(),
+            member_grants: BTreeMap::new(),
             marked_dead: BTreeSet::new(),
-            renew: Periodic::default(),
-            renewing: None,
+            renewal_timer: IntervalTimer::default(),
+            renewal_streak: None,
         });
         self.track_new_members(now);
         if self.has_bug(Bug::ConfirmOnElection)
             && let Some(leadership) = &mut self.leadership
         {
             leadership
-                .granted
+                .member_grants
                 .values_mut()
-                .for_each(|granted| granted.confirmed = now);
+                .for_each(|grants| grants.confirmed_issue_time = now);
         }
     }
 
@@ -151,15 +151,17 @@ impl Lease {
         let (Some(view), Some(leadership)) = (&self.view, &mut self.leadership) else {
             return;
         };
-        leadership.granted.retain(|node, _| view.members.contains_key(node));
+        leadership
+            .member_grants
+            .retain(|node, _| view.members.contains_key(node));
         leadership.marked_dead.retain(|node| view.members.contains_key(node));
         for node in view.members.keys().filter(|node| **node != self.me) {
-            leadership.granted.entry(*node).or_insert_with(|| {
-                let mut granted = MemberGrants::since(now);
-                if joining_confirms && now > leadership.began {
-                    granted.confirmed = now;
+            leadership.member_grants.entry(*node).or_insert_with(|| {
+                let mut grants = MemberGrants::new(now);
+                if joining_confirms && now > leadership.started_at {
+                    grants.confirmed_issue_time = now;
                 }
-                granted
+                grants
             });
         }
     }
@@ -192,9 +194,9 @@ impl Lease {
     /// Records a grant confirmation. If the member has renewed the row on this leader's behalf, returns a lower bound
     /// on the time of that renewal.
     fn confirm(&mut self, from: NodeId, request: &LeaseRequest) -> Option<Micros> {
-        let granted = self.leadership.as_mut()?.granted.get_mut(&from)?;
-        granted.confirm(request.newest_grant);
-        granted.issue_time(request.renewed_after)
+        let grants = self.leadership.as_mut()?.member_grants.get_mut(&from)?;
+        grants.confirm(request.newest_grant);
+        grants.issue_time(request.renewed_after)
     }
 
     /// Returns whether a member is eligible for a grant. A member that keeps requesting grants but never confirms one
@@ -203,11 +205,14 @@ impl Lease {
         let Some(leadership) = &self.leadership else {
             return false;
         };
-        let Some(granted) = leadership.granted.get(&to) else {
+        let Some(grants) = leadership.member_grants.get(&to) else {
             return false;
         };
-        let heard = granted.confirmed.max(granted.joined_at).max(leadership.began);
-        now - heard <= self.settings.confirm_within && !leadership.marked_dead.contains(&to)
+        let last_confirmation = grants
+            .confirmed_issue_time
+            .max(grants.joined_at)
+            .max(leadership.started_at);
+        now - last_confirmation <= self.settings.confirm_within && !leadership.marked_dead.contains(&to)
     }
 
     fn grant(&mut self, to: NodeId, number: u64, now: Micros) {
@@ -218,17 +223,17 @@ impl Lease {
             remaining
         };
         let ttl = self.settings.member_lease.min(cap).max(0);
-        let since_renewal = now.saturating_sub(self.watch.renewed_at);
+        let since_renewal = now.saturating_sub(self.row_watch.renewed_at);
         let (Some(group), Some(leadership)) = (self.group(), &mut self.leadership) else {
             return;
         };
-        let Some(granted) = leadership.granted.get_mut(&to) else {
+        let Some(grants) = leadership.member_grants.get_mut(&to) else {
             return;
         };
         // A new leader without a lease issues zero-length grants, which serve only to collect confirmations.
-        granted.record(number, now);
+        grants.record(number, now);
         if ttl > 0 {
-            granted.issued_at = now;
+            grants.issued_at = now;
         }
         self.send(
             to,
@@ -242,7 +247,7 @@ impl Lease {
     }
 
     pub(super) fn leader_tick(&mut self, now: Micros) {
-        if now >= self.quorum_until() {
+        if now >= self.quorum_deadline() {
             return;
         }
         self.renew(now);
@@ -259,10 +264,10 @@ impl Lease {
         let (Some(view), Some(leadership)) = (&self.view, &mut self.leadership) else {
             return;
         };
-        if !leadership.renew.restart_if_due(now, interval) {
+        if !leadership.renewal_timer.restart_if_due(now, interval) {
             return;
         }
-        let listed = self.watch.members.keys().copied();
+        let listed = self.row_watch.members.keys().copied();
         let unlist = listed
             .filter(|node| view.departed.contains(*node) && !view.members.contains_key(node))
             .collect();
@@ -279,23 +284,23 @@ impl Lease {
             return Vec::new();
         };
         let counts_from_issue = !self.has_bug(Bug::DeadAfterConfirmation);
-        let is_expired = |granted: &MemberGrants| {
+        let is_expired = |grants: &MemberGrants| {
             let last = if counts_from_issue {
-                granted.issued_at
+                grants.issued_at
             } else {
-                granted.confirmed
+                grants.confirmed_issue_time
             };
-            now - last.max(leadership.began) >= self.settings.dead_after && now < leadership.database_until
+            now - last.max(leadership.started_at) >= self.settings.dead_after && now < leadership.database_until
         };
-        let granted = leadership.granted.iter();
-        let dead = granted.filter(|(node, granted)| {
-            leadership.marked_dead.contains(node) || self.proofs.is_dead(**node) || is_expired(granted)
+        let grants = leadership.member_grants.iter();
+        let dead = grants.filter(|(node, grants)| {
+            leadership.marked_dead.contains(node) || self.liveness.is_dead(**node) || is_expired(grants)
         });
         dead.map(|(node, _)| *node).collect()
     }
 
     /// Returns the time until which the last quorum acknowledgment allows this leader to act.
-    pub(super) fn quorum_until(&self) -> Micros {
+    pub(super) fn quorum_deadline(&self) -> Micros {
         self.view
             .as_ref()
             .map_or(NEVER, |view| view.quorum_round + self.settings.member_lease)
@@ -305,17 +310,17 @@ impl Lease {
         let until = self
             .leadership
             .as_ref()
-            .map_or(NEVER, |leadership| self.group_until(leadership, now));
+            .map_or(NEVER, |leadership| self.group_lease_deadline(leadership, now));
         if let Some(leadership) = &mut self.leadership {
             leadership.deadline = until;
         }
     }
 
     /// Returns the expiry of the group lease. Once it has passed, only a database renewal can revive the lease.
-    pub(super) fn group_until(&self, leadership: &Leadership, now: Micros) -> Micros {
+    pub(super) fn group_lease_deadline(&self, leadership: &Leadership, now: Micros) -> Micros {
         let deadline = leadership.deadline.max(leadership.database_until);
         if now < deadline || self.has_bug(Bug::ExtendExpired) {
-            deadline.max(self.until_without_database(leadership, now))
+            deadline.max(self.outage_deadline(leadership, now))
         } else {
             deadline
         }
@@ -325,11 +330,11 @@ impl Lease {
     ///
     /// Another node might still reach the database and take over. The leader can rule that out only while every
     /// registered server has recently either confirmed a grant or refused a connection.
-    fn until_without_database(&self, leadership: &Leadership, now: Micros) -> Micros {
+    fn outage_deadline(&self, leadership: &Leadership, now: Micros) -> Micros {
         if self.servers.len() > super::MAX_SERVERS || self.servers.is_empty() {
             return NEVER;
         }
-        let limit = self.watch.renewed_at + self.settings.max_database_outage;
+        let limit = self.row_watch.renewed_at + self.settings.max_database_outage;
         let members: BTreeSet<ServerId> = self.members().values().copied().collect();
         let only_members = self.has_bug(Bug::IgnoreNonMembers);
         let all = self
@@ -337,7 +342,8 @@ impl Lease {
             .union(&members)
             .filter(|server| !only_members || members.contains(server));
         let others = all.filter(|server| **server != self.server);
-        let deadlines = others.map(|server| self.last_certain_at(leadership, *server, now) + self.settings.dead_after);
+        let deadlines =
+            others.map(|server| self.last_accounted_for_at(leadership, *server, now) + self.settings.dead_after);
         deadlines
             .min()
             .unwrap_or(Micros::MAX)
@@ -347,20 +353,20 @@ impl Lease {
 
     /// Returns the latest time at which `server` was known to be in no position to take over, because it held a
     /// confirmed grant or refused a connection.
-    fn last_certain_at(&self, leadership: &Leadership, server: ServerId, now: Micros) -> Micros {
+    fn last_accounted_for_at(&self, leadership: &Leadership, server: ServerId, now: Micros) -> Micros {
         let proven = match leadership.refused_at.get(&server) {
             Some(_) if self.has_bug(Bug::TrustStaleProof) => now,
             Some(at) => *at,
             None => NEVER,
         };
         let nodes = self.members().iter().filter(|(_, at)| **at == server);
-        let granted = nodes.filter_map(|(node, _)| leadership.granted.get(node));
+        let grants = nodes.filter_map(|(node, _)| leadership.member_grants.get(node));
         let counts_unconfirmed = self.has_bug(Bug::CountUnconfirmed);
-        let confirmed = granted.map(|granted| {
+        let confirmed = grants.map(|grants| {
             if counts_unconfirmed {
-                granted.issued_at
+                grants.issued_at
             } else {
-                granted.confirmed
+                grants.confirmed_issue_time
             }
         });
         confirmed.fold(proven, Micros::max)

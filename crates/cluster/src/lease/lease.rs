@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::cluster_row::RowWatch;
 use super::leader::Leadership;
-use super::member::{Membership, TAKEOVER_TIMEOUT};
-use super::proof::Proofs;
+use super::member::{MemberState, TAKEOVER_TIMEOUT};
+use super::proof::LivenessEvidence;
 use super::{Bug, Effect, Message, Micros, NEVER, Peer, RaftView, ServerId, Settings};
 use crate::{Group, NodeId};
 
@@ -30,17 +30,17 @@ pub struct Lease {
     pub(super) view: Option<RaftView>,
     /// All servers registered in the database, whether or not they are members.
     pub(super) servers: BTreeSet<ServerId>,
-    pub(super) membership: Membership,
+    pub(super) member_state: MemberState,
     pub(super) leadership: Option<Leadership>,
-    pub(super) watch: RowWatch,
-    pub(super) proofs: Proofs,
+    pub(super) row_watch: RowWatch,
+    pub(super) liveness: LivenessEvidence,
     /// Until this time, a group that lost access to the database before this server registered could still be running,
     /// unaware of it.
     pub(super) unknown_until: Micros,
     /// Expiry of the initial group lease, if this node created the group through a takeover.
-    pub(super) founded_until: Micros,
+    pub(super) initial_lease_until: Micros,
     /// The group that this node created through a takeover, if any.
-    founded: Option<Group>,
+    founded_group: Option<Group>,
     has_left: bool,
     effects: Vec<Effect>,
     bugs: BTreeSet<Bug>,
@@ -49,24 +49,24 @@ pub struct Lease {
 impl Lease {
     /// Creates the state for a process that belongs to no group.
     ///
-    /// `registered_for` is the time since this server first registered, by the database clock. A group whose database
+    /// `registration_age` is the time since this server first registered, by the database clock. A group whose database
     /// outage began before then is unaware of this server, which must therefore delay a takeover until any such group
     /// has had to stop.
     #[must_use]
-    pub fn new(me: NodeId, server: ServerId, registered_for: Micros, settings: Settings, now: Micros) -> Self {
-        let unknown_for = (settings.max_database_outage + settings.max_database_outage / 10 - registered_for).max(0);
+    pub fn new(me: NodeId, server: ServerId, registration_age: Micros, settings: Settings, now: Micros) -> Self {
+        let unknown_for = (settings.max_database_outage + settings.max_database_outage / 10 - registration_age).max(0);
         Self {
             me,
             server,
             view: None,
             servers: BTreeSet::new(),
-            membership: Membership::started(now),
+            member_state: MemberState::new(now),
             leadership: None,
-            watch: RowWatch::default(),
-            proofs: Proofs::default(),
+            row_watch: RowWatch::default(),
+            liveness: LivenessEvidence::default(),
             unknown_until: if unknown_for > 0 { now + unknown_for } else { NEVER },
-            founded_until: NEVER,
-            founded: None,
+            initial_lease_until: NEVER,
+            founded_group: None,
             has_left: false,
             effects: Vec::new(),
             bugs: BTreeSet::new(),
@@ -81,13 +81,13 @@ impl Lease {
         let mut next = Self::new(me, self.server, 0, self.settings.clone(), now);
         next.unknown_until = self.unknown_until;
         next.servers.clone_from(&self.servers);
-        next.membership = self.membership.next_incarnation();
-        next.watch = self.watch.clone();
+        next.member_state = self.member_state.next_incarnation();
+        next.row_watch = self.row_watch.clone();
         next.bugs.clone_from(&self.bugs);
         next
     }
 
-    /// Creates the state for the new incarnation `me` after a committed takeover that was requested at `sent`.
+    /// Creates the state for the new incarnation `me` after a committed takeover that was requested at `requested_at`.
     ///
     /// Returns `None` if the takeover must be abandoned, in which case the new group stays empty and its lease expires.
     /// That happens in two cases:
@@ -96,13 +96,13 @@ impl Lease {
     ///   active while it takes over.
     /// - The result arrived so late that this node may have told peers in the meantime that it belongs to no group.
     #[must_use]
-    pub fn after_takeover(&self, me: NodeId, group: Group, sent: Micros, now: Micros) -> Option<Self> {
-        if self.is_active(now) && !self.is_sole_survivor() || now - sent > TAKEOVER_TIMEOUT {
+    pub fn after_takeover(&self, me: NodeId, group: Group, requested_at: Micros, now: Micros) -> Option<Self> {
+        if self.is_active(now) && !self.is_sole_survivor() || now - requested_at > TAKEOVER_TIMEOUT {
             return None;
         }
         let mut next = self.next_incarnation(me, now);
-        next.founded = Some(group);
-        next.founded_until = sent + next.usable_group_lease();
+        next.founded_group = Some(group);
+        next.initial_lease_until = requested_at + next.usable_group_lease();
         Some(next)
     }
 
@@ -121,7 +121,7 @@ impl Lease {
     /// Returns the group that this node belongs to, even if the node is fenced.
     #[must_use]
     pub fn group(&self) -> Option<Group> {
-        self.view.as_ref().map(|view| view.group).or(self.founded)
+        self.view.as_ref().map(|view| view.group).or(self.founded_group)
     }
 
     /// Returns the fence deadline on the local clock, or [`NEVER`] if this node has no lease. Clients must not be
@@ -132,8 +132,8 @@ impl Lease {
             return NEVER;
         }
         match &self.leadership {
-            Some(leadership) => self.quorum_until().min(self.group_until(leadership, now)),
-            None => self.membership.lease,
+            Some(leadership) => self.quorum_deadline().min(self.group_lease_deadline(leadership, now)),
+            None => self.member_state.lease_until,
         }
     }
 
@@ -179,16 +179,16 @@ impl Lease {
             (Some(_), false) => {
                 self.leadership = None;
                 // A former leader must obtain a new grant.
-                self.membership.lease = NEVER;
+                self.member_state.lease_until = NEVER;
                 // A leader receives no heartbeats, so use the last heartbeat that a quorum acknowledged as its last
                 // contact with the group.
                 let quorum_round = previous.as_ref().map_or(NEVER, |previous| previous.quorum_round);
-                self.membership.group_seen = self.membership.group_seen.max(quorum_round);
+                self.member_state.last_group_contact = self.member_state.last_group_contact.max(quorum_round);
             }
             (None, false) => {}
         }
         if previous.and_then(|previous| previous.leader) != self.leader() {
-            self.membership.newest_grant = 0;
+            self.member_state.newest_grant = 0;
         }
     }
 
@@ -207,7 +207,7 @@ impl Lease {
             Message::Idle { server, pinged_at } => {
                 // Unregistered servers do not count.
                 if self.servers.contains(&server) {
-                    self.membership.record_idle(server, from, pinged_at, now);
+                    self.member_state.record_idle(server, from, pinged_at, now);
                 }
             }
             Message::Gone { group } => {
@@ -230,19 +230,28 @@ impl Lease {
         // A node without a group is only observing, so it reads half as often.
         let factor = if self.view.is_some() { 1 } else { 2 };
         if self
-            .watch
-            .read
+            .row_watch
+            .read_timer
             .restart_if_due(now, factor * self.settings.read_interval)
         {
             self.emit(Effect::ReadRow);
         }
-        if !self.is_active(now) && self.membership.ping.restart_if_due(now, self.settings.ping_interval) {
-            for server in self.others() {
+        if !self.is_active(now)
+            && self
+                .member_state
+                .ping_timer
+                .restart_if_due(now, self.settings.ping_interval)
+        {
+            for server in self.other_servers() {
                 self.emit(Effect::Send(Peer::Server(server), Message::Ping { at: now }));
             }
         }
-        if self.proofs.probe.restart_if_due(now, self.settings.probe_interval) {
-            for server in self.others() {
+        if self
+            .liveness
+            .probe_timer
+            .restart_if_due(now, self.settings.probe_interval)
+        {
+            for server in self.other_servers() {
                 self.emit(Effect::Probe(server));
             }
         }
@@ -259,22 +268,22 @@ impl Lease {
 
     /// Returns the time since this node last heard from each of the other members.
     #[must_use]
-    pub fn silence(&self, now: Micros) -> BTreeMap<NodeId, Micros> {
+    pub fn time_since_heard(&self, now: Micros) -> BTreeMap<NodeId, Micros> {
         let others = self.members().keys().filter(|node| **node != self.me);
         others
-            .filter_map(|node| Some((*node, now - self.proofs.last_heard(*node)?)))
+            .filter_map(|node| Some((*node, now - self.liveness.last_heard(*node)?)))
             .collect()
     }
 
     /// Returns `true` if a probe from this node has proven `node` dead.
     #[must_use]
     pub fn is_proven_dead(&self, node: NodeId) -> bool {
-        self.proofs.is_dead(node)
+        self.liveness.is_dead(node)
     }
 
     /// Injects a rule violation, for testing.
     #[cfg(feature = "planted-bugs")]
-    pub fn plant(&mut self, bug: Bug) {
+    pub fn plant_bug(&mut self, bug: Bug) {
         self.bugs.insert(bug);
     }
 
@@ -311,7 +320,7 @@ impl Lease {
         self.view.as_ref().map_or(&NO_MEMBERS, |view| &view.members)
     }
 
-    pub(super) fn others(&self) -> Vec<ServerId> {
+    pub(super) fn other_servers(&self) -> Vec<ServerId> {
         self.servers
             .iter()
             .copied()
@@ -327,7 +336,7 @@ impl Lease {
     /// Returns `true` if this node is a member, not the leader, and all other members are proven dead.
     fn is_sole_survivor(&self) -> bool {
         let mut others = self.members().iter().filter(|(_, server)| **server != self.server);
-        self.leadership.is_none() && others.all(|(node, _)| self.proofs.is_dead(*node))
+        self.leadership.is_none() && others.all(|(node, _)| self.liveness.is_dead(*node))
     }
 
     /// Brings the leader's deadline up to date. Must run before handling input, in case the lease expired while the
@@ -341,39 +350,39 @@ impl Lease {
     fn has_lost_contact(&self, now: Micros) -> bool {
         let limit = self.settings.leave_after;
         match &self.leadership {
-            Some(leadership) => now - self.quorum_until().max(leadership.began) > limit,
-            None => self.view.is_some() && !self.is_active(now) && now - self.membership.group_seen > limit,
+            Some(leadership) => now - self.quorum_deadline().max(leadership.started_at) > limit,
+            None => self.view.is_some() && !self.is_active(now) && now - self.member_state.last_group_contact > limit,
         }
     }
 
     /// Marks new members as just heard from, so that earlier probes cannot prove them dead.
     fn track_new_peers(&mut self, previous: Option<&RaftView>, now: Micros) {
         if previous.is_none() {
-            self.membership.group_seen = now;
+            self.member_state.last_group_contact = now;
         }
         let Some(view) = &self.view else { return };
         for node in view.members.keys() {
             if previous.is_none_or(|previous| !previous.members.contains_key(node)) {
-                self.proofs.record_alive(*node, now);
+                self.liveness.record_alive(*node, now);
             }
         }
-        let row = &self.watch.members;
-        self.proofs
+        let row = &self.row_watch.members;
+        self.liveness
             .retain(|node| view.members.contains_key(node) || row.contains_key(node));
     }
 }
 
 /// Timer for periodic work. Holds the time at which it last fired.
 #[derive(Debug, Clone)]
-pub(super) struct Periodic(Micros);
+pub(super) struct IntervalTimer(Micros);
 
-impl Default for Periodic {
+impl Default for IntervalTimer {
     fn default() -> Self {
         Self(NEVER)
     }
 }
 
-impl Periodic {
+impl IntervalTimer {
     pub(super) fn restart_if_due(&mut self, now: Micros, interval: Micros) -> bool {
         let is_due = now - self.0 >= interval;
         if is_due {

@@ -9,12 +9,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::lease::Periodic;
+use super::lease::IntervalTimer;
 use super::{Bug, Effect, Grant, Lease, LeaseRequest, MAX_SERVERS, Message, Micros, NEVER, SECOND, ServerId};
 use crate::NodeId;
 
 /// Number of recent requests and grants to keep. Covers more than 15 s, far longer than a 3.2 s lease.
-const MAX_REMEMBERED: usize = 32;
+const MAX_HISTORY: usize = 32;
 
 /// Timeout for a takeover. A later result is ignored even if the takeover was committed.
 pub(super) const TAKEOVER_TIMEOUT: Micros = 4 * SECOND;
@@ -22,28 +22,28 @@ pub(super) const TAKEOVER_TIMEOUT: Micros = 4 * SECOND;
 /// An interval during which a server is known to have belonged to no group. Two reports from the same node cover the
 /// time between them, because a node never reports idle again after joining.
 #[derive(Debug, Clone)]
-struct Idle {
+struct IdleInterval {
     /// The node that reported idle, or `None` if a refused connection showed that no process is running.
     node: Option<NodeId>,
-    first: Micros,
-    last: Micros,
+    start: Micros,
+    end: Micros,
 }
 
 /// Member-side lease state.
 #[derive(Debug, Clone)]
-pub(super) struct Membership {
+pub(super) struct MemberState {
     /// Expiry of this member's lease.
-    pub(super) lease: Micros,
+    pub(super) lease_until: Micros,
     /// Number of the latest grant from the current leader.
     pub(super) newest_grant: u64,
     pub(super) last_grant_received: Micros,
     /// Last time a peer reported itself active.
-    pub(super) active_seen_at: Micros,
+    pub(super) peer_active_at: Micros,
     /// Last contact with this node's group.
-    pub(super) group_seen: Micros,
-    pub(super) ping: Periodic,
+    pub(super) last_group_contact: Micros,
+    pub(super) ping_timer: IntervalTimer,
     /// Idle periods of other servers.
-    idle: BTreeMap<ServerId, Idle>,
+    idle_intervals: BTreeMap<ServerId, IdleInterval>,
     /// Time of this process's last takeover attempt.
     pub(super) takeover_tried_at: Micros,
     last_request_number: u64,
@@ -54,36 +54,36 @@ pub(super) struct Membership {
     /// Number of the last grant received before this member renewed the group lease on the leader's behalf. The leader
     /// uses it to date that renewal on its own clock.
     renewed_after: u64,
-    request: Periodic,
-    join: Periodic,
-    renew: Periodic,
+    request_timer: IntervalTimer,
+    join_timer: IntervalTimer,
+    renewal_timer: IntervalTimer,
 }
 
-impl Membership {
+impl MemberState {
     /// Returns the initial state. A new process delays takeovers as if it had just received a grant.
-    pub(super) fn started(now: Micros) -> Self {
+    pub(super) fn new(now: Micros) -> Self {
         Self {
-            lease: NEVER,
+            lease_until: NEVER,
             newest_grant: 0,
             last_grant_received: now,
-            active_seen_at: NEVER,
-            group_seen: now,
-            idle: BTreeMap::new(),
+            peer_active_at: NEVER,
+            last_group_contact: now,
+            idle_intervals: BTreeMap::new(),
             takeover_tried_at: NEVER,
             last_request_number: 0,
             requests: VecDeque::new(),
             grants: VecDeque::new(),
             renewed_after: 0,
-            request: Periodic::default(),
-            join: Periodic::default(),
-            ping: Periodic::default(),
-            renew: Periodic::default(),
+            request_timer: IntervalTimer::default(),
+            join_timer: IntervalTimer::default(),
+            ping_timer: IntervalTimer::default(),
+            renewal_timer: IntervalTimer::default(),
         }
     }
 
     pub(super) fn next_incarnation(&self) -> Self {
-        let mut next = Self::started(self.last_grant_received);
-        next.active_seen_at = self.active_seen_at;
+        let mut next = Self::new(self.last_grant_received);
+        next.peer_active_at = self.peer_active_at;
         next.takeover_tried_at = self.takeover_tried_at;
         next
     }
@@ -99,21 +99,21 @@ impl Membership {
     /// existing interval is extended only to `pinged_at`, because the node may have taken over while the reply was in
     /// transit. A new interval starts only at `now`, because the server may have been active under an earlier node ID
     /// until then.
-    pub(super) fn record_idle(&mut self, server: ServerId, node: NodeId, asked_at: Micros, now: Micros) {
-        self.update_idle(server, Some(node), now, asked_at);
+    pub(super) fn record_idle(&mut self, server: ServerId, node: NodeId, pinged_at: Micros, now: Micros) {
+        self.update_idle(server, Some(node), now, pinged_at);
     }
 
     fn update_idle(&mut self, server: ServerId, node: Option<NodeId>, since: Micros, until: Micros) {
-        let interval = Idle {
+        let interval = IdleInterval {
             node,
-            first: since,
-            last: until,
+            start: since,
+            end: until,
         };
-        let known = self.idle.entry(server).or_insert_with(|| interval.clone());
-        if known.node == node {
-            known.last = known.last.max(until);
+        let current = self.idle_intervals.entry(server).or_insert_with(|| interval.clone());
+        if current.node == node {
+            current.end = current.end.max(until);
         } else {
-            *known = interval;
+            *current = interval;
         }
     }
 
@@ -134,7 +134,7 @@ impl Membership {
 }
 
 fn push_bounded(list: &mut VecDeque<(u64, Micros)>, entry: (u64, Micros)) {
-    if list.len() == MAX_REMEMBERED {
+    if list.len() == MAX_HISTORY {
         list.pop_front();
     }
     list.push_back(entry);
@@ -143,9 +143,9 @@ fn push_bounded(list: &mut VecDeque<(u64, Micros)>, entry: (u64, Micros)) {
 impl Lease {
     /// Records that a message of any kind has been received from a peer.
     pub fn on_heard(&mut self, from: NodeId, now: Micros) {
-        self.proofs.record_alive(from, now);
+        self.liveness.record_alive(from, now);
         if self.leader() == Some(from) {
-            self.membership.group_seen = now;
+            self.member_state.last_group_contact = now;
         }
     }
 
@@ -155,27 +155,27 @@ impl Lease {
         }
         self.on_heard(from, now);
         let Some(position) = self
-            .membership
+            .member_state
             .requests
             .iter()
             .position(|(number, _)| *number == grant.number)
         else {
             return;
         };
-        let Some((number, sent)) = self.membership.requests.remove(position) else {
+        let Some((number, sent)) = self.member_state.requests.remove(position) else {
             return;
         };
 
         let counted_from = if self.has_bug(Bug::LeaseFromReceipt) { now } else { sent };
-        let membership = &mut self.membership;
+        let membership = &mut self.member_state;
         membership.newest_grant = membership.newest_grant.max(number);
-        membership.lease = membership
-            .lease
+        membership.lease_until = membership
+            .lease_until
             .max(counted_from.saturating_add(grant.ttl.min(self.settings.member_lease)));
         membership.last_grant_received = now;
-        membership.group_seen = now;
+        membership.last_group_contact = now;
         push_bounded(&mut membership.grants, (number, now));
-        self.watch.renewed_at = self.watch.renewed_at.max(sent.saturating_sub(grant.since_renewal));
+        self.row_watch.renewed_at = self.row_watch.renewed_at.max(sent.saturating_sub(grant.since_renewal));
     }
 
     pub(super) fn on_ping(&mut self, from: NodeId, pinged_at: Micros, now: Micros) {
@@ -185,7 +185,7 @@ impl Lease {
             // A fenced member is not idle, because it may regain its lease at any moment.
             Some(_) => {}
             // Stay silent for 4 s after a takeover attempt, which may have succeeded without our knowing yet.
-            None if now - self.membership.takeover_tried_at > TAKEOVER_TIMEOUT => {
+            None if now - self.member_state.takeover_tried_at > TAKEOVER_TIMEOUT => {
                 let server = self.server;
                 self.send(from, Message::Idle { server, pinged_at });
             }
@@ -200,29 +200,34 @@ impl Lease {
     /// server's evidence must be at most a second old. After that instant, there is no group left to join, so a node
     /// can become active only through a takeover, which the row would show.
     pub(super) fn all_others_idle(&self, now: Micros) -> bool {
-        let mut from = self.watch.group_seen_at();
+        let mut from = self.row_watch.group_seen_at();
         let mut until = Micros::MAX;
-        for server in self.others() {
+        for server in self.other_servers() {
             let Some(idle) = self
-                .membership
-                .idle
+                .member_state
+                .idle_intervals
                 .get(&server)
-                .filter(|idle| now - idle.last <= SECOND)
+                .filter(|idle| now - idle.end <= SECOND)
             else {
                 return false;
             };
-            from = from.max(idle.first);
+            from = from.max(idle.start);
             // A server with no process cannot have received a grant since. A running node is known to be idle only up
             // to its last report.
-            until = until.min(idle.node.map_or(Micros::MAX, |_| idle.last));
+            until = until.min(idle.node.map_or(Micros::MAX, |_| idle.end));
         }
         self.servers.len() <= MAX_SERVERS && from <= until && from < Micros::MAX
     }
 
     pub(super) fn on_pong(&mut self, leader: Option<NodeId>, now: Micros) {
-        self.membership.active_seen_at = now;
+        self.member_state.peer_active_at = now;
         let Some(leader) = leader else { return };
-        if self.group().is_none() && self.membership.join.restart_if_due(now, self.settings.request_interval) {
+        if self.group().is_none()
+            && self
+                .member_state
+                .join_timer
+                .restart_if_due(now, self.settings.request_interval)
+        {
             self.send(leader, Message::Join { server: self.server });
         }
     }
@@ -230,14 +235,14 @@ impl Lease {
     pub(super) fn member_tick(&mut self, now: Micros) {
         if let Some(leader) = self.leader()
             && self
-                .membership
-                .request
+                .member_state
+                .request_timer
                 .restart_if_due(now, self.settings.request_interval)
         {
             let request = LeaseRequest {
-                number: self.membership.next_request(now),
-                newest_grant: self.membership.newest_grant,
-                renewed_after: self.membership.renewed_after,
+                number: self.member_state.next_request(now),
+                newest_grant: self.member_state.newest_grant,
+                renewed_after: self.member_state.renewed_after,
                 links_down: self.links_down(now),
             };
             self.send(leader, Message::Request(request));
@@ -255,10 +260,10 @@ impl Lease {
         let Some(group) = self.group() else {
             return;
         };
-        let is_granting = now - self.membership.last_grant_received <= 2 * self.settings.request_interval;
+        let is_granting = now - self.member_state.last_grant_received <= 2 * self.settings.request_interval;
         if is_granting
-            && self.watch.is_unchanged_for(group, now, 2 * interval)
-            && self.membership.renew.restart_if_due(now, interval)
+            && self.row_watch.is_unchanged_for(group, now, 2 * interval)
+            && self.member_state.renewal_timer.restart_if_due(now, interval)
         {
             self.emit(Effect::RenewRow {
                 group,
@@ -269,15 +274,15 @@ impl Lease {
     }
 
     /// Records that a renewal on the leader's behalf, started at `sent`, has succeeded.
-    pub(super) fn renewed_for_leader(&mut self, sent: Micros) {
-        let membership = &mut self.membership;
+    pub(super) fn on_renewed_for_leader(&mut self, sent: Micros) {
+        let membership = &mut self.member_state;
         membership.renewed_after = membership.renewed_after.max(membership.newest_grant_at(sent));
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::lease::{Departed, Lease, Micros, NEVER, RaftView, SECOND, ServerId, Settings};
+    use crate::lease::{DepartedNodes, Lease, Micros, NEVER, RaftView, SECOND, ServerId, Settings};
     use crate::{Group, NodeId};
 
     /// Returns a view of a two-node group with the given leader.
@@ -289,7 +294,7 @@ mod tests {
             members: [(NodeId(1), ServerId(0)), (NodeId(2), ServerId(1))].into(),
             voters: [NodeId(leader)].into(),
             quorum_round,
-            departed: Departed::default(),
+            departed: DepartedNodes::default(),
         }
     }
 

@@ -26,6 +26,6 @@ pub use bugs::Bug;
 pub use lease::{Lease, MAX_EFFECTS, MAX_SERVERS};
 pub use settings::{SECOND, Settings};
 pub use types::{
-    Departed, Effect, Grant, LeaseRequest, Message, Micros, NEVER, Peer, ProbeResult, RaftView, Row, RowKey, ServerId,
-    TakeoverReason,
+    DepartedNodes, Effect, Grant, LeaseRequest, Message, Micros, NEVER, Peer, ProbeResult, RaftView, Row, RowVersion,
+    ServerId, TakeoverReason,
 };

@@ -6,20 +6,20 @@
 
 use std::collections::BTreeMap;
 
-use super::lease::Periodic;
+use super::lease::IntervalTimer;
 use super::{Bug, Effect, Lease, Micros, NEVER, ProbeResult, ServerId};
 use crate::NodeId;
 
 /// Liveness evidence for nodes that are group members or listed in the cluster row.
 #[derive(Debug, Default)]
-pub(super) struct Proofs {
-    pub(super) probe: Periodic,
+pub(super) struct LivenessEvidence {
+    pub(super) probe_timer: IntervalTimer,
     last_heard: BTreeMap<NodeId, Micros>,
     /// Nodes that are proven dead, with the start time of the probe that proved it.
-    dead: BTreeMap<NodeId, Micros>,
+    proven_dead: BTreeMap<NodeId, Micros>,
 }
 
-impl Proofs {
+impl LivenessEvidence {
     pub(super) fn record_alive(&mut self, node: NodeId, now: Micros) {
         self.last_heard.insert(node, now);
     }
@@ -29,12 +29,12 @@ impl Proofs {
     }
 
     pub(super) fn is_dead(&self, node: NodeId) -> bool {
-        self.dead.contains_key(&node)
+        self.proven_dead.contains_key(&node)
     }
 
     pub(super) fn retain(&mut self, is_known: impl Fn(&NodeId) -> bool) {
         self.last_heard.retain(|node, _| is_known(node));
-        self.dead.retain(|node, _| is_known(node));
+        self.proven_dead.retain(|node, _| is_known(node));
     }
 }
 
@@ -46,15 +46,15 @@ impl Lease {
         }
         self.refresh_deadline(now);
 
-        let known: Vec<_> = self
+        let candidates: Vec<_> = self
             .members()
             .iter()
-            .chain(&self.watch.members)
+            .chain(&self.row_watch.members)
             .map(|(n, s)| (*n, *s))
             .collect();
-        let mut is_new = false;
-        for (node, node_server) in known {
-            let heard_at = *self.proofs.last_heard.entry(node).or_insert(now);
+        let mut has_new_proof = false;
+        for (node, node_server) in candidates {
+            let heard_at = *self.liveness.last_heard.entry(node).or_insert(now);
             // A reply from a lower ID proves nothing. That process may have just started a new group under the higher
             // ID, and still be waiting for the database to confirm it.
             let is_gone = match result {
@@ -62,28 +62,28 @@ impl Lease {
                 ProbeResult::Alive(responder) => responder > node,
             };
             if node_server == server && is_gone && (began > heard_at || self.has_bug(Bug::TrustEarlyProbe)) {
-                is_new |= self.proofs.dead.insert(node, began).is_none();
+                has_new_proof |= self.liveness.proven_dead.insert(node, began).is_none();
             }
         }
 
         if let ProbeResult::Alive(node) = result
-            && self.proofs.last_heard.contains_key(&node)
+            && self.liveness.last_heard.contains_key(&node)
         {
-            self.proofs.record_alive(node, now);
+            self.liveness.record_alive(node, now);
         }
-        if is_new && self.leadership.is_none() {
+        if has_new_proof && self.leadership.is_none() {
             // This node may now be the only live member, so check whether it can start a new group.
             self.emit(Effect::ReadRow);
         }
         if result == ProbeResult::Refused && self.servers.contains(&server) {
             // A server with no running process cannot be active in any group.
-            self.membership.record_no_process(server, began);
+            self.member_state.record_no_process(server, began);
         }
         // During a database outage, the leader must be sure that this server cannot start a competing group. A
         // restarted process could, so only a refused connection counts.
         if let (ProbeResult::Refused, Some(leadership)) = (result, &mut self.leadership) {
-            let proven = leadership.refused_at.entry(server).or_insert(NEVER);
-            *proven = (*proven).max(began);
+            let last_refused = leadership.refused_at.entry(server).or_insert(NEVER);
+            *last_refused = (*last_refused).max(began);
         }
     }
 }

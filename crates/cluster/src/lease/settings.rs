@@ -37,10 +37,10 @@ pub struct Settings {
     pub read_interval: Micros,
     /// Maximum gap between reads of the cluster row for them to count as continuous. During a longer gap, another node
     /// could have taken over and a database failover could have erased that commit, without this node seeing either.
-    pub read_gap: Micros,
+    pub max_read_gap: Micros,
     /// Maximum gap between renewals for them to count as continuous. During a longer gap, another node could have taken
     /// over. Must be less than `watch_time` by more than the possible clock drift.
-    pub renewal_gap: Micros,
+    pub max_renewal_gap: Micros,
     /// Interval between the connection attempts that check whether each peer's process is still running.
     pub probe_interval: Micros,
     /// Interval at which a fenced node pings all registered servers.
@@ -72,8 +72,8 @@ impl Default for Settings {
             grant_wait: 5 * SECOND,
             request_interval: 500_000,
             read_interval: 500_000,
-            read_gap: 2_400_000,
-            renewal_gap: 4 * SECOND,
+            max_read_gap: 2_400_000,
+            max_renewal_gap: 4 * SECOND,
             probe_interval: 500_000,
             ping_interval: 350_000,
             quiet_time: 3 * SECOND,

@@ -117,7 +117,7 @@ pub enum TakeoverReason {
 
 /// The version of the cluster row, against which a takeover performs its compare-and-swap.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct RowKey {
+pub struct RowVersion {
     /// Group when the row was read.
     pub group: Option<Group>,
     /// Sequence number when the row was read.
@@ -135,21 +135,21 @@ pub enum ProbeResult {
 
 /// The set of former members. Part of the replicated state, and passed to the lease in [`RaftView`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Departed {
+pub struct DepartedNodes {
     recent: BTreeSet<NodeId>,
     /// All non-members with an ID below this count as departed.
     floor: u64,
 }
 
-impl Departed {
+impl DepartedNodes {
     /// Maximum number of IDs tracked individually. Older ones are folded into `floor`, so a node that tries to join
     /// with a very old ID has to allocate a new one.
-    const RECENT: usize = 256;
+    const MAX_RECENT: usize = 256;
 
     /// Adds a node that was declared dead or left.
     pub fn insert(&mut self, node: NodeId) {
         self.recent.insert(node);
-        if self.recent.len() > Self::RECENT
+        if self.recent.len() > Self::MAX_RECENT
             && let Some(oldest) = self.recent.pop_first()
         {
             self.floor = self.floor.max(oldest.0 + 1);
@@ -184,7 +184,7 @@ pub struct RaftView {
     /// requires a quorum in both configurations.
     pub quorum_round: Micros,
     /// Former members whose removal has been committed.
-    pub departed: Departed,
+    pub departed: DepartedNodes,
 }
 
 /// The recipient of a message.
@@ -223,7 +223,7 @@ pub enum Effect {
     /// unchanged and the database confirms the reason. Report with [`super::Lease::after_takeover`].
     TakeOver {
         /// The version that the row must still have.
-        expected: RowKey,
+        expected: RowVersion,
         /// Condition that the database checks: the lease has expired ([`TakeoverReason::Expired`]), this member is
         /// listed, or the lease was released.
         reason: TakeoverReason,

@@ -33,8 +33,8 @@ const CA_LIFETIME: Duration = Duration::from_secs(50 * 365 * 24 * 60 * 60);
 const PBKDF2_ITERATIONS: NonZeroU32 = NonZeroU32::new(600_000).expect("not zero");
 const SALT_BYTES: usize = 16;
 // Format tags, stored in the first byte of an encoded CA.
-const PLAIN: u8 = 0;
-const SEALED: u8 = 1;
+const PLAINTEXT_TAG: u8 = 0;
+const ENCRYPTED_TAG: u8 = 1;
 
 /// Errors from creating or loading the cluster CA or a node certificate.
 #[derive(Debug, thiserror::Error)]
@@ -56,7 +56,7 @@ pub enum IdentityError {
     SecretWrong,
     /// Encryption or random number generation failed.
     #[error("failed to encrypt cluster keys")]
-    Sealing,
+    Encryption,
 }
 
 /// The cluster CA: a root certificate that every node trusts, and the key that signs node certificates.
@@ -66,7 +66,7 @@ pub struct ClusterCa {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Stored {
+struct StoredCa {
     certificate: Vec<u8>,
     key: Vec<u8>,
 }
@@ -87,16 +87,16 @@ impl ClusterCa {
     /// Encodes the CA for storage, encrypting it if a secret is given. Key derivation makes encryption slow.
     ///
     /// # Errors
-    /// Returns [`IdentityError::Sealing`] if encryption fails.
+    /// Returns [`IdentityError::Encryption`] if encryption fails.
     pub fn to_bytes(&self, secret: Option<&str>) -> Result<Vec<u8>, IdentityError> {
-        let stored = Stored {
+        let stored = StoredCa {
             certificate: self.certificate.to_vec(),
             key: self.issuer.key().serialize_der(),
         };
         let plain = postcard::to_allocvec(&stored).map_err(|_| IdentityError::InvalidCa)?;
         match secret {
             Some(secret) => seal(secret, plain),
-            None => Ok([&[PLAIN], plain.as_slice()].concat()),
+            None => Ok([&[PLAINTEXT_TAG], plain.as_slice()].concat()),
         }
     }
 
@@ -108,12 +108,12 @@ impl ClusterCa {
     /// [`IdentityError::InvalidCa`] if it is corrupt or unexpectedly unencrypted.
     pub fn from_bytes(bytes: &[u8], secret: Option<&str>) -> Result<Self, IdentityError> {
         let plain = match (bytes.split_first(), secret) {
-            (Some((&PLAIN, rest)), None) => rest.to_vec(),
-            (Some((&SEALED, rest)), Some(secret)) => open(secret, rest)?,
-            (Some((&SEALED, _)), None) => return Err(IdentityError::SecretMissing),
+            (Some((&PLAINTEXT_TAG, rest)), None) => rest.to_vec(),
+            (Some((&ENCRYPTED_TAG, rest)), Some(secret)) => open(secret, rest)?,
+            (Some((&ENCRYPTED_TAG, _)), None) => return Err(IdentityError::SecretMissing),
             _ => return Err(IdentityError::InvalidCa),
         };
-        let stored: Stored = postcard::from_bytes(&plain).map_err(|_| IdentityError::InvalidCa)?;
+        let stored: StoredCa = postcard::from_bytes(&plain).map_err(|_| IdentityError::InvalidCa)?;
         let key = KeyPair::try_from(stored.key).map_err(|_| IdentityError::InvalidCa)?;
         Ok(Self {
             certificate: CertificateDer::from(stored.certificate),
@@ -182,7 +182,7 @@ fn ca_parameters() -> Result<CertificateParams, rcgen::Error> {
 fn derive_key(secret: &str, salt: &[u8]) -> Result<LessSafeKey, IdentityError> {
     let mut key = [0; 32];
     pbkdf2::derive(PBKDF2_HMAC_SHA256, PBKDF2_ITERATIONS, salt, secret.as_bytes(), &mut key);
-    let key = UnboundKey::new(&AES_256_GCM, &key).map_err(|_| IdentityError::Sealing)?;
+    let key = UnboundKey::new(&AES_256_GCM, &key).map_err(|_| IdentityError::Encryption)?;
     Ok(LessSafeKey::new(key))
 }
 
@@ -190,13 +190,13 @@ fn derive_key(secret: &str, salt: &[u8]) -> Result<LessSafeKey, IdentityError> {
 /// used only once.
 fn seal(secret: &str, mut bytes: Vec<u8>) -> Result<Vec<u8>, IdentityError> {
     let mut head = [0; 1 + SALT_BYTES + NONCE_LEN];
-    rand::fill(&mut head).map_err(|_| IdentityError::Sealing)?;
-    head[0] = SEALED;
+    rand::fill(&mut head).map_err(|_| IdentityError::Encryption)?;
+    head[0] = ENCRYPTED_TAG;
     let (salt, nonce) = head[1..].split_at(SALT_BYTES);
-    let nonce = Nonce::try_assume_unique_for_key(nonce).map_err(|_| IdentityError::Sealing)?;
+    let nonce = Nonce::try_assume_unique_for_key(nonce).map_err(|_| IdentityError::Encryption)?;
     derive_key(secret, salt)?
         .seal_in_place_append_tag(nonce, Aad::empty(), &mut bytes)
-        .map_err(|_| IdentityError::Sealing)?;
+        .map_err(|_| IdentityError::Encryption)?;
     Ok([head.as_slice(), bytes.as_slice()].concat())
 }
 

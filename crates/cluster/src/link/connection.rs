@@ -12,26 +12,26 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
-use super::control::{Control, Queued};
-use super::core::{Admitted, Core};
-use super::frame::{Header, MAX_BODY_BYTES, MAX_FRAME_BYTES, Outcome, invalid, put};
-use super::handshake::{HandshakeDone, Reader, Writer};
+use super::control::{Control, QueuedFrame};
+use super::core::{AdmittedConnection, Core};
+use super::frame::{Header, MAX_BODY_BYTES, MAX_FRAME_BYTES, Outcome, invalid_data, put_frame};
+use super::handshake::{CompletedHandshake, Reader, Writer};
 use super::hello::Purpose;
 use super::receiver::{LinkEvent, Origin};
 use crate::Group;
 
 /// Frames are coalesced into a single write until it reaches this size.
-const WRITE_BYTES: usize = 64 * 1024;
+const WRITE_BATCH_BYTES: usize = 64 * 1024;
 
 /// State shared by a connection's read and write loops.
 struct ConnectionIo<'a> {
     core: &'a Arc<Core>,
-    admitted: &'a Admitted,
+    admitted: &'a AdmittedConnection,
     version: u16,
 }
 
 /// Spawns the connection's task. Data connections run on the runtime that handles their messages.
-pub(crate) fn start(core: &Arc<Core>, admitted: Admitted, handshake: HandshakeDone) {
+pub(crate) fn start(core: &Arc<Core>, admitted: AdmittedConnection, handshake: CompletedHandshake) {
     let core = Arc::clone(core);
     if admitted.purpose != Purpose::Data {
         core.runtime.clone().spawn(run(core, admitted, handshake));
@@ -49,7 +49,7 @@ pub(crate) fn start(core: &Arc<Core>, admitted: Admitted, handshake: HandshakeDo
 }
 
 /// Runs a connection until it closes, then detaches it from its peer.
-async fn run(core: Arc<Core>, mut admitted: Admitted, handshake: HandshakeDone) {
+async fn run(core: Arc<Core>, mut admitted: AdmittedConnection, handshake: CompletedHandshake) {
     let control = admitted.control.take();
     let connection = admitted.connection;
     let purpose = admitted.purpose;
@@ -99,7 +99,7 @@ async fn run(core: Arc<Core>, mut admitted: Admitted, handshake: HandshakeDone) 
 
 impl ConnectionIo<'_> {
     /// Reads the next frame, failing if the idle timeout elapses first.
-    async fn next(&self, frames: &mut Reader) -> io::Result<(Header, Bytes)> {
+    async fn read_frame(&self, frames: &mut Reader) -> io::Result<(Header, Bytes)> {
         let before = frames.bytes_read();
         let frame = timeout(
             self.core.settings.idle_timeout,
@@ -127,17 +127,17 @@ impl ConnectionIo<'_> {
     }
 
     fn now_us(&self) -> u64 {
-        u64::try_from(self.core.began.elapsed().as_micros()).unwrap_or(u64::MAX)
+        u64::try_from(self.core.started_at.elapsed().as_micros()).unwrap_or(u64::MAX)
     }
 
     async fn read_control(&self, mut frames: Reader, control: &Arc<Control>) -> io::Result<()> {
         loop {
-            let (header, body) = self.next(&mut frames).await?;
+            let (header, body) = self.read_frame(&mut frames).await?;
             match header {
                 Header::Ping { stamp } => {
                     // If the write queue is full, skip the pong. The queued frames will show the peer that this node is
                     // alive.
-                    let _ = control.put(Header::Pong { stamp }, Bytes::new());
+                    let _ = control.enqueue(Header::Pong { stamp }, Bytes::new());
                 }
                 Header::Pong { stamp } => {
                     let rtt = self.now_us().saturating_sub(stamp).max(1);
@@ -146,17 +146,17 @@ impl ConnectionIo<'_> {
                 Header::Call { id, kind, group } => self.serve(control, id, kind, group, body)?,
                 Header::Response { id, outcome } => control.on_response(id, outcome, body),
                 Header::Notification { kind, group } => {
-                    if self.is_ours(group) {
+                    if self.accepts_group(group) {
                         self.core.receiver.on_notification(self.origin(group), kind, body);
                     }
                 }
-                _ => return Err(invalid("unexpected frame on a control connection")),
+                _ => return Err(invalid_data("unexpected frame on a control connection")),
             }
         }
     }
 
     /// Returns whether a frame is meant for this node's Raft group, or is not restricted to any group.
-    fn is_ours(&self, group: Option<Group>) -> bool {
+    fn accepts_group(&self, group: Option<Group>) -> bool {
         group.is_none() || group == self.core.group()
     }
 
@@ -171,10 +171,10 @@ impl ConnectionIo<'_> {
     fn serve(&self, control: &Arc<Control>, id: u64, kind: u8, group: Option<Group>, body: Bytes) -> io::Result<()> {
         let reject = |outcome| {
             control
-                .put(Header::Response { id, outcome }, Bytes::new())
-                .map_err(|_| invalid("peer is sending requests without reading responses"))
+                .enqueue(Header::Response { id, outcome }, Bytes::new())
+                .map_err(|_| invalid_data("peer is sending requests without reading responses"))
         };
-        if !self.is_ours(group) {
+        if !self.accepts_group(group) {
             return reject(Outcome::OtherGroup);
         }
         let Ok(permit) = Arc::clone(&self.admitted.peer.call_permits).try_acquire_owned() else {
@@ -184,7 +184,7 @@ impl ConnectionIo<'_> {
         let handler = self.core.receiver.on_call(self.origin(group), kind, body);
         let control = Arc::clone(control);
         let core = Arc::clone(self.core);
-        let gone = self.admitted.peer.gone.clone();
+        let gone = self.admitted.peer.removed.clone();
         self.core.runtime.spawn(async move {
             let result = tokio::select! {
                 result = handler => result,
@@ -202,19 +202,19 @@ impl ConnectionIo<'_> {
         Ok(())
     }
 
-    async fn write_control(&self, mut writer: Writer, mut queued: mpsc::Receiver<Queued>) -> io::Result<()> {
+    async fn write_control(&self, mut writer: Writer, mut queued: mpsc::Receiver<QueuedFrame>) -> io::Result<()> {
         let mut ticks = interval(self.core.settings.ping_interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut out = BytesMut::new();
         loop {
             tokio::select! {
                 biased;
-                _ = ticks.tick() => put(&mut out, self.version, &self.ping(), &[]),
-                Some((header, body)) = queued.recv() => put(&mut out, self.version, &header, &body),
+                _ = ticks.tick() => put_frame(&mut out, self.version, &self.ping(), &[]),
+                Some((header, body)) = queued.recv() => put_frame(&mut out, self.version, &header, &body),
             }
-            while out.len() < WRITE_BYTES {
+            while out.len() < WRITE_BATCH_BYTES {
                 let Ok((header, body)) = queued.try_recv() else { break };
-                put(&mut out, self.version, &header, &body);
+                put_frame(&mut out, self.version, &header, &body);
             }
             self.write(&mut writer, &mut out).await?;
         }
@@ -223,22 +223,22 @@ impl ConnectionIo<'_> {
     async fn read_data(&self, mut frames: Reader) -> io::Result<()> {
         let peer = &self.admitted.peer;
         loop {
-            let (header, body) = self.next(&mut frames).await?;
+            let (header, body) = self.read_frame(&mut frames).await?;
             match header {
                 Header::Ping { .. } => {}
                 Header::Data { number } => {
                     if self.core.group() != self.admitted.group {
-                        return Err(invalid("group has changed"));
+                        return Err(invalid_data("group has changed"));
                     }
                     let result = peer.receive(number, body).await;
-                    result.map_err(|_| invalid("gap in message sequence"))?;
+                    result.map_err(|_| invalid_data("gap in message sequence"))?;
                 }
                 Header::Ack { number } => {
                     if !peer.window.lock().ack(number) {
-                        return Err(invalid("ack for a message that was never sent"));
+                        return Err(invalid_data("ack for a message that was never sent"));
                     }
                 }
-                _ => return Err(invalid("unexpected frame on a data connection")),
+                _ => return Err(invalid_data("unexpected frame on a data connection")),
             }
         }
     }
@@ -252,7 +252,7 @@ impl ConnectionIo<'_> {
         let mut acked = 0;
         loop {
             tokio::select! {
-                _ = ticks.tick() => put(&mut out, self.version, &self.ping(), &[]),
+                _ = ticks.tick() => put_frame(&mut out, self.version, &self.ping(), &[]),
                 () = peer.writable.notified() => {}
             }
             loop {
@@ -273,19 +273,19 @@ impl ConnectionIo<'_> {
     /// Appends an ack to `out` if messages beyond `acked` have been handled. Returns the last handled sequence number.
     fn put_ack(&self, out: &mut BytesMut, acked: u64) -> u64 {
         let peer = &self.admitted.peer;
-        let number = peer.handled.load(Ordering::Acquire);
+        let number = peer.last_handled.load(Ordering::Acquire);
         if number > acked {
-            put(out, self.version, &Header::Ack { number }, &[]);
-            peer.acked.store(number, Ordering::Release);
+            put_frame(out, self.version, &Header::Ack { number }, &[]);
+            peer.last_acked.store(number, Ordering::Release);
         }
         number
     }
 
     /// Appends queued messages to `out`. Returns `false` if this connection has been replaced.
     fn put_messages(&self, out: &mut BytesMut) -> bool {
-        while out.len() < WRITE_BYTES {
-            match self.admitted.peer.window.lock().take(self.admitted.connection) {
-                Ok(Some((number, message))) => put(out, self.version, &Header::Data { number }, &message),
+        while out.len() < WRITE_BATCH_BYTES {
+            match self.admitted.peer.window.lock().next_to_send(self.admitted.connection) {
+                Ok(Some((number, message))) => put_frame(out, self.version, &Header::Data { number }, &message),
                 Ok(None) => return true,
                 Err(_) => return false,
             }

@@ -42,35 +42,35 @@ pub enum CallError {
     Failed(Bytes),
 }
 
-pub(crate) type Queued = (Header, Bytes);
+pub(crate) type QueuedFrame = (Header, Bytes);
 /// Delivers a response to the waiting caller.
-type Caller = oneshot::Sender<(Outcome, Bytes)>;
+type ResponseSender = oneshot::Sender<(Outcome, Bytes)>;
 
 /// Handle for sending on a control connection and matching responses to requests.
 pub(crate) struct Control {
-    queue: mpsc::Sender<Queued>,
-    waiting: Mutex<HashMap<u64, Caller, RandomState>>,
+    queue: mpsc::Sender<QueuedFrame>,
+    pending_requests: Mutex<HashMap<u64, ResponseSender, RandomState>>,
     next_id: AtomicU64,
 }
 
 /// Removes a request when its caller stops waiting.
-struct Waiting<'a> {
+struct PendingRequestGuard<'a> {
     control: &'a Control,
     id: u64,
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for PendingRequestGuard<'_> {
     fn drop(&mut self) {
-        self.control.waiting.lock().remove(&self.id);
+        self.control.pending_requests.lock().remove(&self.id);
     }
 }
 
 impl Control {
-    pub(crate) fn new() -> (Self, mpsc::Receiver<Queued>) {
+    pub(crate) fn new() -> (Self, mpsc::Receiver<QueuedFrame>) {
         let (queue, queued) = mpsc::channel(MAX_QUEUED_FRAMES);
         let control = Self {
             queue,
-            waiting: Mutex::default(),
+            pending_requests: Mutex::default(),
             next_id: AtomicU64::new(1),
         };
         (control, queued)
@@ -85,8 +85,8 @@ impl Control {
     ) -> Result<Bytes, CallError> {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let response = self.expect_response(id)?;
-        let _waiting = Waiting { control: self, id };
-        self.put(Header::Call { id, kind, group }, body)?;
+        let _guard = PendingRequestGuard { control: self, id };
+        self.enqueue(Header::Call { id, kind, group }, body)?;
         let (outcome, body) = timeout_at(deadline, response)
             .await
             .map_err(|_| CallError::Deadline)?
@@ -101,11 +101,11 @@ impl Control {
     }
 
     pub(crate) fn notify(&self, kind: u8, group: Option<Group>, body: Bytes) -> Result<(), CallError> {
-        self.put(Header::Notification { kind, group }, body)
+        self.enqueue(Header::Notification { kind, group }, body)
     }
 
     /// Queues a frame without waiting.
-    pub(crate) fn put(&self, header: Header, body: Bytes) -> Result<(), CallError> {
+    pub(crate) fn enqueue(&self, header: Header, body: Bytes) -> Result<(), CallError> {
         if body.len() > MAX_BODY_BYTES {
             return Err(CallError::TooLong);
         }
@@ -123,23 +123,23 @@ impl Control {
 
     /// Passes a response to its caller, or drops it if the caller has stopped waiting.
     pub(crate) fn on_response(&self, id: u64, outcome: Outcome, body: Bytes) {
-        if let Some(waiting) = self.waiting.lock().remove(&id) {
-            let _ = waiting.send((outcome, body));
+        if let Some(sender) = self.pending_requests.lock().remove(&id) {
+            let _ = sender.send((outcome, body));
         }
     }
 
     /// Fails all outstanding requests after the connection has closed.
     pub(crate) fn close(&self) {
-        self.waiting.lock().clear();
+        self.pending_requests.lock().clear();
     }
 
     fn expect_response(&self, id: u64) -> Result<oneshot::Receiver<(Outcome, Bytes)>, CallError> {
-        let mut waiting = self.waiting.lock();
-        if waiting.len() >= MAX_CALLS_IN_FLIGHT {
+        let mut pending = self.pending_requests.lock();
+        if pending.len() >= MAX_CALLS_IN_FLIGHT {
             return Err(CallError::Busy);
         }
         let (reply, response) = oneshot::channel();
-        waiting.insert(id, reply);
+        pending.insert(id, reply);
         Ok(response)
     }
 }

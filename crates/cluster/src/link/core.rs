@@ -19,7 +19,7 @@ use super::connection;
 use super::control::Control;
 use super::dial::keep_connected;
 use super::frame::Header;
-use super::handshake::{HandshakeDone, HandshakeError, respond};
+use super::handshake::{CompletedHandshake, HandshakeError, respond};
 use super::hello::{Hello, Purpose, Rejection, send_frame};
 use super::identity::Identity;
 use super::listener::{PendingConnections, PendingSlot};
@@ -35,7 +35,7 @@ const MAX_PEERS: usize = 256;
 const MAX_REMEMBERED_DEAD: usize = 4096;
 /// Number of handled but unacknowledged messages that triggers an ack. Acks are not urgent, since they only let the
 /// peer free its buffer, so they are batched and piggybacked on other writes.
-const ACK_MESSAGES: u64 = 64;
+const ACK_THRESHOLD: u64 = 64;
 /// Maximum ack delay. Kept short to limit duplicates: if this process dies, the peer reroutes every unacknowledged
 /// message, even those that were already handled.
 const ACK_DELAY: Duration = Duration::from_millis(10);
@@ -51,29 +51,29 @@ pub(crate) struct Core {
     pub(crate) random: Random,
     pub(crate) stop: CancellationToken,
     /// Origin for ping timestamps.
-    pub(crate) began: Instant,
+    pub(crate) started_at: Instant,
     /// Number of connections dropped without being authenticated as a peer.
     pub(crate) unauthenticated: AtomicU64,
     pub(crate) group: Mutex<Option<Group>>,
     peers: Mutex<HashMap<NodeId, Arc<Peer>, RandomState>>,
-    dead: Mutex<BTreeSet<NodeId>>,
+    dead_nodes: Mutex<BTreeSet<NodeId>>,
     last_connection_id: AtomicU64,
     /// Limits the number of incoming connections that have not completed the handshake.
     pending: Arc<PendingConnections>,
 }
 
 /// A connection that has been registered with its `Peer` and is ready to run.
-pub(crate) struct Admitted {
+pub(crate) struct AdmittedConnection {
     pub(crate) peer: Arc<Peer>,
     /// Connection ID, which distinguishes this connection from earlier and later ones to the same peer.
     pub(crate) connection: u64,
     pub(crate) close: CancellationToken,
     pub(crate) group: Option<Group>,
     pub(crate) purpose: Purpose,
-    pub(crate) control: Option<(Arc<Control>, mpsc::Receiver<super::control::Queued>)>,
+    pub(crate) control: Option<(Arc<Control>, mpsc::Receiver<super::control::QueuedFrame>)>,
 }
 
-impl Admitted {
+impl AdmittedConnection {
     /// Unregisters a connection that failed before it started running.
     pub(crate) fn abandon(self) {
         if let Some((control, queued)) = self.control {
@@ -99,11 +99,11 @@ impl Core {
             runtime,
             random,
             stop: CancellationToken::new(),
-            began: Instant::now(),
+            started_at: Instant::now(),
             unauthenticated: AtomicU64::new(0),
             group: Mutex::new(None),
             peers: Mutex::default(),
-            dead: Mutex::default(),
+            dead_nodes: Mutex::default(),
             last_connection_id: AtomicU64::new(0),
             pending: Arc::default(),
         }
@@ -127,7 +127,7 @@ impl Core {
 
     /// Builds a `Hello` addressed to `to`, or to whichever node is listening if `None`.
     pub(crate) fn hello(&self, purpose: Purpose, to: Option<NodeId>) -> Hello {
-        let known = to.and_then(|to| self.peer(to));
+        let recipient = to.and_then(|to| self.peer(to));
         let hello = Hello {
             protocol: self.settings.protocol,
             node: self.node(),
@@ -137,13 +137,13 @@ impl Core {
             version: self.settings.version.clone(),
             purpose,
             to,
-            received: known.map_or(0, |peer| peer.received()),
+            received: recipient.map_or(0, |peer| peer.last_received()),
         };
         hello.truncated()
     }
 
     /// Builds the reply to an initiator's `Hello`.
-    pub(crate) fn hello_to(&self, caller: &Hello) -> Hello {
+    pub(crate) fn reply_hello(&self, caller: &Hello) -> Hello {
         self.hello(caller.purpose, Some(caller.node))
     }
 
@@ -153,7 +153,7 @@ impl Core {
         if let Some(peer) = peers.get(&node) {
             return Ok(Arc::clone(peer));
         }
-        if self.dead.lock().contains(&node) {
+        if self.dead_nodes.lock().contains(&node) {
             return Err(Rejection::Dead);
         }
         if peers.len() >= MAX_PEERS {
@@ -180,7 +180,7 @@ impl Core {
     /// Removes a dead peer and bars it from reconnecting.
     pub(crate) fn remove_dead_peer(&self, node: NodeId) -> Option<Arc<Peer>> {
         let mut peers = self.peers.lock();
-        let mut dead = self.dead.lock();
+        let mut dead = self.dead_nodes.lock();
         dead.insert(node);
         if dead.len() > MAX_REMEMBERED_DEAD {
             dead.pop_first();
@@ -194,19 +194,19 @@ impl Core {
         hello: &Hello,
         purpose: Purpose,
         is_initiator: bool,
-    ) -> Result<Admitted, Rejection> {
+    ) -> Result<AdmittedConnection, Rejection> {
         let group = self.group();
         if purpose == Purpose::Data && (group.is_none() || group != hello.group) {
             return Err(Rejection::OtherGroup);
         }
 
         let peer = self.get_or_add_peer(hello.node)?;
-        let connection = self.last_connection_id.fetch_add(1, Ordering::Relaxed) + 1;
+        let id = self.last_connection_id.fetch_add(1, Ordering::Relaxed) + 1;
         let control = (purpose == Purpose::Control).then(Control::new);
         let control = control.map(|(control, queued)| (Arc::new(control), queued));
-        let close = peer.gone.child_token();
+        let close = peer.removed.child_token();
         let active = ActiveConnection {
-            connection,
+            id,
             // If both nodes dial simultaneously, the connection initiated by the lower node ID wins.
             preferred: is_initiator == (self.node() < hello.node),
             close: close.clone(),
@@ -214,13 +214,13 @@ impl Core {
             control: control.as_ref().map(|(control, _)| Arc::clone(control)),
             hello: hello.clone(),
         };
-        if !peer.admit(purpose, active, hello.received) {
+        if !peer.install_connection(purpose, active, hello.received) {
             return Err(Rejection::Duplicate);
         }
         peer.mark_heard(Instant::now());
-        Ok(Admitted {
+        Ok(AdmittedConnection {
             peer,
-            connection,
+            connection: id,
             close,
             group,
             purpose,
@@ -230,7 +230,7 @@ impl Core {
 
     fn count_unauthenticated(&self, reason: &'static str) {
         self.unauthenticated.fetch_add(1, Ordering::Relaxed);
-        base::metrics::CLUSTER_STRANGERS.with(reason).increment();
+        base::metrics::CLUSTER_CONNECTIONS_REJECTED.with(reason).increment();
     }
 }
 
@@ -271,11 +271,11 @@ async fn handle_incoming(core: Arc<Core>, stream: Socket, address: IpAddr, slot:
     };
     drop(slot);
     match handshake {
-        Ok(handshake) => welcome(core, handshake).await,
+        Ok(handshake) => finish_handshake(core, handshake).await,
         Err(HandshakeError::Rejected(Rejection::NotRegistered)) => {
             core.count_unauthenticated("not-registered");
-            if let Some(servers) = core.identity.servers() {
-                servers.on_rejected(address);
+            if let Some(keys) = core.identity.registered_keys() {
+                keys.on_rejected(address);
             }
         }
         Err(HandshakeError::Rejected(rejection)) => {
@@ -289,7 +289,7 @@ async fn handle_incoming(core: Arc<Core>, stream: Socket, address: IpAddr, slot:
 }
 
 /// Completes an incoming handshake by accepting or rejecting the connection.
-async fn welcome(core: Arc<Core>, mut handshake: HandshakeDone) {
+async fn finish_handshake(core: Arc<Core>, mut handshake: CompletedHandshake) {
     let purpose = handshake.hello.purpose;
     if purpose == Purpose::Probe {
         let _ = send_frame(&mut handshake.writer, &Header::Welcome).await;
@@ -324,11 +324,11 @@ async fn deliver_inbound(core: Arc<Core>, peer: Arc<Peer>, mut inbound: mpsc::Re
         let message = tokio::select! {
             biased;
             message = inbound.recv() => message,
-            () = peer.gone.cancelled() => return,
+            () = peer.removed.cancelled() => return,
             () = core.stop.cancelled() => return,
             () = &mut ack_timer, if is_armed => {
                 is_armed = false;
-                if peer.unacked() > 0 {
+                if peer.unacked_count() > 0 {
                     peer.writable.notify_one();
                 }
                 continue;
@@ -336,12 +336,12 @@ async fn deliver_inbound(core: Arc<Core>, peer: Arc<Peer>, mut inbound: mpsc::Re
         };
         let Some((number, body)) = message else { return };
         core.receiver.on_data(peer.node, body).await;
-        peer.handled.store(number, Ordering::Release);
+        peer.last_handled.store(number, Ordering::Release);
         if !is_armed {
             is_armed = true;
             ack_timer.as_mut().reset(Instant::now() + ACK_DELAY);
         }
-        if peer.unacked() >= ACK_MESSAGES {
+        if peer.unacked_count() >= ACK_THRESHOLD {
             peer.writable.notify_one();
         }
     }

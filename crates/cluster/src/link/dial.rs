@@ -31,7 +31,7 @@ pub(crate) async fn keep_connected(core: Arc<Core>, peer: Arc<Peer>, purpose: Pu
             if !should_dial(&core, &peer, purpose) {
                 return;
             }
-            failures = if try_once(&core, &peer, purpose).await {
+            failures = if try_connect(&core, &peer, purpose).await {
                 0
             } else {
                 failures + 1
@@ -39,7 +39,7 @@ pub(crate) async fn keep_connected(core: Arc<Core>, peer: Arc<Peer>, purpose: Pu
         };
         tokio::select! {
             () = attempt => {}
-            () = peer.gone.cancelled() => return,
+            () = peer.removed.cancelled() => return,
             () = core.stop.cancelled() => return,
         }
     }
@@ -65,7 +65,7 @@ async fn wait_before_retry(core: &Core, peer: &Peer, purpose: Purpose, failures:
 }
 
 /// Dials each of the peer's socket addresses in turn. Returns whether a connection was established.
-async fn try_once(core: &Arc<Core>, peer: &Arc<Peer>, purpose: Purpose) -> bool {
+async fn try_connect(core: &Arc<Core>, peer: &Arc<Peer>, purpose: Purpose) -> bool {
     let addresses = peer.addresses.lock().clone();
     for address in addresses {
         match initiate(core, address, purpose, Some(peer.node)).await {

@@ -67,7 +67,7 @@ pub(crate) enum Outcome {
 }
 
 /// Encodes a frame and appends it to `out`.
-pub(crate) fn put(out: &mut BytesMut, version: u16, header: &Header, body: &[u8]) {
+pub(crate) fn put_frame(out: &mut BytesMut, version: u16, header: &Header, body: &[u8]) {
     let start = out.len();
     out.put_u32(0);
     out.put_u16(version);
@@ -79,13 +79,13 @@ pub(crate) fn put(out: &mut BytesMut, version: u16, header: &Header, body: &[u8]
 }
 
 /// Reads frames from a byte stream.
-pub(crate) struct Frames<R> {
+pub(crate) struct FrameReader<R> {
     reader: R,
     buffer: BytesMut,
     bytes_read: u64,
 }
 
-impl<R: AsyncRead + Unpin> Frames<R> {
+impl<R: AsyncRead + Unpin> FrameReader<R> {
     pub(crate) fn new(reader: R) -> Self {
         Self {
             reader,
@@ -119,7 +119,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
     /// cancel safe.
     pub(crate) async fn next(&mut self, version: u16, limit: usize) -> io::Result<(Header, Bytes)> {
         loop {
-            if let Some(frame) = take(&mut self.buffer, limit)? {
+            if let Some(frame) = split_frame(&mut self.buffer, limit)? {
                 return parse(frame, version);
             }
             self.buffer.reserve(READ_BYTES);
@@ -133,13 +133,13 @@ impl<R: AsyncRead + Unpin> Frames<R> {
 }
 
 /// Splits the next frame off `buffer`, or returns `None` if it is incomplete.
-fn take(buffer: &mut BytesMut, limit: usize) -> io::Result<Option<Bytes>> {
+fn split_frame(buffer: &mut BytesMut, limit: usize) -> io::Result<Option<Bytes>> {
     let Some(length) = buffer.first_chunk::<LENGTH_BYTES>() else {
         return Ok(None);
     };
     let length = u32::from_be_bytes(*length) as usize;
     if !(VERSION_BYTES + 1..=limit).contains(&length) {
-        return Err(invalid("invalid frame size"));
+        return Err(invalid_data("invalid frame size"));
     }
     if buffer.len() < LENGTH_BYTES + length {
         return Ok(None);
@@ -150,14 +150,14 @@ fn take(buffer: &mut BytesMut, limit: usize) -> io::Result<Option<Bytes>> {
 
 fn parse(mut frame: Bytes, version: u16) -> io::Result<(Header, Bytes)> {
     if frame.get_u16() != version {
-        return Err(invalid("unexpected protocol version in a frame"));
+        return Err(invalid_data("unexpected protocol version in a frame"));
     }
-    let (header, rest) = postcard::take_from_bytes(&frame).map_err(|_| invalid("invalid frame header"))?;
+    let (header, rest) = postcard::take_from_bytes(&frame).map_err(|_| invalid_data("invalid frame header"))?;
     let body = frame.slice(frame.len() - rest.len()..);
     Ok((header, body))
 }
 
-pub(crate) fn invalid(message: &'static str) -> io::Error {
+pub(crate) fn invalid_data(message: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, message)
 }
 
@@ -169,7 +169,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn read(bytes: &[u8], version: u16, limit: usize) -> io::Result<Option<(Header, Bytes)>> {
-        take(&mut BytesMut::from(bytes), limit)?
+        split_frame(&mut BytesMut::from(bytes), limit)?
             .map(|frame| parse(frame, version))
             .transpose()
     }
@@ -177,7 +177,7 @@ mod tests {
     #[test]
     fn frame_is_decoded_only_when_complete() {
         let mut out = BytesMut::new();
-        put(&mut out, 3, &Header::Data { number: 7 }, b"<message/>");
+        put_frame(&mut out, 3, &Header::Data { number: 7 }, b"<message/>");
         for cut in 0..out.len() {
             assert!(read(&out[..cut], 3, MAX_FRAME_BYTES).unwrap().is_none(), "{cut} bytes");
         }
@@ -202,7 +202,7 @@ mod tests {
             kind: 255,
             group,
         };
-        put(&mut out, u16::MAX, &header, &vec![0; MAX_BODY_BYTES]);
+        put_frame(&mut out, u16::MAX, &header, &vec![0; MAX_BODY_BYTES]);
         assert!(read(&out, u16::MAX, MAX_FRAME_BYTES).unwrap().is_some());
     }
 
@@ -218,7 +218,7 @@ mod tests {
     #[test]
     fn frames_match_their_wire_snapshots() {
         let mut frame = BytesMut::new();
-        put(&mut frame, 3, &Header::Data { number: 300 }, b"body");
+        put_frame(&mut frame, 3, &Header::Data { number: 300 }, b"body");
         testkit::node_wire::check_bytes("link.framing", &frame);
         testkit::node_wire::check::<Header>("link.header");
     }

@@ -17,9 +17,9 @@ use tokio::io::{ReadHalf, WriteHalf, split};
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use super::core::Core;
-use super::frame::{Frames, HANDSHAKE_VERSION, Header, MAX_HANDSHAKE_BYTES, invalid};
+use super::frame::{FrameReader, HANDSHAKE_VERSION, Header, MAX_HANDSHAKE_BYTES, invalid_data};
 use super::hello::{Hello, Purpose, Rejection, send_frame};
-use super::identity::{belongs_to, common_name};
+use super::identity::{common_name, is_issued_for};
 use super::socket::Socket;
 use crate::NodeId;
 
@@ -28,25 +28,25 @@ use crate::NodeId;
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The read half of a connection.
-pub(crate) type Reader = Frames<ReadHalf<TlsStream<Socket>>>;
+pub(crate) type Reader = FrameReader<ReadHalf<TlsStream<Socket>>>;
 pub(crate) type Writer = WriteHalf<TlsStream<Socket>>;
 
 /// An authenticated connection, with the peer's `Hello` and the negotiated version.
-pub(crate) struct HandshakeDone {
+pub(crate) struct CompletedHandshake {
     pub(crate) frames: Reader,
     pub(crate) writer: Writer,
     pub(crate) hello: Hello,
     pub(crate) version: u16,
 }
 
-impl HandshakeDone {
+impl CompletedHandshake {
     /// Moves the connection to the current runtime.
     pub(crate) fn move_to_current_runtime(self) -> io::Result<Self> {
         let (reader, buffer) = self.frames.into_parts();
         let mut stream = reader.unsplit(self.writer);
         stream.get_mut().0.move_to_current_runtime()?;
         let (reader, writer) = split(stream);
-        let frames = Frames::resume(reader, buffer);
+        let frames = FrameReader::resume(reader, buffer);
         Ok(Self { frames, writer, ..self })
     }
 }
@@ -74,7 +74,7 @@ pub(crate) async fn initiate(
     address: SocketAddr,
     purpose: Purpose,
     to: Option<NodeId>,
-) -> Result<HandshakeDone, HandshakeError> {
+) -> Result<CompletedHandshake, HandshakeError> {
     let handshake = async {
         let stream = transport::Socket::connect(address)
             .await
@@ -89,9 +89,10 @@ pub(crate) async fn initiate(
     };
     let timed = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await;
     let result = timed.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut).into()));
-    if let (Err(HandshakeError::Rejected(Rejection::NotRegistered)), Some(servers)) = (&result, core.identity.servers())
+    if let (Err(HandshakeError::Rejected(Rejection::NotRegistered)), Some(keys)) =
+        (&result, core.identity.registered_keys())
     {
-        servers.on_rejected_by(address);
+        keys.on_rejected_by(address);
     }
     result
 }
@@ -111,10 +112,10 @@ async fn exchange_hellos(
     stream: TlsStream<Socket>,
     purpose: Purpose,
     to: Option<NodeId>,
-) -> Result<HandshakeDone, HandshakeError> {
+) -> Result<CompletedHandshake, HandshakeError> {
     let (mut halves, certificates) = split_stream(stream);
     if !core.identity.trusts(&certificates).await? {
-        return Err(invalid("peer is not registered in this node's database").into());
+        return Err(invalid_data("peer is not registered in this node's database").into());
     }
     send_frame(&mut halves.1, &Header::Hello(core.hello(purpose, to))).await?;
     let hello = read_hello(&mut halves.0, &certificates).await?;
@@ -127,13 +128,13 @@ async fn exchange_hellos(
     match halves.0.next(HANDSHAKE_VERSION, MAX_HANDSHAKE_BYTES).await?.0 {
         Header::Welcome => check_hello(core, halves, hello).map_err(HandshakeError::from),
         Header::Rejected(rejection) => Err(rejection.into()),
-        _ => Err(invalid("expected a handshake response").into()),
+        _ => Err(invalid_data("expected a handshake response").into()),
     }
 }
 
 /// Performs the responder's side of the handshake, up to the exchange of `Hello`s. On success, the caller must still
 /// accept or reject the connection.
-pub(crate) async fn respond(core: &Core, stream: transport::Socket) -> Result<HandshakeDone, HandshakeError> {
+pub(crate) async fn respond(core: &Core, stream: transport::Socket) -> Result<CompletedHandshake, HandshakeError> {
     let exchange = async {
         set_socket_options(&stream)?;
         let acceptor = TlsAcceptor::from(Arc::clone(&core.identity.tls_configs().server));
@@ -145,10 +146,10 @@ pub(crate) async fn respond(core: &Core, stream: transport::Socket) -> Result<Ha
             return Err(Rejection::NotRegistered.into());
         }
         let hello = read_hello(&mut halves.0, &certificates).await?;
-        send_frame(&mut halves.1, &Header::Hello(core.hello_to(&hello))).await?;
+        send_frame(&mut halves.1, &Header::Hello(core.reply_hello(&hello))).await?;
         match check_hello(core, halves, hello) {
             Ok(handshake) => Ok(handshake),
-            Err(Rejected(rejection, mut writer)) => {
+            Err(RejectedHandshake(rejection, mut writer)) => {
                 send_frame(&mut writer, &Header::Rejected(rejection)).await?;
                 Err(rejection.into())
             }
@@ -164,7 +165,7 @@ type Certificates = Vec<CertificateDer<'static>>;
 fn split_stream(stream: TlsStream<Socket>) -> (Halves, Certificates) {
     let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
     let (reader, writer) = split(stream);
-    ((Frames::new(reader), writer), certificates)
+    ((FrameReader::new(reader), writer), certificates)
 }
 
 /// Reads the peer's `Hello` and verifies that its node ID matches the certificate.
@@ -173,30 +174,30 @@ async fn read_hello(frames: &mut Reader, certificates: &Certificates) -> Result<
         Header::Hello(hello) => hello,
         // A peer that does not find this node in its database rejects it without sending a `Hello`.
         Header::Rejected(rejection) => return Err(rejection.into()),
-        _ => return Err(invalid("expected a hello frame").into()),
+        _ => return Err(invalid_data("expected a hello frame").into()),
     };
-    if !belongs_to(certificates.first(), hello.node) {
-        return Err(invalid("node ID does not match the certificate").into());
+    if !is_issued_for(certificates.first(), hello.node) {
+        return Err(invalid_data("node ID does not match the certificate").into());
     }
     Ok(hello)
 }
 
 /// A rejection, with the writer needed to send it to the peer.
-struct Rejected(Rejection, Writer);
+struct RejectedHandshake(Rejection, Writer);
 
-impl From<Rejected> for HandshakeError {
-    fn from(rejected: Rejected) -> Self {
+impl From<RejectedHandshake> for HandshakeError {
+    fn from(rejected: RejectedHandshake) -> Self {
         Self::Rejected(rejected.0)
     }
 }
 
-fn check_hello(core: &Core, (frames, writer): Halves, hello: Hello) -> Result<HandshakeDone, Rejected> {
+fn check_hello(core: &Core, (frames, writer): Halves, hello: Hello) -> Result<CompletedHandshake, RejectedHandshake> {
     let rejection = if hello.node == core.node() {
         Rejection::SelfConnection
     } else if hello.to.is_some_and(|to| to != core.node()) {
         Rejection::WrongNode
     } else if let Some(version) = core.settings.protocol.negotiate(hello.protocol) {
-        return Ok(HandshakeDone {
+        return Ok(CompletedHandshake {
             frames,
             writer,
             hello,
@@ -205,5 +206,5 @@ fn check_hello(core: &Core, (frames, writer): Halves, hello: Hello) -> Result<Ha
     } else {
         Rejection::Protocol
     };
-    Err(Rejected(rejection, writer))
+    Err(RejectedHandshake(rejection, writer))
 }

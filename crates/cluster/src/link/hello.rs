@@ -7,7 +7,7 @@ use bytes::BytesMut;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
-use super::frame::{HANDSHAKE_VERSION, Header, put};
+use super::frame::{HANDSHAKE_VERSION, Header, put_frame};
 use crate::{Group, NodeId};
 
 /// Link protocol versions supported by this build. Earlier ones, such as version 1 from Hearth 0.1.0, are rejected.
@@ -108,7 +108,7 @@ pub enum Rejection {
 /// Writes and flushes a handshake frame.
 pub(crate) async fn send_frame(writer: &mut (impl AsyncWrite + Unpin), header: &Header) -> io::Result<()> {
     let mut out = BytesMut::new();
-    put(&mut out, HANDSHAKE_VERSION, header, &[]);
+    put_frame(&mut out, HANDSHAKE_VERSION, header, &[]);
     writer.write_all(&out).await?;
     writer.flush().await
 }

@@ -32,16 +32,16 @@ pub type Clock = Arc<dyn Fn() -> SystemTime + Send + Sync>;
 
 /// A node's TLS identity. The certificate is renewed automatically, without affecting open connections.
 pub struct Identity {
-    certifier: Certifier,
+    issuer: CertificateIssuer,
     clock: Clock,
     current: Mutex<Arc<TlsConfigs>>,
     /// The accepted process keys, or `None` to accept any certificate issued by the cluster CA.
-    servers: Option<Arc<ServerKeys>>,
+    registered_keys: Option<Arc<ServerKeys>>,
 }
 
 /// Client and server TLS configurations that share one certificate.
 pub(crate) struct TlsConfigs {
-    issued: SystemTime,
+    issued_at: SystemTime,
     certificate: CertificateDer<'static>,
     pub(crate) client: Arc<ClientConfig>,
     pub(crate) server: Arc<ServerConfig>,
@@ -62,7 +62,7 @@ impl Identity {
     /// Fails if the key or certificate cannot be generated.
     pub fn with_clock(ca: ClusterCa, node: NodeId, clock: Clock) -> Result<Self, IdentityError> {
         let key = Arc::new(ProcessKey::generate()?);
-        Self::create(Certifier::new(node, key, Some(ca))?, None, clock)
+        Self::create(CertificateIssuer::new(node, key, Some(ca))?, None, clock)
     }
 
     /// Creates an identity that trusts only peers registered in the database. If a CA is given, it must also have
@@ -70,29 +70,33 @@ impl Identity {
     ///
     /// # Errors
     /// Fails if the certificate cannot be generated.
-    pub fn registered(
+    pub fn with_registered_keys(
         node: NodeId,
         key: Arc<ProcessKey>,
-        servers: Arc<ServerKeys>,
+        registered_keys: Arc<ServerKeys>,
         ca: Option<ClusterCa>,
     ) -> Result<Self, IdentityError> {
-        let certifier = Certifier::new(node, key, ca)?;
-        Self::create(certifier, Some(servers), Arc::new(SystemTime::now))
+        let issuer = CertificateIssuer::new(node, key, ca)?;
+        Self::create(issuer, Some(registered_keys), Arc::new(SystemTime::now))
     }
 
-    fn create(certifier: Certifier, servers: Option<Arc<ServerKeys>>, clock: Clock) -> Result<Self, IdentityError> {
-        let tls_configs = certifier.issue(clock())?;
+    fn create(
+        issuer: CertificateIssuer,
+        registered_keys: Option<Arc<ServerKeys>>,
+        clock: Clock,
+    ) -> Result<Self, IdentityError> {
+        let tls_configs = issuer.issue(clock())?;
         Ok(Self {
-            certifier,
+            issuer,
             clock,
             current: Mutex::new(Arc::new(tls_configs)),
-            servers,
+            registered_keys,
         })
     }
 
     /// Returns the node ID named in the certificate.
     pub fn node(&self) -> NodeId {
-        self.certifier.node
+        self.issuer.node
     }
 
     /// Returns the certificate for the next connection.
@@ -105,9 +109,9 @@ impl Identity {
     pub(crate) fn tls_configs(&self) -> Arc<TlsConfigs> {
         let now = (self.clock)();
         let mut current = self.current.lock();
-        let age = now.duration_since(current.issued).unwrap_or_default();
+        let age = now.duration_since(current.issued_at).unwrap_or_default();
         if age >= CERTIFICATE_LIFETIME / 2 {
-            match self.certifier.issue(now) {
+            match self.issuer.issue(now) {
                 Ok(tls_configs) => *current = Arc::new(tls_configs),
                 Err(error) => {
                     tracing::error!(target: "cluster", %error, "failed to renew this node's cluster certificate");
@@ -118,8 +122,8 @@ impl Identity {
     }
 
     /// Returns the registered keys, if peers are restricted to them.
-    pub(crate) fn servers(&self) -> Option<&ServerKeys> {
-        self.servers.as_deref()
+    pub(crate) fn registered_keys(&self) -> Option<&ServerKeys> {
+        self.registered_keys.as_deref()
     }
 
     /// Returns whether the peer's key is registered. The TLS handshake has already verified possession of that key and,
@@ -128,18 +132,18 @@ impl Identity {
     /// # Errors
     /// Fails if the key is not cached and the database cannot be read.
     pub(crate) async fn trusts(&self, certificates: &[CertificateDer<'static>]) -> io::Result<bool> {
-        let Some(servers) = &self.servers else {
+        let Some(keys) = &self.registered_keys else {
             return Ok(true);
         };
         match certificates.first().and_then(certificate_key_hash) {
-            Some(key) => servers.contains(key).await,
+            Some(key) => keys.contains(key).await,
             None => Ok(false),
         }
     }
 }
 
 /// Returns `true` if `certificate` was issued for `node`.
-pub(crate) fn belongs_to(certificate: Option<&CertificateDer<'_>>, node: NodeId) -> bool {
+pub(crate) fn is_issued_for(certificate: Option<&CertificateDer<'_>>, node: NodeId) -> bool {
     let Some(certificate) = certificate else {
         return false;
     };
@@ -158,7 +162,7 @@ pub(crate) fn common_name() -> ServerName<'static> {
 }
 
 /// Issues a node's certificates and builds TLS configurations from them.
-struct Certifier {
+struct CertificateIssuer {
     node: NodeId,
     key: Arc<ProcessKey>,
     /// The cluster CA, or `None` if certificates are self-signed.
@@ -168,7 +172,7 @@ struct Certifier {
     client_verifier: Arc<dyn ClientCertVerifier>,
 }
 
-impl Certifier {
+impl CertificateIssuer {
     fn new(node: NodeId, key: Arc<ProcessKey>, ca: Option<ClusterCa>) -> Result<Self, IdentityError> {
         let provider = Arc::new(aws_lc_rs::default_provider());
         let roots = ca.as_ref().map(ClusterCa::roots).transpose()?;
@@ -220,7 +224,7 @@ impl Certifier {
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
         Ok(TlsConfigs {
-            issued: now,
+            issued_at: now,
             certificate,
             client: Arc::new(client),
             server: Arc::new(server),

@@ -39,7 +39,7 @@ pub enum SendError {
     Full(Bytes),
     /// The peer is unknown, or was removed.
     #[error("unknown peer")]
-    Unknown(Bytes),
+    UnknownPeer(Bytes),
     /// The message exceeds [`MAX_BODY_BYTES`].
     #[error("message exceeds {MAX_BODY_BYTES} bytes")]
     TooLong(Bytes),
@@ -47,7 +47,7 @@ pub enum SendError {
 
 /// Result of an attempt to prove that a process has exited.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Proof {
+pub enum ExitProof {
     /// The connection was refused, so the process is gone.
     Refused,
     /// A different node is listening on the port, so the process is gone.
@@ -76,9 +76,9 @@ pub struct PeerStats {
     /// Frame bytes sent since the peer was added.
     pub bytes_out: u64,
     /// Number of messages that the peer has not yet acknowledged.
-    pub unhandled_messages: usize,
+    pub unacked_messages: usize,
     /// Total size of the unacknowledged messages.
-    pub unhandled_bytes: usize,
+    pub unacked_bytes: usize,
 }
 
 /// One incarnation's links to its peers. Dropping this closes all connections.
@@ -172,15 +172,15 @@ impl Links {
     /// Tries to prove that `node`, last reached at `address`, has exited. The result is inconclusive if the node is
     /// heard from during the attempt.
     #[crate::boxed]
-    pub async fn prove_dead(&self, address: SocketAddr, node: NodeId) -> Proof {
-        let began = Instant::now();
+    pub async fn prove_dead(&self, address: SocketAddr, node: NodeId) -> ExitProof {
+        let started_at = Instant::now();
         let proof = match initiate(&self.core, address, Purpose::Probe, Some(node)).await {
-            Err(HandshakeError::ConnectionRefused) if self.core.settings.trust_refused => Proof::Refused,
-            Err(HandshakeError::OtherNode(hello)) => Proof::AnotherProcess(hello.node),
-            _ => Proof::Inconclusive,
+            Err(HandshakeError::ConnectionRefused) if self.core.settings.trust_refused => ExitProof::Refused,
+            Err(HandshakeError::OtherNode(hello)) => ExitProof::AnotherProcess(hello.node),
+            _ => ExitProof::Inconclusive,
         };
         match self.last_heard(node) {
-            Some(heard) if heard >= began => Proof::Inconclusive,
+            Some(heard) if heard >= started_at => ExitProof::Inconclusive,
             _ => proof,
         }
     }
@@ -241,12 +241,12 @@ impl Links {
             return Err(SendError::TooLong(message));
         }
         let Some(peer) = self.core.peer(to) else {
-            return Err(SendError::Unknown(message));
+            return Err(SendError::UnknownPeer(message));
         };
-        let pushed = peer.window.lock().push(message);
-        let pause = pushed.map_err(|message| {
-            if peer.gone.is_cancelled() {
-                SendError::Unknown(message)
+        let result = peer.window.lock().push(message);
+        let pause = result.map_err(|message| {
+            if peer.removed.is_cancelled() {
+                SendError::UnknownPeer(message)
             } else {
                 SendError::Full(message)
             }
@@ -261,16 +261,16 @@ impl Links {
         let Some(peer) = self.core.remove_dead_peer(node) else {
             return Vec::new();
         };
-        peer.gone.cancel();
-        peer.window.lock().take_unhandled()
+        peer.removed.cancel();
+        peer.window.lock().take_unacked()
     }
 
     /// Drains each peer's unacknowledged messages, in order, after [`Links::shutdown`]. A peer may already have handled some
     /// of them.
-    pub fn take_unhandled(&self) -> Vec<(NodeId, Vec<Bytes>)> {
+    pub fn take_unacked(&self) -> Vec<(NodeId, Vec<Bytes>)> {
         let peers = self.core.peers().into_iter();
-        let unhandled = peers.map(|peer| (peer.node, peer.window.lock().take_unhandled()));
-        unhandled.filter(|(_, messages)| !messages.is_empty()).collect()
+        let unacked = peers.map(|peer| (peer.node, peer.window.lock().take_unacked()));
+        unacked.filter(|(_, messages)| !messages.is_empty()).collect()
     }
 
     /// Returns when a frame was last received from the peer on either connection.
@@ -297,7 +297,7 @@ impl Links {
 
     /// Returns the statistics of all peers.
     pub fn stats(&self) -> Vec<PeerStats> {
-        self.core.peers().iter().map(|peer| stats(peer)).collect()
+        self.core.peers().iter().map(|peer| peer_stats(peer)).collect()
     }
 }
 
@@ -307,8 +307,8 @@ impl Drop for Links {
     }
 }
 
-fn stats(peer: &Peer) -> PeerStats {
-    let (unhandled_messages, unhandled_bytes) = peer.window.lock().unhandled();
+fn peer_stats(peer: &Peer) -> PeerStats {
+    let (unacked_messages, unacked_bytes) = peer.window.lock().usage();
     PeerStats {
         node: peer.node,
         hello: peer.hello(),
@@ -318,7 +318,7 @@ fn stats(peer: &Peer) -> PeerStats {
         round_trip: peer.round_trip(),
         bytes_in: peer.bytes_in.load(Ordering::Relaxed),
         bytes_out: peer.bytes_out.load(Ordering::Relaxed),
-        unhandled_messages,
-        unhandled_bytes,
+        unacked_messages,
+        unacked_bytes,
     }
 }

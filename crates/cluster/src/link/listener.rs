@@ -84,7 +84,7 @@ fn bind_virtual(network: &dyn VirtualNetwork, settings: &LinkSettings) -> io::Re
 }
 
 fn bind(settings: &LinkSettings) -> io::Result<Vec<TcpListener>> {
-    let addresses = addresses(&settings.interfaces)?;
+    let addresses = matching_addresses(&settings.interfaces)?;
     let mut last_error = io::Error::from(io::ErrorKind::AddrInUse);
     for port in settings.ports.clone() {
         match addresses.iter().map(|address| bind_one(*address, port)).collect() {
@@ -121,27 +121,27 @@ fn bind_one(address: IpAddr, port: u16) -> io::Result<TcpListener> {
     Ok(socket.into())
 }
 
-fn addresses(patterns: &[String]) -> io::Result<Vec<IpAddr>> {
+fn matching_addresses(patterns: &[String]) -> io::Result<Vec<IpAddr>> {
     if patterns.is_empty() {
         return Ok(vec![wildcard_address()]);
     }
-    let mut found = BTreeSet::new();
+    let mut matches = BTreeSet::new();
     for interface in getifaddrs()? {
-        let Some(address) = interface.address.as_ref().and_then(ip_of) else {
+        let Some(address) = interface.address.as_ref().and_then(usable_ip) else {
             continue;
         };
         if patterns
             .iter()
             .any(|pattern| matches_interface(pattern, &interface.interface_name, address))
         {
-            found.insert(address);
+            matches.insert(address);
         }
     }
-    if found.is_empty() {
+    if matches.is_empty() {
         let message = format!("no local IP address matches {}", patterns.join(", "));
         return Err(io::Error::new(io::ErrorKind::AddrNotAvailable, message));
     }
-    Ok(found.into_iter().collect())
+    Ok(matches.into_iter().collect())
 }
 
 /// Returns the IPv6 wildcard address if dual-stack sockets are available, and the IPv4 one otherwise.
@@ -152,7 +152,7 @@ fn wildcard_address() -> IpAddr {
     }
 }
 
-fn ip_of(address: &nix::sys::socket::SockaddrStorage) -> Option<IpAddr> {
+fn usable_ip(address: &nix::sys::socket::SockaddrStorage) -> Option<IpAddr> {
     let v4 = address.as_sockaddr_in().map(|address| IpAddr::V4(address.ip()));
     // A link-local address is useless without the name of its interface, which peers cannot know.
     let v6 = || {
@@ -180,7 +180,7 @@ fn matches_pattern(pattern: &str, text: &str) -> bool {
 /// Counts in-progress handshakes per IP address.
 #[derive(Default)]
 pub(crate) struct PendingConnections {
-    waiting: Mutex<HashMap<IpAddr, usize, RandomState>>,
+    counts: Mutex<HashMap<IpAddr, usize, RandomState>>,
 }
 
 /// A permit for one handshake, released on drop.
@@ -191,12 +191,12 @@ pub(crate) struct PendingSlot {
 
 impl PendingConnections {
     pub(crate) fn try_acquire(self: &Arc<Self>, address: IpAddr) -> Option<PendingSlot> {
-        let mut waiting = self.waiting.lock();
-        let from_address = waiting.get(&address).copied().unwrap_or(0);
-        if from_address >= MAX_PENDING_PER_ADDRESS || waiting.values().sum::<usize>() >= MAX_PENDING {
+        let mut counts = self.counts.lock();
+        let from_address = counts.get(&address).copied().unwrap_or(0);
+        if from_address >= MAX_PENDING_PER_ADDRESS || counts.values().sum::<usize>() >= MAX_PENDING {
             return None;
         }
-        waiting.insert(address, from_address + 1);
+        counts.insert(address, from_address + 1);
         Some(PendingSlot {
             pending: Arc::clone(self),
             address,
@@ -206,11 +206,11 @@ impl PendingConnections {
 
 impl Drop for PendingSlot {
     fn drop(&mut self) {
-        let mut waiting = self.pending.waiting.lock();
-        if let Some(count) = waiting.get_mut(&self.address) {
+        let mut counts = self.pending.counts.lock();
+        if let Some(count) = counts.get_mut(&self.address) {
             *count -= 1;
             if *count == 0 {
-                waiting.remove(&self.address);
+                counts.remove(&self.address);
             }
         }
     }

@@ -28,7 +28,7 @@ pub(crate) type InboundMessage = (u64, Bytes);
 /// Handle to a peer's current control or data connection.
 pub(crate) struct ActiveConnection {
     /// Locally unique connection ID.
-    pub(crate) connection: u64,
+    pub(crate) id: u64,
     /// Whether the node with the lower ID initiated the connection. Breaks the tie when both nodes dial simultaneously.
     pub(crate) preferred: bool,
     pub(crate) close: CancellationToken,
@@ -41,16 +41,16 @@ pub(crate) struct ActiveConnection {
 pub(crate) struct Peer {
     pub(crate) node: NodeId,
     /// Canceled when the peer is declared dead.
-    pub(crate) gone: CancellationToken,
+    pub(crate) removed: CancellationToken,
     pub(crate) addresses: Mutex<Vec<SocketAddr>>,
     /// Outbound messages awaiting an ack.
     pub(crate) window: Mutex<Window>,
     /// Wakes the data connection's writer when a message or an ack is ready to send.
     pub(crate) writable: Arc<Notify>,
     /// Sequence number of the last inbound message that the handler has completed.
-    pub(crate) handled: Arc<AtomicU64>,
+    pub(crate) last_handled: Arc<AtomicU64>,
     /// Sequence number in the last ack sent. Each new connection repeats the ack in case it was lost.
-    pub(crate) acked: AtomicU64,
+    pub(crate) last_acked: AtomicU64,
     /// Limits how many of the peer's requests are handled concurrently.
     pub(crate) call_permits: Arc<Semaphore>,
     /// Round-trip time of the last ping, or 0 before the first pong.
@@ -76,19 +76,19 @@ struct Slot {
 
 /// The peer's stream skipped a sequence number, which indicates a bug on one side.
 #[derive(Debug)]
-pub(crate) struct Gap;
+pub(crate) struct SequenceGap;
 
 impl Peer {
     pub(crate) fn new(node: NodeId) -> (Arc<Self>, mpsc::Receiver<InboundMessage>) {
         let (inbound, receiver) = mpsc::channel(MAX_RECEIVED_MESSAGES);
         let peer = Self {
             node,
-            gone: CancellationToken::new(),
+            removed: CancellationToken::new(),
             addresses: Mutex::default(),
             window: Mutex::default(),
             writable: Arc::default(),
-            handled: Arc::default(),
-            acked: AtomicU64::new(0),
+            last_handled: Arc::default(),
+            last_acked: AtomicU64::new(0),
             call_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_CALLS)),
             round_trip_us: AtomicU64::new(0),
             bytes_in: AtomicU64::new(0),
@@ -111,13 +111,13 @@ impl Peer {
 
     /// Installs a new connection unless the existing one takes precedence, and returns whether it was installed.
     /// `received` is the last sequence number that the peer has received from us.
-    pub(crate) fn admit(&self, purpose: Purpose, active: ActiveConnection, received: u64) -> bool {
+    pub(crate) fn install_connection(&self, purpose: Purpose, active: ActiveConnection, received: u64) -> bool {
         let mut current = self.slot(purpose).active.lock();
         let takes_precedence = |old: &ActiveConnection| old.preferred && !active.preferred && !old.close.is_cancelled();
-        if self.gone.is_cancelled() || current.as_ref().is_some_and(takes_precedence) {
+        if self.removed.is_cancelled() || current.as_ref().is_some_and(takes_precedence) {
             return false;
         }
-        if purpose == Purpose::Data && !self.window.lock().resume(active.connection, received) {
+        if purpose == Purpose::Data && !self.window.lock().resume(active.id, received) {
             return false;
         }
         if let Some(old) = current.replace(active) {
@@ -129,7 +129,7 @@ impl Peer {
     /// Removes a connection unless it has already been replaced, and wakes the dial task.
     pub(crate) fn remove_connection(&self, purpose: Purpose, connection: u64) {
         let slot = self.slot(purpose);
-        slot.active.lock().take_if(|active| active.connection == connection);
+        slot.active.lock().take_if(|active| active.id == connection);
         slot.changed.notify_one();
     }
 
@@ -180,30 +180,30 @@ impl Peer {
     }
 
     /// Returns the sequence number of the last received message.
-    pub(crate) fn received(&self) -> u64 {
+    pub(crate) fn last_received(&self) -> u64 {
         *self.last_received.lock()
     }
 
     /// Queues a received message for the handler, waiting for room if necessary. Duplicates of messages from an earlier
     /// connection are skipped.
-    pub(crate) async fn receive(&self, number: u64, body: Bytes) -> Result<(), Gap> {
+    pub(crate) async fn receive(&self, seq: u64, body: Bytes) -> Result<(), SequenceGap> {
         let Ok(permit) = self.inbound.reserve().await else {
             return Ok(());
         };
         let mut last_received = self.last_received.lock();
-        if number == *last_received + 1 {
-            *last_received = number;
-            permit.send((number, body));
-        } else if number > *last_received {
-            return Err(Gap);
+        if seq == *last_received + 1 {
+            *last_received = seq;
+            permit.send((seq, body));
+        } else if seq > *last_received {
+            return Err(SequenceGap);
         }
         Ok(())
     }
 
     /// Returns the number of handled messages that are not acknowledged yet.
-    pub(crate) fn unacked(&self) -> u64 {
-        let acked = self.acked.load(Ordering::Acquire);
-        self.handled.load(Ordering::Acquire).saturating_sub(acked)
+    pub(crate) fn unacked_count(&self) -> u64 {
+        let acked = self.last_acked.load(Ordering::Acquire);
+        self.last_handled.load(Ordering::Acquire).saturating_sub(acked)
     }
 
     pub(crate) fn mark_heard(&self, now: Instant) {
@@ -225,9 +225,9 @@ mod tests {
     use super::*;
     use crate::link::PROTOCOL;
 
-    fn active(connection: u64, preferred: bool) -> ActiveConnection {
+    fn active(id: u64, preferred: bool) -> ActiveConnection {
         ActiveConnection {
-            connection,
+            id,
             preferred,
             close: CancellationToken::new(),
             group: None,
@@ -248,21 +248,21 @@ mod tests {
 
     #[test]
     fn simultaneous_dial_keeps_connection_from_lower_id() {
-        let check = |old_preferred, new_preferred, old_is_ending, expected| {
+        let check = |old_preferred, new_preferred, old_is_closing, expected| {
             let (peer, _inbound) = Peer::new(NodeId(2));
             let old = active(1, old_preferred);
             let old_close = old.close.clone();
-            assert!(peer.admit(Purpose::Data, old, 0));
-            if old_is_ending {
+            assert!(peer.install_connection(Purpose::Data, old, 0));
+            if old_is_closing {
                 old_close.cancel();
             }
-            let case = format!("{old_preferred} {new_preferred} {old_is_ending}");
+            let case = format!("{old_preferred} {new_preferred} {old_is_closing}");
             assert_eq!(
-                peer.admit(Purpose::Data, active(2, new_preferred), 0),
+                peer.install_connection(Purpose::Data, active(2, new_preferred), 0),
                 expected,
                 "{case}"
             );
-            assert_eq!(old_close.is_cancelled(), expected || old_is_ending, "{case}");
+            assert_eq!(old_close.is_cancelled(), expected || old_is_closing, "{case}");
             // Removing the losing connection must not affect the winner.
             peer.remove_connection(Purpose::Data, if expected { 1 } else { 2 });
             assert!(peer.is_up(Purpose::Data), "{case}");
@@ -282,7 +282,7 @@ mod tests {
             peer.receive(number, Bytes::new()).await.expect("no gap");
         }
         assert!(peer.receive(5, Bytes::new()).await.is_err());
-        assert_eq!(peer.received(), 3);
+        assert_eq!(peer.last_received(), 3);
         drop(peer);
         for number in 1..=3 {
             assert_eq!(inbound.recv().await.expect("message should be queued").0, number);

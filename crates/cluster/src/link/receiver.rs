@@ -19,12 +19,12 @@ pub struct Origin {
 
 /// An encoded handler error, returned to the caller as is.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Failure(pub Bytes);
+pub struct HandlerError(pub Bytes);
 
 /// Handles incoming messages and link events.
 pub trait Receiver: Send + Sync + 'static {
     /// Handles a request. Requests run concurrently, up to a per-peer limit.
-    fn on_call(&self, from: Origin, kind: u8, body: Bytes) -> BoxFuture<'static, Result<Bytes, Failure>>;
+    fn on_call(&self, from: Origin, kind: u8, body: Bytes) -> BoxFuture<'static, Result<Bytes, HandlerError>>;
     /// Handles a notification. Blocks the control connection, so it must return promptly.
     fn on_notification(&self, from: Origin, kind: u8, body: Bytes);
     /// Handles a message from a peer's ordered stream. The message is acknowledged, and the next one delivered, once

@@ -30,26 +30,26 @@ impl RejectedPeers {
     /// or the list is full.
     pub(super) fn record(&self, address: IpAddr, now: Timestamp) -> bool {
         let address = address.to_canonical();
-        let mut servers = self.0.lock();
-        servers.retain(|server| now < server.at + RETENTION);
-        let known = servers.iter().position(|server| server.address == address);
-        if known.is_some_and(|index| now < servers[index].at + INTERVAL) {
+        let mut records = self.0.lock();
+        records.retain(|record| now < record.at + RETENTION);
+        let existing = records.iter().position(|record| record.address == address);
+        if existing.is_some_and(|index| now < records[index].at + INTERVAL) {
             return false;
         }
-        if let Some(index) = known {
-            servers.remove(index);
+        if let Some(index) = existing {
+            records.remove(index);
         }
-        if servers.len() >= MAX_RECORDS {
+        if records.len() >= MAX_RECORDS {
             return false;
         }
-        servers.push(RejectedPeer { address, at: now });
+        records.push(RejectedPeer { address, at: now });
         true
     }
 
     /// Returns the unexpired records, oldest first.
     pub(super) fn recent(&self, now: Timestamp) -> Vec<RejectedPeer> {
-        let servers = self.0.lock();
-        let recent = servers.iter().filter(|server| now < server.at + RETENTION);
+        let records = self.0.lock();
+        let recent = records.iter().filter(|record| now < record.at + RETENTION);
         recent.copied().collect()
     }
 }
@@ -63,18 +63,18 @@ mod tests {
 
     #[test]
     fn records_are_rate_limited_and_expire() {
-        let servers = RejectedPeers::default();
+        let rejected_peers = RejectedPeers::default();
         let [one, two] = [[192, 0, 2, 1], [192, 0, 2, 2]].map(IpAddr::from);
-        assert!(servers.record(one, START));
-        assert!(!servers.record(one, START + INTERVAL - TICK));
-        assert!(servers.record(two, START + TICK) && servers.record(one, START + INTERVAL));
-        let addresses: Vec<_> = servers
+        assert!(rejected_peers.record(one, START));
+        assert!(!rejected_peers.record(one, START + INTERVAL - TICK));
+        assert!(rejected_peers.record(two, START + TICK) && rejected_peers.record(one, START + INTERVAL));
+        let addresses: Vec<_> = rejected_peers
             .recent(START + INTERVAL)
             .iter()
-            .map(|server| server.address)
+            .map(|record| record.address)
             .collect();
         assert_eq!(addresses, [two, one]);
-        assert_eq!(servers.recent(START + INTERVAL + RETENTION), []);
+        assert_eq!(rejected_peers.recent(START + INTERVAL + RETENTION), []);
     }
 
     #[test]

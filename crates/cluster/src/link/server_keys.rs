@@ -18,7 +18,7 @@ use super::rejected::{RejectedPeer, RejectedPeers};
 
 /// Cache capacity. Twice the maximum cluster size, because a restarted node's old key stays cached alongside its new
 /// one.
-const MAX_KNOWN: usize = 2 * storage::Cluster::MAX_MEMBERS;
+const MAX_CACHED_KEYS: usize = 2 * storage::Cluster::MAX_MEMBERS;
 /// Minimum interval between reads triggered by unknown keys, so that unauthenticated clients cannot overload the
 /// database.
 const MIN_READ_INTERVAL: Duration = Duration::from_millis(50);
@@ -31,12 +31,12 @@ pub struct ServerKeys {
     /// Keys stay cached after they disappear from the registry, because a database failover can lose the registration
     /// of a running member. This also retains the keys of processes that have exited, which is harmless because a
     /// private key does not outlive its process.
-    known: Mutex<BTreeSet<KeyHash>>,
+    cached_keys: Mutex<BTreeSet<KeyHash>>,
     /// Serializes database reads.
-    reading: Semaphore,
+    read_lock: Semaphore,
     /// Start time of the last read triggered by an unknown key.
     last_read: Mutex<Option<Instant>>,
-    rejected: RejectedPeers,
+    rejected_peers: RejectedPeers,
     /// The last peer to reject this node as unregistered, and when it did so.
     rejected_by: Mutex<Option<(SocketAddr, Instant)>>,
 }
@@ -44,13 +44,13 @@ pub struct ServerKeys {
 impl ServerKeys {
     /// Creates a cache that initially contains only this process's key.
     #[must_use]
-    pub fn new(registry: storage::Cluster, own: KeyHash) -> Self {
+    pub fn new(registry: storage::Cluster, own_key: KeyHash) -> Self {
         Self {
             registry,
-            known: Mutex::new([own].into()),
-            reading: Semaphore::new(1),
+            cached_keys: Mutex::new([own_key].into()),
+            read_lock: Semaphore::new(1),
             last_read: Mutex::default(),
-            rejected: RejectedPeers::default(),
+            rejected_peers: RejectedPeers::default(),
             rejected_by: Mutex::default(),
         }
     }
@@ -62,54 +62,54 @@ impl ServerKeys {
     /// Fails if the key is not cached and the database cannot be read.
     pub(crate) async fn contains(&self, key: KeyHash) -> io::Result<bool> {
         let requested_at = Instant::now();
-        if self.is_known(&key) {
+        if self.is_cached(&key) {
             return Ok(true);
         }
-        let _permit = self.reading.acquire().await.map_err(io::Error::other)?;
+        let _permit = self.read_lock.acquire().await.map_err(io::Error::other)?;
         let last_read = *self.last_read.lock();
         // Skip the read if another task started one after this lookup began.
-        if !self.is_known(&key) && last_read.is_none_or(|began| began < requested_at) {
-            if let Some(began) = last_read {
-                tokio::time::sleep_until(began + MIN_READ_INTERVAL).await;
+        if !self.is_cached(&key) && last_read.is_none_or(|started_at| started_at < requested_at) {
+            if let Some(started_at) = last_read {
+                tokio::time::sleep_until(started_at + MIN_READ_INTERVAL).await;
             }
-            let began = Instant::now();
-            let servers = self.registry.nodes().await.map_err(io::Error::other)?;
-            *self.last_read.lock() = Some(began);
-            self.update(&servers);
+            let started_at = Instant::now();
+            let nodes = self.registry.nodes().await.map_err(io::Error::other)?;
+            *self.last_read.lock() = Some(started_at);
+            self.update(&nodes);
         }
-        Ok(self.is_known(&key))
+        Ok(self.is_cached(&key))
     }
 
-    fn is_known(&self, key: &KeyHash) -> bool {
-        self.known.lock().contains(key)
+    fn is_cached(&self, key: &KeyHash) -> bool {
+        self.cached_keys.lock().contains(key)
     }
 
     /// Adds the keys of registered nodes, and returns whether any were new.
-    pub(crate) fn update(&self, servers: &[RegisteredNode]) -> bool {
-        self.add(servers.iter().map(|server| server.link_key).collect())
+    pub(crate) fn update(&self, nodes: &[RegisteredNode]) -> bool {
+        self.add(nodes.iter().map(|node| node.link_key).collect())
     }
 
     /// Adds keys, and returns whether any were new.
     pub(crate) fn add(&self, keys: BTreeSet<KeyHash>) -> bool {
-        let mut known = self.known.lock();
-        if known.is_superset(&keys) {
+        let mut cached_keys = self.cached_keys.lock();
+        if cached_keys.is_superset(&keys) {
             return false;
         }
-        if known.len() + keys.len() > MAX_KNOWN {
-            known.clear();
+        if cached_keys.len() + keys.len() > MAX_CACHED_KEYS {
+            cached_keys.clear();
         }
-        known.extend(keys);
+        cached_keys.extend(keys);
         true
     }
 
     /// Returns all known keys, to be shared with peers that cannot read the database.
     pub(crate) fn all(&self) -> BTreeSet<KeyHash> {
-        self.known.lock().clone()
+        self.cached_keys.lock().clone()
     }
 
     /// Records and logs the rejection of an unregistered node.
     pub(crate) fn on_rejected(&self, address: IpAddr) {
-        if self.rejected.record(address, crate::clock::wall_time()) {
+        if self.rejected_peers.record(address, crate::clock::wall_time()) {
             tracing::warn!(
                 target: "cluster",
                 %address,
@@ -120,8 +120,8 @@ impl ServerKeys {
     }
 
     /// Returns the nodes rejected within the last hour.
-    pub(crate) fn rejected(&self) -> Vec<RejectedPeer> {
-        self.rejected.recent(crate::clock::wall_time())
+    pub(crate) fn rejected_peers(&self) -> Vec<RejectedPeer> {
+        self.rejected_peers.recent(crate::clock::wall_time())
     }
 
     /// Records that a peer has rejected this node as unregistered. The first rejection in a series is logged, because
@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     async fn register(registry: &storage::Cluster, server_key: &str, link_key: KeyHash) {
-        let server = NodeRegistration {
+        let registration = NodeRegistration {
             server_key: server_key.to_owned(),
             name: server_key.to_owned(),
             version: "1".to_owned(),
@@ -166,7 +166,7 @@ mod tests {
                 addresses: Vec::new(),
             },
         };
-        registry.register(&server).await.unwrap();
+        registry.register(&registration).await.unwrap();
     }
 
     #[tokio::test]
@@ -181,8 +181,8 @@ mod tests {
         register(storage.cluster(), "two", [3; 32]).await;
         assert!(keys.contains([3; 32]).await.unwrap());
         storage.close().await.unwrap();
-        for known in [[1; 32], [2; 32], [3; 32]] {
-            assert!(keys.contains(known).await.unwrap());
+        for key in [[1; 32], [2; 32], [3; 32]] {
+            assert!(keys.contains(key).await.unwrap());
         }
         assert!(
             keys.contains([4; 32]).await.is_err(),
@@ -199,11 +199,11 @@ mod tests {
     async fn cache_size_is_capped() {
         let storage = Storage::open(&Options::new("sqlite::memory:")).await.unwrap();
         let keys = ServerKeys::new(storage.cluster().clone(), [1; 32]);
-        for count in 0..2 * MAX_KNOWN as u64 {
+        for count in 0..2 * MAX_CACHED_KEYS as u64 {
             let mut key = [0; 32];
             key[..8].copy_from_slice(&count.to_be_bytes());
             keys.add([key].into());
-            assert!(keys.all().len() <= MAX_KNOWN);
+            assert!(keys.all().len() <= MAX_CACHED_KEYS);
         }
     }
 }

@@ -17,7 +17,7 @@ pub const WINDOW_BYTES: usize = 32 * 1024 * 1024;
 /// There is no delay until the window is half full, by message count or by size. From there, the delay grows linearly
 /// to this value, which slows busy senders to the peer's pace. As a result, the window of an unresponsive peer does not
 /// fill up before the peer is declared dead, unless there are very many concurrent senders.
-pub const PAUSE_MAX: Duration = Duration::from_secs(1);
+pub const MAX_PAUSE: Duration = Duration::from_secs(1);
 
 /// Queue of unacknowledged messages to one peer.
 #[derive(Default)]
@@ -25,9 +25,9 @@ pub(crate) struct Window {
     messages: VecDeque<Bytes>,
     bytes: usize,
     /// Sequence number of the last acknowledged message. Numbering starts at 1.
-    acked: u64,
+    last_acked: u64,
     /// Sequence number of the last message passed to the current connection.
-    sent: u64,
+    last_sent: u64,
     /// ID of the connection that currently carries the stream.
     connection: Option<u64>,
     /// Set once the window has been drained and accepts no more messages.
@@ -43,52 +43,52 @@ impl Window {
         }
         self.bytes += message.len();
         self.messages.push_back(message);
-        Ok(self.pause())
+        Ok(self.backpressure_delay())
     }
 
-    fn pause(&self) -> Duration {
-        let messages = over_half(self.messages.len(), WINDOW_MESSAGES);
-        PAUSE_MAX.mul_f64(messages.max(over_half(self.bytes, WINDOW_BYTES)))
+    fn backpressure_delay(&self) -> Duration {
+        let messages = pressure(self.messages.len(), WINDOW_MESSAGES);
+        MAX_PAUSE.mul_f64(messages.max(pressure(self.bytes, WINDOW_BYTES)))
     }
 
     /// Switches to a new connection, resuming after sequence number `received`. Returns `false` if the peer claims to
     /// have received a message that was never queued.
     pub(crate) fn resume(&mut self, connection: u64, received: u64) -> bool {
-        if received > self.acked + self.messages.len() as u64 {
+        if received > self.last_acked + self.messages.len() as u64 {
             return false;
         }
         self.connection = Some(connection);
-        self.sent = received.max(self.acked);
+        self.last_sent = received.max(self.last_acked);
         true
     }
 
     /// Returns the next message to send, with its sequence number. Fails if `connection` has been replaced.
-    pub(crate) fn take(&mut self, connection: u64) -> Result<Option<(u64, Bytes)>, Superseded> {
+    pub(crate) fn next_to_send(&mut self, connection: u64) -> Result<Option<(u64, Bytes)>, ConnectionReplaced> {
         if self.connection != Some(connection) {
-            return Err(Superseded);
+            return Err(ConnectionReplaced);
         }
-        let index = usize::try_from(self.sent - self.acked).expect("bounded by the window");
+        let index = usize::try_from(self.last_sent - self.last_acked).expect("bounded by the window");
         let message = self.messages.get(index).cloned();
-        self.sent += u64::from(message.is_some());
-        Ok(message.map(|message| (self.sent, message)))
+        self.last_sent += u64::from(message.is_some());
+        Ok(message.map(|message| (self.last_sent, message)))
     }
 
-    /// Discards acknowledged messages up to and including `number`. Returns `false` if no such message was ever queued.
-    pub(crate) fn ack(&mut self, number: u64) -> bool {
-        if number > self.acked + self.messages.len() as u64 {
+    /// Discards acknowledged messages up to and including `seq`. Returns `false` if no such message was ever queued.
+    pub(crate) fn ack(&mut self, seq: u64) -> bool {
+        if seq > self.last_acked + self.messages.len() as u64 {
             return false;
         }
-        while self.acked < number {
+        while self.last_acked < seq {
             let message = self.messages.pop_front().expect("length checked above");
             self.bytes -= message.len();
-            self.acked += 1;
+            self.last_acked += 1;
         }
-        self.sent = self.sent.max(self.acked);
+        self.last_sent = self.last_sent.max(self.last_acked);
         true
     }
 
     /// Closes the window and returns the unacknowledged messages in order.
-    pub(crate) fn take_unhandled(&mut self) -> Vec<Bytes> {
+    pub(crate) fn take_unacked(&mut self) -> Vec<Bytes> {
         self.connection = None;
         self.closed = true;
         self.bytes = 0;
@@ -96,20 +96,20 @@ impl Window {
     }
 
     /// Returns the count and total size of the unacknowledged messages.
-    pub(crate) fn unhandled(&self) -> (usize, usize) {
+    pub(crate) fn usage(&self) -> (usize, usize) {
         (self.messages.len(), self.bytes)
     }
 }
 
-/// Returns 0 if at most half of `bound` is used, rising linearly to 1 when all of it is.
-fn over_half(used: usize, bound: usize) -> f64 {
-    let half = bound / 2;
+/// Returns 0 if at most half of `limit` is used, rising linearly to 1 when all of it is.
+fn pressure(used: usize, limit: usize) -> f64 {
+    let half = limit / 2;
     used.saturating_sub(half) as f64 / half as f64
 }
 
 /// The stream has moved to another connection.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Superseded;
+pub(crate) struct ConnectionReplaced;
 
 #[cfg(test)]
 mod tests {
@@ -126,7 +126,7 @@ mod tests {
     }
 
     fn take_all(window: &mut Window, connection: u64) -> Vec<u64> {
-        std::iter::from_fn(|| window.take(connection).unwrap())
+        std::iter::from_fn(|| window.next_to_send(connection).unwrap())
             .map(|(number, message)| {
                 assert_eq!(number, u64::from(message[0]), "sequence number should be stable");
                 number
@@ -141,12 +141,12 @@ mod tests {
         assert_eq!(take_all(&mut window, 1), [1, 2, 3, 4, 5]);
         assert!(window.ack(2));
         assert!(window.resume(2, 3));
-        assert_eq!(window.take(1), Err(Superseded));
+        assert_eq!(window.next_to_send(1), Err(ConnectionReplaced));
         assert_eq!(take_all(&mut window, 2), [4, 5]);
         assert!(!window.ack(6), "ack beyond the window should be rejected");
         assert!(!window.resume(3, 6));
         assert_eq!(
-            window.take_unhandled().len(),
+            window.take_unacked().len(),
             3,
             "received but unacked messages should be kept"
         );
@@ -169,9 +169,9 @@ mod tests {
             let (first, second) = pauses.split_at(bound / 2);
             assert!(first.iter().all(Duration::is_zero));
             assert!(second.is_sorted() && !second[0].is_zero());
-            assert_eq!(pauses[bound - 1], PAUSE_MAX);
+            assert_eq!(pauses[bound - 1], MAX_PAUSE);
             window.ack(bound as u64 / 2 + 1);
-            assert!(window.pause().is_zero());
+            assert!(window.backpressure_delay().is_zero());
         }
     }
 

@@ -21,10 +21,10 @@ use super::log::Log;
 use super::network::Network;
 use super::proposals::Proposals;
 use super::rounds::Rounds;
-use super::store::{Applier, Store, Watcher};
+use super::store::{Applier, ChangeListener, Store};
 use super::transport::RaftTransport;
 use crate::lease::{Micros, RaftView};
-use crate::state::{Batch, Machine, Outcome};
+use crate::state::{Batch, Outcome, StateMachine};
 use crate::{Group, NodeId, clock};
 
 /// Interval between leader heartbeats.
@@ -41,7 +41,7 @@ const MAX_ENTRIES_PER_REQUEST: u64 = 64;
 
 /// Error returned by [`Consensus::propose`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum NotProposed {
+pub(crate) enum RaftProposeError {
     /// This node is not the leader.
     #[error("this node is not the leader")]
     NotLeader,
@@ -58,9 +58,9 @@ pub(crate) struct Consensus {
     pub(super) store: Arc<Store>,
     pub(super) rounds: Arc<Rounds>,
     proposals: Proposals,
-    incoming: IncomingSnapshot,
+    incoming_snapshot: IncomingSnapshot,
     /// Set while a configuration change is in progress.
-    pub(super) is_changing: AtomicBool,
+    pub(super) is_reconfiguring: AtomicBool,
     /// The log compaction task, aborted on drop.
     _purger: AbortOnDropHandle<()>,
 }
@@ -70,7 +70,7 @@ impl Consensus {
     pub(crate) async fn join(
         transport: Arc<dyn RaftTransport>,
         group: Group,
-        watcher: Watcher,
+        watcher: ChangeListener,
     ) -> Result<Arc<Self>, String> {
         let me = transport.node();
         let rounds = Arc::new(Rounds::default());
@@ -93,8 +93,8 @@ impl Consensus {
             raft,
             store,
             rounds,
-            incoming: IncomingSnapshot::default(),
-            is_changing: AtomicBool::new(false),
+            incoming_snapshot: IncomingSnapshot::default(),
+            is_reconfiguring: AtomicBool::new(false),
             _purger: purger,
         }))
     }
@@ -103,7 +103,7 @@ impl Consensus {
     pub(crate) async fn bootstrap(
         transport: Arc<dyn RaftTransport>,
         group: Group,
-        watcher: Watcher,
+        watcher: ChangeListener,
     ) -> Result<Arc<Self>, String> {
         let consensus = Self::join(transport, group, watcher).await?;
         let me = BTreeSet::from([consensus.me.0]);
@@ -120,18 +120,18 @@ impl Consensus {
     }
 
     /// Locks the replicated state. Release the guard promptly, since it blocks Raft from applying entries.
-    pub(crate) fn machine(&self) -> impl Deref<Target = Machine> {
+    pub(crate) fn machine(&self) -> impl Deref<Target = StateMachine> {
         self.store.machine()
     }
 
     /// Returns the last applied log index and a copy of the state at that index.
-    pub(crate) fn snapshot(&self) -> (u64, Machine) {
-        self.store.copy()
+    pub(crate) fn snapshot(&self) -> (u64, StateMachine) {
+        self.store.clone_state()
     }
 
     /// Subscribes to the last applied log index.
-    pub(crate) fn applied(&self) -> watch::Receiver<u64> {
-        self.store.applied()
+    pub(crate) fn watch_applied_index(&self) -> watch::Receiver<u64> {
+        self.store.watch_applied_index()
     }
 
     /// Returns the current term, the last log index and the last applied index.
@@ -155,7 +155,7 @@ impl Consensus {
 
     /// Proposes a batch on the leader, and returns its log index and outcomes. Without a quorum this may hang, and the
     /// batch may still be applied later.
-    pub(crate) async fn propose(&self, batch: Batch) -> Result<(u64, Vec<Outcome>), NotProposed> {
+    pub(crate) async fn propose(&self, batch: Batch) -> Result<(u64, Vec<Outcome>), RaftProposeError> {
         self.proposals.propose(batch).await
     }
 
@@ -168,7 +168,7 @@ impl Consensus {
 
     /// Handles a Raft RPC from a peer.
     pub(crate) async fn handle_request(&self, body: &[u8]) -> Option<Bytes> {
-        handle_request(&self.raft, &self.incoming, self.group, body).await
+        handle_request(&self.raft, &self.incoming_snapshot, self.group, body).await
     }
 
     /// Returns the Raft state from which the `lease` module decides how long this node may serve clients.
@@ -195,14 +195,14 @@ impl Consensus {
             leader: leader.map(NodeId),
             members,
             voters: voters.iter().flatten().copied().map(NodeId).collect(),
-            quorum_round: self.rounds.quorum(self.me.0, term, &voters, now),
+            quorum_round: self.rounds.last_acked_by_quorum(self.me.0, term, &voters, now),
             departed: machine.departed().clone(),
         }
     }
 
     /// Returns the send time of the last heartbeat that `node` acknowledged in `term`.
     pub(super) fn last_acknowledged(&self, node: NodeId, term: u64) -> Micros {
-        self.rounds.last(node.0, term)
+        self.rounds.last_acked(node.0, term)
     }
 
     /// Shuts down this node's Raft instance.
@@ -217,16 +217,16 @@ impl Consensus {
 async fn compact_log(raft: Raft, store: Arc<Store>) {
     loop {
         store.purge_needed.notified().await;
-        let Some((applied, purgeable)) = store.purgeable() else {
+        let Some((applied_index, purge_index)) = store.purge_indexes() else {
             continue;
         };
         if raft.trigger().snapshot().await.is_err() {
             return;
         }
         let is_built =
-            |metrics: &RaftMetrics<u64, EmptyNode>| metrics.snapshot.is_some_and(|last| last.index >= applied);
-        let built = raft.wait(Some(SNAPSHOT_TIMEOUT)).metrics(is_built, "snapshot").await;
-        if matches!(built, Err(WaitError::ShuttingDown)) || raft.trigger().purge_log(purgeable).await.is_err() {
+            |metrics: &RaftMetrics<u64, EmptyNode>| metrics.snapshot.is_some_and(|last| last.index >= applied_index);
+        let result = raft.wait(Some(SNAPSHOT_TIMEOUT)).metrics(is_built, "snapshot").await;
+        if matches!(result, Err(WaitError::ShuttingDown)) || raft.trigger().purge_log(purge_index).await.is_err() {
             return;
         }
     }

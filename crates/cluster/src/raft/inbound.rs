@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use super::message::{Call, Reply, Request, encode};
 use super::{Raft, Types};
 use crate::Group;
-use crate::state::ImageReader;
+use crate::state::SnapshotReader;
 
 /// The snapshot currently being received. A new transfer replaces any that is in progress.
 #[derive(Default)]
@@ -16,7 +16,7 @@ pub(super) struct IncomingSnapshot(Mutex<Option<Transfer>>);
 struct Transfer {
     id: u64,
     next_index: u64,
-    reader: ImageReader,
+    reader: SnapshotReader,
 }
 
 impl IncomingSnapshot {
@@ -28,7 +28,7 @@ impl IncomingSnapshot {
             *incoming = Some(Transfer {
                 id,
                 next_index: 0,
-                reader: ImageReader::default(),
+                reader: SnapshotReader::default(),
             });
         }
         let Some(transfer) = incoming.as_mut() else {
@@ -42,7 +42,7 @@ impl IncomingSnapshot {
     }
 
     /// Ends the current transfer and returns its data, or `None` if the ID or the number of chunks does not match.
-    fn finish(&self, id: u64, chunks: u64) -> Option<ImageReader> {
+    fn finish(&self, id: u64, chunks: u64) -> Option<SnapshotReader> {
         let transfer = self.0.lock().take()?;
         ((transfer.id, transfer.next_index) == (id, chunks)).then_some(transfer.reader)
     }

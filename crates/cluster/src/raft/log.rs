@@ -19,7 +19,7 @@ const MIN_RETAINED_BYTES: usize = if cfg!(test) { 4 * 1024 } else { 512 * 1024 }
 const STATE_TO_LOG_RATIO: usize = 8;
 
 /// Maximum size of the entries in one request, chosen so that they fit in a link frame along with their headers.
-const MAX_SENT_BYTES: usize = 512 * 1024;
+const MAX_REQUEST_BYTES: usize = 512 * 1024;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Log(Arc<Mutex<LogData>>);
@@ -31,7 +31,7 @@ impl Log {
     }
 
     /// Returns the index up to which the log must be purged to shrink to its target size.
-    pub(super) fn purgeable(&self, state_bytes: usize) -> Option<u64> {
+    pub(super) fn purge_index(&self, state_bytes: usize) -> Option<u64> {
         let data = self.0.lock();
         let mut bytes = data.bytes;
         let target = target_size(state_bytes);
@@ -112,7 +112,7 @@ impl RaftLogReader<Types> for Log {
         let fits = |entry: &&Entry| {
             let is_first = bytes == 0;
             bytes += wire_size(entry);
-            is_first || bytes <= MAX_SENT_BYTES
+            is_first || bytes <= MAX_REQUEST_BYTES
         };
         Ok(data.range(&(start..end)).take_while(fits).cloned().collect())
     }
@@ -221,22 +221,22 @@ mod tests {
 
     #[test]
     fn log_is_purged_to_target_size_once_doubled() {
-        let kept = MIN_RETAINED_BYTES / entry_bytes();
+        let target_entries = MIN_RETAINED_BYTES / entry_bytes();
         let check = |entries: usize, state: usize, expected: Option<u64>| {
             let log = log(entries as u64);
             assert_eq!(log.needs_purge(state), expected.is_some(), "{entries} entries");
             let purgeable = if log.needs_purge(state) {
-                log.purgeable(state)
+                log.purge_index(state)
             } else {
                 None
             };
             assert_eq!(purgeable, expected, "{entries} entries");
         };
         check(1, 0, None);
-        check(2 * kept, 0, None);
-        check(3 * kept, 0, Some(2 * kept as u64));
+        check(2 * target_entries, 0, None);
+        check(3 * target_entries, 0, Some(2 * target_entries as u64));
         // A larger state raises the target size.
-        check(3 * kept, 2 * MIN_RETAINED_BYTES * STATE_TO_LOG_RATIO, None);
+        check(3 * target_entries, 2 * MIN_RETAINED_BYTES * STATE_TO_LOG_RATIO, None);
     }
 
     #[tokio::test]

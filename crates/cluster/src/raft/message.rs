@@ -51,7 +51,7 @@ pub(super) fn encode(message: &impl Serialize) -> Bytes {
 }
 
 /// Decodes just the group from an encoded request.
-pub(crate) fn group_of(call: &[u8]) -> Option<Group> {
+pub(crate) fn peek_group(call: &[u8]) -> Option<Group> {
     postcard::take_from_bytes::<Group>(call).ok().map(|(group, _)| group)
 }
 

@@ -25,11 +25,11 @@ mod simulation_tests;
 mod store;
 mod transport;
 
-use crate::state::{Batch, Image, Outcome};
+use crate::state::{Batch, Outcome, StateSnapshot};
 
-pub(crate) use consensus::{Consensus, LEADER_TIMEOUT, NotProposed};
-pub(crate) use message::group_of;
-pub(crate) use store::Watcher;
+pub(crate) use consensus::{Consensus, LEADER_TIMEOUT, RaftProposeError};
+pub(crate) use message::peek_group;
+pub(crate) use store::ChangeListener;
 
 openraft::declare_raft_types!(
     /// Type configuration for openraft.
@@ -37,7 +37,7 @@ openraft::declare_raft_types!(
         D = Batch,
         R = Vec<Outcome>,
         Node = openraft::EmptyNode,
-        SnapshotData = Image,
+        SnapshotData = StateSnapshot,
 );
 
 type Raft = openraft::Raft<Types>;

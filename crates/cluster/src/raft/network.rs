@@ -76,7 +76,7 @@ impl PeerNetwork {
     }
 }
 
-fn unexpected() -> NetworkError {
+fn unexpected_response() -> NetworkError {
     NetworkError::new(&AnyError::error("response type does not match request"))
 }
 
@@ -87,15 +87,15 @@ impl RaftNetwork<Types> for PeerNetwork {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, RpcError> {
         let term = request.vote.leader_id.term;
-        let sent = clock::now();
+        let sent_at = clock::now();
         let Reply::Append(response) = self
             .send_request(Request::Append(request), RPCTypes::AppendEntries, option)
             .await?
         else {
-            return Err(unexpected().into());
+            return Err(unexpected_response().into());
         };
         if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-            self.network.rounds.record_ack(self.to.0, term, sent);
+            self.network.rounds.record_ack(self.to.0, term, sent_at);
         }
         Ok(response)
     }
@@ -106,7 +106,7 @@ impl RaftNetwork<Types> for PeerNetwork {
             .await?
         {
             Reply::Vote(response) => Ok(response),
-            _ => Err(unexpected().into()),
+            _ => Err(unexpected_response().into()),
         }
     }
 
@@ -119,8 +119,8 @@ impl RaftNetwork<Types> for PeerNetwork {
     ) -> Result<SnapshotResponse<u64>, StreamingError<Types, Fatal<u64>>> {
         tokio::select! {
             closed = cancel => Err(closed.into()),
-            sent = self.send_snapshot(vote, snapshot) => {
-                sent.map_err(|error| StreamingError::Unreachable(Unreachable::new(&error)))
+            result = self.send_snapshot(vote, snapshot) => {
+                result.map_err(|error| StreamingError::Unreachable(Unreachable::new(&error)))
             }
         }
     }

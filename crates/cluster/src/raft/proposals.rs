@@ -9,7 +9,7 @@ use openraft::error::{ClientWriteError, RaftError};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{NotProposed, Raft};
+use super::{Raft, RaftProposeError};
 use crate::state::{Batch, Command, MAX_BATCH_BYTES, MAX_BATCH_COMMANDS, Outcome};
 
 /// Capacity of the proposal queue. Each member has at most two proposals in flight.
@@ -20,12 +20,12 @@ const BUSY_PROPOSALS: usize = 3;
 /// A busy leader spaces its entries by this duration times the number of members.
 const INTERVAL_PER_MEMBER: Duration = Duration::from_millis(1);
 /// Maximum interval between entries on a busy leader. The interval is capped because it adds to login latency.
-const INTERVAL_MAX: Duration = Duration::from_millis(20);
+const MAX_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum time to wait for an entry to commit before writing the next one. Without a quorum, it may never commit.
-const WRITE_WAIT_MAX: Duration = Duration::from_millis(100);
+const COMMIT_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The log index and the outcomes of one proposal's commands.
-type ProposalResult = Result<(u64, Vec<Outcome>), NotProposed>;
+type ProposalResult = Result<(u64, Vec<Outcome>), RaftProposeError>;
 
 struct Proposal {
     commands: Vec<Command>,
@@ -43,32 +43,32 @@ impl Proposals {
     }
 
     pub(super) async fn propose(&self, Batch { commands }: Batch) -> ProposalResult {
-        let (reply, written) = oneshot::channel();
+        let (reply, result) = oneshot::channel();
         self.0
             .send(Proposal { commands, reply })
             .await
-            .map_err(|_| NotProposed::Stopped)?;
-        written.await.unwrap_or(Err(NotProposed::Stopped))
+            .map_err(|_| RaftProposeError::Stopped)?;
+        result.await.unwrap_or(Err(RaftProposeError::Stopped))
     }
 }
 
 async fn run(raft: Raft, mut receiver: mpsc::Receiver<Proposal>) {
-    let mut waiting = Vec::new();
-    while !waiting.is_empty() || receiver.recv_many(&mut waiting, QUEUE_CAPACITY).await > 0 {
-        let began = Instant::now();
-        let entry: Vec<Proposal> = waiting.drain(..count_for_entry(&waiting)).collect();
+    let mut queue = Vec::new();
+    while !queue.is_empty() || receiver.recv_many(&mut queue, QUEUE_CAPACITY).await > 0 {
+        let started_at = Instant::now();
+        let entry: Vec<Proposal> = queue.drain(..count_for_entry(&queue)).collect();
         let is_busy = entry.len() >= BUSY_PROPOSALS;
-        let _ = timeout(WRITE_WAIT_MAX, tokio::spawn(write(raft.clone(), entry))).await;
-        if is_busy && waiting.is_empty() {
+        let _ = timeout(COMMIT_TIMEOUT, tokio::spawn(write(raft.clone(), entry))).await;
+        if is_busy && queue.is_empty() {
             let members = raft.metrics().borrow().membership_config.nodes().count();
             let members = u32::try_from(members).unwrap_or(u32::MAX);
-            sleep_until(began + INTERVAL_MAX.min(INTERVAL_PER_MEMBER.saturating_mul(members))).await;
+            sleep_until(started_at + MAX_INTERVAL.min(INTERVAL_PER_MEMBER.saturating_mul(members))).await;
         }
     }
 }
 
 /// Returns how many leading proposals fit in one entry, which is always at least one.
-fn count_for_entry(waiting: &[Proposal]) -> usize {
+fn count_for_entry(queue: &[Proposal]) -> usize {
     let mut commands = 0;
     let mut bytes = 0;
     let fits = |proposal: &&Proposal| {
@@ -76,7 +76,7 @@ fn count_for_entry(waiting: &[Proposal]) -> usize {
         bytes += proposal.commands.iter().map(Command::wire_size).sum::<usize>();
         commands <= MAX_BATCH_COMMANDS && bytes <= MAX_BATCH_BYTES
     };
-    waiting.iter().take_while(fits).count().max(1)
+    queue.iter().take_while(fits).count().max(1)
 }
 
 /// Writes the proposals as one entry and sends each proposer its own outcomes.
@@ -87,16 +87,16 @@ async fn write(raft: Raft, proposals: Vec<Proposal>) {
         replies.push((commands.len(), reply));
         batch.commands.extend(commands);
     }
-    let mut written = match raft.client_write(batch).await {
-        Ok(written) => Ok((written.log_id.index, written.data.into_iter())),
-        Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Err(NotProposed::NotLeader),
+    let mut result = match raft.client_write(batch).await {
+        Ok(result) => Ok((result.log_id.index, result.data.into_iter())),
+        Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Err(RaftProposeError::NotLeader),
         Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(_)) | RaftError::Fatal(_)) => {
-            Err(NotProposed::Stopped)
+            Err(RaftProposeError::Stopped)
         }
     };
     for (count, reply) in replies {
         // The caller may have stopped waiting.
-        let _ = reply.send(match &mut written {
+        let _ = reply.send(match &mut result {
             Ok((index, outcomes)) => Ok((*index, outcomes.take(count).collect())),
             Err(error) => Err(*error),
         });

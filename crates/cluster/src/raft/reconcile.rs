@@ -14,7 +14,7 @@ use crate::voters::next_voters;
 use crate::{NodeId, clock};
 
 /// Timeout for a configuration change. One that takes longer is stuck without a quorum, but may still commit later.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for a leadership handover.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval for checking whether another change has finished.
@@ -33,22 +33,22 @@ enum Change {
 impl Consensus {
     /// Starts the next required change in the background. Does nothing unless this node is the leader.
     pub(crate) fn reconcile(self: &Arc<Self>) {
-        if self.is_changing.load(Ordering::Acquire) {
+        if self.is_reconfiguring.load(Ordering::Acquire) {
             return;
         }
         let Some(change) = self.next_change() else { return };
-        self.is_changing.store(true, Ordering::Release);
+        self.is_reconfiguring.store(true, Ordering::Release);
         let this = Arc::clone(self);
         tokio::spawn(async move {
             tracing::debug!(target: "cluster", ?change, "changing the Raft configuration");
-            match tokio::time::timeout(TIMEOUT, this.apply_change(change)).await {
+            match tokio::time::timeout(CHANGE_TIMEOUT, this.apply_change(change)).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => tracing::debug!(target: "cluster", error, "failed to change the Raft configuration"),
                 Err(_) => {
                     tracing::warn!(target: "cluster", "timed out changing the Raft configuration");
                 }
             }
-            this.is_changing.store(false, Ordering::Release);
+            this.is_reconfiguring.store(false, Ordering::Release);
         });
     }
 
@@ -56,7 +56,7 @@ impl Consensus {
     pub(crate) async fn remove_voter(&self, node: NodeId) {
         let deadline = Instant::now() + HANDOVER_TIMEOUT;
         // Exclude concurrent configuration changes.
-        while self.is_changing.swap(true, Ordering::AcqRel) {
+        while self.is_reconfiguring.swap(true, Ordering::AcqRel) {
             if Instant::now() >= deadline {
                 return;
             }
@@ -68,7 +68,7 @@ impl Consensus {
         if voters.remove(&node) {
             let mut members: BTreeSet<NodeId> = self.machine().members().keys().copied().collect();
             members.remove(&node);
-            let mut ready = self.ready(&members);
+            let mut ready = self.caught_up_members(&members);
             ready.insert(self.me);
             let next = next_voters(self.me, &members, &ready, &voters).unwrap_or(voters);
             let next: BTreeSet<u64> = next.iter().map(|node| node.0).collect();
@@ -77,21 +77,21 @@ impl Consensus {
                 tracing::debug!(target: "cluster", %node, "failed to demote departing voter");
             }
         }
-        self.is_changing.store(false, Ordering::Release);
+        self.is_reconfiguring.store(false, Ordering::Release);
     }
 
     /// Hands over leadership by removing this node from the voter set. Returns the intended successor, or `None` if the
     /// handover is not possible.
     pub(crate) async fn hand_over(&self) -> Option<NodeId> {
         // Exclude concurrent configuration changes.
-        if self.is_changing.swap(true, Ordering::AcqRel) {
+        if self.is_reconfiguring.swap(true, Ordering::AcqRel) {
             return None;
         }
 
         let metrics = self.raft.metrics().borrow().clone();
         let voters: BTreeSet<NodeId> = metrics.membership_config.membership().voter_ids().map(NodeId).collect();
         let members: BTreeSet<NodeId> = self.machine().members().keys().copied().collect();
-        let ready = self.ready(&members);
+        let ready = self.caught_up_members(&members);
         let successor = ready
             .iter()
             .find(|node| voters.contains(*node))
@@ -119,7 +119,7 @@ impl Consensus {
             _ => None,
         };
         // After a successful handover, this node must make no further changes.
-        self.is_changing.store(new_leader.is_some(), Ordering::Release);
+        self.is_reconfiguring.store(new_leader.is_some(), Ordering::Release);
         new_leader
     }
 
@@ -148,22 +148,22 @@ impl Consensus {
             return Some(Change::AddLearner(new.0));
         }
 
-        let mut ready = self.ready(&members);
+        let mut ready = self.caught_up_members(&members);
         ready.insert(self.me);
         let voters: BTreeSet<NodeId> = membership.voter_ids().map(NodeId).collect();
         if let Some(next) = next_voters(self.me, &members, &ready, &voters) {
             return Some(Change::SetVoters(next.iter().map(|node| node.0).collect()));
         }
 
-        let gone = configured.iter().copied();
-        let gone: BTreeSet<u64> = gone
+        let former_members = configured.iter().copied();
+        let former_members: BTreeSet<u64> = former_members
             .filter(|node| !members.contains(&NodeId(*node)) && !voters.contains(&NodeId(*node)))
             .collect();
-        (!gone.is_empty()).then_some(Change::RemoveLearners(gone))
+        (!former_members.is_empty()).then_some(Change::RemoveLearners(former_members))
     }
 
     /// Returns the other members that are responsive and have caught up with the log.
-    fn ready(&self, members: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+    fn caught_up_members(&self, members: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
         let metrics = self.raft.metrics().borrow().clone();
         let Some(replication) = &metrics.replication else {
             return BTreeSet::new();

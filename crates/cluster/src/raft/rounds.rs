@@ -15,15 +15,15 @@ use crate::lease::{Micros, NEVER};
 pub(super) struct Rounds(Mutex<HashMap<u64, (u64, Micros)>>);
 
 impl Rounds {
-    /// Records that `node` has acknowledged a request sent at `sent`.
-    pub(super) fn record_ack(&self, node: u64, term: u64, sent: Micros) {
+    /// Records that `node` has acknowledged a request sent at `sent_at`.
+    pub(super) fn record_ack(&self, node: u64, term: u64, sent_at: Micros) {
         let mut rounds = self.0.lock();
-        let last = rounds.entry(node).or_insert((term, sent));
-        *last = (*last).max((term, sent));
+        let last = rounds.entry(node).or_insert((term, sent_at));
+        *last = (*last).max((term, sent_at));
     }
 
     /// Returns the send time of the last round that `node` acknowledged in `term`.
-    pub(super) fn last(&self, node: u64, term: u64) -> Micros {
+    pub(super) fn last_acked(&self, node: u64, term: u64) -> Micros {
         let rounds = self.0.lock();
         rounds
             .get(&node)
@@ -33,9 +33,9 @@ impl Rounds {
 
     /// Returns the send time of the latest round acknowledged by a majority in every voter set. There are two sets
     /// during a configuration change (joint consensus), and one otherwise.
-    pub(super) fn quorum(&self, me: u64, term: u64, voters: &[BTreeSet<u64>], now: Micros) -> Micros {
+    pub(super) fn last_acked_by_quorum(&self, me: u64, term: u64, voters: &[BTreeSet<u64>], now: Micros) -> Micros {
         let majority_round = |voters: &BTreeSet<u64>| {
-            let last = |node: &u64| if *node == me { now } else { self.last(*node, term) };
+            let last = |node: &u64| if *node == me { now } else { self.last_acked(*node, term) };
             let mut rounds: Vec<Micros> = voters.iter().map(last).collect();
             rounds.sort_unstable_by(|one, other| other.cmp(one));
             rounds.get(voters.len() / 2).copied().unwrap_or(NEVER)
@@ -62,7 +62,7 @@ mod tests {
             rounds.record_ack(*node, *term, *sent);
         }
         let voters: Vec<BTreeSet<u64>> = voters.iter().map(|set| set.iter().copied().collect()).collect();
-        assert_eq!(rounds.quorum(1, 5, &voters, NOW), expected);
+        assert_eq!(rounds.last_acked_by_quorum(1, 5, &voters, NOW), expected);
     }
 
     #[test]

@@ -9,16 +9,16 @@ use tokio::sync::{Notify, watch};
 
 use super::log::Log;
 use super::{Entry, LogId, Membership, StorageError, Types};
-use crate::state::{Change, Image, Machine, Outcome};
+use crate::state::{Change, Outcome, StateMachine, StateSnapshot};
 
 /// Callback that receives state changes in log order. Blocks Raft, so it must return promptly.
-pub(crate) type Watcher = Arc<dyn Fn(&Machine, &[Change]) + Send + Sync>;
+pub(crate) type ChangeListener = Arc<dyn Fn(&StateMachine, &[Change]) + Send + Sync>;
 
 /// The replicated state as of the last applied log entry.
 pub(super) struct Store {
     state: RwLock<State>,
-    applied: watch::Sender<u64>,
-    watcher: Watcher,
+    applied_index: watch::Sender<u64>,
+    listener: ChangeListener,
     log: Log,
     /// Notified when the log should be purged.
     pub(super) purge_needed: Notify,
@@ -26,66 +26,66 @@ pub(super) struct Store {
 
 #[derive(Default)]
 struct State {
-    machine: Machine,
-    applied: Option<LogId>,
+    machine: StateMachine,
+    last_applied: Option<LogId>,
     membership: Membership,
 }
 
 impl Store {
-    pub(super) fn new(log: Log, watcher: Watcher) -> Arc<Self> {
+    pub(super) fn new(log: Log, listener: ChangeListener) -> Arc<Self> {
         Arc::new(Self {
             state: RwLock::default(),
-            applied: watch::Sender::new(0),
-            watcher,
+            applied_index: watch::Sender::new(0),
+            listener,
             log,
             purge_needed: Notify::new(),
         })
     }
 
     /// Locks the replicated state. Release the guard promptly, since it blocks Raft from applying entries.
-    pub(super) fn machine(&self) -> impl std::ops::Deref<Target = Machine> {
+    pub(super) fn machine(&self) -> impl std::ops::Deref<Target = StateMachine> {
         RwLockReadGuard::map(self.state.read(), |state| &state.machine)
     }
 
     /// Returns the last applied log index and a copy of the state at that index.
-    pub(super) fn copy(&self) -> (u64, Machine) {
+    pub(super) fn clone_state(&self) -> (u64, StateMachine) {
         let state = self.state.read();
-        let index = state.applied.map_or(0, |applied| applied.index);
+        let index = state.last_applied.map_or(0, |applied| applied.index);
         (index, state.machine.clone())
     }
 
     /// Returns the last applied index, which a snapshot must cover, and the index up to which the log can then be
     /// purged.
-    pub(super) fn purgeable(&self) -> Option<(u64, u64)> {
+    pub(super) fn purge_indexes(&self) -> Option<(u64, u64)> {
         let state = self.state.read();
-        let applied = state.applied?.index;
+        let applied = state.last_applied?.index;
         let bytes = state.machine.memory_size();
         drop(state);
-        Some((applied, self.log.purgeable(bytes)?.min(applied)))
+        Some((applied, self.log.purge_index(bytes)?.min(applied)))
     }
 
     /// Builds a snapshot of the current state on demand. Returns `None` if no entry has been applied yet.
     fn snapshot(&self) -> Option<Snapshot<Types>> {
         let state = self.state.read();
-        let applied = state.applied?;
+        let applied = state.last_applied?;
         Some(Snapshot {
             meta: SnapshotMeta {
                 last_log_id: Some(applied),
                 last_membership: state.membership.clone(),
                 snapshot_id: applied.to_string(),
             },
-            snapshot: Box::new(Image(state.machine.clone())),
+            snapshot: Box::new(StateSnapshot(state.machine.clone())),
         })
     }
 
     /// Returns the term of the last applied entry.
     pub(super) fn applied_term(&self) -> Option<u64> {
-        self.state.read().applied.map(|applied| applied.leader_id.term)
+        self.state.read().last_applied.map(|applied| applied.leader_id.term)
     }
 
     /// Subscribes to the last applied log index.
-    pub(super) fn applied(&self) -> watch::Receiver<u64> {
-        self.applied.subscribe()
+    pub(super) fn watch_applied_index(&self) -> watch::Receiver<u64> {
+        self.applied_index.subscribe()
     }
 
     fn apply_one(&self, entry: Entry) -> Vec<Outcome> {
@@ -104,10 +104,10 @@ impl Store {
                     .collect()
             }
         };
-        state.applied = Some(entry.log_id);
+        state.last_applied = Some(entry.log_id);
         // Notify under the lock, so that a listener cannot miss a change between reading the state and subscribing.
         if !changes.is_empty() {
-            (self.watcher)(&state.machine, &changes);
+            (self.listener)(&state.machine, &changes);
         }
         outcomes
     }
@@ -122,7 +122,7 @@ impl RaftStateMachine<Types> for Applier {
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, Membership), StorageError> {
         let state = self.0.state.read();
-        Ok((state.applied, state.membership.clone()))
+        Ok((state.last_applied, state.membership.clone()))
     }
 
     async fn apply<I>(&mut self, entries: I) -> Result<Vec<Vec<Outcome>>, StorageError>
@@ -139,7 +139,7 @@ impl RaftStateMachine<Types> for Applier {
             })
             .collect();
         if let Some(last) = last {
-            self.0.applied.send_replace(last);
+            self.0.applied_index.send_replace(last);
         }
         let bytes = self.0.state.read().machine.memory_size();
         if self.0.log.needs_purge(bytes) {
@@ -152,23 +152,23 @@ impl RaftStateMachine<Types> for Applier {
         self.clone()
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Image>, StorageError> {
+    async fn begin_receiving_snapshot(&mut self) -> Result<Box<StateSnapshot>, StorageError> {
         Ok(Box::default())
     }
 
     async fn install_snapshot(
         &mut self,
         meta: &SnapshotMeta<u64, openraft::EmptyNode>,
-        snapshot: Box<Image>,
+        snapshot: Box<StateSnapshot>,
     ) -> Result<(), StorageError> {
         let mut state = self.0.state.write();
         state.machine = snapshot.0;
-        state.applied = meta.last_log_id;
+        state.last_applied = meta.last_log_id;
         state.membership = meta.last_membership.clone();
-        (self.0.watcher)(&state.machine, &[Change::Reset]);
+        (self.0.listener)(&state.machine, &[Change::Reset]);
         drop(state);
         if let Some(last) = meta.last_log_id {
-            self.0.applied.send_replace(last.index);
+            self.0.applied_index.send_replace(last.index);
         }
         Ok(())
     }

@@ -59,10 +59,10 @@ impl SecretKey {
     pub fn derive(&self, purpose: &str) -> [u8; 32] {
         let mut derived = [0; 32];
         let key = Salt::new(HKDF_SHA256, b"hearth").extract(&self.0);
-        let filled = key
+        let result = key
             .expand(&[purpose.as_bytes()], HKDF_SHA256)
             .and_then(|derivation| derivation.fill(&mut derived));
-        filled.expect("output length matches SHA-256");
+        result.expect("output length matches SHA-256");
         derived
     }
 
@@ -86,23 +86,23 @@ impl SecretKey {
 
     /// Decrypts data that was encrypted with the same `context`.
     pub(super) fn open(&self, context: &str, sealed: &[u8]) -> Result<Vec<u8>, DecryptError> {
-        let id = key_id_of(sealed).ok_or(DecryptError::Corrupt)?;
+        let id = parse_key_id(sealed).ok_or(DecryptError::Corrupt)?;
         if id != self.id() {
             return Err(DecryptError::OtherKey(id));
         }
         let (head, body) = sealed.split_at(HEADER_BYTES);
         let nonce = Nonce::try_assume_unique_for_key(&head[1 + ID_BYTES..]).map_err(|_| DecryptError::Corrupt)?;
         let mut body = body.to_vec();
-        let opened = self
+        let plaintext = self
             .aead()
             .open_in_place(nonce, Aad::from(context.as_bytes()), &mut body)
             .map_err(|_| DecryptError::Corrupt)?;
-        Ok(opened.to_vec())
+        Ok(plaintext.to_vec())
     }
 }
 
 /// Returns the ID of the key used to encrypt `sealed`, or `None` if it is not in the ciphertext format.
-pub(super) fn key_id_of(sealed: &[u8]) -> Option<KeyId> {
+pub(super) fn parse_key_id(sealed: &[u8]) -> Option<KeyId> {
     let is_long_enough = sealed.len() >= HEADER_BYTES + TAG_BYTES;
     let id = sealed.get(1..=ID_BYTES)?.try_into().ok()?;
     (is_long_enough && sealed[0] == FORMAT_VERSION).then_some(id)
@@ -133,15 +133,15 @@ mod tests {
                 Err(DecryptError::OtherKey(key.id()))
             );
             for index in [0, 1, 5, 17, sealed.len() - 1] {
-                let mut changed = sealed.clone();
-                changed[index] ^= 1;
-                assert!(key.open("property ldap.password", &changed).is_err(), "{index}");
+                let mut tampered = sealed.clone();
+                tampered[index] ^= 1;
+                assert!(key.open("property ldap.password", &tampered).is_err(), "{index}");
             }
             assert!(key.open("property ldap.password", &sealed[..sealed.len() - 1]).is_err());
         }
         assert_eq!(key.open("", b""), Err(DecryptError::Corrupt));
         assert_eq!(
-            key_id_of(b"12345678901234567890"),
+            parse_key_id(b"12345678901234567890"),
             None,
             "legacy plaintext has no key ID"
         );

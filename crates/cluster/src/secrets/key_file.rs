@@ -25,25 +25,25 @@ use storage::Storage;
 
 use crate::{
     Cluster, MemberStatus, NodeId, Targets,
-    secrets::{KeyId, KeyStore, Sealing, SecretKey},
+    secrets::{KeyId, KeyStore, SecretCipher, SecretKey},
 };
 
 /// This node's encryption key store.
 #[derive(Clone)]
 pub struct KeyFile {
-    configured: Option<SecretKey>,
+    configured_key: Option<SecretKey>,
     path: PathBuf,
     /// The cached key. The lock also serializes access to the file.
-    current: Arc<Mutex<Current>>,
+    current: Arc<Mutex<CurrentKey>>,
     /// Used to request the key from peers.
     cluster: Arc<OnceLock<Weak<Cluster>>>,
     /// Set during startup, until this node has had a chance to request the key from its peers.
-    is_awaited: Arc<AtomicBool>,
+    is_awaiting_key: Arc<AtomicBool>,
 }
 
 /// The key in use.
 #[derive(Default)]
-struct Current {
+struct CurrentKey {
     key: Option<SecretKey>,
     /// Whether the key was fetched but could not be written to the key file.
     is_unsaved: bool,
@@ -65,31 +65,31 @@ impl KeyFile {
     #[must_use]
     pub fn new(configured: Option<&str>, path: PathBuf) -> Self {
         Self {
-            configured: configured.and_then(SecretKey::parse),
+            configured_key: configured.and_then(SecretKey::parse),
             path,
             current: Arc::default(),
             cluster: Arc::default(),
-            is_awaited: Arc::default(),
+            is_awaiting_key: Arc::default(),
         }
     }
 
-    /// Returns a `Sealing` that uses this store to encrypt the secrets in `storage`.
+    /// Returns a `SecretCipher` that uses this store to encrypt the secrets in `storage`.
     #[must_use]
-    pub fn sealing(&self, storage: &Storage) -> Sealing {
-        Sealing::new(storage.clone(), Arc::new(self.clone()))
+    pub fn cipher(&self, storage: &Storage) -> SecretCipher {
+        SecretCipher::new(storage.clone(), Arc::new(self.clone()))
     }
 
     /// Marks the store as belonging to a node that is starting up. A missing key is then not reported until
     /// [`crate::secrets::KeyWatch`] has requested it from the node's peers.
     #[must_use]
     pub fn for_server(self) -> Self {
-        self.is_awaited.store(true, Ordering::Relaxed);
+        self.is_awaiting_key.store(true, Ordering::Relaxed);
         self
     }
 
     /// Ends the startup phase in which a missing key is tolerated. Returns `false` if it had already ended.
     pub(super) fn stop_awaiting(&self) -> bool {
-        self.is_awaited.swap(false, Ordering::Relaxed)
+        self.is_awaiting_key.swap(false, Ordering::Relaxed)
     }
 
     pub(super) fn is_joining(&self) -> bool {
@@ -117,10 +117,10 @@ impl KeyFile {
         {
             return Some(key);
         }
-        if self.configured.is_some() {
+        if self.configured_key.is_some() {
             return None;
         }
-        read(&self.retired_path(id)).ok()?.filter(|key| key.id() == id)
+        read_key_file(&self.retired_path(id)).ok()?.filter(|key| key.id() == id)
     }
 
     /// Retries writing the key file if the current key was fetched but could not be saved.
@@ -135,17 +135,17 @@ impl KeyFile {
         Ok(())
     }
 
-    fn stored(&self) -> Result<Option<SecretKey>, Text> {
-        match &self.configured {
+    fn read_stored_key(&self) -> Result<Option<SecretKey>, Text> {
+        match &self.configured_key {
             Some(key) => Ok(Some(key.clone())),
-            None => read(&self.path),
+            None => read_key_file(&self.path),
         }
     }
 
     fn save(&self, key: &SecretKey) -> Result<(), Text> {
-        let retired = match self.stored() {
+        let retired = match self.read_stored_key() {
             Ok(Some(old)) if old == *key => return Ok(()),
-            _ if self.configured.is_some() => {
+            _ if self.configured_key.is_some() => {
                 return Err(text!("the configuration specifies a different key (secret_key)"));
             }
             Ok(Some(old)) => Some(self.retired_path(old.id())),
@@ -189,13 +189,13 @@ impl KeyStore for KeyFile {
     fn load(&self) -> Result<Option<SecretKey>, Text> {
         let mut current = self.current.lock();
         if current.key.is_none() {
-            current.key = self.stored()?;
+            current.key = self.read_stored_key()?;
         }
         Ok(current.key.clone())
     }
 
     fn reload(&self) -> Result<Option<SecretKey>, Text> {
-        *self.current.lock() = Current::default();
+        *self.current.lock() = CurrentKey::default();
         self.load()
     }
 
@@ -231,7 +231,7 @@ impl KeyStore for KeyFile {
     }
 
     fn has_file(&self) -> bool {
-        self.configured.is_none() && self.path.exists()
+        self.configured_key.is_none() && self.path.exists()
     }
 
     fn is_lost(&self, id: KeyId, running: Vec<u64>) -> BoxFuture<'_, bool> {
@@ -258,19 +258,19 @@ impl KeyStore for KeyFile {
         })
     }
 
-    fn is_awaited(&self) -> bool {
-        self.is_awaited.load(Ordering::Relaxed)
+    fn is_awaiting_key(&self) -> bool {
+        self.is_awaiting_key.load(Ordering::Relaxed)
     }
 
     fn location(&self) -> String {
-        match self.configured {
+        match self.configured_key {
             Some(_) => "secret_key in the configuration file".to_owned(),
             None => self.path.display().to_string(),
         }
     }
 }
 
-fn read(path: &Path) -> Result<Option<SecretKey>, Text> {
+fn read_key_file(path: &Path) -> Result<Option<SecretKey>, Text> {
     let text = match fs::read_to_string(path) {
         Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),

@@ -28,7 +28,7 @@ use i18n::{Text, text};
 use storage::{Storage, StorageError};
 use tokio::sync::Semaphore;
 
-use key::{DecryptError, key_id_of};
+use key::{DecryptError, parse_key_id};
 pub use key::{KeyId, SecretKey};
 
 pub use key_file::KeyFile;
@@ -48,11 +48,11 @@ pub enum SealError {
 
 /// Encrypts and decrypts secrets.
 #[derive(Clone)]
-pub struct Sealing {
+pub struct SecretCipher {
     storage: Storage,
     key_store: Arc<dyn KeyStore>,
     /// Serializes key creation within this process.
-    creation: Arc<Semaphore>,
+    creation_lock: Arc<Semaphore>,
 }
 
 /// Stores the encryption key outside the database. Errors are lowercase sentence fragments, which callers embed in a
@@ -90,7 +90,7 @@ pub trait KeyStore: Send + Sync {
 
     /// Returns whether this node is still waiting to fetch the key from its peers, in which case a missing key is not
     /// yet an error.
-    fn is_awaited(&self) -> bool {
+    fn is_awaiting_key(&self) -> bool {
         false
     }
 
@@ -105,22 +105,22 @@ pub struct NoKeyStore;
 /// Name under which the key ID is registered in [`storage::Secrets`].
 pub const KEY_ID_NAME: &str = "sealing.key_id";
 /// Heartbeat age at which a node no longer counts as running. Long enough to cover a restart.
-const SILENT_MILLIS: i64 = 60_000;
+const HEARTBEAT_TIMEOUT_MILLIS: i64 = 60_000;
 
-impl Sealing {
+impl SecretCipher {
     /// Creates an instance that keeps the key in `key_store` and registers its ID in `storage`.
     #[must_use]
     pub fn new(storage: Storage, key_store: Arc<dyn KeyStore>) -> Self {
         Self {
             storage,
             key_store,
-            creation: Arc::new(Semaphore::new(1)),
+            creation_lock: Arc::new(Semaphore::new(1)),
         }
     }
 
-    /// See [`KeyStore::is_awaited`].
-    pub fn is_key_awaited(&self) -> bool {
-        self.key_store.is_awaited()
+    /// See [`KeyStore::is_awaiting_key`].
+    pub fn is_awaiting_key(&self) -> bool {
+        self.key_store.is_awaiting_key()
     }
 
     /// Encrypts data and binds it to `context`, creating the key if there is none.
@@ -129,9 +129,9 @@ impl Sealing {
     /// Fails if the registered key is unavailable and cannot be replaced.
     #[crate::secrets::boxed]
     pub async fn seal(&self, context: &str, plaintext: &[u8]) -> Result<Vec<u8>, SealError> {
-        let key = match self.find().await {
+        let key = match self.find_key().await {
             Ok(Some(key)) => key,
-            Ok(None) => self.find_or_create().await?,
+            Ok(None) => self.find_or_create_key().await?,
             // A lost key can be replaced once no stored data depends on it.
             Err(error @ SealError::Key(_)) => self.replace_unused_key().await?.ok_or(error)?,
             Err(error) => return Err(error),
@@ -144,8 +144,8 @@ impl Sealing {
     /// # Errors
     /// Fails if the registered key is unavailable and cannot be replaced.
     #[crate::secrets::boxed]
-    pub async fn can_seal(&self) -> Result<(), SealError> {
-        match self.find().await {
+    pub async fn check_can_seal(&self) -> Result<(), SealError> {
+        match self.find_key().await {
             Ok(_) => Ok(()),
             // `seal` would replace the key.
             Err(SealError::Key(_)) if self.replaceable_id().await?.is_some() => Ok(()),
@@ -172,7 +172,7 @@ impl Sealing {
             }
         }
         let factors = self.storage.second_factors().secrets().await?;
-        if factors.iter().any(|(_, secret)| key_id_of(secret).is_some()) {
+        if factors.iter().any(|(_, secret)| parse_key_id(secret).is_some()) {
             names.push("second factors".to_owned());
         }
         if self.storage.acme().count_sealed().await? > 0 {
@@ -196,9 +196,11 @@ impl Sealing {
             return Ok(None);
         }
 
-        let servers = self.storage.cluster().nodes().await?;
-        let running = servers.iter().filter(|server| server.silent_millis < SILENT_MILLIS);
-        let running = running.map(|server| server.id).collect();
+        let nodes = self.storage.cluster().nodes().await?;
+        let running = nodes
+            .iter()
+            .filter(|node| node.silent_millis < HEARTBEAT_TIMEOUT_MILLIS);
+        let running = running.map(|node| node.id).collect();
         Ok(self.key_store.is_lost(id, running).await.then_some(id))
     }
 
@@ -216,9 +218,9 @@ impl Sealing {
     }
 
     async fn replace_lost_key(&self, id: KeyId) -> Result<SecretKey, SealError> {
-        let _permit = self.creation.acquire().await.expect("semaphore is never closed");
+        let _permit = self.creation_lock.acquire().await.expect("semaphore is never closed");
         // Another task may have replaced it meanwhile.
-        if let Ok(Some(key)) = self.find().await {
+        if let Ok(Some(key)) = self.find_key().await {
             return Ok(key);
         }
         // Give up if the key file is unreadable, since it may hold the missing key.
@@ -229,9 +231,9 @@ impl Sealing {
                 "replacing the encryption key because no running node has it; existing login tokens become invalid"
             );
         }
-        match self.find().await? {
+        match self.find_key().await? {
             Some(key) => Ok(key),
-            None => self.create().await,
+            None => self.create_key().await,
         }
     }
 
@@ -246,16 +248,20 @@ impl Sealing {
                 "the encrypted value in the database is corrupt or has been tampered with"
             ))
         };
-        let id = key_id_of(sealed).ok_or_else(corrupt)?;
+        let id = parse_key_id(sealed).ok_or_else(corrupt)?;
         let key = match self.key_store.load() {
             Ok(Some(key)) if key.id() == id => key,
-            _ if self.registered_id().await? == Some(id) => self.obtain(id).await?,
+            _ if self.registered_id().await? == Some(id) => self.load_or_fetch_key(id).await?,
             // Some values, such as SSO refresh tokens, may have been encrypted with a key that has since been replaced.
             // Use the old key to decrypt them, but do not adopt it as the current key.
-            _ => self.key_store.fetch(id).await.ok_or_else(|| self.missing_key(id))?,
+            _ => self
+                .key_store
+                .fetch(id)
+                .await
+                .ok_or_else(|| self.missing_key_error(id))?,
         };
         key.open(context, sealed).map_err(|error| match error {
-            DecryptError::OtherKey(id) => self.wrong_key(&key, id),
+            DecryptError::OtherKey(id) => self.wrong_key_error(&key, id),
             DecryptError::Corrupt => corrupt(),
         })
     }
@@ -265,9 +271,9 @@ impl Sealing {
     /// # Errors
     /// Fails if this node does not have the registered key and cannot fetch it.
     #[crate::secrets::boxed]
-    pub async fn find(&self) -> Result<Option<SecretKey>, SealError> {
+    pub async fn find_key(&self) -> Result<Option<SecretKey>, SealError> {
         if let Some(id) = self.registered_id().await? {
-            return self.obtain(id).await.map(Some);
+            return self.load_or_fetch_key(id).await.map(Some);
         }
         match self.key_store.load().map_err(SealError::Key)? {
             // The key was provided by an administrator, or is left over from another database.
@@ -282,10 +288,10 @@ impl Sealing {
     /// Fails if the key is missing or does not match.
     #[crate::secrets::boxed]
     pub async fn check_key(&self) -> Result<(), SealError> {
-        let stored = self.registered_id().await?;
-        match (self.key_store.load().map_err(SealError::Key)?, stored) {
-            (Some(key), Some(id)) if key.id() != id => Err(self.wrong_key(&key, id)),
-            (None, Some(id)) => Err(self.missing_key(id)),
+        let registered_id = self.registered_id().await?;
+        match (self.key_store.load().map_err(SealError::Key)?, registered_id) {
+            (Some(key), Some(id)) if key.id() != id => Err(self.wrong_key_error(&key, id)),
+            (None, Some(id)) => Err(self.missing_key_error(id)),
             _ => Ok(()),
         }
     }
@@ -297,20 +303,20 @@ impl Sealing {
 
     /// Returns the registered key, identified by `id`. Fetches and adopts it if this node has no key or a different
     /// one.
-    async fn obtain(&self, id: KeyId) -> Result<SecretKey, SealError> {
+    async fn load_or_fetch_key(&self, id: KeyId) -> Result<SecretKey, SealError> {
         if let Ok(Some(key)) = self.key_store.load()
             && key.id() == id
         {
             return Ok(key);
         }
-        let problem = match self.key_store.reload() {
+        let error = match self.key_store.reload() {
             Ok(Some(key)) if key.id() == id => return Ok(key),
-            Ok(Some(key)) => self.wrong_key(&key, id),
-            Ok(None) => self.missing_key(id),
+            Ok(Some(key)) => self.wrong_key_error(&key, id),
+            Ok(None) => self.missing_key_error(id),
             Err(reason) => SealError::Key(reason),
         };
 
-        let key = self.key_store.fetch(id).await.ok_or(problem)?;
+        let key = self.key_store.fetch(id).await.ok_or(error)?;
         self.key_store.adopt(&key).map_err(SealError::Key)?;
         tracing::info!(key = HEXLOWER.encode(&id), "switched to the database's encryption key");
         Ok(key)
@@ -321,20 +327,20 @@ impl Sealing {
     /// # Errors
     /// Fails if a key is registered but unavailable on this node.
     #[crate::secrets::boxed]
-    pub async fn find_or_create(&self) -> Result<SecretKey, SealError> {
-        if let Some(key) = self.find().await? {
+    pub async fn find_or_create_key(&self) -> Result<SecretKey, SealError> {
+        if let Some(key) = self.find_key().await? {
             return Ok(key);
         }
-        let _permit = self.creation.acquire().await.expect("semaphore is never closed");
+        let _permit = self.creation_lock.acquire().await.expect("semaphore is never closed");
         // Another task may have created it meanwhile.
-        match self.find().await? {
+        match self.find_key().await? {
             Some(key) => Ok(key),
-            None => self.create().await,
+            None => self.create_key().await,
         }
     }
 
     /// Generates and registers a key. If several nodes race, the first to register wins.
-    async fn create(&self) -> Result<SecretKey, SealError> {
+    async fn create_key(&self) -> Result<SecretKey, SealError> {
         let key = SecretKey::generate();
         // Persist the key first, so that the database never refers to a key that does not exist.
         self.key_store.store(&key).map_err(SealError::Key)?;
@@ -358,12 +364,12 @@ impl Sealing {
             .get_or_create(KEY_ID_NAME, || key.id().to_vec())
             .await?;
         match stored.try_into() {
-            Ok(id) => self.obtain(id).await,
+            Ok(id) => self.load_or_fetch_key(id).await,
             Err(_) => Err(SealError::Key(text!("invalid key ID in the database"))),
         }
     }
 
-    fn wrong_key(&self, key: &SecretKey, id: KeyId) -> SealError {
+    fn wrong_key_error(&self, key: &SecretKey, id: KeyId) -> SealError {
         SealError::Key(text!(
             "it is encrypted with key {id}, but this node has key {own}: copy secret.key from a node that has the \
              correct key to {location}",
@@ -373,7 +379,7 @@ impl Sealing {
         ))
     }
 
-    fn missing_key(&self, id: KeyId) -> SealError {
+    fn missing_key_error(&self, id: KeyId) -> SealError {
         let id = HEXLOWER.encode(&id);
         SealError::Key(text!(
             "it is encrypted with key {id}, which this node does not have: copy secret.key from the node that \

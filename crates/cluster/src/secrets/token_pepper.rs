@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
-use crate::secrets::{SealError, Sealing, SecretKey};
+use crate::secrets::{SealError, SecretCipher, SecretKey};
 
 /// Key derivation label. Changing it invalidates all tokens.
 const PURPOSE: &str = "login tokens";
@@ -14,7 +14,7 @@ const PURPOSE: &str = "login tokens";
 /// Derives the pepper from this node's encryption key.
 #[derive(Clone)]
 pub struct KeyPepper {
-    sealing: Sealing,
+    cipher: SecretCipher,
     state: Arc<Mutex<State>>,
 }
 
@@ -31,9 +31,9 @@ enum State {
 impl KeyPepper {
     /// Creates a pepper that looks up the key on first use.
     #[must_use]
-    pub fn new(sealing: Sealing) -> Self {
+    pub fn new(cipher: SecretCipher) -> Self {
         Self {
-            sealing,
+            cipher,
             state: Arc::default(),
         }
     }
@@ -50,8 +50,8 @@ impl KeyPepper {
     }
 
     /// Caches the result of a key lookup. This node offers no tokens while the key is missing.
-    pub(super) fn record(&self, found: &Result<Option<SecretKey>, SealError>) {
-        *self.state.lock() = match found {
+    pub(super) fn record(&self, lookup: &Result<Option<SecretKey>, SealError>) {
+        *self.state.lock() = match lookup {
             Ok(Some(key)) => State::Found(key.clone()),
             Ok(None) => State::Unknown,
             Err(SealError::Key(_)) => State::Missing,
@@ -64,8 +64,8 @@ impl KeyPepper {
     #[crate::secrets::boxed]
     pub async fn derive(&self, purpose: &str) -> Option<[u8; 32]> {
         if self.cached_key().is_none() {
-            let found = self.sealing.find_or_create().await.map(Some);
-            self.record(&found.inspect_err(|error| tracing::debug!(%error, purpose, "no encryption key")));
+            let lookup = self.cipher.find_or_create_key().await.map(Some);
+            self.record(&lookup.inspect_err(|error| tracing::debug!(%error, purpose, "no encryption key")));
         }
         self.cached_key().map(|key| key.derive(purpose))
     }
@@ -89,9 +89,9 @@ mod tests {
     use super::*;
 
     /// A key store whose key is one hex digit repeated 64 times.
-    struct Digits(&'static str);
+    struct FixedKeyStore(&'static str);
 
-    impl KeyStore for Digits {
+    impl KeyStore for FixedKeyStore {
         fn load(&self) -> Result<Option<SecretKey>, Text> {
             Ok(SecretKey::parse(&self.0.repeat(64)))
         }
@@ -114,7 +114,7 @@ mod tests {
         let storage = Storage::open(&Options::new("sqlite::memory:"))
             .await
             .expect("in-memory database should open");
-        let pepper = KeyPepper::new(Sealing::new(storage, Arc::new(Digits(digit))));
+        let pepper = KeyPepper::new(SecretCipher::new(storage, Arc::new(FixedKeyStore(digit))));
         pepper.get().await
     }
 

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use i18n::{Text, text};
 use tokio::{sync::Notify, time::Instant};
 
-use crate::secrets::{KeyFile, KeyId, KeyPepper, KeyStore, SealError, Sealing, SecretKey};
+use crate::secrets::{KeyFile, KeyId, KeyPepper, KeyStore, SealError, SecretCipher, SecretKey};
 
 /// Check interval while the key is available. Another node may replace it at any time.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -17,11 +17,11 @@ const JOIN_GRACE: Duration = Duration::from_secs(60);
 /// Fetches a missing key, picks up a key file copied in by an administrator, and replaces a lost key that no data
 /// depends on.
 pub struct KeyWatch {
-    key: KeyFile,
-    sealing: Sealing,
+    key_file: KeyFile,
+    cipher: SecretCipher,
     pepper: KeyPepper,
     changed: Arc<Notify>,
-    started: Instant,
+    started_at: Instant,
     last_id: Option<KeyId>,
     status: KeyStatus,
 }
@@ -32,7 +32,7 @@ pub enum KeyStatus {
     /// The node has the key, or none has been registered yet.
     Ready,
     /// The node is starting and has yet to hear from the database or its peers.
-    Awaited,
+    Pending,
     /// The node lacks the key or cannot store it, for the given reason.
     Failed(Text),
 }
@@ -40,15 +40,15 @@ pub enum KeyStatus {
 impl KeyWatch {
     /// Creates a watch that notifies `changed` whenever encrypted properties must be reloaded.
     #[must_use]
-    pub fn new(key: KeyFile, sealing: Sealing, pepper: KeyPepper, changed: Arc<Notify>) -> Self {
+    pub fn new(key_file: KeyFile, cipher: SecretCipher, pepper: KeyPepper, changed: Arc<Notify>) -> Self {
         Self {
-            key,
-            sealing,
+            key_file,
+            cipher,
             pepper,
             changed,
-            started: Instant::now(),
+            started_at: Instant::now(),
             last_id: None,
-            status: KeyStatus::Awaited,
+            status: KeyStatus::Pending,
         }
     }
 
@@ -65,38 +65,42 @@ impl KeyWatch {
     /// Runs one check. The status is left unchanged during a database outage.
     #[crate::secrets::boxed]
     pub async fn check(&mut self) -> KeyStatus {
-        let is_joining = self.key.is_joining() && self.started.elapsed() < JOIN_GRACE;
-        let mut found = self.sealing.find().await;
-        if matches!(found, Err(SealError::Key(_)))
-            && let Ok(Some(replacement)) = self.sealing.replace_unused_key().await
+        let is_joining = self.key_file.is_joining() && self.started_at.elapsed() < JOIN_GRACE;
+        let mut lookup = self.cipher.find_key().await;
+        if matches!(lookup, Err(SealError::Key(_)))
+            && let Ok(Some(replacement)) = self.cipher.replace_unused_key().await
         {
-            found = Ok(Some(replacement));
+            lookup = Ok(Some(replacement));
         }
-        self.pepper.record(&found);
+        self.pepper.record(&lookup);
 
         // Decryption failures are not logged while the node waits for the key at startup. Reload the encrypted
         // properties when that wait ends, so that any remaining failures are reported.
-        if !is_joining && self.key.stop_awaiting() {
+        if !is_joining && self.key_file.stop_awaiting() {
             self.changed.notify_one();
         }
-        let status = match &found {
-            Ok(_) => match self.key.save_adopted() {
+        let status = match &lookup {
+            Ok(_) => match self.key_file.save_adopted() {
                 Ok(()) => KeyStatus::Ready,
-                Err(why) => KeyStatus::Failed(text!("this node cannot store the database's encryption key: {why}")),
+                Err(reason) => {
+                    KeyStatus::Failed(text!("this node cannot store the database's encryption key: {reason}"))
+                }
             },
-            Err(SealError::Key(_)) if self.key.is_awaited() => KeyStatus::Awaited,
-            Err(SealError::Key(why)) => KeyStatus::Failed(text!("this node cannot decrypt stored secrets: {why}")),
+            Err(SealError::Key(_)) if self.key_file.is_awaiting_key() => KeyStatus::Pending,
+            Err(SealError::Key(reason)) => {
+                KeyStatus::Failed(text!("this node cannot decrypt stored secrets: {reason}"))
+            }
             Err(SealError::Storage(_)) => return self.status.clone(),
         };
 
-        let id = found.ok().flatten().as_ref().map(SecretKey::id);
+        let id = lookup.ok().flatten().as_ref().map(SecretKey::id);
         if id != self.last_id {
             self.last_id = id;
             self.changed.notify_one();
         }
         if status != self.status {
             match (&self.status, &status) {
-                (_, KeyStatus::Failed(why)) => tracing::warn!("not ready: {why}"),
+                (_, KeyStatus::Failed(reason)) => tracing::warn!("not ready: {reason}"),
                 (KeyStatus::Failed(_), _) => tracing::info!("encryption key is now available"),
                 _ => {}
             }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::order::Order;
+use super::order::SortedIndex;
 use super::record::EntryRef;
 use super::shards::Shards;
 use super::{Bound, Entry};
@@ -24,7 +24,7 @@ pub struct Size {
 
 /// The entries and bookkeeping of one cache.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Contents {
+pub(super) struct CacheContents {
     pub(super) shards: Shards,
     pub(super) bound: Bound,
     /// Total number of writes, which serves as a logical clock for ordering shared entries.
@@ -32,15 +32,15 @@ pub(super) struct Contents {
     /// Highest `Entry::stamp` ever stored. The fencing token of a new lock must exceed it.
     pub(super) max_stamp: u64,
     /// Number of evicted entries.
-    pub(super) evicted: u64,
-    owned: Size,
+    pub(super) eviction_count: u64,
+    owned_size: Size,
     /// Number of entries that each node owns. Nodes without entries are not in the map.
-    owners: BTreeMap<NodeId, u64>,
-    shared: Size,
+    counts_by_owner: BTreeMap<NodeId, u64>,
+    shared_size: Size,
     /// Keys of shared entries, oldest write first.
-    eviction_order: Order,
+    eviction_order: SortedIndex,
     /// Keys of expiring entries, soonest first.
-    expiry_order: Order,
+    expiry_order: SortedIndex,
 }
 
 /// Each eviction index chunk covers 1,024 consecutive writes.
@@ -48,24 +48,24 @@ const EVICTION_CHUNK_BITS: u32 = 10;
 /// Each expiry index chunk covers about four seconds.
 const EXPIRY_CHUNK_BITS: u32 = 22;
 
-impl Default for Contents {
+impl Default for CacheContents {
     fn default() -> Self {
         Self {
             shards: Shards::default(),
             bound: Bound::default(),
             write_count: 0,
             max_stamp: 0,
-            evicted: 0,
-            owned: Size::default(),
-            owners: BTreeMap::new(),
-            shared: Size::default(),
-            eviction_order: Order::new(EVICTION_CHUNK_BITS),
-            expiry_order: Order::new(EXPIRY_CHUNK_BITS),
+            eviction_count: 0,
+            owned_size: Size::default(),
+            counts_by_owner: BTreeMap::new(),
+            shared_size: Size::default(),
+            eviction_order: SortedIndex::new(EVICTION_CHUNK_BITS),
+            expiry_order: SortedIndex::new(EXPIRY_CHUNK_BITS),
         }
     }
 }
 
-impl Contents {
+impl CacheContents {
     pub(super) fn get(&self, key: &[u8]) -> Option<EntryRef<'_>> {
         self.shards.get(key)
     }
@@ -75,17 +75,17 @@ impl Contents {
     }
 
     /// Returns the shared entries, oldest first.
-    pub(super) fn by_age(&self) -> impl Iterator<Item = EntryRef<'_>> {
+    pub(super) fn shared_by_age(&self) -> impl Iterator<Item = EntryRef<'_>> {
         self.eviction_order.iter().filter_map(|(_, key)| self.shards.get(key))
     }
 
     pub(super) fn size(&self) -> Size {
-        self.owned + self.shared
+        self.owned_size + self.shared_size
     }
 
     /// Returns the number of entries that a node owns.
-    pub(super) fn owned_by(&self, node: NodeId) -> u64 {
-        self.owners.get(&node).copied().unwrap_or(0)
+    pub(super) fn count_owned_by(&self, node: NodeId) -> u64 {
+        self.counts_by_owner.get(&node).copied().unwrap_or(0)
     }
 
     /// Inserts or replaces an entry, making it the last to be evicted.
@@ -100,10 +100,10 @@ impl Contents {
         self.max_stamp = self.max_stamp.max(entry.stamp);
         let write_index = if entry.owner.is_none() { write_index } else { 0 };
         let entry_ref = EntryRef::new(&key, entry, write_index);
-        *self.size_mut(&entry_ref) += Size::of(&entry_ref);
+        *self.size_mut(&entry_ref) += Size::for_entry(&entry_ref);
         self.shards.insert(&entry_ref);
         if let Some(owner) = entry.owner {
-            *self.owners.entry(owner).or_default() += 1;
+            *self.counts_by_owner.entry(owner).or_default() += 1;
         }
         if let Some(at) = entry.expires_at_micros {
             self.expiry_order.insert(at, key.clone());
@@ -122,7 +122,7 @@ impl Contents {
 
     /// Removes all entries that a node owns.
     pub(super) fn remove_owned_by(&mut self, node: NodeId) {
-        if self.owned_by(node) == 0 {
+        if self.count_owned_by(node) == 0 {
             return;
         }
         for record in self.shards.extract_if(|entry| entry.owner == Some(node)) {
@@ -137,11 +137,11 @@ impl Contents {
 
     /// Returns `true` if the entry would fit after evicting shared entries as needed.
     pub(super) fn has_room_for(&self, key: &[u8], entry: &Entry) -> bool {
-        let mut owned = self.owned;
+        let mut owned = self.owned_size;
         if let Some(existing) = self.get(key).filter(|existing| existing.owner.is_some()) {
-            owned -= Size::of(&existing);
+            owned -= Size::for_entry(&existing);
         }
-        (owned + Size::of(&EntryRef::new(key, entry, 0))).fits(self.bound)
+        (owned + Size::for_entry(&EntryRef::new(key, entry, 0))).fits(self.bound)
     }
 
     /// Evicts the oldest shared entry if a limit is exceeded, sparing the given key.
@@ -156,19 +156,19 @@ impl Contents {
             .find(|key| Some(*key) != except)?;
         let key = key.clone();
         let entry = self.remove(&key)?;
-        self.evicted += 1;
+        self.eviction_count += 1;
         Some((key, entry))
     }
 
     /// Updates the sizes and indexes after an entry has been removed from its shard.
     fn untrack(&mut self, entry: &EntryRef<'_>) {
-        *self.size_mut(entry) -= Size::of(entry);
+        *self.size_mut(entry) -= Size::for_entry(entry);
         if let Some(owner) = entry.owner
-            && let Some(count) = self.owners.get_mut(&owner)
+            && let Some(count) = self.counts_by_owner.get_mut(&owner)
         {
             *count -= 1;
             if *count == 0 {
-                self.owners.remove(&owner);
+                self.counts_by_owner.remove(&owner);
             }
         }
         if let Some(at) = entry.expires_at_micros {
@@ -181,14 +181,14 @@ impl Contents {
 
     fn size_mut(&mut self, entry: &EntryRef<'_>) -> &mut Size {
         match entry.owner {
-            Some(_) => &mut self.owned,
-            None => &mut self.shared,
+            Some(_) => &mut self.owned_size,
+            None => &mut self.shared_size,
         }
     }
 }
 
 impl Size {
-    fn of(entry: &EntryRef<'_>) -> Self {
+    fn for_entry(entry: &EntryRef<'_>) -> Self {
         Self {
             entries: 1,
             bytes: (entry.key.len() + entry.value.len()) as u64,

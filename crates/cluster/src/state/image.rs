@@ -3,24 +3,24 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::contents::Contents;
-use super::{Bound, CacheId, Entry, EntryRef, Machine, Member};
-use crate::lease::Departed;
+use super::contents::CacheContents;
+use super::{Bound, CacheId, Entry, EntryRef, Member, StateMachine};
+use crate::lease::DepartedNodes;
 
 /// A point-in-time copy of the state. It is cheap to create, and encoded only when sent.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Image(pub(crate) Machine);
+pub(crate) struct StateSnapshot(pub(crate) StateMachine);
 
 /// Target chunk size. A chunk can exceed it by one entry.
 const CHUNK_BYTES: usize = 512 * 1024;
 /// Maximum snapshot size, ten times that of the largest planned cluster. Larger snapshots are rejected.
-const MAX_IMAGE_BYTES: usize = 4 << 30;
+const MAX_SNAPSHOT_BYTES: usize = 4 << 30;
 
 /// The decoded contents of one chunk.
 #[derive(Serialize, Deserialize)]
 enum Part {
     /// The current members, and the former ones that may not rejoin.
-    Members(Vec<Member>, Departed),
+    Members(Vec<Member>, DepartedNodes),
     /// Entries that are owned by nodes.
     Entries(CacheId, Vec<(Bytes, Entry)>),
     /// Shared entries (those without an owner), each with its position in the eviction order.
@@ -37,7 +37,7 @@ struct CacheHeader {
     evicted: u64,
 }
 
-impl Image {
+impl StateSnapshot {
     /// Lazily encodes the snapshot as a sequence of chunks.
     pub(crate) fn chunks(&self) -> impl Iterator<Item = Vec<u8>> + Send + '_ {
         let members = self.0.members.values().cloned().collect();
@@ -45,7 +45,7 @@ impl Image {
         let caches = self.0.caches.iter().flat_map(|(cache, contents)| {
             let owned = contents.iter().filter(|entry| entry.owner.is_some());
             let owned = owned.map(|entry| (encoded_size(&entry), (entry.to_key(), entry.to_entry())));
-            let shared = contents.by_age();
+            let shared = contents.shared_by_age();
             let shared = shared.map(|entry| {
                 (
                     encoded_size(&entry),
@@ -54,8 +54,8 @@ impl Image {
             });
             let head = Part::Cache(*cache, CacheHeader::from_contents(contents));
             std::iter::once(encode(&head))
-                .chain(parts(owned).map(|part| encode(&Part::Entries(*cache, part))))
-                .chain(parts(shared).map(|part| encode(&Part::Shared(*cache, part))))
+                .chain(split_by_size(owned).map(|part| encode(&Part::Entries(*cache, part))))
+                .chain(split_by_size(shared).map(|part| encode(&Part::Shared(*cache, part))))
         });
         std::iter::once(head).chain(caches)
     }
@@ -67,7 +67,7 @@ fn encoded_size(entry: &EntryRef<'_>) -> usize {
 }
 
 /// Groups (size, item) pairs into chunks of about the target size.
-fn parts<T>(items: impl Iterator<Item = (usize, T)>) -> impl Iterator<Item = Vec<T>> {
+fn split_by_size<T>(items: impl Iterator<Item = (usize, T)>) -> impl Iterator<Item = Vec<T>> {
     let mut items = items.peekable();
     std::iter::from_fn(move || {
         let mut part = Vec::new();
@@ -81,28 +81,28 @@ fn parts<T>(items: impl Iterator<Item = (usize, T)>) -> impl Iterator<Item = Vec
 }
 
 impl CacheHeader {
-    fn from_contents(contents: &Contents) -> Self {
+    fn from_contents(contents: &CacheContents) -> Self {
         Self {
             bound: contents.bound,
             write_count: contents.write_count,
             max_stamp: contents.max_stamp,
-            evicted: contents.evicted,
+            evicted: contents.eviction_count,
         }
     }
 }
 
 /// Rebuilds the state from its chunks, which may arrive in any order.
 #[derive(Debug, Default)]
-pub(crate) struct ImageReader {
-    machine: Machine,
+pub(crate) struct SnapshotReader {
+    machine: StateMachine,
     bytes: usize,
 }
 
-impl ImageReader {
+impl SnapshotReader {
     /// Adds a chunk. Returns `false` if it is malformed or the snapshot is too large.
     pub(crate) fn push(&mut self, chunk: &[u8]) -> bool {
         self.bytes += chunk.len();
-        if self.bytes > MAX_IMAGE_BYTES {
+        if self.bytes > MAX_SNAPSHOT_BYTES {
             return false;
         }
         match postcard::from_bytes(chunk) {
@@ -118,22 +118,23 @@ impl ImageReader {
             }
             Ok(Part::Shared(cache, entries)) => {
                 let contents = self.machine.caches.entry(cache).or_default();
-                for (age, key, entry) in entries {
-                    contents.insert_at(key, &entry, age);
+                for (write_index, key, entry) in entries {
+                    contents.insert_at(key, &entry, write_index);
                 }
             }
-            Ok(Part::Cache(cache, head)) => {
+            Ok(Part::Cache(cache, header)) => {
                 let contents = self.machine.caches.entry(cache).or_default();
-                (contents.bound, contents.write_count) = (head.bound, head.write_count);
-                (contents.max_stamp, contents.evicted) = (head.max_stamp.max(contents.max_stamp), head.evicted);
+                (contents.bound, contents.write_count) = (header.bound, header.write_count);
+                (contents.max_stamp, contents.eviction_count) =
+                    (header.max_stamp.max(contents.max_stamp), header.evicted);
             }
             Err(_) => return false,
         }
         true
     }
 
-    pub(crate) fn finish(self) -> Image {
-        Image(self.machine)
+    pub(crate) fn finish(self) -> StateSnapshot {
+        StateSnapshot(self.machine)
     }
 }
 

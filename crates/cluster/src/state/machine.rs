@@ -8,20 +8,20 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::contents::{Contents, Size};
+use super::contents::{CacheContents, Size};
 use super::{Bound, CacheId, Change, Command, Entry, EntryRef, Expect, LockRequest, Member, Outcome, Put, Remove};
 use crate::NodeId;
-use crate::lease::Departed;
+use crate::lease::DepartedNodes;
 
 /// The replicated state, consisting of members and caches. Cloning is cheap.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Machine {
+pub struct StateMachine {
     pub(super) members: BTreeMap<NodeId, Member>,
-    pub(super) departed: Departed,
-    pub(super) caches: BTreeMap<CacheId, Contents>,
+    pub(super) departed: DepartedNodes,
+    pub(super) caches: BTreeMap<CacheId, CacheContents>,
 }
 
-impl Machine {
+impl StateMachine {
     /// Returns the current members, keyed by node ID.
     #[must_use]
     pub fn members(&self) -> &BTreeMap<NodeId, Member> {
@@ -30,7 +30,7 @@ impl Machine {
 
     /// Returns the former members, which are barred from rejoining.
     #[must_use]
-    pub fn departed(&self) -> &Departed {
+    pub fn departed(&self) -> &DepartedNodes {
         &self.departed
     }
 
@@ -42,32 +42,37 @@ impl Machine {
 
     /// Returns all entries in a cache, in arbitrary order.
     pub fn entries(&self, cache: CacheId) -> impl Iterator<Item = EntryRef<'_>> {
-        self.caches.get(&cache).into_iter().flat_map(Contents::iter)
+        self.caches.get(&cache).into_iter().flat_map(CacheContents::iter)
     }
 
     /// Returns the shared entries of a cache, oldest first.
-    pub fn shared(&self, cache: CacheId) -> impl Iterator<Item = EntryRef<'_>> {
-        self.caches.get(&cache).into_iter().flat_map(Contents::by_age)
+    pub fn shared_entries(&self, cache: CacheId) -> impl Iterator<Item = EntryRef<'_>> {
+        self.caches
+            .get(&cache)
+            .into_iter()
+            .flat_map(CacheContents::shared_by_age)
     }
 
     /// Returns the size of a cache.
     #[must_use]
     pub fn size(&self, cache: CacheId) -> Size {
-        self.caches.get(&cache).map_or(Size::default(), Contents::size)
+        self.caches.get(&cache).map_or(Size::default(), CacheContents::size)
     }
 
     /// Estimates the memory usage in bytes.
     pub(crate) fn memory_size(&self) -> usize {
         const ENTRY_OVERHEAD: u64 = 64;
-        let sizes = self.caches.values().map(Contents::size);
+        let sizes = self.caches.values().map(CacheContents::size);
         let bytes: u64 = sizes.map(|size| size.bytes + ENTRY_OVERHEAD * size.entries).sum();
         usize::try_from(bytes).unwrap_or(usize::MAX)
     }
 
     /// Returns the number of entries in `cache` owned by `node`.
     #[must_use]
-    pub fn owned_by(&self, cache: CacheId, node: NodeId) -> u64 {
-        self.caches.get(&cache).map_or(0, |contents| contents.owned_by(node))
+    pub fn count_owned_by(&self, cache: CacheId, node: NodeId) -> u64 {
+        self.caches
+            .get(&cache)
+            .map_or(0, |contents| contents.count_owned_by(node))
     }
 
     /// Returns the size limits of a cache.
@@ -80,23 +85,23 @@ impl Machine {
 
     /// Returns the number of entries that were evicted from a cache.
     #[must_use]
-    pub fn evicted(&self, cache: CacheId) -> u64 {
-        self.caches.get(&cache).map_or(0, |contents| contents.evicted)
+    pub fn eviction_count(&self, cache: CacheId) -> u64 {
+        self.caches.get(&cache).map_or(0, |contents| contents.eviction_count)
     }
 
     /// Returns the earliest expiry across all caches, as Unix time in microseconds.
     #[must_use]
     pub fn next_expiry(&self) -> Option<i64> {
-        let due = self.caches.values().filter_map(Contents::next_expiry);
-        due.map(|(at, _)| *at).min()
+        let expiries = self.caches.values().filter_map(CacheContents::next_expiry);
+        expiries.map(|(at, _)| *at).min()
     }
 
     /// Applies a command and appends the resulting changes to `changes`.
     pub fn apply(&mut self, command: Command, changes: &mut Vec<Change>) -> Outcome {
         match command {
-            Command::Up(member) => self.up(member, changes),
+            Command::Up(member) => self.add_member(member, changes),
             Command::Down(node) => {
-                self.down(node, changes);
+                self.remove_member(node, changes);
                 Outcome::Done
             }
             Command::Put(put) => self.put(put, changes),
@@ -114,7 +119,7 @@ impl Machine {
         }
     }
 
-    fn up(&mut self, member: Member, changes: &mut Vec<Change>) -> Outcome {
+    fn add_member(&mut self, member: Member, changes: &mut Vec<Change>) -> Outcome {
         if self.members.contains_key(&member.node) {
             return Outcome::Done;
         }
@@ -123,20 +128,23 @@ impl Machine {
         }
         // An installation (`ServerId`) takes a new, higher node ID only after it has stopped using the previous one. A
         // member with the same `ServerId` and a lower node ID is therefore gone and can be removed.
-        let previous = self.members.values().filter(|known| known.server == member.server);
-        let previous: Vec<NodeId> = previous.map(|known| known.node).collect();
-        if previous.iter().any(|known| *known > member.node) {
+        let previous = self
+            .members
+            .values()
+            .filter(|existing| existing.server == member.server);
+        let previous: Vec<NodeId> = previous.map(|existing| existing.node).collect();
+        if previous.iter().any(|existing| *existing > member.node) {
             return Outcome::Rejected;
         }
         for node in previous {
-            self.down(node, changes);
+            self.remove_member(node, changes);
         }
         self.members.insert(member.node, member.clone());
         changes.push(Change::Up(member));
         Outcome::Done
     }
 
-    fn down(&mut self, node: NodeId, changes: &mut Vec<Change>) {
+    fn remove_member(&mut self, node: NodeId, changes: &mut Vec<Change>) {
         self.departed.insert(node);
         if self.members.remove(&node).is_none() {
             return;

@@ -1,7 +1,7 @@
 #![allow(clippy::unwrap_used)]
 use super::*;
 use crate::lease::ServerId;
-use crate::state::{Image, ImageReader};
+use crate::state::{SnapshotReader, StateSnapshot};
 
 const CACHE: CacheId = CacheId(1);
 
@@ -44,8 +44,8 @@ fn remove(key: &'static str, owner: Option<u64>, stamp: u64) -> Command {
 /// Applies `commands` to a state with members 1 and 2 (on servers 1 and 2), then asserts the last command's outcome and
 /// number of changes.
 #[track_caller]
-fn check(commands: &[Command], outcome: &Outcome, changed: usize) -> Machine {
-    let mut machine = Machine::default();
+fn check(commands: &[Command], outcome: &Outcome, expected_changes: usize) -> StateMachine {
+    let mut machine = StateMachine::default();
     for command in [up(1, 1), up(2, 2)] {
         machine.apply(command, &mut Vec::new());
     }
@@ -55,7 +55,7 @@ fn check(commands: &[Command], outcome: &Outcome, changed: usize) -> Machine {
     }
     let mut changes = Vec::new();
     assert_eq!(machine.apply(last.clone(), &mut changes), *outcome);
-    assert_eq!(changes.len(), changed, "{changes:?}");
+    assert_eq!(changes.len(), expected_changes, "{changes:?}");
     machine
 }
 
@@ -73,14 +73,14 @@ fn first_writer_wins_and_retries_are_idempotent() {
 #[test]
 fn older_version_never_overwrites_newer() {
     let first = put("a", entry(Some(1), 7, 0), Expect::Free);
-    let at = |seq| put("a", entry(Some(1), 7, seq), Expect::Earlier);
-    check(&[first.clone(), at(2)], &Outcome::Done, 1);
-    let machine = check(&[first.clone(), at(2), at(1)], &Outcome::Done, 0);
+    let put_version = |seq| put("a", entry(Some(1), 7, seq), Expect::Earlier);
+    check(&[first.clone(), put_version(2)], &Outcome::Done, 1);
+    let machine = check(&[first.clone(), put_version(2), put_version(1)], &Outcome::Done, 0);
     assert_eq!(machine.get(CACHE, b"a").unwrap().seq, 2);
     // The proposal that created the entry arrives again.
-    check(&[first.clone(), at(2), first.clone()], &Outcome::Done, 0);
-    check(&[at(1)], &Outcome::Stale, 0);
-    check(&[first, remove("a", Some(1), 7), at(1)], &Outcome::Stale, 0);
+    check(&[first.clone(), put_version(2), first.clone()], &Outcome::Done, 0);
+    check(&[put_version(1)], &Outcome::Stale, 0);
+    check(&[first, remove("a", Some(1), 7), put_version(1)], &Outcome::Stale, 0);
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn put_shared(number: u64) -> Command {
 
 #[test]
 fn snapshot_round_trips_through_chunks() {
-    let mut machine = Machine::default();
+    let mut machine = StateMachine::default();
     for command in [up(1, 1), up(2, 2), Command::Down(NodeId(2))] {
         machine.apply(command, &mut Vec::new());
     }
@@ -185,11 +185,11 @@ fn snapshot_round_trips_through_chunks() {
         machine.apply(shared, &mut Vec::new());
     }
     machine.apply(bound(1_000), &mut Vec::new());
-    let image = Image(machine.clone());
+    let image = StateSnapshot(machine.clone());
     // Later changes do not appear in the snapshot.
     let before = machine.clone();
     machine.apply(Command::Down(NodeId(1)), &mut Vec::new());
-    let mut reader = ImageReader::default();
+    let mut reader = SnapshotReader::default();
     let mut chunks = 0;
     for chunk in image.chunks() {
         assert!(chunk.len() <= 1024 * 1024 && reader.push(&chunk));
@@ -199,7 +199,7 @@ fn snapshot_round_trips_through_chunks() {
     assert!(chunks > 4);
     assert_eq!(copy, before);
     assert_ne!(copy, machine);
-    assert!(!ImageReader::default().push(b"garbage\xff\xff\xff"));
+    assert!(!SnapshotReader::default().push(b"garbage\xff\xff\xff"));
 }
 
 fn bound(entries: u64) -> Command {
@@ -210,7 +210,7 @@ fn bound(entries: u64) -> Command {
     Command::Bound(CACHE, bound)
 }
 
-fn keys(machine: &Machine) -> Vec<&str> {
+fn keys(machine: &StateMachine) -> Vec<&str> {
     let keys = machine
         .entries(CACHE)
         .map(|entry| std::str::from_utf8(entry.key).unwrap());
@@ -226,7 +226,7 @@ fn eviction_removes_oldest_shared_entries_only() {
     // One entry is written and one is evicted.
     let full = [bound(2), shared("a", 1), shared("b", 2)];
     let machine = check(&[&full[..], &[shared("c", 3)]].concat(), &Outcome::Done, 2);
-    assert_eq!((keys(&machine), machine.evicted(CACHE)), (vec!["b", "c"], 1));
+    assert_eq!((keys(&machine), machine.eviction_count(CACHE)), (vec!["b", "c"], 1));
     // An entry that is written again counts as new.
     let machine = check(
         &[&full[..], &[shared("a", 3), shared("c", 4)]].concat(),
@@ -272,7 +272,7 @@ fn byte_limit_is_enforced_and_size_is_tracked() {
 
 #[test]
 fn lock_tokens_increase_and_survive_retries() {
-    let claim = |owner, request, min_token, until_micros| {
+    let lock = |owner, request, min_token, until_micros| {
         Command::Lock(LockRequest {
             cache: CACHE,
             key: Bytes::from("a"),
@@ -282,23 +282,23 @@ fn lock_tokens_increase_and_survive_retries() {
             until_micros,
         })
     };
-    let first = claim(1, 5, 100, 1_000);
+    let first = lock(1, 5, 100, 1_000);
     check(std::slice::from_ref(&first), &Outcome::Locked(100), 1);
     check(&[first.clone(), first.clone()], &Outcome::Locked(100), 0);
     // A lease is extended, never shortened.
-    let machine = check(&[first.clone(), claim(1, 5, 200, 2_000)], &Outcome::Locked(100), 1);
+    let machine = check(&[first.clone(), lock(1, 5, 200, 2_000)], &Outcome::Locked(100), 1);
     assert_eq!(machine.next_expiry(), Some(2_000));
-    check(&[first.clone(), claim(1, 5, 200, 500)], &Outcome::Locked(100), 0);
+    check(&[first.clone(), lock(1, 5, 200, 500)], &Outcome::Locked(100), 0);
     // A different request must wait, even from the same node. Its token is then higher regardless of clock skew.
     let existing = check(std::slice::from_ref(&first), &Outcome::Locked(100), 1);
     let existing = existing.get(CACHE, b"a").unwrap().to_entry();
-    check(&[first.clone(), claim(1, 6, 200, 1_000)], &Outcome::Taken(existing), 0);
+    check(&[first.clone(), lock(1, 6, 200, 1_000)], &Outcome::Taken(existing), 0);
     for end in [
         Command::Down(NodeId(1)),
         Command::Expire(1_000),
         remove("a", Some(1), 100),
     ] {
-        check(&[first.clone(), end, claim(2, 5, 50, 1_000)], &Outcome::Locked(101), 1);
+        check(&[first.clone(), end, lock(2, 5, 50, 1_000)], &Outcome::Locked(101), 1);
     }
-    check(&[claim(3, 5, 1, 1)], &Outcome::Rejected, 0);
+    check(&[lock(3, 5, 1, 1)], &Outcome::Rejected, 0);
 }

@@ -23,6 +23,6 @@ mod random_tests;
 pub use command::{Batch, Bound, CacheId, Change, Command, Entry, Expect, LockRequest, Member, Outcome, Put, Remove};
 pub(crate) use command::{MAX_BATCH_BYTES, MAX_BATCH_COMMANDS};
 pub use contents::Size;
-pub(crate) use image::{Image, ImageReader};
-pub use machine::Machine;
+pub(crate) use image::{SnapshotReader, StateSnapshot};
+pub use machine::StateMachine;
 pub use record::EntryRef;

@@ -10,14 +10,14 @@ type Chunk = BTreeSet<(i64, Bytes)>;
 
 /// A sorted set of (number, key) pairs.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Order {
+pub(super) struct SortedIndex {
     /// Chunks, keyed by `number >> bits`.
     chunks: BTreeMap<i64, Arc<Chunk>>,
     /// Base-2 logarithm of the range that each chunk covers.
     bits: u32,
 }
 
-impl Order {
+impl SortedIndex {
     /// Creates an empty index in which each chunk covers 2^`bits` numbers.
     pub(super) fn new(bits: u32) -> Self {
         Self {
@@ -59,14 +59,14 @@ mod tests {
 
     #[test]
     fn keys_are_sorted_by_number() {
-        let mut order = Order::new(2);
+        let mut order = SortedIndex::new(2);
         for number in [9, 1, 5, -3, 4, 1] {
             order.insert(number, Bytes::from(number.to_string()));
         }
         let copy = order.clone();
         order.remove(-3, Bytes::from("-3"));
         order.remove(4, Bytes::from("no such key"));
-        let numbers = |order: &Order| order.iter().map(|(number, _)| *number).collect::<Vec<_>>();
+        let numbers = |order: &SortedIndex| order.iter().map(|(number, _)| *number).collect::<Vec<_>>();
         assert_eq!(numbers(&order), [1, 4, 5, 9]);
         assert_eq!(numbers(&copy), [-3, 1, 4, 5, 9], "clone should be unaffected");
         assert_eq!(order.first().map(|(number, _)| *number), Some(1));

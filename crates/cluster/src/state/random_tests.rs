@@ -7,8 +7,8 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::{
-    Bound, CacheId, Change, Command, Entry, Expect, Image, ImageReader, LockRequest, Machine, Member, Outcome, Put,
-    Remove, Size,
+    Bound, CacheId, Change, Command, Entry, Expect, LockRequest, Member, Outcome, Put, Remove, Size, SnapshotReader,
+    StateMachine, StateSnapshot,
 };
 use crate::NodeId;
 use crate::lease::ServerId;
@@ -72,32 +72,32 @@ fn command() -> impl Strategy<Value = Command> {
     ]
 }
 
-fn apply(machine: &mut Machine, commands: &[Command]) -> (Vec<Outcome>, Vec<Change>) {
+fn apply(machine: &mut StateMachine, commands: &[Command]) -> (Vec<Outcome>, Vec<Change>) {
     let mut changes = Vec::new();
     let commands = commands.iter().cloned();
     let outcomes = commands.map(|command| machine.apply(command, &mut changes)).collect();
     (outcomes, changes)
 }
 
-fn copy(machine: &Machine) -> Machine {
-    let mut reader = ImageReader::default();
-    for piece in Image(machine.clone()).chunks() {
-        assert!(reader.push(&piece));
+fn round_trip_snapshot(machine: &StateMachine) -> StateMachine {
+    let mut reader = SnapshotReader::default();
+    for chunk in StateSnapshot(machine.clone()).chunks() {
+        assert!(reader.push(&chunk));
     }
     reader.finish().0
 }
 
 /// Asserts that the size counters and indexes are consistent with the entries.
-fn check_consistency(machine: &Machine) {
+fn check_consistency(machine: &StateMachine) {
     for cache in [CacheId(0), CacheId(1)] {
-        let mut counted = Size::default();
+        let mut actual_size = Size::default();
         for entry in machine.entries(cache) {
-            counted.entries += 1;
-            counted.bytes += (entry.key.len() + entry.value.len()) as u64;
+            actual_size.entries += 1;
+            actual_size.bytes += (entry.key.len() + entry.value.len()) as u64;
         }
-        assert_eq!(machine.size(cache), counted);
+        assert_eq!(machine.size(cache), actual_size);
         let shared = machine.entries(cache).filter(|entry| entry.owner.is_none());
-        assert_eq!(machine.shared(cache).count(), shared.count());
+        assert_eq!(machine.shared_entries(cache).count(), shared.count());
         let owner_without_membership = machine
             .entries(cache)
             .filter_map(|entry| entry.owner)
@@ -119,10 +119,10 @@ proptest! {
         commands in proptest::collection::vec(command(), 0..200),
         batch_sizes in proptest::collection::vec(1..20_usize, 1..200),
     ) {
-        let mut unbatched = Machine::default();
+        let mut unbatched = StateMachine::default();
         let (outcomes, _) = apply(&mut unbatched, &commands);
         check_consistency(&unbatched);
-        let mut batched = Machine::default();
+        let mut batched = StateMachine::default();
         let mut batched_outcomes = Vec::new();
         let mut rest = &commands[..];
         for size in batch_sizes.iter().cycle() {
@@ -132,7 +132,7 @@ proptest! {
             let (batch, after) = rest.split_at((*size).min(rest.len()));
         // Round-trip the state through a snapshot, and keep a clone alive while the next batch is applied.
             let original = batched.clone();
-            batched = copy(&batched);
+            batched = round_trip_snapshot(&batched);
             prop_assert_eq!(&original, &batched);
             batched_outcomes.extend(apply(&mut batched, batch).0);
             rest = after;
@@ -154,7 +154,7 @@ proptest! {
             _ => true,
         }),
     ) {
-        let mut machine = Machine::default();
+        let mut machine = StateMachine::default();
         apply(&mut machine, &commands);
         apply(&mut machine, std::slice::from_ref(&last));
         let once = machine.clone();

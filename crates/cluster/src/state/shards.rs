@@ -30,8 +30,8 @@ impl Default for Shards {
 
 impl PartialEq for Shards {
     fn eq(&self, other: &Self) -> bool {
-        let has = |record: &Record| other.find(record.key()) == Some(record);
-        self.len() == other.len() && self.records().all(has)
+        let is_in_other = |record: &Record| other.find(record.key()) == Some(record);
+        self.len() == other.len() && self.records().all(is_in_other)
     }
 }
 

@@ -10,7 +10,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// Hidden subcommand through which [`command`] launches child processes.
-pub const UNDER: &str = "under";
+pub const EXEC_SUBCOMMAND: &str = "under";
 /// Startup and shutdown timeout. A process that takes longer to shut down is killed.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -25,9 +25,9 @@ pub struct Child {
 impl Child {
     /// Spawns a command built by [`command`].
     pub fn start(command: &mut Command) -> anyhow::Result<Self> {
-        let started = command.spawn();
+        let result = command.spawn();
         Ok(Self {
-            process: started.with_context(|| format!("failed to start {command:?}"))?,
+            process: result.with_context(|| format!("failed to start {command:?}"))?,
             is_terminating: false,
         })
     }
@@ -87,10 +87,10 @@ impl Drop for Child {
 
 /// Builds a command that runs `program`, dropping privileges to `user` if we are root.
 ///
-/// The command runs our own [`UNDER`] subcommand, which then execs `program`, so the child's PID is that of `program`.
+/// The command runs our own [`EXEC_SUBCOMMAND`] subcommand, which then execs `program`, so the child's PID is that of `program`.
 pub fn command(program: &Path, user: Option<&str>) -> anyhow::Result<Command> {
     let mut command = Command::new(std::env::current_exe()?);
-    command.arg(UNDER);
+    command.arg(EXEC_SUBCOMMAND);
     if let Some(user) = user
         && Uid::effective().is_root()
     {

@@ -10,15 +10,15 @@ const RESERVED_FDS: u64 = 150;
 ///
 /// Child processes spawned afterward inherit the limit.
 pub fn raise_limit(sessions: usize) -> anyhow::Result<usize> {
-    let wanted = sessions as u64 + RESERVED_FDS;
+    let required = sessions as u64 + RESERVED_FDS;
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
-    if soft >= wanted {
+    if soft >= required {
         return Ok(sessions);
     }
-    if hard < wanted && setrlimit(Resource::RLIMIT_NOFILE, wanted, wanted).is_ok() {
+    if hard < required && setrlimit(Resource::RLIMIT_NOFILE, required, required).is_ok() {
         return Ok(sessions);
     }
-    let limit = hard.min(wanted);
+    let limit = hard.min(required);
     setrlimit(Resource::RLIMIT_NOFILE, limit, hard)?;
     Ok(usize::try_from(limit.saturating_sub(RESERVED_FDS))?)
 }

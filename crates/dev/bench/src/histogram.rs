@@ -36,8 +36,8 @@ impl Histogram {
 
     /// Adds all samples from `other`.
     pub fn merge(&mut self, other: &Self) {
-        for (count, more) in self.counts.iter_mut().zip(&other.counts) {
-            *count += more;
+        for (count, other_count) in self.counts.iter_mut().zip(&other.counts) {
+            *count += other_count;
         }
         self.total += other.total;
     }
@@ -105,10 +105,10 @@ mod tests {
         let mut nanos = 1_u64;
         let mut last = 0;
         while nanos < 1 << 60 {
-            let found = midpoint(bucket(nanos));
+            let actual = midpoint(bucket(nanos));
             #[expect(clippy::cast_precision_loss, reason = "the test tolerates a 3% error")]
-            let error = (found - nanos as f64).abs() / nanos as f64;
-            assert!(error < 0.03, "{nanos} became {found}");
+            let error = (actual - nanos as f64).abs() / nanos as f64;
+            assert!(error < 0.03, "{nanos} became {actual}");
             assert!(bucket(nanos) >= last, "bucket index must be monotonic");
             last = bucket(nanos);
             nanos += nanos / 7 + 1;
@@ -123,8 +123,8 @@ mod tests {
             histogram.record(micros * 1000);
         }
         for (per_mille, expected) in [(500, 500.0), (990, 990.0), (999, 999.0), (1000, 1000.0)] {
-            let found = histogram.micros_at(per_mille).expect("histogram is not empty");
-            assert!((found / expected - 1.0_f64).abs() < 0.03, "{per_mille}: {found}");
+            let actual = histogram.micros_at(per_mille).expect("histogram is not empty");
+            assert!((actual / expected - 1.0_f64).abs() < 0.03, "{per_mille}: {actual}");
         }
     }
 }

@@ -1,11 +1,11 @@
 //! Benchmarks that compare XMPP servers against a minimal-cost baseline.
 //!
-//! - [`relay`]: the baseline, a null relay that only forwards stanzas
-//! - [`client`]: the load generator, which works with any XMPP server
-//! - [`scenario`]: workloads (logins, idle sessions, chat, rooms, file transfers)
-//! - [`compare`]: Hearth and third-party servers versus the baseline
-//! - [`cluster`]: a cluster versus a standalone node
-//! - [`archive`]: pagination through a large archive
+//! - [`relay`][]: the baseline, a null relay that only forwards stanzas
+//! - [`client`][]: the load generator, which works with any XMPP server
+//! - [`scenario`][]: workloads (logins, idle sessions, chat, rooms, file transfers)
+//! - [`compare`][]: Hearth and third-party servers versus the baseline
+//! - [`cluster`][]: a cluster versus a standalone node
+//! - [`archive`][]: pagination through a large archive
 
 pub mod archive;
 pub mod child;

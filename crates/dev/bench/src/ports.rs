@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// Reserves an unused loopback port for the lifetime of this process.
 pub(crate) fn free_address() -> anyhow::Result<SocketAddr> {
-    Ok((Ipv4Addr::LOCALHOST, testenv::ports::free()?).into())
+    Ok((Ipv4Addr::LOCALHOST, testenv::ports::reserve()?).into())
 }
 
 /// Returns whether a TCP connection to `address` succeeds.

@@ -67,13 +67,13 @@ impl Postgres {
 
     /// Returns the URL of the default database.
     pub(crate) fn url(&self) -> String {
-        self.url_of(USER)
+        self.database_url(USER)
     }
 
     /// Creates an empty database and returns its URL.
-    pub(crate) fn create(&self, name: &str) -> anyhow::Result<String> {
+    pub(crate) fn create_database(&self, name: &str) -> anyhow::Result<String> {
         self.run_client("createdb", &[name])?;
-        Ok(self.url_of(name))
+        Ok(self.database_url(name))
     }
 
     /// Updates planner statistics for the default database without waiting for autovacuum.
@@ -92,7 +92,7 @@ impl Postgres {
         Ok(())
     }
 
-    fn url_of(&self, name: &str) -> String {
+    fn database_url(&self, name: &str) -> String {
         format!("postgres://{USER}@{}/{name}", self.address)
     }
 }

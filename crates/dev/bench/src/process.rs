@@ -6,14 +6,14 @@ use std::time::Duration;
 
 /// The processes that make up the server under test.
 #[derive(Clone, Debug, Default)]
-pub struct Server {
+pub struct ServerProcesses {
     /// Process IDs; empty if the server's usage cannot be measured.
     pub pids: Vec<i32>,
     /// PID of the PostgreSQL postmaster, if database usage is also measured.
     pub database: Option<i32>,
 }
 
-impl Server {
+impl ServerProcesses {
     /// Returns the user and system time of all threads, including those that have exited.
     ///
     /// The process CPU clock equals `utime + stime` in `/proc`, but has nanosecond rather than 10 ms resolution.
@@ -49,15 +49,15 @@ impl Server {
 
     /// Returns `RssAnon` in bytes. This excludes the executable's pages, which the kernel loads and evicts regardless
     /// of the session count.
-    pub fn resident(&self) -> anyhow::Result<Option<u64>> {
+    pub fn resident_bytes(&self) -> anyhow::Result<Option<u64>> {
         self.sum(|pid| {
             let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-            resident(&status).context("RssAnon missing from process status")
+            parse_resident_bytes(&status).context("RssAnon missing from process status")
         })
     }
 
     /// Returns `VmHWM` in bytes: peak resident memory since startup, including the executable's pages.
-    pub fn peak(&self) -> anyhow::Result<Option<u64>> {
+    pub fn peak_resident_bytes(&self) -> anyhow::Result<Option<u64>> {
         self.sum(|pid| {
             let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
             let kib = status_field(&status, "VmHWM:").context("VmHWM missing from process status")?;
@@ -106,7 +106,7 @@ pub fn own_cpu() -> anyhow::Result<Duration> {
     Ok(clock_gettime(ClockId::CLOCK_PROCESS_CPUTIME_ID)?.into())
 }
 
-fn resident(status: &str) -> Option<u64> {
+fn parse_resident_bytes(status: &str) -> Option<u64> {
     status_field(status, "RssAnon:").map(|kib| kib * 1024)
 }
 
@@ -123,14 +123,17 @@ mod tests {
 
     #[test]
     fn parses_resident_memory_from_status() {
-        assert_eq!(resident("VmRSS:\t  30 kB\nRssAnon:\t  12 kB\n"), Some(12288));
-        assert_eq!(resident("Name:\tx\n"), None);
+        assert_eq!(
+            parse_resident_bytes("VmRSS:\t  30 kB\nRssAnon:\t  12 kB\n"),
+            Some(12288)
+        );
+        assert_eq!(parse_resident_bytes("Name:\tx\n"), None);
     }
 
     #[test]
     fn own_cpu_time_and_memory_are_measured() {
         let own = i32::try_from(std::process::id()).expect("PID should fit in an i32");
-        let server = Server {
+        let server = ServerProcesses {
             pids: vec![own],
             database: None,
         };
@@ -141,15 +144,15 @@ mod tests {
         }
         let after = server.cpu().expect("own clock").expect("one process");
         assert!(after >= before + Duration::from_millis(4));
-        let resident = server.resident().expect("own status").expect("one process");
+        let resident = server.resident_bytes().expect("own status").expect("one process");
         assert!(resident > 100_000);
-        assert!(server.peak().expect("own status") >= Some(resident));
+        assert!(server.peak_resident_bytes().expect("own status") >= Some(resident));
     }
 
     #[test]
     fn own_wake_ups_are_counted() {
         let own = i32::try_from(std::process::id()).expect("PID should fit in an i32");
-        let server = Server {
+        let server = ServerProcesses {
             pids: vec![own],
             database: None,
         };
@@ -159,6 +162,6 @@ mod tests {
 
     #[test]
     fn cpu_is_none_without_pids() {
-        assert_eq!(Server::default().cpu().expect("no clock is read"), None);
+        assert_eq!(ServerProcesses::default().cpu().expect("no clock is read"), None);
     }
 }

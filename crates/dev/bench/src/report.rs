@@ -34,7 +34,7 @@ pub struct Report {
     /// Per-operation latencies.
     pub latency: Histogram,
     /// Resource binding latencies (login scenario only).
-    pub binds: Histogram,
+    pub bind_latencies: Histogram,
     /// Time from killing a node until all of its peers had removed its sessions.
     pub cleanup_time: Option<Duration>,
     /// Time from killing a node until all of its clients were back online.
@@ -42,17 +42,17 @@ pub struct Report {
     /// Sessions open at the end of the run.
     pub sessions: u64,
     /// The server's resident memory in bytes, before and after opening the sessions.
-    pub resident: Option<(u64, u64)>,
+    pub resident_bytes: Option<(u64, u64)>,
     /// The server's peak resident memory since startup, in bytes.
-    pub peak: Option<u64>,
+    pub peak_resident_bytes: Option<u64>,
     /// Delivery statistics, for scenarios that track them.
     pub deliveries: Option<DeliveryCounts>,
     /// Timings specific to the room scenario.
     pub room: Option<RoomTimes>,
     /// Number of failed sessions.
-    pub failed: u64,
+    pub failed_sessions: u64,
     /// Error message from the first failed session.
-    pub failure: Option<String>,
+    pub first_failure: Option<String>,
 }
 
 /// Message counts for an entire run, including the warm-up.
@@ -126,20 +126,20 @@ impl Report {
     /// Returns the growth in resident memory per session, in bytes.
     #[must_use]
     pub fn bytes_per_session(&self) -> Option<f64> {
-        let (before, after) = self.resident?;
+        let (before, after) = self.resident_bytes?;
         (self.sessions > 0).then(|| (after as f64 - before as f64) / self.sessions as f64)
     }
 
     /// Returns resident memory with all sessions open, in MiB.
     #[must_use]
     pub fn resident_mib(&self) -> Option<f64> {
-        self.resident.map(|(_, after)| after as f64 / MIB)
+        self.resident_bytes.map(|(_, after)| after as f64 / MIB)
     }
 
     /// Returns peak resident memory since server startup, in MiB.
     #[must_use]
     pub fn peak_mib(&self) -> Option<f64> {
-        self.peak.map(|peak| peak as f64 / MIB)
+        self.peak_resident_bytes.map(|peak| peak as f64 / MIB)
     }
 }
 
@@ -151,49 +151,49 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", self.scenario)?;
         if let Some(unit) = self.unit {
-            line(f, &format!("{unit}s"), Some(self.count.to_string()))?;
-            line(f, &format!("{unit}s/s"), Some(format!("{:.0}", self.rate())))?;
+            write_line(f, &format!("{unit}s"), Some(self.count.to_string()))?;
+            write_line(f, &format!("{unit}s/s"), Some(format!("{:.0}", self.rate())))?;
             let cpu = self.cpu_per_op().map(|cpu| format!("{cpu:.2}"));
-            line(f, &format!("CPU µs/{unit}"), cpu)?;
+            write_line(f, &format!("CPU µs/{unit}"), cpu)?;
             let wake_ups = self.wake_ups_per_op().map(|wake_ups| format!("{wake_ups:.2}"));
-            line(f, &format!("wake-ups/{unit}"), wake_ups)?;
+            write_line(f, &format!("wake-ups/{unit}"), wake_ups)?;
             let own = format!("{:.2}", self.own_cpu_per_op());
-            line(f, &format!("generator µs/{unit}"), Some(own))?;
+            write_line(f, &format!("generator µs/{unit}"), Some(own))?;
             for (name, per_mille) in [("p50", 500), ("p99", 990), ("p99.9", 999)] {
                 let value = self.latency.micros_at(per_mille).map(|v| format!("{v:.0}"));
-                line(f, &format!("{name} µs"), value)?;
+                write_line(f, &format!("{name} µs"), value)?;
             }
         }
-        if let Some((before, after)) = self.resident {
+        if let Some((before, after)) = self.resident_bytes {
             let range = format!("{} to {} KiB", before / 1024, after / 1024);
-            line(f, "resident", Some(range))?;
+            write_line(f, "resident", Some(range))?;
             let per_session = self.bytes_per_session().map(|bytes| format!("{bytes:.0}"));
-            line(f, "bytes/session", per_session)?;
+            write_line(f, "bytes/session", per_session)?;
         }
         let peak = self.peak_mib().map(|peak| format!("{peak:.1}"));
-        line(f, "peak memory MiB", peak)?;
+        write_line(f, "peak memory MiB", peak)?;
         if let Some(deliveries) = self.deliveries {
-            line(f, "sent", Some(deliveries.sent.to_string()))?;
-            line(f, "lost", Some(deliveries.lost.to_string()))?;
-            line(f, "duplicated", Some(deliveries.duplicated.to_string()))?;
-            line(f, "out of order", Some(deliveries.reordered.to_string()))?;
+            write_line(f, "sent", Some(deliveries.sent.to_string()))?;
+            write_line(f, "lost", Some(deliveries.lost.to_string()))?;
+            write_line(f, "duplicated", Some(deliveries.duplicated.to_string()))?;
+            write_line(f, "out of order", Some(deliveries.reordered.to_string()))?;
             let unacknowledged = deliveries.unacknowledged.to_string();
-            line(f, "unacknowledged", Some(unacknowledged))?;
+            write_line(f, "unacknowledged", Some(unacknowledged))?;
         }
         if let Some(room) = &self.room {
             write!(f, "{room}")?;
         }
-        if self.failed > 0 {
-            line(f, "failed sessions", Some(self.failed.to_string()))?;
+        if self.failed_sessions > 0 {
+            write_line(f, "failed sessions", Some(self.failed_sessions.to_string()))?;
         }
-        if let Some(failure) = &self.failure {
-            line(f, "first failure", Some(failure.clone()))?;
+        if let Some(failure) = &self.first_failure {
+            write_line(f, "first failure", Some(failure.clone()))?;
         }
         Ok(())
     }
 }
 
-fn line(f: &mut fmt::Formatter<'_>, name: &str, value: Option<String>) -> fmt::Result {
+fn write_line(f: &mut fmt::Formatter<'_>, name: &str, value: Option<String>) -> fmt::Result {
     match value {
         Some(value) => writeln!(f, "  {name:24} {value}"),
         None => Ok(()),

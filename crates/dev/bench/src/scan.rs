@@ -20,42 +20,42 @@ static MESSAGE_END: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(b"</mess
 /// An item is a top-level element, a stream header, the XML declaration, the closing stream tag, or the text between
 /// them (whitespace keepalives). During a WebSocket handshake, it can also be an HTTP header block.
 #[must_use]
-pub fn item(bytes: &[u8]) -> Option<usize> {
+pub fn item_len(bytes: &[u8]) -> Option<usize> {
     match (*bytes.first()?, bytes.get(1)) {
         (b'<', None) => None,
         (b'<', Some(b'/' | b'?')) => Some(memchr(b'>', bytes)? + 1),
-        (b'<', Some(b'm')) => message(bytes),
-        (b'<', Some(b's')) => header_or_element(bytes),
-        (b'<', Some(_)) => element(bytes),
+        (b'<', Some(b'm')) => message_len(bytes),
+        (b'<', Some(b's')) => header_or_element_len(bytes),
+        (b'<', Some(_)) => element_len(bytes),
         (b'G' | b'H', _) => Some(memmem::find(bytes, HEAD_END)? + HEAD_END.len()),
         _ => Some(memchr(b'<', bytes).unwrap_or(bytes.len())),
     }
 }
 
-fn header_or_element(bytes: &[u8]) -> Option<usize> {
+fn header_or_element_len(bytes: &[u8]) -> Option<usize> {
     let prefix_len = bytes.len().min(STREAM_HEADER.len());
     if bytes[..prefix_len] != STREAM_HEADER[..prefix_len] {
-        return element(bytes);
+        return element_len(bytes);
     }
     Some(memchr(b'>', bytes)? + 1)
 }
 
 /// Returns the length of a `<message/>`. Nested messages are rare, so two substring searches usually suffice.
-fn message(bytes: &[u8]) -> Option<usize> {
-    let opened = memchr(b'>', bytes)?;
-    if bytes[opened - 1] == b'/' || !bytes.starts_with(MESSAGE) {
-        return element(bytes);
+fn message_len(bytes: &[u8]) -> Option<usize> {
+    let start_tag_end = memchr(b'>', bytes)?;
+    if bytes[start_tag_end - 1] == b'/' || !bytes.starts_with(MESSAGE) {
+        return element_len(bytes);
     }
-    let body = &bytes[opened..];
+    let body = &bytes[start_tag_end..];
     let end = MESSAGE_END.find(body)?;
     if MESSAGE_START.find(&body[..end]).is_some() {
-        return element(bytes);
+        return element_len(bytes);
     }
-    Some(opened + end + MESSAGE_END.needle().len())
+    Some(start_tag_end + end + MESSAGE_END.needle().len())
 }
 
 /// Returns the length of the element at the start of `bytes` by tracking the nesting depth.
-fn element(bytes: &[u8]) -> Option<usize> {
+fn element_len(bytes: &[u8]) -> Option<usize> {
     let mut depth = 0_usize;
     let mut tag = 0;
     loop {
@@ -92,9 +92,9 @@ pub fn text<'a>(bytes: &'a [u8], name: &[u8]) -> Option<&'a [u8]> {
     let mut from = 0;
     loop {
         let start = from + memmem::find(&bytes[from..], name)? + name.len();
-        let opened = start > name.len() && bytes[start - name.len() - 1] == b'<';
+        let is_tag_start = start > name.len() && bytes[start - name.len() - 1] == b'<';
         from = start;
-        if !opened || !matches!(bytes.get(start), Some(b'>' | b' ')) {
+        if !is_tag_start || !matches!(bytes.get(start), Some(b'>' | b' ')) {
             continue;
         }
         let body = start + memchr(b'>', &bytes[start..])? + 1;
@@ -116,7 +116,7 @@ mod tests {
     fn check(stream: &str, items: &[&str]) {
         let mut rest = stream.as_bytes();
         let mut found = Vec::new();
-        while let Some(length) = item(rest) {
+        while let Some(length) = item_len(rest) {
             found.push(std::str::from_utf8(&rest[..length]).expect("the test data is UTF-8"));
             rest = &rest[length..];
         }

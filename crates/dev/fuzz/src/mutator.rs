@@ -103,9 +103,9 @@ impl Mutator {
 
     fn mutate_raw(&self, bytes: &[u8]) -> Vec<u8> {
         let mut buffer = bytes.to_vec();
-        let length_max = bytes.len() + 32;
-        buffer.resize(length_max, 0);
-        let length = (self.mutate_bytes)(&mut buffer, bytes.len(), length_max);
+        let max_length = bytes.len() + 32;
+        buffer.resize(max_length, 0);
+        let length = (self.mutate_bytes)(&mut buffer, bytes.len(), max_length);
         buffer.truncate(length);
         buffer
     }

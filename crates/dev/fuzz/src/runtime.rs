@@ -22,7 +22,7 @@ use tokio::{
 /// Simulated time after which an input counts as hanging.
 const INPUT_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3600);
 /// Maximum simulated duration of a script's wait step. Long enough to trigger most server timeouts.
-const WAIT_SECS_MAX: u64 = 900;
+const MAX_WAIT_SECS: u64 = 900;
 /// Number of [`Backoff`] retries that use only simulated time.
 const SIMULATED_STEPS: u32 = 400;
 /// Number of further retries that also sleep for [`REAL_STEP`] of real time. Only failing inputs exhaust them.
@@ -36,14 +36,14 @@ thread_local! {
 
 /// Controls when simulated time may advance.
 #[derive(Default)]
-pub(crate) struct Time(Mutex<State>);
+pub(crate) struct SimulatedClock(Mutex<State>);
 
 #[derive(Default)]
 struct State {
     is_frozen: bool,
     storage: Option<Storage>,
     /// Keeps a blocking task alive, which stops Tokio from auto-advancing the paused clock.
-    hold: Option<mpsc::Sender<()>>,
+    clock_blocker: Option<mpsc::Sender<()>>,
 }
 
 /// Runs `work` on a fresh runtime.
@@ -51,14 +51,14 @@ struct State {
 /// # Panics
 ///
 /// Panics if `work` hangs or any task panics.
-pub(crate) fn run<T>(work: impl AsyncFnOnce(&Time) -> T) -> T {
+pub(crate) fn run<T>(work: impl AsyncFnOnce(&SimulatedClock) -> T) -> T {
     count_panics();
-    let time = Arc::new(Time::default());
-    let parking = Arc::downgrade(&time);
+    let time = Arc::new(SimulatedClock::default());
+    let weak_time = Arc::downgrade(&time);
     let runtime = Builder::new_current_thread()
         .enable_all()
         .start_paused(true)
-        .on_thread_park(move || parking.upgrade().iter().for_each(|time| time.hold_if_busy()))
+        .on_thread_park(move || weak_time.upgrade().iter().for_each(|time| time.stop_clock_if_busy()))
         .build();
     let runtime = runtime.expect("failed to build the runtime");
     // Move `time` into the future so that it is dropped first: runtime shutdown waits for the blocking task.
@@ -84,7 +84,7 @@ fn count_panics() {
     PANICS.set(0);
 }
 
-impl Time {
+impl SimulatedClock {
     /// Opens an empty in-memory database. The clock does not advance while any of its connections is in use.
     pub(crate) async fn open_database(&self) -> Storage {
         self.freeze();
@@ -110,16 +110,16 @@ impl Time {
 
     /// Runs whenever the runtime is about to go idle. Stops the clock if it is frozen or a database query is running,
     /// and releases it otherwise.
-    fn hold_if_busy(&self) {
+    fn stop_clock_if_busy(&self) {
         let mut state = self.0.lock();
         let mut pools = state.storage.iter().flat_map(|storage| storage.diagnostics().pools());
         let is_busy = state.is_frozen || pools.any(|pool| pool.idle < pool.open);
         if !is_busy {
-            state.hold = None;
-        } else if state.hold.is_none() {
+            state.clock_blocker = None;
+        } else if state.clock_blocker.is_none() {
             let (hold, released) = mpsc::channel();
             spawn_blocking(move || released.recv());
-            state.hold = Some(hold);
+            state.clock_blocker = Some(hold);
         }
     }
 }
@@ -135,7 +135,7 @@ pub(crate) async fn settle() {
 /// Executes a script's wait step, advancing simulated time by the decimal number in `secs`.
 pub(crate) async fn wait(secs: &[u8]) {
     let secs = String::from_utf8_lossy(secs).parse().unwrap_or(1);
-    sleep(Duration::from_secs(WAIT_SECS_MAX.min(secs))).await;
+    sleep(Duration::from_secs(MAX_WAIT_SECS.min(secs))).await;
     settle().await;
 }
 

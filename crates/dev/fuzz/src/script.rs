@@ -6,7 +6,7 @@
 use percent_encoding::percent_decode;
 
 /// Maximum number of steps or files in an input.
-const PARTS_MAX: usize = 100;
+const MAX_PARTS: usize = 100;
 /// Length of `$long`, chosen to exceed the limit for a JID part.
 const LONG_BYTES: usize = 1500;
 
@@ -17,7 +17,7 @@ pub(crate) fn steps(input: &[u8]) -> impl Iterator<Item = (&str, Vec<u8>)> {
         let command = str::from_utf8(parts.next()?).ok()?;
         Some((command, unescape(parts.next().unwrap_or_default())))
     });
-    steps.take(PARTS_MAX)
+    steps.take(MAX_PARTS)
 }
 
 /// Splits an input into `(name, contents)` pairs. Each file starts with a `=== NAME` line.
@@ -30,7 +30,7 @@ pub(crate) fn files(input: &[u8]) -> Vec<(String, Vec<u8>)> {
             content.extend(substitute(line, "$long", &"x".repeat(LONG_BYTES)));
         }
     }
-    files.truncate(PARTS_MAX);
+    files.truncate(MAX_PARTS);
     files
 }
 

@@ -7,7 +7,7 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-use assembly::{Parts, Platform};
+use assembly::{Platform, ServerParts};
 use im::{UploadService, proxy65::Proxy};
 use ops::{Actor, Role, Services};
 use protocol::{Jid, Kind, Stanza};
@@ -50,20 +50,20 @@ pub(crate) struct Client {
 impl Server {
     /// Starts a server for the hosts `localhost` and `example.net`.
     pub(crate) async fn start(storage: Storage) -> Self {
-        Self::with_streams(storage, Parts::default()).await
+        Self::with_streams(storage, ServerParts::default()).await
     }
 
     /// Starts a server with the client or federation streams in `streams`.
-    pub(crate) async fn with_streams(storage: Storage, streams: Parts) -> Self {
+    pub(crate) async fn with_streams(storage: Storage, streams: ServerParts) -> Self {
         Self::assemble(storage, new_proxy(), streams).await
     }
 
     /// Starts a server that uses the given file transfer proxy.
     pub(crate) async fn with_proxy(storage: Storage, proxy: Arc<Proxy>) -> Self {
-        Self::assemble(storage, proxy, Parts::default()).await
+        Self::assemble(storage, proxy, ServerParts::default()).await
     }
 
-    async fn assemble(storage: Storage, proxy: Arc<Proxy>, streams: Parts) -> Self {
+    async fn assemble(storage: Storage, proxy: Arc<Proxy>, streams: ServerParts) -> Self {
         let hosts = storage.hosts().seed(&DOMAINS).await.expect("failed to seed hosts");
         let auth_settings = auth::Settings {
             iterations: ITERATIONS,
@@ -76,7 +76,7 @@ impl Server {
         let mut settings = im::Settings::default();
         settings.archive.has_full_text = true;
         let commands = Arc::new(adhoc::Commands::default());
-        let parts = Parts {
+        let parts = ServerParts {
             features: settings.live(),
             extra_features: vec![commands.clone()],
             rooms: Some(muc::Settings::default().live()),
@@ -101,7 +101,7 @@ impl Server {
             commands,
             _services: (
                 uploads,
-                registrations.map(|it| it.expect("service domain already registered")),
+                registrations.map(|result| result.expect("service domain already registered")),
             ),
         }
     }
@@ -161,8 +161,8 @@ impl Server {
         let id = self.router.storage().accounts().create(host, name, &keys).await;
         let account = self.router.accounts().get_or_insert(id.ok()??, bare);
         if name == "chief" {
-            let granted = self.operations.call(&root(), grant(bare.as_str(), &Role::Owner)).await;
-            granted.ok()?;
+            let result = self.operations.call(&root(), grant(bare.as_str(), &Role::Owner)).await;
+            result.ok()?;
         }
         Some(account)
     }
@@ -241,9 +241,12 @@ impl Client {
 
     /// Acks all received messages (XEP-0198).
     pub(crate) fn acknowledge(&mut self) {
-        for row in self.unacknowledged.drain(..).filter_map(|delivery| delivery.log_id) {
-            self.router.storage().log().acknowledge(self.session.account.id, [row]);
-            self.session.release_message(row);
+        for log_id in self.unacknowledged.drain(..).filter_map(|delivery| delivery.log_id) {
+            self.router
+                .storage()
+                .log()
+                .acknowledge(self.session.account.id, [log_id]);
+            self.session.release_message(log_id);
         }
     }
 

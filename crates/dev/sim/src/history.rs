@@ -90,11 +90,11 @@ pub(crate) struct Delivery {
     pub(crate) archive: Entity,
     /// The ID that this archive assigned (XEP-0359).
     pub(crate) stanza_id: Option<String>,
-    pub(crate) path: Path,
+    pub(crate) path: DeliveryPath,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Path {
+pub(crate) enum DeliveryPath {
     Live,
     Carbon,
     /// With a delay stamp (XEP-0203), as used for offline messages.
@@ -126,10 +126,10 @@ impl History {
                 Event::Acknowledged(_) => "acknowledged messages",
                 Event::Bounced(..) => "bounces",
                 Event::Received(delivery) => match delivery.path {
-                    Path::Live => "live deliveries",
-                    Path::Carbon => "carbons",
-                    Path::Delayed => "delayed deliveries",
-                    Path::CatchUp => "catch-up deliveries",
+                    DeliveryPath::Live => "live deliveries",
+                    DeliveryPath::Carbon => "carbons",
+                    DeliveryPath::Delayed => "delayed deliveries",
+                    DeliveryPath::CatchUp => "catch-up deliveries",
                 },
                 Event::Revoked(_) => "revocations",
                 Event::Injected(_) => "faults",

@@ -38,7 +38,7 @@ pub enum Fault {
 
 impl Fault {
     /// Returns one fault of every kind, shuffled and targeting random nodes.
-    fn deck(nodes: usize, rng: &mut Rng) -> Vec<Self> {
+    fn shuffled_deck(nodes: usize, rng: &mut Rng) -> Vec<Self> {
         let mut node = || rng.usize(1..=nodes);
         let sender = node();
         let mut deck = vec![
@@ -131,13 +131,13 @@ impl Round {
         let mut deck = Vec::new();
         std::iter::from_fn(move || {
             if deck.is_empty() {
-                deck = Fault::deck(nodes, &mut rng);
+                deck = Fault::shuffled_deck(nodes, &mut rng);
             }
             let first = deck.pop()?;
             let mut faults = vec![first];
             if rng.bool() {
                 faults.extend(
-                    Fault::deck(nodes, &mut rng)
+                    Fault::shuffled_deck(nodes, &mut rng)
                         .into_iter()
                         .find(|other| first.can_overlap(*other)),
                 );
@@ -148,7 +148,7 @@ impl Round {
 
     fn with_faults(faults: &[Fault], rng: &mut Rng) -> Self {
         let mut steps = Vec::new();
-        let mut without_database = Duration::ZERO..Duration::ZERO;
+        let mut database_outage = Duration::ZERO..Duration::ZERO;
         for &fault in faults {
             let start = Duration::from_millis(rng.u64(2_000..5_000));
             let end = match fault {
@@ -160,14 +160,14 @@ impl Round {
             steps.push((start, Step::Inject(fault)));
             steps.push((end, Step::Heal(fault)));
             if fault.cuts_database() && fault.victims().is_empty() {
-                without_database = start..end;
+                database_outage = start..end;
             }
         }
 
         for revocation in Revocation::ALL {
             let offset = Duration::from_millis(rng.u64(1_000..12_000));
             // Steps run in sequence, so a revocation that waited for the database would prolong the outage.
-            if rng.bool() && !without_database.contains(&offset) {
+            if rng.bool() && !database_outage.contains(&offset) {
                 steps.push((offset, Step::Revoke(revocation)));
             }
         }

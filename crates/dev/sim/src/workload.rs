@@ -64,7 +64,10 @@ pub async fn run(
             .await
             .with_context(|| format!("in the round with faults {:?}", round.faults()))?;
     }
-    workload.audit().await.context("failed to read the final state")
+    workload
+        .record_final_state()
+        .await
+        .context("failed to read the final state")
 }
 
 struct Workload<'a, D, C> {
@@ -202,7 +205,7 @@ impl<D: Deployment, C: Connector> Workload<'_, D, C> {
         let observations = loop {
             sleep(POLL_INTERVAL).await;
             let observations = self.observe().await;
-            if Instant::now() >= deadline || observations.as_ref().is_ok_and(|it| self.is_settled(it)) {
+            if Instant::now() >= deadline || observations.as_ref().is_ok_and(|events| self.is_settled(events)) {
                 break observations?;
             }
         };
@@ -254,7 +257,9 @@ impl<D: Deployment, C: Connector> Workload<'_, D, C> {
             add(
                 Subject::Occupants(room),
                 "the model",
-                devices.map(|it| (format!("{it:?}"), String::new())).collect(),
+                devices
+                    .map(|occupant| (format!("{occupant:?}"), String::new()))
+                    .collect(),
             );
         }
 
@@ -269,9 +274,9 @@ impl<D: Deployment, C: Connector> Workload<'_, D, C> {
                 client.request(xml::get_nickname(), SETTLE_TIMEOUT),
             )?;
             let observer = format!("{device:?}'s node");
-            add(Subject::Roster(device.user), &observer, xml::view(&roster));
-            add(Subject::BlockList(device.user), &observer, xml::view(&block_list));
-            add(Subject::Pep(device.user), &observer, xml::view(&nickname));
+            add(Subject::Roster(device.user), &observer, xml::parse_view(&roster));
+            add(Subject::BlockList(device.user), &observer, xml::parse_view(&block_list));
+            add(Subject::Pep(device.user), &observer, xml::parse_view(&nickname));
         }
 
         for (device, client) in contacts {
@@ -297,7 +302,7 @@ impl<D: Deployment, C: Connector> Workload<'_, D, C> {
     }
 
     /// Records the archives and the event feed. Doing this last also catches messages that are lost in a later round.
-    async fn audit(&mut self) -> Result<()> {
+    async fn record_final_state(&mut self) -> Result<()> {
         for archive in User::ALL
             .map(Entity::User)
             .into_iter()
@@ -306,7 +311,7 @@ impl<D: Deployment, C: Connector> Workload<'_, D, C> {
             let reader = self.desktop(archive.readers()[0]);
             let mut after = None;
             loop {
-                let query = xml::query_archive(archive, App::AUDIT, after.as_deref());
+                let query = xml::query_archive(archive, App::AUDIT_QUERY_ID, after.as_deref());
                 let page = reader.request(query, SETTLE_TIMEOUT).await?;
                 if xml::is_last_page(&page) {
                     break;

@@ -39,12 +39,12 @@ pub struct Client {
 }
 
 /// An authenticated stream without a bound resource.
-pub struct Unbound {
+pub struct UnboundClient {
     /// The underlying connection.
     pub wire: Wire,
     /// The stream features offered after authentication.
     pub features: Element,
-    bare: Jid,
+    bare_jid: Jid,
 }
 
 impl Connect {
@@ -70,7 +70,7 @@ impl Connect {
     ///
     /// # Errors
     /// Returns the server's `<failure/>` if authentication fails.
-    pub async fn log_in(self, jid: &Jid, password: &str) -> Result<Unbound, Element> {
+    pub async fn log_in(self, jid: &Jid, password: &str) -> Result<UnboundClient, Element> {
         let (wire, _) = self.open(jid.domain()).await;
         authenticate(wire, jid, password).await
     }
@@ -79,7 +79,7 @@ impl Connect {
     ///
     /// # Errors
     /// Returns the server's `<failure/>` if authentication fails.
-    pub async fn log_in_plain(self, jid: &Jid, password: &str) -> Result<Unbound, Element> {
+    pub async fn log_in_plain(self, jid: &Jid, password: &str) -> Result<UnboundClient, Element> {
         let (mut wire, _) = self.open(jid.domain()).await;
         let local = jid.local().unwrap_or_default();
         let message = STANDARD.encode(format!("\0{local}\0{password}"));
@@ -89,10 +89,10 @@ impl Connect {
         if !response.is("success", ns::SASL) {
             return Err(response);
         }
-        Ok(Unbound {
+        Ok(UnboundClient {
             features: wire.open(jid.domain()).await,
             wire,
-            bare: jid.to_bare(),
+            bare_jid: jid.to_bare(),
         })
     }
 }
@@ -104,7 +104,7 @@ impl Connect {
 ///
 /// # Panics
 /// If the server violates the protocol.
-pub async fn authenticate(mut wire: Wire, jid: &Jid, password: &str) -> Result<Unbound, Element> {
+pub async fn authenticate(mut wire: Wire, jid: &Jid, password: &str) -> Result<UnboundClient, Element> {
     let host = jid.domain();
     let local = jid.local().expect("account JID should have a localpart");
     let mut scram = Scram::new(Hash::Sha256, local, "rOprNGfwEbeRWgbNEkqO");
@@ -114,7 +114,7 @@ pub async fn authenticate(mut wire: Wire, jid: &Jid, password: &str) -> Result<U
         mechanism = "SCRAM-SHA-256-PLUS";
     }
 
-    let first = STANDARD.encode(scram.first());
+    let first = STANDARD.encode(scram.first_message());
     wire.send(format!(
         "<auth xmlns='{}' mechanism='{mechanism}'>{first}</auth>",
         ns::SASL
@@ -129,10 +129,10 @@ pub async fn authenticate(mut wire: Wire, jid: &Jid, password: &str) -> Result<U
     let proof = read_sasl_payload(&mut wire, "success").await?;
     assert_eq!(proof, verifier, "SCRAM server signature mismatch");
     let features = wire.open(host).await;
-    Ok(Unbound {
+    Ok(UnboundClient {
         wire,
         features,
-        bare: jid.to_bare(),
+        bare_jid: jid.to_bare(),
     })
 }
 
@@ -146,7 +146,7 @@ async fn read_sasl_payload(wire: &mut Wire, name: &str) -> Result<String, Elemen
     Ok(String::from_utf8(bytes).expect("SCRAM message should be UTF-8"))
 }
 
-impl Unbound {
+impl UnboundClient {
     /// Binds a resource.
     ///
     /// # Errors
@@ -175,8 +175,8 @@ impl Unbound {
 
     /// Returns the authenticated account's bare JID.
     #[must_use]
-    pub fn bare(&self) -> &Jid {
-        &self.bare
+    pub fn bare_jid(&self) -> &Jid {
+        &self.bare_jid
     }
 }
 
@@ -225,10 +225,10 @@ impl Client {
     }
 
     /// Sends initial presence and waits until the server reflects it.
-    pub async fn available(&mut self) {
+    pub async fn send_initial_presence(&mut self) {
         self.send("<presence/>").await;
-        let own = self.jid.to_string();
-        self.receive(|element| element.name == "presence" && element.get("from") == Some(&own))
+        let own_jid = self.jid.to_string();
+        self.receive(|element| element.name == "presence" && element.get("from") == Some(&own_jid))
             .await;
     }
 
@@ -260,7 +260,7 @@ impl Client {
                 WireEvent::Element(element) if element.is("error", ns::STREAM) => error = Some(element),
                 WireEvent::Element(element) => self.unread.push(element),
                 WireEvent::ErrorWithoutId | WireEvent::Open(_) => {}
-                WireEvent::Close | WireEvent::End => return error,
+                WireEvent::Close | WireEvent::Disconnected => return error,
             }
         }
     }

@@ -100,7 +100,7 @@ impl FakeRemoteServers {
     }
 
     /// Discards all stanzas.
-    pub fn skip(&self) {
+    pub fn clear(&self) {
         self.0.lock().clear();
     }
 }

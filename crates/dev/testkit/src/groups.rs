@@ -47,7 +47,7 @@ impl<'a> TestGroup<'a> {
     pub async fn show_to(&self, shown_to: ShownTo, viewers: &[&str]) {
         let groups = self.router.storage().groups();
         let config = config(&self.name, shown_to, viewers);
-        let changed = groups.change(self.host, &self.name, &config);
+        let changed = groups.update(self.host, &self.name, &config);
         assert!(changed.await.expect("database query failed"));
     }
 

@@ -1,7 +1,7 @@
 //! Invitations for tests.
 
 use auth::{InvitationToken, SystemRandom};
-use storage::{InvitationAdded, InvitationPurpose, NewInvitation, Storage};
+use storage::{AddInvitationOutcome, InvitationPurpose, NewInvitation, Storage};
 
 /// Stores a single-use account invitation that expires in an hour, and returns its token. `customize` may override any
 /// field except the token.
@@ -11,21 +11,25 @@ use storage::{InvitationAdded, InvitationPurpose, NewInvitation, Storage};
 pub async fn invite(storage: &Storage, domain: &str, customize: impl FnOnce(&mut NewInvitation)) -> String {
     let host = storage.hosts().find(domain).await.expect("database query failed");
     let token = InvitationToken::generate(&SystemRandom);
-    let mut new = NewInvitation {
+    let mut invitation = NewInvitation {
         token_hash: token.hash(),
         host: host.expect("unknown host"),
         created_by: "a test".to_owned(),
-        parent: storage::Parent::SERVER,
+        parent: storage::GrantParent::SERVER,
         purpose: InvitationPurpose::Account,
         localpart: None,
         account: None,
         groups: Vec::new(),
         uses: 1,
         expires_at: storage.now() + jiff::SignedDuration::from_hours(1),
-        card: None,
+        vcard: None,
     };
-    customize(&mut new);
-    let added = storage.invitations().add(&new).await.expect("database query failed");
-    assert!(matches!(added, InvitationAdded::Done(_)), "{added:?}");
+    customize(&mut invitation);
+    let added = storage
+        .invitations()
+        .add(&invitation)
+        .await
+        .expect("database query failed");
+    assert!(matches!(added, AddInvitationOutcome::Added(_)), "{added:?}");
     token.reveal().to_owned()
 }

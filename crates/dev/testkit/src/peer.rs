@@ -26,9 +26,9 @@ pub const HEADER: &str = "<stream:stream xmlns='jabber:server' xmlns:db='jabber:
 /// Stream features that advertise dialback.
 const FEATURES: &str = "<stream:features><dialback xmlns='urn:xmpp:features:dialback'/></stream:features>";
 /// The stream feature that advertises stream management.
-pub const ACKS: &str = "<sm xmlns='urn:xmpp:sm:3'/>";
+pub const SM_FEATURE: &str = "<sm xmlns='urn:xmpp:sm:3'/>";
 /// Timeout for every step. Generous, because the machine may be busy.
-const DEADLINE: Duration = Duration::from_secs(20);
+const STEP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The remote end of an unencrypted s2s connection.
 pub struct Peer(Box<dyn Connection>);
@@ -67,7 +67,7 @@ impl Peer {
         let outcome = Outcome::Valid;
         let response = Dialback::ClaimResponse { domains, outcome }.to_xml();
         peer.send(std::str::from_utf8(&response).unwrap()).await;
-        if features.contains(ACKS) {
+        if features.contains(SM_FEATURE) {
             assert!(peer.element().await.is("enable", ns::STREAM_MANAGEMENT));
             peer.send("<enabled xmlns='urn:xmpp:sm:3'/>").await;
         }
@@ -91,7 +91,7 @@ impl Peer {
 
     /// Receives the next frame, or returns an error if the connection has closed.
     pub async fn next(&mut self) -> io::Result<Frame> {
-        let frame = timeout(DEADLINE, self.next_without_deadline()).await;
+        let frame = timeout(STEP_TIMEOUT, self.next_without_deadline()).await;
         frame.expect("timed out waiting for a frame")
     }
 

@@ -24,7 +24,7 @@ pub async fn announce_interests(harness: &Harness, client: &mut Client, nodes: &
     let caps = Caps {
         hash: Some("sha-1".to_owned()),
         node: "urn:test".to_owned(),
-        ver: info.verification().expect("features should be unique"),
+        ver: info.verification_string().expect("features should be unique"),
     };
     client
         .sends(&format!("<presence>{}</presence>", caps.to_element().to_xml()))

@@ -11,7 +11,7 @@ use tokio::{
 use uploads::S3Settings;
 
 /// S3's minimum size for all but the last part of a multipart upload.
-pub const PART_BYTES_MIN: usize = 5 * 1024 * 1024;
+pub const MIN_PART_BYTES: usize = 5 * 1024 * 1024;
 
 /// A handle to the fake server, which runs until the test's runtime shuts down.
 pub struct S3Server {
@@ -49,10 +49,10 @@ impl S3Server {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("failed to bind a port");
         let endpoint = format!("http://{}", listener.local_addr().expect("listener should be bound"));
         let bucket = Arc::<Mutex<Bucket>>::default();
-        let served = Arc::clone(&bucket);
+        let task_bucket = Arc::clone(&bucket);
         tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
-                tokio::spawn(serve(socket, Arc::clone(&served)));
+                tokio::spawn(serve(socket, Arc::clone(&task_bucket)));
             }
         });
         Self { endpoint, bucket }
@@ -153,7 +153,7 @@ impl Bucket {
 
     fn add_part(&mut self, path: &str, part: Vec<u8>) -> Option<Response> {
         let parts = self.uploads.get_mut(path)?;
-        let follows_small_part = parts.last().is_some_and(|last| last.len() < PART_BYTES_MIN);
+        let follows_small_part = parts.last().is_some_and(|last| last.len() < MIN_PART_BYTES);
         if follows_small_part || self.rejected_part == Some(parts.len() + 1) {
             return None;
         }

@@ -13,7 +13,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use assembly::{Clients, Parts, Platform};
+use assembly::{C2sConfig, Platform, ServerParts};
 use auth::{Authenticator, PepperFuture, TokenPepper};
 use c2s::{Encryption, Peer, TlsMode};
 use protocol::{Jid, stream::Limits};
@@ -97,14 +97,14 @@ pub struct Server {
 impl Server {
     /// Starts a server with default settings.
     pub async fn start() -> Self {
-        Self::with(Setup::default()).await
+        Self::start_with(Setup::default()).await
     }
 
     /// Starts a server with custom settings.
     ///
     /// # Panics
     /// If the server fails to start.
-    pub async fn with(setup: Setup) -> Self {
+    pub async fn start_with(setup: Setup) -> Self {
         let database = databases::migrated(setup.database.unwrap_or_else(story_database_kind))
             .await
             .expect("failed to create the database");
@@ -152,19 +152,19 @@ impl Server {
             .await
             .expect("failed to create the authenticator");
         authenticator.set_allowed_networks(auth::admission::AllowedNetworks {
-            users: setup.c2s.allowed.clone(),
+            users: setup.c2s.allowed_networks.clone(),
             ..Default::default()
         });
 
         let c2s_settings = Arc::new(ArcSwap::from_pointee(setup.c2s));
-        let parts = Parts {
+        let parts = ServerParts {
             router: setup.router,
             features: setup.features.live(),
-            clients: Some(Clients {
+            clients: Some(C2sConfig {
                 tls: tls(&files, &domains),
                 settings: c2s_settings.clone(),
             }),
-            ..Parts::default()
+            ..ServerParts::default()
         };
         let server = assembly::Server::assemble(storage, hosts, authenticator, parts).await;
         let server = server.expect("failed to assemble the server");
@@ -248,7 +248,7 @@ impl Server {
     pub async fn user(&self, name: &str) -> Client {
         let account = self.account(name).await;
         let mut client = self.client(&account, "sofa").await;
-        client.available().await;
+        client.send_initial_presence().await;
         client
     }
 
@@ -258,16 +258,18 @@ impl Server {
             let to = other.jid.to_bare();
             one.send(format!("<presence to='{to}' type='subscribe'/>")).await;
             other
-                .receive(|it| it.name == "presence" && it.get("type") == Some("subscribe"))
+                .receive(|stanza| stanza.name == "presence" && stanza.get("type") == Some("subscribe"))
                 .await;
             other
                 .send(format!("<presence to='{}' type='subscribed'/>", one.jid.to_bare()))
                 .await;
-            one.receive(|it| it.name == "presence" && it.get("type") == Some("subscribed"))
+            one.receive(|stanza| stanza.name == "presence" && stanza.get("type") == Some("subscribed"))
                 .await;
             let full = other.jid.to_string();
-            one.receive(|it| it.name == "presence" && it.get("type").is_none() && it.get("from") == Some(&full))
-                .await;
+            one.receive(|stanza| {
+                stanza.name == "presence" && stanza.get("type").is_none() && stanza.get("from") == Some(&full)
+            })
+            .await;
             std::mem::swap(&mut *one, &mut *other);
         }
         one.receive_all().await;
@@ -309,8 +311,8 @@ impl Server {
     /// # Panics
     /// If the database is not PostgreSQL.
     pub async fn lock_accounts(&self) -> AccountsLock {
-        let locked = self.database.lock_accounts().await;
-        locked.expect("failed to lock the accounts table (requires PostgreSQL)")
+        let lock = self.database.lock_accounts().await;
+        lock.expect("failed to lock the accounts table (requires PostgreSQL)")
     }
 
     /// Shuts down gracefully, as on SIGTERM.
@@ -352,7 +354,7 @@ pub fn tls(files: &TempDir, domains: &[String]) -> TlsServer {
     TlsServer::new(&certificates, TrustAnchors::default(), &TlsSettings::default()).expect("failed to set up TLS")
 }
 
-fn serve(clients: &Arc<c2s::Server>, limiter: &Arc<ConnectionLimiter>, begin: TlsMode) -> SocketAddr {
+fn serve(clients: &Arc<c2s::Server>, limiter: &Arc<ConnectionLimiter>, tls_mode: TlsMode) -> SocketAddr {
     let listener = Listener::bind(
         (Ipv4Addr::LOCALHOST, 0).into(),
         ListenerSettings::default(),
@@ -361,6 +363,6 @@ fn serve(clients: &Arc<c2s::Server>, limiter: &Arc<ConnectionLimiter>, begin: Tl
     .expect("failed to bind a port");
     let address = listener.local_addr();
     let clients = clients.clone();
-    tokio::spawn(async move { clients.serve(listener, begin).await });
+    tokio::spawn(async move { clients.serve(listener, tls_mode).await });
     address
 }

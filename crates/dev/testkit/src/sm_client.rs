@@ -47,7 +47,9 @@ impl SmClient {
     pub async fn enable_with(mut client: Client, enable: &str) -> Self {
         client.receive_all().await;
         client.send(enable).await;
-        let enabled = client.receive(|it| it.is("enabled", ns::STREAM_MANAGEMENT)).await;
+        let enabled = client
+            .receive(|element| element.is("enabled", ns::STREAM_MANAGEMENT))
+            .await;
         let id = enabled.get("id").map(str::to_owned);
         Self::new(client.jid, client.wire, id)
     }
@@ -171,14 +173,14 @@ impl SmClient {
         let host = self.jid.domain();
         let ping = format!("<iq type='get' id='{id}' to='{host}'><ping xmlns='urn:xmpp:ping'/></iq>");
         self.send(&ping).await;
-        let mut before = Vec::new();
+        let mut stanzas = Vec::new();
         loop {
             let stanza = self.stanza().await;
             if stanza.name == "iq" && stanza.get("id") == Some(&id) {
                 settle_cluster().await;
-                return before;
+                return stanzas;
             }
-            before.push(stanza);
+            stanzas.push(stanza);
         }
     }
 
@@ -193,13 +195,13 @@ impl SmClient {
                     self.unread.push_back(element);
                 }
                 WireEvent::Element(_) | WireEvent::ErrorWithoutId | WireEvent::Open(_) => {}
-                WireEvent::Close | WireEvent::End => return error,
+                WireEvent::Close | WireEvent::Disconnected => return error,
             }
         }
     }
 
     /// Drops the connection without closing the stream.
-    pub fn cut(self) -> ResumeState {
+    pub fn drop_connection(self) -> ResumeState {
         ResumeState {
             id: self.id.expect("stream is not resumable"),
             received: self.received,

@@ -52,7 +52,7 @@ impl ClusterHarness {
         let mut room_features = Vec::new();
         for node in 1..=count {
             let feature = Arc::new(RoomFeature::default());
-            harnesses.push(harness(dir.path(), node, &feature).await);
+            harnesses.push(start_harness(dir.path(), node, &feature).await);
             room_features.push(feature);
         }
         Self {
@@ -89,7 +89,7 @@ impl ClusterHarness {
     pub async fn join_router(&self, node: u64, router: &Arc<Router>) {
         self.rooms.add_node(node);
         let (sender, active) = watch::channel(true);
-        let (known, unsent): (Vec<SessionEntry>, _) = {
+        let (existing_sessions, unsent): (Vec<SessionEntry>, _) = {
             let mut state = self.network.state.lock();
             state.members.send_modify(|members| _ = members.insert(node));
             state.routers.insert(node, Arc::downgrade(router));
@@ -97,7 +97,7 @@ impl ClusterHarness {
             let unsent = state.unsent.remove(&node).unwrap_or_default();
             (state.sessions.values().cloned().collect(), unsent)
         };
-        for entry in known {
+        for entry in existing_sessions {
             router.on_remote_session(entry);
         }
         let network = self.network.clone();
@@ -144,7 +144,7 @@ impl ClusterHarness {
 
     async fn remove_node(&self, node: u64) {
         self.rooms.remove_node(node);
-        let mut lost = HashMap::new();
+        let mut undelivered_by_sender = HashMap::new();
         let others = {
             let mut state = self.network.state.lock();
             state.members.send_modify(|members| _ = members.remove(&node));
@@ -153,14 +153,14 @@ impl ClusterHarness {
             for ((from, to), frames) in frames {
                 match (from == node, to == node) {
                     (false, false) => _ = state.frames.insert((from, to), frames),
-                    (false, true) => _ = lost.insert(from, frames),
+                    (false, true) => _ = undelivered_by_sender.insert(from, frames),
                     (true, _) => {}
                 }
             }
             state.others(node)
         };
         for (other, router) in others {
-            let undelivered = lost.remove(&other).unwrap_or_default();
+            let undelivered = undelivered_by_sender.remove(&other).unwrap_or_default();
             router.on_node_gone(node, undelivered.into()).await;
         }
     }
@@ -181,8 +181,8 @@ impl ClusterHarness {
 
     /// Makes a node's next `times` attempts to add a session to the cluster's session table fail with
     /// `PublishError::Undecided`, which means that the cluster reached no decision.
-    pub fn leave_undecided(&self, node: u64, times: u32) {
-        self.network.state.lock().undecided.insert(node, times);
+    pub fn fail_session_publications(&self, node: u64, times: u32) {
+        self.network.state.lock().undecided_publishes.insert(node, times);
     }
 
     /// Makes the given number of upcoming requests to `node` time out.
@@ -192,7 +192,7 @@ impl ClusterHarness {
 
     /// Cuts a link in one direction until [`Self::heal`]. Frames stay queued and requests time out.
     pub fn cut(&self, from: u64, to: u64) {
-        self.network.state.lock().cuts.insert((from, to));
+        self.network.state.lock().cut_links.insert((from, to));
     }
 
     /// Discards the frames queued on a cut link.
@@ -202,7 +202,7 @@ impl ClusterHarness {
 
     /// Restores a link, allowing its queued frames to be delivered.
     pub fn heal(&self, from: u64, to: u64) {
-        self.network.state.lock().cuts.remove(&(from, to));
+        self.network.state.lock().cut_links.remove(&(from, to));
     }
 
     /// Stalls or unblocks session handovers. While stalled, a node that asks the cluster to transfer a session gets no
@@ -242,12 +242,12 @@ impl ClusterHarness {
     /// Returns the total number of frames sent so far.
     #[must_use]
     pub fn frames_sent(&self) -> u64 {
-        self.network.state.lock().sent
+        self.network.state.lock().frames_sent
     }
 
     /// Delivers the queued frames without waiting for the work they trigger.
     pub(crate) async fn deliver_frames(&self) {
-        while let Some((from, to, router, frame)) = self.network.next() {
+        while let Some((from, to, router, frame)) = self.network.pop_frame() {
             self.network.while_member(to, router.on_message(from, frame)).await;
         }
     }
@@ -280,7 +280,7 @@ impl ClusterHarness {
     }
 }
 
-async fn harness(dir: &Path, node: u64, feature: &Arc<RoomFeature>) -> Harness {
+async fn start_harness(dir: &Path, node: u64, feature: &Arc<RoomFeature>) -> Harness {
     crate::databases::copy_sqlite_template(&dir.join("hearth.db"))
         .await
         .expect("failed to copy the database template");

@@ -7,7 +7,7 @@ use std::{
 };
 
 use im::RoomArchives;
-use muc::{LiveSettings, Ownership, RoomAccounts, RoomArchive, RoomClaim, RoomClaimOutcome, Rooms, Settings};
+use muc::{LiveSettings, Ownership, RoomArchive, RoomClaim, RoomClaimOutcome, Rooms, RoomsFeature, Settings};
 use parking_lot::Mutex;
 use router::{Account, Context, Feature, Router, Session, SharingChange, async_trait};
 
@@ -33,11 +33,11 @@ pub struct RoomHarness {
 impl RoomHarness {
     /// Starts a server with default settings.
     pub async fn open() -> Self {
-        Self::with(Settings::default()).await
+        Self::with_settings(Settings::default()).await
     }
 
     /// Starts a server with custom MUC settings.
-    pub async fn with(settings: Settings) -> Self {
+    pub async fn with_settings(settings: Settings) -> Self {
         Self::with_archive(settings, None).await
     }
 
@@ -131,13 +131,13 @@ impl ClusterHarness {
     /// Starts a MUC service on every node and returns the services in node order.
     pub async fn serve_rooms(&self, settings: Settings) -> Vec<Rooms> {
         let settings = settings.live();
-        let mut all = Vec::new();
+        let mut services = Vec::new();
         for (harness, feature) in self.harnesses().iter().zip(&self.room_features) {
             let rooms = serve(harness, &settings, &self.rooms, None).await;
             feature.attach(&rooms);
-            all.push(rooms);
+            services.push(rooms);
         }
-        all
+        services
     }
 }
 
@@ -171,11 +171,11 @@ async fn serve(
     }
 
     let router = &harness.router;
-    let node = TestOwnership {
+    let ownership = TestOwnership {
         table: table.clone(),
         router: Arc::downgrade(router),
     };
-    let rooms = Rooms::new(router.storage(), Arc::clone(settings), Arc::new(node)).await;
+    let rooms = Rooms::new(router.storage(), Arc::clone(settings), Arc::new(ownership)).await;
     let rooms = rooms.expect("failed to start the MUC service");
     rooms.set_archive(archive.unwrap_or_else(|| Arc::new(RoomArchives::new(&harness.settings))));
     router.services().connect(Arc::new(rooms.clone()));
@@ -186,12 +186,12 @@ async fn serve(
 /// Forwards account events to the MUC service. The service is attached later, because it needs the router and so cannot
 /// exist when features are registered.
 #[derive(Default)]
-pub(crate) struct RoomFeature(OnceLock<RoomAccounts>);
+pub(crate) struct RoomFeature(OnceLock<RoomsFeature>);
 
 impl RoomFeature {
     fn attach(&self, rooms: &Rooms) {
         // This is the only place that sets the cell.
-        let _ = self.0.set(RoomAccounts::new(rooms));
+        let _ = self.0.set(RoomsFeature::new(rooms));
     }
 }
 

@@ -27,14 +27,14 @@ impl ServerCluster {
     /// # Panics
     /// If a node fails to start.
     pub async fn open(count: u16) -> Self {
-        Self::with(count, Setup::default).await
+        Self::with_setup(count, Setup::default).await
     }
 
     /// Starts `count` nodes with custom settings.
     ///
     /// # Panics
     /// If a node fails to start.
-    pub async fn with(count: u16, setup: impl Fn() -> Setup) -> Self {
+    pub async fn with_setup(count: u16, setup: impl Fn() -> Setup) -> Self {
         let database = databases::migrated(story_database_kind())
             .await
             .expect("failed to create the database");

@@ -17,7 +17,7 @@ const MECHANISM: &str = "HT-SHA-256-NONE";
 ///
 /// # Errors
 /// If the login fails, or the server issues no token.
-pub async fn request(address: SocketAddr, name: &str, password: &str) -> Result<String> {
+pub async fn request_token(address: SocketAddr, name: &str, password: &str) -> Result<String> {
     let request = format!("<request-token xmlns='{}' mechanism='{MECHANISM}'/>", ns::FAST);
     let (_, success) = authenticate(address, "PLAIN", format!("\0{name}\0{password}").as_bytes(), &request).await?;
     let token = success.find("token", ns::FAST).and_then(|token| token.get("token"));
@@ -38,7 +38,7 @@ pub async fn log_in(address: SocketAddr, name: &str, token: &str) -> Result<(Jid
     let (wire, success) = authenticate(
         address,
         MECHANISM,
-        &hashed_token::initiator(name, token, &[]),
+        &hashed_token::initiator_message(name, token, &[]),
         &requests,
     )
     .await?;
@@ -54,7 +54,7 @@ pub async fn log_in(address: SocketAddr, name: &str, token: &str) -> Result<(Jid
 /// If the login fails.
 pub async fn invalidate(address: SocketAddr, name: &str, token: &str) -> Result<()> {
     let request = format!("<fast xmlns='{}' invalidate='true'/>", ns::FAST);
-    let initial = hashed_token::initiator(name, token, &[]);
+    let initial = hashed_token::initiator_message(name, token, &[]);
     authenticate(address, MECHANISM, &initial, &request).await.map(drop)
 }
 

@@ -4,12 +4,12 @@
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use router::{FoundStep, FoundTraces, Router, TraceQuery};
+use router::{FoundStep, Router, TraceQuery, TraceSearchResult};
 
 use crate::test_router::jid;
 
 /// Returns all traces recorded between two JIDs from `since` onward.
-pub async fn find_since(router: &Arc<Router>, parties: [&str; 2], since: Timestamp) -> FoundTraces {
+pub async fn find_since(router: &Arc<Router>, parties: [&str; 2], since: Timestamp) -> TraceSearchResult {
     let query = TraceQuery {
         parties: parties.map(jid),
         since,
@@ -34,6 +34,8 @@ pub async fn trace_summaries(router: &Arc<Router>, one: &str, other: &str) -> Ve
         text.replace("()", "").replace("[]", "")
     };
     let messages = find_since(router, [one, other], Timestamp::UNIX_EPOCH).await.messages;
-    let steps = messages.iter().map(|it| it.steps.iter().map(step).collect::<Vec<_>>());
+    let steps = messages
+        .iter()
+        .map(|message| message.steps.iter().map(step).collect::<Vec<_>>());
     steps.map(|steps| steps.join(" ")).collect()
 }

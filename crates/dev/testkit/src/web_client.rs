@@ -23,7 +23,7 @@ use crate::wire::Wire;
 /// Size of the buffer between a client and its relay task.
 const BUFFER_BYTES: usize = 64 << 10;
 /// Maximum number of concurrent requests per BOSH client.
-const BOSH_REQUESTS_MAX: usize = 2;
+const MAX_BOSH_REQUESTS: usize = 2;
 /// Request ID (`rid`) of a BOSH client's first request.
 const FIRST_RID: u64 = 1_573_741_820;
 
@@ -167,7 +167,7 @@ impl BoshSession {
     async fn run(mut self) {
         loop {
             tokio::select! {
-                message = receive(&mut self.client), if self.responses.len() < BOSH_REQUESTS_MAX => match message {
+                message = receive(&mut self.client), if self.responses.len() < MAX_BOSH_REQUESTS => match message {
                     Some(message) => self.request(&message),
                     None => return,
                 },

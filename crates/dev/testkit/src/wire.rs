@@ -29,7 +29,7 @@ pub enum WireEvent {
     /// The stream's closing tag.
     Close,
     /// The connection was closed.
-    End,
+    Disconnected,
     /// An IQ error without an ID, sent in response to a request that lacked one.
     ErrorWithoutId,
 }
@@ -48,7 +48,7 @@ enum Stream {
     /// RFC 7395 framing.
     Messages(Box<dyn Connection>),
     /// Placeholder during a TLS upgrade, or after a failed one.
-    Gone,
+    Detached,
 }
 
 impl Wire {
@@ -82,7 +82,7 @@ impl Wire {
 
     /// Performs the TLS handshake on a plain connection. Accepts any certificate: the client is not under test.
     pub async fn encrypt(&mut self, host: &str) -> io::Result<()> {
-        let Stream::Plain(socket) = std::mem::replace(&mut self.stream, Stream::Gone) else {
+        let Stream::Plain(socket) = std::mem::replace(&mut self.stream, Stream::Detached) else {
             return Err(io::Error::other("already encrypted"));
         };
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
@@ -156,7 +156,7 @@ impl Wire {
         if let Stream::Messages(connection) = &mut self.stream {
             return match connection.next_frame().await {
                 Ok(frame) => event_from(frame),
-                Err(ConnectionError::Lost(_)) => WireEvent::End,
+                Err(ConnectionError::Lost(_)) => WireEvent::Disconnected,
                 Err(ConnectionError::Stream(error)) => panic!("invalid XML from the server: {error:?}"),
             };
         }
@@ -174,7 +174,7 @@ impl Wire {
             // Heap-allocated, because an inline array would bloat the future of every test that awaits this method.
             let mut buffer = vec![0; 16 * 1024];
             match self.stream.read(&mut buffer).await {
-                Ok(0) | Err(_) => return WireEvent::End,
+                Ok(0) | Err(_) => return WireEvent::Disconnected,
                 Ok(count) => self.unread.extend_from_slice(&buffer[..count]),
             }
         }
@@ -273,7 +273,7 @@ impl AsyncRead for Stream {
         match self.get_mut() {
             Self::Plain(socket) => std::pin::Pin::new(socket).poll_read(cx, buffer),
             Self::Tls(tls) => std::pin::Pin::new(tls).poll_read(cx, buffer),
-            Self::Messages(_) | Self::Gone => std::task::Poll::Ready(Ok(())),
+            Self::Messages(_) | Self::Detached => std::task::Poll::Ready(Ok(())),
         }
     }
 }
@@ -287,7 +287,7 @@ impl AsyncWrite for Stream {
         match self.get_mut() {
             Self::Plain(socket) => std::pin::Pin::new(socket).poll_write(cx, bytes),
             Self::Tls(tls) => std::pin::Pin::new(tls).poll_write(cx, bytes),
-            Self::Messages(_) | Self::Gone => std::task::Poll::Ready(Err(io::ErrorKind::NotConnected.into())),
+            Self::Messages(_) | Self::Detached => std::task::Poll::Ready(Err(io::ErrorKind::NotConnected.into())),
         }
     }
 
@@ -295,7 +295,7 @@ impl AsyncWrite for Stream {
         match self.get_mut() {
             Self::Plain(socket) => std::pin::Pin::new(socket).poll_flush(cx),
             Self::Tls(tls) => std::pin::Pin::new(tls).poll_flush(cx),
-            Self::Messages(_) | Self::Gone => std::task::Poll::Ready(Ok(())),
+            Self::Messages(_) | Self::Detached => std::task::Poll::Ready(Ok(())),
         }
     }
 
@@ -306,7 +306,7 @@ impl AsyncWrite for Stream {
         match self.get_mut() {
             Self::Plain(socket) => std::pin::Pin::new(socket).poll_shutdown(cx),
             Self::Tls(tls) => std::pin::Pin::new(tls).poll_shutdown(cx),
-            Self::Messages(_) | Self::Gone => std::task::Poll::Ready(Ok(())),
+            Self::Messages(_) | Self::Detached => std::task::Poll::Ready(Ok(())),
         }
     }
 }

@@ -8,7 +8,7 @@ use auth::Authenticator;
 use backup::ServerFiles;
 use base::settings::{Applies, Catalogue, Check, Declaration, Definition, Kind, Value, is_secret_name};
 use certificates::{Acme, AcmeDirectory, LocalAcme, LocalCertificates};
-use cluster::secrets::{KeyId, KeyStore, Sealing, SecretKey};
+use cluster::secrets::{KeyId, KeyStore, SecretCipher, SecretKey};
 use i18n::{StaticText, Text};
 use logins::Logins;
 use ops::{
@@ -17,12 +17,12 @@ use ops::{
     accounts::Password,
     audit::Audit,
     certificates::{CertificateAction, CertificateRejection, CertificateResponse},
-    cluster::{ClusterLive, Clustering, NoCluster, NodeReply},
+    cluster::{ClusterControl, Clustering, NoCluster, NodeReply},
     federation::{NoComponents, NoRemoteServers},
     invitations::Invitations,
-    properties::{Pins, Properties},
+    properties::{PinnedValues, Properties},
     rooms::NoRooms,
-    server::{NoServer, ThisNode},
+    server::{LocalNodeHandle, NoServer},
     sessions::{LocalSessions, NoSessions, SessionControl},
     web_client::{WebClient, WebClientParts},
 };
@@ -43,11 +43,11 @@ pub struct Parts {
     /// Access to live sessions, or a fake.
     pub sessions: Arc<dyn SessionControl>,
     /// Access to the cluster, or a fake.
-    pub cluster: Arc<dyn ClusterLive>,
+    pub cluster: Arc<dyn ClusterControl>,
     /// The properties to declare. Empty by default.
     pub definitions: Vec<Definition>,
     /// Properties whose values are fixed in the configuration file.
-    pub pins: Pins,
+    pub pins: PinnedValues,
     /// Storage for the encryption key.
     pub key_store: Arc<dyn KeyStore>,
     /// Admin console settings, which a test can swap at runtime.
@@ -65,7 +65,7 @@ impl Parts {
             sessions: Arc::new(NoSessions),
             cluster: Arc::new(NoCluster),
             definitions: Vec::new(),
-            pins: Pins::new(),
+            pins: PinnedValues::new(),
             key_store: Arc::new(MemoryKeyStore::default()),
             console: Arc::default(),
         }
@@ -92,7 +92,7 @@ impl Parts {
             ..
         } = self;
         let audit = Audit::new(storage.clone(), "here".into());
-        let sealing = Sealing::new(storage.clone(), self.key_store);
+        let sealing = SecretCipher::new(storage.clone(), self.key_store);
         let mut catalogue = Catalogue::default();
         for definition in self.definitions {
             catalogue.add(definition.declaration, definition.default);
@@ -165,7 +165,7 @@ impl Parts {
             mailer,
             rooms: Arc::new(NoRooms("conference".to_owned())),
             router: self.router,
-            server: ThisNode::new(storage.clone(), Arc::new(NoServer), console),
+            server: LocalNodeHandle::new(storage.clone(), Arc::new(NoServer), console),
             audit,
             authenticator,
             properties,
@@ -197,7 +197,7 @@ pub fn definition(name: &'static str, kind: Kind, default: Value) -> Definition 
             doc: PLACEHOLDER,
             kind,
             applies: Applies::Live,
-            has_lines: false,
+            is_multiline: false,
             effects: &[],
             managed_by: None,
             sent_to: &[],

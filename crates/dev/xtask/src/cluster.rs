@@ -61,7 +61,7 @@ pub(crate) fn cluster(options: &Options) -> Result<bool> {
     let bin_dir = target.join(if options.is_release { "release" } else { "debug" });
     let data = target.join("cluster");
     if !options.keep_data {
-        remove(&data)?;
+        remove_dir_if_exists(&data)?;
     }
     std::fs::create_dir_all(&data).with_context(|| format!("failed to create {}", data.display()))?;
     let mut cluster = Command::new(bin_dir.join("local_cluster"));
@@ -74,7 +74,7 @@ pub(crate) fn cluster(options: &Options) -> Result<bool> {
     bail!("failed to start the cluster: {}", cluster.exec())
 }
 
-fn remove(data: &Path) -> Result<()> {
+fn remove_dir_if_exists(data: &Path) -> Result<()> {
     match std::fs::remove_dir_all(data) {
         Err(error) if error.kind() != ErrorKind::NotFound => {
             Err(error).with_context(|| format!("failed to remove {}", data.display()))

@@ -28,7 +28,7 @@ pub(crate) fn cargo<I: AsRef<OsStr>>(arguments: impl IntoIterator<Item = I>) -> 
 pub(crate) fn succeeds(command: &mut Command) -> Result<bool> {
     let status = command
         .status()
-        .with_context(|| format!("failed to start {}", name(command)))?;
+        .with_context(|| format!("failed to start {}", program_name(command)))?;
     Ok(status.success())
 }
 
@@ -37,13 +37,13 @@ pub(crate) fn output(command: &mut Command) -> Result<String> {
     let output = command
         .stdin(Stdio::null())
         .output()
-        .with_context(|| format!("failed to start {}", name(command)))?;
+        .with_context(|| format!("failed to start {}", program_name(command)))?;
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     if !output.status.success() {
         let stderr = String::from_utf8_lossy(&output.stderr);
         bail!(
             "{} failed with {}\n{}{}",
-            name(command),
+            program_name(command),
             output.status,
             stdout,
             stderr.trim_end()
@@ -57,7 +57,7 @@ pub(crate) fn tee(command: &mut Command) -> Result<(bool, String)> {
     let mut child = command
         .stdout(Stdio::piped())
         .spawn()
-        .with_context(|| format!("failed to start {}", name(command)))?;
+        .with_context(|| format!("failed to start {}", program_name(command)))?;
     let mut captured = String::new();
     for line in child
         .stdout
@@ -74,13 +74,13 @@ pub(crate) fn tee(command: &mut Command) -> Result<(bool, String)> {
 }
 
 /// Searches `PATH` for an executable.
-pub(crate) fn on_path(program: &str) -> Option<PathBuf> {
+pub(crate) fn find_on_path(program: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH")?;
     std::env::split_paths(&path)
         .map(|directory| directory.join(program))
         .find(|file| file.is_file())
 }
 
-fn name(command: &Command) -> String {
+fn program_name(command: &Command) -> String {
     command.get_program().to_string_lossy().into_owned()
 }

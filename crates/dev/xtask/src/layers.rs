@@ -59,7 +59,7 @@ enum Position {
 use Position::{Layer, Tool};
 
 /// Restricted dependencies, each with the server crates that may use it.
-const RESERVED: &[(&str, &[&str])] = &[
+const RESTRICTED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("cli", &["hearth"]),
     ("getrandom", &["base"]),
     ("metrics", &["base"]),
@@ -89,7 +89,7 @@ const RESERVED: &[(&str, &[&str])] = &[
 ];
 
 /// Direct dependencies that a crate must not have, even though the layering would allow them.
-const FORBIDDEN: &[(&str, &[&str])] = &[
+const FORBIDDEN_DIRECT: &[(&str, &[&str])] = &[
     ("cluster", &["protocol"]),
     ("router", &["rustls", "tokio-rustls"]),
     ("ops", &["hyper"]),
@@ -171,22 +171,24 @@ fn check_crate(subject: &Crate) -> Vec<String> {
     {
         violations.extend(check_layer(name, position, dependency));
     }
-    for dependency in listed(FORBIDDEN_TRANSITIVE, name).filter(|name| subject.all_dependencies.contains(**name)) {
+    for dependency in
+        entries_for_crate(FORBIDDEN_TRANSITIVE, name).filter(|name| subject.all_dependencies.contains(**name))
+    {
         violations.push(format!("{name} must not depend on {dependency}, not even indirectly"));
     }
     violations
 }
 
 fn check_dependency(name: &str, position: Position, dependency: &str) -> Option<String> {
-    let is_reserved = position != Tool
-        && RESERVED
+    let is_restricted = position != Tool
+        && RESTRICTED_DEPENDENCIES
             .iter()
             .any(|(reserved, users)| *reserved == dependency && !users.contains(&name));
-    let is_forbidden = listed(FORBIDDEN, name).any(|forbidden| *forbidden == dependency);
+    let is_forbidden = entries_for_crate(FORBIDDEN_DIRECT, name).any(|forbidden| *forbidden == dependency);
     let is_in_workspace = self::position(dependency).is_some();
     let allowlist = ALLOWLISTS.iter().find(|(subject, _)| *subject == name);
     let is_not_listed = is_in_workspace && allowlist.is_some_and(|(_, allowed)| !allowed.contains(&dependency));
-    if is_reserved || is_forbidden || is_not_listed {
+    if is_restricted || is_forbidden || is_not_listed {
         return Some(format!("{name} must not depend on {dependency}"));
     }
     check_layer(name, position, dependency)
@@ -226,7 +228,7 @@ fn locate(name: &str) -> Option<(usize, usize)> {
 }
 
 /// Returns the entries that `table` lists for the crate `name`.
-fn listed<'name>(
+fn entries_for_crate<'name>(
     table: &'static [(&str, &[&str])],
     name: &'name str,
 ) -> impl Iterator<Item = &'static &'static str> + use<'name> {

@@ -31,7 +31,7 @@ pub(crate) fn build(target: &Path) -> Result<PathBuf> {
 /// Installs mdBook and returns its path. Uses a prebuilt binary if micromamba is available, since compiling takes
 /// several minutes.
 fn mdbook(target: &Path) -> Result<PathBuf> {
-    if command::on_path("micromamba").is_some() {
+    if command::find_on_path("micromamba").is_some() {
         match install::conda(target, &[("mdbook", &format!("mdbook={MDBOOK_VERSION}"))]) {
             Ok(bin_dir) => return Ok(bin_dir.join("mdbook")),
             Err(error) => println!("{error:#}"),

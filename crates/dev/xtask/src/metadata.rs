@@ -36,8 +36,8 @@ impl Metadata {
     }
 
     fn parse(metadata: &Value) -> Option<Self> {
-        let names = names(metadata)?;
-        let graph = graph(metadata)?;
+        let names = package_names_by_id(metadata)?;
+        let graph = dependency_graph(metadata)?;
         let mut crates = Vec::new();
         for id in metadata["workspace_members"].as_array()? {
             let id = id.as_str()?;
@@ -56,7 +56,7 @@ impl Metadata {
                     .collect(),
                 dependencies: direct_dependencies(package, |kind| kind != Some("dev")),
                 dev_dependencies: direct_dependencies(package, |kind| kind == Some("dev")),
-                all_dependencies: reachable(id, &graph)
+                all_dependencies: reachable_packages(id, &graph)
                     .into_iter()
                     .filter_map(|id| names.get(id).cloned())
                     .collect(),
@@ -69,7 +69,7 @@ impl Metadata {
     }
 }
 
-fn names(metadata: &Value) -> Option<BTreeMap<&str, String>> {
+fn package_names_by_id(metadata: &Value) -> Option<BTreeMap<&str, String>> {
     let packages = metadata["packages"].as_array()?.iter();
     packages
         .map(|package| Some((package["id"].as_str()?, package["name"].as_str()?.to_owned())))
@@ -77,7 +77,7 @@ fn names(metadata: &Value) -> Option<BTreeMap<&str, String>> {
 }
 
 /// Builds the dependency graph by package ID, omitting dev-only edges.
-fn graph(metadata: &Value) -> Option<BTreeMap<&str, Vec<&str>>> {
+fn dependency_graph(metadata: &Value) -> Option<BTreeMap<&str, Vec<&str>>> {
     let is_needed_to_build = |dependency: &&Value| {
         let kinds = dependency["dep_kinds"].as_array();
         kinds.is_some_and(|kinds| kinds.iter().any(|kind| kind["kind"] != "dev"))
@@ -100,7 +100,10 @@ fn direct_dependencies(package: &Value, has_kind: impl Fn(Option<&str>) -> bool)
         .collect()
 }
 
-fn reachable<'graph>(from: &'graph str, graph: &BTreeMap<&'graph str, Vec<&'graph str>>) -> BTreeSet<&'graph str> {
+fn reachable_packages<'graph>(
+    from: &'graph str,
+    graph: &BTreeMap<&'graph str, Vec<&'graph str>>,
+) -> BTreeSet<&'graph str> {
     let mut found = BTreeSet::new();
     let mut stack = vec![from];
     while let Some(id) = stack.pop() {

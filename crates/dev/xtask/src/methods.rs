@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use crate::sources;
 
 /// Maximum number of inherent methods and associated functions per type, across all `impl` blocks.
-const METHODS_MAX: usize = 100;
+const MAX_METHODS: usize = 100;
 
 /// The router, and the crates that were split off from it.
 const CRATES: [&str; 3] = ["router", "antispam", "push"];
@@ -21,9 +21,9 @@ pub(crate) fn violations() -> Result<Vec<String>> {
 
         let counts = count_methods(files.iter().map(|(_, source)| source.as_str()));
         for (owner, count) in counts {
-            if count > METHODS_MAX {
+            if count > MAX_METHODS {
                 violations.push(format!(
-                    "{name}::{owner} has {count} methods (limit: {METHODS_MAX}); extract a component or a stage"
+                    "{name}::{owner} has {count} methods (limit: {MAX_METHODS}); extract a component or a stage"
                 ));
             }
         }

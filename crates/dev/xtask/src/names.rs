@@ -25,9 +25,9 @@ fn misnamed_functions(source: &str) -> Vec<(usize, String)> {
     let mut misnamed = Vec::new();
     for (at, keyword) in code.match_indices("fn ") {
         let signature = code[at + keyword.len()..].trim_start();
-        let name_end = signature.find(|ch| !is_identifier(ch)).unwrap_or(signature.len());
+        let name_end = signature.find(|ch| !is_identifier_char(ch)).unwrap_or(signature.len());
         let (name, rest) = signature.split_at(name_end);
-        let is_keyword = !code[..at].ends_with(is_identifier);
+        let is_keyword = !code[..at].ends_with(is_identifier_char);
         if is_keyword && PREFIXES.iter().any(|prefix| name.starts_with(prefix)) && !returns_value(rest) {
             misnamed.push((code[..at].matches('\n').count() + 1, name.to_owned()));
         }
@@ -35,7 +35,7 @@ fn misnamed_functions(source: &str) -> Vec<(usize, String)> {
     misnamed
 }
 
-fn is_identifier(ch: char) -> bool {
+fn is_identifier_char(ch: char) -> bool {
     ch.is_alphanumeric() || ch == '_'
 }
 
@@ -63,11 +63,11 @@ fn returns_value(signature: &str) -> bool {
         }
         previous = ch;
     }
-    let returned = arrow.map_or("", |arrow| &signature[arrow..end]);
-    let returned: String = returned.split_whitespace().collect();
-    let is_empty_future = returned.contains("Future<Output=()>")
-        || (returned.starts_with("BoxFuture<") && (returned.ends_with(",()>") || returned.ends_with("<()>")));
-    !(returned.is_empty() || returned == "()" || is_empty_future)
+    let return_type = arrow.map_or("", |arrow| &signature[arrow..end]);
+    let return_type: String = return_type.split_whitespace().collect();
+    let is_empty_future = return_type.contains("Future<Output=()>")
+        || (return_type.starts_with("BoxFuture<") && (return_type.ends_with(",()>") || return_type.ends_with("<()>")));
+    !(return_type.is_empty() || return_type == "()" || is_empty_future)
 }
 
 /// Replaces comments and string and character literals with spaces, preserving line numbers.
@@ -75,7 +75,7 @@ fn without_comments_and_literals(source: &str) -> String {
     let mut code = String::with_capacity(source.len());
     let mut rest = source;
     while let Some(first) = rest.chars().next() {
-        let skipped = comment_or_literal(rest);
+        let skipped = comment_or_literal_len(rest);
         let (text, after) = rest.split_at(skipped.max(first.len_utf8()));
         if skipped == 0 {
             code.push(first);
@@ -88,7 +88,7 @@ fn without_comments_and_literals(source: &str) -> String {
 }
 
 /// Returns the byte length of the comment or literal at the start of `source`, or 0 if there is none.
-fn comment_or_literal(source: &str) -> usize {
+fn comment_or_literal_len(source: &str) -> usize {
     let up_to = |end: &str, from: usize| {
         let found = source[from..].find(end);
         found.map_or(source.len(), |at| from + at + end.len())
@@ -97,10 +97,10 @@ fn comment_or_literal(source: &str) -> usize {
         return source.find('\n').unwrap_or(source.len());
     }
     if source.starts_with("/*") {
-        return block_comment(source);
+        return block_comment_len(source);
     }
     if source.starts_with('"') {
-        return quoted(source, '"');
+        return quoted_literal_len(source, '"');
     }
     if let Some(raw) = source.strip_prefix('r') {
         let hashes = raw.len() - raw.trim_start_matches('#').len();
@@ -111,13 +111,13 @@ fn comment_or_literal(source: &str) -> usize {
     // `'a'` and `'\n'` are character literals, but `'a` is a lifetime.
     let is_character = source.starts_with("'\\") || source.chars().nth(2) == Some('\'');
     if source.starts_with('\'') && is_character {
-        return quoted(source, '\'');
+        return quoted_literal_len(source, '\'');
     }
     0
 }
 
 /// Returns the byte length of a quoted literal, honoring backslash escapes.
-fn quoted(source: &str, quote: char) -> usize {
+fn quoted_literal_len(source: &str, quote: char) -> usize {
     let mut chars = source.char_indices().skip(1);
     while let Some((at, ch)) = chars.next() {
         if ch == '\\' {
@@ -130,7 +130,7 @@ fn quoted(source: &str, quote: char) -> usize {
 }
 
 /// Returns the byte length of a possibly nested block comment.
-fn block_comment(source: &str) -> usize {
+fn block_comment_len(source: &str) -> usize {
     let mut depth = 0_u32;
     let mut at = 0;
     while at < source.len() {

@@ -30,8 +30,11 @@ pub(crate) fn verify() -> Result<bool> {
     check("methods", report("methods", &methods::violations()?))?;
     check("platform", report("platform", &platform::violations()?))?;
     check("xeps", report("xeps", &xeps::violations()?))?;
-    check("dependencies", dependencies(&metadata))?;
-    check("lints", run("lints", &mut lints(&["--locked", "--", "-D", "warnings"])))?;
+    check("dependencies", check_dependencies(&metadata))?;
+    check(
+        "lints",
+        run("lints", &mut clippy_command(&["--locked", "--", "-D", "warnings"])),
+    )?;
     let mut documentation = cargo([
         "doc",
         "--workspace",
@@ -52,12 +55,15 @@ pub(crate) fn verify() -> Result<bool> {
 
 /// Applies Clippy's automatic fixes, then formats the code.
 pub(crate) fn fix() -> Result<bool> {
-    let fixed = run("lints", &mut lints(&["--fix", "--allow-dirty", "--allow-staged"]))?;
+    let fixed = run(
+        "lints",
+        &mut clippy_command(&["--fix", "--allow-dirty", "--allow-staged"]),
+    )?;
     let formatted = run("format", &mut cargo(["fmt", "--all"]))?;
     Ok(fixed && formatted)
 }
 
-fn lints(arguments: &[&str]) -> Command {
+fn clippy_command(arguments: &[&str]) -> Command {
     let mut clippy = cargo(["clippy", "--workspace", "--all-targets", "--features", "e2e"]);
     clippy.args(arguments);
     clippy
@@ -78,7 +84,7 @@ fn report(name: &str, violations: &[String]) -> Result<bool> {
 }
 
 /// Runs cargo-deny's license, ban and source checks, plus the advisory check if its database has been downloaded.
-fn dependencies(metadata: &Metadata) -> Result<bool> {
+fn check_dependencies(metadata: &Metadata) -> Result<bool> {
     println!("== dependencies");
     let Some(program) = install::cargo_deny(&metadata.target_directory) else {
         println!("skipped: cargo-deny is not installed (`cargo xtask test` installs it)");

@@ -17,9 +17,9 @@ const PACKAGE: &str = include_str!("../../../../web/converse.js.txt");
 /// Install path within the target directory, where the server looks for the client relative to its own binary.
 const DIRECTORY: &str = "share/hearth/web-client";
 /// Stamp file that records which package is installed.
-const INSTALLED: &str = "installed.txt";
+const STAMP_FILE: &str = "installed.txt";
 /// Package contents that browsers do not need.
-const EXCLUDED: &[&str] = &["*.map", "package/docs", "package/sass", "package/src"];
+const EXCLUDED_PATTERNS: &[&str] = &["*.map", "package/docs", "package/sass", "package/src"];
 /// Node.js script that takes an algorithm and a path and prints the file's Base64 digest.
 const HASH_SCRIPT: &str = "const [algorithm, file] = process.argv.slice(1); \
      require('crypto').createHash(algorithm).update(require('fs').readFileSync(file)).digest('base64')";
@@ -41,7 +41,7 @@ pub(crate) fn install(target: &Path) -> Result<()> {
 fn install_in(directory: &Path, target: &Path) -> Result<()> {
     let (package, hash) = parse(PACKAGE)?;
     let stamp = format!("{package} {hash}\n");
-    if fs::read_to_string(directory.join(INSTALLED)).is_ok_and(|installed| installed == stamp) {
+    if fs::read_to_string(directory.join(STAMP_FILE)).is_ok_and(|installed| installed == stamp) {
         return Ok(());
     }
     let has_files = directory.read_dir().is_ok_and(|mut files| files.next().is_some());
@@ -58,7 +58,7 @@ fn install_in(directory: &Path, target: &Path) -> Result<()> {
     fs::create_dir_all(&download).with_context(|| format!("failed to create {}", download.display()))?;
     let unpacked = unpack(package, hash, &node, &download);
     let installed = unpacked.and_then(|unpacked| {
-        fs::write(unpacked.join(INSTALLED), stamp)?;
+        fs::write(unpacked.join(STAMP_FILE), stamp)?;
         remove(directory)?;
         Ok(fs::rename(unpacked, directory)?)
     });
@@ -85,7 +85,7 @@ fn unpack(package: &str, hash: &str, node: &Node, download: &Path) -> Result<Pat
     );
     let mut tar = Command::new("tar");
     tar.arg("--no-same-owner");
-    tar.args(EXCLUDED.iter().map(|pattern| format!("--exclude={pattern}")));
+    tar.args(EXCLUDED_PATTERNS.iter().map(|pattern| format!("--exclude={pattern}")));
     command::output(tar.arg("-xzf").arg(&archive).arg("-C").arg(download))?;
     Ok(download.join("package"))
 }

@@ -1,6 +1,6 @@
 //! Quarantine for messages from strangers, that is, senders who are not the recipient's contacts.
 //!
-//! The `strangers` module decides which messages to hold. This module stores them, notifies the recipient that messages
+//! The `stranger_policy` module decides which messages to hold. This module stores them, notifies the recipient that messages
 //! are waiting, and delivers them once the recipient releases them or their sender becomes a contact.
 //!
 //! Quotas limit how much can be held for each recipient. Some limits apply per origin, which is the sender's account if
@@ -13,28 +13,28 @@ use base::limits::{Bound, Budget, Limit, Unit};
 use protocol::{Condition, Element, Jid, MessageType, Stanza, StanzaError, ns};
 use router::{
     Account, Accounts, Core, Flow, Hosts, Router, Services, SessionTable, Tracer, TrustPolicy, Verdict, catch_panic,
-    unavailable, within_timeout,
+    unavailable, with_database_timeout,
 };
-use storage::{HELD_DAYS, HeldFrom, HeldMessage, HeldSender, Storage, StorageError, StrangerPolicy};
+use storage::{HELD_RETENTION_DAYS, HeldMessage, HeldMessageSource, HeldSender, Storage, StorageError, StrangerPolicy};
 
-use crate::{MissingAccounts, Senders};
+use crate::{MissingAccounts, SenderStats};
 
 /// Minimum bytes charged per message, so that the quotas also bound the message count.
-const COST_MIN: usize = 8 * 1024;
+const MIN_COST: usize = 8 * 1024;
 /// Per-recipient quotas in bytes, in the same order as [`storage::HeldMessages::usage`]: for one sender, for one
 /// origin, for one class of strangers (all local or all remote), and for all strangers.
-const QUOTAS: [usize; 4] = [20 * COST_MIN, 50 * COST_MIN, 375 * COST_MIN, 500 * COST_MIN];
+const QUOTAS: [usize; 4] = [20 * MIN_COST, 50 * MIN_COST, 375 * MIN_COST, 500 * MIN_COST];
 /// The part of the local-stranger quota available to new accounts, in bytes. The rest is reserved for established
 /// accounts.
-const NEW_ACCOUNT_QUOTA: usize = 100 * COST_MIN;
+const NEW_ACCOUNT_QUOTA: usize = 100 * MIN_COST;
 /// Maximum number of concurrent writes. Writes from the same origin are serialized, which keeps its quota exact.
-const WRITES_MAX: usize = 8;
+const MAX_WRITES: usize = 8;
 /// Minimum interval between notices that remind a user of held messages.
 const NOTICE_INTERVAL: Duration = Duration::from_hours(6);
 /// Maximum number of JIDs listed in a notice.
-const NOTICE_JIDS_MAX: usize = 5;
+const MAX_NOTICE_JIDS: usize = 5;
 /// JIDs longer than this are omitted from a notice.
-const NOTICE_JID_BYTES_MAX: usize = 100;
+const MAX_NOTICE_JID_BYTES: usize = 100;
 
 pub(crate) const QUOTA: Limit = Limit {
     name: "held_messages",
@@ -55,7 +55,7 @@ pub(crate) const WRITES: Limit = Limit {
     subject: "Concurrent writes of held messages from strangers",
     unit: Unit::Count,
     bounds: &[
-        ("node", Bound::Fixed(WRITES_MAX)),
+        ("node", Bound::Fixed(MAX_WRITES)),
         ("account or remote domain", Bound::Fixed(1)),
     ],
     when_exceeded: "The message is delayed.",
@@ -67,11 +67,11 @@ pub(crate) type Usage = HashMap<(usize, String), u64>;
 
 /// Result of releasing held messages.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Released {
+pub struct ReleaseCounts {
     /// Number of messages delivered or queued for offline delivery.
     pub delivered: u64,
     /// Number of messages that could not be delivered and remain held.
-    pub kept: u64,
+    pub still_held: u64,
 }
 
 /// Holds messages from strangers until their recipient releases them.
@@ -83,14 +83,14 @@ pub struct Quarantine {
     session_table: Arc<SessionTable>,
     trust_policy: Arc<TrustPolicy>,
     tracer: Arc<Tracer>,
-    senders: Arc<Senders>,
+    senders: Arc<SenderStats>,
     /// Per-origin permits that keep a flood from monopolizing the database.
     writes: Budget<String>,
     missing_accounts: MissingAccounts<Usage>,
 }
 
 impl Quarantine {
-    pub(crate) fn new(core: &Core, senders: &Arc<Senders>) -> Self {
+    pub(crate) fn new(core: &Core, senders: &Arc<SenderStats>) -> Self {
         Self {
             storage: core.storage.clone(),
             hosts: core.hosts.clone(),
@@ -100,7 +100,7 @@ impl Quarantine {
             trust_policy: core.trust_policy.clone(),
             tracer: core.tracer.clone(),
             senders: senders.clone(),
-            writes: Budget::new(&WRITES, WRITES_MAX, 1),
+            writes: Budget::new(&WRITES, MAX_WRITES, 1),
             missing_accounts: MissingAccounts::default(),
         }
     }
@@ -134,18 +134,18 @@ impl Quarantine {
         ];
         let keys = [0, 1, 2, 3].map(|index| (index, parties[index].to_owned()));
 
-        let mut checked = Ok(());
-        self.missing_accounts.take(to, author, |usage| {
+        let mut quota_result = Ok(());
+        self.missing_accounts.try_charge(to, author, |usage| {
             let used = keys.each_ref().map(|key| usage.get(key).copied().unwrap_or_default());
-            checked = self.check_held_quotas(author, used, cost);
-            if checked.is_ok() {
+            quota_result = self.check_held_quotas(author, used, cost);
+            if quota_result.is_ok() {
                 for key in keys {
                     *usage.entry(key).or_default() += cost;
                 }
             }
-            checked.is_ok()
+            quota_result.is_ok()
         });
-        checked
+        quota_result
     }
 
     /// Stores a held message. The inner error means that a quota is exhausted.
@@ -155,24 +155,24 @@ impl Quarantine {
         author: &Jid,
         message: &Stanza,
     ) -> Result<Result<(), StanzaError>, StorageError> {
-        let held = self.storage.held();
+        let held = self.storage.held_messages();
         let id = self.storage.log().next_id();
         let from = self.held_from(author);
         let (stanza, cost) = serialize_with_cost(message);
         let usage = async {
-            let permit = self.writes.take(from.origin.to_owned(), 1).await;
+            let permit = self.writes.acquire(from.origin.to_owned(), 1).await;
             Ok((permit, held.usage(account.id, &from).await?))
         };
-        let (_permit, usage) = within_timeout(usage).await?;
-        let checked = self.check_held_quotas(author, usage, cost);
-        if checked.is_ok() {
+        let (_permit, usage) = with_database_timeout(usage).await?;
+        let quota_result = self.check_held_quotas(author, usage, cost);
+        if quota_result.is_ok() {
             held.add(account.id, &from, &HeldMessage { id, stanza }, cost).await?;
         }
-        Ok(checked)
+        Ok(quota_result)
     }
 
-    fn held_from<'a>(&self, author: &'a Jid) -> HeldFrom<'a> {
-        HeldFrom {
+    fn held_from<'a>(&self, author: &'a Jid) -> HeldMessageSource<'a> {
+        HeldMessageSource {
             peer: author.bare_str(),
             origin: self.trust_policy.origin(author),
             is_remote: !self.services.is_local(author.domain()),
@@ -209,22 +209,22 @@ impl Quarantine {
         router: &Arc<Router>,
         account: &Account,
         peer: Option<&str>,
-    ) -> Result<Released, StorageError> {
-        let held = self.storage.held();
+    ) -> Result<ReleaseCounts, StorageError> {
+        let held = self.storage.held_messages();
         let log = self.storage.log();
-        let release = log.next_id();
+        let release_id = log.next_id();
         let mut delivered = 0;
-        let mut kept = Vec::new();
-        for message in held.lock(account.id, peer, release).await? {
+        let mut still_held = Vec::new();
+        for message in held.lock(account.id, peer, release_id).await? {
             match self.deliver_held(router, &message).await {
                 true => delivered += 1,
-                false => kept.push(message.id),
+                false => still_held.push(message.id),
             }
         }
         log.flush().await?;
-        held.finish_release(account.id, release, &kept).await?;
-        let kept = kept.len() as u64;
-        Ok(Released { delivered, kept })
+        held.finish_release(account.id, release_id, &still_held).await?;
+        let still_held = still_held.len() as u64;
+        Ok(ReleaseCounts { delivered, still_held })
     }
 
     async fn deliver_held(&self, router: &Arc<Router>, message: &HeldMessage) -> bool {
@@ -237,7 +237,7 @@ impl Quarantine {
         flow.held_id = Some(message.id);
         // The recipient asked for this message, so mark it as already charged to exempt it from the offline quota for
         // strangers.
-        flow.is_counted = true;
+        flow.is_quota_charged = true;
         catch_panic(router.dispatch(&mut flow)).await.is_ok()
     }
 
@@ -256,7 +256,7 @@ impl Quarantine {
     /// Releases messages from senders who have become contacts, and notifies the user of the rest if a notice is due.
     pub(crate) async fn review_held(&self, router: &Arc<Router>, account: &Account) {
         let review = async {
-            let senders = within_timeout(self.storage.held().senders(account.id)).await?;
+            let senders = with_database_timeout(self.storage.held_messages().senders(account.id)).await?;
             for sender in &senders {
                 let jid = sender.peer.parse::<Jid>();
                 if jid.is_ok_and(|jid| !self.trust_policy.trust(account, &jid).is_stranger()) {
@@ -276,9 +276,9 @@ impl Quarantine {
     async fn send_notice(&self, router: &Arc<Router>, account: &Account) -> Result<(), StorageError> {
         let resources = self.session_table.resources(&account.jid);
         let is_online = resources.iter().any(|resource| resource.priority >= Some(0));
-        let held = self.storage.held();
+        let held = self.storage.held_messages();
         if is_online && held.claim_notification(account.id, NOTICE_INTERVAL).await? {
-            let body = Element::new("body", ns::CLIENT).text(notice(&held.senders(account.id).await?));
+            let body = Element::new("body", ns::CLIENT).text(notice_text(&held.senders(account.id).await?));
             let message = Stanza::message(MessageType::Headline).from(account.jid.to_domain());
             Box::pin(router.route(message.to(account.jid.clone()).child(&body))).await;
         }
@@ -288,9 +288,11 @@ impl Quarantine {
     /// Returns whether the account might have held messages. This saves a query for most accounts, which have no
     /// stranger policy of their own and whose host delivers all messages.
     pub(crate) fn may_have_held(&self, account: &Account) -> bool {
-        let has_own_policy = account.loaded().is_some_and(|profile| profile.strangers().is_some());
+        let has_own_policy = account
+            .loaded_profile()
+            .is_some_and(|profile| profile.stranger_policy().is_some());
         !account.is_anonymous
-            && (has_own_policy || self.hosts.strangers(account.jid.domain()) != StrangerPolicy::Deliver)
+            && (has_own_policy || self.hosts.stranger_policy(account.jid.domain()) != StrangerPolicy::Deliver)
     }
 }
 
@@ -298,26 +300,26 @@ impl Quarantine {
 fn serialize_with_cost(message: &Stanza) -> (Vec<u8>, u64) {
     let mut stanza = Vec::with_capacity(message.size());
     message.write_standalone(&mut stanza);
-    let cost = stanza.len().max(COST_MIN) as u64;
+    let cost = stanza.len().max(MIN_COST) as u64;
     (stanza, cost)
 }
 
 /// Builds the notice text. It lists the senders so that users can reply even if their client lacks ad-hoc commands.
-fn notice(senders: &[HeldSender]) -> String {
+fn notice_text(senders: &[HeldSender]) -> String {
     let count: u64 = senders.iter().map(|sender| sender.messages).sum();
     let peers = senders.iter().map(|sender| sender.peer.as_str());
-    let mut named: Vec<_> = peers
-        .filter(|it| it.len() <= NOTICE_JID_BYTES_MAX)
-        .take(NOTICE_JIDS_MAX)
+    let mut listed_jids: Vec<_> = peers
+        .filter(|jid| jid.len() <= MAX_NOTICE_JID_BYTES)
+        .take(MAX_NOTICE_JIDS)
         .collect();
-    if named.len() < senders.len() {
-        named.push("…");
+    if listed_jids.len() < senders.len() {
+        listed_jids.push("…");
     }
     format!(
         "Messages from strangers on hold for you: {count}, from {}. To receive them, write to the sender or add \
          them as a contact. To preview them, use the server's \"Held messages\" command. Held messages are deleted \
-         after {HELD_DAYS} days.",
-        named.join(", ")
+         after {HELD_RETENTION_DAYS} days.",
+        listed_jids.join(", ")
     )
 }
 

@@ -21,13 +21,13 @@ use base::limits::Limit;
 use protocol::{Jid, StanzaError};
 use router::{AbuseControl, Account, Core, Router};
 
-pub use blocklist::{BlockRule, Removed, ServerBlocklist, rtbl};
-pub use held::{Quarantine, Released};
+pub use blocklist::{BlockRule, RemovalCounts, ServerBlocklist, rtbl};
+pub use held::{Quarantine, ReleaseCounts};
 pub use missing_accounts::MissingAccounts;
 pub use new_accounts::NewAccountQuotas;
-pub use remote_strangers::RemoteRates;
-pub use senders::{SenderCounts, SenderKind, SenderList, Senders, Suspicion};
-pub use strangers::Strangers;
+pub use remote_strangers::RemoteStrangerLimiter;
+pub use senders::{SenderCounts, SenderKind, SenderList, SenderStats, Suspicion};
+pub use strangers::StrangerFilter;
 
 /// Limits that this crate enforces.
 pub const LIMITS: &[&Limit] = &[
@@ -48,13 +48,13 @@ pub struct Antispam {
     /// The server-wide blocklist.
     pub blocklist: Arc<ServerBlocklist>,
     /// Statistics on senders that contact strangers or hit limits.
-    pub senders: Arc<Senders>,
+    pub senders: Arc<SenderStats>,
     /// Messages from strangers that are being held for their recipients to review.
     pub quarantine: Arc<Quarantine>,
     /// Decides whether to deliver, hold or reject a message from a stranger.
-    pub strangers: Arc<Strangers>,
+    pub strangers: Arc<StrangerFilter>,
     /// Rate limits for remote strangers.
-    pub remote_rates: Arc<RemoteRates>,
+    pub remote_rates: Arc<RemoteStrangerLimiter>,
     /// Quotas for new accounts and guests.
     pub new_accounts: Arc<NewAccountQuotas>,
 }
@@ -66,10 +66,10 @@ impl Antispam {
         core.services.connect(Arc::new(blocklist::BlocklistService));
 
         let blocklist = Arc::new(ServerBlocklist::new(core));
-        let senders = Arc::new(Senders::new(core));
+        let senders = Arc::new(SenderStats::new(core));
         let quarantine = Arc::new(Quarantine::new(core, &senders));
-        let strangers = Arc::new(Strangers::new(core, &senders, &quarantine));
-        let remote_rates = Arc::new(RemoteRates::new(core, &senders));
+        let strangers = Arc::new(StrangerFilter::new(core, &senders, &quarantine));
+        let remote_rates = Arc::new(RemoteStrangerLimiter::new(core, &senders));
         let new_accounts = Arc::new(NewAccountQuotas::new(core, &senders));
         Arc::new(Self {
             blocklist,
@@ -87,7 +87,7 @@ impl Antispam {
     ///
     /// Panics if the router was built with a different [`AbuseControl`].
     #[must_use]
-    pub fn of(router: &Router) -> &Self {
+    pub fn from_router(router: &Router) -> &Self {
         let control: &dyn Any = router.abuse_control();
         control
             .downcast_ref()
@@ -110,7 +110,7 @@ impl AbuseControl for Antispam {
         self.new_accounts.charge_room(account).await
     }
 
-    async fn review_held(&self, router: &Arc<Router>, account: &Account) {
+    async fn review_withheld_messages(&self, router: &Arc<Router>, account: &Account) {
         if self.quarantine.may_have_held(account) {
             self.quarantine.review_held(router, account).await;
         }

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use protocol::Jid;
 
 /// Memory limit in bytes. Exceeding it clears the whole table.
-const BYTES_MAX: usize = 16 << 20;
+const MAX_BYTES: usize = 16 << 20;
 /// Per-entry overhead in bytes, excluding the JIDs.
 const ENTRY_BYTES: usize = 300;
 
@@ -19,7 +19,7 @@ pub(crate) const MEMORY: Limit = Limit {
     name: "missing_accounts",
     subject: "Quota counters for offline messages, held messages or contact requests to nonexistent accounts",
     unit: Unit::Bytes,
-    bounds: &[("node", Bound::Fixed(BYTES_MAX))],
+    bounds: &[("node", Bound::Fixed(MAX_BYTES))],
     when_exceeded: "All counters of that kind are reset.",
 };
 
@@ -31,9 +31,9 @@ pub struct MissingAccounts<T>(Mutex<(HashMap<Jid, T>, usize)>);
 impl<T: Default> MissingAccounts<T> {
     /// Charges a stanza from `sender` against the quota of `account`. The closure updates the account's usage and
     /// returns whether the quota had room, which is also this method's result.
-    pub fn take(&self, account: &Jid, sender: &Jid, charge: impl FnOnce(&mut T) -> bool) -> bool {
+    pub fn try_charge(&self, account: &Jid, sender: &Jid, charge: impl FnOnce(&mut T) -> bool) -> bool {
         let (accounts, bytes) = &mut *self.0.lock();
-        if *bytes > BYTES_MAX {
+        if *bytes > MAX_BYTES {
             MEMORY.count_rejection();
             (*accounts, *bytes) = (HashMap::new(), 0);
         }

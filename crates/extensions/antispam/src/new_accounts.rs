@@ -10,18 +10,18 @@ use base::limits::{Bound, Limit, Unit};
 use protocol::{Condition, Element, ErrorType, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
 use router::{
     Account, Accounts, ContentBarrier, Core, Flow, Hosts, NewAccountLimits, Router, Services, Session, StanzaView,
-    TrustPolicy, Verdict, should_store, unavailable, within_timeout,
+    TrustPolicy, Verdict, should_store, unavailable, with_database_timeout,
 };
 use storage::{NewAccountCharge, Storage, StorageError};
 
-use crate::Senders;
+use crate::SenderStats;
 
 const HOUR: Duration = Duration::from_hours(1);
 const DAY: Duration = storage::days(1);
 const ROOMS_PER_DAY: u32 = 3;
 const UPLOAD_BYTES_PER_DAY: u32 = 100 * 1024 * 1024;
 /// Maximum number of already admitted recipients to cache per account. The rest are looked up in the database.
-const KNOWN_MAX: usize = 256;
+const MAX_CACHED_RECIPIENTS: usize = 256;
 /// Bytes charged against the client's rate limit for each database query.
 const QUERY_COST: usize = 2048;
 
@@ -59,11 +59,11 @@ pub struct NewAccountQuotas {
     services: Arc<Services>,
     accounts: Arc<Accounts>,
     trust_policy: Arc<TrustPolicy>,
-    senders: Arc<Senders>,
+    senders: Arc<SenderStats>,
 }
 
 impl NewAccountQuotas {
-    pub(crate) fn new(core: &Core, senders: &Arc<Senders>) -> Self {
+    pub(crate) fn new(core: &Core, senders: &Arc<SenderStats>) -> Self {
         Self {
             storage: core.storage.clone(),
             hosts: core.hosts.clone(),
@@ -102,26 +102,28 @@ impl NewAccountQuotas {
         stanza: &Stanza,
     ) -> Result<(), StanzaError> {
         let account = &sender.account;
-        let is_contact =
-            |bare: &str| bare == account.jid.as_str() || account.sees(bare) || account.may_be_seen_by(bare);
+        let is_contact = |bare: &str| {
+            bare == account.jid.as_str() || account.can_see_presence(bare) || account.shares_presence_with(bare)
+        };
         let is_service = |to: &Jid| to.local().is_none() && self.services.is_local(to.domain());
         let is_auto_reply = is_automatic(stanza);
         // A recipient that was admitted only for an automatic reply must be charged again for a real message.
-        let is_known = |to: &Jid| {
-            (limits.known.lock().get(to.as_str())).is_some_and(|auto_replies_only| is_auto_reply || !auto_replies_only)
+        let is_already_admitted = |to: &Jid| {
+            (limits.counted_recipients.lock().get(to.as_str()))
+                .is_some_and(|auto_replies_only| is_auto_reply || !auto_replies_only)
         };
 
         let recipients = self.recipients(stanza);
         for to in &recipients {
-            if is_contact(to.bare_str()) || is_service(to) || is_known(to) {
+            if is_contact(to.bare_str()) || is_service(to) || is_already_admitted(to) {
                 continue;
             }
             sender.add_cost(QUERY_COST);
-            let counted = within_timeout(self.count_recipient(sender, limits, to, is_auto_reply)).await;
-            if !counted.map_err(|error| unavailable("counting a new recipient", &error))? {
-                let who = if account.is_anonymous { "guests" } else { "new accounts" };
+            let within_quota = with_database_timeout(self.count_recipient(sender, limits, to, is_auto_reply)).await;
+            if !within_quota.map_err(|error| unavailable("counting a new recipient", &error))? {
+                let account_kind = if account.is_anonymous { "guests" } else { "new accounts" };
                 let max = limits.recipients_per_hour;
-                let text = format!("{who} can write to at most {max} new addresses per hour; try again later");
+                let text = format!("{account_kind} can write to at most {max} new addresses per hour; try again later");
                 return Err(self.reject(account, &RECIPIENTS, text));
             }
         }
@@ -148,16 +150,18 @@ impl NewAccountQuotas {
         } else {
             quota
         };
-        let used = NewAccountCharge {
+        let charge = NewAccountCharge {
             quota: &quota,
             target: to.as_str(),
             amount: 1,
             max: limits.recipients_per_hour.into(),
             period: HOUR,
         };
-        if self.has_written_first(sender, to).await? || self.storage.accounts().charge_new_account_quota(&used).await? {
-            let mut known = limits.known.lock();
-            if known.len() >= KNOWN_MAX {
+        if self.recipient_wrote_first(sender, to).await?
+            || self.storage.accounts().charge_new_account_quota(&charge).await?
+        {
+            let mut known = limits.counted_recipients.lock();
+            if known.len() >= MAX_CACHED_RECIPIENTS {
                 known.clear();
             }
             known.insert(to.as_str().into(), is_auto_reply);
@@ -174,9 +178,12 @@ impl NewAccountQuotas {
     /// Returns whether `to` started the conversation, meaning that the sender's archive contains a message from them.
     /// Always returns `false` for a room, because its occupants share a bare JID and a message from one would vouch for
     /// all.
-    async fn has_written_first(&self, sender: &Session, to: &Jid) -> Result<bool, StorageError> {
-        let is_room =
-            self.trust_policy.is_relay(to) || sender.directed().iter().any(|room| room.bare_str() == to.bare_str());
+    async fn recipient_wrote_first(&self, sender: &Session, to: &Jid) -> Result<bool, StorageError> {
+        let is_room = self.trust_policy.is_relay(to)
+            || sender
+                .directed_recipients()
+                .iter()
+                .any(|room| room.bare_str() == to.bare_str());
         if is_room || sender.account.is_anonymous {
             return Ok(false);
         }
@@ -204,8 +211,14 @@ impl NewAccountQuotas {
     }
 
     /// Charges `amount` against a new account's daily quota. Returns `false` if the total would exceed `max`.
-    async fn count_daily(&self, account: &Account, limit: &Limit, amount: u64, max: u32) -> Result<bool, StanzaError> {
-        let used = NewAccountCharge {
+    async fn charge_daily_quota(
+        &self,
+        account: &Account,
+        limit: &Limit,
+        amount: u64,
+        max: u32,
+    ) -> Result<bool, StanzaError> {
+        let charge = NewAccountCharge {
             quota: &quota_key(account, limit),
             target: &base::random::hex_id(),
             amount: i64::try_from(amount).unwrap_or(i64::MAX),
@@ -213,11 +226,11 @@ impl NewAccountQuotas {
             period: DAY,
         };
         let accounts = self.storage.accounts();
-        let counted = async {
-            Ok(!self.accounts.is_new_account(account).await? || accounts.charge_new_account_quota(&used).await?)
+        let within_quota = async {
+            Ok(!self.accounts.is_new_account(account).await? || accounts.charge_new_account_quota(&charge).await?)
         };
-        let counted = within_timeout(counted).await;
-        counted.map_err(|error| unavailable("checking new-account limits", &error))
+        let within_quota = with_database_timeout(within_quota).await;
+        within_quota.map_err(|error| unavailable("checking new-account limits", &error))
     }
 
     fn reject(&self, account: &Account, limit: &'static Limit, text: String) -> StanzaError {
@@ -231,7 +244,7 @@ impl NewAccountQuotas {
     /// # Errors
     /// Returns `policy-violation` if a new account has reached its daily room quota.
     pub(crate) async fn charge_room(&self, account: &Account) -> Result<(), StanzaError> {
-        if self.count_daily(account, &ROOMS, 1, ROOMS_PER_DAY).await? {
+        if self.charge_daily_quota(account, &ROOMS, 1, ROOMS_PER_DAY).await? {
             return Ok(());
         }
         let text = format!("new accounts can create at most {ROOMS_PER_DAY} rooms per day; try again tomorrow");
@@ -243,7 +256,10 @@ impl NewAccountQuotas {
     /// # Errors
     /// Returns `policy-violation` if a new account would exceed its daily upload quota.
     pub async fn charge_upload(&self, account: &Account, bytes: u64) -> Result<(), StanzaError> {
-        if self.count_daily(account, &UPLOADS, bytes, UPLOAD_BYTES_PER_DAY).await? {
+        if self
+            .charge_daily_quota(account, &UPLOADS, bytes, UPLOAD_BYTES_PER_DAY)
+            .await?
+        {
             return Ok(());
         }
         let mebibytes = UPLOAD_BYTES_PER_DAY >> 20;
@@ -275,7 +291,7 @@ fn indirect_recipients(stanza: &Stanza) -> Vec<Jid> {
         Kind::Iq(IqType::Set) => &[ns::MUC_ADMIN, ns::PUBSUB_OWNER],
         Kind::Iq(_) | Kind::Presence(_) => &[],
     };
-    let named = |element: &Element| {
+    let notified_jid = |element: &Element| {
         let target = match element.name.as_str() {
             "invite" | "decline" => element.get("to"),
             // Bans and removals are not counted, because they are how a room owner fends off abuse.
@@ -288,7 +304,7 @@ fn indirect_recipients(stanza: &Stanza) -> Vec<Jid> {
     let mut recipients = Vec::new();
     for child in stanza.children.iter().filter(|child| namespaces.contains(&child.ns())) {
         for element in child.to_element().elements() {
-            recipients.extend([element].into_iter().chain(element.elements()).filter_map(named));
+            recipients.extend([element].into_iter().chain(element.elements()).filter_map(notified_jid));
         }
     }
     recipients

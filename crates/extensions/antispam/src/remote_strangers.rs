@@ -13,11 +13,11 @@ use router::{
 };
 use tokio::time::Instant;
 
-use crate::Senders;
+use crate::SenderStats;
 
 /// Per-domain rate for stanzas that users never see. It is generous because room occupants fetch each other's avatars
 /// and keys.
-const OTHER_RATE: Rate = Rate::per_second(200, 50_000);
+const BACKGROUND_RATE: Rate = Rate::per_second(200, 50_000);
 /// Rate limit for each JID once its domain has only its reserve left, which is the last tenth of the domain's burst
 /// allowance. It is low enough that a few JIDs cannot exhaust the reserve.
 const RESERVE_RATE: Rate = Rate::per(10, 3600, 10);
@@ -43,19 +43,19 @@ pub(crate) const REQUESTS: Limit = Limit {
     name: "s2s_stranger_requests",
     subject: "IQs, chat states and solicited notifications from strangers on remote servers",
     unit: Unit::Count,
-    bounds: &[("remote domain", Bound::Rate(OTHER_RATE))],
+    bounds: &[("remote domain", Bound::Rate(BACKGROUND_RATE))],
     when_exceeded: "The stanza is rejected.",
 };
 pub(crate) const PRESENCE: Limit = Limit {
     name: "s2s_stranger_presence",
     subject: "Presence from strangers on remote servers",
     unit: Unit::Count,
-    bounds: &[("remote domain", Bound::Rate(OTHER_RATE))],
+    bounds: &[("remote domain", Bound::Rate(BACKGROUND_RATE))],
     when_exceeded: "The presence is dropped, because an error would reveal that the account is online.",
 };
 
 /// Rate limiters keyed by registrable domain or bare JID.
-pub(crate) struct RemoteStrangers {
+pub(crate) struct RateLimiters {
     domain_messages: KeyedRate<String>,
     jid_messages: KeyedRate<String>,
     /// Messages that each JID has drawn from its domain's reserve.
@@ -66,7 +66,7 @@ pub(crate) struct RemoteStrangers {
     presence: KeyedRate<String>,
 }
 
-impl Default for RemoteStrangers {
+impl Default for RateLimiters {
     fn default() -> Self {
         Self {
             domain_messages: KeyedRate::new(&MESSAGES),
@@ -78,7 +78,7 @@ impl Default for RemoteStrangers {
     }
 }
 
-impl RemoteStrangers {
+impl RateLimiters {
     /// Admits a message if both the sender and its domain are within their rate limits.
     ///
     /// The last tenth of the domain's burst is a reserve that each JID can only draw on slowly, so spammers cannot
@@ -87,10 +87,10 @@ impl RemoteStrangers {
     /// # Errors
     /// Returns the error text for the sender.
     fn admit_message(&self, sender: &Jid, per_hour: u32, now: std::time::Instant) -> Result<(), &'static str> {
-        let half = per_hour.div_ceil(2);
+        let half_hourly_limit = per_hour.div_ceil(2);
         let domain_rate = |burst| Rate::per(per_hour, 3600, burst);
         // With the default rate, one JID can invite 2,000 users in a single burst.
-        let jid_rate = Rate::per(half, 3600, half - half / 5);
+        let jid_rate = Rate::per(half_hourly_limit, 3600, half_hourly_limit - half_hourly_limit / 5);
         let jid = sender.bare_str();
         let domain = sender.registrable_domain();
         let reject = |text| {
@@ -102,11 +102,15 @@ impl RemoteStrangers {
         let mut jid_bucket = self.jid_messages.bucket(jid, jid_rate);
         jid_bucket.try_spend(now, 1).map_err(|_| reject(JID_AT_LIMIT))?;
         let mut reserve_bucket = self.reserve_messages.bucket(jid, RESERVE_RATE);
-        let mut above_reserve = self.domain_messages.bucket(domain, domain_rate(half - half / 10));
+        let mut above_reserve = self
+            .domain_messages
+            .bucket(domain, domain_rate(half_hourly_limit - half_hourly_limit / 10));
         if above_reserve.try_spend(now, 1).is_err() {
             reserve_bucket.try_spend(now, 1).map_err(|_| reject(DOMAIN_AT_LIMIT))?;
         }
-        let spent = self.domain_messages.try_spend(domain, domain_rate(half), now, 1);
+        let spent = self
+            .domain_messages
+            .try_spend(domain, domain_rate(half_hourly_limit), now, 1);
         spent.map_err(|_| DOMAIN_AT_LIMIT)?;
 
         self.jid_messages.merge(jid, jid_bucket, now);
@@ -116,22 +120,22 @@ impl RemoteStrangers {
 }
 
 /// Rate-limits remote strangers.
-pub struct RemoteRates {
+pub struct RemoteStrangerLimiter {
     services: Arc<Services>,
     trust_policy: Arc<TrustPolicy>,
     tracer: Arc<Tracer>,
-    senders: Arc<Senders>,
-    rates: RemoteStrangers,
+    senders: Arc<SenderStats>,
+    rates: RateLimiters,
 }
 
-impl RemoteRates {
-    pub(crate) fn new(core: &Core, senders: &Arc<Senders>) -> Self {
+impl RemoteStrangerLimiter {
+    pub(crate) fn new(core: &Core, senders: &Arc<SenderStats>) -> Self {
         Self {
             services: core.services.clone(),
             trust_policy: core.trust_policy.clone(),
             tracer: core.tracer.clone(),
             senders: senders.clone(),
-            rates: RemoteStrangers::default(),
+            rates: RateLimiters::default(),
         }
     }
 
@@ -147,8 +151,8 @@ impl RemoteRates {
     /// # Errors
     /// Returns `resource-constraint` if the sender has reached a limit.
     fn admit_remote_stranger(&self, flow: &Flow<'_>, account: Option<&Account>) -> Result<bool, StanzaError> {
-        let is_new = flow.sender.is_none() && flow.hops == 0 && !flow.is_counted && !flow.is_bounce;
-        let is_remote = |sender: &&Jid| is_new && !self.services.is_local(sender.domain());
+        let needs_charge = flow.sender.is_none() && flow.hops == 0 && !flow.is_quota_charged && !flow.is_bounce;
+        let is_remote = |sender: &&Jid| needs_charge && !self.services.is_local(sender.domain());
         let relayed_for = self.relayed_for(flow, account).filter(is_remote);
         let Some(sender) = relayed_for.or(flow.stanza.from.as_ref().filter(is_remote)) else {
             return Ok(true);
@@ -163,7 +167,10 @@ impl RemoteRates {
 
         let rates = &self.rates;
         let now = Instant::now().into_std();
-        let admit = |rate: &KeyedRate<String>| rate.try_spend(sender.registrable_domain(), OTHER_RATE, now, 1).is_ok();
+        let admit = |rate: &KeyedRate<String>| {
+            rate.try_spend(sender.registrable_domain(), BACKGROUND_RATE, now, 1)
+                .is_ok()
+        };
         let view = StanzaView::new(&flow.stanza);
         let (limit, admitted) = match flow.stanza.kind {
             // Responses to a user's own requests must always get through.
@@ -201,7 +208,7 @@ impl RemoteRates {
         let message = &flow.stanza;
         let is_unsolicited = matches!(message.kind, Kind::Message(_))
             && self.trust_policy.is_relay(message.from.as_ref()?)
-            && account.is_none_or(|account| self.trust_policy.sender_of(account, message).trust.is_stranger());
+            && account.is_none_or(|account| self.trust_policy.effective_sender(account, message).trust.is_stranger());
         is_unsolicited.then_some(initiator)
     }
 }
@@ -212,7 +219,8 @@ fn counts_as_message(view: &StanzaView<'_>, account: Option<&Account>) -> bool {
     match view.stanza().kind {
         Kind::Message(_) if should_store(view.stanza()) => true,
         Kind::Message(_) => {
-            view.counts_for(ContentBarrier::StrangerRate) && !account.is_some_and(|it| is_solicited(it, view))
+            view.counts_for(ContentBarrier::StrangerRate)
+                && !account.is_some_and(|recipient| is_solicited(recipient, view))
         }
         Kind::Presence(kind) => kind == PresenceType::Subscribe || view.is_visible(),
         Kind::Iq(_) => false,
@@ -227,7 +235,7 @@ mod tests {
     use super::*;
 
     /// Sends messages until one is rejected. Returns the number admitted and the error text.
-    fn flood(rates: &RemoteStrangers, user: &str, now: Instant) -> (usize, &'static str) {
+    fn flood(rates: &RateLimiters, user: &str, now: Instant) -> (usize, &'static str) {
         let sender = format!("{user}@big.example").parse().unwrap();
         let rejection = |count| Some((count, rates.admit_message(&sender, 5_000, now).err()?));
         (0..).find_map(rejection).unwrap()
@@ -235,7 +243,7 @@ mod tests {
 
     #[test]
     fn spammers_do_not_starve_other_users_on_their_domain() {
-        let rates = RemoteStrangers::default();
+        let rates = RateLimiters::default();
         let start = Instant::now();
         assert_eq!(flood(&rates, "a", start), (2_000, JID_AT_LIMIT));
         assert_eq!(flood(&rates, "b", start), (260, DOMAIN_AT_LIMIT));
@@ -252,7 +260,7 @@ mod tests {
 
     #[test]
     fn rotating_jids_cannot_exceed_domain_limit() {
-        let rates = RemoteStrangers::default();
+        let rates = RateLimiters::default();
         let now = Instant::now();
         let admitted = (0..100).map(|number| flood(&rates, &format!("n{number}"), now).0);
         assert_eq!(admitted.sum::<usize>(), 2_500);

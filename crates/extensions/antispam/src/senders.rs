@@ -32,7 +32,7 @@ pub(crate) const LOG_LINES: Limit = Limit {
 };
 
 /// Maximum number of senders in a list.
-const LISTED_MAX: usize = 300;
+const MAX_LISTED_SENDERS: usize = 300;
 /// Timeout for fetching a peer's counters.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -54,7 +54,7 @@ base::rpc::requests! {
 }
 
 /// Per-origin statistics on senders that contact strangers or hit limits.
-pub struct Senders {
+pub struct SenderStats {
     hosts: Arc<Hosts>,
     trust_policy: Arc<TrustPolicy>,
     forwarder: Arc<Forwarder>,
@@ -62,7 +62,7 @@ pub struct Senders {
     log_limiter: KeyedRate<String>,
 }
 
-impl Senders {
+impl SenderStats {
     pub(crate) fn new(core: &Core) -> Self {
         Self {
             hosts: core.hosts.clone(),
@@ -114,17 +114,18 @@ impl Senders {
     /// `account` is `None` for nonexistent recipients, which still count because a sender guessing JIDs hits many of
     /// them.
     fn count_received(&self, flow: &Flow<'_>, account: Option<&Account>) {
-        let is_known = |from: &Jid| {
-            account.is_some_and(|account| from.bare_str() == account.jid.as_str() || account.knows(from.bare_str()))
+        let is_self_or_contact = |from: &Jid| {
+            account
+                .is_some_and(|account| from.bare_str() == account.jid.as_str() || account.has_contact(from.bare_str()))
         };
         // Skip bounces, and stanzas that were already counted before being forwarded by a peer or held for review.
         let is_new = flow.hops == 0 && flow.held_id.is_none() && !flow.is_bounce;
-        if !is_new || flow.stanza.from.as_ref().is_none_or(is_known) {
+        if !is_new || flow.stanza.from.as_ref().is_none_or(is_self_or_contact) {
             return;
         }
 
         let view = self.trust_policy.view(&flow.stanza);
-        let Some(author) = view.author().filter(|author| !is_known(author)) else {
+        let Some(author) = view.author().filter(|author| !is_self_or_contact(author)) else {
             return;
         };
         let is_requested = || {
@@ -174,13 +175,13 @@ impl Senders {
 
 fn top_offenders(mut senders: Vec<SenderCounts>) -> Vec<SenderCounts> {
     senders.sort_by_cached_key(|counts| (std::cmp::Reverse(counts.weight()), counts.origin.clone()));
-    senders.truncate(LISTED_MAX);
+    senders.truncate(MAX_LISTED_SENDERS);
     senders
 }
 
 pub(crate) fn register_rpc(router: &Arc<Router>) {
     let handlers = router.services().rpc();
     handlers.register_weak(router, |router, _, ListSenders| async move {
-        Antispam::of(&router).senders.local_top_senders()
+        Antispam::from_router(&router).senders.local_top_senders()
     });
 }

@@ -14,11 +14,11 @@ use router::{
 };
 use storage::{Storage, StrangerPolicy};
 
-use crate::{Quarantine, Senders};
+use crate::{Quarantine, SenderStats};
 
 /// How to handle a message that is withheld from its recipient.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Treatment {
+enum WithholdAction {
     Hold,
     Reject,
 }
@@ -30,20 +30,20 @@ enum Decision {
     StripError,
     Drop,
     /// Hold or reject the message from the given author.
-    Withhold(Treatment, Jid),
+    Withhold(WithholdAction, Jid),
 }
 
 /// Enforces each recipient's stranger policy.
-pub struct Strangers {
+pub struct StrangerFilter {
     storage: Storage,
     hosts: Arc<Hosts>,
     trust_policy: Arc<TrustPolicy>,
-    senders: Arc<Senders>,
+    senders: Arc<SenderStats>,
     quarantine: Arc<Quarantine>,
 }
 
-impl Strangers {
-    pub(crate) fn new(core: &Core, senders: &Arc<Senders>, quarantine: &Arc<Quarantine>) -> Self {
+impl StrangerFilter {
+    pub(crate) fn new(core: &Core, senders: &Arc<SenderStats>, quarantine: &Arc<Quarantine>) -> Self {
         Self {
             storage: core.storage.clone(),
             hosts: core.hosts.clone(),
@@ -62,7 +62,7 @@ impl Strangers {
         if let Some(id) = flow.held_id {
             // This is a held message being released. Its `<delay/>` is added here because earlier filters would have
             // stripped it from a remote sender's message.
-            let sent_at = self.storage.clock().time_of(id);
+            let sent_at = self.storage.clock().id_to_time(id);
             let host = to.to_domain();
             add_delay(&mut flow.stanza, host, sent_at, Some("Held"));
             return Verdict::Continue;
@@ -81,8 +81,8 @@ impl Strangers {
                 Verdict::Continue
             }
             Decision::Drop => Verdict::Stop,
-            Decision::Withhold(treatment, author) => Verdict::wait(async move {
-                self.withhold(router, treatment, flow.recipient.as_ref(), &author, flow.stanza.clone())
+            Decision::Withhold(action, author) => Verdict::wait(async move {
+                self.withhold(router, action, flow.recipient.as_ref(), &author, flow.stanza.clone())
                     .await?;
                 Ok(false)
             }),
@@ -100,7 +100,7 @@ impl Strangers {
             // stranger triggered it, for example by subscribing the user to a PubSub node.
             return match account.zip(flow.initiator()) {
                 Some((account, initiator))
-                    if treatment(policy, self.trust_policy.trust(account, initiator)).is_some() =>
+                    if withhold_action(policy, self.trust_policy.trust(account, initiator)).is_some() =>
                 {
                     Decision::Drop
                 }
@@ -110,14 +110,15 @@ impl Strangers {
 
         let trust = account.map_or_else(
             || self.trust_policy.trust_for_server(author),
-            |it| self.trust_policy.sender_of(it, message).trust,
+            |recipient| self.trust_policy.effective_sender(recipient, message).trust,
         );
-        let Some(treatment) = treatment(policy, trust) else {
+        let Some(action) = withhold_action(policy, trust) else {
             return Decision::Deliver;
         };
         // Messages that a local room or PubSub service originates contain no text from a stranger.
         let is_from_service = author.is_bare() && self.trust_policy.is_relay(author);
-        let is_wanted = account.is_some_and(|it| is_invitation_from_contact(it, message) || is_solicited(it, &view));
+        let is_wanted = account
+            .is_some_and(|recipient| is_invitation_from_contact(recipient, message) || is_solicited(recipient, &view));
         if is_from_service || is_wanted {
             return Decision::Deliver;
         }
@@ -132,7 +133,7 @@ impl Strangers {
             return Decision::Drop;
         }
         if !view.is_notification() {
-            return Decision::Withhold(treatment, author.clone());
+            return Decision::Withhold(action, author.clone());
         }
         // Let metadata-only PubSub notifications through, because OMEMO group chats need the device lists of members
         // who are not contacts.
@@ -152,7 +153,7 @@ impl Strangers {
         let presence = &mut flow.stanza;
         let policy = self.stranger_policy(Some(account), &account.jid);
         let is_screened = policy != StrangerPolicy::Deliver
-            && treatment(policy, self.trust_policy.sender_of(account, presence).trust).is_some();
+            && withhold_action(policy, self.trust_policy.effective_sender(account, presence).trust).is_some();
         if is_screened {
             match without_error_content(presence) {
                 Some(error) => *presence = error,
@@ -180,7 +181,7 @@ impl Strangers {
             || self.trust_policy.trust_for_server(&from),
             |account| self.trust_policy.trust(account, &from),
         );
-        let Some(treatment) = treatment(policy, trust) else {
+        let Some(action) = withhold_action(policy, trust) else {
             return Verdict::Continue;
         };
 
@@ -198,9 +199,9 @@ impl Strangers {
 
         let message = Stanza::message(MessageType::Chat).from(from.clone()).to(to.to_bare());
         let message = message.child(&Element::new("body", ns::CLIENT).text(text));
-        let effects = &mut flow.effects;
+        let effects = &mut flow.follow_ups;
         Verdict::wait(async move {
-            if let Err(error) = self.withhold(router, treatment, account, &from, message.clone()).await {
+            if let Err(error) = self.withhold(router, action, account, &from, message.clone()).await {
                 let reason = error.text.as_deref().unwrap_or_default();
                 let text = format!("your contact request was delivered without its text: {reason}");
                 effects.extend(message.bounce(&StanzaError::with_text(error.condition, text)));
@@ -211,7 +212,7 @@ impl Strangers {
 
     /// Routing stage for stanzas sent by local clients. Updates the sender statistics, and flags a stanza that may add
     /// a contact so that a later stage can release that contact's held messages.
-    pub fn watch_sent<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub fn track_outgoing<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         flow.may_add_contact = self.record_outgoing(flow);
         Verdict::Continue
     }
@@ -233,7 +234,7 @@ impl Strangers {
             _ => return false,
         };
         let may_have_held = self.quarantine.may_have_held(account);
-        if !may_have_held && to.domain() == account.jid.domain() || account.knows(to.bare_str()) {
+        if !may_have_held && to.domain() == account.jid.domain() || account.has_contact(to.bare_str()) {
             return false;
         }
         let trust = self.trust_policy.trust(account, to);
@@ -245,15 +246,15 @@ impl Strangers {
     }
 
     fn stranger_policy(&self, account: Option<&Arc<Account>>, to: &Jid) -> StrangerPolicy {
-        let own = account.and_then(|account| account.loaded()?.strangers());
-        own.unwrap_or_else(|| self.hosts.strangers(to.domain()))
+        let account_policy = account.and_then(|account| account.loaded_profile()?.stranger_policy());
+        account_policy.unwrap_or_else(|| self.hosts.stranger_policy(to.domain()))
     }
 
     /// Holds a message, or returns the error to reject it with.
     async fn withhold(
         &self,
         router: &Arc<Router>,
-        treatment: Treatment,
+        action: WithholdAction,
         account: Option<&Arc<Account>>,
         author: &Jid,
         mut message: Stanza,
@@ -266,7 +267,7 @@ impl Strangers {
         // Never hold a MUC private message, because the nickname may soon belong to someone else.
         let can_hold = should_store(&message) && !self.trust_policy.is_relay(author);
         match account {
-            _ if treatment == Treatment::Reject || !can_hold => Err(contacts_only_error()),
+            _ if action == WithholdAction::Reject || !can_hold => Err(contacts_only_error()),
             Some(account) if account.is_anonymous => Err(contacts_only_error()),
             Some(account) => self.quarantine.hold(router, account, author, &message).await,
             None => (message.to.as_ref()).map_or(Ok(()), |to| {
@@ -277,11 +278,11 @@ impl Strangers {
 }
 
 /// Returns how `policy` withholds a message from a sender with this trust level, or `None` if it is delivered.
-fn treatment(policy: StrangerPolicy, trust: Trust) -> Option<Treatment> {
+fn withhold_action(policy: StrangerPolicy, trust: Trust) -> Option<WithholdAction> {
     use StrangerPolicy::{Hold, HoldRemote, Refuse, RefuseRemote};
     match (policy, trust) {
-        (Hold | HoldRemote, Trust::RemoteStranger) | (Hold, Trust::LocalStranger) => Some(Treatment::Hold),
-        (Refuse | RefuseRemote, Trust::RemoteStranger) | (Refuse, Trust::LocalStranger) => Some(Treatment::Reject),
+        (Hold | HoldRemote, Trust::RemoteStranger) | (Hold, Trust::LocalStranger) => Some(WithholdAction::Hold),
+        (Refuse | RefuseRemote, Trust::RemoteStranger) | (Refuse, Trust::LocalStranger) => Some(WithholdAction::Reject),
         _ => None,
     }
 }
@@ -296,7 +297,7 @@ fn is_invitation_from_contact(account: &Account, message: &Stanza) -> bool {
     };
     let server = room.domain().split_once('.').map(|(_, parent)| parent);
     let can_vouch = room.is_bare() && server == Some(inviter.domain()) && server != Some(account.jid.domain());
-    can_vouch && account.knows(inviter.bare_str())
+    can_vouch && account.has_contact(inviter.bare_str())
 }
 
 fn contacts_only_error() -> StanzaError {

@@ -18,11 +18,14 @@ use storage::ListQuota;
 use crate::{
     BlockingSettings, LiveSettings,
     contact::{
-        audience::{addressed, available_sessions, fetch_presence, hide, send_to_session, show, unavailable},
+        audience::{
+            available_sessions, copy_addressed_to, fetch_presence, hide_presence, send_to_session, show_presence,
+            unavailable,
+        },
         push,
     },
     errors,
-    offline::Quota,
+    offline::OfflineQuota,
     reports,
 };
 
@@ -30,14 +33,14 @@ use crate::{
 pub(crate) struct Blocking {
     settings: LiveSettings,
     /// Offline queue usage, which must be recounted after a blocked sender's messages are deleted.
-    quota: Arc<Quota>,
+    quota: Arc<OfflineQuota>,
 }
 
 /// Session flag: the client has requested the blocklist and therefore receives blocklist pushes (§3.3).
-const INTERESTED: &str = ns::BLOCKING;
+const INTERESTED_FLAG: &str = ns::BLOCKING;
 
 impl Blocking {
-    pub(crate) fn new(settings: &LiveSettings, quota: &Arc<Quota>) -> Arc<Self> {
+    pub(crate) fn new(settings: &LiveSettings, quota: &Arc<OfflineQuota>) -> Arc<Self> {
         Arc::new(Self {
             settings: settings.clone(),
             quota: quota.clone(),
@@ -67,14 +70,14 @@ impl Feature for Blocking {
     async fn handle_iq(&self, request: &Request) -> IqResult {
         match request.payload.name.as_str() {
             "block" => {
-                let account = errors::owner(request)?;
+                let account = errors::require_account(request)?;
                 let jids = jids_to_block(request)?;
                 self.block(&request.cx, account, &jids).await?;
                 reports::store(&request.cx, account, &request.payload).await;
                 Ok(None)
             }
             "unblock" => {
-                let account = errors::owner(request)?;
+                let account = errors::require_account(request)?;
                 let addresses = jids_to_unblock(request, account)?;
                 self.unblock(&request.cx, account, &addresses).await
             }
@@ -116,13 +119,15 @@ impl Feature for Blocking {
         };
 
         let unblocked = unblocked.to_element();
-        let is_all = unblocked.elements().next().is_none();
-        let named: HashSet<Jid> = unblocked
+        let unblocks_all = unblocked.elements().next().is_none();
+        let unblocked_jids: HashSet<Jid> = unblocked
             .elements()
             .filter_map(|item| item.get("jid")?.parse().ok())
             .collect();
-        let mut contacts = cx.watched(account);
-        contacts.retain(|contact| is_all || named.contains(contact) || named.contains(&contact.to_domain()));
+        let mut contacts = cx.watched_jids(account);
+        contacts.retain(|contact| {
+            unblocks_all || unblocked_jids.contains(contact) || unblocked_jids.contains(&contact.to_domain())
+        });
         for session in available_sessions(cx, &account.jid) {
             fetch_presence(cx, &session, &contacts).await;
         }
@@ -165,7 +170,10 @@ fn filter_received(flow: &Flow<'_>) -> FilterResult {
 /// domain only affects the other users there.
 fn is_blocked(account: &Account, other: &Jid) -> bool {
     let is_own = other.bare_str() == account.jid.as_str() || other.as_str() == account.jid.domain();
-    !is_own && account.loaded().is_some_and(|profile| profile.blocked().matches(other))
+    !is_own
+        && account
+            .loaded_profile()
+            .is_some_and(|profile| profile.blocked().matches(other))
 }
 
 /// Returns the blocklist (§3.2). Pushes for later changes are ordered after this response.
@@ -177,10 +185,10 @@ async fn list(request: &Request) -> IqResult {
         request.hold_lock(account.push_lock().await);
     }
     if let Some(session) = &request.sender {
-        session.set_flag(INTERESTED);
+        session.set_flag(INTERESTED_FLAG);
     }
     let mut list = Element::new("blocklist", ns::BLOCKING);
-    if let Some(profile) = request.account.as_ref().and_then(|account| account.loaded()) {
+    if let Some(profile) = request.account.as_ref().and_then(|account| account.loaded_profile()) {
         let blocked = profile.blocked();
         let sorted: BTreeSet<&str> = blocked.addresses().collect();
         list = list.children_from(sorted.iter().map(item));
@@ -196,7 +204,7 @@ impl Blocking {
             return Err(StanzaError::with_text(Condition::BadRequest, "no JID to block"));
         }
 
-        let before = cx.watchers(account);
+        let watchers_before = cx.watchers(account);
         let BlockingSettings { max_items, max_bytes } = self.settings.load().blocking;
         let quota = ListQuota {
             items: max_items,
@@ -210,13 +218,13 @@ impl Blocking {
         push_change(cx, account, &change_push(account, "block", jids));
         drop(push_lock);
 
-        for contact in before.difference(&cx.watchers(account)) {
-            hide(cx, account, contact).await;
+        for contact in watchers_before.difference(&cx.watchers(account)) {
+            hide_presence(cx, account, contact).await;
         }
         end_directed_presence(cx, account).await;
 
         // The block is effective even if this fails, because offline delivery also skips stanzas from blocked JIDs.
-        if let Err(error) = Antispam::of(cx.router())
+        if let Err(error) = Antispam::from_router(cx.router())
             .blocklist
             .remove_pending(account, &|sender| is_blocked(account, sender))
             .await
@@ -229,7 +237,7 @@ impl Blocking {
 
     /// Removes `jids` from the blocklist (§3.4), or clears the list if none are given (§3.5).
     async fn unblock(&self, cx: &Context, account: &Account, jids: &[String]) -> IqResult {
-        let watched_before = cx.watched(account);
+        let watched_before = cx.watched_jids(account);
         let watchers_before = cx.watchers(account);
         let push_lock = account.push_lock().await;
         account
@@ -240,10 +248,10 @@ impl Blocking {
         drop(push_lock);
 
         for contact in cx.watchers(account).difference(&watchers_before) {
-            show(cx, account, contact).await;
+            show_presence(cx, account, contact).await;
             cx.watcher_added(account, contact).await;
         }
-        let newly_watched: HashSet<Jid> = cx.watched(account).difference(&watched_before).cloned().collect();
+        let newly_watched: HashSet<Jid> = cx.watched_jids(account).difference(&watched_before).cloned().collect();
         for session in available_sessions(cx, &account.jid) {
             fetch_presence(cx, &session, &newly_watched).await;
         }
@@ -267,31 +275,36 @@ fn push_change(cx: &Context, account: &Account, push: &Stanza) {
 /// JID for which the change has since been reversed.
 async fn push_peer_change(cx: &Context, account: &Account, notice: &Stanza) {
     let _push_lock = account.push_lock().await;
-    let (Some(change), Some(profile)) = (notice.children.first().map(Child::to_element), account.loaded()) else {
+    let (Some(change), Some(profile)) = (notice.children.first().map(Child::to_element), account.loaded_profile())
+    else {
         return;
     };
     let blocked = profile.blocked();
     let is_block = change.name == "block";
-    let named = change.elements().filter_map(|item| item.get("jid"));
-    let current: Vec<&str> = named.filter(|address| blocked.has(address) == is_block).collect();
+    let changed_jids = change.elements().filter_map(|item| item.get("jid"));
+    let current: Vec<&str> = changed_jids
+        .filter(|address| blocked.contains(address) == is_block)
+        .collect();
     let unblocks_all = !is_block && change.elements().next().is_none();
     if !current.is_empty() || unblocks_all {
         push_to_local(cx, account, &change_push(account, &change.name, &current));
     }
-    let all: BTreeSet<&str> = blocked.addresses().collect();
-    if unblocks_all && !all.is_empty() {
-        push_to_local(cx, account, &change_push(account, "block", &all));
+    let still_blocked: BTreeSet<&str> = blocked.addresses().collect();
+    if unblocks_all && !still_blocked.is_empty() {
+        push_to_local(cx, account, &change_push(account, "block", &still_blocked));
     }
 }
 
 /// Pushes the JIDs that were blocked or unblocked since `before` to local sessions.
 async fn push_differences(cx: &Context, account: &Account, before: &Profile) {
     let _push_lock = account.push_lock().await;
-    let Some(profile) = account.loaded() else { return };
+    let Some(profile) = account.loaded_profile() else {
+        return;
+    };
     let old = before.blocked();
     let new = profile.blocked();
     for (name, list, other) in [("block", &new, &old), ("unblock", &old, &new)] {
-        let jids: BTreeSet<&str> = list.addresses().filter(|address| !other.has(address)).collect();
+        let jids: BTreeSet<&str> = list.addresses().filter(|address| !other.contains(address)).collect();
         if !jids.is_empty() {
             push_to_local(cx, account, &change_push(account, name, &jids));
         }
@@ -300,7 +313,7 @@ async fn push_differences(cx: &Context, account: &Account, before: &Profile) {
 
 fn push_to_local(cx: &Context, account: &Account, push: &Stanza) {
     for session in cx.local_sessions(&account.jid) {
-        if session.has_flag(INTERESTED) {
+        if session.has_flag(INTERESTED_FLAG) {
             send_to_session(&session, push::copy_for(push, &session.jid));
         }
         privacy_lists::push_to(&session);
@@ -310,10 +323,10 @@ fn push_to_local(cx: &Context, account: &Account, push: &Stanza) {
 /// Sends unavailable presence to blocked recipients of directed presence (RFC 6121 §4.6).
 async fn end_directed_presence(cx: &Context, account: &Account) {
     for session in cx.local_sessions(&account.jid) {
-        for to in session.directed() {
+        for to in session.directed_recipients() {
             if is_blocked(account, &to) {
                 session.remove_directed(&to);
-                cx.send(addressed(&unavailable(&session.jid), &to)).await;
+                cx.send(copy_addressed_to(&unavailable(&session.jid), &to)).await;
             }
         }
     }
@@ -330,17 +343,17 @@ fn jids_to_block(request: &Request) -> Result<Vec<Jid>, StanzaError> {
 /// Parses the JIDs in an `<unblock/>` request. An invalid JID is accepted if it is on the blocklist, since it may
 /// predate the current validation rules.
 fn jids_to_unblock(request: &Request, account: &Account) -> Result<Vec<String>, StanzaError> {
-    let stored = |address: &str| match address.parse::<Jid>() {
+    let normalize = |address: &str| match address.parse::<Jid>() {
         Ok(jid) => Some(jid.to_string()),
         Err(_) => {
-            let profile = account.loaded();
-            let is_listed = profile.is_some_and(|profile| profile.blocked().has(address));
+            let profile = account.loaded_profile();
+            let is_listed = profile.is_some_and(|profile| profile.blocked().contains(address));
             is_listed.then(|| address.to_owned())
         }
     };
     let items = items(request)?;
     items
-        .map(|item| item.get("jid").and_then(stored).ok_or_else(malformed))
+        .map(|item| item.get("jid").and_then(normalize).ok_or_else(malformed))
         .collect()
 }
 

@@ -28,7 +28,7 @@ impl Feature for Caps {
         let caps = disco::Caps {
             hash: Some("sha-1".to_owned()),
             node: CAPS_NODE.to_owned(),
-            ver: host_info(all).verification()?,
+            ver: host_info(all).verification_string()?,
         };
         Some(caps.to_element())
     }

@@ -3,10 +3,10 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use base::jobs::{Done, Outcome};
+use base::jobs::{JobSuccess, Outcome};
 use parking_lot::Mutex;
 use router::{Account, Context, Feature, Router, Session, async_trait};
-use storage::{Compliance, HostId};
+use storage::{ComplianceSettings, HostId};
 
 use crate::greetings::send_if_new;
 
@@ -17,7 +17,7 @@ const DEFAULT_NOTICE: &str = "This server records all messages that its users se
 pub(crate) struct ComplianceNotice;
 
 /// Each host's compliance settings as of the last time online users were notified.
-pub(crate) type NotifiedHosts = Arc<Mutex<Arc<HashMap<String, (HostId, Compliance)>>>>;
+pub(crate) type NotifiedHosts = Arc<Mutex<Arc<HashMap<String, (HostId, ComplianceSettings)>>>>;
 
 #[async_trait]
 impl Feature for ComplianceNotice {
@@ -33,37 +33,38 @@ impl Feature for ComplianceNotice {
 /// Notifies the online users of any host whose compliance archive was enabled since the last run.
 pub(crate) async fn notify_online_users((router, notified): (Arc<Router>, NotifiedHosts)) -> Outcome {
     let cx = router.context();
-    let recorded = router.hosts().compliance_hosts();
-    let before = std::mem::replace(&mut *notified.lock(), Arc::clone(&recorded));
-    let since =
-        |hosts: &HashMap<String, (HostId, Compliance)>, host: &str| hosts.get(host).and_then(|(_, it)| it.since);
-    if recorded
+    let compliance_hosts = router.hosts().compliance_hosts();
+    let before = std::mem::replace(&mut *notified.lock(), Arc::clone(&compliance_hosts));
+    let enabled_since = |hosts: &HashMap<String, (HostId, ComplianceSettings)>, host: &str| {
+        hosts.get(host).and_then(|(_, compliance)| compliance.since)
+    };
+    if compliance_hosts
         .keys()
-        .all(|host| since(&recorded, host) == since(&before, host))
+        .all(|host| enabled_since(&compliance_hosts, host) == enabled_since(&before, host))
     {
-        return Ok(Done::skipped());
+        return Ok(JobSuccess::skipped());
     }
 
     for session in cx.all_local_sessions() {
         let host = session.jid.domain();
-        if session.priority().is_some() && since(&recorded, host) != since(&before, host) {
+        if session.priority().is_some() && enabled_since(&compliance_hosts, host) != enabled_since(&before, host) {
             notify(&cx, &session.account).await;
         }
     }
-    Ok(Done::quietly())
+    Ok(JobSuccess::without_summary())
 }
 
 /// Sends the notice if the account's host keeps a compliance archive and the account has not been notified yet.
 async fn notify(cx: &Context, account: &Account) {
-    let recorded = cx.hosts().compliance_hosts();
+    let compliance_hosts = cx.hosts().compliance_hosts();
     let Some((
         _,
-        Compliance {
+        ComplianceSettings {
             since: Some(since),
             notice,
             ..
         },
-    )) = recorded.get(account.jid.domain())
+    )) = compliance_hosts.get(account.jid.domain())
     else {
         return;
     };

@@ -15,15 +15,15 @@ use crate::{LiveSettings, errors};
 /// Interval between batched writes.
 const WRITE_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of logins and logouts queued for writing. Any more are dropped.
-const UNWRITTEN_MAX: usize = 30_000;
+const MAX_PENDING_WRITES: usize = 30_000;
 /// Maximum stored length of a client's software URL.
-const SOFTWARE_MAX_CHARS: usize = 200;
+const MAX_SOFTWARE_URL_CHARS: usize = 200;
 
-pub(crate) const UNWRITTEN: Limit = Limit {
+pub(crate) const PENDING_WRITES: Limit = Limit {
     name: "devices_unwritten",
     subject: "Logins and logouts waiting to be written to device lists",
     unit: Unit::Count,
-    bounds: &[("server", Bound::Fixed(UNWRITTEN_MAX))],
+    bounds: &[("server", Bound::Fixed(MAX_PENDING_WRITES))],
     when_exceeded: "Further logins and logouts are not recorded.",
 };
 
@@ -31,19 +31,19 @@ pub(crate) const UNWRITTEN: Limit = Limit {
 pub(crate) struct Devices {
     settings: LiveSettings,
     /// Logins and logouts queued for the next write.
-    unwritten: Batcher<(AccountId, DeviceActivity)>,
+    pending_writes: Batcher<(AccountId, DeviceActivity)>,
 }
 
 impl Devices {
     pub(crate) fn new(settings: &LiveSettings) -> Arc<Self> {
         Arc::new(Self {
             settings: settings.clone(),
-            unwritten: Batcher::new(&UNWRITTEN, UNWRITTEN_MAX),
+            pending_writes: Batcher::new(&PENDING_WRITES, MAX_PENDING_WRITES),
         })
     }
 
     fn is_enabled(&self) -> bool {
-        self.settings.load().devices.keep_days > 0
+        self.settings.load().devices.retention_days > 0
     }
 }
 
@@ -72,7 +72,7 @@ impl Feature for Devices {
     }
 
     async fn handle_iq(&self, request: &Request) -> IqResult {
-        let account = errors::owner(request)?;
+        let account = errors::require_account(request)?;
         if !self.is_enabled() {
             return Err(Condition::ServiceUnavailable.into());
         }
@@ -84,36 +84,39 @@ impl Feature for Devices {
     }
 
     async fn session_bound(&self, cx: &Context, session: &Arc<Session>, _data: Option<&storage::SessionData>) {
-        self.record_use(cx, session);
+        self.record_activity(cx, session);
     }
 
     async fn session_available(&self, cx: &Context, session: &Arc<Session>) {
         // Older clients do not identify their software at login, but their presence does.
         if session.client.software.is_none() {
-            self.record_use(cx, session);
+            self.record_activity(cx, session);
         }
     }
 
     async fn session_ended(&self, cx: &Context, session: &Arc<Session>) {
-        self.record_use(cx, session);
+        self.record_activity(cx, session);
     }
 }
 
 impl Devices {
     /// Queues a login or logout to be written in the background, so that logins never wait for the write.
-    fn record_use(&self, cx: &Context, session: &Session) {
+    fn record_activity(&self, cx: &Context, session: &Session) {
         if session.account.is_anonymous || !self.is_enabled() {
             return;
         }
-        if let Some(batches) = self.unwritten.add((session.account.id, device_use(cx, session)), 1) {
-            tokio::spawn(write(batches, cx.clone()));
+        if let Some(batches) = self
+            .pending_writes
+            .add((session.account.id, device_activity(cx, session)), 1)
+        {
+            tokio::spawn(write_batches(batches, cx.clone()));
         }
     }
 }
 
-async fn write(batches: Batches<(AccountId, DeviceActivity)>, cx: Context) {
-    for uses in batches {
-        match cx.storage().devices().record(&uses).await {
+async fn write_batches(batches: Batches<(AccountId, DeviceActivity)>, cx: Context) {
+    for batch in batches {
+        match cx.storage().devices().record(&batch).await {
             Ok(()) => {}
             Err(StorageError::Closed) => return,
             Err(error) => tracing::warn!(target: "devices", %error, "failed to store device logins"),
@@ -123,7 +126,7 @@ async fn write(batches: Batches<(AccountId, DeviceActivity)>, cx: Context) {
 }
 
 /// Builds a device activity record from the session's current state.
-fn device_use(cx: &Context, session: &Session) -> DeviceActivity {
+fn device_activity(cx: &Context, session: &Session) -> DeviceActivity {
     let client = &session.client;
     // The `HT-` mechanisms log in with a token (XEP-0484), and `EXTERNAL` with a certificate.
     let has_used_password =
@@ -145,22 +148,22 @@ fn device_use(cx: &Context, session: &Session) -> DeviceActivity {
 /// Extracts the client's software URL from the entity capabilities in its presence (XEP-0115 §4).
 fn software_url(session: &Session) -> Option<String> {
     let node = session.presence()?.find("c", ns::CAPS)?.attr("node")?;
-    Some(node.chars().take(SOFTWARE_MAX_CHARS).collect())
+    Some(node.chars().take(MAX_SOFTWARE_URL_CHARS).collect())
 }
 
 /// Lists the clients that are connected or still able to log in.
 async fn list(cx: &Context, account: &Account) -> IqResult {
-    let failed = |error| cx.unavailable("listing devices", &error);
+    let storage_error = |error| cx.unavailable("listing devices", &error);
     let devices = cx.storage().devices();
     // Write the local sessions first, since their logins may still be queued.
     let sessions = cx.local_sessions(&account.jid);
-    let uses: Vec<_> = sessions
+    let activities: Vec<_> = sessions
         .iter()
-        .map(|session| (account.id, device_use(cx, session)))
+        .map(|session| (account.id, device_activity(cx, session)))
         .collect();
-    devices.record(&uses).await.map_err(failed)?;
+    devices.record(&activities).await.map_err(storage_error)?;
 
-    let found = devices.list(account.id).await.map_err(failed)?;
+    let found = devices.list(account.id).await.map_err(storage_error)?;
     let found = found.into_iter().filter_map(|device| {
         let is_connected = full_jid(account, &device).is_some_and(|full| cx.is_bound(&full));
         (is_connected || device.has_access()).then(|| client(device, is_connected))
@@ -190,11 +193,11 @@ fn full_jid(account: &Account, device: &Device) -> Option<Jid> {
 /// since it could simply log in again.
 async fn revoke(request: &Request, account: &Account) -> IqResult {
     let cx = &request.cx;
-    let failed = |error| cx.unavailable("revoking a device", &error);
+    let storage_error = |error| cx.unavailable("revoking a device", &error);
     let id = request.payload.get("id").and_then(|id| id.parse().ok());
     let id = DeviceId::new(id.ok_or(Condition::ItemNotFound)?);
     let devices = cx.storage().devices();
-    let device = devices.get(account.id, id).await.map_err(failed)?;
+    let device = devices.get(account.id, id).await.map_err(storage_error)?;
     let device = device.ok_or(Condition::ItemNotFound)?;
     if device.knows_password {
         let text = "this client knows the password; change the password to log it out";
@@ -202,10 +205,10 @@ async fn revoke(request: &Request, account: &Account) -> IqResult {
         return Err(error.with_application(password_reset_required()));
     }
 
-    devices.revoke(account.id, id).await.map_err(failed)?;
+    devices.revoke(account.id, id).await.map_err(storage_error)?;
     // Keep the requesting session open so that it receives the response. If it revoked its own device, it is closed the
     // next time this node polls the database for revocations.
-    let own = request.sender.as_ref().map(|session| session.generation);
-    cx.access_changed(account, own).await;
+    let requesting_session = request.sender.as_ref().map(|session| session.generation);
+    cx.access_changed(account, requesting_session).await;
     Ok(None)
 }

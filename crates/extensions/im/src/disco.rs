@@ -9,7 +9,7 @@ use router::{Account, Feature, IqPayload, IqResult, Request, To, Xep, async_trai
 use crate::{
     contact::audience::may_see,
     errors,
-    host_info::{CAPS_NODE, host_info, identity, vars},
+    host_info::{CAPS_NODE, feature_vars, host_info, identity},
 };
 
 /// Handles disco#info and disco#items queries for hosts and accounts.
@@ -79,7 +79,7 @@ async fn host_items(request: &Request) -> IqResult {
     }
     check_no_node(request)?;
     let services = request.cx.services().into_iter();
-    let items = services.filter_map(|(domain, service)| service.disco_item(&domain, host_of(request)));
+    let items = services.filter_map(|(domain, service)| service.disco_item(&domain, target_host(request)));
     let items = Items {
         node: None,
         items: items.collect(),
@@ -87,7 +87,7 @@ async fn host_items(request: &Request) -> IqResult {
     Ok(Some(items.to_element()))
 }
 
-fn host_of(request: &Request) -> &str {
+fn target_host(request: &Request) -> &str {
     request.stanza.to.as_ref().map(Jid::domain).unwrap_or_default()
 }
 
@@ -102,7 +102,7 @@ fn caps_node(request: &Request, info: &Info) -> Result<Option<String>, StanzaErr
     let Some(node) = request.payload.get("node") else {
         return Ok(None);
     };
-    match (node.strip_prefix(CAPS_NODE), info.verification()) {
+    match (node.strip_prefix(CAPS_NODE), info.verification_string()) {
         (Some(rest), Some(ver)) if rest.strip_prefix('#') == Some(&ver) => Ok(Some(node.to_owned())),
         _ => Err(Condition::ItemNotFound.into()),
     }
@@ -122,13 +122,13 @@ fn account_info(request: &Request) -> IqResult {
     let mut identities = vec![identity("account", kind)];
     if !account.is_anonymous {
         for disco in request.cx.features().disco() {
-            let more = disco.account_identities.iter();
-            identities.extend(more.map(|(category, kind)| identity(category, kind)));
+            let additional = disco.account_identities.iter();
+            identities.extend(additional.map(|(category, kind)| identity(category, kind)));
         }
     }
     let info = Info {
         identities,
-        features: vars(&request.cx.features().account_features(request.is_own())),
+        features: feature_vars(&request.cx.features().account_features(request.is_own())),
         ..Info::default()
     };
     Ok(Some(info.to_element()))

@@ -43,7 +43,7 @@ impl UploadService {
             ("query", ns::DISCO_ITEMS) if is_get => Ok(Items::default().to_element()),
             ("request", ns::HTTP_UPLOAD) if is_get => {
                 let session = uploader(flow)?;
-                self.slot(cx, session, &http_upload::Request::parse(&payload.to_element())?)
+                self.issue_slot(cx, session, &http_upload::Request::parse(&payload.to_element())?)
                     .await
             }
             _ => Err(Condition::ServiceUnavailable.into()),
@@ -56,12 +56,12 @@ impl UploadService {
             node: None,
             identities: vec![Identity::new("store", "file", NAME)],
             features: features.map(str::to_owned).to_vec(),
-            forms: vec![http_upload::limits(self.files.settings().largest_file())],
+            forms: vec![http_upload::limits_form(self.files.settings().effective_max_bytes())],
         };
         info.to_element()
     }
 
-    async fn slot(
+    async fn issue_slot(
         &self,
         cx: &Context,
         session: &Session,
@@ -79,10 +79,10 @@ impl UploadService {
         };
         let slot = match session.account.is_self_test {
             true => self.files.slot_for_self_test(slot_request).await,
-            false => self.files.slot(slot_request).await,
+            false => self.files.create_slot(slot_request).await,
         };
         let slot = slot.map_err(|error| to_stanza_error(cx, error))?;
-        Antispam::of(cx.router())
+        Antispam::from_router(cx.router())
             .new_accounts
             .charge_upload(&session.account, request.size)
             .await?;
@@ -106,10 +106,10 @@ fn to_stanza_error(cx: &Context, error: SlotError) -> StanzaError {
     match error {
         SlotError::Storage(error) => cx.unavailable("creating an upload slot", &error),
         SlotError::TooLarge(max_bytes) => http_upload::too_large(text, max_bytes),
-        SlotError::AccountFull(until) => http_upload::retry(text, until),
-        SlotError::Empty | SlotError::Type => StanzaError::with_text(Condition::NotAcceptable, text),
+        SlotError::AccountQuotaExceeded(until) => http_upload::retry_later(text, until),
+        SlotError::Empty | SlotError::TypeNotAllowed => StanzaError::with_text(Condition::NotAcceptable, text),
         SlotError::Disabled => StanzaError::with_text(Condition::NotAllowed, text),
-        SlotError::Full | SlotError::NoKey => {
+        SlotError::StorageFull | SlotError::NoKey => {
             tracing::warn!(target: "files", "failed to issue upload slot: {text}");
             StanzaError::with_text(Condition::ResourceConstraint, text)
         }

@@ -51,7 +51,7 @@ impl Feature for Greetings {
             welcome(cx, account, &greetings.welcome_message).await;
         }
         let text = &greetings.message_of_the_day;
-        if !text.is_empty() && !session.has_greeting(motd_id(text)) {
+        if !text.is_empty() && !session.has_received_motd(motd_id(text)) {
             send_motd(cx, account, text).await;
         }
     }

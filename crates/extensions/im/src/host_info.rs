@@ -18,7 +18,7 @@ pub(crate) fn host_info(features: &Features) -> Info {
     Info {
         node: None,
         identities: vec![Identity::new("server", "im", SOFTWARE)],
-        features: vars(&features.host_features()),
+        features: feature_vars(&features.host_features()),
         forms: forms.filter_map(|form| Form::parse(&form)).collect(),
     }
 }
@@ -34,6 +34,6 @@ pub(crate) fn identity(category: &str, kind: &str) -> Identity {
 }
 
 /// Converts feature names to the owned strings that `Info` needs.
-pub(crate) fn vars(features: &[&str]) -> Vec<String> {
+pub(crate) fn feature_vars(features: &[&str]) -> Vec<String> {
     features.iter().map(|&var| var.to_owned()).collect()
 }

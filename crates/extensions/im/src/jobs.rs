@@ -8,8 +8,8 @@ use std::{
     time::Duration,
 };
 
-use antispam::{Antispam, Removed};
-use base::jobs::{Done, HOUR, Job, MINUTE, Outcome};
+use antispam::{Antispam, RemovalCounts};
+use base::jobs::{HOUR, Job, JobSuccess, MINUTE, Outcome};
 use i18n::{StaticText, text};
 use router::Router;
 use storage::Storage;
@@ -17,7 +17,7 @@ use storage::Storage;
 use crate::{LiveSettings, shared_blocklists::fetch_shared_blocklists};
 
 /// Maximum number of messages added to the full-text index per run.
-const INDEXED_MAX: u64 = 10_000;
+const MAX_MESSAGES_TO_INDEX: u64 = 10_000;
 
 /// Returns the scheduled jobs for all features.
 #[must_use]
@@ -73,16 +73,16 @@ pub fn jobs(router: &Arc<Router>, settings: &LiveSettings) -> Vec<Job> {
 /// Deletes expired data and applies the archive retention limits.
 async fn delete_expired((storage, settings): (Storage, LiveSettings)) -> Outcome {
     let settings = settings.load_full();
-    let unused_since = storage.cutoff_days(settings.devices.keep_days);
-    let messages = storage.held().delete_expired().await?
+    let unused_since = storage.cutoff_days(settings.devices.retention_days);
+    let messages = storage.held_messages().delete_expired().await?
         + storage.log().delete_expired().await?
         + storage.log().apply_archive_limits(settings.archive.limits).await?;
     let tokens = storage.tokens().delete_expired().await?;
     let devices = storage.devices().delete_unused(unused_since).await?;
     let items = storage.pubsub().delete_expired().await?;
     Ok(match messages + tokens + devices + items {
-        0 => Done::quietly(),
-        _ => Done::with_summary(text!(
+        0 => JobSuccess::without_summary(),
+        _ => JobSuccess::with_summary(text!(
             "deleted messages: {messages}, tokens: {tokens}, devices: {devices}, items: {items}"
         )),
     })
@@ -91,28 +91,28 @@ async fn delete_expired((storage, settings): (Storage, LiveSettings)) -> Outcome
 /// Keeps the full-text index up to date, so that searches have little to index on demand.
 async fn index_messages((storage, settings): (Storage, LiveSettings)) -> Outcome {
     if !settings.load().archive.has_full_text {
-        return Ok(Done::skipped());
+        return Ok(JobSuccess::skipped());
     }
     Ok(
         match storage
             .log()
-            .index_words(protocol::xep::full_text::searchable_text, INDEXED_MAX)
+            .index_words(protocol::xep::full_text::searchable_text, MAX_MESSAGES_TO_INDEX)
             .await?
         {
-            true => Done::quietly(),
-            false => Done::quietly().again_in(Duration::ZERO),
+            true => JobSuccess::without_summary(),
+            false => JobSuccess::without_summary().with_next_delay(Duration::ZERO),
         },
     )
 }
 
 async fn trim_traces(router: Arc<Router>) -> Outcome {
     router.tracer().trim_traces().await?;
-    Ok(Done::quietly())
+    Ok(JobSuccess::without_summary())
 }
 
 async fn fetch_lists(router: Arc<Router>) -> Outcome {
     fetch_shared_blocklists(&router.context()).await?;
-    Ok(Done::quietly())
+    Ok(JobSuccess::without_summary())
 }
 
 /// Cleans up after a change to the server's blocklist. This covers senders blocked by shared lists, and completes any
@@ -122,21 +122,21 @@ async fn remove_blocked((router, is_due): (Arc<Router>, Arc<AtomicBool>)) -> Out
     // cleanup go first, so that it reports accurate counts.
     if !is_due.load(Ordering::Relaxed) {
         is_due.store(
-            Antispam::of(&router).blocklist.take_blocklist_change(),
+            Antispam::from_router(&router).blocklist.take_blocklist_change(),
             Ordering::Relaxed,
         );
-        return Ok(Done::skipped());
+        return Ok(JobSuccess::skipped());
     }
 
-    let mut removed = Removed::default();
-    Antispam::of(&router)
+    let mut removed = RemovalCounts::default();
+    Antispam::from_router(&router)
         .blocklist
         .remove_blocked(&mut removed, Duration::MAX)
         .await?;
     is_due.store(
-        Antispam::of(&router).blocklist.take_blocklist_change(),
+        Antispam::from_router(&router).blocklist.take_blocklist_change(),
         Ordering::Relaxed,
     );
     let count = removed.messages + removed.held + removed.requests + removed.subscriptions + removed.occupants;
-    Ok(Done::deleted(count))
+    Ok(JobSuccess::deleted(count))
 }

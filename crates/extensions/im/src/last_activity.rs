@@ -46,7 +46,7 @@ impl Feature for LastActivity {
     async fn handle_iq(&self, request: &Request) -> IqResult {
         match request.to {
             To::Host if request.is_set() => Err(errors::wrong_type()),
-            To::Host => Ok(Some(seconds(self.started.elapsed().as_secs()))),
+            To::Host => Ok(Some(activity_element(self.started.elapsed().as_secs()))),
             To::OwnAccount | To::AnyAccount => account_activity(request).await,
         }
     }
@@ -80,7 +80,7 @@ async fn account_activity(request: &Request) -> IqResult {
         _ => return Err(errors::hidden_account(request)),
     };
     if request.is_own() || is_visible(&request.cx, &account.jid) {
-        return Ok(Some(seconds(0)));
+        return Ok(Some(activity_element(0)));
     }
     last_logout(request, account).await
 }
@@ -95,13 +95,13 @@ async fn last_logout(request: &Request, account: &Account) -> IqResult {
         return Err(errors::hidden_account(request));
     };
     let left_at = row.last_logout.unwrap_or(row.created_at);
-    let query = seconds(u64::try_from(SystemClock.now().duration_since(left_at).as_secs()).unwrap_or(0));
+    let query = activity_element(u64::try_from(SystemClock.now().duration_since(left_at).as_secs()).unwrap_or(0));
     Ok(Some(match row.last_status {
         Some(status) if !status.is_empty() => query.text(status),
         _ => query,
     }))
 }
 
-fn seconds(seconds: u64) -> Element {
+fn activity_element(seconds: u64) -> Element {
     Element::new("query", ns::LAST_ACTIVITY).attr("seconds", seconds.to_string())
 }

@@ -64,15 +64,15 @@ pub use stages::{build_router, extensions};
 
 /// Limits that this crate enforces.
 pub const LIMITS: &[&base::limits::Limit] = &[
-    &devices::UNWRITTEN,
+    &devices::PENDING_WRITES,
     &contact::requests::REQUESTS,
-    &offline::STORED,
+    &offline::OFFLINE_MESSAGES,
     &archive::query::READS,
     &archive::quota::ACCOUNT_BYTES,
     &archive::quota::ROOM_BYTES,
     &archive::quota::COMPLIANCE_BYTES,
     &archive::quota::TRIMS,
-    &archive::retraction::RUNNING,
+    &archive::retraction::CONCURRENT_RETRACTIONS,
     &archive::rooms::REMOTE_QUERIES,
     &archive::rooms::REMOTE_READS,
     &shared_blocklists::ENTRIES,
@@ -84,7 +84,7 @@ fn pubsub_feature(settings: &LiveSettings) -> Arc<pubsub::Pubsub> {
     pubsub::Pubsub::new(move || {
         let settings = settings.load();
         PubsubSettings {
-            has_public_cards: settings.vcard.audience == VcardAudience::Everybody,
+            has_public_vcards: settings.vcard.audience == VcardAudience::Everybody,
             ..settings.pubsub.clone()
         }
     })
@@ -95,10 +95,10 @@ fn pubsub_feature(settings: &LiveSettings) -> Arc<pubsub::Pubsub> {
 pub fn all(settings: &LiveSettings, authenticator: &Authenticator) -> Vec<Arc<dyn Feature>> {
     let pubsub = pubsub_feature(settings);
     let push_settings = settings.clone();
-    let quota = Arc::default();
+    let offline_quota = Arc::default();
     vec![
-        Arc::new(sanitize::Sanitize),
-        blocking::Blocking::new(settings, &quota),
+        Arc::new(sanitize::Sanitizer),
+        blocking::Blocking::new(settings, &offline_quota),
         Arc::new(shared_blocklists::SharedBlocklists),
         roster::Roster::new(settings),
         Arc::new(shared_rosters::SharedRosters),
@@ -106,10 +106,10 @@ pub fn all(settings: &LiveSettings, authenticator: &Authenticator) -> Vec<Arc<dy
         last_activity::LastActivity::new(),
         multicast::Multicast::new(settings),
         Arc::new(presence::Presence::default()),
-        offline::Offline::new(settings, &quota),
+        offline::Offline::new(settings, &offline_quota),
         archive::Archives::new(settings),
         Arc::new(carbons::Carbons),
-        Arc::new(offline_retrieval::OfflineRetrieval::new(quota)),
+        Arc::new(offline_retrieval::OfflineRetrieval::new(offline_quota)),
         push::Notifications::new(move || push_settings.load().push.clone()),
         Arc::new(stanza_ids::StanzaIds),
         Arc::new(disco::Disco),
@@ -123,7 +123,7 @@ pub fn all(settings: &LiveSettings, authenticator: &Authenticator) -> Vec<Arc<dy
         vcard::Vcard::new(settings, &pubsub),
         search::Search::new(settings, &pubsub),
         pubsub.clone(),
-        private::Private::new(settings, &pubsub),
+        private::PrivateStorage::new(settings, &pubsub),
         registration::Registration::new(settings, authenticator),
         devices::Devices::new(settings),
         greetings::Greetings::new(settings),

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use protocol::{
     Condition, Kind, MessageType, PresenceType, StanzaError, ns,
-    xep::multicast::{Addresses, BadAddresses},
+    xep::multicast::{Addresses, AddressesError},
 };
-use router::{Context, Disco, Expanded, Feature, Flow, Ports, Trust, Xep};
+use router::{Context, Disco, Feature, Flow, MulticastCopies, Ports, Trust, Xep};
 
 use crate::LiveSettings;
 
@@ -52,15 +52,14 @@ impl Feature for Multicast {
 }
 
 impl router::Multicast for Multicast {
-    fn expand(&self, cx: &Context, flow: &Flow<'_>) -> Option<Result<Expanded, StanzaError>> {
+    fn expand(&self, cx: &Context, flow: &Flow<'_>) -> Option<Result<MulticastCopies, StanzaError>> {
         let max = self.max_recipients();
         if max == 0 || !can_multicast(flow.stanza.kind) {
             return None;
         }
         let copies = match Addresses::parse(&flow.stanza, max)? {
-            Ok(addresses) => {
-                authorize(cx, flow, &addresses).map(|()| Box::new(addresses.into_copies(&flow.stanza)) as Expanded)
-            }
+            Ok(addresses) => authorize(cx, flow, &addresses)
+                .map(|()| Box::new(addresses.into_copies(&flow.stanza)) as MulticastCopies),
             Err(error) => Err(to_stanza_error(error, max)),
         };
         Some(copies)
@@ -105,11 +104,11 @@ fn authorize(cx: &Context, flow: &Flow<'_>, addresses: &Addresses) -> Result<(),
 }
 
 /// Maps a parse failure to the stanza error specified in §9.
-fn to_stanza_error(error: BadAddresses, max: usize) -> StanzaError {
+fn to_stanza_error(error: AddressesError, max: usize) -> StanzaError {
     match error {
-        BadAddresses::Malformed => StanzaError::with_text(Condition::JidMalformed, error.to_string()),
-        BadAddresses::TooLarge => StanzaError::with_text(Condition::NotAcceptable, error.to_string()),
-        BadAddresses::TooMany => StanzaError::with_text(
+        AddressesError::Malformed => StanzaError::with_text(Condition::JidMalformed, error.to_string()),
+        AddressesError::TooLarge => StanzaError::with_text(Condition::NotAcceptable, error.to_string()),
+        AddressesError::TooMany => StanzaError::with_text(
             Condition::NotAcceptable,
             format!("a stanza may have at most {max} recipients"),
         ),

@@ -14,7 +14,7 @@ use protocol::{
     xep::{
         data_forms::{Field, FieldKind, Form, FormKind},
         disco::{Info, Item, Items},
-        offline_messages::{OfflineRequest, mark},
+        offline_messages::{OfflineRequest, marker},
     },
 };
 use router::{
@@ -23,22 +23,22 @@ use router::{
 };
 use storage::{LOG_PAGE_BYTES, LogId, ServerClock, StoredMessage};
 
-use crate::{contact::audience::send_to_session, errors, host_info::identity, offline::Quota};
+use crate::{contact::audience::send_to_session, errors, host_info::identity, offline::OfflineQuota};
 
 /// Maximum number of messages that a session can list. Any beyond that are delivered normally.
-const LISTED_MAX: usize = 1000;
+const MAX_LISTED_MESSAGES: usize = 1000;
 
 /// Handles retrieval requests and tracks the messages that each session has locked.
 pub(crate) struct OfflineRetrieval {
-    lists: Lists,
+    lists: MessageLists,
     /// Listed messages count against the offline quota until the client removes them.
-    quota: Arc<Quota>,
+    quota: Arc<OfflineQuota>,
 }
 
 /// Each session's locked messages, keyed by the session's `generation`, a number that identifies it on this node.
-type Lists = Arc<Mutex<HashMap<u64, List>>>;
+type MessageLists = Arc<Mutex<HashMap<u64, MessageList>>>;
 /// Locked messages and their senders.
-type List = BTreeMap<LogId, Option<Jid>>;
+type MessageList = BTreeMap<LogId, Option<Jid>>;
 
 #[async_trait]
 impl Feature for OfflineRetrieval {
@@ -63,12 +63,12 @@ impl Feature for OfflineRetrieval {
 
     async fn handle_iq(&self, request: &Request) -> IqResult {
         let command = OfflineRequest::parse(&request.payload, request.is_set())?;
-        let (session, list) = self.list(request).await?;
+        let (session, list) = self.lock_and_list(request).await?;
         let cx = &request.cx;
         match command {
-            OfflineRequest::View(nodes) => view(cx, session, &find(&list, &nodes)?).await?,
+            OfflineRequest::View(nodes) => view(cx, session, &resolve_ids(&list, &nodes)?).await?,
             OfflineRequest::Fetch => view(cx, session, &list.into_keys().collect::<Vec<_>>()).await?,
-            OfflineRequest::Remove(nodes) => self.remove(cx, session, &find(&list, &nodes)?),
+            OfflineRequest::Remove(nodes) => self.remove(cx, session, &resolve_ids(&list, &nodes)?),
             OfflineRequest::Purge => self.remove(cx, session, &list.into_keys().collect::<Vec<_>>()),
         }
         Ok(None)
@@ -78,32 +78,32 @@ impl Feature for OfflineRetrieval {
         if node != ns::OFFLINE || request.to != To::OwnAccount {
             return None;
         }
-        let list = self.list(request).await;
+        let list = self.lock_and_list(request).await;
         Some(list.map(|(session, list)| {
             Some(if request.payload.is("query", ns::DISCO_ITEMS) {
-                headers(&session.account, list)
+                headers_response(&session.account, list)
             } else {
-                count(&list)
+                count_response(&list)
             })
         }))
     }
 }
 
 impl OfflineRetrieval {
-    pub(crate) fn new(quota: Arc<Quota>) -> Self {
+    pub(crate) fn new(quota: Arc<OfflineQuota>) -> Self {
         Self {
-            lists: Lists::default(),
+            lists: MessageLists::default(),
             quota,
         }
     }
 
     /// Locks any unclaimed messages for the requesting session, and returns the session with its list.
-    async fn list<'a>(&self, request: &'a Request) -> Result<(&'a Arc<Session>, List), StanzaError> {
-        errors::owner(request)?;
+    async fn lock_and_list<'a>(&self, request: &'a Request) -> Result<(&'a Arc<Session>, MessageList), StanzaError> {
+        errors::require_account(request)?;
         let session = request.sender.as_ref().ok_or(Condition::Forbidden)?;
         let mut cursor = LogCursor::default();
         let mut list = self.add(&request.cx, session, Vec::new());
-        while !cursor.is_at_end() && list.len() < LISTED_MAX {
+        while !cursor.is_at_end() && list.len() < MAX_LISTED_MESSAGES {
             let rows = lock_next(&request.cx, session, &mut cursor).await?;
             list = self.add(&request.cx, session, rows);
         }
@@ -112,15 +112,15 @@ impl OfflineRetrieval {
 
     /// Adds newly locked messages to the session's list, deleting those from blocked senders. Returns a copy of the
     /// list.
-    fn add(&self, cx: &Context, session: &Arc<Session>, rows: Vec<StoredMessage>) -> List {
+    fn add(&self, cx: &Context, session: &Arc<Session>, rows: Vec<StoredMessage>) -> MessageList {
         let mut lists = self.lists.lock();
         let list = lists.entry(session.generation).or_insert_with(|| {
             tokio::spawn(requeue_on_session_end(self.lists.clone(), cx.clone(), session.clone()));
-            List::new()
+            MessageList::new()
         });
         for row in rows {
             let sender: Option<Jid> = row.peer_jid().parse().ok();
-            if cx.blocklist().rejects_row(&row) {
+            if cx.blocklist().rejects_stored_message(&row) {
                 cx.discard_message(session, row.id);
             } else if is_blocked(&session.account, sender.as_ref()) {
                 delete(cx, session, row.id);
@@ -163,7 +163,7 @@ fn delete(cx: &Context, session: &Session, id: LogId) {
 }
 
 /// Waits for the session to end, then returns its remaining messages to the offline queue.
-async fn requeue_on_session_end(lists: Lists, cx: Context, session: Arc<Session>) {
+async fn requeue_on_session_end(lists: MessageLists, cx: Context, session: Arc<Session>) {
     session.ended().await;
     let list = lists.lock().remove(&session.generation).unwrap_or_default();
     if list.is_empty() {
@@ -172,19 +172,19 @@ async fn requeue_on_session_end(lists: Lists, cx: Context, session: Arc<Session>
     let rows: Vec<LogId> = list.into_keys().collect();
     rows.iter().for_each(|row| session.account.mark_waiting(*row));
     cx.unlock_messages(&session, &rows);
-    cx.replay_again(&session.account).await;
+    cx.trigger_replay(&session.account).await;
 }
 
 /// Returns whether the account blocks `sender`. A block also applies to messages that predate it (XEP-0191 §3.3).
 fn is_blocked(account: &Account, sender: Option<&Jid>) -> bool {
-    match (account.loaded(), sender) {
+    match (account.loaded_profile(), sender) {
         (Some(profile), Some(sender)) => profile.blocked().matches(sender),
         _ => false,
     }
 }
 
 /// Resolves `node` attributes to message IDs, deduplicated and in log order. Fails if any is not in `list`.
-fn find(list: &List, nodes: &[String]) -> Result<Vec<LogId>, StanzaError> {
+fn resolve_ids(list: &MessageList, nodes: &[String]) -> Result<Vec<LogId>, StanzaError> {
     let listed = |node: &String| node.parse().ok().filter(|id| list.contains_key(id));
     let found: Option<BTreeSet<LogId>> = nodes.iter().map(listed).collect();
     let found = found.ok_or(Condition::ItemNotFound)?;
@@ -192,7 +192,7 @@ fn find(list: &List, nodes: &[String]) -> Result<Vec<LogId>, StanzaError> {
 }
 
 /// Builds the disco#info response that reports the number of messages (§2.2).
-fn count(list: &List) -> Element {
+fn count_response(list: &MessageList) -> Element {
     let number = Field::new("number_of_messages", FieldKind::TextSingle).value(list.len().to_string());
     let info = Info {
         node: Some(ns::OFFLINE.to_owned()),
@@ -204,7 +204,7 @@ fn count(list: &List) -> Element {
 }
 
 /// Builds the disco#items response that lists each message's ID and sender (§2.3).
-fn headers(account: &Account, list: List) -> Element {
+fn headers_response(account: &Account, list: MessageList) -> Element {
     let items = list.into_iter().map(|(id, sender)| Item {
         jid: account.jid.clone(),
         node: Some(id.to_string()),
@@ -221,7 +221,7 @@ fn headers(account: &Account, list: List) -> Element {
 async fn view(cx: &Context, session: &Session, messages: &[LogId]) -> Result<(), StanzaError> {
     // Leave half of the inbox free for live traffic.
     if messages.len() > (session.inbox.capacity() / 2).max(1) {
-        return Err(too_many());
+        return Err(too_many_error());
     }
 
     let mut messages = messages.to_vec();
@@ -231,26 +231,26 @@ async fn view(cx: &Context, session: &Session, messages: &[LogId]) -> Result<(),
     let (rows, rest) = page.map_err(|error| cx.unavailable("reading offline messages", &error))?;
     let bytes: usize = rows.iter().map(|row| row.stanza.len()).sum();
     if !rest.is_empty() || (bytes > LOG_PAGE_BYTES && rows.len() > 1) {
-        return Err(too_many());
+        return Err(too_many_error());
     }
 
     for message in rows
         .iter()
-        .filter_map(|row| message(&session.account, row, cx.storage().clock()))
+        .filter_map(|row| marked_message(&session.account, row, cx.storage().clock()))
     {
         send_to_session(session, message);
     }
     Ok(())
 }
 
-fn too_many() -> StanzaError {
+fn too_many_error() -> StanzaError {
     StanzaError::with_text(
         Condition::ResourceConstraint,
         "too many messages requested; view fewer at a time",
     )
 }
 
-fn message(account: &Account, row: &StoredMessage, clock: &ServerClock) -> Option<Stanza> {
+fn marked_message(account: &Account, row: &StoredMessage, clock: &ServerClock) -> Option<Stanza> {
     let message = read_stored(account, row, clock)?;
-    Some(message.child(&mark(&row.id.to_string())))
+    Some(message.child(&marker(&row.id.to_string())))
 }

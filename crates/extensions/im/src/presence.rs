@@ -11,27 +11,28 @@ use router::{
 };
 
 use crate::contact::audience::{
-    self, PRESENCE, addressed, available_sessions, broadcast, broadcast_cost, fetch_presence, hide_local, is_visible,
-    is_visible_to, may_see, probe, send_to_session, show, show_local, unavailable,
+    self, PRESENCE_FEATURE, available_sessions, broadcast, broadcast_cost, copy_addressed_to, fetch_presence,
+    hide_local_presence, is_visible, is_visible_to, may_see, probe, send_to_session, show_local_presence,
+    show_presence, unavailable,
 };
-use node_loss::RemoteDirected;
+use node_loss::PeerDirectedPresence;
 
 /// Maximum size of a stored status text, in bytes (XEP-0012).
-const STATUS_BYTES_MAX: usize = 1024;
+const MAX_STATUS_BYTES: usize = 1024;
 
 /// Maximum size of a presence stanza. Kept small because presence is broadcast, and resent to every contact who comes
 /// online.
-const PRESENCE_BYTES_MAX: usize = 16 * 1024;
+const MAX_PRESENCE_BYTES: usize = 16 * 1024;
 
 /// A probe from another node can arrive before this node learns of the session that sent it. This is the maximum number
 /// of times to poll for that session, which becomes known within a second or not at all.
-const SENDER_CHECKS_MAX: usize = 50;
+const MAX_SENDER_CHECKS: usize = 50;
 const SENDER_CHECK_INTERVAL: Duration = Duration::from_millis(40);
 
 /// Routes client presence and responds to probes.
 #[derive(Default)]
 pub(crate) struct Presence {
-    directed: RemoteDirected,
+    directed: PeerDirectedPresence,
 }
 
 #[async_trait]
@@ -70,7 +71,7 @@ impl Feature for Presence {
 
     async fn node_message(&self, cx: &Context, account: &Arc<Account>, stanza: Stanza) {
         if let (Kind::Presence(PresenceType::Unavailable), Some(viewer)) = (stanza.kind, &stanza.to) {
-            return hide_local(cx, account, viewer).await;
+            return hide_local_presence(cx, account, viewer).await;
         }
         handle_node_probe(cx, account, stanza).await;
     }
@@ -100,12 +101,12 @@ impl PresenceHandler for Presence {
 }
 
 fn check_size(stanza: &Stanza) -> FilterResult {
-    if !matches!(stanza.kind, Kind::Presence(_)) || stanza.size() <= PRESENCE_BYTES_MAX {
+    if !matches!(stanza.kind, Kind::Presence(_)) || stanza.size() <= MAX_PRESENCE_BYTES {
         return FilterResult::Continue;
     }
     FilterResult::Reject(StanzaError::with_text(
         Condition::PolicyViolation,
-        format!("presence must not exceed {PRESENCE_BYTES_MAX} bytes"),
+        format!("presence must not exceed {MAX_PRESENCE_BYTES} bytes"),
     ))
 }
 
@@ -165,7 +166,7 @@ async fn send_directed(cx: &Context, session: &Arc<Session>, stanza: Stanza) -> 
 /// Sends presence to the account's own available sessions, including the sender (§4.2.2).
 fn send_to_own_sessions(cx: &Context, account: &Account, presence: &Stanza) {
     for session in available_sessions(cx, &account.jid) {
-        send_to_session(&session, addressed(presence, &account.jid));
+        send_to_session(&session, copy_addressed_to(presence, &account.jid));
     }
     cx.send_presence_to_nodes(presence, std::slice::from_ref(&account.jid));
 }
@@ -176,11 +177,11 @@ async fn fetch_initial_presence(cx: &Context, session: &Arc<Session>) {
         if other.generation != session.generation
             && let Some(presence) = other.presence()
         {
-            send_to_session(session, addressed(&presence, &session.jid));
+            send_to_session(session, copy_addressed_to(&presence, &session.jid));
         }
     }
-    cx.send_to_nodes(PRESENCE, [&session.account.jid], &probe(&session.jid));
-    fetch_presence(cx, session, &cx.watched(&session.account)).await;
+    cx.send_to_nodes(PRESENCE_FEATURE, [&session.account.jid], &probe(&session.jid));
+    fetch_presence(cx, session, &cx.watched_jids(&session.account)).await;
 }
 
 /// Exchanges presence between `session` and users on other nodes after this node joins a cluster, as if both sides had
@@ -193,9 +194,9 @@ fn exchange_presence_with_peers(cx: &Context, session: &Session) {
         audience.extend(cx.watchers(account));
     }
     cx.send_presence_to_nodes(&presence, &audience);
-    let mut seen = cx.watched(account);
-    seen.insert(account.jid.clone());
-    cx.send_to_nodes(PRESENCE, &seen, &probe(&session.jid));
+    let mut probe_targets = cx.watched_jids(account);
+    probe_targets.insert(account.jid.clone());
+    cx.send_to_nodes(PRESENCE_FEATURE, &probe_targets, &probe(&session.jid));
 }
 
 /// Responds to a probe from any node with the presence of the account's local sessions, if the sender may see it. A
@@ -212,7 +213,7 @@ async fn handle_node_probe(cx: &Context, account: &Arc<Account>, probe: Stanza) 
     };
     // Reply immediately unless the sender is a session on a local domain that this node does not know about yet.
     if from.is_bare() || cx.is_bound(&from) || !cx.hosts().contains(from.domain()) {
-        return show_local(cx, account, &from).await;
+        return show_local_presence(cx, account, &from).await;
     }
 
     // The probe arrived before its sender's session was replicated to this node, so a reply could not be routed yet.
@@ -220,10 +221,10 @@ async fn handle_node_probe(cx: &Context, account: &Arc<Account>, probe: Stanza) 
     let cx = cx.clone();
     let account = account.clone();
     tokio::spawn(async move {
-        for _ in 0..SENDER_CHECKS_MAX {
+        for _ in 0..MAX_SENDER_CHECKS {
             tokio::time::sleep(SENDER_CHECK_INTERVAL).await;
             if cx.is_bound(&from) {
-                return show_local(&cx, &account, &from).await;
+                return show_local_presence(&cx, &account, &from).await;
             }
         }
     });
@@ -240,7 +241,7 @@ async fn handle_unavailable(cx: &Context, session: &Session, stanza: Stanza) -> 
     broadcast_unavailable(cx, session, &stanza, was_available).await;
     if was_available {
         // Echo it to the sender, which the broadcast skipped because it is no longer available.
-        send_to_session(session, addressed(&stanza, &session.account.jid));
+        send_to_session(session, copy_addressed_to(&stanza, &session.account.jid));
     }
     if was_available && !session.is_invisible() {
         let status = stanza.find("status", ns::CLIENT).map(Child::text);
@@ -260,19 +261,19 @@ async fn handle_session_end(cx: &Context, session: &Session) {
 
 /// Sends unavailable presence once to every entity that knows the session to be available.
 async fn broadcast_unavailable(cx: &Context, session: &Session, stanza: &Stanza, was_available: bool) {
-    let mut informed = HashSet::new();
+    let mut watchers = HashSet::new();
     if was_available {
         if !session.is_invisible() {
-            informed = cx.watchers(&session.account);
+            watchers = cx.watchers(&session.account);
         }
         send_to_own_sessions(cx, &session.account, stanza);
     }
-    cx.broadcast_presence(stanza, informed.clone()).await;
+    cx.broadcast_presence(stanza, watchers.clone()).await;
     let directed = session.take_directed();
-    session.add_cost(broadcast_cost(stanza, informed.len() + directed.len()));
+    session.add_cost(broadcast_cost(stanza, watchers.len() + directed.len()));
     for to in directed {
-        if !informed.contains(to.bare_str()) {
-            cx.send(addressed(stanza, &to)).await;
+        if !watchers.contains(to.bare_str()) {
+            cx.send(copy_addressed_to(stanza, &to)).await;
         }
     }
 }
@@ -283,7 +284,7 @@ pub(crate) fn record_last_logout(cx: &Context, account: &Account, status: &str) 
     if account.is_anonymous || is_visible(cx, &account.jid) {
         return;
     }
-    let end = status.floor_char_boundary(STATUS_BYTES_MAX);
+    let end = status.floor_char_boundary(MAX_STATUS_BYTES);
     cx.storage().accounts().record_logout(account.id, &status[..end]);
 }
 
@@ -296,8 +297,8 @@ async fn handle_probe(cx: &Context, account: Option<&Arc<Account>>, probe: Stanz
         Some(account) if !may_see(account, &from) => {
             if cx.is_bound(&to) {
                 // Only the session's node knows who got directed presence from it.
-                let request = addressed(&audience::probe(&from), &to);
-                cx.send_to_account_nodes(PRESENCE, &account.jid, request).await;
+                let request = copy_addressed_to(&audience::probe(&from), &to);
+                cx.send_to_account_nodes(PRESENCE_FEATURE, &account.jid, request).await;
             } else {
                 cx.send(unsubscribed(&from, &to)).await;
             }
@@ -306,7 +307,7 @@ async fn handle_probe(cx: &Context, account: Option<&Arc<Account>>, probe: Stanz
             let unavailable = Stanza::presence(PresenceType::Unavailable);
             cx.send(unavailable.from(to.to_bare()).to(from)).await;
         }
-        Some(account) => show(cx, account, &from).await,
+        Some(account) => show_presence(cx, account, &from).await,
         None => cx.send(unsubscribed(&from, &to)).await,
     }
     Ok(())

@@ -9,13 +9,13 @@ use router::{Account, Disco, Feature, IqPayload, IqResult, Request, To, Xep, asy
 use crate::{LiveSettings, errors};
 
 /// Stores XML that an account's clients share.
-pub(crate) struct Private {
+pub(crate) struct PrivateStorage {
     settings: LiveSettings,
     /// Used to sync bookmarks with PEP, where newer clients store them.
     pubsub: Arc<Pubsub>,
 }
 
-impl Private {
+impl PrivateStorage {
     pub(crate) fn new(settings: &LiveSettings, pubsub: &Arc<Pubsub>) -> Arc<Self> {
         Arc::new(Self {
             settings: settings.clone(),
@@ -25,7 +25,7 @@ impl Private {
 }
 
 #[async_trait]
-impl Feature for Private {
+impl Feature for PrivateStorage {
     fn name(&self) -> &'static str {
         "private"
     }
@@ -39,7 +39,7 @@ impl Feature for Private {
     }
 
     async fn handle_iq(&self, request: &Request) -> IqResult {
-        let account = errors::owner(request)?;
+        let account = errors::require_account(request)?;
         let elements: Vec<&Element> = request.payload.elements().collect();
         if elements.iter().any(|element| !has_own_namespace(element)) {
             return Err(StanzaError::with_text(
@@ -66,12 +66,16 @@ impl Feature for Private {
     }
 }
 
-async fn get(feature: &Private, request: &Request, account: &Account, wanted: &Element) -> IqResult {
+async fn get(feature: &PrivateStorage, request: &Request, account: &Account, wanted: &Element) -> IqResult {
     let cx = &request.cx;
     if is_bookmarks(wanted) {
         feature.pubsub.record_bookmarks_read(request).await?;
     }
-    let xml = cx.storage().private().get(account.id, &wanted.name, &wanted.ns).await;
+    let xml = cx
+        .storage()
+        .private_xml()
+        .get(account.id, &wanted.name, &wanted.ns)
+        .await;
     let xml = xml.map_err(|error| cx.unavailable("reading private XML", &error))?;
     let stored = xml
         .and_then(|xml| tree::parse(&xml, "").ok())
@@ -79,7 +83,7 @@ async fn get(feature: &Private, request: &Request, account: &Account, wanted: &E
     Ok(Some(Element::new("query", ns::PRIVATE).child(stored)))
 }
 
-async fn set(feature: &Private, request: &Request, account: &Arc<Account>, elements: &[&Element]) -> IqResult {
+async fn set(feature: &PrivateStorage, request: &Request, account: &Arc<Account>, elements: &[&Element]) -> IqResult {
     let cx = &request.cx;
     let max_bytes = feature.settings.load().private.max_bytes;
     // If the request repeats an element, the last one wins.
@@ -97,7 +101,7 @@ async fn set(feature: &Private, request: &Request, account: &Arc<Account>, eleme
         .map(|(element, xml)| (element.name.as_str(), element.ns.as_str(), xml.as_bytes()))
         .collect();
     cx.storage()
-        .private()
+        .private_xml()
         .set_all(account.id, &elements, max_bytes)
         .await
         .map_err(|error| errors::storage(cx, "storing private XML", &error, Condition::ResourceConstraint))?;
@@ -109,7 +113,7 @@ async fn set(feature: &Private, request: &Request, account: &Arc<Account>, eleme
 }
 
 fn is_bookmarks(element: &Element) -> bool {
-    element.is("storage", ns::OLD_BOOKMARKS)
+    element.is("storage", ns::LEGACY_BOOKMARKS)
 }
 
 /// Returns whether the element has "a proper namespace" (§3), rather than inheriting one from the stanza or query.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use auth::{Authenticator, PasswordError};
 use protocol::{
     Condition, Jid, StanzaError, ns,
-    xep::register::{Register, SubmittedForm, registration_form},
+    xep::register::{RegisterRequest, SubmittedForm, registration_form},
 };
 use router::{Disco, Feature, IqPayload, IqResult, Request, Session, To, Xep, async_trait};
 use storage::PushDevice;
@@ -59,8 +59,8 @@ impl Feature for Registration {
 
     async fn handle_iq(&self, request: &Request) -> IqResult {
         let session = registrant(request)?.clone();
-        match Register::parse(&request.payload, request.is_set())? {
-            Register::GetForm => Ok(Some(registration_form(
+        match RegisterRequest::parse(&request.payload, request.is_set())? {
+            RegisterRequest::GetForm => Ok(Some(registration_form(
                 "You are already registered. You can choose a new password.",
                 session.jid.local(),
             ))),
@@ -69,8 +69,8 @@ impl Feature for Registration {
                 Condition::NotAllowed,
                 "this login is for chat only: it cannot change or remove the account",
             )),
-            Register::Submit(form) => self.change_password(request, &session, &form).await,
-            Register::Remove => self.remove(request, &session).await,
+            RegisterRequest::Submit(form) => self.change_password(request, &session, &form).await,
+            RegisterRequest::Remove => self.remove(request, &session).await,
         }
     }
 }
@@ -127,7 +127,7 @@ impl Registration {
             .check_new_password(name, &form.password, role.is_some())
             .map_err(|error| to_stanza_error(request, &error))?;
 
-        let _credentials = session.credentials_lock().await;
+        let _credentials_guard = session.credentials_lock().await;
         let version = session.credentials_version();
         let device = PushDevice {
             resource: session.resource(),

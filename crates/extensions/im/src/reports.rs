@@ -5,17 +5,17 @@ use router::{Account, Context};
 use storage::Report;
 
 /// Maximum number of reports retained per reporting account.
-const REPORTS_MAX: u32 = 100;
+const MAX_REPORTS: u32 = 100;
 
 /// Size to which a report's reason is truncated.
-const REASON_BYTES_MAX: usize = 200;
+const MAX_REASON_BYTES: usize = 200;
 /// Size to which a report's free-form text is truncated.
-const TEXT_BYTES_MAX: usize = 2000;
+const MAX_TEXT_BYTES: usize = 2000;
 
 /// Stores the reports attached to a successful block request. A failure is logged and does not undo the block.
 pub(crate) async fn store(cx: &Context, account: &Account, block: &Element) {
     let mut stored = Vec::new();
-    for report in reports(block).take(REPORTS_MAX as usize) {
+    for report in reports(block).take(MAX_REPORTS as usize) {
         let known_reason = ["spam", "abuse"].into_iter().find(|reason| *reason == report.reason);
         base::metrics::REPORTS_RECEIVED
             .with(known_reason.unwrap_or("other"))
@@ -30,14 +30,14 @@ pub(crate) async fn store(cx: &Context, account: &Account, block: &Element) {
         stored.push(Report {
             id: cx.storage().log().next_id(),
             jid: report.jid.to_string(),
-            reason: truncate(report.reason, REASON_BYTES_MAX),
-            text: truncate(report.text, TEXT_BYTES_MAX),
+            reason: truncate(report.reason, MAX_REASON_BYTES),
+            text: truncate(report.text, MAX_TEXT_BYTES),
         });
     }
     if stored.is_empty() {
         return;
     }
-    if let Err(error) = cx.storage().reports().add(account.id, &stored, REPORTS_MAX).await {
+    if let Err(error) = cx.storage().reports().add(account.id, &stored, MAX_REPORTS).await {
         tracing::warn!(target: "reports", %error, "failed to store user's reports");
         base::metrics::DATABASE_ERRORS.increment();
     }

@@ -11,7 +11,7 @@ use router::{
     Account, Contacts, Context, Feature, Features, IqPayload, IqResult, Profile, Request, Session, SharedSubscription,
     To, Xep, async_trait,
 };
-use storage::{RosterEdit, RosterEdited, RosterItem, RosterSince, Subscription};
+use storage::{RosterDelta, RosterEdit, RosterEditOutcome, RosterItem, Subscription};
 
 use crate::{
     LiveSettings, RosterSettings,
@@ -57,7 +57,7 @@ impl Feature for Roster {
             let session = session.ok_or_else(|| errors::hidden_account(request))?;
             return get(request, session).await;
         }
-        let account = errors::owner(request)?;
+        let account = errors::require_account(request)?;
         let settings = self.settings.load().roster.clone();
         match Edit::parse(&request.payload, account, &settings)? {
             Edit::Put(contact, details) => {
@@ -93,8 +93,8 @@ impl Feature for Roster {
 async fn get(request: &Request, session: &Session) -> IqResult {
     let account = &session.account;
     // Holding the lock orders later pushes after this response.
-    let mut pushed = account.push_lock().await;
-    let is_first = !session.is_interested();
+    let mut pushed_version = account.push_lock().await;
+    let is_first_request = !session.is_interested();
     session.set_interested();
     if account.is_anonymous {
         return Ok(Some(Element::new("query", ns::ROSTER)));
@@ -104,26 +104,26 @@ async fn get(request: &Request, session: &Session) -> IqResult {
     let unavailable = |error| request.cx.unavailable("reading a roster", &error);
     let roster = request.cx.storage().roster();
     let fingerprint = account.shared_fingerprint();
-    let cached = cached_roster(&request.cx, session, is_first).await;
-    let since = async |version| match &cached {
-        Some(contacts) if contacts.version() == version => Ok(RosterSince::Changes(Vec::new())),
-        Some(_) if request.cx.storage().is_unavailable() => Ok(RosterSince::Full),
-        _ => roster.since(account.id, version).await,
+    let cached = cached_roster(&request.cx, session, is_first_request).await;
+    let changes_since = async |version| match &cached {
+        Some(contacts) if contacts.version() == version => Ok(RosterDelta::Changes(Vec::new())),
+        Some(_) if request.cx.storage().is_unavailable() => Ok(RosterDelta::Full),
+        _ => roster.changes_since(account.id, version).await,
     };
-    if let Some((version, known_fingerprint)) = client_version.and_then(push::parse_version)
-        && known_fingerprint == fingerprint
-        && let RosterSince::Changes(changes) = since(version).await.map_err(unavailable)?
+    if let Some((version, client_fingerprint)) = client_version.and_then(push::parse_version)
+        && client_fingerprint == fingerprint
+        && let RosterDelta::Changes(changes) = changes_since(version).await.map_err(unavailable)?
         && changes.len() <= MAX_PUSHES
     {
         let newest = changes.last().map_or(version, |(version, _)| *version);
-        push_order::set_baseline(&request.cx, session, &mut pushed, newest);
-        request.hold_lock(pushed);
+        push_order::set_baseline(&request.cx, session, &mut pushed_version, newest);
+        request.hold_lock(pushed_version);
         for (version, change) in changes {
             let item = push_order::changed_item(account, &change);
             request.send(push::item_push(
                 &session.jid,
                 item,
-                &push::version(version, fingerprint),
+                &push::format_version(version, fingerprint),
             ));
         }
         return Ok(None);
@@ -137,40 +137,40 @@ async fn get(request: &Request, session: &Session) -> IqResult {
         }
         None => roster.load(account.id).await.map_err(unavailable)?,
     };
-    push_order::set_baseline(&request.cx, session, &mut pushed, version);
-    request.hold_lock(pushed);
+    push_order::set_baseline(&request.cx, session, &mut pushed_version, version);
+    request.hold_lock(pushed_version);
 
     let mut view = account.shared_view();
-    let version = push::version(version, view.fingerprint);
-    let own = items.iter().filter(|item| item.listed);
-    let own: Vec<Element> = own
+    let version = push::format_version(version, view.fingerprint);
+    let personal = items.iter().filter(|item| item.listed);
+    let personal: Vec<Element> = personal
         .filter_map(|item| {
             view.contacts.remove(item.jid.as_str());
             push::item_for_client(&item.jid, Some(item), &account.shared_subscription(&item.jid))
         })
         .collect();
     let shared = view.contacts.iter();
-    let shared = shared.filter_map(|(jid, share)| push::item_for_client(jid.as_str(), None, share));
+    let shared = shared.filter_map(|(jid, subscription)| push::item_for_client(jid.as_str(), None, subscription));
     let query = Element::new("query", ns::ROSTER)
         .maybe_attr("ver", client_version.map(|_| version))
-        .children_from(own.into_iter().chain(shared));
+        .children_from(personal.into_iter().chain(shared));
     Ok(Some(query))
 }
 
 /// Returns the cached roster if it can serve the request. That is the case for a session's first request, because login
 /// has just checked the version against the database, and whenever the database is unavailable.
-async fn cached_roster(cx: &Context, session: &Session, is_first: bool) -> Option<Arc<Contacts>> {
-    let stored = if is_first {
+async fn cached_roster(cx: &Context, session: &Session, is_first_request: bool) -> Option<Arc<Contacts>> {
+    let stored_version = if is_first_request {
         session.recent_roster_version()
     } else {
         None
     };
     let is_database_down = cx.storage().is_unavailable();
-    if stored.is_none() && !is_database_down {
+    if stored_version.is_none() && !is_database_down {
         return None;
     }
     let contacts = Arc::clone(&session.account.profile(cx.storage()).await.ok()?.contacts());
-    (is_database_down || contacts.is_complete() && Some(contacts.version()) >= stored).then_some(contacts)
+    (is_database_down || contacts.is_complete() && Some(contacts.version()) >= stored_version).then_some(contacts)
 }
 
 /// Returns the subscription state that an administrator's request sets. Clients cannot set one (§2.1.2.5).
@@ -185,7 +185,8 @@ fn forced_subscription(request: &Request) -> Option<Subscription> {
         Subscription::From,
         Subscription::Both,
     ];
-    all.into_iter().find(|it| item.get("subscription") == Some(it.name()))
+    all.into_iter()
+        .find(|state| item.get("subscription") == Some(state.name()))
 }
 
 /// Adds (§2.3) or updates (§2.4) a contact. The subscription state is preserved unless `subscription` overrides it.
@@ -197,10 +198,10 @@ async fn put(
     settings: &RosterSettings,
 ) -> IqResult {
     check_roster_limit(account, contact, settings)?;
-    let share = account.shared_subscription(contact.as_str());
-    let details = details.without_shared_groups(&share);
+    let shared = account.shared_subscription(contact.as_str());
+    let details = details.without_shared_groups(&shared);
     let decide = |item: Option<&RosterItem>| {
-        if share.to && details.is_empty() && State::from_item(item) == State::default() {
+        if shared.to && details.is_empty() && State::from_item(item) == State::default() {
             // The item adds nothing to what the shared group already provides.
             return RosterEdit::Remove;
         }
@@ -245,7 +246,7 @@ async fn remove(cx: &Context, account: &Account, address: &str) -> IqResult {
 }
 
 /// Removes the item stored under `address` and pushes the change.
-async fn remove_item(cx: &Context, account: &Account, address: &str) -> Result<RosterEdited, StanzaError> {
+async fn remove_item(cx: &Context, account: &Account, address: &str) -> Result<RosterEditOutcome, StanzaError> {
     let removed = push_order::remove(cx, account, address)
         .await
         .map_err(|error| errors::storage(cx, "removing a contact", &error, Condition::NotAcceptable))?;
@@ -254,8 +255,8 @@ async fn remove_item(cx: &Context, account: &Account, address: &str) -> Result<R
 
 /// Returns the error for removing a contact that comes from a shared group or does not exist.
 fn not_removable(account: &Account, contact: &Jid) -> StanzaError {
-    let share = account.shared_subscription(contact.as_str());
-    match share.groups.first() {
+    let shared = account.shared_subscription(contact.as_str());
+    match shared.groups.first() {
         Some(group) => StanzaError::with_text(
             Condition::NotAllowed,
             format!("this contact is shared with you by the group {group}; only an administrator can remove it"),
@@ -274,9 +275,9 @@ struct ItemDetails {
 impl ItemDetails {
     /// Strips the name and groups that merely repeat what shared groups provide. If they were stored in the personal
     /// roster, they would go stale when an administrator changes the shared group.
-    fn without_shared_groups(mut self, share: &SharedSubscription) -> Self {
-        self.groups.retain(|group| !share.groups.contains(group));
-        if self.name == share.name {
+    fn without_shared_groups(mut self, shared: &SharedSubscription) -> Self {
+        self.groups.retain(|group| !shared.groups.contains(group));
+        if self.name == shared.name {
             self.name.clear();
         }
         self

@@ -10,9 +10,9 @@ use router::{Feature, FilterResult, Flow, Phase, Side};
 const LEGACY_DELAY: &str = "jabber:x:delay";
 
 /// Sanitizes stanzas on both the sending and the receiving side.
-pub(crate) struct Sanitize;
+pub(crate) struct Sanitizer;
 
-impl Feature for Sanitize {
+impl Feature for Sanitizer {
     fn name(&self) -> &'static str {
         "sanitize"
     }
@@ -71,7 +71,7 @@ fn strip_sent(flow: &mut Flow<'_>) {
 fn strip_received(flow: &mut Flow<'_>) {
     let Some(account) = &flow.recipient else { return };
     if flow.sender.is_some() {
-        let is_copy = flow.is_copy();
+        let is_copy = flow.is_multicast_copy();
         flow.stanza
             .children
             .retain(|child| may_client_send_to_account(child, is_copy));

@@ -10,7 +10,7 @@ use protocol::{
     Condition, Element, IqType, Jid, Kind, StanzaError, ns,
     xep::{
         disco::{Identity, Info, Item, Items},
-        search::{Names, Search as SearchRequest, search_form, short_search_form},
+        search::{Search as SearchRequest, UserFields, search_form, short_search_form},
     },
 };
 use pubsub::Pubsub;
@@ -18,15 +18,15 @@ use router::{
     Context, Disco, Feature, Flow, IqPayload, IqResult, Registration, Request, Service, Session, To, Trust, Xep,
     async_trait,
 };
-use storage::{FoundUser, UserSearchQuery, WithoutVcard};
+use storage::{UserSearchQuery, UserSearchResult, WithoutVcard};
 
 use crate::{LiveSettings, contact::audience::may_read_vcard};
 
 /// Maximum number of users in a response.
-const RESULTS_MAX: u32 = 50;
+const MAX_RESULTS: u32 = 50;
 
 /// Maximum number of matches whose visibility is checked per search.
-const CHECKED_MAX: usize = 200;
+const MAX_CHECKED_MATCHES: usize = 200;
 
 /// Rate limit cost of one search, in bytes.
 const SEARCH_COST: usize = 16 * 1024;
@@ -41,7 +41,7 @@ const NAME: &str = "User search";
 pub(crate) struct Search {
     directory: Arc<UserDirectory>,
     /// The service's registrations, keyed by domain.
-    served: Mutex<HashMap<String, Registration>>,
+    registrations: Mutex<HashMap<String, Registration>>,
 }
 
 impl Search {
@@ -52,7 +52,7 @@ impl Search {
         };
         Arc::new(Self {
             directory: Arc::new(directory),
-            served: Mutex::default(),
+            registrations: Mutex::default(),
         })
     }
 
@@ -95,7 +95,7 @@ impl Feature for Search {
     }
 
     async fn settings_changed(&self, cx: &Context) {
-        let mut served = self.served.lock();
+        let mut served = self.registrations.lock();
         let domains: Vec<String> = if self.is_enabled() {
             let hosts = cx.hosts().list().into_iter();
             hosts.map(|host| format!("{PREFIX}{host}")).collect()
@@ -192,14 +192,14 @@ impl UserDirectory {
 
         let query = searcher.query(&request).await?;
         let vcards = cx.storage().vcards();
-        let mut found = Vec::<(Jid, Names)>::new();
+        let mut found = Vec::<(Jid, UserFields)>::new();
         let mut checked = 0;
         let mut last = None;
-        while found.len() < RESULTS_MAX as usize && checked < CHECKED_MAX {
-            let page = vcards.search(host, &query, last, RESULTS_MAX).await;
+        while found.len() < MAX_RESULTS as usize && checked < MAX_CHECKED_MATCHES {
+            let page = vcards.search(host, &query, last, MAX_RESULTS).await;
             let page = page.map_err(|error| cx.unavailable("searching for users", &error))?;
             last = page.last().map(|user| user.account);
-            let is_last_page = page.len() < RESULTS_MAX as usize;
+            let is_last_page = page.len() < MAX_RESULTS as usize;
             checked += page.len();
             for user in page {
                 if let Some(jid) = self.visible_jid(searcher, &user).await? {
@@ -210,12 +210,12 @@ impl UserDirectory {
                 break;
             }
         }
-        found.truncate(RESULTS_MAX as usize);
+        found.truncate(MAX_RESULTS as usize);
         Ok(request.results(&found))
     }
 
     /// Returns the user's JID if `searcher` is allowed to read their vCard, whether or not they have one.
-    async fn visible_jid(&self, searcher: &Searcher<'_>, user: &FoundUser) -> Result<Option<Jid>, StanzaError> {
+    async fn visible_jid(&self, searcher: &Searcher<'_>, user: &UserSearchResult) -> Result<Option<Jid>, StanzaError> {
         let Searcher { cx, jid: reader, .. } = *searcher;
         let unavailable = |error| cx.unavailable("looking up an account", &error);
         let Ok(jid) = Jid::from_parts(Some(&user.localpart), searcher.host, None) else {

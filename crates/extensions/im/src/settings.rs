@@ -105,7 +105,7 @@ pub struct RosterSettings {
     /// The number of requests sent by one account that can be awaiting a response.
     #[property("roster.max_outgoing_requests", "Maximum pending outgoing contact requests", range = 1..=100_000)]
     #[default(500)]
-    pub max_asks: usize,
+    pub max_outgoing_requests: usize,
     /// Larger contact requests are stored without their content.
     #[property("roster.request_bytes", "Maximum size of a stored contact request", range = 256..=65_536)]
     #[default(4096)]
@@ -229,7 +229,7 @@ pub struct ArchiveSettings {
     /// The maximum number of messages returned for one archive query.
     #[property("archive.max_page_size", "Messages per archive page", range = 10..=1000)]
     #[default(250)]
-    pub page_messages: u32,
+    pub max_page_size: u32,
     /// The full-text index takes about as much space as the messages themselves. Encrypted messages cannot be searched
     /// (XEP-0431).
     #[property("archive.full_text", "Enable full-text archive search")]
@@ -361,12 +361,12 @@ pub struct ExternalServiceSettings {
     /// Clients use these servers for calls (XEP-0215). Example: "turn:turn.example.org". Only users of this server can
     /// see the list.
     #[property("external_services.servers", "STUN and TURN servers", list = CALL_SERVERS)]
-    #[effects(RevealsMetadata, LastingAccess)]
+    #[effects(RevealsMetadata, PersistentAccess)]
     pub servers: Vec<ExternalService>,
     /// Must match the secret on the TURN servers (static-auth-secret in coturn). Leave empty if they need no
     /// credentials.
     #[property("external_services.secret", "TURN shared secret", text = SHORT)]
-    #[effects(LastingAccess)]
+    #[effects(PersistentAccess)]
     pub secret: Option<String>,
     /// How long a client can use the TURN credentials it was given.
     #[property("external_services.credentials_secs", "TURN credential lifetime", range = 60..=7 * DAY)]
@@ -393,7 +393,7 @@ pub struct DeviceSettings {
     #[property("devices.retention_days", "Unused devices are removed after", range = 0..=3650)]
     #[effects(none)]
     #[default(180)]
-    pub keep_days: u32,
+    pub retention_days: u32,
 }
 
 /// Messages sent once to each user. An empty string disables the message.

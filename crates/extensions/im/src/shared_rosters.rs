@@ -11,13 +11,13 @@ use std::{
 
 use protocol::{Element, Jid, StreamCondition, StreamError, ns};
 use router::{
-    Account, Affected, Context, Feature, IqPayload, IqResult, Request, Session, SharingChange, To, async_trait,
+    Account, AffectedContacts, Context, Feature, IqPayload, IqResult, Request, Session, SharingChange, To, async_trait,
 };
 
 use crate::{
     contact::{
         State,
-        audience::{PRESENCE, probe, send_to_session, unavailable},
+        audience::{PRESENCE_FEATURE, probe, send_to_session, unavailable},
         push,
     },
     errors,
@@ -41,7 +41,7 @@ impl Feature for SharedRosters {
         if request.is_set() {
             return Err(errors::wrong_type());
         }
-        let account = errors::owner(request)?;
+        let account = errors::require_account(request)?;
         let index = request.cx.sharing();
         let names = index.group_names(&account.jid).into_iter();
         let groups = names.map(|name| Element::new("group", ns::SHARED_GROUPS).text(name));
@@ -57,7 +57,7 @@ impl Feature for SharedRosters {
 
 /// Maximum number of changes pushed to a session individually. Beyond this, the stream is closed so that the client
 /// logs in again and reloads the full roster.
-const LIVE_PUSHES_MAX: usize = 1_000;
+const MAX_LIVE_PUSHES: usize = 1_000;
 
 /// Notifies the affected local sessions of a change. All rosters are updated before any presence is sent, so that
 /// clients never receive presence from an unknown contact.
@@ -69,21 +69,21 @@ async fn announce_change(cx: &Context, change: &SharingChange) {
         }
         let account = session.account.clone();
         let affected = accounts.entry(account.jid.clone()).or_insert_with(|| AffectedAccount {
-            affected_contacts: change.affects(&account.jid),
+            affected_contacts: change.affected_contacts(&account.jid),
             account,
             sessions: Vec::new(),
         });
         affected.sessions.push(session);
     }
-    accounts.retain(|_, account| account.affected_contacts != Affected::Nobody);
+    accounts.retain(|_, account| account.affected_contacts != AffectedContacts::None);
 
     for account in accounts.values() {
-        let pushed = account.account.push_lock().await;
+        let pushed_version = account.account.push_lock().await;
         if let Err(error) = account.account.profile(cx.storage()).await {
             tracing::warn!(target: "roster", %error, "failed to update roster after a group change");
         }
-        account.push(change, *pushed);
-        drop(pushed);
+        account.push(change, *pushed_version);
+        drop(pushed_version);
         // Avoid starving other tasks.
         tokio::task::yield_now().await;
     }
@@ -97,25 +97,27 @@ async fn announce_change(cx: &Context, change: &SharingChange) {
 struct AffectedAccount<'a> {
     account: Arc<Account>,
     sessions: Vec<Arc<Session>>,
-    affected_contacts: Affected<'a>,
+    affected_contacts: AffectedContacts<'a>,
 }
 
 /// Changes in presence visibility between an account and its contacts.
 #[derive(Default)]
 struct PresenceChanges {
     /// Contacts who can now see the account.
-    shown: Vec<Jid>,
+    added_watchers: Vec<Jid>,
     /// Contacts who can no longer see the account.
-    hidden: Vec<Jid>,
+    removed_watchers: Vec<Jid>,
     /// Contacts whom the account can now see.
-    newly_seen: Vec<Jid>,
+    newly_watched: Vec<Jid>,
 }
 
 impl AffectedAccount<'_> {
-    /// Sends roster pushes to interested sessions (RFC 6121 §2.1.6). `pushed` is the last version pushed for the
+    /// Sends roster pushes to interested sessions (RFC 6121 §2.1.6). `pushed_version` is the last version pushed for the
     /// personal roster.
-    fn push(&self, change: &SharingChange, pushed: Option<i64>) {
-        let Some(profile) = self.account.loaded() else { return };
+    fn push(&self, change: &SharingChange, pushed_version: Option<i64>) {
+        let Some(profile) = self.account.loaded_profile() else {
+            return;
+        };
         let contacts = profile.contacts();
         let items: Vec<Element> = self
             .candidates(change)
@@ -132,18 +134,18 @@ impl AffectedAccount<'_> {
             })
             .collect();
 
-        let own_version = pushed.unwrap_or_else(|| contacts.version());
-        let version = push::version(own_version, change.after.fingerprint(&self.account.jid));
+        let own_version = pushed_version.unwrap_or_else(|| contacts.version());
+        let version = push::format_version(own_version, change.after.fingerprint(&self.account.jid));
         for session in self.sessions.iter().filter(|session| session.is_interested()) {
-            if items.len() > LIVE_PUSHES_MAX {
+            if items.len() > MAX_LIVE_PUSHES {
                 session.close(StreamError::with_text(
                     StreamCondition::Reset,
                     "too many roster changes; log in again to reload the roster",
                 ));
                 continue;
             }
-            for (place, item) in items.iter().enumerate() {
-                let is_last = place + 1 == items.len();
+            for (position, item) in items.iter().enumerate() {
+                let is_last = position + 1 == items.len();
                 let version = if is_last {
                     version.as_str()
                 } else {
@@ -157,22 +159,22 @@ impl AffectedAccount<'_> {
     /// Returns the contacts whose roster items may have changed.
     fn candidates(&self, change: &SharingChange) -> BTreeSet<Jid> {
         match self.affected_contacts {
-            Affected::Nobody => BTreeSet::new(),
-            Affected::These(these) => these.iter().cloned().collect(),
-            Affected::Anybody => {
+            AffectedContacts::None => BTreeSet::new(),
+            AffectedContacts::Only(jids) => jids.iter().cloned().collect(),
+            AffectedContacts::All => {
                 let views = [&change.before, &change.after].map(|index| index.view(&self.account.jid));
                 let contacts = views.into_iter().flat_map(|view| view.contacts.into_keys());
                 let mut candidates: BTreeSet<Jid> = contacts.collect();
                 // The views contain only the contacts that the account sees. A contact who only sees the account can
                 // still be in its personal roster, where the subscription state may have changed.
-                let own = self.account.loaded().map(|profile| {
+                let personal = self.account.loaded_profile().map(|profile| {
                     profile
                         .contacts()
                         .iter()
                         .map(|(jid, _)| jid.clone())
                         .collect::<Vec<_>>()
                 });
-                candidates.extend(own.unwrap_or_default());
+                candidates.extend(personal.unwrap_or_default());
                 candidates
             }
         }
@@ -183,30 +185,30 @@ impl AffectedAccount<'_> {
     async fn update_presence(&self, cx: &Context, change: &SharingChange) {
         let changes = self.changes(cx, change);
         for session in &self.sessions {
-            if let Some(presence) = session.shown_presence() {
-                cx.broadcast_presence(&presence, changes.shown.clone()).await;
-                cx.broadcast_presence(&unavailable(&session.jid), changes.hidden.clone())
+            if let Some(presence) = session.visible_presence() {
+                cx.broadcast_presence(&presence, changes.added_watchers.clone()).await;
+                cx.broadcast_presence(&unavailable(&session.jid), changes.removed_watchers.clone())
                     .await;
             }
             if session.priority().is_some() {
-                cx.send_to_nodes(PRESENCE, &changes.newly_seen, &probe(&session.jid));
+                cx.send_to_nodes(PRESENCE_FEATURE, &changes.newly_watched, &probe(&session.jid));
             }
         }
     }
 
     fn changes(&self, cx: &Context, change: &SharingChange) -> PresenceChanges {
-        let Some(profile) = self.account.loaded() else {
+        let Some(profile) = self.account.loaded_profile() else {
             return PresenceChanges::default();
         };
         let contacts = profile.contacts();
         let blocked = profile.blocked();
         let others: HashSet<Jid> = match self.affected_contacts {
-            Affected::Nobody => HashSet::new(),
-            Affected::These(these) => these.iter().filter(|jid| cx.has_sessions(jid)).cloned().collect(),
-            Affected::Anybody => {
+            AffectedContacts::None => HashSet::new(),
+            AffectedContacts::Only(jids) => jids.iter().filter(|jid| cx.has_sessions(jid)).cloned().collect(),
+            AffectedContacts::All => {
                 let jid = &self.account.jid;
                 let sides = [&change.before, &change.after];
-                let accounts = sides.map(|index| [cx.shared_watchers(index, jid), cx.shared_watched(index, jid)]);
+                let accounts = sides.map(|index| [cx.shared_watchers(index, jid), cx.shared_contacts(index, jid)]);
                 accounts.into_iter().flatten().flatten().collect()
             }
         };
@@ -216,15 +218,15 @@ impl AffectedAccount<'_> {
             let me = self.bare_jid();
             let bare = other.as_str();
             // A subscription in the personal roster is unaffected by group changes.
-            let own = State::from_item(contacts.get(bare).map(Arc::as_ref));
+            let personal = State::from_item(contacts.get(bare).map(Arc::as_ref));
             let [before, after] = [&change.before, &change.after].map(|index| index.subscription(me, bare));
-            if !own.to && !before.to && after.to {
-                changes.newly_seen.push(other.clone());
+            if !personal.to && !before.to && after.to {
+                changes.newly_watched.push(other.clone());
             }
             match (before.from, after.from) {
-                _ if own.from => {}
-                (false, true) => changes.shown.push(other),
-                (true, false) => changes.hidden.push(other),
+                _ if personal.from => {}
+                (false, true) => changes.added_watchers.push(other),
+                (true, false) => changes.removed_watchers.push(other),
                 _ => {}
             }
         }

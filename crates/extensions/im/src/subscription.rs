@@ -16,8 +16,8 @@ use storage::{RosterEdit, RosterItem};
 use crate::{
     LiveSettings, RosterSettings,
     contact::{
-        Outcome, SharedContactRule, State,
-        audience::{available_sessions, hide, send_to_session, show},
+        SharedContactRule, State, Transition,
+        audience::{available_sessions, hide_presence, send_to_session, show_presence},
         check_roster_limit, end_subscriptions, push,
         push_order::{self, StoredEdit},
         requests::{self, MissingAccountRequests},
@@ -134,7 +134,9 @@ impl Subscription {
         }
 
         session.add_cost(WRITE_COST);
-        match own_state(account, &contact).shared_contact_rule(&account.shared_subscription(contact.as_str()), kind) {
+        match personal_state(account, &contact)
+            .shared_contact_rule(&account.shared_subscription(contact.as_str()), kind)
+        {
             SharedContactRule::Normal => {}
             SharedContactRule::Reject => return Err(shared_subscription_error(account, &contact)),
             SharedContactRule::AlreadySubscribed => {
@@ -147,7 +149,10 @@ impl Subscription {
 
         let settings = self.settings.load().roster.clone();
         check_limits(account, &contact, kind, &settings)?;
-        let (change, edit) = apply_transition(cx, account, &contact, &settings, None, |state| state.sent(kind)).await?;
+        let (change, edit) = apply_transition(cx, account, &contact, &settings, None, |state| {
+            state.apply_outbound(kind)
+        })
+        .await?;
         // Push before sending anything, because the contact's server may reply immediately and change the item again.
         if kind == PresenceType::Subscribe && change.outcome.state.pending_out {
             edit.confirm(cx, account).await;
@@ -156,14 +161,14 @@ impl Subscription {
         }
 
         if change.ends_presence() {
-            hide(cx, account, &contact).await;
+            hide_presence(cx, account, &contact).await;
         }
         if change.outcome.is_routed {
             let stanza = stanza.from(account.jid.clone()).to(contact.clone());
             cx.send(stanza).await;
         }
         if change.starts_presence() {
-            show(cx, account, &contact).await;
+            show_presence(cx, account, &contact).await;
             cx.watcher_added(account, &contact).await;
         }
         Ok(())
@@ -208,17 +213,17 @@ impl Subscription {
         let mut is_rejected = false;
         let transition = |state: State| {
             if is_invited {
-                return state.received_invited();
+                return state.apply_invited_request();
             }
             // Check again under the roster lock, since many requests may have been queued on it.
             is_rejected = !has_room();
             match is_rejected {
-                true => Outcome {
+                true => Transition {
                     state,
                     is_routed: false,
                     is_auto_approved: false,
                 },
-                false => state.received(kind),
+                false => state.apply_inbound(kind),
             }
         };
         let (change, edit) = apply_transition(cx, account, &contact, &settings, request, transition).await?;
@@ -237,11 +242,11 @@ impl Subscription {
             cx.send(approval.from(account.jid.clone()).to(contact.clone())).await;
         }
         if change.starts_presence() {
-            show(cx, account, &contact).await;
+            show_presence(cx, account, &contact).await;
             cx.watcher_added(account, &contact).await;
         }
         if change.ends_presence() {
-            hide(cx, account, &contact).await;
+            hide_presence(cx, account, &contact).await;
         }
         if is_invited {
             subscribe_back(cx, account, &contact, &settings).await?;
@@ -255,7 +260,7 @@ impl Subscription {
 async fn redeem_invitation(cx: &Context, account: &Account, contact: &Jid, request: &Stanza) -> bool {
     let token = pre_auth::token(request).and_then(|token| InvitationToken::parse(&token));
     let Some(token) = token else { return false };
-    if own_state(account, contact).from {
+    if personal_state(account, contact).from {
         return false;
     }
 
@@ -279,7 +284,10 @@ async fn subscribe_back(
     settings: &RosterSettings,
 ) -> Result<(), StanzaError> {
     let subscribe = PresenceType::Subscribe;
-    let (change, edit) = apply_transition(cx, account, contact, settings, None, |state| state.sent(subscribe)).await?;
+    let (change, edit) = apply_transition(cx, account, contact, settings, None, |state| {
+        state.apply_outbound(subscribe)
+    })
+    .await?;
     edit.push(cx, account).await;
     if change.outcome.state.pending_out {
         let request = Stanza::presence(subscribe)
@@ -313,19 +321,19 @@ async fn subscribe_both(cx: &Context, account: &Account, contact: &Jid, settings
     }
 }
 
-fn own_state(account: &Account, contact: &Jid) -> State {
-    account.loaded().map_or_else(State::default, |profile| {
+fn personal_state(account: &Account, contact: &Jid) -> State {
+    account.loaded_profile().map_or_else(State::default, |profile| {
         State::from_item(profile.contacts().get(contact.as_str()).map(Arc::as_ref))
     })
 }
 
 /// Returns the error for an attempt to cancel a subscription granted by a shared group.
 fn shared_subscription_error(account: &Account, contact: &Jid) -> StanzaError {
-    let share = account.shared_subscription(contact.as_str());
-    let by = share.groups.first().map(|group| format!(" by the group {group}"));
+    let shared = account.shared_subscription(contact.as_str());
+    let group_clause = shared.groups.first().map(|group| format!(" by the group {group}"));
     let text = format!(
         "this contact is shared with you{}; only an administrator can cancel the subscription",
-        by.unwrap_or_default()
+        group_clause.unwrap_or_default()
     );
     StanzaError::with_text(Condition::NotAllowed, text)
 }
@@ -335,7 +343,7 @@ struct Change {
     /// Whether a shared group lets the contact see the account regardless of the subscription state.
     is_shared: bool,
     before: State,
-    outcome: Outcome,
+    outcome: Transition,
 }
 
 impl Change {
@@ -356,7 +364,7 @@ async fn apply_transition(
     contact: &Jid,
     settings: &RosterSettings,
     request: Option<Vec<u8>>,
-    transition: impl FnOnce(State) -> Outcome + Send,
+    transition: impl FnOnce(State) -> Transition + Send,
 ) -> Result<(Change, StoredEdit), StanzaError> {
     let mut before = State::default();
     let mut outcome = None;
@@ -425,18 +433,20 @@ fn check_limits(
 
 /// Limits an account's pending outbound requests to curb spam.
 fn check_pending_requests(account: &Account, contact: &Jid, settings: &RosterSettings) -> Result<(), StanzaError> {
-    let Some(profile) = account.loaded() else { return Ok(()) };
+    let Some(profile) = account.loaded_profile() else {
+        return Ok(());
+    };
     let contacts = profile.contacts();
-    let asks = contacts
+    let pending = contacts
         .iter()
         .filter(|(jid, item)| item.ask && *jid != contact)
         .count();
-    if asks < settings.max_asks {
+    if pending < settings.max_outgoing_requests {
         return Ok(());
     }
     Err(StanzaError::with_text(
         Condition::PolicyViolation,
-        format!("{asks} subscription requests are still pending; cancel some before sending another"),
+        format!("{pending} subscription requests are still pending; cancel some before sending another"),
     ))
 }
 
@@ -468,7 +478,7 @@ fn deliver(cx: &Context, account: &Account, kind: PresenceType, stanza: &Stanza)
 fn wake_unavailable(cx: &Context, account: &Arc<Account>, stanza: &Stanza) {
     let mut online = cx.resources(&account.jid);
     online.retain(|entry| entry.priority.is_some());
-    Devices::of(cx.router())
+    Devices::from_router(cx.router())
         .waker
         .wake_devices(cx.router(), account, stanza, |resource| {
             online.iter().any(|entry| entry.jid.resource() == Some(resource))
@@ -478,13 +488,13 @@ fn wake_unavailable(cx: &Context, account: &Arc<Account>, stanza: &Stanza) {
 fn deliver_to_local(cx: &Context, account: &Account, kind: PresenceType, stanza: &Stanza) {
     let sessions: Vec<_> = match kind {
         PresenceType::Subscribe => available_sessions(cx, &account.jid),
-        _ => push::interested(cx, account).collect(),
+        _ => push::interested_sessions(cx, account).collect(),
     };
     for session in sessions {
         // If the session's queue has no room for a request, the request stays in the roster and is delivered at the
         // next login.
         if cx.admit(&session, stanza).is_continue()
-            && cx.queue_watched(&session, Delivery::new(stanza.clone())).is_err()
+            && cx.enqueue_with_hooks(&session, Delivery::new(stanza.clone())).is_err()
         {
             base::metrics::STANZAS_FOR_ENDED_SESSIONS.increment();
         }
@@ -493,7 +503,7 @@ fn deliver_to_local(cx: &Context, account: &Account, kind: PresenceType, stanza:
 
 /// Redelivers pending requests to a session that has become available (§3.1.3).
 fn resend_requests(cx: &Context, session: &Session) {
-    let Some(profile) = session.account.loaded() else {
+    let Some(profile) = session.account.loaded_profile() else {
         return;
     };
     let requests: Vec<Vec<u8>> = profile
@@ -527,7 +537,7 @@ async fn end_subscriptions_with_removed_contact(cx: &Context, account: &Account,
 
     let before = edit.before();
     let is_blocked = account
-        .loaded()
+        .loaded_profile()
         .is_some_and(|profile| profile.blocked().matches(contact));
     let cancellations = [
         (before.from || before.pending_in, PresenceType::Unsubscribe),

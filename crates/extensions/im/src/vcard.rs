@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use protocol::{Condition, Element, ns, stream::tree, xep::search::names_in_vcard};
+use protocol::{Condition, Element, ns, stream::tree, xep::search::fields_from_vcard};
 use pubsub::Pubsub;
 use router::{Account, Disco, Feature, IqPayload, IqResult, Request, To, Xep, async_trait};
 
@@ -57,7 +57,7 @@ impl Feature for Vcard {
 }
 
 async fn handle_own(feature: &Vcard, request: &Request) -> IqResult {
-    let account = errors::owner(request)?;
+    let account = errors::require_account(request)?;
     if !request.is_set() {
         let card = load(request, account).await?;
         return Ok(Some(card.unwrap_or_else(|| Element::new("vCard", ns::VCARD))));
@@ -77,7 +77,7 @@ async fn handle_own(feature: &Vcard, request: &Request) -> IqResult {
         .await
         .map_err(|error| errors::storage(cx, "storing a vCard", &error, Condition::NotAcceptable))?;
 
-    let names = names_in_vcard(&request.payload);
+    let names = fields_from_vcard(&request.payload);
     let stored = cx.storage().vcards().set_names(account.id, &names).await;
     stored.map_err(|error| cx.unavailable("storing the names in a vCard", &error))?;
     Ok(None)

@@ -30,7 +30,7 @@ pub fn new_secret() -> ([u8; 32], String) {
 
 /// Returns the encryption context used to seal an integration's signing key.
 #[must_use]
-pub fn sealing_context(kind: IntegrationKind, name: &str) -> String {
+pub fn encryption_context(kind: IntegrationKind, name: &str) -> String {
     format!("{} {name}", kind.as_str())
 }
 

@@ -3,7 +3,7 @@
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use auth::PolicyRejection;
-use base::limits::{Bound, Budget, Full, Limit, Unit};
+use base::limits::{Bound, Budget, BudgetExceeded, Limit, Unit};
 use clap::ValueEnum;
 use hyper::StatusCode;
 use i18n::{Text, Translatable, text};
@@ -17,31 +17,31 @@ use utoipa::ToSchema;
 use crate::{
     Action, HookSettings,
     endpoint::{Endpoint, status_error},
-    loaded::Counts,
+    loaded::Counters,
     policy::policy_rejection,
-    settings::REJECTION_BYTES_MAX,
+    settings::MAX_REJECTION_BYTES,
 };
 
 /// Maximum number of in-flight requests to a hook configured by a server owner. Each sender may use a quarter.
-const IN_FLIGHT_MAX: usize = 512;
+const MAX_IN_FLIGHT: usize = 512;
 /// The corresponding limit for a hook configured by the administrator of a single virtual host.
-const HOST_IN_FLIGHT_MAX: usize = 64;
-const RESPONSE_BYTES_MAX: usize = 256 * 1024;
+const MAX_HOST_IN_FLIGHT: usize = 64;
+const MAX_RESPONSE_BYTES: usize = 256 * 1024;
 
 pub(crate) const REQUESTS: Limit = Limit {
     name: "hook_questions",
     subject: "In-flight requests per hook; a host administrator's hook gets one eighth",
     unit: Unit::Count,
     bounds: &[
-        ("node", Bound::Fixed(IN_FLIGHT_MAX)),
-        ("account or remote domain", Bound::Fixed(IN_FLIGHT_MAX / 4)),
+        ("node", Bound::Fixed(MAX_IN_FLIGHT)),
+        ("account or remote domain", Bound::Fixed(MAX_IN_FLIGHT / 4)),
     ],
     when_exceeded: "A sender over its quota is rejected. Other requests are queued, which counts toward their timeout.",
 };
 
 /// The request sent to a policy hook. Fields that do not apply to the action are omitted.
 #[derive(Debug, Serialize, ToSchema)]
-pub struct HookQuestion {
+pub struct HookRequest {
     /// The action being attempted.
     #[serde(rename = "type")]
     pub action: Action,
@@ -84,7 +84,7 @@ pub struct HookFile {
 
 /// A policy hook's response. An empty response with status 204 also allows the action.
 #[derive(Debug, Deserialize, ToSchema)]
-pub struct HookAnswer {
+pub struct HookResponse {
     /// Whether to allow the action.
     pub decision: Decision,
     /// An explanation of up to 1000 bytes, shown to the user if the decision is `refuse`.
@@ -111,7 +111,7 @@ pub(crate) struct Hook {
     timeout: Duration,
     on_failure: Decision,
     in_flight: Budget<String>,
-    counts: Arc<Counts>,
+    counts: Arc<Counters>,
 }
 
 impl Hook {
@@ -119,12 +119,12 @@ impl Hook {
         stored: &storage::Integration,
         settings: &HookSettings,
         endpoint: Endpoint,
-        counts: Arc<Counts>,
+        counts: Arc<Counters>,
     ) -> Self {
         let total = if stored.is_set_by_owner {
-            IN_FLIGHT_MAX
+            MAX_IN_FLIGHT
         } else {
-            HOST_IN_FLIGHT_MAX
+            MAX_HOST_IN_FLIGHT
         };
         Self {
             name: stored.name.clone(),
@@ -138,11 +138,11 @@ impl Hook {
 
     /// Calls the hook and returns the replacement message body, if any. `origin` identifies the sender whose quota of
     /// in-flight requests is charged, such as an account or a remote domain.
-    pub(crate) async fn call(&self, payload: &HookQuestion, origin: &str) -> Result<Option<String>, PolicyRejection> {
-        let permit = match self.in_flight.try_take(origin.to_owned(), 1) {
+    pub(crate) async fn call(&self, payload: &HookRequest, origin: &str) -> Result<Option<String>, PolicyRejection> {
+        let permit = match self.in_flight.try_acquire(origin.to_owned(), 1) {
             // Falling back to `on_failure` here would let a sender bypass the hook by flooding it.
-            Err(Full::Quota) => {
-                return Err(try_later(
+            Err(BudgetExceeded::Quota) => {
+                return Err(temporary_rejection(
                     "too many of your requests are waiting to be checked; try again later",
                 ));
             }
@@ -153,7 +153,7 @@ impl Hook {
         let response = timeout(self.timeout, async {
             let _permit = match permit {
                 Some(permit) => permit,
-                None => self.in_flight.take(origin.to_owned(), 1).await,
+                None => self.in_flight.acquire(origin.to_owned(), 1).await,
             };
             self.fetch(payload).await
         });
@@ -161,34 +161,36 @@ impl Hook {
         match response.await.unwrap_or_else(|_| Err(timed_out())) {
             Ok(response) if response.decision == Decision::Allow => Ok(response.body),
             Ok(response) => Err(policy_rejection(&response.text.unwrap_or_default())),
-            Err(reason) => self.fail(reason),
+            Err(reason) => self.handle_failure(reason),
         }
     }
 
-    async fn fetch(&self, payload: &HookQuestion) -> Result<HookAnswer, Text> {
+    async fn fetch(&self, payload: &HookRequest) -> Result<HookResponse, Text> {
         let body = serde_json::to_string(payload).map_err(Text::untranslated)?;
         let request = self.endpoint.request(&base::random::hex_id(), body)?;
         let response = self
             .endpoint
             .client
-            .fetch(request, self.timeout * 2, RESPONSE_BYTES_MAX)
+            .fetch(request, self.timeout * 2, MAX_RESPONSE_BYTES)
             .await;
         let response = response.map_err(|error| error.text())?;
         parse_response(response.status(), response.body())
     }
 
-    fn fail(&self, reason: Text) -> Result<Option<String>, PolicyRejection> {
+    fn handle_failure(&self, reason: Text) -> Result<Option<String>, PolicyRejection> {
         base::metrics::HOOK_FAILURES.increment();
         tracing::debug!(target: "events", hook = self.name, error = reason.to_string(), "hook failed");
         self.counts.add_failure(Timestamp::now(), reason);
         match self.on_failure {
             Decision::Allow => Ok(None),
-            Decision::Refuse => Err(try_later("your request cannot be checked right now; try again later")),
+            Decision::Refuse => Err(temporary_rejection(
+                "your request cannot be checked right now; try again later",
+            )),
         }
     }
 }
 
-fn try_later(text: &str) -> PolicyRejection {
+fn temporary_rejection(text: &str) -> PolicyRejection {
     PolicyRejection {
         is_temporary: true,
         ..policy_rejection(text)
@@ -197,7 +199,7 @@ fn try_later(text: &str) -> PolicyRejection {
 
 /// Parses a hook's response. Errors never quote the body. Otherwise, an administrator could point a hook at any URL
 /// that this server can reach and read the response from the error message.
-fn parse_response(status: StatusCode, body: &[u8]) -> Result<HookAnswer, Text> {
+fn parse_response(status: StatusCode, body: &[u8]) -> Result<HookResponse, Text> {
     let body = match status {
         StatusCode::NO_CONTENT => br#"{"decision":"allow"}"#,
         _ if status.is_success() => body,
@@ -206,14 +208,14 @@ fn parse_response(status: StatusCode, body: &[u8]) -> Result<HookAnswer, Text> {
     let response = body
         .trim_ascii_start()
         .starts_with(b"{")
-        .then(|| serde_json::from_slice::<HookAnswer>(body).ok());
+        .then(|| serde_json::from_slice::<HookResponse>(body).ok());
     let mut response = response
         .flatten()
         .ok_or(text!("the response is not a JSON object with a valid decision"))?;
     // Sanitize the text instead of failing, so that the rejection still takes effect.
     if let Some(text) = &mut response.text {
         text.retain(is_xml_char);
-        text.truncate(text.floor_char_boundary(REJECTION_BYTES_MAX));
+        text.truncate(text.floor_char_boundary(MAX_REJECTION_BYTES));
     }
     if let Some(body) = &mut response.body {
         body.retain(is_xml_char);
@@ -244,8 +246,12 @@ mod tests {
             (500, r#"{"decision":"allow"}"#, None),
         ] {
             let response = parse_response(StatusCode::from_u16(status).unwrap(), body.as_bytes()).ok();
-            assert_eq!(response.as_ref().map(|it| it.decision), decision, "{status} {body}");
-            assert!(response.and_then(|it| it.text).is_none_or(|text| text == "no"));
+            assert_eq!(
+                response.as_ref().map(|parsed| parsed.decision),
+                decision,
+                "{status} {body}"
+            );
+            assert!(response.and_then(|parsed| parsed.text).is_none_or(|text| text == "no"));
         }
     }
 }

@@ -38,20 +38,20 @@ use std::{
 use arc_swap::ArcSwap;
 use async_recursion::async_recursion as boxed;
 use base::{
-    jobs::{Done, Job, MINUTE},
+    jobs::{Job, JobSuccess, MINUTE},
     limits::{Bound, Budget, KeyedRate, Limit, Permit, Rate, Unit},
     settings::Live,
 };
-use cluster::secrets::Sealing;
+use cluster::secrets::SecretCipher;
 use i18n::StaticText;
 use storage::Storage;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use transport::http_client::TlsSource;
 
-pub use endpoint::{new_secret, sealing_context};
-pub use hook::{Decision, HookAnswer, HookFile, HookQuestion};
-use loaded::{CountTable, Loaded};
+pub use endpoint::{encryption_context, new_secret};
+pub use hook::{Decision, HookFile, HookRequest, HookResponse};
+use loaded::{CounterTable, Snapshot};
 pub use settings::*;
 pub use stream::{EventLine, EventPage, SequencerTable};
 pub use warnings::Warning;
@@ -59,56 +59,56 @@ pub use warnings::Warning;
 /// How long idempotency keys are retained.
 const IDEMPOTENCY_KEY_TTL: Duration = Duration::from_hours(24);
 /// Maximum number of concurrent feed requests per node.
-const READERS_MAX: usize = 200;
-const READERS_PER_FEED_MAX: usize = 10;
+const MAX_READERS: usize = 200;
+const MAX_READERS_PER_FEED: usize = 10;
 const MESSAGE_RATE: Rate = Rate::per_second(200, 2000);
-const POST_RATE: Rate = Rate::per_second(2, 100);
+const ROOM_WEBHOOK_RATE: Rate = Rate::per_second(2, 100);
 
-const READERS: Limit = Limit {
+const FEED_READERS: Limit = Limit {
     name: "feed_readers",
     subject: "Concurrent event feed requests",
     unit: Unit::Count,
     bounds: &[
-        ("node", Bound::Fixed(READERS_MAX)),
-        ("feed", Bound::Fixed(READERS_PER_FEED_MAX)),
+        ("node", Bound::Fixed(MAX_READERS)),
+        ("feed", Bound::Fixed(MAX_READERS_PER_FEED)),
     ],
     when_exceeded: "The request fails with status 429.",
 };
 
-const MESSAGES: Limit = Limit {
+const API_MESSAGES: Limit = Limit {
     name: "program_messages",
     subject: "Messages sent by API clients over HTTP",
     unit: Unit::Count,
     bounds: &[
         ("token", Bound::Rate(MESSAGE_RATE)),
-        ("room webhook", Bound::Rate(POST_RATE)),
+        ("room webhook", Bound::Rate(ROOM_WEBHOOK_RATE)),
     ],
     when_exceeded: "The request fails with status 429.",
 };
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&Limit] = &[&STORED, &READERS, &hook::REQUESTS, &MESSAGES];
+pub const LIMITS: &[&Limit] = &[&EVENT_STORAGE, &FEED_READERS, &hook::REQUESTS, &API_MESSAGES];
 
 /// The router [feature](router::Feature) that runs all webhooks, feeds, hooks and rules on this node.
 pub struct Integrations {
     storage: Storage,
     /// Decrypts the signing keys of webhooks and hooks.
-    sealing: Sealing,
+    sealing: SecretCipher,
     tls: TlsSource,
     settings: Live<Settings>,
     node_name: String,
     /// The integrations currently in effect on this node.
-    loaded: ArcSwap<Loaded>,
+    snapshot: ArcSwap<Snapshot>,
     /// Whether any rule or hook is active.
     has_policy: AtomicBool,
     /// Ensures that only one call to `load` runs at a time.
-    loading: tokio::sync::Mutex<()>,
+    load_lock: tokio::sync::Mutex<()>,
     /// Notified whenever the snapshot is replaced.
     changes: watch::Sender<()>,
-    counts: CountTable,
-    readers: Budget<String>,
-    messages: KeyedRate<String>,
-    stopping: CancellationToken,
+    counters: CounterTable,
+    reader_permits: Budget<String>,
+    message_limiter: KeyedRate<String>,
+    shutdown: CancellationToken,
 }
 
 impl Integrations {
@@ -116,7 +116,7 @@ impl Integrations {
     #[must_use]
     pub fn new(
         storage: Storage,
-        sealing: Sealing,
+        sealing: SecretCipher,
         tls: TlsSource,
         settings: Live<Settings>,
         node_name: &str,
@@ -127,27 +127,29 @@ impl Integrations {
             tls,
             settings,
             node_name: node_name.to_owned(),
-            loaded: ArcSwap::default(),
+            snapshot: ArcSwap::default(),
             has_policy: AtomicBool::new(false),
-            loading: tokio::sync::Mutex::default(),
+            load_lock: tokio::sync::Mutex::default(),
             changes: watch::Sender::new(()),
-            counts: CountTable::default(),
-            readers: Budget::new(&READERS, READERS_MAX, READERS_PER_FEED_MAX),
-            messages: KeyedRate::new(&MESSAGES),
-            stopping: CancellationToken::new(),
+            counters: CounterTable::default(),
+            reader_permits: Budget::new(&FEED_READERS, MAX_READERS, MAX_READERS_PER_FEED),
+            message_limiter: KeyedRate::new(&API_MESSAGES),
+            shutdown: CancellationToken::new(),
         })
     }
 
     /// Acquires a permit to read a feed, or returns `None` if there are too many readers.
     #[must_use]
     pub fn admit_reader(&self, feed: &str) -> Option<Permit<String>> {
-        self.readers.try_take(feed.to_owned(), 1).ok()
+        self.reader_permits.try_acquire(feed.to_owned(), 1).ok()
     }
 
     /// Charges a message against an API token's rate limit. Returns whether it may be sent.
     #[must_use]
     pub fn admit_message(&self, token: &str) -> bool {
-        self.messages.try_spend(token, MESSAGE_RATE, Instant::now(), 1).is_ok()
+        self.message_limiter
+            .try_spend(token, MESSAGE_RATE, Instant::now(), 1)
+            .is_ok()
     }
 
     /// Charges a message against the rate limit of a room webhook, an incoming webhook that posts to a room. Returns
@@ -155,7 +157,9 @@ impl Integrations {
     #[must_use]
     pub fn admit_post(&self, room: &str, webhook: &str) -> bool {
         let key = format!("{room}/{webhook}");
-        self.messages.try_spend(&key, POST_RATE, Instant::now(), 1).is_ok()
+        self.message_limiter
+            .try_spend(&key, ROOM_WEBHOOK_RATE, Instant::now(), 1)
+            .is_ok()
     }
 
     /// Returns the scheduled job that deletes old events and idempotency keys.
@@ -171,19 +175,19 @@ impl Integrations {
                 let events = storage.events();
                 // The task that assigns stream positions to events stops when the last webhook or feed is removed.
                 // Assign positions to any leftover events here, so that they can expire.
-                if this.loaded.load().subscribers == 0
+                if this.snapshot.load().subscribers == 0
                     && let Some(newest) = events.newest_unsequenced().await?
                 {
                     events.sequence(newest, storage.now()).await?;
                 }
                 events
-                    .expire(storage.cutoff_days(settings.keep_days), settings.max_bytes)
+                    .expire(storage.cutoff_days(settings.retention_days), settings.max_bytes)
                     .await?;
                 storage
                     .idempotency_keys()
                     .delete_before(storage.clock().cutoff(IDEMPOTENCY_KEY_TTL))
                     .await?;
-                Ok(Done::quietly())
+                Ok(JobSuccess::without_summary())
             },
         )
     }

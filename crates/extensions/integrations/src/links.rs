@@ -8,7 +8,12 @@ use url::Url;
 /// Returns the byte range and domain of each link. A link without a scheme must have a `www.` prefix or a path, so that
 /// file names do not match.
 pub(crate) fn find_in(text: &str) -> Vec<(Range<usize>, String)> {
-    if !text.contains('/') && !text.as_bytes().windows(4).any(|it| it.eq_ignore_ascii_case(b"www.")) {
+    if !text.contains('/')
+        && !text
+            .as_bytes()
+            .windows(4)
+            .any(|window| window.eq_ignore_ascii_case(b"www."))
+    {
         return Vec::new();
     }
     let mut finder = LinkFinder::new();
@@ -18,27 +23,27 @@ pub(crate) fn find_in(text: &str) -> Vec<(Range<usize>, String)> {
         None => link.as_str().to_ascii_lowercase().starts_with("www."),
     };
     let schemeless = finder.links(text).filter(has_no_scheme);
-    with_scheme(text)
-        .chain(schemeless.map(|link| (link.start()..link.end(), domain_of(link.as_str()))))
+    find_with_scheme(text)
+        .chain(schemeless.map(|link| (link.start()..link.end(), parse_domain(link.as_str()))))
         .collect()
 }
 
 /// Finds links with a scheme. Anything after `://` counts, because clients and browsers are more lenient than the
 /// standard.
-fn with_scheme(text: &str) -> impl Iterator<Item = (Range<usize>, String)> {
+fn find_with_scheme(text: &str) -> impl Iterator<Item = (Range<usize>, String)> {
     text.match_indices("://").filter_map(|(at, separator)| {
         let before = &text[..at];
         let after = &text[at + separator.len()..];
         let rest = after.split("://").next()?.split(char::is_whitespace).next()?;
         let rest = rest.trim_end_matches(['.', ',', ';', ':', '!', '?', ')', ']', '>', '"', '\'']);
-        let start = before.trim_end_matches(|it: char| it.is_ascii_alphanumeric()).len();
-        (!rest.is_empty()).then(|| (start..at + separator.len() + rest.len(), domain_of(rest)))
+        let start = before.trim_end_matches(|ch: char| ch.is_ascii_alphanumeric()).len();
+        (!rest.is_empty()).then(|| (start..at + separator.len() + rest.len(), parse_domain(rest)))
     })
 }
 
 /// Extracts the domain as a browser would, so `good.example@evil.example` yields `evil.example`. Returns an empty
 /// string if there is no domain.
-fn domain_of(without_scheme: &str) -> String {
+fn parse_domain(without_scheme: &str) -> String {
     let url = Url::parse(&format!("https://{without_scheme}")).ok();
     url.as_ref().and_then(Url::host_str).unwrap_or_default().to_owned()
 }

@@ -22,23 +22,23 @@ use transport::http_client::Client;
 
 use crate::{
     Conditions, Configuration, HookSettings, Integrations, RuleSettings, Subscription, WebhookSettings,
-    endpoint::{Endpoint, sealing_context},
+    endpoint::{Endpoint, encryption_context},
     hook::Hook,
     policy::{Rule, Tables},
-    table::{Members, Table},
+    table::{GroupMembers, Table},
     webhook::Webhook,
 };
 
 /// Interval for flushing counters and retrying a failed load.
-const TICK: Duration = Duration::from_secs(1);
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A snapshot of all integrations.
 #[derive(Default)]
-pub(crate) struct Loaded {
+pub(crate) struct Snapshot {
     /// Versions of the stored integrations, used together with `members` to detect changes.
     versions: Vec<i64>,
     /// Members of the groups that the conditions of rules and hooks refer to.
-    members: Members,
+    members: GroupMembers,
     /// Whether there is a signing key that this node cannot decrypt yet.
     lacks_key: bool,
     /// Number of webhooks and feeds.
@@ -52,16 +52,16 @@ pub(crate) struct Loaded {
 /// How often a rule or hook has matched (hits) or failed on this node since the counts were last written to the
 /// database.
 #[derive(Default)]
-pub(crate) struct Counts {
+pub(crate) struct Counters {
     hits: AtomicU32,
     failures: AtomicU32,
     last_failure: Mutex<Option<(Timestamp, Text)>>,
 }
 
 /// Counters for all rules and hooks, preserved across reloads.
-pub(crate) type CountTable = Mutex<HashMap<(IntegrationKind, String), Arc<Counts>>>;
+pub(crate) type CounterTable = Mutex<HashMap<(IntegrationKind, String), Arc<Counters>>>;
 
-impl Counts {
+impl Counters {
     pub(crate) fn add_hit(&self) {
         self.hits.fetch_add(1, Ordering::Relaxed);
     }
@@ -79,7 +79,7 @@ impl Integrations {
     /// Fails if the database is unavailable, leaving the previous configuration in effect.
     #[crate::boxed]
     pub async fn load(&self) -> Result<(), StorageError> {
-        let _guard = self.loading.lock().await;
+        let _guard = self.load_lock.lock().await;
         let stored = self.storage.integrations().list().await?;
         let webhooks = parse::<WebhookSettings>(&stored);
         let feeds = parse::<Subscription>(&stored);
@@ -96,24 +96,26 @@ impl Integrations {
             .read_members(conditions.flat_map(Conditions::groups).collect())
             .await?;
         let versions = stored.iter().map(|integration| integration.version).collect();
-        let before = self.loaded.load_full();
+        let before = self.snapshot.load_full();
         if versions == before.versions && members == before.members && !before.lacks_key {
             return Ok(());
         }
 
         let subscriptions = webhooks.iter().map(|(stored, webhook)| (stored, &webhook.events));
         let subscriptions = subscriptions.chain(feeds.iter().map(|(stored, feed)| (stored, feed)));
-        let filters: Vec<_> = subscriptions.map(|(stored, subscription)| subscription.filter(stored)).collect();
-        let mut loaded = Loaded {
+        let filters: Vec<_> = subscriptions
+            .map(|(stored, subscription)| subscription.filter(stored))
+            .collect();
+        let mut snapshot = Snapshot {
             versions,
             subscribers: filters.len(),
-            ..Loaded::default()
+            ..Snapshot::default()
         };
         self.storage.events().set_filters(filters);
         for (stored, settings) in webhooks.into_iter().filter(|(_, webhook)| !webhook.paused) {
             let endpoint = self.endpoint(stored, &settings.url).await;
-            loaded.lacks_key |= endpoint.key.is_err() && !stored.is_disabled;
-            loaded
+            snapshot.lacks_key |= endpoint.key.is_err() && !stored.is_disabled;
+            snapshot
                 .webhooks
                 .push(Arc::new(Webhook::new(stored, &settings, endpoint)));
         }
@@ -121,10 +123,10 @@ impl Integrations {
         let mut active_hooks = Vec::new();
         for (stored, settings) in hooks {
             let endpoint = self.endpoint(stored, &settings.url).await;
-            loaded.lacks_key |= endpoint.key.is_err() && !stored.is_disabled;
+            snapshot.lacks_key |= endpoint.key.is_err() && !stored.is_disabled;
             active_hooks.push((
                 stored,
-                Hook::new(stored, &settings, endpoint, self.counts_of(stored)),
+                Hook::new(stored, &settings, endpoint, self.counters_for(stored)),
                 settings.conditions,
             ));
         }
@@ -133,29 +135,29 @@ impl Integrations {
             let rule = Rule {
                 effect: (!settings.only_count).then_some(settings.effect),
                 text: settings.text,
-                counts: self.counts_of(stored),
+                counts: self.counters_for(stored),
             };
             (stored, rule, settings.conditions)
         });
-        (loaded.rules, loaded.hooks) = (
+        (snapshot.rules, snapshot.hooks) = (
             build_tables(rules.collect(), &members),
             build_tables(active_hooks, &members),
         );
 
-        self.loaded.store(Arc::new(Loaded { members, ..loaded }));
+        self.snapshot.store(Arc::new(Snapshot { members, ..snapshot }));
         self.has_policy.store(has_policy, Ordering::Release);
         self.changes.send_replace(());
         Ok(())
     }
 
-    async fn read_members(&self, groups: Vec<(String, String)>) -> Result<Members, StorageError> {
-        let mut members = Members::default();
+    async fn read_members(&self, groups: Vec<(String, String)>) -> Result<GroupMembers, StorageError> {
+        let mut members = GroupMembers::default();
         for group in groups {
             if let Entry::Vacant(entry) = members.entry(group) {
                 let mut found = self
                     .storage
                     .integrations()
-                    .members(&entry.key().0, &entry.key().1)
+                    .group_members(&entry.key().0, &entry.key().1)
                     .await?;
                 found.sort_unstable();
                 entry.insert(found);
@@ -165,7 +167,7 @@ impl Integrations {
     }
 
     async fn endpoint(&self, stored: &Integration, url: &str) -> Endpoint {
-        let context = sealing_context(stored.kind, &stored.name);
+        let context = encryption_context(stored.kind, &stored.name);
         let sealed = stored.secret.as_deref();
         let key = self.sealing.open(&context, sealed.unwrap_or_default()).await;
         let key = key.map(|key| hmac::Key::new(hmac::HMAC_SHA256, &key));
@@ -185,55 +187,58 @@ impl Integrations {
     }
 
     /// Encodes a failure message for the database. It includes this node's name, because any node may display it.
-    pub(crate) fn stored_failure(&self, why: Text) -> String {
-        storage::encode_text(&why.on_node(&self.node_name))
+    pub(crate) fn encode_failure(&self, reason: Text) -> String {
+        storage::encode_text(&reason.on_node(&self.node_name))
     }
 
-    fn counts_of(&self, stored: &Integration) -> Arc<Counts> {
-        let mut counts = self.counts.lock();
+    fn counters_for(&self, stored: &Integration) -> Arc<Counters> {
+        let mut counts = self.counters.lock();
         counts.entry((stored.kind, stored.name.clone())).or_default().clone()
     }
 
     /// Applies changes made on any node and periodically flushes counters until `stop` is canceled.
     #[crate::boxed]
-    pub async fn follow(self: Arc<Self>, stop: CancellationToken) {
-        let following = async {
+    pub async fn watch_changes(self: Arc<Self>, stop: CancellationToken) {
+        let watch_loop = async {
             let mut changes = self.storage.cluster().changes();
-            let mut known = None;
+            let mut last_versions = None;
             let mut needs_reload = false;
-            let mut ticks = interval(TICK);
+            let mut ticks = interval(TICK_INTERVAL);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
                 tokio::select! {
-                    Some(new) = changes.changed() => {
-                        let groups = (!self.loaded.load().members.is_empty()).then_some(new.groups);
-                        let new = Some((new.properties, groups, new.lost_commits));
-                        needs_reload |= std::mem::replace(&mut known, new) != new;
+                    Some(versions) = changes.changed() => {
+                        let groups = (!self.snapshot.load().members.is_empty()).then_some(versions.groups);
+                        let versions = Some((versions.properties, groups, versions.lost_commits));
+                        needs_reload |= std::mem::replace(&mut last_versions, versions) != versions;
                     }
                     _ = ticks.tick() => {
                         self.store_counts().await;
-                        needs_reload |= self.loaded.load().lacks_key;
+                        needs_reload |= self.snapshot.load().lacks_key;
                     }
                 }
                 needs_reload = needs_reload && self.load().await.is_err();
             }
         };
-        stop.run_until_cancelled(following).await;
-        self.stopping.cancel();
-        let _ = timeout(TICK, self.store_counts()).await;
+        stop.run_until_cancelled(watch_loop).await;
+        self.shutdown.cancel();
+        let _ = timeout(TICK_INTERVAL, self.store_counts()).await;
     }
 
     /// Adds this node's counters to the totals in the database. They are kept in memory while the database is
     /// unavailable.
     #[crate::boxed]
     pub async fn store_counts(&self) {
-        let all: Vec<_> = {
-            let mut all = self.counts.lock();
+        let counters: Vec<_> = {
+            let mut counters = self.counters.lock();
             // Drop the counters of rules and hooks that are no longer loaded.
-            all.retain(|_, counts| Arc::strong_count(counts) > 1);
-            all.iter().map(|(key, counts)| (key.clone(), counts.clone())).collect()
+            counters.retain(|_, counts| Arc::strong_count(counts) > 1);
+            counters
+                .iter()
+                .map(|(key, counts)| (key.clone(), counts.clone()))
+                .collect()
         };
-        for ((kind, name), counts) in all {
+        for ((kind, name), counts) in counters {
             let hits = counts.hits.swap(0, Ordering::Relaxed);
             let failures = counts.failures.swap(0, Ordering::Relaxed);
             if hits == 0 && failures == 0 {
@@ -244,7 +249,7 @@ impl Integrations {
             } else {
                 None
             };
-            let last_failure = last_failure.map(|(at, why)| (at, self.stored_failure(why)));
+            let last_failure = last_failure.map(|(at, reason)| (at, self.encode_failure(reason)));
             let stored = self
                 .storage
                 .integrations()
@@ -261,12 +266,12 @@ impl Integrations {
 
 /// Returns the integrations of one kind with their parsed settings.
 fn parse<S: Configuration>(stored: &[Integration]) -> Vec<(&Integration, S)> {
-    let of_kind = stored.iter().filter(|it| it.kind == S::KIND);
-    let parsed = of_kind.filter_map(|it| match serde_json::from_str(&it.settings) {
-        Ok(settings) => Some((it, settings)),
+    let of_kind = stored.iter().filter(|integration| integration.kind == S::KIND);
+    let parsed = of_kind.filter_map(|integration| match serde_json::from_str(&integration.settings) {
+        Ok(settings) => Some((integration, settings)),
         Err(error) => {
             let kind = S::KIND.as_str();
-            let name = &it.name;
+            let name = &integration.name;
             tracing::error!(target: "events", kind, name, %error, "failed to load integration; upgrade this node");
             None
         }
@@ -276,7 +281,7 @@ fn parse<S: Configuration>(stored: &[Integration]) -> Vec<(&Integration, S)> {
 
 /// Groups rules or hooks by who configured them: one table for the server's owners, and one for each host's
 /// administrators.
-fn build_tables<T>(entries: Vec<(&Integration, T, Conditions)>, members: &Members) -> Tables<T> {
+fn build_tables<T>(entries: Vec<(&Integration, T, Conditions)>, members: &GroupMembers) -> Tables<T> {
     let mut owners = Vec::new();
     let mut by_host = HashMap::<String, Vec<_>>::default();
     for (stored, entry, conditions) in entries {

@@ -18,13 +18,14 @@ use protocol::{
     xep::http_upload,
 };
 use router::{
-    ContentBarrier, Policy, Router, Session, StanzaView, Trust, async_trait, content_of, replace_body, rewrite_texts,
+    ContentBarrier, Policy, Router, Session, StanzaView, Trust, async_trait, extract_content, replace_body,
+    rewrite_texts,
 };
 
 use crate::{
-    Action, Effect, HookFile, HookQuestion, Integrations,
+    Action, Effect, HookFile, HookRequest, Integrations,
     hook::Hook,
-    loaded::Counts,
+    loaded::Counters,
     table::{Case, EntrySet, Party, Table},
     words,
 };
@@ -43,7 +44,7 @@ pub(crate) struct Rule {
     pub(crate) effect: Option<Effect>,
     /// Explanation shown to a rejected user.
     pub(crate) text: String,
-    pub(crate) counts: Arc<Counts>,
+    pub(crate) counts: Arc<Counters>,
 }
 
 /// The matching rules that replace words or links with asterisks, grouped by table.
@@ -58,7 +59,7 @@ impl<T> Default for Tables<T> {
 
 impl<T> Tables<T> {
     fn may_match(&self, action: Action) -> bool {
-        self.owners.has(action) || !self.by_host.is_empty()
+        self.owners.has_action(action) || !self.by_host.is_empty()
     }
 
     /// Returns the tables that apply to `case`, in evaluation order.
@@ -123,11 +124,11 @@ impl Tables<Hook> {
     ) -> Vec<(&Hook, Case<'c>)> {
         let mut calls = Vec::new();
         for case in relayed {
-            for hook in self.matching(case, || texts_of(case.action, view)) {
+            for hook in self.matching(case, || searchable_texts(case.action, view)) {
                 calls.push((hook, *case));
             }
         }
-        for hook in self.matching(&addressed, || texts_of(addressed.action, view)) {
+        for hook in self.matching(&addressed, || searchable_texts(addressed.action, view)) {
             if !calls.iter().any(|(called, _)| std::ptr::eq(*called, hook)) {
                 calls.push((hook, addressed));
             }
@@ -140,7 +141,7 @@ impl Integrations {
     /// Describes the action that a stanza attempts, or returns `None` if no entry in `tables` can apply to it.
     fn stanza_case<'a, T>(tables: &Tables<T>, router: &Router, view: &'a StanzaView<'_>) -> Option<Case<'a>> {
         let (from, to) = view.author().zip(view.recipient())?;
-        let action = action_of(router, view, to).filter(|action| tables.may_match(*action))?;
+        let action = classify_action(router, view, to).filter(|action| tables.may_match(*action))?;
         // Notes to self are private, and multicast copies are evaluated individually.
         let is_to_other = from.bare_str() != to.bare_str() && !is_host(router, to);
         is_to_other.then(|| case_between(router, action, from, to))
@@ -151,14 +152,14 @@ impl Integrations {
         &self,
         case: Case<'_>,
         name: &str,
-        request: impl FnOnce() -> HookQuestion,
+        request: impl FnOnce() -> HookRequest,
         origin: &str,
     ) -> Result<(), PolicyRejection> {
-        let loaded = self.loaded.load_full();
+        let snapshot = self.snapshot.load_full();
         let texts = || Cow::from(vec![name.to_owned()]);
-        loaded.rules.apply(&case, texts, || true)?;
+        snapshot.rules.apply(&case, texts, || true)?;
         let request = request();
-        for hook in loaded.hooks.matching(&case, texts) {
+        for hook in snapshot.hooks.matching(&case, texts) {
             hook.call(&request, origin).await?;
         }
         Ok(())
@@ -175,17 +176,19 @@ impl Policy for Integrations {
         if !self.has_policy() {
             return Ok(None);
         }
-        let loaded = self.loaded.load();
-        let Some(case) = Self::stanza_case(&loaded.rules, router, view) else {
+        let snapshot = self.snapshot.load();
+        let Some(case) = Self::stanza_case(&snapshot.rules, router, view) else {
             return Ok(None);
         };
-        let masks = loaded
-            .rules
-            .apply(&case, || texts_of(case.action, view), || is_user_initiated(view));
+        let masks = snapshot.rules.apply(
+            &case,
+            || searchable_texts(case.action, view),
+            || is_user_initiated(view),
+        );
         let mut rewritten = None;
         for (table, masking) in masks.map_err(stanza_error)? {
             let stanza = rewritten.get_or_insert_with(|| view.stanza().clone());
-            rewrite_texts(stanza, |text| masked(text, table, masking));
+            rewrite_texts(stanza, |text| mask_matches(text, table, masking));
         }
         Ok(rewritten)
     }
@@ -194,7 +197,7 @@ impl Policy for Integrations {
         if !self.has_policy() {
             return false;
         }
-        let hooks = &self.loaded.load().hooks;
+        let hooks = &self.snapshot.load().hooks;
         let stanza = view.stanza();
         let Some(case) = Self::stanza_case(hooks, router, view) else {
             // Hooks may match the individual copies of a multicast.
@@ -205,8 +208,8 @@ impl Policy for Integrations {
         let may_match_later = case.action == Action::Message
             && stanza.kind != Kind::Message(MessageType::Groupchat)
             && view.recipient().is_some_and(|to| router.trust_policy().is_relay(to))
-            && hooks.owners.has_for_sender(&case);
-        (may_match_later || !hooks.matching(&case, || texts_of(case.action, view)).is_empty())
+            && hooks.owners.matches_sender(&case);
+        (may_match_later || !hooks.matching(&case, || searchable_texts(case.action, view)).is_empty())
             && is_user_initiated(view)
     }
 
@@ -217,8 +220,11 @@ impl Policy for Integrations {
         relayed_to: &[Jid],
         client: Option<&Session>,
     ) -> Result<Option<Stanza>, StanzaError> {
-        let loaded = self.loaded.load_full();
-        let (Some(addressed), true) = (Self::stanza_case(&loaded.hooks, router, view), is_user_initiated(view)) else {
+        let snapshot = self.snapshot.load_full();
+        let (Some(addressed), true) = (
+            Self::stanza_case(&snapshot.hooks, router, view),
+            is_user_initiated(view),
+        ) else {
             return Ok(None);
         };
         let author = addressed.from.jid;
@@ -227,17 +233,19 @@ impl Policy for Integrations {
             relayed.push(case_between(router, addressed.action, author, to));
         }
 
-        let origin = origin_of(router, author);
+        let origin = quota_key(router, author);
         let mut rewritten: Option<Stanza> = None;
-        for (hook, case) in loaded.hooks.calls_for(addressed, &relayed, view) {
+        for (hook, case) in snapshot.hooks.calls_for(addressed, &relayed, view) {
             let stanza = rewritten.as_ref().unwrap_or(view.stanza());
-            let request = HookQuestion {
+            let request = HookRequest {
                 ip: client
-                    .map(|it| it.address().ip().to_canonical())
+                    .map(|session| session.address().ip().to_canonical())
                     .filter(|ip| !ip.is_unspecified()),
-                software: client.and_then(|it| it.client.software.as_deref()).map(str::to_owned),
-                file: file_of(stanza),
-                content: (case.action == Action::Message).then(|| content_of(stanza)),
+                software: client
+                    .and_then(|session| session.client.software.as_deref())
+                    .map(str::to_owned),
+                file: parse_upload(stanza),
+                content: (case.action == Action::Message).then(|| extract_content(stanza)),
                 ..hook_request(&case)
             };
             let body = hook.call(&request, origin).await.map_err(stanza_error)?;
@@ -252,15 +260,16 @@ impl Policy for Integrations {
         let Some((from, to)) = view.author().zip(view.recipient()) else {
             return Ok(());
         };
-        if !self.has_policy() || action_of(router, view, to) != Some(Action::Message) {
+        if !self.has_policy() || classify_action(router, view, to) != Some(Action::Message) {
             return Ok(());
         }
-        let loaded = self.loaded.load();
+        let snapshot = self.snapshot.load();
         let case = case_between(router, Action::Message, from, to);
-        match loaded
-            .rules
-            .apply(&case, || texts_of(case.action, view), || is_user_initiated(view))
-        {
+        match snapshot.rules.apply(
+            &case,
+            || searchable_texts(case.action, view),
+            || is_user_initiated(view),
+        ) {
             Ok(masks) if masks.is_empty() => Ok(()),
             Ok(_) => Err(stanza_error(policy_rejection(""))),
             Err(rejection) => Err(stanza_error(rejection)),
@@ -268,10 +277,10 @@ impl Policy for Integrations {
     }
 
     fn check_occupant(&self, router: &Router, user: &Jid, occupant: &Jid) -> Result<(), StanzaError> {
-        let loaded = self.loaded.load();
+        let snapshot = self.snapshot.load();
         let case = case_between(router, Action::RoomEntry, user, occupant);
         let nickname = || Cow::from(Vec::from_iter(occupant.resource().map(str::to_owned)));
-        loaded
+        snapshot
             .rules
             .apply(&case, nickname, || true)
             .map(drop)
@@ -284,7 +293,7 @@ impl Policy for Integrations {
             .directory()
             .find(creator)
             .map(|session| session.address().ip().to_canonical());
-        let build_request = || HookQuestion {
+        let build_request = || HookRequest {
             ip,
             ..hook_request(&case)
         };
@@ -292,7 +301,7 @@ impl Policy for Integrations {
             case,
             room.local().unwrap_or_default(),
             build_request,
-            origin_of(router, creator),
+            quota_key(router, creator),
         );
         evaluation.await.map_err(stanza_error)
     }
@@ -304,10 +313,10 @@ impl Screening for Integrations {
         if !self.has_policy() {
             return Ok(());
         }
-        let loaded = self.loaded.load_full();
+        let snapshot = self.snapshot.load_full();
         let case = client_case(Action::Login, attempt.jid, attempt.address);
-        let hooks = login_hooks(&loaded.rules, &loaded.hooks, &case, &attempt)?;
-        let request = HookQuestion {
+        let hooks = login_hooks(&snapshot.rules, &snapshot.hooks, &case, &attempt)?;
+        let request = HookRequest {
             software: attempt.software.map(str::to_owned),
             mechanism: attempt.mechanism,
             entry_point: Some(attempt.entry_point),
@@ -344,7 +353,7 @@ fn login_hooks<'a>(
 ) -> Result<Vec<&'a Hook>, PolicyRejection> {
     let name = [attempt.jid.local().unwrap_or_default().to_owned()];
     // Administrative logins are subject only to the owners' table, which comes first.
-    let table_count = if attempt.is_administration { 1 } else { usize::MAX };
+    let table_count = if attempt.is_admin_login { 1 } else { usize::MAX };
     for table in rules.applicable_to(case).take(table_count) {
         for (_, rule) in table.matching(case, || name.as_slice()) {
             // Requests authenticated by cookie or token count as hits only when rejected.
@@ -381,7 +390,7 @@ fn client_case(action: Action, jid: &Jid, address: IpAddr) -> Case<'_> {
     }
 }
 
-fn action_of(router: &Router, view: &StanzaView<'_>, to: &Jid) -> Option<Action> {
+fn classify_action(router: &Router, view: &StanzaView<'_>, to: &Jid) -> Option<Action> {
     let stanza = view.stanza();
     // Calls and file offers can arrive without a preceding message, so treat them as messages.
     let is_offer = |payload: &Child| match payload.name() {
@@ -417,7 +426,7 @@ fn is_host(router: &Router, jid: &Jid) -> bool {
 
 fn case_between<'a>(router: &Router, action: Action, from: &'a Jid, to: &'a Jid) -> Case<'a> {
     let party = |jid: &'a Jid| {
-        let host = router.message_events().host_of(jid);
+        let host = router.message_events().owning_host(jid);
         let is_local = !host.is_empty() || router.services().is_local(jid.domain());
         Party { jid, host, is_local }
     };
@@ -433,7 +442,7 @@ fn case_between<'a>(router: &Router, action: Action, from: &'a Jid, to: &'a Jid)
 
 /// Returns the key for a sender's quota of in-flight hook requests. Trusted senders are keyed by bare JID, so that the
 /// users of a gateway do not share one quota.
-fn origin_of<'a>(router: &Router, sender: &'a Jid) -> &'a str {
+fn quota_key<'a>(router: &Router, sender: &'a Jid) -> &'a str {
     match router.trust_policy().trust_for_server(sender) {
         Trust::Trusted => sender.bare_str(),
         _ => router.trust_policy().origin(sender),
@@ -441,15 +450,15 @@ fn origin_of<'a>(router: &Router, sender: &'a Jid) -> &'a str {
 }
 
 /// Returns the strings to search for words and links.
-fn texts_of<'v>(action: Action, view: &'v StanzaView<'_>) -> Cow<'v, [String]> {
+fn searchable_texts<'v>(action: Action, view: &'v StanzaView<'_>) -> Cow<'v, [String]> {
     match action {
-        Action::Upload => Vec::from_iter(file_of(view.stanza()).map(|file| file.name)).into(),
+        Action::Upload => Vec::from_iter(parse_upload(view.stanza()).map(|file| file.name)).into(),
         Action::RoomEntry => Vec::from_iter(view.recipient().and_then(Jid::resource).map(str::to_owned)).into(),
         _ => view.texts().into(),
     }
 }
 
-fn file_of(stanza: &Stanza) -> Option<HookFile> {
+fn parse_upload(stanza: &Stanza) -> Option<HookFile> {
     let request = stanza.find("request", ns::HTTP_UPLOAD)?.to_element();
     let request = http_upload::Request::parse(&request).ok()?;
     Some(HookFile {
@@ -459,8 +468,8 @@ fn file_of(stanza: &Stanza) -> Option<HookFile> {
     })
 }
 
-fn hook_request(case: &Case<'_>) -> HookQuestion {
-    HookQuestion {
+fn hook_request(case: &Case<'_>) -> HookRequest {
+    HookRequest {
         action: case.action,
         from: case.from.jid.to_string(),
         to: match case.to {
@@ -478,10 +487,10 @@ fn hook_request(case: &Case<'_>) -> HookQuestion {
 
 /// Replaces each character matched by `rules` with an asterisk, preserving character offsets (XEP-0426). Returns `None`
 /// if nothing matched.
-fn masked(text: &str, table: &Table<Rule>, rules: EntrySet) -> Option<String> {
+fn mask_matches(text: &str, table: &Table<Rule>, rules: EntrySet) -> Option<String> {
     let mut is_masked = vec![false; text.len()];
     table.find_in(text, rules, |_, bytes| is_masked[bytes].fill(true));
-    words::widen(text, &mut is_masked);
+    words::expand_to_whole_words(text, &mut is_masked);
     let shown = |(position, character): (usize, char)| if is_masked[position] { '*' } else { character };
     is_masked
         .contains(&true)

@@ -66,7 +66,7 @@ impl Integrations {
 
     /// Publishes `server.started` and begins publishing cluster membership events. Each node reports its own join, and
     /// one of the remaining nodes reports a departure.
-    pub fn follow_cluster(self: &Arc<Self>, router: &Arc<Router>, cluster: &Cluster) {
+    pub fn watch_cluster(self: &Arc<Self>, router: &Arc<Router>, cluster: &Cluster) {
         let name = Some(self.node_name.clone());
         let cx = router.context();
         self.publish("", &EventData::ServerStarted(ServerData { name, node: cx.node() }));
@@ -95,12 +95,12 @@ impl Integrations {
                 self.publish("", &EventData::ClusterJoined(ServerData { name, node }));
             }
             Event::JoinedCluster { .. } if self.storage.events().has_subscribers(EventType::ClusterLeft) => {
-                self.read_names(names).await;
+                self.refresh_node_names(names).await;
             }
             Event::LeftCluster { node, is_self: false }
                 if self.storage.events().has_subscribers(EventType::ClusterLeft) =>
             {
-                self.read_names(names).await;
+                self.refresh_node_names(names).await;
                 let name = names.lock().remove(&node.0);
                 let node = node.0;
                 // The remaining node with the lowest ID reports the departure.
@@ -115,13 +115,11 @@ impl Integrations {
         }
     }
 
-    async fn read_names(&self, names: &Mutex<HashMap<u64, String>>) {
+    async fn refresh_node_names(&self, names: &Mutex<HashMap<u64, String>>) {
         // Bound the query, since other cluster event listeners are blocked until this one returns.
-        let servers = self.storage.cluster();
-        if let Ok(Ok(servers)) = tokio::time::timeout(crate::stream::RETRY_DELAY, servers.nodes()).await {
-            names
-                .lock()
-                .extend(servers.into_iter().map(|server| (server.id, server.name)));
+        let nodes = self.storage.cluster();
+        if let Ok(Ok(nodes)) = tokio::time::timeout(crate::stream::RETRY_DELAY, nodes.nodes()).await {
+            names.lock().extend(nodes.into_iter().map(|node| (node.id, node.name)));
         }
     }
 }

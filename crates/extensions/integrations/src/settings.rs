@@ -20,12 +20,12 @@ use utoipa::ToSchema;
 use crate::{table::Pattern, words};
 
 /// Maximum length of a rejection's explanation.
-pub(crate) const REJECTION_BYTES_MAX: usize = 1000;
-const URL_BYTES_MAX: usize = 2000;
+pub(crate) const MAX_REJECTION_BYTES: usize = 1000;
+const MAX_URL_BYTES: usize = 2000;
 /// Maximum number of words in a rule or hook configured by a host administrator.
-const HOST_WORDS_MAX: usize = 200;
+const MAX_HOST_WORDS: usize = 200;
 
-pub(crate) const STORED: Limit = Limit {
+pub(crate) const EVENT_STORAGE: Limit = Limit {
     name: "event_bytes",
     subject: "Stored events",
     unit: Unit::Bytes,
@@ -41,7 +41,7 @@ pub struct Settings {
     /// How long events remain available to webhooks and feeds for delivery and replay.
     #[property("events.retention_days", "Event retention", range = 1..=365)]
     #[default(7)]
-    pub keep_days: u32,
+    pub retention_days: u32,
     /// When stored events exceed this size, the oldest are deleted.
     #[property("events.max_bytes", "Event storage limit", range = 65_536..=1 << 40)]
     #[default(1 << 30)]
@@ -59,7 +59,7 @@ pub trait Configuration: Serialize + DeserializeOwned + Clone + Send + Sync {
     ///
     /// # Errors
     /// Reports the first value that is invalid or that `author` is not allowed to set.
-    fn normalize(&mut self, author: Author<'_>) -> Result<(), Invalid>;
+    fn normalize(&mut self, author: Author<'_>) -> Result<(), ValidationError>;
 
     /// Returns the URL that receives signed requests, if this kind has one.
     fn url(&mut self) -> Option<&mut String> {
@@ -94,7 +94,7 @@ pub enum Author<'a> {
 
 /// A validation error.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Invalid {
+pub struct ValidationError {
     /// Name of the offending field.
     pub field: &'static str,
     /// Describes the problem and how to fix it.
@@ -309,7 +309,7 @@ impl Action {
     #[must_use]
     pub fn name(self) -> String {
         self.to_possible_value()
-            .map(|it| it.get_name().to_owned())
+            .map(|value| value.get_name().to_owned())
             .unwrap_or_default()
     }
 
@@ -339,7 +339,7 @@ impl Conditions {
         self.links || !self.words.is_empty()
     }
 
-    fn normalize(&mut self, author: Author<'_>) -> Result<(), Invalid> {
+    fn normalize(&mut self, author: Author<'_>) -> Result<(), ValidationError> {
         self.actions.sort();
         self.actions.dedup();
         require(!self.actions.is_empty(), "actions", || {
@@ -368,29 +368,31 @@ impl Conditions {
         if author != Author::Owner {
             // A host administrator could otherwise infer what users are writing from how often a rule matches.
             require(
-                !self.inspects_text() || !self.actions.iter().any(|it| it.has_text()),
+                !self.inspects_text() || !self.actions.iter().any(|action| action.has_text()),
                 "words",
                 || text!("Only an owner can match words and links in messages and contact requests."),
             )?;
-            require(self.words.len() <= HOST_WORDS_MAX, "words", || {
+            require(self.words.len() <= MAX_HOST_WORDS, "words", || {
                 text!("Only an owner can enter more than 200 words.")
             })?;
         }
 
-        let all = |has: fn(Action) -> bool| self.actions.iter().copied().all(has);
+        let all_actions = |predicate: fn(Action) -> bool| self.actions.iter().copied().all(predicate);
         require(
-            self.to.is_empty() || all(|it| !it.is_login_or_registration() && it != Action::Upload),
+            self.to.is_empty() || all_actions(|action| !action.is_login_or_registration() && action != Action::Upload),
             "to",
             || text!("Registrations, logins and uploads have no recipient."),
         )?;
         require(
-            self.networks.is_empty() || all(Action::is_login_or_registration),
+            self.networks.is_empty() || all_actions(Action::is_login_or_registration),
             "networks",
             || text!("Networks apply only to registrations and logins."),
         )?;
-        require(!self.inspects_text() || all(|it| it != Action::Login), "words", || {
-            text!("Logins have no text to match.")
-        })?;
+        require(
+            !self.inspects_text() || all_actions(|action| action != Action::Login),
+            "words",
+            || text!("Logins have no text to match."),
+        )?;
         require(self.links || self.allowed_links.is_empty(), "allowed_links", || {
             text!("To list allowed links, also enable the condition that the text contains a link.")
         })
@@ -400,7 +402,7 @@ impl Conditions {
 impl Configuration for Subscription {
     const KIND: IntegrationKind = IntegrationKind::Feed;
 
-    fn normalize(&mut self, _: Author<'_>) -> Result<(), Invalid> {
+    fn normalize(&mut self, _: Author<'_>) -> Result<(), ValidationError> {
         normalize_all("types", &mut self.types, |name| match EventTypes::matching(name).0 {
             0 => Err(text!(
                 "{name} is not an event type. Examples: account.created, room.* or *."
@@ -424,8 +426,8 @@ impl Configuration for Subscription {
     fn reveals_metadata(&self, is_owner: bool) -> bool {
         self.types.iter().any(|pattern| {
             let types = EventTypes::matching(pattern.trim());
-            let others = types.without_messages();
-            others != types && (is_owner || others == EventTypes::default())
+            let non_message_types = types.without_messages();
+            non_message_types != types && (is_owner || non_message_types == EventTypes::default())
         })
     }
 }
@@ -433,8 +435,8 @@ impl Configuration for Subscription {
 impl Configuration for WebhookSettings {
     const KIND: IntegrationKind = IntegrationKind::Webhook;
 
-    fn normalize(&mut self, author: Author<'_>) -> Result<(), Invalid> {
-        self.url = normalize_url(&self.url, author).map_err(|reason| Invalid { field: "url", reason })?;
+    fn normalize(&mut self, author: Author<'_>) -> Result<(), ValidationError> {
+        self.url = normalize_url(&self.url, author).map_err(|reason| ValidationError { field: "url", reason })?;
         require((1..=1000).contains(&self.batch), "batch", || {
             text!("The batch size must be between 1 and 1000 events.")
         })?;
@@ -457,8 +459,8 @@ impl Configuration for WebhookSettings {
 impl Configuration for HookSettings {
     const KIND: IntegrationKind = IntegrationKind::Hook;
 
-    fn normalize(&mut self, author: Author<'_>) -> Result<(), Invalid> {
-        self.url = normalize_url(&self.url, author).map_err(|reason| Invalid { field: "url", reason })?;
+    fn normalize(&mut self, author: Author<'_>) -> Result<(), ValidationError> {
+        self.url = normalize_url(&self.url, author).map_err(|reason| ValidationError { field: "url", reason })?;
         require((100..=10_000).contains(&self.timeout_ms), "timeout_ms", || {
             text!("The timeout must be between 100 and 10000 milliseconds.")
         })?;
@@ -482,15 +484,16 @@ impl Configuration for RuleSettings {
     const KIND: IntegrationKind = IntegrationKind::Rule;
     const MAX: (usize, usize) = (500, 100);
 
-    fn normalize(&mut self, author: Author<'_>) -> Result<(), Invalid> {
+    fn normalize(&mut self, author: Author<'_>) -> Result<(), ValidationError> {
         self.conditions.normalize(author)?;
         self.text = self.text.trim().to_owned();
         require(
-            self.text.len() <= REJECTION_BYTES_MAX && self.text.chars().all(is_xml_char),
+            self.text.len() <= MAX_REJECTION_BYTES && self.text.chars().all(is_xml_char),
             "text",
             || text!("The text is too long or contains characters that are not allowed in a message."),
         )?;
-        let can_mask = self.conditions.inspects_text() && self.conditions.actions.iter().all(|it| it.has_text());
+        let can_mask =
+            self.conditions.inspects_text() && self.conditions.actions.iter().all(|action| action.has_text());
         require(self.effect != Effect::Mask || can_mask, "effect", || {
             text!("Only words and links in messages and contact requests can be masked.")
         })
@@ -501,8 +504,8 @@ impl Configuration for RuleSettings {
     }
 }
 
-fn require(is_valid: bool, field: &'static str, reason: impl FnOnce() -> Text) -> Result<(), Invalid> {
-    is_valid.then_some(()).ok_or_else(|| Invalid {
+fn require(is_valid: bool, field: &'static str, reason: impl FnOnce() -> Text) -> Result<(), ValidationError> {
+    is_valid.then_some(()).ok_or_else(|| ValidationError {
         field,
         reason: reason(),
     })
@@ -513,12 +516,12 @@ fn normalize_all(
     field: &'static str,
     list: &mut Vec<String>,
     normalize: impl Fn(&str) -> Result<String, Text>,
-) -> Result<(), Invalid> {
+) -> Result<(), ValidationError> {
     let entries = list.iter().map(|entry| entry.trim()).filter(|entry| !entry.is_empty());
     *list = entries
         .map(normalize)
         .collect::<Result<_, _>>()
-        .map_err(|reason| Invalid { field, reason })?;
+        .map_err(|reason| ValidationError { field, reason })?;
     Ok(())
 }
 
@@ -530,7 +533,7 @@ fn normalize_pattern(pattern: &str, author: Author<'_>) -> Result<String, Text> 
         (Some((Pattern::Group { host, .. }, _)), Author::Host(own)) if host != own => {
             Err(text!("The group {pattern} belongs to another host."))
         }
-        (Some((pattern, is_exception)), _) => Ok(format!("{}{pattern}", if is_exception { "!" } else { "" })),
+        (Some((pattern, is_negated)), _) => Ok(format!("{}{pattern}", if is_negated { "!" } else { "" })),
     }
 }
 
@@ -539,7 +542,7 @@ fn normalize_pattern(pattern: &str, author: Author<'_>) -> Result<String, Text> 
 fn normalize_url(url: &str, author: Author<'_>) -> Result<String, Text> {
     let is_usable = |url: &Url| {
         matches!(url.scheme(), "http" | "https")
-            && url.as_str().len() <= URL_BYTES_MAX
+            && url.as_str().len() <= MAX_URL_BYTES
             && url.as_str().parse::<hyper::Uri>().is_ok()
     };
     let url = Url::parse(url.trim()).ok().filter(is_usable);

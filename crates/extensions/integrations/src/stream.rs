@@ -92,7 +92,7 @@ impl Integrations {
     /// Returns whether this node is shutting down, in which case readers must stop.
     #[must_use]
     pub fn is_stopping(&self) -> bool {
-        self.stopping.is_cancelled()
+        self.shutdown.is_cancelled()
     }
 
     pub(crate) async fn read_page(&self, filter: &Filter, after: i64) -> Result<EventPage, StorageError> {
@@ -113,7 +113,7 @@ impl Integrations {
         for (position, record) in blocks
             .iter()
             .flat_map(storage::EventBlock::events)
-            .filter(|(it, _)| *it > after)
+            .filter(|(event_position, _)| *event_position > after)
         {
             let id = record.id();
             let json = record.to_json(position, filter, self.storage.clock());
@@ -126,21 +126,21 @@ impl Integrations {
     /// Competes for the sequencer claim and, while holding it, sequences events and delivers webhooks. Never returns.
     #[crate::boxed]
     pub async fn serve(self: Arc<Self>, router: Arc<Router>, table: SequencerTable) {
-        let placement = table.0;
+        let claims = table.0;
         let mut changes = self.changes.subscribe();
         loop {
-            while self.loaded.load().subscribers == 0 {
+            while self.snapshot.load().subscribers == 0 {
                 let _ = changes.changed().await;
             }
-            if placement.owner(&CLAIM_KEY.to_owned()).is_none()
-                && let Ok(ClaimOutcome::Acquired(claim)) = placement.claim(&CLAIM_KEY.to_owned()).await
+            if claims.owner(&CLAIM_KEY.to_owned()).is_none()
+                && let Ok(ClaimOutcome::Acquired(claim)) = claims.claim(&CLAIM_KEY.to_owned()).await
             {
                 // Wakes the webhook tasks whenever new events have been given positions.
-                let numbered = watch::Sender::new(());
+                let new_events = watch::Sender::new(());
                 tokio::select! {
                     () = claim.lost() => {}
-                    () = self.number_events(&router, &numbered) => {}
-                    () = self.run_webhooks(&numbered) => {}
+                    () = self.run_sequencer(&router, &new_events) => {}
+                    () = self.run_webhooks(&new_events) => {}
                 }
             }
             sleep(RETRY_DELAY).await;
@@ -148,9 +148,9 @@ impl Integrations {
     }
 
     /// Assigns positions to new events until no subscribers remain.
-    async fn number_events(&self, router: &Router, numbered: &watch::Sender<()>) {
-        while self.loaded.load().subscribers > 0 {
-            match self.number_new(router, numbered).await {
+    async fn run_sequencer(&self, router: &Router, new_events: &watch::Sender<()>) {
+        while self.snapshot.load().subscribers > 0 {
+            match self.sequence_pending(router, new_events).await {
                 Ok(()) => sleep(POLL_INTERVAL).await,
                 Err(error) => {
                     tracing::warn!(target: "events", %error, "failed to sequence new events; retrying in 1 s");
@@ -160,20 +160,20 @@ impl Integrations {
         }
     }
 
-    async fn number_new(&self, router: &Router, numbered: &watch::Sender<()>) -> Result<(), StorageError> {
+    async fn sequence_pending(&self, router: &Router, new_events: &watch::Sender<()>) -> Result<(), StorageError> {
         let events = self.storage.events();
         let Some(newest) = events.newest_unsequenced().await? else {
             return Ok(());
         };
         // Advance this node's ID generator past the newest event, unless that ID is more than a day in the future.
         // Message IDs come from the same generator, and a node with a badly wrong clock must not skew them.
-        if self.storage.clock().time_of(newest) < storage::later(self.storage.now(), storage::days(1)) {
+        if self.storage.clock().id_to_time(newest) < storage::later(self.storage.now(), storage::days(1)) {
             self.storage.log().observe(newest);
         }
         // Wait for all nodes to write their earlier events, which may still be buffered, especially after an outage. A
         // dead node cannot stall this for long, because it soon leaves the cluster.
         let flushing = async {
-            while router.forwarder().complete_log().await.is_err() {
+            while router.forwarder().flush_cluster_log().await.is_err() {
                 sleep(POLL_INTERVAL).await;
             }
         };
@@ -181,7 +181,7 @@ impl Integrations {
 
         loop {
             let is_complete = events.sequence(newest, self.storage.now()).await?;
-            numbered.send_replace(());
+            new_events.send_replace(());
             if is_complete {
                 return Ok(());
             }
@@ -189,14 +189,14 @@ impl Integrations {
     }
 
     /// Keeps one task running per webhook. Dropping the future aborts them all.
-    async fn run_webhooks(self: &Arc<Self>, numbered: &watch::Sender<()>) {
+    async fn run_webhooks(self: &Arc<Self>, new_events: &watch::Sender<()>) {
         let mut tasks = JoinSet::new();
         let mut changes = self.changes.subscribe();
         let mut running = HashMap::<_, AbortHandle>::default();
         loop {
             let mut previous = std::mem::take(&mut running);
-            for webhook in &self.loaded.load().webhooks {
-                let start = || tasks.spawn(webhook.clone().run(self.clone(), numbered.subscribe()));
+            for webhook in &self.snapshot.load().webhooks {
+                let start = || tasks.spawn(webhook.clone().run(self.clone(), new_events.subscribe()));
                 let task = previous.remove(&webhook.identity()).filter(|task| !task.is_finished());
                 running.insert(webhook.identity(), task.unwrap_or_else(start));
             }

@@ -13,13 +13,13 @@ use foldhash::HashMap;
 use protocol::Jid;
 use transport::Network;
 
-use crate::{Action, Conditions, links, words::Words};
+use crate::{Action, Conditions, links, words::WordMatcher};
 
 /// Number of 64-bit words in an [`EntrySet`].
 const SET_WORDS: usize = 8;
 
 /// Bare JIDs of group members, keyed by host and group name.
-pub(crate) type Members = HashMap<(String, String), Vec<String>>;
+pub(crate) type GroupMembers = HashMap<(String, String), Vec<String>>;
 
 /// A bitset of table entries, indexed by position.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub(crate) struct Table<T> {
     networks: Vec<(usize, Vec<(Network, bool)>)>,
     /// Entries with a word or link condition.
     need_text: EntrySet,
-    words: Words,
+    words: WordMatcher,
     /// Allowed domains for each entry with a link condition.
     links: Vec<(usize, Vec<String>)>,
 }
@@ -88,12 +88,14 @@ pub(crate) struct Case<'a> {
 
 impl<T> Table<T> {
     /// Builds a table from `(entry, host, conditions)` tuples.
-    pub(crate) fn new(mut entries: Vec<(T, Option<String>, Conditions)>, members: &Members) -> Self {
+    pub(crate) fn new(mut entries: Vec<(T, Option<String>, Conditions)>, members: &GroupMembers) -> Self {
         entries.truncate(SET_WORDS * 64);
         let words = entries.iter().enumerate();
-        let words = words.flat_map(|(entry, (_, _, it))| it.words.iter().map(move |word| (entry, word.as_str())));
+        let words = words.flat_map(|(entry, (_, _, entry_conditions))| {
+            entry_conditions.words.iter().map(move |word| (entry, word.as_str()))
+        });
         let mut table = Self {
-            words: Words::new(words),
+            words: WordMatcher::new(words),
             entries: Vec::new(),
             by_action: Default::default(),
             any_host: EntrySet::default(),
@@ -111,7 +113,7 @@ impl<T> Table<T> {
         table
     }
 
-    fn add(&mut self, host: Option<String>, conditions: Conditions, members: &Members) {
+    fn add(&mut self, host: Option<String>, conditions: Conditions, members: &GroupMembers) {
         let entry = self.entries.len();
         for action in &conditions.actions {
             self.by_action[*action as usize].insert(entry);
@@ -134,12 +136,12 @@ impl<T> Table<T> {
     }
 
     /// Returns whether any entry covers `action`.
-    pub(crate) fn has(&self, action: Action) -> bool {
+    pub(crate) fn has_action(&self, action: Action) -> bool {
         !self.by_action[action as usize].is_empty()
     }
 
     /// Returns whether any entry matches the action and sender, regardless of recipient and text.
-    pub(crate) fn has_for_sender(&self, case: &Case<'_>) -> bool {
+    pub(crate) fn matches_sender(&self, case: &Case<'_>) -> bool {
         !(self.by_action[case.action as usize] & self.from.matching(Some(&case.from))).is_empty()
     }
 
@@ -158,7 +160,7 @@ impl<T> Table<T> {
                 & self.to.matching(case.to.as_ref());
         }
         for (entry, networks) in case.ip.map_or(&[][..], |_| &self.networks) {
-            if !case.ip.is_some_and(|ip| is_within(networks, ip)) {
+            if !case.ip.is_some_and(|ip| matches_networks(networks, ip)) {
                 found.remove(*entry);
             }
         }
@@ -206,24 +208,24 @@ impl<T> Table<T> {
 
 impl<T> Default for Table<T> {
     fn default() -> Self {
-        Self::new(Vec::new(), &Members::default())
+        Self::new(Vec::new(), &GroupMembers::default())
     }
 }
 
 /// Returns whether `ip` is included and not excluded. A list with only exclusions includes everything else.
-fn is_within(networks: &[(Network, bool)], ip: IpAddr) -> bool {
-    let of_kind = |is_exception| networks.iter().filter(move |(_, kind)| *kind == is_exception);
-    let has = |is_exception| of_kind(is_exception).any(|(network, _)| network.contains(ip));
+fn matches_networks(networks: &[(Network, bool)], ip: IpAddr) -> bool {
+    let of_kind = |is_negated| networks.iter().filter(move |(_, kind)| *kind == is_negated);
+    let has = |is_negated| of_kind(is_negated).any(|(network, _)| network.contains(ip));
     (has(false) || of_kind(false).next().is_none()) && !has(true)
 }
 
 impl JidIndex {
-    fn add(&mut self, entry: usize, patterns: &[String], members: &Members) {
+    fn add(&mut self, entry: usize, patterns: &[String], members: &GroupMembers) {
         if patterns.iter().all(|pattern| pattern.starts_with('!')) {
             self.match_all.insert(entry);
         }
-        for (pattern, is_exception) in patterns.iter().filter_map(|text| Pattern::parse(text)) {
-            let side = usize::from(is_exception);
+        for (pattern, is_negated) in patterns.iter().filter_map(|text| Pattern::parse(text)) {
+            let side = usize::from(is_negated);
             let mut add_jid = |address: &str| self.by_jid.entry(address.to_owned()).or_default()[side].insert(entry);
             match pattern {
                 Pattern::Address(jid) => add_jid(jid.as_str()),
@@ -267,7 +269,7 @@ impl JidIndex {
 impl Pattern {
     /// Parses a pattern, also returning whether it is negated with `!`.
     pub(crate) fn parse(text: &str) -> Option<(Self, bool)> {
-        let (text, is_exception) = text
+        let (text, is_negated) = text
             .strip_prefix('!')
             .map_or((text, false), |rest| (rest.trim_start(), true));
         let pattern = match (text, text.strip_prefix("group:")) {
@@ -282,7 +284,7 @@ impl Pattern {
             _ if text.contains('*') => return None,
             _ => Self::Address(text.parse().ok().filter(Jid::is_bare)?),
         };
-        Some((pattern, is_exception))
+        Some((pattern, is_negated))
     }
 }
 
@@ -353,7 +355,7 @@ mod tests {
             ("a.example".to_owned(), "staff".to_owned()),
             vec!["ann@a.example".to_owned()],
         );
-        let members = Members::from_iter([staff]);
+        let members = GroupMembers::from_iter([staff]);
         for (patterns, address, host, is_match) in [
             ("", "eve@far.example", "", true),
             ("ann@a.example", "ann@a.example/phone", "a.example", true),

@@ -34,7 +34,7 @@ impl Integrations {
         let mut warnings = Vec::new();
         let now = self.storage.now();
         let mut oldest = now;
-        let has_any = self.loaded.load().subscribers > 0 || self.has_policy();
+        let has_any = self.snapshot.load().subscribers > 0 || self.has_policy();
         let all = if has_any {
             self.storage.integrations().list().await?
         } else {
@@ -65,7 +65,7 @@ impl Integrations {
                     warnings.push(Warning {
                         is_serious: false,
                         message: text!("hook {name} failed within the last five minutes"),
-                        advice: last_failure(integration),
+                        advice: failure_advice(integration),
                     });
                 }
                 IntegrationKind::Hook | IntegrationKind::Rule => {}
@@ -83,14 +83,14 @@ impl Integrations {
                 .since
                 .is_some_and(|since| since < earlier(self.storage.now(), time))
         };
-        let (is_serious, message, advice) = if backlog.expired.is_some() || integration.lost_at.is_some() {
+        let (is_serious, message, advice) = if backlog.last_expired.is_some() || integration.lost_at.is_some() {
             let advice = text!("fix the receiving application, then resume the integration on the Integrations page");
             (
                 true,
                 text!("events expired before they were delivered to {name}"),
                 advice,
             )
-        } else if backlog.bytes > settings.max_bytes / 2 || has_waited(storage::days(settings.keep_days) / 2) {
+        } else if backlog.bytes > settings.max_bytes / 2 || has_waited(storage::days(settings.retention_days) / 2) {
             let advice = text!(
                 "fix the receiving application, or increase event retention (events.retention_days, events.max_bytes)"
             );
@@ -100,7 +100,7 @@ impl Integrations {
                 advice,
             )
         } else if integration.kind == IntegrationKind::Webhook && has_waited(LAG_THRESHOLD) {
-            let advice = last_failure(integration);
+            let advice = failure_advice(integration);
             (
                 false,
                 text!("events have been queued for webhook {name} for more than ten minutes"),
@@ -119,7 +119,7 @@ impl Integrations {
 
 /// Returns advice that quotes the reason for the last failure. The reason is kept out of the warning's message because
 /// it can vary, and a warning is sent again whenever its message changes.
-fn last_failure(integration: &Integration) -> Text {
+fn failure_advice(integration: &Integration) -> Text {
     match &integration.last_failure {
         Some((_, reason)) if integration.failures > 0 => text!(
             "fix the cause of the last failure: {why}",

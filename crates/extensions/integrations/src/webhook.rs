@@ -21,26 +21,26 @@ use crate::{
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// Initial retry delay, which doubles after each failure.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
-const BACKOFF_MAX: Duration = Duration::from_secs(60);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// Longest delay that a receiver can request with `Retry-After`.
-const RETRY_AFTER_MAX: Duration = Duration::from_hours(1);
+const MAX_RETRY_AFTER: Duration = Duration::from_hours(1);
 /// How often the webhook's position in the event stream is checkpointed. If this node crashes, events since the last
 /// checkpoint are redelivered.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// How much of a response body to drain so that the connection can be reused.
-const RESPONSE_BYTES_MAX: usize = 16 * 1024;
+const MAX_RESPONSE_BYTES: usize = 16 * 1024;
 
 /// A webhook that is not paused.
 pub(crate) struct Webhook {
     stored: Integration,
     filter: Filter,
-    batch: usize,
+    batch_size: usize,
     endpoint: Endpoint,
 }
 
 /// A failed delivery attempt.
 struct Failure {
-    why: Text,
+    reason: Text,
     is_too_large: bool,
     retry_after: Option<Duration>,
 }
@@ -52,9 +52,9 @@ struct Sender<'a> {
     /// Position of the last delivered event.
     position: i64,
     /// The last checkpointed position and when it was saved.
-    saved: (i64, Instant),
+    checkpoint: (i64, Instant),
     /// Maximum number of events per request. Halved when the receiver rejects a request as too large.
-    batch: usize,
+    batch_size: usize,
 }
 
 impl Webhook {
@@ -62,7 +62,7 @@ impl Webhook {
         Self {
             stored: stored.clone(),
             filter: settings.events.filter(stored),
-            batch: settings.batch.max(1) as usize,
+            batch_size: settings.batch.max(1) as usize,
             endpoint,
         }
     }
@@ -73,7 +73,7 @@ impl Webhook {
     }
 
     /// Delivers events indefinitely. Returns only if the starting position cannot be loaded.
-    pub(crate) async fn run(self: Arc<Self>, integrations: Arc<Integrations>, mut numbered: watch::Receiver<()>) {
+    pub(crate) async fn run(self: Arc<Self>, integrations: Arc<Integrations>, mut new_events: watch::Receiver<()>) {
         let stored = integrations
             .storage
             .integrations()
@@ -86,14 +86,14 @@ impl Webhook {
             webhook: &self,
             integrations: &integrations,
             position,
-            saved: (position, Instant::now()),
-            batch: self.batch,
+            checkpoint: (position, Instant::now()),
+            batch_size: self.batch_size,
         };
         loop {
-            numbered.mark_unchanged();
+            new_events.mark_unchanged();
             match sender.send_page().await {
                 Ok(true) => {}
-                Ok(false) => _ = timeout(SAVE_INTERVAL, numbered.changed()).await,
+                Ok(false) => _ = timeout(SAVE_INTERVAL, new_events.changed()).await,
                 // Other tasks already log database errors.
                 Err(_) => sleep(crate::stream::RETRY_DELAY).await,
             }
@@ -103,7 +103,7 @@ impl Webhook {
 
     async fn post(&self, events: &[EventLine]) -> Result<(), Failure> {
         let (id, body) = match events {
-            [event] if self.batch == 1 => (event.id.to_string(), event.json.clone()),
+            [event] if self.batch_size == 1 => (event.id.to_string(), event.json.clone()),
             [first, ..] => {
                 let all: Vec<&str> = events.iter().map(|event| event.json.as_str()).collect();
                 (
@@ -114,8 +114,8 @@ impl Webhook {
             [] => return Ok(()),
         };
 
-        let failed = |why| Failure {
-            why,
+        let failed = |reason| Failure {
+            reason,
             is_too_large: false,
             retry_after: None,
         };
@@ -124,9 +124,9 @@ impl Webhook {
             .client
             .send(self.endpoint.request(&id, body).map_err(failed)?, REQUEST_TIMEOUT);
         let (head, body) = response.await.map_err(|error| failed(error.text()))?.into_parts();
-        let _ = timeout(INITIAL_BACKOFF, Limited::new(body, RESPONSE_BYTES_MAX).collect()).await;
+        let _ = timeout(INITIAL_BACKOFF, Limited::new(body, MAX_RESPONSE_BYTES).collect()).await;
         head.status.is_success().then_some(()).ok_or_else(|| Failure {
-            why: status_error(head.status),
+            reason: status_error(head.status),
             is_too_large: head.status == StatusCode::PAYLOAD_TOO_LARGE,
             retry_after: retry_after(&head.headers),
         })
@@ -163,7 +163,7 @@ impl Sender<'_> {
         let webhook = self.webhook;
         let mut delay = INITIAL_BACKOFF;
         loop {
-            let count = events.len().min(self.batch);
+            let count = events.len().min(self.batch_size);
             match webhook.post(&events[..count]).await {
                 Ok(()) => {
                     if delay > INITIAL_BACKOFF {
@@ -171,16 +171,18 @@ impl Sender<'_> {
                     }
                     return Some(count);
                 }
-                Err(failure) if failure.is_too_large && count > 1 => self.batch = count / 2,
-                Err(Failure { why, retry_after, .. }) => {
+                Err(failure) if failure.is_too_large && count > 1 => self.batch_size = count / 2,
+                Err(Failure {
+                    reason, retry_after, ..
+                }) => {
                     if delay == INITIAL_BACKOFF {
-                        tracing::warn!(target: "events", webhook = webhook.stored.name, error = why.to_string(), "webhook delivery failed; events remain queued");
+                        tracing::warn!(target: "events", webhook = webhook.stored.name, error = reason.to_string(), "webhook delivery failed; events remain queued");
                     }
-                    self.record_failure(why).await;
-                    sleep(retry_after.unwrap_or_default().clamp(delay, RETRY_AFTER_MAX)).await;
-                    delay = BACKOFF_MAX.min(delay * 2);
+                    self.record_failure(reason).await;
+                    sleep(retry_after.unwrap_or_default().clamp(delay, MAX_RETRY_AFTER)).await;
+                    delay = MAX_BACKOFF.min(delay * 2);
                     let backlog = self.integrations.storage.events().backlog(self.position).await;
-                    if backlog.is_ok_and(|backlog| backlog.expired.is_some()) {
+                    if backlog.is_ok_and(|backlog| backlog.last_expired.is_some()) {
                         return None;
                     }
                 }
@@ -195,7 +197,7 @@ impl Sender<'_> {
         self.save().await;
         let storage = &self.integrations.storage;
         let stored = &self.webhook.stored;
-        let failure = (storage.now(), self.integrations.stored_failure(reason));
+        let failure = (storage.now(), self.integrations.encode_failure(reason));
         let _ = storage
             .integrations()
             .add_counts((stored.kind, &stored.name), (0, 1), Some(&failure))
@@ -203,15 +205,16 @@ impl Sender<'_> {
     }
 
     async fn save_if_due(&mut self) {
-        if self.saved.1.elapsed() >= SAVE_INTERVAL {
+        if self.checkpoint.1.elapsed() >= SAVE_INTERVAL {
             self.save().await;
         }
     }
 
     async fn save(&mut self) {
         let integrations = self.integrations.storage.integrations();
-        if self.position != self.saved.0 && integrations.advance(&self.webhook.stored, self.position).await.is_ok() {
-            self.saved = (self.position, Instant::now());
+        if self.position != self.checkpoint.0 && integrations.advance(&self.webhook.stored, self.position).await.is_ok()
+        {
+            self.checkpoint = (self.position, Instant::now());
         }
     }
 }

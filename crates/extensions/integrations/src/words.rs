@@ -7,10 +7,10 @@ use unicode_normalization::char::{decompose_compatible, is_combining_mark};
 
 use crate::table::EntrySet;
 
-const WORD_BYTES_MAX: usize = 100;
+const MAX_WORD_BYTES: usize = 100;
 
 /// A matcher for the words and phrases of all rules or hooks in a table. Each rule or hook is called an entry.
-pub(crate) struct Words {
+pub(crate) struct WordMatcher {
     /// `None` if there are no words.
     finder: Option<AhoCorasick>,
     /// For each pattern in `finder`, the entries that it triggers. There are four sets, indexed by
@@ -20,19 +20,19 @@ pub(crate) struct Words {
 }
 
 /// Text normalized for searching.
-struct Folded<'a> {
+struct FoldedText<'a> {
     text: Cow<'a, str>,
     /// Maps each byte to its character's offset in the original. Empty if folding changed nothing.
-    origins: Vec<usize>,
+    source_offsets: Vec<usize>,
 }
 
 /// Returns whether `word` is valid in a word condition.
 pub(crate) fn is_valid_word(word: &str) -> bool {
     let inner = word.trim_matches('*');
-    word.len() <= WORD_BYTES_MAX && !inner.contains(char::is_control) && !fold(inner).text.trim().is_empty()
+    word.len() <= MAX_WORD_BYTES && !inner.contains(char::is_control) && !fold(inner).text.trim().is_empty()
 }
 
-impl Words {
+impl WordMatcher {
     /// Builds a matcher from `(entry, word)` pairs.
     pub(crate) fn new<'a>(words: impl Iterator<Item = (usize, &'a str)>) -> Self {
         let mut entries: BTreeMap<String, [EntrySet; 4]> = BTreeMap::new();
@@ -58,11 +58,13 @@ impl Words {
     /// Calls `found` for each match in `original`, passing the matching entries and the byte range.
     pub(crate) fn find_in(&self, original: &str, mut found: impl FnMut(EntrySet, Range<usize>)) {
         let Some(finder) = &self.finder else { return };
-        let Folded { text, origins } = fold(original);
+        let FoldedText { text, source_offsets } = fold(original);
         for hit in finder.find_overlapping_iter(text.as_ref()) {
             let mask = continuation_mask(!is_boundary(&text, hit.start()), !is_boundary(&text, hit.end()));
-            let bytes = match origins.get(hit.end() - 1) {
-                Some(last) => origins[hit.start()]..last + original[*last..].chars().next().map_or(0, char::len_utf8),
+            let bytes = match source_offsets.get(hit.end() - 1) {
+                Some(last) => {
+                    source_offsets[hit.start()]..last + original[*last..].chars().next().map_or(0, char::len_utf8)
+                }
                 None => hit.range(),
             };
             found(self.entries[hit.pattern()][mask], bytes);
@@ -76,7 +78,7 @@ fn continuation_mask(before: bool, after: bool) -> usize {
 }
 
 /// Extends the marked bytes in `text` to cover whole words.
-pub(crate) fn widen(text: &str, is_marked: &mut [bool]) {
+pub(crate) fn expand_to_whole_words(text: &str, is_marked: &mut [bool]) {
     let mut start = 0;
     for end in (1..=text.len()).filter(|end| text.is_char_boundary(*end) && is_boundary(text, *end)) {
         let word = &mut is_marked[std::mem::replace(&mut start, end)..end];
@@ -85,25 +87,25 @@ pub(crate) fn widen(text: &str, is_marked: &mut [bool]) {
     }
 }
 
-fn fold(original: &str) -> Folded<'_> {
+fn fold(original: &str) -> FoldedText<'_> {
     if original.bytes().all(|byte| (b' '..=b'~').contains(&byte)) && !original.contains("  ") {
         let text = original.into();
-        let origins = Vec::new();
-        return Folded { text, origins };
+        let source_offsets = Vec::new();
+        return FoldedText { text, source_offsets };
     }
     let mut text = String::new();
-    let mut origins = Vec::new();
-    for (position, character) in original.char_indices().filter(|(_, it)| !is_invisible(*it)) {
+    let mut source_offsets = Vec::new();
+    for (position, character) in original.char_indices().filter(|(_, ch)| !is_invisible(*ch)) {
         decompose_compatible(character, |part| match part.is_whitespace() {
             true if text.ends_with(' ') => {}
             true => text.push(' '),
             // Round-tripping through uppercase maps "ß" to "ss" and unifies the two lowercase sigmas.
             false => text.extend(part.to_uppercase().flat_map(char::to_lowercase)),
         });
-        origins.resize(text.len(), position);
+        source_offsets.resize(text.len(), position);
     }
     let text = text.into();
-    Folded { text, origins }
+    FoldedText { text, source_offsets }
 }
 
 /// Returns whether `character` is one of the common default-ignorable Unicode code points.
@@ -146,7 +148,7 @@ mod tests {
             ("机密", "这是机密文件", Some("机密")),
         ] {
             let mut found = None;
-            Words::new([(0, word)].into_iter()).find_in(text, |entries, bytes| {
+            WordMatcher::new([(0, word)].into_iter()).find_in(text, |entries, bytes| {
                 found = (!entries.is_empty()).then(|| &text[bytes]);
             });
             assert_eq!(found, expected, "{word} in {text}");

@@ -20,29 +20,29 @@ use crate::{
 };
 
 /// Maximum total size of the messages queued for absent members on one node.
-const WAITING_BYTES_MAX: usize = 32 << 20;
+const MAX_QUEUED_BYTES: usize = 32 << 20;
 /// Maximum size of the messages queued by a single room.
-const ROOM_BYTES_MAX: usize = 1 << 20;
+const MAX_ROOM_BYTES: usize = 1 << 20;
 
-pub(crate) const WAITING: Limit = Limit {
+pub(crate) const ABSENT_MEMBER_QUEUE: Limit = Limit {
     name: "muc_absent_members",
     subject: "Room messages queued for absent members",
     unit: Unit::Bytes,
     bounds: &[
-        ("node", Bound::Fixed(WAITING_BYTES_MAX)),
-        ("room", Bound::Fixed(ROOM_BYTES_MAX)),
+        ("node", Bound::Fixed(MAX_QUEUED_BYTES)),
+        ("room", Bound::Fixed(MAX_ROOM_BYTES)),
     ],
     when_exceeded: "The message is not sent to absent members. They can retrieve it from the room's archive.",
 };
 
 /// Creates the node-wide memory budget for queued messages, keyed by room JID.
 pub(crate) fn budget() -> Budget<String> {
-    Budget::new(&WAITING, WAITING_BYTES_MAX, ROOM_BYTES_MAX)
+    Budget::new(&ABSENT_MEMBER_QUEUE, MAX_QUEUED_BYTES, MAX_ROOM_BYTES)
 }
 
 /// A room's queue of messages for absent members. Holds `None` while no delivery task is running.
 #[derive(Default)]
-pub(crate) struct AbsentMembers(Arc<Mutex<Option<Batch>>>);
+pub(crate) struct AbsentMemberQueue(Arc<Mutex<Option<Batch>>>);
 
 struct Batch {
     /// Room state as of the most recently queued message.
@@ -57,18 +57,18 @@ struct QueuedMessage {
     _permit: Permit<String>,
 }
 
-impl AbsentMembers {
+impl AbsentMemberQueue {
     /// Queues any occupant groupchat messages among `notifications` for delivery to absent members.
     pub(crate) fn send(&self, cx: &Context, budget: &Budget<String>, room: &RoomState, notifications: &[Notification]) {
-        let public = notifications
+        let broadcasts = notifications
             .iter()
             .filter(|notification| matches!(notification.to, Recipients::All));
-        for Notification { stanza, .. } in public {
-            let is_wanted = stanza.kind == Kind::Message(MessageType::Groupchat)
+        for Notification { stanza, .. } in broadcasts {
+            let should_deliver = stanza.kind == Kind::Message(MessageType::Groupchat)
                 && room.affiliations.offline_subscribers().next().is_some()
                 && needs_attention(stanza)
                 && !Hint::NoStore.is_in(stanza);
-            if !is_wanted {
+            if !should_deliver {
                 continue;
             }
 
@@ -76,7 +76,7 @@ impl AbsentMembers {
             let Some(author) = nick.and_then(|nick| room.occupants.by_nick(nick)) else {
                 continue;
             };
-            let Ok(permit) = budget.try_take(room.jid.to_string(), stanza.size()) else {
+            let Ok(permit) = budget.try_acquire(room.jid.to_string(), stanza.size()) else {
                 continue;
             };
             let mut stanza = stanza.clone();
@@ -96,11 +96,11 @@ impl AbsentMembers {
 
     fn enqueue(&self, cx: &Context, room: &RoomState, message: QueuedMessage) {
         let mut queue = self.0.lock();
-        let before = queue.take();
-        if before.is_none() {
+        let current_batch = queue.take();
+        if current_batch.is_none() {
             cx.spawn(send_batches(cx.clone(), Arc::clone(&self.0)));
         }
-        let mut messages = before.map(|batch| batch.messages).unwrap_or_default();
+        let mut messages = current_batch.map(|batch| batch.messages).unwrap_or_default();
         messages.push(message);
         let room = room.clone();
         *queue = Some(Batch { room, messages });
@@ -134,12 +134,12 @@ fn next_batch(queue: &Mutex<Option<Batch>>) -> Option<Batch> {
 
 async fn send_to_member(cx: &Context, batch: &Batch, member: &Jid) {
     let occupants = batch.room.occupants.by_user(member);
-    let present: Vec<Jid> = occupants.iter().flat_map(|occupant| occupant.jids()).collect();
+    let joined_sessions: Vec<Jid> = occupants.iter().flat_map(|occupant| occupant.jids()).collect();
     for message in batch.messages.iter().filter(|message| message.author != *member) {
         let stanza = message.stanza.clone().to(member.clone());
         if cx.hosts().contains(member.domain()) {
-            cx.send_to_absent(stanza, &present).await;
-        } else if present.is_empty() {
+            cx.send_to_absent(stanza, &joined_sessions).await;
+        } else if joined_sessions.is_empty() {
             // Skipped if the member has joined, because the remote server might deliver a duplicate to those sessions.
             cx.send(stanza).await;
         }

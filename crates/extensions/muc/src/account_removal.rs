@@ -11,9 +11,9 @@ use router::{Account, Context, Feature, Session, SharingChange, Xep, async_trait
 use crate::Rooms;
 
 /// Feature that notifies rooms of deleted accounts, new blocklist entries, group changes and session moves.
-pub struct RoomAccounts(Rooms);
+pub struct RoomsFeature(Rooms);
 
-impl RoomAccounts {
+impl RoomsFeature {
     /// Creates a feature that forwards events to `rooms`.
     #[must_use]
     pub fn new(rooms: &Rooms) -> Self {
@@ -22,7 +22,7 @@ impl RoomAccounts {
 }
 
 #[async_trait]
-impl Feature for RoomAccounts {
+impl Feature for RoomsFeature {
     fn name(&self) -> &'static str {
         "rooms"
     }
@@ -55,7 +55,7 @@ impl Feature for RoomAccounts {
     }
 
     async fn session_recorded(&self, cx: &Context, session: &Arc<Session>) {
-        self.0.announce_record(cx, session).await;
+        self.0.announce_persisted(cx, session).await;
     }
 
     async fn session_moved(&self, cx: &Context, session: &Arc<Session>) {

@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Namespace for requests that only the MUC service may send.
-pub(crate) const ADMINISTRATION: &str = "urn:hearth:rooms";
+pub(crate) const ADMIN_NS: &str = "urn:hearth:rooms";
 /// Time to wait for a room's response.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -32,7 +32,7 @@ impl Rooms {
     ///
     /// # Errors
     /// Fails if the room rejects the request or does not respond in time.
-    pub async fn administer(
+    pub async fn send_admin_request(
         &self,
         cx: &Context,
         room: &Jid,
@@ -50,10 +50,12 @@ impl Rooms {
     /// Returns `conflict` if the room exists and `not-acceptable` if the form has an invalid value. Also fails on
     /// timeout.
     pub async fn create(&self, cx: &Context, room: &Jid, owner: &Jid, form: &Form) -> Result<(), RequestError> {
-        let create = Element::new("create", ADMINISTRATION)
+        let create = Element::new("create", ADMIN_NS)
             .attr("owner", owner.bare_str())
             .child(form.to_element());
-        self.administer(cx, room, IqType::Set, &create).await.map(|_| ())
+        self.send_admin_request(cx, room, IqType::Set, &create)
+            .await
+            .map(|_| ())
     }
 
     /// Evicts messages older than `before` from a room's history cache. Call this after deleting them from the
@@ -62,8 +64,10 @@ impl Rooms {
     /// # Errors
     /// Fails if the room does not respond in time.
     pub async fn evict_messages(&self, cx: &Context, room: &Jid, before: LogId) -> Result<(), RequestError> {
-        let payload = Element::new("forget-messages", ADMINISTRATION).attr("before", before.to_string());
-        self.administer(cx, room, IqType::Set, &payload).await.map(|_| ())
+        let payload = Element::new("forget-messages", ADMIN_NS).attr("before", before.to_string());
+        self.send_admin_request(cx, room, IqType::Set, &payload)
+            .await
+            .map(|_| ())
     }
 
     /// Sets a room's subject. The change is attributed to the room itself.
@@ -71,8 +75,10 @@ impl Rooms {
     /// # Errors
     /// Fails if the room does not respond in time.
     pub async fn set_subject(&self, cx: &Context, room: &Jid, subject: &str) -> Result<(), RequestError> {
-        let subject = Element::new("subject", ADMINISTRATION).text(subject);
-        self.administer(cx, room, IqType::Set, &subject).await.map(|_| ())
+        let subject = Element::new("subject", ADMIN_NS).text(subject);
+        self.send_admin_request(cx, room, IqType::Set, &subject)
+            .await
+            .map(|_| ())
     }
 
     /// Reloads a room from the database after an import, keeping its occupants.
@@ -80,8 +86,10 @@ impl Rooms {
     /// # Errors
     /// Fails if the room does not respond in time.
     pub async fn reload(&self, cx: &Context, room: &Jid) -> Result<(), RequestError> {
-        let reload = Element::new("reload", ADMINISTRATION);
-        self.administer(cx, room, IqType::Set, &reload).await.map(|_| ())
+        let reload = Element::new("reload", ADMIN_NS);
+        self.send_admin_request(cx, room, IqType::Set, &reload)
+            .await
+            .map(|_| ())
     }
 }
 

@@ -10,29 +10,29 @@ use base::limits::{Bound, Limit, Unit};
 use protocol::{Jid, xep::muc::Affiliation};
 use storage::{RoomAffiliation, RoomListUsage};
 
-use crate::{nickname::Nickname, trust_level::is_within};
+use crate::{nickname::Nickname, trust_level::is_within_domain};
 
 /// Maximum number of affiliations per room.
-const ENTRIES_MAX: usize = 10_000;
+const MAX_ENTRIES: usize = 10_000;
 /// Maximum total size of a room's affiliations, which stay in memory while the room is loaded.
-const BYTES_MAX: usize = 256 * 1024;
+const MAX_BYTES: usize = 256 * 1024;
 /// User bans and domain bans may each use a quarter of the maximum count and size, even if the list is otherwise full.
 const BAN_DIVISOR: usize = 4;
 /// Ungranted entries may use half of the maximum count and size.
-const NOT_GRANTED_DIVISOR: usize = 2;
+const UNGRANTED_DIVISOR: usize = 2;
 /// The ungranted entries for any one domain may use a quarter of the maximum count and size.
 const DOMAIN_DIVISOR: usize = 4;
 
-pub(crate) const LISTS: Limit = Limit {
+pub(crate) const AFFILIATION_LISTS: Limit = Limit {
     name: "muc_lists",
     subject: "Room affiliations",
     unit: Unit::Bytes,
     bounds: &[
-        ("room", Bound::Fixed(BYTES_MAX)),
-        ("invited by members", Bound::Fixed(BYTES_MAX / NOT_GRANTED_DIVISOR)),
+        ("room", Bound::Fixed(MAX_BYTES)),
+        ("invited by members", Bound::Fixed(MAX_BYTES / UNGRANTED_DIVISOR)),
         (
             "invited by members, per domain",
-            Bound::Fixed(BYTES_MAX / DOMAIN_DIVISOR),
+            Bound::Fixed(MAX_BYTES / DOMAIN_DIVISOR),
         ),
     ],
     when_exceeded: "The change is rejected. User bans and domain bans may each use an additional quarter.",
@@ -59,7 +59,7 @@ pub(crate) struct AffiliationEntry {
     /// Whether an owner or admin created the entry. Only granted entries override a domain ban.
     pub(crate) is_granted: bool,
     /// Whether the user has opted in to receiving messages while absent.
-    pub(crate) gets_messages: bool,
+    pub(crate) wants_offline_delivery: bool,
 }
 
 impl Affiliations {
@@ -87,7 +87,7 @@ impl Affiliations {
     }
 
     /// Returns the JIDs whose entries were not created by an owner or admin.
-    pub(crate) fn not_granted(&self) -> impl Iterator<Item = &Jid> {
+    pub(crate) fn ungranted_jids(&self) -> impl Iterator<Item = &Jid> {
         let entries = self.entries.iter().filter(|(_, entry)| !entry.is_granted);
         entries.map(|(jid, _)| jid)
     }
@@ -136,18 +136,18 @@ impl Affiliations {
     }
 
     /// Returns the nickname reserved for `user`, if any.
-    pub(crate) fn nick_of(&self, user: &Jid) -> Option<&Nickname> {
+    pub(crate) fn reserved_nick(&self, user: &Jid) -> Option<&Nickname> {
         self.get(user)?.nick.as_ref()
     }
 
     /// Returns whether `user` has opted in to receiving messages while absent.
-    pub(crate) fn gets_messages(&self, user: &Jid) -> bool {
-        self.get(user).is_some_and(|entry| entry.gets_messages)
+    pub(crate) fn wants_offline_delivery(&self, user: &Jid) -> bool {
+        self.get(user).is_some_and(|entry| entry.wants_offline_delivery)
     }
 
     /// Returns the users who opted in to receiving messages while absent. Some may no longer be allowed to.
     pub(crate) fn offline_subscribers(&self) -> impl Iterator<Item = &Jid> {
-        let entries = self.entries.iter().filter(|(_, entry)| entry.gets_messages);
+        let entries = self.entries.iter().filter(|(_, entry)| entry.wants_offline_delivery);
         entries.map(|(jid, _)| jid)
     }
 
@@ -160,7 +160,10 @@ impl Affiliations {
     /// Returns whether `nick`, or a nickname confusable with it, is reserved for anyone other than `user`.
     pub(crate) fn is_reserved(&self, nick: &Nickname, user: &Jid) -> bool {
         self.entries.iter().any(|(jid, entry)| {
-            let is_similar = entry.nick.as_ref().is_some_and(|reserved| reserved.looks_like(nick));
+            let is_similar = entry
+                .nick
+                .as_ref()
+                .is_some_and(|reserved| reserved.is_confusable_with(nick));
             is_similar && jid.as_str() != user.bare_str()
         })
     }
@@ -174,32 +177,33 @@ impl Affiliations {
 
     /// Returns whether `entry` can be stored without exceeding the size limits. Shrinking an entry is always allowed.
     pub(crate) fn has_space(&self, jid: &Jid, entry: &AffiliationEntry) -> bool {
-        let before = self.get(jid);
-        let old_size = before.map_or(0, |entry| size(jid, entry));
-        let new = size(jid, entry);
-        let is_full = before.is_none() && self.entries.len() >= ENTRIES_MAX;
-        let has_space = !is_full && self.bytes - old_size + new <= BYTES_MAX;
-        let fits = |divisor: usize, counts: &dyn Fn(&Jid, &AffiliationEntry) -> bool| {
-            let used = self.usage_where(counts);
-            used.entries < (ENTRIES_MAX / divisor) as u64 && used.bytes + new as u64 <= (BYTES_MAX / divisor) as u64
+        let existing = self.get(jid);
+        let old_size = existing.map_or(0, |entry| entry_size(jid, entry));
+        let new_size = entry_size(jid, entry);
+        let is_full = existing.is_none() && self.entries.len() >= MAX_ENTRIES;
+        let has_space = !is_full && self.bytes - old_size + new_size <= MAX_BYTES;
+        let fits = |divisor: usize, predicate: &dyn Fn(&Jid, &AffiliationEntry) -> bool| {
+            let used = self.usage_where(predicate);
+            used.entries < (MAX_ENTRIES / divisor) as u64
+                && used.bytes + new_size as u64 <= (MAX_BYTES / divisor) as u64
         };
         let is_domain = |jid: &Jid| jid.local().is_none();
         // Group members count as granted, because an admin chose the group and thousands of them may register.
         let is_ungranted = |jid: &Jid, entry: &AffiliationEntry| !entry.is_granted && !self.inherited.contains_key(jid);
         let domain = jid.registrable_domain();
 
-        if new <= old_size || self.is_redundant(jid, entry) {
+        if new_size <= old_size || self.is_redundant(jid, entry) {
             true
         } else if entry.affiliation == Affiliation::Outcast {
             has_space
                 || fits(BAN_DIVISOR, &|other, entry| {
                     is_ban(entry) && is_domain(other) == is_domain(jid)
                 })
-        } else if is_ungranted(jid, entry) && before.is_none() {
+        } else if is_ungranted(jid, entry) && existing.is_none() {
             has_space
-                && fits(NOT_GRANTED_DIVISOR, &is_ungranted)
+                && fits(UNGRANTED_DIVISOR, &is_ungranted)
                 && fits(DOMAIN_DIVISOR, &|other, entry| {
-                    is_ungranted(other, entry) && is_within(other, domain)
+                    is_ungranted(other, entry) && is_within_domain(other, domain)
                 })
         } else {
             has_space
@@ -219,11 +223,11 @@ impl Affiliations {
         self.usage_where(&|_, entry| is_ban(entry))
     }
 
-    fn usage_where(&self, counts: &dyn Fn(&Jid, &AffiliationEntry) -> bool) -> RoomListUsage {
+    fn usage_where(&self, predicate: &dyn Fn(&Jid, &AffiliationEntry) -> bool) -> RoomListUsage {
         let mut usage = RoomListUsage::default();
-        for (jid, entry) in self.entries.iter().filter(|(jid, entry)| counts(jid, entry)) {
+        for (jid, entry) in self.entries.iter().filter(|(jid, entry)| predicate(jid, entry)) {
             usage.entries += 1;
-            usage.bytes += size(jid, entry) as u64;
+            usage.bytes += entry_size(jid, entry) as u64;
         }
         usage
     }
@@ -263,7 +267,10 @@ impl Affiliations {
             self.insert(jid.clone(), entry);
         }
         if jid.local().is_none() {
-            let entries = self.entries.iter().filter(|(other, _)| is_within(other, jid.domain()));
+            let entries = self
+                .entries
+                .iter()
+                .filter(|(other, _)| is_within_domain(other, jid.domain()));
             let redundant = entries.filter(|(other, entry)| self.is_redundant(other, entry));
             for other in redundant.map(|(other, _)| other.clone()).collect::<Vec<_>>() {
                 self.remove(&other);
@@ -273,19 +280,19 @@ impl Affiliations {
 
     fn insert(&mut self, jid: Jid, entry: AffiliationEntry) {
         self.remove(&jid);
-        self.bytes += size(&jid, &entry);
+        self.bytes += entry_size(&jid, &entry);
         self.entries.insert(jid, entry);
     }
 
     fn remove(&mut self, jid: &Jid) {
         if let Some(entry) = self.entries.remove(jid.bare_str()) {
-            self.bytes -= size(jid, &entry);
+            self.bytes -= entry_size(jid, &entry);
         }
     }
 
-    fn retain(&mut self, is_kept: impl Fn(&Jid, &AffiliationEntry) -> bool) {
-        self.entries.retain(|jid, entry| is_kept(jid, entry));
-        self.bytes = self.entries.iter().map(|(jid, entry)| size(jid, entry)).sum();
+    fn retain(&mut self, predicate: impl Fn(&Jid, &AffiliationEntry) -> bool) {
+        self.entries.retain(|jid, entry| predicate(jid, entry));
+        self.bytes = self.entries.iter().map(|(jid, entry)| entry_size(jid, entry)).sum();
     }
 
     /// Removes a deleted account's entry, or all entries at a deleted domain.
@@ -314,7 +321,7 @@ impl Affiliations {
                 is_granted: row.is_granted.unwrap_or(!may_be_registered),
                 nick: row.nick.as_deref().map(Nickname::new),
                 reason: row.reason,
-                gets_messages: row.gets_messages,
+                wants_offline_delivery: row.gets_messages,
             };
             Some((row.jid.parse::<Jid>().ok()?, entry))
         };
@@ -338,7 +345,7 @@ impl Affiliations {
             nick: entry.nick.as_ref().map(|nick| nick.as_str().to_owned()),
             reason: entry.reason.clone(),
             is_granted: Some(entry.is_granted),
-            gets_messages: entry.gets_messages,
+            gets_messages: entry.wants_offline_delivery,
         });
         (changed.collect(), removed.map(|jid| jid.as_str().to_owned()).collect())
     }
@@ -354,7 +361,7 @@ fn is_ban(entry: &AffiliationEntry) -> bool {
 }
 
 /// Returns the number of bytes that an entry counts against the size limits.
-fn size(jid: &Jid, entry: &AffiliationEntry) -> usize {
+fn entry_size(jid: &Jid, entry: &AffiliationEntry) -> usize {
     let nick = entry.nick.as_ref().map_or(0, |nick| nick.as_str().len());
     jid.bare_str().len() + nick + entry.reason.as_ref().map_or(0, String::len)
 }
@@ -379,7 +386,7 @@ mod tests {
         text.parse().unwrap()
     }
 
-    fn with(entries: &[(&str, Affiliation)]) -> Affiliations {
+    fn affiliations_with(entries: &[(&str, Affiliation)]) -> Affiliations {
         let mut affiliations = Affiliations::default();
         for (address, affiliation) in entries {
             affiliations.set(&jid(address), AffiliationEntry::new(*affiliation));
@@ -389,7 +396,7 @@ mod tests {
 
     #[test]
     fn domain_ban_covers_all_users_except_exemptions() {
-        let mut affiliations = with(&[
+        let mut affiliations = affiliations_with(&[
             ("example.org", Affiliation::Outcast),
             ("member@example.org", Affiliation::Member),
             ("lifted@example.org/phone", Affiliation::None),
@@ -406,12 +413,15 @@ mod tests {
             assert_eq!(affiliations.effective(&jid(user)), expected, "{user}");
         }
         affiliations.set(&jid("example.org"), AffiliationEntry::default());
-        assert_eq!(affiliations, with(&[("member@example.org", Affiliation::Member)]));
+        assert_eq!(
+            affiliations,
+            affiliations_with(&[("member@example.org", Affiliation::Member)])
+        );
     }
 
     #[test]
     fn users_do_not_inherit_service_affiliation() {
-        let mut affiliations = with(&[("bots.example.org", Affiliation::Owner)]);
+        let mut affiliations = affiliations_with(&[("bots.example.org", Affiliation::Owner)]);
         for (user, expected) in [
             ("bots.example.org/weather", Affiliation::Owner),
             ("anybody@bots.example.org", Affiliation::None),
@@ -428,7 +438,7 @@ mod tests {
 
     #[test]
     fn higher_of_direct_and_inherited_affiliation_wins() {
-        let mut affiliations = with(&[
+        let mut affiliations = affiliations_with(&[
             ("owner@x", Affiliation::Owner),
             ("member@x", Affiliation::Member),
             ("banned@x", Affiliation::Outcast),
@@ -456,7 +466,7 @@ mod tests {
 
     #[test]
     fn changes_since_returns_changed_and_removed_rows() {
-        let before = with(&[
+        let before = affiliations_with(&[
             ("a@x", Affiliation::Owner),
             ("b@x", Affiliation::Member),
             ("c@x", Affiliation::Outcast),
@@ -494,7 +504,7 @@ mod tests {
             }
             !has_space
         });
-        assert!(affiliations.bytes <= BYTES_MAX && affiliations.bytes > BYTES_MAX - 1100);
+        assert!(affiliations.bytes <= MAX_BYTES && affiliations.bytes > MAX_BYTES - 1100);
         let first = jid("user0@localhost");
         let rejected = rejected.unwrap();
         assert!(!affiliations.has_space(&first, &ban(5000)));

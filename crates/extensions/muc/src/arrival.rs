@@ -21,20 +21,20 @@ use crate::Rooms;
 /// Time to wait for the previous node to finish delivering. After that, stanzas may be reordered.
 pub(crate) const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of stanzas buffered per session. Additional stanzas are delivered out of order.
-const STANZAS_MAX: usize = 1000;
+const MAX_STANZAS: usize = 1000;
 /// Maximum size of the stanzas buffered per session.
-const BYTES_MAX: usize = 1 << 20;
+const MAX_BYTES: usize = 1 << 20;
 /// Maximum number of confirmations kept for moves that this node has not heard of yet.
-const COMPLETE_MAX: usize = 1000;
+const MAX_EARLY_CONFIRMATIONS: usize = 1000;
 /// Namespace of the markers that an arrival can carry.
 const NS: &str = "urn:hearth:room";
-const RECORDED: &str = "recorded";
-const DEPARTING: &str = "departing";
+const PERSISTED_MARKER: &str = "recorded";
+const DEPARTURE_MARKER: &str = "departing";
 
 impl Rooms {
     /// Notifies a session's rooms that it has been stored in the database and now [survives its node](crate::durable).
-    pub(crate) async fn announce_record(&self, cx: &Context, session: &Session) {
-        let payload = Element::new(RECORDED, NS);
+    pub(crate) async fn announce_persisted(&self, cx: &Context, session: &Session) {
+        let payload = Element::new(PERSISTED_MARKER, NS);
         for room in self.joined_rooms(session) {
             cx.send(arrival(&session.jid, room).child(&payload)).await;
         }
@@ -59,27 +59,27 @@ pub(crate) fn is_arrival(stanza: &Stanza) -> bool {
 }
 
 /// Returns whether an [arrival](is_arrival) marks its session as stored in the database.
-pub(crate) fn is_recorded(stanza: &Stanza) -> bool {
-    stanza.has(RECORDED, NS)
+pub(crate) fn marks_persisted(stanza: &Stanza) -> bool {
+    stanza.has(PERSISTED_MARKER, NS)
 }
 
 /// Builds the stanza with which a stopping node asks the room's owner node to start serving an occupant from a remote
 /// server.
 pub(crate) fn departure(session: &Jid, room: &Jid) -> Stanza {
-    arrival(session, room.clone()).child(&Element::new(DEPARTING, NS))
+    arrival(session, room.clone()).child(&Element::new(DEPARTURE_MARKER, NS))
 }
 
 /// Returns whether `stanza` is a [`departure`].
 pub(crate) fn is_departure(stanza: &Stanza) -> bool {
-    is_arrival(stanza) && stanza.has(DEPARTING, NS)
+    is_arrival(stanza) && stanza.has(DEPARTURE_MARKER, NS)
 }
 
 /// A relay's buffers for sessions that have just moved to this node.
 #[derive(Default)]
-pub(crate) struct Arrivals {
+pub(crate) struct ArrivalBuffers {
     buffers: BTreeMap<Jid, Buffer>,
     /// Sessions whose previous node finished delivering before this node learned of the move.
-    complete: BTreeSet<Jid>,
+    early_confirmations: BTreeSet<Jid>,
 }
 
 /// Stanzas held back for one session, oldest first.
@@ -89,10 +89,10 @@ struct Buffer {
     bytes: usize,
 }
 
-impl Arrivals {
+impl ArrivalBuffers {
     /// Starts buffering stanzas for `session`. Returns `false` if its previous node has already finished delivering.
     pub(crate) fn begin(&mut self, session: &Jid) -> bool {
-        if self.complete.remove(session) {
+        if self.early_confirmations.remove(session) {
             return false;
         }
         self.buffers.entry(session.clone()).or_default();
@@ -105,7 +105,7 @@ impl Arrivals {
             return false;
         };
         let bytes = buffer.bytes + stanza.size();
-        if buffer.stanzas.len() >= STANZAS_MAX || bytes > BYTES_MAX {
+        if buffer.stanzas.len() >= MAX_STANZAS || bytes > MAX_BYTES {
             return false;
         }
         buffer.bytes = bytes;
@@ -115,16 +115,16 @@ impl Arrivals {
 
     /// Records that the session's previous node has finished delivering, and returns the buffered stanzas.
     pub(crate) fn complete(&mut self, session: &Jid) -> Vec<Stanza> {
-        if !self.buffers.contains_key(session) && self.complete.len() < COMPLETE_MAX {
-            self.complete.insert(session.clone());
+        if !self.buffers.contains_key(session) && self.early_confirmations.len() < MAX_EARLY_CONFIRMATIONS {
+            self.early_confirmations.insert(session.clone());
         }
         self.end(session)
     }
 
     /// Stops buffering for `session` and returns the buffered stanzas.
     pub(crate) fn end(&mut self, session: &Jid) -> Vec<Stanza> {
-        let waiting = self.buffers.remove(session);
-        waiting.map(|waiting| waiting.stanzas).unwrap_or_default()
+        let buffer = self.buffers.remove(session);
+        buffer.map(|buffer| buffer.stanzas).unwrap_or_default()
     }
 }
 
@@ -140,7 +140,7 @@ mod tests {
         let carol: Jid = "carol@localhost/a".parse().unwrap();
         let dave: Jid = "dave@localhost/a".parse().unwrap();
         let stanza = Stanza::message(MessageType::Groupchat);
-        let mut arrivals = Arrivals::default();
+        let mut arrivals = ArrivalBuffers::default();
         assert!(arrivals.begin(&carol));
         assert!(arrivals.try_buffer(&carol, &stanza) && !arrivals.try_buffer(&dave, &stanza));
         assert_eq!(arrivals.complete(&carol).len(), 1);
@@ -157,9 +157,9 @@ mod tests {
     fn buffer_is_bounded() {
         let carol: Jid = "carol@localhost/a".parse().unwrap();
         let stanza = Stanza::message(MessageType::Groupchat);
-        let mut arrivals = Arrivals::default();
+        let mut arrivals = ArrivalBuffers::default();
         assert!(arrivals.begin(&carol));
-        let kept = std::iter::repeat_with(|| arrivals.try_buffer(&carol, &stanza)).take(STANZAS_MAX + 1);
-        assert_eq!(kept.filter(|is_kept| *is_kept).count(), STANZAS_MAX);
+        let results = std::iter::repeat_with(|| arrivals.try_buffer(&carol, &stanza)).take(MAX_STANZAS + 1);
+        assert_eq!(results.filter(|is_buffered| *is_buffered).count(), MAX_STANZAS);
     }
 }

@@ -19,7 +19,7 @@ const BULK_STANZAS: usize = 100;
 /// are split across updates.
 const BULK_BYTES: usize = UPDATE_BYTES / 2;
 /// Maximum total wait per update.
-const WAIT_MAX: Duration = Duration::from_millis(500);
+const MAX_WAIT: Duration = Duration::from_millis(500);
 /// Time for which backpressure is disabled after a timeout. Otherwise a client that never reads would stall the room
 /// for all occupants on this node.
 const COOLDOWN: Duration = Duration::from_secs(5);
@@ -43,7 +43,7 @@ impl Backpressure {
     /// Sets the deadline for an update. Only bulk updates outside the cooldown get any waiting time.
     pub(crate) fn begin(&mut self, deliveries: &[Delivery], now: Instant) {
         let may_wait = now >= self.cooldown_until && is_bulk(deliveries);
-        self.deadline = if may_wait { now + WAIT_MAX } else { now };
+        self.deadline = if may_wait { now + MAX_WAIT } else { now };
     }
 
     /// Waits until the client's inbox is half empty or the deadline passes.
@@ -102,7 +102,7 @@ mod tests {
         let mut backpressure = Backpressure::new(start);
         backpressure.begin(&deliveries(BULK_STANZAS - 1, 1), start);
         assert!(!backpressure.has_time_left(start), "small updates should not wait");
-        let end = start + WAIT_MAX;
+        let end = start + MAX_WAIT;
         for many in [deliveries(BULK_STANZAS, 1), deliveries(2, BULK_BYTES / 2)] {
             backpressure.begin(&many, start);
             assert!(backpressure.has_time_left(start) && !backpressure.has_time_left(end));

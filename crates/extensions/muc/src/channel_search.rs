@@ -15,11 +15,11 @@ use storage::RoomService;
 use crate::{config::Config, service::Shared};
 
 /// Maximum number of rooms per response.
-const RESULTS_MAX: usize = 50;
+const MAX_RESULTS: usize = 50;
 /// Number of rooms fetched per database query.
 const PAGE_SIZE: u32 = 100;
 /// Maximum number of rooms scanned per request. The next page resumes where the scan stopped.
-const SCANNED_MAX: u32 = 500;
+const MAX_SCANNED: u32 = 500;
 /// Cost of one search against the sender's rate limit, in bytes.
 const SEARCH_COST: usize = 16 * 1024;
 
@@ -45,29 +45,29 @@ pub(crate) async fn handle(
     let Some(search) = ChannelSearch::parse(payload)? else {
         return Ok(channel_search_form());
     };
-    let stored = shared.service_at(cx, service.domain()).ok_or(Condition::ItemNotFound)?;
+    let stored_service = shared.service_at(cx, service.domain()).ok_or(Condition::ItemNotFound)?;
     let page = PageRequest::find_in(payload)?;
     let after = page.as_ref().map_or(Ok(""), PageRequest::after)?;
     let max = page.as_ref().and_then(|page| page.max);
-    let max = max.map_or(RESULTS_MAX, |max| RESULTS_MAX.min(max as usize));
+    let max = max.map_or(MAX_RESULTS, |max| MAX_RESULTS.min(max as usize));
 
     sender.add_cost(SEARCH_COST);
-    let found = find(cx, &stored, service, &search, after, max).await?;
-    let first = found.channels.first().and_then(|channel| channel.address.local());
+    let results = find(cx, &stored_service, service, &search, after, max).await?;
+    let first = results.channels.first().and_then(|channel| channel.address.local());
     let info = PageInfo {
         first: first.map(|name| (name.to_owned(), None)),
-        last: found.last,
+        last: results.last,
         count: None,
     };
     Ok(Element::new("result", ns::CHANNEL_SEARCH)
-        .children_from(found.channels.iter().map(Channel::to_element))
+        .children_from(results.channels.iter().map(Channel::to_element))
         .child(info.to_element()))
 }
 
 /// Scans the public rooms whose names sort after `after`, returning up to `max` matches.
 async fn find(
     cx: &Context,
-    stored: &RoomService,
+    stored_service: &RoomService,
     service: &Jid,
     search: &ChannelSearch,
     after: &str,
@@ -75,11 +75,11 @@ async fn find(
 ) -> Result<SearchPage, StanzaError> {
     let mut channels = Vec::new();
     let mut last = after.to_owned();
-    for _ in 0..SCANNED_MAX / PAGE_SIZE {
+    for _ in 0..MAX_SCANNED / PAGE_SIZE {
         let rooms = cx
             .storage()
             .rooms()
-            .public_settings(stored.clone(), &last, PAGE_SIZE)
+            .public_settings(stored_service.clone(), &last, PAGE_SIZE)
             .await;
         let rooms = rooms.map_err(|error| cx.unavailable("searching for rooms", &error))?;
         if rooms.is_empty() {

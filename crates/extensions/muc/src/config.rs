@@ -30,13 +30,13 @@ pub(crate) struct Config {
     pub(crate) is_password_protected: bool,
     pub(crate) password: String,
     /// Occupant limit, or `None` if only the server-wide limit applies.
-    pub(crate) occupants_max: Option<u32>,
+    pub(crate) max_occupants: Option<u32>,
     /// Occupants who can see real JIDs: either `Anyone` or `Moderators`.
     pub(crate) real_jids_visible_to: Audience,
     /// Roles whose presence is broadcast.
     pub(crate) visible_roles: BTreeSet<Role>,
     /// Roles that may retrieve the member, admin and owner lists.
-    pub(crate) list_roles: BTreeSet<Role>,
+    pub(crate) member_list_roles: BTreeSet<Role>,
     pub(crate) is_members_only: bool,
     /// Whether members may invite others to a members-only room.
     pub(crate) members_may_invite: bool,
@@ -62,7 +62,7 @@ pub(crate) struct Config {
     /// Whether users may register with the room.
     pub(crate) allows_registration: bool,
     /// Maximum number of history messages sent on join.
-    pub(crate) history_max: u32,
+    pub(crate) max_history: u32,
     /// Whether messages are archived. If not, they are retained only briefly, for the join history.
     pub(crate) is_archived: bool,
     /// Minimum interval between a user's messages (XEP-0500). Zero disables slow mode.
@@ -102,13 +102,13 @@ impl Config {
             lists_occupants: false,
             is_password_protected: false,
             password: String::new(),
-            occupants_max: None,
+            max_occupants: None,
             real_jids_visible_to: match defaults.shows_real_jids {
                 true => Audience::Anyone,
                 false => Audience::Moderators,
             },
             visible_roles: all_roles(),
-            list_roles: all_roles(),
+            member_list_roles: all_roles(),
             is_members_only: defaults.is_members_only,
             members_may_invite: defaults.members_may_invite,
             is_moderated: defaults.is_moderated,
@@ -124,7 +124,7 @@ impl Config {
             allows_nickname_changes: true,
             requires_reserved_nickname: false,
             allows_registration: true,
-            history_max: defaults.history_max,
+            max_history: defaults.max_history,
             is_archived: defaults.is_archived,
             slow_mode_secs: 0,
             hats: Hats::default(),

@@ -3,7 +3,7 @@
 use base::limits::{Bound, Limit, Unit};
 use protocol::{Condition, Jid, StanzaError, xep::muc::Affiliation};
 use router::Context;
-use storage::{HostId, Role, RoomNumber, RoomService};
+use storage::{HostId, Role, RoomId, RoomService};
 
 use crate::{
     affiliations::{AffiliationEntry, Affiliations},
@@ -12,12 +12,12 @@ use crate::{
     room::no_such_room,
     room_events,
     service::Shared,
-    settings::{Creation, Settings},
+    settings::{CreationPolicy, Settings},
     state::RoomState,
     trust_level::is_limited_by_domain,
 };
 
-pub(crate) const CREATED: Limit = Limit {
+pub(crate) const ROOMS_PER_CREATOR: Limit = Limit {
     name: "muc_created",
     subject: "Rooms per creator",
     unit: Unit::Count,
@@ -27,7 +27,7 @@ pub(crate) const CREATED: Limit = Limit {
 
 /// A room that has just been inserted into the database.
 pub(crate) struct NewRoom {
-    pub(crate) number: RoomNumber,
+    pub(crate) number: RoomId,
     pub(crate) state: RoomState,
 }
 
@@ -52,9 +52,9 @@ pub(crate) async fn create(cx: &Context, shared: &Shared, jid: &Jid, creator: &J
         {
             false
         }
-        Creation::Everybody => true,
-        Creation::LocalUsers => account.is_some(),
-        Creation::Administrators => is_admin,
+        CreationPolicy::Everybody => true,
+        CreationPolicy::LocalUsers => account.is_some(),
+        CreationPolicy::Administrators => is_admin,
     };
     if !may_create && !is_admin && !is_allowlisted(creator, &settings) {
         return Err(StanzaError::with_text(
@@ -73,27 +73,27 @@ pub(crate) async fn create(cx: &Context, shared: &Shared, jid: &Jid, creator: &J
     if let Some(account) = &account {
         cx.count_room_creation(account).await?;
     }
-    let created = insert(cx, service, jid, creator, &settings).await?;
+    let new_room = insert(cx, service, jid, creator, &settings).await?;
     // Check again, since the user may have created other rooms concurrently.
     if let Err(error) = check_quota(cx, creator, 0, &settings).await {
-        roll_back(cx, &created).await;
+        roll_back(cx, &new_room).await;
         return Err(error);
     }
-    Ok(created)
+    Ok(new_room)
 }
 
-async fn roll_back(cx: &Context, created: &NewRoom) {
-    let event = room_events::destroyed(cx, &created.state.jid);
+async fn roll_back(cx: &Context, new_room: &NewRoom) {
+    let event = room_events::room_destroyed(cx, &new_room.state.jid);
     if let Err(error) = cx
         .storage()
         .rooms()
         .with_events(event)
-        .destroy(created.number, false, None)
+        .destroy(new_room.number, false, None)
         .await
     {
         // The periodic cleanup deletes empty temporary rooms.
         tracing::warn!(
-            target: "muc", room = %created.state.jid, %error,
+            target: "muc", room = %new_room.state.jid, %error,
             "failed to delete new room; it will be cleaned up later"
         );
     }
@@ -134,7 +134,10 @@ async fn insert(
     state.is_locked = true;
 
     let name = jid.local().unwrap_or_default();
-    let rooms = cx.storage().rooms().with_events(room_events::created(cx, jid, owner));
+    let rooms = cx
+        .storage()
+        .rooms()
+        .with_events(room_events::room_created(cx, jid, owner));
     let created = rooms
         .create(service, name, owner.bare_str(), &persist::stored_config(&state))
         .await;
@@ -191,9 +194,9 @@ async fn check_reservation(
     Err(StanzaError::with_text(Condition::Gone, text))
 }
 
-/// Checks that `creator` would be within quota after creating `more` rooms. Rooms that have since changed owner still
+/// Checks that `creator` would be within quota after creating `additional` rooms. Rooms that have since changed owner still
 /// count; otherwise the quota could be evaded by giving rooms away.
-async fn check_quota(cx: &Context, creator: &Jid, more: u64, settings: &Settings) -> Result<(), StanzaError> {
+async fn check_quota(cx: &Context, creator: &Jid, additional: u64, settings: &Settings) -> Result<(), StanzaError> {
     let rooms = cx.storage().rooms();
     // Count remote creators by domain, because a remote server can make up any number of JIDs.
     let created = match is_limited_by_domain(cx, creator) && !is_allowlisted(creator, settings) {
@@ -201,11 +204,11 @@ async fn check_quota(cx: &Context, creator: &Jid, more: u64, settings: &Settings
         false => rooms.count_created(creator.bare_str()).await,
     };
     let created = created.map_err(|error| cx.unavailable("counting rooms", &error))?;
-    if created + more <= u64::from(settings.rooms_per_creator) {
+    if created + additional <= u64::from(settings.rooms_per_creator) {
         return Ok(());
     }
-    CREATED.count_rejection();
-    cx.record_limit_hit(creator, &CREATED);
+    ROOMS_PER_CREATOR.count_rejection();
+    cx.record_limit_hit(creator, &ROOMS_PER_CREATOR);
     Err(StanzaError::with_text(
         Condition::ResourceConstraint,
         "you have created too many rooms; one must be destroyed before you can create another",

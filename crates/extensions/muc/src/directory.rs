@@ -13,10 +13,10 @@ use protocol::{
 use router::{Context, Flow};
 use storage::{RoomList, RoomServiceConfig};
 
-use crate::{channel_search, lookups::list_bytes_max, service::Shared};
+use crate::{channel_search, lookups::max_list_bytes, service::Shared};
 
 /// Maximum number of rooms per response.
-const ROOMS_MAX: u32 = 200;
+const MAX_ROOMS: u32 = 200;
 
 /// XEP-0307: Unique Room Names for Multi-User Chat.
 const UNIQUE: &str = "http://jabber.org/protocol/muc#unique";
@@ -59,7 +59,7 @@ pub(crate) async fn receive(cx: &Context, shared: &Arc<Shared>, flow: &mut Flow<
         ("unique", UNIQUE, IqType::Get) => Some(Element::new("unique", UNIQUE).text(base::random::hex_id())),
         ("query", ns::DISCO_ITEMS, IqType::Get) => {
             let requester = flow.stanza.from.as_ref().unwrap_or(&service);
-            Some(list_rooms(cx, shared, &service, &payload, list_bytes_max(cx, requester)).await?)
+            Some(list_rooms(cx, shared, &service, &payload, max_list_bytes(cx, requester)).await?)
         }
         ("search", ns::CHANNEL_SEARCH, IqType::Get) => {
             Some(channel_search::handle(cx, shared, &service, flow.sender, &payload).await?)
@@ -72,8 +72,10 @@ pub(crate) async fn receive(cx: &Context, shared: &Arc<Shared>, flow: &mut Flow<
 
 /// Returns a service's display name. `config` is `None` for a host's main service.
 pub(crate) fn title(config: Option<&RoomServiceConfig>) -> &str {
-    let own = config.map(|config| config.title.as_str());
-    own.filter(|title| !title.is_empty()).unwrap_or("Chat rooms")
+    let configured_title = config.map(|config| config.title.as_str());
+    configured_title
+        .filter(|title| !title.is_empty())
+        .unwrap_or("Chat rooms")
 }
 
 fn info(cx: &Context, shared: &Shared, service: &Jid) -> Element {
@@ -95,9 +97,9 @@ async fn list_rooms(
     shared: &Shared,
     service: &Jid,
     payload: &Element,
-    bytes_max: usize,
+    max_bytes: usize,
 ) -> Result<Element, StanzaError> {
-    let stored = shared.service_at(cx, service.domain()).ok_or(Condition::ItemNotFound)?;
+    let stored_service = shared.service_at(cx, service.domain()).ok_or(Condition::ItemNotFound)?;
     let page = PageRequest::find_in(payload)?;
     let after = page.as_ref().map_or(Ok(""), PageRequest::after)?;
     // Some clients send the room's JID as the cursor instead of its name.
@@ -106,16 +108,16 @@ async fn list_rooms(
         .and_then(|name| name.strip_suffix('@'));
     let after = name.unwrap_or(after);
     let max = page.as_ref().and_then(|page| page.max);
-    let max = max.map_or(ROOMS_MAX, |max| max.min(ROOMS_MAX));
+    let max = max.map_or(MAX_ROOMS, |max| max.min(MAX_ROOMS));
 
     // Fetch one extra room to detect whether there is another page.
     let list = cx
         .storage()
         .rooms()
-        .list(stored, RoomList::Public, after, max + 1)
+        .list(stored_service, RoomList::Public, after, max + 1)
         .await;
     let mut list = list.map_err(|error| cx.unavailable("listing rooms", &error))?;
-    let found = list.len();
+    let fetched_count = list.len();
     list.truncate(max as usize);
     let items = list.into_iter().filter_map(|room| {
         Some(Item {
@@ -125,7 +127,7 @@ async fn list_rooms(
         })
     });
     let mut items: Vec<Item> = items.collect();
-    truncate_to_size(&mut items, bytes_max);
+    truncate_to_size(&mut items, max_bytes);
 
     let name = |item: &Item| item.jid.local().unwrap_or_default().to_owned();
     let info = PageInfo {
@@ -133,16 +135,16 @@ async fn list_rooms(
         last: items.last().map(name),
         count: None,
     };
-    let set = (page.is_some() || items.len() < found).then(|| info.to_element());
+    let set = (page.is_some() || items.len() < fetched_count).then(|| info.to_element());
     Ok(Items { node: None, items }.to_element().children_from(set))
 }
 
-/// Truncates `items` so that their serialized size does not exceed `bytes_max`.
-pub(crate) fn truncate_to_size(items: &mut Vec<Item>, bytes_max: usize) {
+/// Truncates `items` so that their serialized size does not exceed `max_bytes`.
+pub(crate) fn truncate_to_size(items: &mut Vec<Item>, max_bytes: usize) {
     let mut bytes = 0;
     items.retain(|item| {
         let element = Element::new("item", "").attr("jid", &item.jid);
         bytes += element.maybe_attr("name", item.name.as_ref()).to_xml().len();
-        bytes <= bytes_max
+        bytes <= max_bytes
     });
 }

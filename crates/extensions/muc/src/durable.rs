@@ -20,7 +20,7 @@ use std::{
 
 use protocol::{Children, Jid, PresenceType, Stanza, sasl::scram::Hash, xep::muc::Affiliation};
 use router::Context;
-use storage::{OccupantsChange, RoomNumber, RoomOccupant};
+use storage::{OccupantsChange, RoomId, RoomOccupant};
 use tokio::{sync::oneshot, time::Instant};
 
 use crate::{
@@ -40,18 +40,18 @@ const PRESENCE_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Default)]
 pub(crate) struct DurableOccupants {
     /// Local sessions that are durable.
-    local: BTreeSet<Jid>,
-    /// Sessions added to `local` since the last diff.
-    added: BTreeSet<Jid>,
+    local_sessions: BTreeSet<Jid>,
+    /// Sessions added to `local_sessions` since the last diff.
+    added_sessions: BTreeSet<Jid>,
     /// Sessions awaiting adoption, with the deadline after which they are removed.
-    orphaned: BTreeMap<Jid, Instant>,
+    adoption_deadlines: BTreeMap<Jid, Instant>,
     /// The room that the rows belong to.
-    number: Option<RoomNumber>,
+    room_number: Option<RoomId>,
     /// Sessions that may have a database row, with a copy of that row. The copy is `None` if the contents are unknown,
     /// as after a failed write.
     rows: BTreeMap<Jid, Option<Row>>,
     /// Whether every session has a row, because the room has or recently had remote occupants.
-    has_all_rows: bool,
+    stores_all_sessions: bool,
     /// The write in flight. Writes never overlap.
     pending_write: Option<PendingWrite>,
     /// Snapshot of the occupants at the last diff. `None` forces a full diff.
@@ -98,12 +98,12 @@ pub(crate) fn password_digest(state: &RoomState) -> Option<String> {
 
 impl DurableOccupants {
     /// Initializes the tracker from the rows left by the previous owner node.
-    pub(crate) fn resume(cx: &Context, number: Option<RoomNumber>, stored: &[StoredSession]) -> Self {
+    pub(crate) fn resume(cx: &Context, room_number: Option<RoomId>, stored: &[StoredSession]) -> Self {
         let durable = stored.iter().filter(|stored| stored.is_durable);
         let sessions = durable.map(|stored| stored.session.jid.clone());
         Self {
-            local: sessions.filter(|jid| !is_remote(cx, jid)).collect(),
-            number,
+            local_sessions: sessions.filter(|jid| !is_remote(cx, jid)).collect(),
+            room_number,
             rows: stored.iter().map(|stored| (stored.session.jid.clone(), None)).collect(),
             ..Self::default()
         }
@@ -111,31 +111,31 @@ impl DurableOccupants {
 
     /// Marks a local session as durable.
     pub(crate) fn add_session(&mut self, session: &Jid) {
-        if self.local.insert(session.clone()) {
-            self.added.insert(session.clone());
+        if self.local_sessions.insert(session.clone()) {
+            self.added_sessions.insert(session.clone());
         }
     }
 
     /// Starts the adoption timeout for a session that lost its node. Returns `false` if the session is not durable and
     /// so will never be adopted.
     pub(crate) fn await_adoption(&mut self, session: &Jid) -> bool {
-        let is_durable = self.local.contains(session);
+        let is_durable = self.local_sessions.contains(session);
         if is_durable {
             let until = Instant::now() + ADOPTION_TIMEOUT;
-            self.orphaned.entry(session.clone()).or_insert(until);
+            self.adoption_deadlines.entry(session.clone()).or_insert(until);
         }
         is_durable
     }
 
     /// Cancels the session's adoption timeout. Returns whether one was running.
     pub(crate) fn mark_adopted(&mut self, session: &Jid) -> bool {
-        self.orphaned.remove(session).is_some()
+        self.adoption_deadlines.remove(session).is_some()
     }
 
     /// Removes and returns the sessions whose adoption timeout has expired.
     pub(crate) fn take_overdue(&mut self) -> Vec<Jid> {
         let now = Instant::now();
-        let overdue = self.orphaned.extract_if(.., |_, until| *until <= now);
+        let overdue = self.adoption_deadlines.extract_if(.., |_, until| *until <= now);
         overdue.map(|(session, _)| session).collect()
     }
 
@@ -145,8 +145,8 @@ impl DurableOccupants {
     }
 
     /// Diffs the occupants against their rows and starts writing the changes, unless a write is already in flight.
-    pub(crate) fn store(&mut self, cx: &Context, store: &OccupantStore, room: RoomNumber, state: &RoomState) {
-        if self.number.replace(room) != Some(room) {
+    pub(crate) fn store(&mut self, cx: &Context, store: &OccupantStore, room: RoomId, state: &RoomState) {
+        if self.room_number.replace(room) != Some(room) {
             (self.rows, self.pending_write, self.snapshot) = (BTreeMap::new(), None, None);
         }
         let password = state.config.required_password();
@@ -155,24 +155,24 @@ impl DurableOccupants {
             self.rows.values_mut().for_each(|row| *row = None);
         }
 
-        let is_due = self.presence_due.is_none_or(|due| due <= Instant::now());
-        let is_unchanged = (self.snapshot.as_ref()).is_some_and(|compared| Arc::ptr_eq(compared, &state.occupants));
-        if self.pending_write.is_some() || is_unchanged && self.added.is_empty() && !is_due {
+        let is_presence_due = self.presence_due.is_none_or(|due| due <= Instant::now());
+        let is_unchanged = (self.snapshot.as_ref()).is_some_and(|snapshot| Arc::ptr_eq(snapshot, &state.occupants));
+        if self.pending_write.is_some() || is_unchanged && self.added_sessions.is_empty() && !is_presence_due {
             return;
         }
-        if is_due {
+        if is_presence_due {
             self.presence_due = Some(Instant::now() + PRESENCE_INTERVAL);
         }
 
-        let sessions = self.take_dirty_sessions(cx, &state.occupants, is_due);
-        for left in sessions
+        let sessions = self.take_dirty_sessions(cx, &state.occupants, is_presence_due);
+        for departed_session in sessions
             .iter()
             .filter(|session| state.occupants.by_session(session).is_none())
         {
-            self.local.remove(left);
-            self.orphaned.remove(left);
+            self.local_sessions.remove(departed_session);
+            self.adoption_deadlines.remove(departed_session);
         }
-        let rows = self.changed_rows(cx, state, sessions, is_due);
+        let rows = self.changed_rows(cx, state, sessions, is_presence_due);
         if rows.is_empty() {
             return;
         }
@@ -199,10 +199,10 @@ impl DurableOccupants {
     ///
     /// Returns `false` if the write failed, in which case the next [`DurableOccupants::store`] retries it.
     pub(crate) async fn finish_write(&mut self) -> bool {
-        let Some(writing) = &mut self.pending_write else {
+        let Some(in_flight) = &mut self.pending_write else {
             return pending().await;
         };
-        let is_stored = (&mut writing.done).await.is_ok();
+        let is_stored = (&mut in_flight.done).await.is_ok();
         let rows = self.pending_write.take().map(|write| write.rows);
         if !is_stored {
             self.snapshot = None;
@@ -219,26 +219,31 @@ impl DurableOccupants {
     }
 
     /// Returns the sessions whose rows may be stale. These are normally just the few that changed since the last diff.
-    /// If `is_due` is set or there is no snapshot, all sessions are returned.
-    fn take_dirty_sessions(&mut self, cx: &Context, occupants: &Arc<Occupants>, is_due: bool) -> BTreeSet<Jid> {
+    /// If `is_presence_due` is set or there is no snapshot, all sessions are returned.
+    fn take_dirty_sessions(
+        &mut self,
+        cx: &Context,
+        occupants: &Arc<Occupants>,
+        is_presence_due: bool,
+    ) -> BTreeSet<Jid> {
         let all = || occupants.sessions().map(|(_, session)| session.jid.clone());
-        let mut sessions = mem::take(&mut self.added);
+        let mut sessions = mem::take(&mut self.added_sessions);
         match self.snapshot.replace(Arc::clone(occupants)) {
-            Some(before) if !is_due => {
+            Some(before) if !is_presence_due => {
                 let changes = occupants.changes_since(&before).into_iter();
                 let changed = changes.flat_map(|(old, new)| old.into_iter().chain(new));
                 sessions.extend(changed.flat_map(|occupant| occupant.jids()));
             }
-            _ => sessions.extend(all().chain(self.rows.keys().chain(&self.local).cloned())),
+            _ => sessions.extend(all().chain(self.rows.keys().chain(&self.local_sessions).cloned())),
         }
         let has_remote =
             (sessions.iter()).any(|session| is_remote(cx, session) && occupants.by_session(session).is_some());
-        if has_remote && !self.has_all_rows {
+        if has_remote && !self.stores_all_sessions {
             sessions.extend(all());
         }
         // Clear the flag only at the periodic presence diff. Otherwise a single remote user who keeps joining and
         // leaving would cause every row to be written and deleted each time.
-        self.has_all_rows = has_remote || self.has_all_rows && !is_due;
+        self.stores_all_sessions = has_remote || self.stores_all_sessions && !is_presence_due;
         sessions
     }
 
@@ -253,8 +258,8 @@ impl DurableOccupants {
     ) -> Vec<(Jid, Option<Row>)> {
         let mut changed = Vec::new();
         for jid in sessions {
-            let is_durable_local = self.local.contains(&jid);
-            let needs_row = is_durable_local || self.has_all_rows;
+            let is_durable_local = self.local_sessions.contains(&jid);
+            let needs_row = is_durable_local || self.stores_all_sessions;
             let occupant = if needs_row {
                 state.occupants.by_session(&jid)
             } else {
@@ -288,9 +293,9 @@ impl DurableOccupants {
 
 impl Row {
     fn has_same_nick_and_privileges(&self, other: &Self) -> bool {
-        let one = &self.occupant;
-        let two = &other.occupant;
-        one.nick == two.nick && one.role == two.role && self.affiliation == other.affiliation
+        let ours = &self.occupant;
+        let theirs = &other.occupant;
+        ours.nick == theirs.nick && ours.role == theirs.role && self.affiliation == other.affiliation
     }
 
     /// Returns the session's presence payloads, or `None` if it is not durable.

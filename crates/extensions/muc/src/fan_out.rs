@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use protocol::{Jid, PresenceType, Stanza};
 
 use crate::{
-    logged::Origin,
+    logged::RequestId,
     notification::{Notification, Recipients},
-    occupants::{Change, Occupant, OccupantSession},
+    occupants::{Occupant, OccupantChange, OccupantSession},
     record::Record,
     state::RoomState,
     wire::{Delivery, RecordDelta, SessionRecord, Update},
@@ -26,9 +26,9 @@ pub(crate) struct FanOut<'a> {
     /// Sequence number of the change.
     pub(crate) sequence: i64,
     /// Request IDs of recent groupchat messages, for nodes that need a full record.
-    pub(crate) messages: &'a VecDeque<Origin>,
+    pub(crate) recent_request_ids: &'a VecDeque<RequestId>,
     /// Request IDs of the groupchat messages broadcast by this change.
-    pub(crate) new_messages: &'a [Origin],
+    pub(crate) new_request_ids: &'a [RequestId],
     /// Node that delivers to recipients who are not in the room.
     pub(crate) fallback_node: u64,
 }
@@ -36,16 +36,16 @@ pub(crate) struct FanOut<'a> {
 impl FanOut<'_> {
     /// Returns the updates for each node, in the order in which they must be sent.
     pub(crate) fn updates(&self, notifications: Vec<Notification>) -> BTreeMap<u64, Vec<Update>> {
-        let before = self.before.occupants.nodes();
-        let after = self.after.occupants.nodes();
+        let nodes_before = self.before.occupants.nodes();
+        let nodes_after = self.after.occupants.nodes();
         let changed = self.after.occupants.changes_since(&self.before.occupants);
         let visibility_changed = self.before.config.visible_roles != self.after.config.visible_roles;
-        let mut deliveries = self.deliveries(notifications, &after);
+        let mut deliveries = self.deliveries(notifications, &nodes_after);
 
         let mut updates = BTreeMap::new();
-        for node in &before | &after {
+        for node in &nodes_before | &nodes_after {
             let stanzas = deliveries.remove(&node).unwrap_or_default();
-            let changes = (before.contains(&node) && !visibility_changed).then(|| self.changes_for(node, &changed));
+            let changes = (nodes_before.contains(&node) && !visibility_changed).then(|| self.delta_for(node, &changed));
             // If the delta is too large for one update, send the full record instead, which can be split.
             let node_updates = match changes.filter(|changes| changes.size() <= UPDATE_BYTES) {
                 Some(changes) => pack(changes, stanzas),
@@ -72,7 +72,7 @@ impl FanOut<'_> {
                 }
                 Recipients::Only(to) => {
                     for jid in to {
-                        by_node.entry(self.node_of(&jid)).or_default().push(jid);
+                        by_node.entry(self.delivery_node(&jid)).or_default().push(jid);
                     }
                 }
             }
@@ -90,20 +90,20 @@ impl FanOut<'_> {
 
     fn spans_nodes(&self, to: &[Jid]) -> bool {
         to.windows(2)
-            .any(|pair| self.node_of(&pair[0]) != self.node_of(&pair[1]))
+            .any(|pair| self.delivery_node(&pair[0]) != self.delivery_node(&pair[1]))
     }
 
     /// Returns the node that delivers to `jid`, which may have just left the room or never joined it.
-    fn node_of(&self, jid: &Jid) -> u64 {
-        let node = self.after.occupants.node_of(jid);
-        node.or_else(|| self.before.occupants.node_of(jid))
+    fn delivery_node(&self, jid: &Jid) -> u64 {
+        let node = self.after.occupants.session_node(jid);
+        node.or_else(|| self.before.occupants.session_node(jid))
             .unwrap_or(self.fallback_node)
     }
 
     /// Computes the delta for a node that already has a record, given the occupants that changed.
-    fn changes_for(&self, node: u64, changed: &[Change<'_>]) -> RecordDelta {
+    fn delta_for(&self, node: u64, changed: &[OccupantChange<'_>]) -> RecordDelta {
         let mut changes = RecordDelta {
-            messages: self.new_messages.to_vec(),
+            request_ids: self.new_request_ids.to_vec(),
             last_sequence: self.sequence,
             ..RecordDelta::default()
         };
@@ -112,22 +112,22 @@ impl FanOut<'_> {
             if let Some(occupant) = after.or(*before) {
                 let nick = occupant.nick.as_str().to_owned();
                 match is_visible {
-                    true => changes.visible.push((nick, occupant.version)),
-                    false => changes.vanished.push(nick),
+                    true => changes.visible_occupants.push((nick, occupant.version)),
+                    false => changes.removed_nicks.push(nick),
                 }
             }
             let records = after.map(|occupant| self.session_records(occupant, node));
             changes.sessions.extend(records.into_iter().flatten());
             let sessions = before.iter().flat_map(|occupant| &occupant.sessions);
-            let left = sessions.filter(|session| session.node == node && !self.is_on(session, node));
-            changes.left.extend(left.map(|session| session.jid.clone()));
+            let left = sessions.filter(|session| session.node == node && !self.is_on_node(session, node));
+            changes.removed_sessions.extend(left.map(|session| session.jid.clone()));
         }
         changes
     }
 
     /// Returns whether `session` is still in the room and on `node` after the change.
-    fn is_on(&self, session: &OccupantSession, node: u64) -> bool {
-        self.after.occupants.node_of(&session.jid) == Some(node)
+    fn is_on_node(&self, session: &OccupantSession, node: u64) -> bool {
+        self.after.occupants.session_node(&session.jid) == Some(node)
     }
 
     /// Builds the full record for `node`.
@@ -140,10 +140,10 @@ impl FanOut<'_> {
         Record {
             room: None,
             sessions: sessions.map(|session| (session.jid.clone(), session)).collect(),
-            visible: visible
+            visible_occupants: visible
                 .map(|occupant| (occupant.nick.as_str().to_owned(), occupant.version))
                 .collect(),
-            recent_origins: self.messages.clone(),
+            recent_request_ids: self.recent_request_ids.clone(),
             last_sequence: self.sequence,
         }
     }
@@ -169,12 +169,12 @@ impl FanOut<'_> {
 
 /// Builds updates that replace a node's record entirely.
 pub(crate) fn full_updates(record: &Record, deliveries: Vec<Delivery>) -> Vec<Update> {
-    let mut parts: Vec<RecordDelta> = record.report().into_iter().map(|part| part.knowledge).collect();
+    let mut parts: Vec<RecordDelta> = record.to_report().into_iter().map(|part| part.delta).collect();
     let last = parts.pop().unwrap_or_default();
-    let parts = parts.into_iter().map(|knowledge| pack(knowledge, Vec::new()));
+    let parts = parts.into_iter().map(|delta| pack(delta, Vec::new()));
     let mut updates: Vec<Update> = parts.chain([pack(last, deliveries)]).flatten().collect();
     if let Some(first) = updates.first_mut() {
-        first.is_new = true;
+        first.resets_record = true;
     }
     updates
 }
@@ -183,7 +183,7 @@ pub(crate) fn full_updates(record: &Record, deliveries: Vec<Delivery>) -> Vec<Up
 fn pack(delta: RecordDelta, deliveries: Vec<Delivery>) -> Vec<Update> {
     let mut bytes = delta.size();
     let mut updates = vec![Update {
-        knowledge: delta,
+        delta,
         ..Update::default()
     }];
     for delivery in deliveries.into_iter().flat_map(split) {
@@ -224,7 +224,7 @@ fn split(Delivery { stanza, to, initiator }: Delivery) -> Vec<Delivery> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use router::SERVICE_MESSAGE_MAX;
+    use router::MAX_SERVICE_MESSAGE;
 
     use super::*;
     use crate::wire::{Content, Message, Packet};
@@ -240,15 +240,15 @@ mod tests {
             to: to.clone(),
             initiator: None,
         };
-        let mut reached = Vec::new();
+        let mut recipients = Vec::new();
         for update in pack(RecordDelta::default(), vec![delivery]) {
-            reached.extend(update.deliveries.iter().flat_map(|delivery| delivery.to.clone()));
+            recipients.extend(update.deliveries.iter().flat_map(|delivery| delivery.to.clone()));
             let message = Message::Room(Packet {
                 room: "coven@chat.shakespeare.lit".parse().unwrap(),
                 content: Content::Update(update),
             });
-            assert!(base::rpc::encode(&message).len() <= SERVICE_MESSAGE_MAX);
+            assert!(base::rpc::encode(&message).len() <= MAX_SERVICE_MESSAGE);
         }
-        assert_eq!(reached, to);
+        assert_eq!(recipients, to);
     }
 }

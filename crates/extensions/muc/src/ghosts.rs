@@ -10,7 +10,7 @@ use protocol::{Condition, Jid, MessageType, Stanza, StanzaError, sasl::scram::Ha
 const PROBE_ID_BYTES: usize = 12;
 
 /// Whether a client is still present, as inferred from a bounce.
-pub(crate) enum Verdict {
+pub(crate) enum Liveness {
     Present,
     Gone,
     /// Inconclusive; the room should send a [`probe`].
@@ -18,14 +18,14 @@ pub(crate) enum Verdict {
 }
 
 /// Determines whether a bounce shows that a remote client is gone. `key` is the MUC service's secret.
-pub(crate) fn classify_bounce(key: &[u8], room: &Jid, client: &Jid, stanza: &Stanza) -> Verdict {
+pub(crate) fn classify_bounce(key: &[u8], room: &Jid, client: &Jid, stanza: &Stanza) -> Liveness {
     // An "in doubt" error only means that the server-to-server stream broke, which says nothing about the client.
     let Some(error) = StanzaError::from_stanza(stanza).filter(|error| !router::is_in_doubt(error)) else {
-        return Verdict::Present;
+        return Liveness::Present;
     };
     match error.condition {
         // The remote server is unreachable for every sender, and the stanza has already been queued for minutes.
-        Condition::RemoteServerNotFound | Condition::RemoteServerTimeout => Verdict::Gone,
+        Condition::RemoteServerNotFound | Condition::RemoteServerTimeout => Liveness::Gone,
         // Most servers use `service-unavailable` (RFC 6121 §8.5.3.2), although the XEP does not list it.
         Condition::Gone
         | Condition::ItemNotFound
@@ -34,13 +34,13 @@ pub(crate) fn classify_bounce(key: &[u8], room: &Jid, client: &Jid, stanza: &Sta
         | Condition::Redirect
         | Condition::ServiceUnavailable => match stanza.to.as_ref().and_then(Jid::resource) {
             // The bounce is addressed to a nickname, so the stanza came from another occupant.
-            Some(_) => Verdict::Unknown,
-            None if stanza.id.as_deref() == Some(&probe_id(key, room, client)) => Verdict::Gone,
+            Some(_) => Liveness::Unknown,
+            None if stanza.id.as_deref() == Some(&probe_id(key, room, client)) => Liveness::Gone,
             // The stanza came from the room but is not recognizable as a probe, and may have been an invitation.
             // Sending a probe now would loop forever if the remote server omits IDs from its bounces.
-            None => Verdict::Present,
+            None => Liveness::Present,
         },
-        _ => Verdict::Present,
+        _ => Liveness::Present,
     }
 }
 

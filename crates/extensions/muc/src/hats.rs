@@ -6,9 +6,9 @@ use protocol::{Element, Jid, ns};
 use storage::{RoomHat, RoomListUsage};
 
 /// Maximum number of hats per user. They are included in every presence broadcast.
-const PER_USER_MAX: usize = 10;
+const MAX_HATS_PER_USER: usize = 10;
 /// Maximum total size of a room's hats.
-const BYTES_MAX: usize = 64 * 1024;
+const MAX_BYTES: usize = 64 * 1024;
 
 /// A hat assigned to a user.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,9 +31,9 @@ impl Hats {
     pub(crate) fn assign(&mut self, hat: Hat) -> bool {
         self.remove(&hat.user, &hat.uri);
         self.0.push(hat);
-        let last = self.0.last().map(|hat| &hat.user);
-        let user_hats = self.0.iter().filter(|hat| Some(&hat.user) == last);
-        user_hats.count() <= PER_USER_MAX && self.0.iter().map(Hat::size).sum::<usize>() <= BYTES_MAX
+        let wearer = self.0.last().map(|hat| &hat.user);
+        let user_hats = self.0.iter().filter(|hat| Some(&hat.user) == wearer);
+        user_hats.count() <= MAX_HATS_PER_USER && self.0.iter().map(Hat::size).sum::<usize>() <= MAX_BYTES
     }
 
     /// Removes a hat from `user`. Returns `false` if the user does not have it.
@@ -169,7 +169,7 @@ mod tests {
     #[test]
     fn hats_per_user_are_limited() {
         let mut hats = Hats::default();
-        for number in 0..PER_USER_MAX {
+        for number in 0..MAX_HATS_PER_USER {
             assert!(hats.assign(hat("a@x", &number.to_string())));
         }
         assert!(!hats.assign(hat("a@x", "another")));

@@ -66,13 +66,13 @@ mod unloaded;
 mod visits;
 mod wire;
 
-pub use account_removal::RoomAccounts;
+pub use account_removal::RoomsFeature;
 pub use logged::archived_message;
 pub use lookups::{ArchivedRoom, RoomArchive};
 pub use occupant_counts::OccupantCounts;
 pub use ownership::{ClusterOwnership, Ownership, RoomClaim, RoomClaimOutcome};
 pub use service::Rooms;
-pub use settings::{Creation, LiveSettings, RoomDefaults, Settings};
+pub use settings::{CreationPolicy, LiveSettings, RoomDefaults, Settings};
 
 /// Limits that this crate enforces.
 pub const LIMITS: &[&base::limits::Limit] = &[
@@ -84,18 +84,18 @@ pub const LIMITS: &[&base::limits::Limit] = &[
     &rates::RESPONSE_BYTES,
     &rates::INVITATIONS,
     &rates::REQUESTS,
-    &rates::STARTS,
+    &rates::ROOM_STARTS,
     &queues::ROOM_QUEUE,
     &queues::NODE_QUEUE,
-    &slow_readers::UNREAD,
+    &slow_readers::UNREAD_STANZAS,
     &behaviours::SLOTS,
-    &affiliations::LISTS,
+    &affiliations::AFFILIATION_LISTS,
     &list_quota::CREATOR_LISTS,
-    &creation::CREATED,
-    &room_limit::JOINED,
-    &service::LOADING,
-    &message_memory::HISTORY,
-    &visits::UNWRITTEN,
-    &absent::WAITING,
-    &occupant_store::UNSTORED,
+    &creation::ROOMS_PER_CREATOR,
+    &room_limit::JOINED_ROOMS,
+    &service::CONCURRENT_LOADS,
+    &message_memory::HISTORY_CACHE,
+    &visits::VISIT_WRITE_QUEUE,
+    &absent::ABSENT_MEMBER_QUEUE,
+    &occupant_store::OCCUPANT_WRITE_QUEUE,
 ];

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use base::limits::{Bound, Limit, Unit};
 use protocol::{Condition, Jid, StanzaError};
 use router::Context;
-use storage::{RoomListUsage, RoomNumber, StorageError};
+use storage::{RoomId, RoomListUsage, StorageError};
 use tokio::sync::MutexGuard;
 
 use crate::{creation::is_administrator, service::Shared, state::RoomState};
@@ -44,7 +44,7 @@ pub(crate) const CREATOR_LISTS: Limit = Limit {
 pub(crate) async fn check<'a>(
     cx: &Context,
     shared: &'a Shared,
-    room: RoomNumber,
+    room: RoomId,
     (before, after): (&RoomState, &RoomState),
 ) -> Result<Option<MutexGuard<'a, ()>>, StanzaError> {
     if Arc::ptr_eq(&before.affiliations, &after.affiliations) && Arc::ptr_eq(&before.config, &after.config) {
@@ -58,7 +58,7 @@ pub(crate) async fn check<'a>(
     let unavailable = |error: StorageError| cx.unavailable("computing room list usage", &error);
     let rooms = cx.storage().rooms();
     let creator = rooms.creator(room).await.map_err(unavailable)?;
-    let (Some(creator), Some(host)) = (creator, shared.host_of(cx, &after.jid)) else {
+    let (Some(creator), Some(host)) = (creator, shared.room_host(cx, &after.jid)) else {
         return Ok(None);
     };
     if let Ok(user) = creator.parse::<Jid>()
@@ -67,10 +67,12 @@ pub(crate) async fn check<'a>(
         return Ok(None);
     }
 
-    let created = rooms.count_created(&creator).await.map_err(unavailable)?;
-    let lock = shared.list_growth.lock().await;
-    let others = rooms.list_usage(&creator, room).await.map_err(unavailable)?;
-    if bytes + estimated_bytes(others) > QUOTA_BYTES as u64 + created.saturating_sub(QUOTA_ROOMS) * ROOM_BYTES {
+    let room_count = rooms.count_created(&creator).await.map_err(unavailable)?;
+    let lock = shared.list_quota_lock.lock().await;
+    let other_rooms_usage = rooms.list_usage(&creator, room).await.map_err(unavailable)?;
+    if bytes + estimated_bytes(other_rooms_usage)
+        > QUOTA_BYTES as u64 + room_count.saturating_sub(QUOTA_ROOMS) * ROOM_BYTES
+    {
         CREATOR_LISTS.count_rejection();
         return Err(StanzaError::with_text(
             Condition::ResourceConstraint,

@@ -10,16 +10,16 @@ use protocol::{
     },
 };
 use serde::{Deserialize, Serialize};
-use storage::{LogDirection, LogId, LogOwner, RoomNumber, ServerClock, StoredMessage};
+use storage::{LogDirection, LogId, LogOwner, RoomId, ServerClock, StoredMessage};
 
 /// Namespace of the internal `<origin/>` element, which holds the request ID in stored messages. It never leaves the
 /// cluster.
-const PRIVATE: &str = "urn:hearth:room";
+const INTERNAL_NS: &str = "urn:hearth:room";
 
 /// Uniquely identifies a stanza sent to a room. The sender's node resends a stanza until the room acks it, and the room
 /// uses this ID to discard the duplicates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Origin {
+pub(crate) struct RequestId {
     /// Random ID of the process that the sender is connected to.
     pub(crate) process: u64,
     /// Increases with each stanza from that process.
@@ -36,7 +36,7 @@ pub(crate) struct LoggedMessage {
     /// The sender's real JID.
     pub(crate) sender: Jid,
     /// Identifies the stanza that the sender submitted. `None` for messages that the room generated.
-    pub(crate) origin: Option<Origin>,
+    pub(crate) request_id: Option<RequestId>,
 }
 
 /// Returns whether a message belongs in the log: it has non-ephemeral content and no hint forbids storing it
@@ -66,15 +66,15 @@ pub fn archived_message(row: &StoredMessage) -> Option<Stanza> {
     let mut stanza = Stanza::parse(&row.stanza)
         .inspect_err(|error| tracing::error!(target: "muc", id = %row.id, ?error, "corrupt stored message"))
         .ok()?;
-    stanza.children.retain(|child| !child.is_in(PRIVATE));
+    stanza.children.retain(|child| !child.is_in(INTERNAL_NS));
     Some(stanza)
 }
 
 impl LoggedMessage {
     /// Encodes the message as a log row, embedding its request ID.
-    pub(crate) fn to_row(&self, room: RoomNumber, expires_at: Option<Timestamp>) -> StoredMessage {
+    pub(crate) fn to_row(&self, room: RoomId, expires_at: Option<Timestamp>) -> StoredMessage {
         let mut stanza = self.stanza.clone();
-        stanza.children.extend(self.origin.map(Origin::to_child));
+        stanza.children.extend(self.request_id.map(RequestId::to_child));
         let mut xml = Vec::with_capacity(stanza.size());
         stanza.write_standalone(&mut xml);
         StoredMessage {
@@ -87,18 +87,18 @@ impl LoggedMessage {
             is_archived: true,
             is_delivered: true,
             expires_at,
-            stranger: None,
+            stranger_origin: None,
         }
     }
 
     /// Decodes a log row, or returns `None` if it is corrupt.
     pub(crate) fn from_row(row: &StoredMessage) -> Option<Self> {
-        let with_origin = Stanza::parse(&row.stanza).ok()?;
+        let raw_stanza = Stanza::parse(&row.stanza).ok()?;
         Some(Self {
             id: row.id,
             stanza: archived_message(row)?,
             sender: row.peer_jid().parse().ok()?,
-            origin: with_origin.children.iter().find_map(Origin::from_child),
+            request_id: raw_stanza.children.iter().find_map(RequestId::from_child),
         })
     }
 
@@ -113,7 +113,7 @@ impl LoggedMessage {
 
     /// Returns the stanza for the join history, with its stanza ID and a delay stamp (XEP-0045 §7.2.13).
     pub(crate) fn to_delayed(&self, room: &Jid, clock: &ServerClock) -> Stanza {
-        let delay = Delay::new(room.clone(), clock.time_of(self.id));
+        let delay = Delay::new(room.clone(), clock.id_to_time(self.id));
         self.to_live(room).child(&delay.to_element())
     }
 
@@ -133,21 +133,21 @@ impl LoggedMessage {
             id,
             stanza,
             sender: room.clone(),
-            origin: None,
+            request_id: None,
         })
     }
 }
 
-impl Origin {
+impl RequestId {
     fn to_child(self) -> Child {
-        let element = Element::new("origin", PRIVATE)
+        let element = Element::new("origin", INTERNAL_NS)
             .attr("process", self.process.to_string())
             .attr("number", self.number.to_string());
         Child::from_element(&element)
     }
 
     fn from_child(child: &Child) -> Option<Self> {
-        if !child.is("origin", PRIVATE) {
+        if !child.is("origin", INTERNAL_NS) {
             return None;
         }
         Some(Self {
@@ -162,8 +162,8 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    fn message(inside: &str) -> Stanza {
-        Stanza::parse(format!("<message type='groupchat'>{inside}</message>").as_bytes()).unwrap()
+    fn message(content: &str) -> Stanza {
+        Stanza::parse(format!("<message type='groupchat'>{content}</message>").as_bytes()).unwrap()
     }
 
     #[test]
@@ -199,23 +199,23 @@ mod tests {
     }
 
     #[test]
-    fn origin_is_stored_but_stripped_from_message() {
+    fn request_id_is_stored_but_stripped_from_message() {
         let logged = LoggedMessage {
             id: LogId::from_raw(1 << 40),
             stanza: message("<body>hi</body>"),
             sender: "crone1@shakespeare.lit/desktop".parse().unwrap(),
-            origin: Some(Origin {
+            request_id: Some(RequestId {
                 process: u64::MAX,
                 number: 7,
             }),
         };
-        let row = logged.to_row(RoomNumber::new(1), None);
-        let read = LoggedMessage::from_row(&row).unwrap();
+        let row = logged.to_row(RoomId::new(1), None);
+        let decoded = LoggedMessage::from_row(&row).unwrap();
         assert_eq!(
-            (read.id, read.origin, &read.sender),
-            (logged.id, logged.origin, &logged.sender)
+            (decoded.id, decoded.request_id, &decoded.sender),
+            (logged.id, logged.request_id, &logged.sender)
         );
-        for stanza in [read.stanza, archived_message(&row).unwrap()] {
+        for stanza in [decoded.stanza, archived_message(&row).unwrap()] {
             assert_eq!(stanza.to_xml(), logged.stanza.to_xml());
         }
     }
@@ -227,9 +227,12 @@ mod tests {
             id: LogId::from_raw(5 << 12),
             stanza: message("<subject>Fire Burn</subject>"),
             sender: room.clone(),
-            origin: None,
+            request_id: None,
         };
-        let read = LoggedMessage::from_subject(&logged.to_subject(&room), &room).unwrap();
-        assert_eq!((read.id, read.stanza.to_xml()), (logged.id, logged.stanza.to_xml()));
+        let decoded = LoggedMessage::from_subject(&logged.to_subject(&room), &room).unwrap();
+        assert_eq!(
+            (decoded.id, decoded.stanza.to_xml()),
+            (logged.id, logged.stanza.to_xml())
+        );
     }
 }

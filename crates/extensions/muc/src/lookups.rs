@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use protocol::{Condition, Element, Jid, Stanza, StanzaError, ns, stream::tree};
-use router::{BoxFuture, Context, REMOTE_RESPONSE_BYTES, Trust, async_trait};
-use storage::{LogId, LogOwner, RoomNumber};
+use router::{BoxFuture, Context, MAX_REMOTE_RESPONSE_BYTES, Trust, async_trait};
+use storage::{LogId, LogOwner, RoomId};
 
 use crate::{
     behaviours::StrangerSlots,
@@ -12,7 +12,7 @@ use crate::{
     nickname::Nickname,
     request::{Invitation, IqRequest, MessageRequest, PresenceRequest, Request},
     rights::Right,
-    room_request::{Facts, Invitee},
+    room_request::{InviteeStatus, RequestInputs},
     service::Shared,
     state::RoomState,
     trust_level::{TrustLevel, is_limited_by_domain},
@@ -29,7 +29,7 @@ pub trait RoomArchive: Send + Sync + 'static {
 
     /// Called after a message is added to a room's archive. `_is_stranger` is set if the sender is remote and has no
     /// affiliation with the room, in which case a separate archive quota applies.
-    fn message_archived(&self, _cx: &Context, _room: RoomNumber, _bytes: usize, _is_stranger: bool) {}
+    fn message_archived(&self, _cx: &Context, _room: RoomId, _bytes: usize, _is_stranger: bool) {}
 }
 
 /// The room that an archive query is addressed to.
@@ -39,52 +39,52 @@ pub struct ArchivedRoom {
     pub jid: Jid,
     /// The room's database ID. Its messages are stored under [`LogOwner::Room`] and can be parsed with
     /// [`archived_message`](crate::archived_message).
-    pub number: RoomNumber,
+    pub number: RoomId,
     /// Whether the results may reveal the senders' real JIDs, which are stored alongside each message.
     pub shows_real_jids: bool,
 }
 
 /// Checks the server's policy rules and fetches the data needed to handle `request`.
-pub(crate) async fn gather_facts(
+pub(crate) async fn fetch_inputs(
     cx: &Context,
     shared: &Shared,
-    (state, number): (&RoomState, Option<RoomNumber>),
+    (state, number): (&RoomState, Option<RoomId>),
     (sender, stanza): (&Jid, &Stanza),
     request: &Request,
-) -> Result<Facts, StanzaError> {
+) -> Result<RequestInputs, StanzaError> {
     check_rules(cx, state, (sender, stanza), request)?;
-    let mut facts = Facts::new(shared, cx);
+    let mut inputs = RequestInputs::new(shared, cx);
     match request {
         Request::Presence(PresenceRequest::Join(_) | PresenceRequest::Update(_)) => {
-            facts.trust_level = TrustLevel::for_sender(cx, state, sender);
-            facts.strangers = StrangerSlots::count(cx, state, &facts.settings, sender, facts.trust_level);
+            inputs.trust_level = TrustLevel::for_sender(cx, state, sender);
+            inputs.stranger_slots = StrangerSlots::count(cx, state, &inputs.settings, sender, inputs.trust_level);
         }
-        Request::Iq(IqRequest::Items(_)) => facts.list_bytes_max = list_bytes_max(cx, sender),
+        Request::Iq(IqRequest::Items(_)) => inputs.max_list_bytes = max_list_bytes(cx, sender),
         Request::Message(MessageRequest::Invite(invitations)) => {
-            facts.trust_level = TrustLevel::for_sender(cx, state, sender);
-            facts.invitees = invitees(cx, state, sender, invitations).await?;
+            inputs.trust_level = TrustLevel::for_sender(cx, state, sender);
+            inputs.invitees = look_up_invitees(cx, state, sender, invitations).await?;
         }
         Request::Message(MessageRequest::Post(_)) if !cx.hosts().contains(sender.domain()) => {
             return Err(Condition::NotAcceptable.into());
         }
         Request::Message(MessageRequest::Private(nick)) => {
-            facts.is_blocked = is_blocked(cx, state, sender, nick).await?;
+            inputs.is_blocked = is_blocked(cx, state, sender, nick).await?;
         }
         Request::Message(MessageRequest::Decline(response)) => {
-            facts.is_blocked = has_blocked(cx, &response.to.to_bare(), sender).await?;
+            inputs.is_blocked = has_blocked(cx, &response.to.to_bare(), sender).await?;
         }
         Request::Message(MessageRequest::Retract(id)) => {
             if let Ok(message) = id.parse() {
-                facts.message = load_uncached_message(cx, state, number, message).await?;
+                inputs.message = load_uncached_message(cx, state, number, message).await?;
             }
         }
         Request::Iq(IqRequest::Moderate { message, .. }) => {
-            facts.message = load_uncached_message(cx, state, number, *message).await?;
+            inputs.message = load_uncached_message(cx, state, number, *message).await?;
         }
-        Request::Iq(IqRequest::ReadAvatar) => facts.vcard = load_vcard(cx, number).await?,
+        Request::Iq(IqRequest::ReadAvatar) => inputs.vcard = load_vcard(cx, number).await?,
         _ => {}
     }
-    Ok(facts)
+    Ok(inputs)
 }
 
 /// Applies the administrator's policy rules in the cases that the router cannot check, because only the room knows the
@@ -96,7 +96,7 @@ fn check_rules(
     (sender, stanza): (&Jid, &Stanza),
     request: &Request,
 ) -> Result<(), StanzaError> {
-    let own = state.occupants.by_session(sender);
+    let sender_occupant = state.occupants.by_session(sender);
     let check_nick = |nick: &str| {
         state
             .jid
@@ -105,12 +105,16 @@ fn check_rules(
     };
     match request {
         Request::Message(MessageRequest::Private(nick)) | Request::Iq(IqRequest::ToOccupant(nick)) => {
-            let recipient = own.and(state.occupants.by_nick(nick));
+            let recipient = sender_occupant.and(state.occupants.by_nick(nick));
             recipient.map_or(Ok(()), |recipient| cx.check_relayed(stanza, &recipient.user))
         }
-        Request::Message(MessageRequest::Invite(all)) => all.iter().try_for_each(|it| cx.check_relayed(stanza, &it.to)),
+        Request::Message(MessageRequest::Invite(invitations)) => invitations
+            .iter()
+            .try_for_each(|invitation| cx.check_relayed(stanza, &invitation.to)),
         Request::Message(MessageRequest::Decline(response)) => cx.check_relayed(stanza, &response.to),
-        Request::Presence(PresenceRequest::Update(nick)) if own.is_some_and(|own| own.nick != *nick) => {
+        Request::Presence(PresenceRequest::Update(nick))
+            if sender_occupant.is_some_and(|sender_occupant| sender_occupant.nick != *nick) =>
+        {
             check_nick(nick.as_str())
         }
         Request::Message(MessageRequest::Post(nick)) => sender
@@ -121,20 +125,20 @@ fn check_rules(
 }
 
 /// Returns the maximum size of a list sent to this requester. Remote servers close the stream on oversized stanzas.
-pub(crate) fn list_bytes_max(cx: &Context, requester: &Jid) -> usize {
+pub(crate) fn max_list_bytes(cx: &Context, requester: &Jid) -> usize {
     match cx.trust_policy().trust_for_server(requester) {
-        Trust::RemoteStranger => REMOTE_RESPONSE_BYTES,
+        Trust::RemoteStranger => MAX_REMOTE_RESPONSE_BYTES,
         _ => usize::MAX,
     }
 }
 
 /// Looks up whether each local invitee exists and accepts the invitation. Remote invitees are omitted.
-async fn invitees(
+async fn look_up_invitees(
     cx: &Context,
     state: &RoomState,
     inviter: &Jid,
     invitations: &[Invitation],
-) -> Result<BTreeMap<Jid, Invitee>, StanzaError> {
+) -> Result<BTreeMap<Jid, InviteeStatus>, StanzaError> {
     let mut invitees = BTreeMap::new();
     // Do not reveal which accounts exist to a user who may not invite.
     if !state.privileges(inviter).may(Right::Invite, &state.config) {
@@ -149,15 +153,15 @@ async fn invitees(
         let account = account.map_err(|error| cx.unavailable("looking up an account", &error))?;
         let invitee = match account {
             // Reveal missing accounts to local users only.
-            None if is_limited_by_domain(cx, inviter) => Invitee::Reachable,
-            None => Invitee::Unknown,
+            None if is_limited_by_domain(cx, inviter) => InviteeStatus::Reachable,
+            None => InviteeStatus::Unknown,
             Some(account) => {
                 let profile = account.profile(cx.storage()).await;
                 let profile = profile.map_err(|error| cx.unavailable("loading an account", &error))?;
                 let blocked = profile.blocked();
                 match blocked.matches(inviter) || blocked.matches(&state.jid) {
-                    true => Invitee::Blocking,
-                    false => Invitee::Reachable,
+                    true => InviteeStatus::Blocking,
+                    false => InviteeStatus::Reachable,
                 }
             }
         };
@@ -186,7 +190,7 @@ async fn has_blocked(cx: &Context, user: &Jid, sender: &Jid) -> Result<bool, Sta
 async fn load_uncached_message(
     cx: &Context,
     state: &RoomState,
-    number: Option<RoomNumber>,
+    number: Option<RoomId>,
     id: LogId,
 ) -> Result<Option<Arc<LoggedMessage>>, StanzaError> {
     let Some(number) = number else { return Ok(None) };
@@ -198,7 +202,7 @@ async fn load_uncached_message(
     Ok(row.as_ref().and_then(LoggedMessage::from_row).map(Arc::new))
 }
 
-async fn load_vcard(cx: &Context, number: Option<RoomNumber>) -> Result<Option<Element>, StanzaError> {
+async fn load_vcard(cx: &Context, number: Option<RoomId>) -> Result<Option<Element>, StanzaError> {
     let Some(number) = number else { return Ok(None) };
     let xml = cx.storage().rooms().avatar(number).await;
     let xml = xml.map_err(|error| cx.unavailable("reading a room avatar", &error))?;
@@ -210,7 +214,7 @@ pub(crate) fn query_archive(
     cx: &Context,
     shared: &Shared,
     state: &RoomState,
-    number: RoomNumber,
+    number: RoomId,
     query: &Stanza,
 ) -> Result<BoxFuture<()>, StanzaError> {
     if !state.config.is_archived {

@@ -14,7 +14,7 @@ use storage::LogId;
 use crate::{
     logged::LoggedMessage,
     nickname::Nickname,
-    notification::{Announcement, Cause, Notification, Recipients, status},
+    notification::{Cause, Notification, PresenceAnnouncement, Recipients, status},
     occupants::{Occupant, OccupantSession},
     record::Record,
     room_request::occupant_id,
@@ -33,7 +33,7 @@ pub(crate) fn add_occupants(state: &mut RoomState, node: u64, record: &Record, k
 /// Adds a single session, subject to the same checks as [`add_occupants`].
 pub(crate) fn add_session(state: &mut RoomState, node: u64, session: &SessionRecord, key: &[u8]) {
     if let Some(occupant) = merged_occupant(state, node, session, key) {
-        Arc::make_mut(&mut state.occupants).put(occupant);
+        Arc::make_mut(&mut state.occupants).upsert(occupant);
     }
 }
 
@@ -52,7 +52,7 @@ fn merged_occupant(state: &RoomState, node: u64, session: &SessionRecord, key: &
 
     let (role, version) = role_and_version(state, session, affiliation)?;
     let mut occupant = match state.occupants.by_nick(&session.nick) {
-        Some(present) => Occupant::clone(present),
+        Some(existing) => Occupant::clone(existing),
         None => Occupant {
             occupant_jid: state.jid.with_resource(&session.nick).ok()?,
             nick,
@@ -81,26 +81,29 @@ fn merged_occupant(state: &RoomState, node: u64, session: &SessionRecord, key: &
 /// bumped so that the presence is rebroadcast.
 fn role_and_version(state: &RoomState, session: &SessionRecord, affiliation: Affiliation) -> Option<(Role, i64)> {
     let role = Role::parse(&session.role)?;
-    let known = Affiliation::parse(&session.affiliation)?;
-    Some(match known == affiliation {
+    let announced_affiliation = Affiliation::parse(&session.affiliation)?;
+    Some(match announced_affiliation == affiliation {
         true => (role, session.version),
-        false => (state.role_after(role, known, affiliation), session.version + 1),
+        false => (
+            state.role_after(role, announced_affiliation, affiliation),
+            session.version + 1,
+        ),
     })
 }
 
 /// Returns the presence broadcasts for visible occupants who are in `after` but not in `before`.
 pub(crate) fn announce_new_occupants(before: &RoomState, after: &RoomState) -> Vec<Notification> {
     let is_new = |occupant: &&Arc<Occupant>| {
-        let known = before.occupants.by_nick(occupant.nick.as_str());
-        known.is_none() && after.is_visible(occupant.role)
+        let existing = before.occupants.by_nick(occupant.nick.as_str());
+        existing.is_none() && after.is_visible(occupant.role)
     };
     let new = after.occupants.iter().filter(is_new);
     new.flat_map(|occupant| presence(occupant, &Cause::default()).to_others(after))
         .collect()
 }
 
-fn presence<'a>(occupant: &'a Occupant, cause: &'a Cause) -> Announcement<'a> {
-    Announcement {
+fn presence<'a>(occupant: &'a Occupant, cause: &'a Cause) -> PresenceAnnouncement<'a> {
+    PresenceAnnouncement {
         occupant,
         kind: PresenceType::Available,
         cause,
@@ -115,8 +118,8 @@ pub(crate) fn catch_up_notifications(
     record: &Record,
     older: &[Arc<LoggedMessage>],
 ) -> Vec<Notification> {
-    let here = state.occupants.sessions().filter(|(_, session)| session.node == node);
-    let here: BTreeSet<Jid> = here.map(|(_, session)| session.jid.clone()).collect();
+    let node_sessions = state.occupants.sessions().filter(|(_, session)| session.node == node);
+    let node_sessions: BTreeSet<Jid> = node_sessions.map(|(_, session)| session.jid.clone()).collect();
     let mut notifications = Vec::new();
 
     // Notify sessions that were not restored. Sessions that merely moved to another node are still in the room.
@@ -125,7 +128,7 @@ pub(crate) fn catch_up_notifications(
         let codes = [status::SELF, status::TECHNICAL_PROBLEM];
         notifications.extend(unavailable(state, &session.nick, &codes, vec![session.jid.clone()]));
     }
-    if here.is_empty() {
+    if node_sessions.is_empty() {
         return notifications;
     }
 
@@ -133,8 +136,8 @@ pub(crate) fn catch_up_notifications(
         let occupant = state.occupants.by_nick(nick);
         occupant.is_some_and(|occupant| state.is_visible(occupant.role))
     };
-    for nick in record.visible.keys().filter(|nick| !is_visible(nick)) {
-        let viewers = here.iter().cloned().collect();
+    for nick in record.visible_occupants.keys().filter(|nick| !is_visible(nick)) {
+        let viewers = node_sessions.iter().cloned().collect();
         notifications.extend(unavailable(state, nick, &[status::TECHNICAL_PROBLEM], viewers));
     }
     let cause = Cause::default();
@@ -143,16 +146,16 @@ pub(crate) fn catch_up_notifications(
         .iter()
         .filter(|occupant| is_visible(occupant.nick.as_str()))
     {
-        if record.visible.get(occupant.nick.as_str()) != Some(&occupant.version) {
+        if record.visible_occupants.get(occupant.nick.as_str()) != Some(&occupant.version) {
             let announcement = presence(occupant, &cause);
             notifications.extend(
                 announcement
                     .to_others(state)
                     .into_iter()
-                    .filter_map(|notification| restrict_to(notification, &here)),
+                    .filter_map(|notification| restrict_to(notification, &node_sessions)),
             );
-            let own = Notification::directed(announcement.for_self(state, &[]), occupant.jids());
-            notifications.extend(restrict_to(own, &here));
+            let self_presence = Notification::directed(announcement.for_self(state, &[]), occupant.jids());
+            notifications.extend(restrict_to(self_presence, &node_sessions));
         }
     }
 

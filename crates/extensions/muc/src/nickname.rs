@@ -56,7 +56,7 @@ impl Nickname {
 
     /// Returns whether the nicknames are visually confusable. Two users in the same room may not have confusable
     /// nicknames.
-    pub(crate) fn looks_like(&self, other: &Self) -> bool {
+    pub(crate) fn is_confusable_with(&self, other: &Self) -> bool {
         self.skeleton == other.skeleton
     }
 }
@@ -109,7 +109,7 @@ mod tests {
             ("alice", "malice", false),
         ] {
             assert_eq!(
-                Nickname::new(one).looks_like(&Nickname::new(other)),
+                Nickname::new(one).is_confusable_with(&Nickname::new(other)),
                 expected,
                 "{one} {other}"
             );

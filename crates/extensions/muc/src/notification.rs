@@ -74,7 +74,7 @@ pub(crate) struct Cause {
 }
 
 impl Cause {
-    pub(crate) fn code(code: u16) -> Self {
+    pub(crate) fn with_code(code: u16) -> Self {
         Self {
             codes: vec![code],
             ..Self::default()
@@ -83,13 +83,13 @@ impl Cause {
 }
 
 /// Builds the presence stanzas that announce an occupant's new state.
-pub(crate) struct Announcement<'a> {
+pub(crate) struct PresenceAnnouncement<'a> {
     pub(crate) occupant: &'a Occupant,
     pub(crate) kind: PresenceType,
     pub(crate) cause: &'a Cause,
 }
 
-impl Announcement<'_> {
+impl PresenceAnnouncement<'_> {
     fn for_others(&self, room: &RoomState, shows_real_jid: bool) -> Stanza {
         self.stanza(room, shows_real_jid, &self.cause.codes)
     }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::Rooms;
 
 /// Maximum number of rooms per request or response.
-const ROOMS_MAX: usize = 5000;
+const MAX_ROOMS: usize = 5000;
 /// Time to wait for a peer's response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -29,7 +29,7 @@ pub struct OccupantCounts {
 pub(crate) struct CountTable(Arc<Mutex<HashMap<String, u32>>>);
 
 /// Handle to one room's entry in the table. Dropping it removes the entry.
-pub(crate) struct OccupantCount {
+pub(crate) struct CountHandle {
     table: CountTable,
     room: String,
     count: u32,
@@ -39,9 +39,9 @@ pub(crate) struct OccupantCount {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 enum CountRequest {
     /// Counts for the given room JIDs.
-    Of(Vec<String>),
+    ForRooms(Vec<String>),
     /// Counts for the N rooms with the most occupants.
-    Fullest(usize),
+    Largest(usize),
 }
 
 base::rpc::requests! {
@@ -50,8 +50,8 @@ base::rpc::requests! {
 
 impl CountTable {
     /// Creates the handle for a room that is starting on this node.
-    pub(crate) fn entry(&self, room: &Jid) -> OccupantCount {
-        OccupantCount {
+    pub(crate) fn entry(&self, room: &Jid) -> CountHandle {
+        CountHandle {
             table: self.clone(),
             room: room.as_str().to_owned(),
             count: 0,
@@ -66,21 +66,21 @@ impl CountTable {
     fn find(&self, request: &CountRequest) -> Vec<(String, u32)> {
         let counts = self.0.lock();
         match request {
-            CountRequest::Of(rooms) => {
-                let known = rooms.iter().take(ROOMS_MAX);
-                known
+            CountRequest::ForRooms(rooms) => {
+                let requested = rooms.iter().take(MAX_ROOMS);
+                requested
                     .filter_map(|room| Some((room.clone(), *counts.get(room)?)))
                     .collect()
             }
-            CountRequest::Fullest(max) => {
+            CountRequest::Largest(max) => {
                 let rooms = counts.iter().map(|(room, count)| (room.clone(), *count));
-                fullest(rooms.collect(), *max)
+                keep_largest(rooms.collect(), *max)
             }
         }
     }
 }
 
-impl OccupantCount {
+impl CountHandle {
     /// Updates the room's count. A count of zero removes the room from the table.
     pub(crate) fn set(&mut self, count: usize) {
         let count = u32::try_from(count).unwrap_or(u32::MAX);
@@ -97,7 +97,7 @@ impl OccupantCount {
     }
 }
 
-impl Drop for OccupantCount {
+impl Drop for CountHandle {
     fn drop(&mut self) {
         self.set(0);
     }
@@ -113,12 +113,12 @@ impl Rooms {
 
     /// Queries the cluster for the occupant counts of up to 5,000 `rooms`.
     pub async fn count_occupants(&self, cx: &Context, rooms: Vec<String>) -> OccupantCounts {
-        self.query_cluster(cx, CountRequest::Of(rooms), ROOMS_MAX).await
+        self.query_cluster(cx, CountRequest::ForRooms(rooms), MAX_ROOMS).await
     }
 
     /// Queries the cluster for the `max` rooms with the most occupants. `max` is capped at 5,000.
-    pub async fn fullest(&self, cx: &Context, max: usize) -> OccupantCounts {
-        self.query_cluster(cx, CountRequest::Fullest(max), max).await
+    pub async fn largest_rooms(&self, cx: &Context, max: usize) -> OccupantCounts {
+        self.query_cluster(cx, CountRequest::Largest(max), max).await
     }
 
     async fn query_cluster(&self, cx: &Context, request: CountRequest, max: usize) -> OccupantCounts {
@@ -127,19 +127,19 @@ impl Rooms {
         let is_complete = responses.iter().all(Option::is_some);
         rooms.extend(responses.into_iter().flatten().flatten());
         OccupantCounts {
-            rooms: fullest(rooms, max),
+            rooms: keep_largest(rooms, max),
             is_complete,
         }
     }
 }
 
 /// Returns the top `max` rooms, sorted by descending occupant count and then by JID.
-fn fullest(mut rooms: Vec<(String, u32)>, max: usize) -> Vec<(String, u32)> {
+fn keep_largest(mut rooms: Vec<(String, u32)>, max: usize) -> Vec<(String, u32)> {
     rooms.sort_unstable();
     // A room that has just moved may be counted by two nodes.
     rooms.dedup_by(|(one, _), (other, _)| one == other);
     rooms.sort_by_key(|(_, count)| Reverse(*count));
-    rooms.truncate(max.min(ROOMS_MAX));
+    rooms.truncate(max.min(MAX_ROOMS));
     rooms
 }
 
@@ -162,28 +162,28 @@ mod tests {
         heath.set(2);
         coven.set(3);
         assert_eq!(
-            format_counts(&table, &CountRequest::Fullest(5)),
+            format_counts(&table, &CountRequest::Largest(5)),
             "coven@rooms.example 3, heath@rooms.example 2"
         );
         assert_eq!(
-            format_counts(&table, &CountRequest::Fullest(1)),
+            format_counts(&table, &CountRequest::Largest(1)),
             "coven@rooms.example 3"
         );
         coven.set(0);
-        let of = |room: &str| CountRequest::Of(vec![room.to_owned()]);
-        assert_eq!(format_counts(&table, &of("coven@rooms.example")), "");
+        let request_for = |room: &str| CountRequest::ForRooms(vec![room.to_owned()]);
+        assert_eq!(format_counts(&table, &request_for("coven@rooms.example")), "");
         assert_eq!(
-            format_counts(&table, &of("heath@rooms.example")),
+            format_counts(&table, &request_for("heath@rooms.example")),
             "heath@rooms.example 2"
         );
         drop(heath);
-        assert_eq!(format_counts(&table, &CountRequest::Fullest(5)), "");
+        assert_eq!(format_counts(&table, &CountRequest::Largest(5)), "");
     }
 
     #[test]
     fn room_counted_by_two_nodes_appears_once() {
         let room = |name: &str, count| (name.to_owned(), count);
         let rooms = vec![room("b", 2), room("a", 2), room("b", 9), room("c", 5)];
-        assert_eq!(fullest(rooms, 9), [room("c", 5), room("a", 2), room("b", 2)]);
+        assert_eq!(keep_largest(rooms, 9), [room("c", 5), room("a", 2), room("b", 2)]);
     }
 }

@@ -10,29 +10,29 @@ use storage::{OccupantsChange, RoomOccupant, Storage};
 use tokio::{sync::oneshot, time::sleep};
 
 /// Maximum total size of queued changes. A single change may exceed it.
-const WAITING_BYTES_MAX: usize = 4 << 20;
+const MAX_QUEUED_BYTES: usize = 4 << 20;
 /// Memory overhead per row, excluding its strings.
 const ROW_BYTES: usize = 200;
 /// Maximum number of rooms per transaction.
-const BATCH: usize = 100;
+const BATCH_SIZE: usize = 100;
 /// Delay after each write, so that a client cannot force one commit per presence.
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 /// Backoff after a failed write.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-pub(crate) const UNSTORED: Limit = Limit {
+pub(crate) const OCCUPANT_WRITE_QUEUE: Limit = Limit {
     name: "muc_lasting",
     subject: "Pending database writes for remote and hibernating occupants",
     unit: Unit::Bytes,
-    bounds: &[("node", Bound::Fixed(WAITING_BYTES_MAX))],
+    bounds: &[("node", Bound::Fixed(MAX_QUEUED_BYTES))],
     when_exceeded: "The change is stored later.",
 };
 
 /// Queue of occupant changes waiting to be written.
-pub(crate) struct OccupantStore(Batcher<Write>);
+pub(crate) struct OccupantStore(Batcher<QueuedWrite>);
 
 /// A queued change and the channel that signals when it has been stored.
-type Write = (OccupantsChange, oneshot::Sender<()>);
+type QueuedWrite = (OccupantsChange, oneshot::Sender<()>);
 
 impl OccupantStore {
     /// Queues a change. The receiver resolves once the change is stored, or fails if it may not have been.
@@ -55,15 +55,15 @@ impl OccupantStore {
 
 impl Default for OccupantStore {
     fn default() -> Self {
-        Self(Batcher::new(&UNSTORED, WAITING_BYTES_MAX))
+        Self(Batcher::new(&OCCUPANT_WRITE_QUEUE, MAX_QUEUED_BYTES))
     }
 }
 
-async fn write_batches(batches: Batches<Write>, storage: Storage) {
+async fn write_batches(batches: Batches<QueuedWrite>, storage: Storage) {
     for writes in batches {
         let (changes, senders): (Vec<_>, Vec<_>) = writes.into_iter().unzip();
         let mut senders = senders.into_iter();
-        for batch in changes.chunks(BATCH) {
+        for batch in changes.chunks(BATCH_SIZE) {
             if let Err(error) = storage.rooms().change_occupants(batch).await {
                 tracing::warn!(target: "muc", %error, "failed to store room occupants; retrying in 1 s");
                 sleep(RETRY_DELAY).await;

@@ -4,7 +4,7 @@ use std::{cmp::Ordering, collections::BTreeSet, ptr, sync::Arc};
 
 use protocol::{Children, Jid, xep::muc::Role};
 
-use crate::{nickname::Nickname, shared_map::SharedMap, trust_level::is_within};
+use crate::{nickname::Nickname, shared_map::SharedMap, trust_level::is_within_domain};
 
 /// A user's presence in the room under one nickname, which several of the user's sessions can share (XEP-0045 §7.2.8).
 #[derive(Debug, Clone)]
@@ -47,7 +47,7 @@ pub(crate) struct Occupants {
 }
 
 /// The holder of a nickname before and after a change. `None` means the nickname is unused.
-pub(crate) type Change<'a> = (Option<&'a Arc<Occupant>>, Option<&'a Arc<Occupant>>);
+pub(crate) type OccupantChange<'a> = (Option<&'a Arc<Occupant>>, Option<&'a Arc<Occupant>>);
 
 impl Occupant {
     /// Returns the session whose presence other occupants see.
@@ -80,7 +80,7 @@ impl Occupants {
     }
 
     /// Returns the occupants who have joined, left or changed since `before`, in nickname order.
-    pub(crate) fn changes_since<'a>(&'a self, before: &'a Self) -> Vec<Change<'a>> {
+    pub(crate) fn changes_since<'a>(&'a self, before: &'a Self) -> Vec<OccupantChange<'a>> {
         let mut changes = Vec::new();
         if ptr::eq(self, before) {
             return changes;
@@ -121,7 +121,7 @@ impl Occupants {
         if jid.local().is_some() {
             return self.by_user(jid);
         }
-        let is_at_domain = |occupant: &&Arc<Occupant>| is_within(&occupant.user, jid.domain());
+        let is_at_domain = |occupant: &&Arc<Occupant>| is_within_domain(&occupant.user, jid.domain());
         self.iter().filter(is_at_domain).cloned().collect()
     }
 
@@ -137,7 +137,7 @@ impl Occupants {
     }
 
     /// Returns the node that serves `session`, or `None` if it is not in the room.
-    pub(crate) fn node_of(&self, session: &Jid) -> Option<u64> {
+    pub(crate) fn session_node(&self, session: &Jid) -> Option<u64> {
         let sessions = &self.by_session(session)?.sessions;
         sessions
             .iter()
@@ -153,7 +153,7 @@ impl Occupants {
         let mut occupant = Occupant::clone(occupant);
         let moved = occupant.sessions.iter_mut().filter(|other| other.jid == *session);
         moved.for_each(|session| session.node = node);
-        self.put(occupant);
+        self.upsert(occupant);
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -166,13 +166,14 @@ impl Occupants {
 
     /// Returns whether anyone other than `user` holds `nick` or a nickname confusable with it.
     pub(crate) fn is_taken(&self, nick: &Nickname, user: &Jid) -> bool {
-        let conflicts =
-            |occupant: &Arc<Occupant>| occupant.nick.looks_like(nick) && occupant.user.as_str() != user.bare_str();
+        let conflicts = |occupant: &Arc<Occupant>| {
+            occupant.nick.is_confusable_with(nick) && occupant.user.as_str() != user.bare_str()
+        };
         self.skeletons.get(nick.skeleton()).is_some() && self.iter().any(conflicts)
     }
 
     /// Inserts an occupant, replacing any with the same nickname. An occupant with no sessions is removed instead.
-    pub(crate) fn put(&mut self, mut occupant: Occupant) {
+    pub(crate) fn upsert(&mut self, mut occupant: Occupant) {
         self.remove(occupant.nick.as_str());
         if occupant.sessions.is_empty() {
             return;
@@ -240,13 +241,13 @@ mod tests {
     #[test]
     fn occupants_are_found_by_bare_jid() {
         let mut occupants = Occupants::default();
-        occupants.put(occupant(
+        occupants.upsert(occupant(
             "witch",
             &["hag66@shakespeare.lit/a", "hag66@shakespeare.lit/b"],
         ));
-        occupants.put(occupant("broom", &["hag66@shakespeare.lit/c"]));
-        occupants.put(occupant("stranger", &["hag66@shakespeare.lit.example/a"]));
-        occupants.put(occupant("neighbour", &["hag67@shakespeare.lit/a"]));
+        occupants.upsert(occupant("broom", &["hag66@shakespeare.lit/c"]));
+        occupants.upsert(occupant("stranger", &["hag66@shakespeare.lit.example/a"]));
+        occupants.upsert(occupant("neighbour", &["hag67@shakespeare.lit/a"]));
         let user: Jid = "hag66@shakespeare.lit/d".parse().unwrap();
         let found = occupants.by_user(&user);
         let nicks: Vec<&str> = found.iter().map(|occupant| occupant.nick.as_str()).collect();
@@ -254,11 +255,11 @@ mod tests {
         assert_eq!(occupants.nodes(), BTreeSet::from([1, 2]));
 
         let other: Jid = "hag67@shakespeare.lit".parse().unwrap();
-        let alike = Nickname::new("Broom");
-        assert!(occupants.is_taken(&alike, &other) && !occupants.is_taken(&alike, &user));
+        let confusable_nick = Nickname::new("Broom");
+        assert!(occupants.is_taken(&confusable_nick, &other) && !occupants.is_taken(&confusable_nick, &user));
         occupants.remove("broom");
         occupants.remove("witch");
-        assert!(occupants.by_user(&user).is_empty() && !occupants.is_taken(&alike, &other));
+        assert!(occupants.by_user(&user).is_empty() && !occupants.is_taken(&confusable_nick, &other));
         assert_eq!(occupants.nodes(), BTreeSet::from([1]));
     }
 
@@ -266,12 +267,12 @@ mod tests {
     fn changes_include_joins_leaves_and_updates() {
         let mut before = Occupants::default();
         for nick in ["hecate", "macbeth", "witch"] {
-            before.put(occupant(nick, &[&format!("{nick}@shakespeare.lit/a")]));
+            before.upsert(occupant(nick, &[&format!("{nick}@shakespeare.lit/a")]));
         }
         let mut after = before.clone();
         after.remove("hecate");
-        after.put(occupant("lady", &["lady@shakespeare.lit/a"]));
-        after.put(occupant("witch", &["witch@shakespeare.lit/b"]));
+        after.upsert(occupant("lady", &["lady@shakespeare.lit/a"]));
+        after.upsert(occupant("witch", &["witch@shakespeare.lit/b"]));
         let nick = |occupant: &Arc<Occupant>| occupant.nick.as_str().to_owned();
         let changes = after.changes_since(&before).into_iter();
         let changes: Vec<_> = changes.map(|(one, other)| (one.map(nick), other.map(nick))).collect();

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use protocol::{Jid, ns, stream::tree, xep::muc::Affiliation};
 use router::{Context, Trust};
 use storage::{
-    Appended, ArchiveFilter, DestroyedRoom, PageEnd, RoomConfig, RoomNumber, RoomService, Storage, StorageError,
+    AppendFuture, ArchiveFilter, DestroyedRoom, PageEnd, RoomConfig, RoomId, RoomService, Storage, StorageError,
     StoredMessage,
 };
 
@@ -16,12 +16,12 @@ use crate::{
     behaviours::avatar,
     config::Config,
     hats::Hats,
-    logged::{LoggedMessage, Origin},
+    logged::{LoggedMessage, RequestId},
     notification::Recipients,
     room_events,
     room_request::Output,
     settings::Settings,
-    state::{MESSAGES_MAX, MESSAGES_MAX_BYTES, RoomState},
+    state::{MAX_CACHED_BYTES, MAX_CACHED_MESSAGES, RoomState},
 };
 
 /// Message retention for rooms without an archive, so that the join history survives a restart.
@@ -31,10 +31,10 @@ const PAGE_SIZE: u32 = 50;
 
 /// A room as read from the database.
 pub(crate) struct LoadedRoom {
-    pub(crate) number: RoomNumber,
+    pub(crate) number: RoomId,
     pub(crate) state: RoomState,
     /// Request IDs of the most recent messages, oldest first. Used to detect resent messages.
-    pub(crate) recent_origins: VecDeque<Origin>,
+    pub(crate) recent_request_ids: VecDeque<RequestId>,
     /// Set if the room was destroyed, in which case `state` contains only its owners.
     pub(crate) destroyed: Option<DestroyedRoom>,
 }
@@ -52,7 +52,7 @@ pub(crate) async fn load(
     Arc::make_mut(&mut room.state.config).hats = Hats::from_rows(hats);
     let subject = room.state.subject.take();
     for message in load_history(storage, room.number).await? {
-        room.recent_origins.extend(message.origin);
+        room.recent_request_ids.extend(message.request_id);
         room.state.add_message(message);
     }
     // The node may have stopped between logging a subject change and storing the subject, so use whichever is newer.
@@ -66,18 +66,20 @@ pub(crate) async fn load(
 /// Loads at least enough recent messages to fill the history cache, oldest first.
 pub(crate) async fn load_history(
     storage: &Storage,
-    room: RoomNumber,
+    room: RoomId,
 ) -> Result<VecDeque<Arc<LoggedMessage>>, StorageError> {
-    Ok(newest_messages(storage, room, ArchiveFilter::default(), MESSAGES_MAX)
-        .await?
-        .0)
+    Ok(
+        newest_messages(storage, room, ArchiveFilter::default(), MAX_CACHED_MESSAGES)
+            .await?
+            .0,
+    )
 }
 
 /// Loads roughly the newest `max` matching messages, or fewer if they are large. Returns them oldest first, with a flag
 /// that is set if there are no more matches.
 pub(crate) async fn newest_messages(
     storage: &Storage,
-    room: RoomNumber,
+    room: RoomId,
     mut filter: ArchiveFilter,
     max: usize,
 ) -> Result<(VecDeque<Arc<LoggedMessage>>, bool), StorageError> {
@@ -93,7 +95,7 @@ pub(crate) async fn newest_messages(
             messages.push_front(Arc::new(message));
         }
         filter.before = page.next;
-        if page.next.is_none() || messages.len() >= max || bytes >= MESSAGES_MAX_BYTES {
+        if page.next.is_none() || messages.len() >= max || bytes >= MAX_CACHED_BYTES {
             return Ok((messages, page.next.is_none()));
         }
     }
@@ -109,9 +111,9 @@ pub(crate) async fn load_without_messages(
         return Ok(None);
     };
 
-    let affiliations = storage.rooms().affiliations(room.number).await?;
+    let affiliations = storage.rooms().affiliations(room.id).await?;
     let mut affiliations = Affiliations::from_rows(affiliations);
-    affiliations.set_group_members(&storage.rooms().group_members(room.number).await?);
+    affiliations.set_group_members(&storage.rooms().group_members(room.id).await?);
     let mut state = RoomState::new(jid.clone(), Config::from_stored(&room.config.settings), affiliations);
     state.is_locked = room.config.is_locked;
     let subject = room.subject.and_then(|xml| LoggedMessage::from_subject(&xml, jid));
@@ -119,9 +121,9 @@ pub(crate) async fn load_without_messages(
     let vcard = room.avatar.and_then(|xml| tree::parse(&xml, ns::CLIENT).ok());
     state.avatar_hash = vcard.as_ref().and_then(avatar::hash).map(Into::into);
     Ok(Some(LoadedRoom {
-        number: room.number,
+        number: room.id,
         state,
-        recent_origins: VecDeque::new(),
+        recent_request_ids: VecDeque::new(),
         destroyed: room.destroyed,
     }))
 }
@@ -140,7 +142,7 @@ pub(crate) fn stored_config(state: &RoomState) -> RoomConfig {
 
 /// Returns whether a request has any effect that must be persisted.
 pub(crate) fn has_changes(before: &RoomState, after: &RoomState, output: &Output) -> bool {
-    output.message.is_some() || output.unstored.is_some() || has_other_changes(before, after, output)
+    output.message.is_some() || output.ephemeral_message.is_some() || has_other_changes(before, after, output)
 }
 
 /// Returns whether a request's only effect is to broadcast a message.
@@ -157,9 +159,9 @@ pub(crate) fn is_only_message(before: &RoomState, after: &RoomState, output: &Ou
 
 /// Returns whether a request changed anything that must be persisted, other than by adding a message.
 fn has_other_changes(before: &RoomState, after: &RoomState, output: &Output) -> bool {
-    output.replaced.is_some()
+    output.tombstone.is_some()
         || output.vcard.is_some()
-        || output.destroyed.is_some()
+        || output.destruction.is_some()
         || before.is_locked != after.is_locked
         || !Arc::ptr_eq(&before.affiliations, &after.affiliations)
         || !Arc::ptr_eq(&before.config, &after.config)
@@ -167,10 +169,10 @@ fn has_other_changes(before: &RoomState, after: &RoomState, output: &Output) -> 
 
 /// Persists a request's state changes and output. Most requests write nothing.
 ///
-/// `stranger` is the domain whose archive quota the message counts against, as returned by [`stranger_origin`].
+/// `stranger_origin` is the domain whose archive quota the message counts against, as returned by [`stranger_origin`].
 pub(crate) async fn save(
     cx: &Context,
-    room: RoomNumber,
+    room: RoomId,
     (before, after): (&RoomState, &RoomState),
     output: &Output,
     settings: &Settings,
@@ -178,11 +180,11 @@ pub(crate) async fn save(
 ) -> Result<(), StorageError> {
     let storage = cx.storage();
     let rooms = cx.storage().rooms();
-    if let Some(destruction) = &output.destroyed {
+    if let Some(destruction) = &output.destruction {
         let alternate = destruction.alternate.as_ref().map(Jid::as_str);
         let reserves_jid = before.config.is_persistent && !before.is_locked && settings.reserved_days > 0;
-        let mut events = room_events::visits(cx, before, after);
-        events.extend(room_events::destroyed(cx, &after.jid));
+        let mut events = room_events::joins_and_leaves(cx, before, after);
+        events.extend(room_events::room_destroyed(cx, &after.jid));
         return rooms.with_events(events).destroy(room, reserves_jid, alternate).await;
     }
 
@@ -191,7 +193,7 @@ pub(crate) async fn save(
         // Both are empty if only inherited affiliations changed, since those are stored with the groups.
         if !changed.is_empty() || !removed.is_empty() {
             let jids = changed.iter().map(|row| &row.jid).chain(&removed);
-            let rooms = rooms.with_events(room_events::affiliations(cx, (before, after), jids));
+            let rooms = rooms.with_events(room_events::affiliation_changes(cx, (before, after), jids));
             rooms.set_affiliations(room, &changed, &removed).await?;
         }
     }
@@ -204,7 +206,7 @@ pub(crate) async fn save(
     }
 
     if affects_bookmarks(before, after)
-        && let Err(error) = rooms.announce_to_groups(room).await
+        && let Err(error) = rooms.notify_group_room_changed(room).await
     {
         tracing::warn!(target: "muc", %error, "failed to update members' bookmarks; retrying at each login");
     }
@@ -213,7 +215,7 @@ pub(crate) async fn save(
         let xml = (!is_empty).then(|| vcard.to_xml().into_bytes());
         rooms.set_avatar(room, xml.as_deref()).await?;
     }
-    if let Some(message) = &output.replaced {
+    if let Some(message) = &output.tombstone {
         let row = message.to_row(room, None);
         storage
             .log()
@@ -221,11 +223,11 @@ pub(crate) async fn save(
             .await?;
     }
 
-    let appended = append(cx, room, after, output, settings, stranger)?;
-    let Some((appended, message)) = appended.zip(output.message.as_ref()) else {
+    let commit = append(cx, room, after, output, settings, stranger)?;
+    let Some((commit, message)) = commit.zip(output.message.as_ref()) else {
         return Ok(());
     };
-    appended.await?;
+    commit.await?;
     if after.subject.as_ref().is_some_and(|subject| subject.id == message.id) {
         rooms.set_subject(room, &message.to_subject(&after.jid)).await?;
     }
@@ -235,28 +237,28 @@ pub(crate) async fn save(
 /// Queues a request's message for the message log, along with its event for integrations. Returns a future that
 /// resolves on commit, or `None` if there is no message to store.
 ///
-/// `stranger` is the domain whose archive quota the message counts against, as returned by [`stranger_origin`].
+/// `stranger_origin` is the domain whose archive quota the message counts against, as returned by [`stranger_origin`].
 pub(crate) fn append(
     cx: &Context,
-    room: RoomNumber,
+    room: RoomId,
     state: &RoomState,
     output: &Output,
     settings: &Settings,
     stranger: Option<&str>,
-) -> Result<Option<Appended>, StorageError> {
+) -> Result<Option<AppendFuture>, StorageError> {
     let log = cx.storage().log();
-    if let Some(message) = &output.unstored {
+    if let Some(message) = &output.ephemeral_message {
         log.publish(room_events::message(cx, &state.jid, message, false));
     }
     let Some(message) = &output.message else {
         return Ok(None);
     };
     let row = StoredMessage {
-        stranger: stranger.map(str::to_owned),
-        ..message.to_row(room, expiry(state, settings, log.clock().time_of(message.id)))
+        stranger_origin: stranger.map(str::to_owned),
+        ..message.to_row(room, expiry(state, settings, log.clock().id_to_time(message.id)))
     };
     let event = room_events::message(cx, &state.jid, message, true);
-    log.append_with(row, Vec::from_iter(event)).map(Some)
+    log.append_with_events(row, Vec::from_iter(event)).map(Some)
 }
 
 /// Returns whether a change affects the bookmarks that the server adds automatically for users who belong to the room

@@ -61,7 +61,7 @@ pub(crate) const NODE_QUEUE: Limit = Limit {
 
 /// Queue capacity, with a quota for each local account and each remote domain. Clones share the same budgets.
 #[derive(Clone)]
-pub(crate) struct Queue {
+pub(crate) struct QueueBudget {
     local: Budget<String>,
     remote: Budget<String>,
 }
@@ -75,7 +75,7 @@ pub(crate) struct Reservation {
     _link_permit: Option<ResponsePermit>,
 }
 
-impl Queue {
+impl QueueBudget {
     /// Creates the queue shared by all rooms on a node.
     pub(crate) fn for_node() -> Self {
         Self {
@@ -107,7 +107,7 @@ impl Queue {
 /// payload.
 pub(crate) async fn reserve(
     cx: &Context,
-    (node, room): (&Queue, Option<&Queue>),
+    (node, room): (&QueueBudget, Option<&QueueBudget>),
     stanza: &mut Stanza,
     is_from_room: bool,
 ) -> Result<Reservation, StanzaError> {
@@ -128,13 +128,20 @@ pub(crate) async fn reserve(
         _ => None,
     };
     let bytes = stanza.size() + STANZA_OVERHEAD_BYTES;
-    let tasks = if room.is_none() { TASKS_BYTES } else { 0 };
-    let response = if may_have_large_response(stanza) {
+    let task_bytes = if room.is_none() { TASKS_BYTES } else { 0 };
+    let response_bytes = if may_have_large_response(stanza) {
         RESPONSE_BYTES
     } else {
         0
     };
-    let node_permit = acquire(cx, node.budget(is_remote), &sender, bytes + tasks + response, may_wait).await;
+    let node_permit = acquire(
+        cx,
+        node.budget(is_remote),
+        &sender,
+        bytes + task_bytes + response_bytes,
+        may_wait,
+    )
+    .await;
     // Local stanzas that cannot wait bypass the room queue, or they would be lost whenever the room is busy.
     let needs_room_permit = node_permit.is_some() && (may_wait || is_remote);
     let room = if needs_room_permit { room } else { None };
@@ -181,7 +188,7 @@ async fn acquire(
     may_wait: bool,
 ) -> Option<Permit<String>> {
     let origin = cx.trust_policy().origin(sender);
-    let permit = budget.try_take(origin.to_owned(), bytes).ok();
+    let permit = budget.try_acquire(origin.to_owned(), bytes).ok();
     if permit.is_some() || !may_wait {
         return permit;
     }
@@ -189,7 +196,7 @@ async fn acquire(
     if let Some(session) = cx.local_sessions(sender).iter().find(|session| session.jid == *sender) {
         session.continue_in_background();
     }
-    timeout(TIMEOUT, budget.take(origin.to_owned(), bytes)).await.ok()
+    timeout(TIMEOUT, budget.acquire(origin.to_owned(), bytes)).await.ok()
 }
 
 /// Returns whether `stanza` is a join or an IQ request to the room itself.

@@ -40,14 +40,14 @@ const STRANGERS_DIVISOR: u32 = 2;
 /// The strangers from one domain get an eighth of the room's rate.
 const DOMAIN_DIVISOR: u32 = 8;
 /// Minimum size charged per response, which also bounds the number of responses.
-const RESPONSE_BYTES_MIN: usize = 1024;
+const MIN_RESPONSE_BYTES: usize = 1024;
 
 /// Invitations to users on the inviter's own server. Generous, because an owner may invite an entire company.
 const SAME_SERVER_INVITATIONS: Rate = Rate::per(60, 60, 2000);
 /// Invitations from a local user to remote users.
 const OUTGOING_INVITATIONS: Rate = Rate::per(6, 60, 100);
 /// Invitations from a remote domain to users outside that domain.
-const FOREIGN_INVITATIONS: Rate = Rate::per(3, 60, 20);
+const CROSS_DOMAIN_INVITATIONS: Rate = Rate::per(3, 60, 20);
 /// Voice requests, membership requests and declined invitations from one account or remote domain.
 const REQUEST_RATE: Rate = Rate::per(30, 60, 100);
 /// Normal rate of the IQs that a client automatically sends to one other occupant. It is not enforced, but a requester
@@ -56,9 +56,9 @@ const QUERY_RATE: Rate = Rate::per(6, 60, 20);
 /// Rooms that one remote domain causes to be loaded or created.
 const START_RATE: Rate = Rate::per_second(5, 1000);
 
-const ROOM_RATE: &str = "muc.room_rate_per_second";
-const ROOM_BYTE_RATE: &str = "muc.room_bytes_per_second";
-const REJECTED: &str = "The stanza is rejected.";
+const ROOM_RATE_PROPERTY: &str = "muc.room_rate_per_second";
+const ROOM_BYTE_RATE_PROPERTY: &str = "muc.room_bytes_per_second";
+const STANZA_REJECTED: &str = "The stanza is rejected.";
 
 pub(crate) const USER_STANZAS: Limit = Limit {
     name: "muc_user_stanzas",
@@ -79,18 +79,24 @@ pub(crate) const DOMAIN_STANZAS: Limit = Limit {
     name: "muc_domain_stanzas",
     subject: "Stanzas from strangers to a room per second, including rejected and ignored ones",
     unit: Unit::Count,
-    bounds: &[("remote domain in a room", Bound::Property(ROOM_RATE))],
-    when_exceeded: REJECTED,
+    bounds: &[("remote domain in a room", Bound::Property(ROOM_RATE_PROPERTY))],
+    when_exceeded: STANZA_REJECTED,
 };
 pub(crate) const FORWARDED_STANZAS: Limit = Limit {
     name: "muc_passed_stanzas",
     subject: "Stanzas forwarded by a room per second, counted separately for broadcasts and individual occupants",
     unit: Unit::Count,
     bounds: &[
-        ("members", Bound::Property(ROOM_RATE)),
-        ("local users", Bound::Property(ROOM_RATE)),
-        ("strangers", Bound::FractionOf(ROOM_RATE, STRANGERS_DIVISOR as usize)),
-        ("remote domain", Bound::FractionOf(ROOM_RATE, DOMAIN_DIVISOR as usize)),
+        ("members", Bound::Property(ROOM_RATE_PROPERTY)),
+        ("local users", Bound::Property(ROOM_RATE_PROPERTY)),
+        (
+            "strangers",
+            Bound::FractionOf(ROOM_RATE_PROPERTY, STRANGERS_DIVISOR as usize),
+        ),
+        (
+            "remote domain",
+            Bound::FractionOf(ROOM_RATE_PROPERTY, DOMAIN_DIVISOR as usize),
+        ),
     ],
     when_exceeded: "The stanza is rejected. Owners, administrators and moderators are exempt.",
 };
@@ -99,15 +105,15 @@ pub(crate) const FORWARDED_BYTES: Limit = Limit {
     subject: "Data forwarded by a room per second",
     unit: Unit::Bytes,
     bounds: &[
-        ("members", Bound::Property(ROOM_BYTE_RATE)),
-        ("local users", Bound::Property(ROOM_BYTE_RATE)),
+        ("members", Bound::Property(ROOM_BYTE_RATE_PROPERTY)),
+        ("local users", Bound::Property(ROOM_BYTE_RATE_PROPERTY)),
         (
             "strangers",
-            Bound::FractionOf(ROOM_BYTE_RATE, STRANGERS_DIVISOR as usize),
+            Bound::FractionOf(ROOM_BYTE_RATE_PROPERTY, STRANGERS_DIVISOR as usize),
         ),
         (
             "remote domain",
-            Bound::FractionOf(ROOM_BYTE_RATE, DOMAIN_DIVISOR as usize),
+            Bound::FractionOf(ROOM_BYTE_RATE_PROPERTY, DOMAIN_DIVISOR as usize),
         ),
     ],
     when_exceeded: FORWARDED_STANZAS.when_exceeded,
@@ -116,7 +122,7 @@ pub(crate) const RESPONSE_BYTES: Limit = Limit {
     name: "muc_answer_bytes",
     subject: "IQ response data forwarded to one occupant per second",
     unit: Unit::Bytes,
-    bounds: &[("account or remote domain", Bound::Property(ROOM_BYTE_RATE))],
+    bounds: &[("account or remote domain", Bound::Property(ROOM_BYTE_RATE_PROPERTY))],
     when_exceeded: "The response is dropped, because responses cannot be bounced.",
 };
 pub(crate) const INVITATIONS: Limit = Limit {
@@ -129,7 +135,10 @@ pub(crate) const INVITATIONS: Limit = Limit {
             Bound::Rate(SAME_SERVER_INVITATIONS),
         ),
         ("account, to remote servers", Bound::Rate(OUTGOING_INVITATIONS)),
-        ("remote domain, to any other domain", Bound::Rate(FOREIGN_INVITATIONS)),
+        (
+            "remote domain, to any other domain",
+            Bound::Rate(CROSS_DOMAIN_INVITATIONS),
+        ),
     ],
     when_exceeded: "The message containing the invitations is rejected.",
 };
@@ -138,31 +147,31 @@ pub(crate) const REQUESTS: Limit = Limit {
     subject: "Voice requests, membership requests and declined invitations across all rooms on a node",
     unit: Unit::Count,
     bounds: &[("account or remote domain", Bound::Rate(REQUEST_RATE))],
-    when_exceeded: REJECTED,
+    when_exceeded: STANZA_REJECTED,
 };
-pub(crate) const STARTS: Limit = Limit {
+pub(crate) const ROOM_STARTS: Limit = Limit {
     name: "muc_starts",
     subject: "Rooms loaded or created for remote users",
     unit: Unit::Count,
     bounds: &[("remote domain", Bound::Rate(START_RATE))],
-    when_exceeded: REJECTED,
+    when_exceeded: STANZA_REJECTED,
 };
 
 /// Token buckets for all rooms on this node.
-pub(crate) struct Rates {
-    user_stanzas: Table,
-    user_bytes: Table,
-    domain_stanzas: Table,
-    forwarded_stanzas: Table,
-    forwarded_bytes: Table,
-    response_bytes: Table,
-    invitations: Table,
-    requests: Table,
-    starts: Table,
+pub(crate) struct RateLimiters {
+    user_stanzas: BucketTable,
+    user_bytes: BucketTable,
+    domain_stanzas: BucketTable,
+    forwarded_stanzas: BucketTable,
+    forwarded_bytes: BucketTable,
+    response_bytes: BucketTable,
+    invitations: BucketTable,
+    requests: BucketTable,
+    starts: BucketTable,
 }
 
 /// The token buckets for one limit. Keys are hashed because an attacker-chosen JID can be kilobytes long.
-struct Table {
+struct BucketTable {
     limit: &'static Limit,
     buckets: KeyedRate<u64>,
     hasher: RandomState,
@@ -202,7 +211,7 @@ pub(crate) enum TrafficClass {
 pub(crate) struct Costs<'a>(Vec<Cost<'a>>);
 
 struct Cost<'a> {
-    table: &'a Table,
+    table: &'a BucketTable,
     key: u64,
     rate: Rate,
     amount: usize,
@@ -216,7 +225,7 @@ impl TrafficClass {
     pub(crate) fn classify(request: &Request, room: &RoomState, sender: &Jid) -> Self {
         let occupant = room.occupants.by_session(sender);
         match request {
-            Request::Presence(PresenceRequest::Leave) | Request::Undelivered if occupant.is_some() => Self::Exit,
+            Request::Presence(PresenceRequest::Leave) | Request::Bounce if occupant.is_some() => Self::Exit,
             Request::Presence(PresenceRequest::Update(_)) if occupant.is_some() => Self::Broadcast,
             Request::Presence(PresenceRequest::Join(_))
             | Request::Message(
@@ -229,17 +238,15 @@ impl TrafficClass {
                 Self::Room
             }
             Request::Message(_) | Request::Iq(IqRequest::ToOccupant(_)) => Self::Directed,
-            Request::Iq(IqRequest::ResponseToOccupant(_)) | Request::Undelivered | Request::Rejection(_) => {
-                Self::Response
-            }
+            Request::Iq(IqRequest::ResponseToOccupant(_)) | Request::Bounce | Request::Rejection(_) => Self::Response,
             Request::Presence(_) | Request::Iq(_) | Request::Ignore => Self::Room,
         }
     }
 }
 
-impl Default for Rates {
+impl Default for RateLimiters {
     fn default() -> Self {
-        let table = |limit: &'static Limit| Table {
+        let table = |limit: &'static Limit| BucketTable {
             limit,
             buckets: KeyedRate::new(limit),
             hasher: RandomState::new(),
@@ -253,12 +260,12 @@ impl Default for Rates {
             response_bytes: table(&RESPONSE_BYTES),
             invitations: table(&INVITATIONS),
             requests: table(&REQUESTS),
-            starts: table(&STARTS),
+            starts: table(&ROOM_STARTS),
         }
     }
 }
 
-impl Rates {
+impl RateLimiters {
     /// Returns the cost of submitting a stanza, which is charged whether or not the room accepts it.
     pub(crate) fn sending_costs(&self, traffic: &Traffic<'_>) -> Costs<'_> {
         let room = traffic.room;
@@ -344,7 +351,7 @@ impl Rates {
         let cross_server_rate = if has_account {
             OUTGOING_INVITATIONS
         } else {
-            FOREIGN_INVITATIONS
+            CROSS_DOMAIN_INVITATIONS
         };
         // The boolean in the key separates the same-server bucket from the cross-server one.
         costs.add(&self.invitations, (origin, true), SAME_SERVER_INVITATIONS, same_server);
@@ -384,7 +391,7 @@ impl Rates {
             &self.response_bytes,
             key,
             bytes,
-            traffic.bytes.max(RESPONSE_BYTES_MIN),
+            traffic.bytes.max(MIN_RESPONSE_BYTES),
             is_to_blame,
         );
         costs.charge(traffic.cx, requester)
@@ -443,11 +450,11 @@ fn rate(per_second: u32, burst_secs: u32) -> Rate {
 
 impl<'a> Costs<'a> {
     /// Adds a cost for a bucket that belongs to the sender alone.
-    fn add(&mut self, table: &'a Table, key: impl Hash, rate: Rate, amount: usize) {
+    fn add(&mut self, table: &'a BucketTable, key: impl Hash, rate: Rate, amount: usize) {
         self.push(table, key, rate, amount, true);
     }
 
-    fn push(&mut self, table: &'a Table, key: impl Hash, rate: Rate, amount: usize, blames_sender: bool) {
+    fn push(&mut self, table: &'a BucketTable, key: impl Hash, rate: Rate, amount: usize, blames_sender: bool) {
         if amount > 0 {
             let key = table.hasher.hash_one(key);
             self.0.push(Cost {

@@ -9,12 +9,12 @@ use std::collections::{BTreeMap, VecDeque};
 use protocol::Jid;
 
 use crate::{
-    logged::Origin,
+    logged::RequestId,
     wire::{RecordDelta, Report, SessionRecord},
 };
 
 /// Number of request IDs kept to detect resent messages. More messages are unlikely to be in flight to one room.
-pub(crate) const RECENT_MAX: usize = 1000;
+pub(crate) const MAX_RECENT_REQUESTS: usize = 1000;
 /// Maximum number of sessions per report part. Room presence is limited in size, so a part fits in one message.
 const SESSIONS_PER_PART: usize = 40;
 /// Maximum number of nicknames per report part.
@@ -28,9 +28,9 @@ pub(crate) struct Record {
     /// Sessions served by the node.
     pub(crate) sessions: BTreeMap<Jid, SessionRecord>,
     /// Nickname and presence version of every occupant visible to those sessions.
-    pub(crate) visible: BTreeMap<String, i64>,
+    pub(crate) visible_occupants: BTreeMap<String, i64>,
     /// Request IDs of recent messages, oldest first.
-    pub(crate) recent_origins: VecDeque<Origin>,
+    pub(crate) recent_request_ids: VecDeque<RequestId>,
     /// Sequence number of the last change applied.
     pub(crate) last_sequence: i64,
 }
@@ -38,7 +38,7 @@ pub(crate) struct Record {
 impl Record {
     /// Applies a delta. The record is cleared if no sessions remain on the node.
     pub(crate) fn apply(&mut self, delta: RecordDelta) {
-        for session in &delta.left {
+        for session in &delta.removed_sessions {
             self.sessions.remove(session);
         }
         self.sessions
@@ -49,21 +49,21 @@ impl Record {
         }
 
         self.room = delta.room.or(self.room);
-        for nick in &delta.vanished {
-            self.visible.remove(nick);
+        for nick in &delta.removed_nicks {
+            self.visible_occupants.remove(nick);
         }
-        self.visible.extend(delta.visible);
-        for message in delta.messages {
-            push_recent(&mut self.recent_origins, message);
+        self.visible_occupants.extend(delta.visible_occupants);
+        for request_id in delta.request_ids {
+            push_recent(&mut self.recent_request_ids, request_id);
         }
         self.last_sequence = self.last_sequence.max(delta.last_sequence);
     }
 
     /// Splits the record into one or more parts that each fit in a message.
-    pub(crate) fn report(&self) -> Vec<Report> {
+    pub(crate) fn to_report(&self) -> Vec<Report> {
         let sessions: Vec<&SessionRecord> = self.sessions.values().collect();
         let visible: Vec<_> = self
-            .visible
+            .visible_occupants
             .iter()
             .map(|(nick, version)| (nick.clone(), *version))
             .collect();
@@ -72,42 +72,42 @@ impl Record {
             ..RecordDelta::default()
         });
         let visible = visible.chunks(NICKS_PER_PART).map(|visible| RecordDelta {
-            visible: visible.to_vec(),
+            visible_occupants: visible.to_vec(),
             ..RecordDelta::default()
         });
         let last = RecordDelta {
             room: self.room,
-            messages: self.recent_origins.iter().copied().collect(),
+            request_ids: self.recent_request_ids.iter().copied().collect(),
             last_sequence: self.last_sequence,
             ..RecordDelta::default()
         };
-        let parts = sessions.chain(visible).map(|knowledge| Report {
-            knowledge,
-            is_complete: false,
+        let parts = sessions.chain(visible).map(|delta| Report {
+            delta,
+            is_last_part: false,
         });
         let last = Report {
-            knowledge: last,
-            is_complete: true,
+            delta: last,
+            is_last_part: true,
         };
         parts.chain([last]).collect()
     }
 }
 
 /// Appends a request ID, evicting the oldest if the list is full.
-pub(crate) fn push_recent(messages: &mut VecDeque<Origin>, message: Origin) {
-    if messages.len() >= RECENT_MAX {
-        messages.pop_front();
+pub(crate) fn push_recent(request_ids: &mut VecDeque<RequestId>, request_id: RequestId) {
+    if request_ids.len() >= MAX_RECENT_REQUESTS {
+        request_ids.pop_front();
     }
-    messages.push_back(message);
+    request_ids.push_back(request_id);
 }
 
 /// Sorts request IDs merged from several sources by age, removes duplicates, and keeps only the most recent.
-pub(crate) fn keep_recent(messages: &mut VecDeque<Origin>) {
-    let mut sorted = Vec::from(std::mem::take(messages));
+pub(crate) fn keep_recent(request_ids: &mut VecDeque<RequestId>) {
+    let mut sorted = Vec::from(std::mem::take(request_ids));
     // Request numbers are derived from the clock, so they are comparable across processes.
-    sorted.sort_unstable_by_key(|message| (message.number, message.process));
+    sorted.sort_unstable_by_key(|request_id| (request_id.number, request_id.process));
     sorted.dedup();
-    messages.extend(&sorted[sorted.len().saturating_sub(RECENT_MAX)..]);
+    request_ids.extend(&sorted[sorted.len().saturating_sub(MAX_RECENT_REQUESTS)..]);
 }
 
 #[cfg(test)]
@@ -131,8 +131,8 @@ mod tests {
         let mut record = Record::default();
         record.apply(RecordDelta {
             sessions: (0..120).map(session).collect(),
-            visible: (0..1200).map(|number| (format!("user{number}"), 1)).collect(),
-            messages: (0..3).map(|number| Origin { process: 7, number }).collect(),
+            visible_occupants: (0..1200).map(|number| (format!("user{number}"), 1)).collect(),
+            request_ids: (0..3).map(|number| RequestId { process: 7, number }).collect(),
             last_sequence: 5,
             ..RecordDelta::default()
         });
@@ -142,17 +142,13 @@ mod tests {
     #[test]
     fn report_round_trips_in_bounded_parts() {
         let record = large_record();
-        let parts = record.report();
-        assert!(
-            parts
-                .iter()
-                .all(|part| part.knowledge.sessions.len() <= SESSIONS_PER_PART)
-        );
-        assert_eq!(parts.iter().filter(|part| part.is_complete).count(), 1);
-        assert!(parts.last().unwrap().is_complete);
+        let parts = record.to_report();
+        assert!(parts.iter().all(|part| part.delta.sessions.len() <= SESSIONS_PER_PART));
+        assert_eq!(parts.iter().filter(|part| part.is_last_part).count(), 1);
+        assert!(parts.last().unwrap().is_last_part);
         let mut copy = Record::default();
         for part in parts {
-            copy.apply(part.knowledge);
+            copy.apply(part.delta);
         }
         assert_eq!(format!("{copy:?}"), format!("{record:?}"));
     }
@@ -160,14 +156,16 @@ mod tests {
     #[test]
     fn record_is_cleared_when_last_session_leaves() {
         let mut record = large_record();
-        let left: Vec<Jid> = record.sessions.keys().cloned().collect();
+        let removed_sessions: Vec<Jid> = record.sessions.keys().cloned().collect();
         record.apply(RecordDelta {
-            left,
-            visible: vec![("somebody".into(), 2)],
+            removed_sessions,
+            visible_occupants: vec![("somebody".into(), 2)],
             last_sequence: 6,
             ..RecordDelta::default()
         });
-        assert!(record.visible.is_empty() && record.recent_origins.is_empty() && record.last_sequence == 0);
-        assert_eq!(record.report().len(), 1);
+        assert!(
+            record.visible_occupants.is_empty() && record.recent_request_ids.is_empty() && record.last_sequence == 0
+        );
+        assert_eq!(record.to_report().len(), 1);
     }
 }

@@ -21,14 +21,14 @@ use tokio::{
 };
 
 use crate::{
-    arrival::{ARRIVAL_TIMEOUT, Arrivals, departure},
+    arrival::{ARRIVAL_TIMEOUT, ArrivalBuffers, departure},
     backpressure::Backpressure,
     durable::{ADOPTION_TIMEOUT, is_remote},
-    logged::Origin,
+    logged::RequestId,
     ownership::RoomClaimOutcome,
     queues::Reservation,
     record::Record,
-    relays::{ClientStanza, Events, RelayEvent},
+    relays::{ClientStanza, EventReceiver, RelayEvent},
     room::{Room, RoomEvent, RoomHandle},
     service::Shared,
     slow_readers::{self, SlowReaders},
@@ -46,14 +46,14 @@ const RELEASE_DELAY: Duration = Duration::from_millis(10);
 /// the claims avoids redundant consensus rounds.
 const CLAIM_INTERVAL: Duration = Duration::from_millis(200);
 /// Cap on the claim delay, in intervals, regardless of cluster size.
-const CLAIM_INTERVALS_MAX: u32 = 4;
+const MAX_CLAIM_INTERVALS: u32 = 4;
 
 /// The task that represents a room on one node.
 pub(crate) struct Relay {
     cx: Context,
     shared: Arc<Shared>,
     room: Jid,
-    events: Events<RelayEvent>,
+    events: EventReceiver<RelayEvent>,
     owner: Owner,
     /// This node's ID when it last sent its record to the owner. If the ID changes, the record must be sent again.
     reported_node: u64,
@@ -66,11 +66,11 @@ pub(crate) struct Relay {
     next_lookup: Option<(Instant, WorkGuard)>,
     backpressure: Backpressure,
     slow_readers: SlowReaders,
-    arrivals: Arrivals,
+    arrivals: ArrivalBuffers,
     /// Held during shutdown until all remote occupants have been handed over.
-    handing_over: Option<watch::Receiver<()>>,
+    handover_guard: Option<watch::Receiver<()>>,
     /// Sessions in the record that appeared abandoned at the last check.
-    abandoned: BTreeSet<Jid>,
+    suspect_sessions: BTreeSet<Jid>,
     /// Time of the next call to `remove_abandoned`.
     next_check: Instant,
 }
@@ -87,11 +87,11 @@ struct UnackedRequest {
     request: Request,
     /// Delays the stream management ack to the client.
     ack_guard: Option<AckGuard>,
-    _reserved: Reservation,
+    _reservation: Reservation,
 }
 
 impl Relay {
-    pub(crate) fn new(cx: Context, shared: Arc<Shared>, room: Jid, events: Events<RelayEvent>) -> Self {
+    pub(crate) fn new(cx: Context, shared: Arc<Shared>, room: Jid, events: EventReceiver<RelayEvent>) -> Self {
         Self {
             reported_node: cx.node(),
             cx,
@@ -105,9 +105,9 @@ impl Relay {
             next_lookup: None,
             backpressure: Backpressure::new(Instant::now()),
             slow_readers: SlowReaders::default(),
-            arrivals: Arrivals::default(),
-            handing_over: None,
-            abandoned: BTreeSet::new(),
+            arrivals: ArrivalBuffers::default(),
+            handover_guard: None,
+            suspect_sessions: BTreeSet::new(),
             next_check: Instant::now() + ADOPTION_TIMEOUT,
         }
     }
@@ -153,18 +153,23 @@ impl Relay {
             };
             // The room may have assigned a different nickname than the client requested.
             (self.room.with_resource(&session.nick)).is_ok_and(|occupant| client.has_directed(&occupant))
-                || client.directed().iter().any(|to| to.bare_str() == self.room.as_str())
+                || client
+                    .directed_recipients()
+                    .iter()
+                    .any(|to| to.bare_str() == self.room.as_str())
         };
 
         let sessions = self.record.sessions.values();
-        let abandoned =
-            sessions.filter(|session| !self.shared.is_stopping() && !is_remote(&self.cx, &session.jid) && !is_joined(session));
+        let abandoned = sessions
+            .filter(|session| !self.shared.is_stopping() && !is_remote(&self.cx, &session.jid) && !is_joined(session));
         let abandoned: BTreeSet<Jid> = abandoned.map(|session| session.jid.clone()).collect();
-        let overdue = &abandoned & &self.abandoned;
-        self.abandoned = &abandoned - &overdue;
+        let overdue = &abandoned & &self.suspect_sessions;
+        self.suspect_sessions = &abandoned - &overdue;
         for session in overdue {
-            self.forward(ClientStanza::internal(slow_readers::removal(&session, &self.room)))
-                .await;
+            self.forward(ClientStanza::internal(slow_readers::removal_request(
+                &session, &self.room,
+            )))
+            .await;
         }
     }
 
@@ -174,8 +179,8 @@ impl Relay {
     }
 
     fn is_unused(&self) -> bool {
-        let is_here = matches!(self.owner, Owner::Local(_));
-        !is_here && self.record.sessions.is_empty() && self.unacked.is_empty()
+        let is_local_owner = matches!(self.owner, Owner::Local(_));
+        !is_local_owner && self.record.sessions.is_empty() && self.unacked.is_empty()
     }
 
     async fn handle(&mut self, event: RelayEvent) {
@@ -197,8 +202,8 @@ impl Relay {
             }
             RelayEvent::Stop => self.stop().await,
         }
-        if self.handing_over.is_some() && self.remote_sessions().next().is_none() {
-            self.handing_over = None;
+        if self.handover_guard.is_some() && self.remote_sessions().next().is_none() {
+            self.handover_guard = None;
         }
     }
 
@@ -208,8 +213,11 @@ impl Relay {
         if matches!(self.owner, Owner::Local(_)) || !self.shared.is_stopping() || self.cx.nodes().is_empty() {
             return self.notify_room(RoomEvent::Stop);
         }
-        self.handing_over = Some(self.shared.handing_over.subscribe());
-        let departures: Vec<_> = self.remote_sessions().map(|it| departure(it, &self.room)).collect();
+        self.handover_guard = Some(self.shared.pending_handovers.subscribe());
+        let departures: Vec<_> = self
+            .remote_sessions()
+            .map(|session| departure(session, &self.room))
+            .collect();
         for stanza in departures {
             self.forward(ClientStanza::internal(stanza)).await;
         }
@@ -234,12 +242,12 @@ impl Relay {
         let ClientStanza {
             stanza,
             ack_guard,
-            reserved,
+            reservation,
             screened_recipients,
         } = incoming;
         let number = self.cx.storage().log().next_id().raw();
         let request = Request {
-            origin: Origin {
+            request_id: RequestId {
                 process: self.shared.process,
                 number,
             },
@@ -251,7 +259,7 @@ impl Relay {
         self.unacked.push_back(UnackedRequest {
             request,
             ack_guard,
-            _reserved: reserved,
+            _reservation: reservation,
         });
 
         match self.owner {
@@ -282,7 +290,7 @@ impl Relay {
             (Content::NotOwner, _) if self.is_owner(node) => self.on_owner_released(),
             // Stale: the relay has already switched to another owner, possibly this node.
             (Content::NotOwner, _) => {}
-            (Content::Claimed { is_repeated }, Some(node)) => self.on_claimed(node, is_repeated),
+            (Content::Claimed { is_retry }, Some(node)) => self.on_claimed(node, is_retry),
             (Content::Moved { session, from }, _) => self.begin_arrival(session, from),
             (Content::Delivered(session), _) => {
                 let stanzas = self.arrivals.complete(&session);
@@ -326,16 +334,16 @@ impl Relay {
         }
     }
 
-    /// Handles a peer's announcement that it now owns the room. If `is_repeated` is set, switches to the new owner
+    /// Handles a peer's announcement that it now owns the room. If `is_retry` is set, switches to the new owner
     /// without waiting for the previous one to finish.
-    fn on_claimed(&mut self, node: u64, is_repeated: bool) {
+    fn on_claimed(&mut self, node: u64, is_retry: bool) {
         let must_wait = match &self.owner {
             Owner::Unknown => false,
             Owner::Local(_) => true,
             Owner::Peer(owner) => *owner != node && !self.is_unused() && self.cx.nodes().contains(owner),
         };
         // Defer the switch until the previous owner has sent its final updates, followed by `NotOwner`.
-        if must_wait && !is_repeated {
+        if must_wait && !is_retry {
             self.next_owner = Some(node);
             return;
         }
@@ -371,9 +379,9 @@ impl Relay {
     /// or the room already has an owner.
     fn claim_delay(&self) -> Duration {
         let is_urgent = !self.unacked.is_empty() || self.shared.ownership.owner(self.room.as_str()).is_some();
-        let me = self.cx.node();
-        let rank = self.cx.nodes().iter().filter(|node| **node < me).count();
-        let intervals = u32::try_from(rank).unwrap_or(u32::MAX).min(CLAIM_INTERVALS_MAX);
+        let local_node = self.cx.node();
+        let rank = self.cx.nodes().iter().filter(|node| **node < local_node).count();
+        let intervals = u32::try_from(rank).unwrap_or(u32::MAX).min(MAX_CLAIM_INTERVALS);
         if is_urgent {
             Duration::ZERO
         } else {
@@ -389,23 +397,23 @@ impl Relay {
     async fn find_owner(&mut self) {
         // Hold the work guard until any follow-up lookup has been scheduled.
         let _lookup = self.next_lookup.take();
-        let me = self.cx.node();
-        let known = self
+        let local_node = self.cx.node();
+        let peer_owner = self
             .shared
             .ownership
             .owner(self.room.as_str())
-            .filter(|owner| *owner != me);
-        let claimed = match known {
+            .filter(|owner| *owner != local_node);
+        let outcome = match peer_owner {
             Some(owner) => RoomClaimOutcome::OwnedBy(owner),
             None if self.shared.is_stopping() => return,
             None => self.shared.ownership.claim(self.room.as_str()).await,
         };
-        match claimed {
+        match outcome {
             RoomClaimOutcome::Acquired(claim) => {
                 self.owner = Owner::Local(Room::start(&self.cx, &self.shared, &self.room, claim));
                 self.report_to_owner(true);
             }
-            RoomClaimOutcome::OwnedBy(owner) if owner != me => {
+            RoomClaimOutcome::OwnedBy(owner) if owner != local_node => {
                 self.owner = Owner::Peer(owner);
                 self.report_to_owner(false);
             }
@@ -418,14 +426,14 @@ impl Relay {
     fn report_to_owner(&mut self, is_requested: bool) {
         self.reported_node = self.cx.node();
         let reports = match is_requested || !self.record.sessions.is_empty() {
-            true => self.record.report(),
+            true => self.record.to_report(),
             false => Vec::new(),
         };
         let reports = reports.into_iter().map(Content::Report);
         let requests = self
             .unacked
             .iter()
-            .map(|waiting| Content::Request(waiting.request.clone()));
+            .map(|pending| Content::Request(pending.request.clone()));
         let contents: Vec<Content> = reports.chain(requests).collect();
         for content in contents {
             if matches!(self.owner, Owner::Unknown) {
@@ -453,14 +461,14 @@ impl Relay {
 
     /// Applies an update from the owner, delivers its stanzas, and releases the requests that it acks.
     async fn deliver(&mut self, update: Update) {
-        if update.is_new {
+        if update.resets_record {
             self.record = Record::default();
         }
-        for session in &update.knowledge.left {
+        for session in &update.delta.removed_sessions {
             self.on_session_left(session).await;
         }
         self.slow_readers.update(&update);
-        self.record.apply(update.knowledge);
+        self.record.apply(update.delta);
 
         self.backpressure.begin(&update.deliveries, Instant::now());
         let is_broadcast = |delivery: &Delivery| delivery.to.is_empty() && delivery.initiator.is_none();
@@ -471,9 +479,9 @@ impl Relay {
             self.deliver_batch(batch).await;
         }
 
-        let is_done = |waiting: &UnackedRequest| Some(waiting.request.origin.number) <= update.done;
-        while self.unacked.front().is_some_and(is_done) {
-            if let Some(ack_guard) = self.unacked.pop_front().and_then(|waiting| waiting.ack_guard) {
+        let is_acked = |pending: &UnackedRequest| Some(pending.request.request_id.number) <= update.acked_up_to;
+        while self.unacked.front().is_some_and(is_acked) {
+            if let Some(ack_guard) = self.unacked.pop_front().and_then(|pending| pending.ack_guard) {
                 ack_guard.settle();
             }
         }
@@ -493,13 +501,13 @@ impl Relay {
             true => self.record.sessions.keys().cloned().collect(),
             false => to.clone(),
         };
-        let checks: Vec<bool> = deliveries
+        let inbox_checks_due: Vec<bool> = deliveries
             .iter()
-            .map(|delivery| self.slow_readers.count(&delivery.stanza))
+            .map(|delivery| self.slow_readers.record_stanza(&delivery.stanza))
             .collect();
 
         for recipient in to {
-            for (Delivery { stanza, .. }, is_check_due) in deliveries.iter().zip(&checks) {
+            for (Delivery { stanza, .. }, is_check_due) in deliveries.iter().zip(&inbox_checks_due) {
                 if stanza.kind == Kind::Message(MessageType::Error) {
                     self.backpressure.wait_for(&self.cx, &recipient).await;
                     if self.try_bounce(&stanza.clone().to(recipient.clone())) {
@@ -546,7 +554,9 @@ impl Relay {
     /// Sends a stanza to a client. `stranger` is the remote user or guest who caused it, if the client's limits for
     /// strangers apply.
     async fn send_to_client(&self, cx: &Context, stranger: Option<&Jid>, stanza: Stanza) {
-        match stranger.map_or(FilterResult::Continue, |stranger| admit(cx, stranger, &stanza)) {
+        match stranger.map_or(FilterResult::Continue, |stranger| {
+            filter_stranger_stanza(cx, stranger, &stanza)
+        }) {
             FilterResult::Continue => cx.send(stanza).await,
             FilterResult::Drop => {}
             FilterResult::Reject(error) => {
@@ -559,7 +569,7 @@ impl Relay {
     }
 
     async fn remove_slow_reader(&mut self, client: Jid) {
-        let removal = ClientStanza::internal(slow_readers::removal(&client, &self.room));
+        let removal = ClientStanza::internal(slow_readers::removal_request(&client, &self.room));
         let number = self.forward(removal).await;
         self.slow_readers.add(client, number);
     }
@@ -591,7 +601,7 @@ impl Relay {
         self.send_all(session, stanzas).await;
         let candidates = match self.shared.is_stopping() && is_remote(&self.cx, session) {
             true => self.cx.nodes(),
-            false => Vec::from_iter(self.cx.node_of(session).filter(|node| *node != self.cx.node())),
+            false => Vec::from_iter(self.cx.session_node(session).filter(|node| *node != self.cx.node())),
         };
         for next in candidates {
             let content = Content::Delivered(session.clone());
@@ -602,7 +612,7 @@ impl Relay {
 
 /// Filters a stranger's stanza as if it had been sent to the client directly. The router cannot do this itself, because
 /// it sees the room as the sender.
-fn admit(cx: &Context, stranger: &Jid, stanza: &Stanza) -> FilterResult {
+fn filter_stranger_stanza(cx: &Context, stranger: &Jid, stanza: &Stanza) -> FilterResult {
     let Some(to) = &stanza.to else {
         return FilterResult::Continue;
     };

@@ -12,7 +12,7 @@ use storage::GroupAffiliations;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use crate::{
-    queues::{Queue, Reservation},
+    queues::{QueueBudget, Reservation},
     relay::Relay,
     service::Shared,
     wire::{Content, Delivery},
@@ -26,8 +26,8 @@ pub(crate) struct QueuedEvent<T> {
 }
 
 /// A task's event queue. Events are boxed because the channel retains capacity for up to 128 of them.
-pub(crate) type Events<T> = UnboundedReceiver<Box<QueuedEvent<T>>>;
-/// The sending half of [`Events`].
+pub(crate) type EventReceiver<T> = UnboundedReceiver<Box<QueuedEvent<T>>>;
+/// The sending half of [`EventReceiver`].
 pub(crate) type EventSender<T> = UnboundedSender<Box<QueuedEvent<T>>>;
 
 impl<T> QueuedEvent<T> {
@@ -67,7 +67,7 @@ pub(crate) struct ClientStanza {
     /// Delays the stream management ack until the room has handled the stanza.
     pub(crate) ack_guard: Option<AckGuard>,
     /// Queue capacity, released when the stanza is dropped.
-    pub(crate) reserved: Reservation,
+    pub(crate) reservation: Reservation,
     /// See [`Flow::screened_recipients`].
     pub(crate) screened_recipients: Vec<Jid>,
 }
@@ -78,7 +78,7 @@ impl ClientStanza {
         Self {
             stanza,
             ack_guard: None,
-            reserved: Reservation::default(),
+            reservation: Reservation::default(),
             screened_recipients: Vec::new(),
         }
     }
@@ -90,7 +90,7 @@ pub(crate) struct Relays(Mutex<HashMap<Jid, Entry>>);
 
 struct Entry {
     events: EventSender<RelayEvent>,
-    queue: Queue,
+    queue: QueueBudget,
 }
 
 impl Relays {
@@ -108,19 +108,19 @@ impl Relays {
         shared: &Arc<Shared>,
         room: &Jid,
         flow: &mut Flow<'_>,
-        reserved: Reservation,
+        reservation: Reservation,
     ) {
         let stanza = ClientStanza {
             ack_guard: flow.ack_guard(),
             stanza: flow.take_stanza(),
-            reserved,
+            reservation,
             screened_recipients: flow.screened_recipients().to_vec(),
         };
         self.send(cx, shared, room, RelayEvent::Stanza(stanza));
     }
 
     /// Returns a room's queue, or `None` if it has no relay on this node.
-    pub(crate) fn queue_of(&self, room: &Jid) -> Option<Queue> {
+    pub(crate) fn queue_budget(&self, room: &Jid) -> Option<QueueBudget> {
         self.0.lock().get(room).map(|entry| entry.queue.clone())
     }
 
@@ -150,7 +150,7 @@ impl Relays {
 
     /// Unregisters a relay that is about to exit. Returns `false` if it must keep running because another event has
     /// arrived.
-    pub(crate) fn try_remove(&self, room: &Jid, events: &Events<RelayEvent>) -> bool {
+    pub(crate) fn try_remove(&self, room: &Jid, events: &EventReceiver<RelayEvent>) -> bool {
         let mut relays = self.0.lock();
         let is_unused = events.is_empty();
         if is_unused {
@@ -169,13 +169,13 @@ fn get_or_start<'a>(relays: &'a mut HashMap<Jid, Entry>, cx: &Context, shared: &
 }
 
 fn start(cx: &Context, shared: &Arc<Shared>, room: &Jid) -> Entry {
-    // Effectively bounded: `Queue` limits stanzas, and all other events are either responses to them or rare.
+    // Effectively bounded: `QueueBudget` limits stanzas, and all other events are either responses to them or rare.
     let (events, receiver) = unbounded_channel();
     let relay = Relay::new(cx.clone(), Arc::clone(shared), room.clone(), receiver);
     tokio::spawn(Box::new(relay).run());
     Entry {
         events,
-        queue: Queue::for_room(),
+        queue: QueueBudget::for_room(),
     }
 }
 

@@ -14,22 +14,22 @@ use protocol::{
 use storage::LogId;
 
 use crate::{
-    administration::{self, ADMINISTRATION, is_service},
+    administration::{self, ADMIN_NS, is_service},
     logged::is_subject_change,
     nickname::Nickname,
 };
 
 /// Maximum number of invitations per message. The room is blocked while it looks up each invitee.
-const INVITATIONS_MAX: usize = 50;
+const MAX_INVITATIONS: usize = 50;
 /// Maximum number of role and affiliation changes per request. Each can trigger a broadcast.
-pub(crate) const CHANGES_MAX: usize = 1000;
+pub(crate) const MAX_CHANGES: usize = 1000;
 /// Maximum presence size. Every joining user receives the presence of all occupants.
-const PRESENCE_MAX_BYTES: usize = 16 * 1024;
+const MAX_PRESENCE_BYTES: usize = 16 * 1024;
 /// Maximum length of the reason for a change. Ban reasons are stored, and SQLite would use an extra 4 KB page for each
 /// row over 1,000 bytes.
-const REASON_MAX_BYTES: usize = 500;
+const MAX_REASON_BYTES: usize = 500;
 /// Maximum length of the text in an invitation or decline, which the room sends from its own JID.
-const INVITATION_MAX_BYTES: usize = 2000;
+const MAX_INVITATION_BYTES: usize = 2000;
 
 /// A parsed stanza addressed to a room or one of its occupants.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ pub(crate) enum Request {
     /// A stanza that the room silently drops.
     Ignore,
     /// An error indicating that one of the room's stanzas could not be delivered to an occupant.
-    Undelivered,
+    Bounce,
     /// An error indicating that a message was rejected by its recipient's policy or quota. Holds the nickname of the
     /// message's author.
     Rejection(String),
@@ -126,7 +126,7 @@ pub(crate) enum IqRequest {
     ReadConfiguration,
     Configure(Form),
     CancelConfiguration,
-    Destroy(Destruction),
+    Destroy(DestroyRequest),
     ReadRegistration,
     Register(Form),
     Unregister,
@@ -161,7 +161,7 @@ pub(crate) enum IqRequest {
 
 /// The contents of a `<destroy/>` element (§10.9).
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Destruction {
+pub(crate) struct DestroyRequest {
     /// Room that replaces this one.
     pub(crate) alternate: Option<Jid>,
     pub(crate) password: Option<String>,
@@ -178,14 +178,14 @@ impl Request {
         Ok(match stanza.kind {
             Kind::Presence(PresenceType::Available) => Self::Presence(parse_available(stanza, nick, room)?),
             Kind::Presence(PresenceType::Unavailable) => Self::Presence(PresenceRequest::Leave),
-            Kind::Presence(PresenceType::Error) => Self::Undelivered,
+            Kind::Presence(PresenceType::Error) => Self::Bounce,
             Kind::Message(MessageType::Error) => match (nick, StanzaError::from_stanza(stanza)) {
                 (Some(nick), Some(error))
                     if error.condition == Condition::PolicyViolation || router::is_over_quota(&error) =>
                 {
                     Self::Rejection(nick.to_owned())
                 }
-                _ => Self::Undelivered,
+                _ => Self::Bounce,
             },
             Kind::Presence(_) => Self::Ignore,
             Kind::Message(kind) => Self::Message(match nick {
@@ -220,7 +220,7 @@ fn parse_available(stanza: &Stanza, nick: Option<&str>, room: &Jid) -> Result<Pr
     // §7.2.1: a presence must be addressed to a nickname.
     let nick = nick.ok_or_else(|| StanzaError::with_text(Condition::JidMalformed, "a nickname is required"))?;
     let nick = Nickname::parse(nick, room)?;
-    if stanza.size() > PRESENCE_MAX_BYTES {
+    if stanza.size() > MAX_PRESENCE_BYTES {
         return Err(not_acceptable("the presence is too large for a room"));
     }
     let Some(join) = stanza.find("x", ns::MUC).map(Child::to_element) else {
@@ -270,7 +270,7 @@ fn parse_room_message(stanza: &Stanza) -> Result<MessageRequest, StanzaError> {
     if let Some(x) = stanza.find("x", ns::MUC_USER).map(Child::to_element) {
         let children = |name| x.elements().filter(move |child| child.is(name, ns::MUC_USER));
         let invitations: Vec<_> = children("invite").map(Invitation::parse).collect::<Result<_, _>>()?;
-        if invitations.len() > INVITATIONS_MAX {
+        if invitations.len() > MAX_INVITATIONS {
             return Err(not_acceptable("too many invitations in one message"));
         }
         if !invitations.is_empty() {
@@ -293,7 +293,7 @@ impl Invitation {
         let reason = child_text(element, "reason");
         let continuation = element.find("continue", &element.ns);
         let thread = continuation.and_then(|continuation| continuation.get("thread"));
-        if reason.as_ref().map_or(0, String::len) + thread.map_or(0, str::len) > INVITATION_MAX_BYTES {
+        if reason.as_ref().map_or(0, String::len) + thread.map_or(0, str::len) > MAX_INVITATION_BYTES {
             return Err(not_acceptable("the reason is too long"));
         }
         Ok(Self {
@@ -333,13 +333,13 @@ fn parse_iq(stanza: &Stanza, room: &Jid, is_set: bool) -> Result<IqRequest, Stan
         ("vCard", ns::VCARD, false) => IqRequest::ReadAvatar,
         ("vCard", ns::VCARD, true) => IqRequest::SetAvatar(payload),
         ("moderate", ns::MODERATE, true) => parse_moderation(&payload, payload.get("id"))?,
-        ("apply-to", ns::FASTEN, true) => match payload.find("moderate", ns::OLD_MODERATE) {
+        ("apply-to", ns::FASTEN, true) => match payload.find("moderate", ns::LEGACY_MODERATE) {
             Some(moderate) => parse_moderation(moderate, payload.get("id"))?,
             None => return Err(Condition::ServiceUnavailable.into()),
         },
         ("command", ns::COMMANDS, true) => IqRequest::RunCommand(Command::parse(&payload)?),
         (_, ns::MAM, _) => IqRequest::QueryArchive,
-        (_, ADMINISTRATION, true) if is_from_service => administration::parse(&payload)?,
+        (_, ADMIN_NS, true) if is_from_service => administration::parse(&payload)?,
         _ => return Err(Condition::ServiceUnavailable.into()),
     })
 }
@@ -347,11 +347,11 @@ fn parse_iq(stanza: &Stanza, room: &Jid, is_set: bool) -> Result<IqRequest, Stan
 fn parse_admin_query(payload: &Element, is_set: bool) -> Result<IqRequest, StanzaError> {
     let items = payload.elements().filter(|item| item.is("item", ns::MUC_ADMIN));
     let mut items: Vec<Item> = items.map(Item::parse).collect::<Result<_, _>>()?;
-    if items.len() > CHANGES_MAX {
+    if items.len() > MAX_CHANGES {
         return Err(not_acceptable("too many changes; split them across several requests"));
     }
     let mut reasons = items.iter().filter_map(|item| item.reason.as_deref());
-    if reasons.any(|reason| reason.len() > REASON_MAX_BYTES) {
+    if reasons.any(|reason| reason.len() > MAX_REASON_BYTES) {
         return Err(not_acceptable("the reason is too long"));
     }
     match (items.pop(), is_set) {
@@ -369,7 +369,7 @@ fn parse_admin_query(payload: &Element, is_set: bool) -> Result<IqRequest, Stanz
 fn parse_owner_query(payload: &Element) -> Result<IqRequest, StanzaError> {
     if let Some(destroy) = payload.find("destroy", ns::MUC_OWNER) {
         let alternate = destroy.get("jid").map(str::parse::<Jid>).transpose();
-        return Ok(IqRequest::Destroy(Destruction {
+        return Ok(IqRequest::Destroy(DestroyRequest {
             alternate: alternate.map_err(|_| Condition::JidMalformed)?,
             password: child_text(destroy, "password"),
             reason: child_text(destroy, "reason"),
@@ -383,7 +383,7 @@ fn parse_owner_query(payload: &Element) -> Result<IqRequest, StanzaError> {
 }
 
 fn parse_moderation(moderate: &Element, id: Option<&str>) -> Result<IqRequest, StanzaError> {
-    let is_retract = |child: &Element| child.is("retract", ns::RETRACT) || child.is("retract", ns::OLD_RETRACT);
+    let is_retract = |child: &Element| child.is("retract", ns::RETRACT) || child.is("retract", ns::LEGACY_RETRACT);
     if !moderate.elements().any(is_retract) {
         return Err(Condition::FeatureNotImplemented.into());
     }
@@ -429,14 +429,14 @@ mod tests {
         };
         let rejected = Some(Condition::NotAcceptable);
         for (xml, expected) in [
-            (invite(INVITATIONS_MAX), None),
-            (invite(INVITATIONS_MAX + 1), rejected),
-            (ban(CHANGES_MAX, 1), None),
-            (ban(CHANGES_MAX + 1, 1), rejected),
-            (ban(1, REASON_MAX_BYTES), None),
-            (ban(1, REASON_MAX_BYTES + 1), rejected),
-            (presence(PRESENCE_MAX_BYTES / 2), None),
-            (presence(PRESENCE_MAX_BYTES), rejected),
+            (invite(MAX_INVITATIONS), None),
+            (invite(MAX_INVITATIONS + 1), rejected),
+            (ban(MAX_CHANGES, 1), None),
+            (ban(MAX_CHANGES + 1, 1), rejected),
+            (ban(1, MAX_REASON_BYTES), None),
+            (ban(1, MAX_REASON_BYTES + 1), rejected),
+            (presence(MAX_PRESENCE_BYTES / 2), None),
+            (presence(MAX_PRESENCE_BYTES), rejected),
         ] {
             assert_eq!(decode_error(&xml), expected, "{}", &xml[..100]);
         }

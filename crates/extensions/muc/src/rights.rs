@@ -76,7 +76,7 @@ const RULES: &[Rule] = {
     // As a minimum affiliation, `None` matches all users who are not banned.
     const ANYONE: Affiliation = Affiliation::None;
     // As a minimum role, `None` matches users whether or not they are in the room.
-    const OUTSIDE: Role = Role::None;
+    const ANY_ROLE: Role = Role::None;
     &[
         rule(Speak, Participant, ANYONE, always),
         rule(BypassSlowMode, Visitor, Admin, always),
@@ -102,46 +102,46 @@ const RULES: &[Rule] = {
         rule(QueryOccupants, Moderator, ANYONE, always),
         rule(QueryOccupants, Visitor, ANYONE, |room, _| room.allows_queries),
         rule(ListOccupants, Visitor, ANYONE, always),
-        rule(ListOccupants, OUTSIDE, ANYONE, |room, _| room.lists_occupants),
+        rule(ListOccupants, ANY_ROLE, ANYONE, |room, _| room.lists_occupants),
         rule(SeeRealJids, Moderator, ANYONE, always),
-        rule(SeeRealJids, OUTSIDE, Admin, always),
+        rule(SeeRealJids, ANY_ROLE, Admin, always),
         rule(SeeRealJids, Visitor, ANYONE, |room, _| room.is_non_anonymous()),
         rule(ReadArchive, Visitor, ANYONE, always),
-        rule(ReadArchive, OUTSIDE, Owner, always),
+        rule(ReadArchive, ANY_ROLE, Owner, always),
         // XEP-0313 §6.1.2: restricted to users who may join, and only owners can join without the password.
-        rule(ReadArchive, OUTSIDE, Member, |room, _| !room.is_password_protected),
-        rule(ReadArchive, OUTSIDE, ANYONE, |room, _| {
+        rule(ReadArchive, ANY_ROLE, Member, |room, _| !room.is_password_protected),
+        rule(ReadArchive, ANY_ROLE, ANYONE, |room, _| {
             !room.is_members_only && !room.is_password_protected
         }),
-        rule(ReadWhileAbsent, OUTSIDE, Owner, always),
-        rule(ReadWhileAbsent, OUTSIDE, Member, |room, _| !room.is_password_protected),
+        rule(ReadWhileAbsent, ANY_ROLE, Owner, always),
+        rule(ReadWhileAbsent, ANY_ROLE, Member, |room, _| !room.is_password_protected),
         rule(ModerateMessages, Moderator, ANYONE, always),
         rule(ReadRoles, Moderator, ANYONE, always),
-        rule(ReadRoles, OUTSIDE, Admin, always),
-        rule(ReadMembers, OUTSIDE, Admin, always),
+        rule(ReadRoles, ANY_ROLE, Admin, always),
+        rule(ReadMembers, ANY_ROLE, Admin, always),
         // These lists reveal real JIDs.
         rule(ReadMembers, Visitor, ANYONE, |room, role| {
-            room.list_roles.contains(&role) && (role == Moderator || room.is_non_anonymous())
+            room.member_list_roles.contains(&role) && (role == Moderator || room.is_non_anonymous())
         }),
         // §9.5: members may also retrieve the lists without joining.
-        rule(ReadMembers, OUTSIDE, Member, |room, role| {
+        rule(ReadMembers, ANY_ROLE, Member, |room, role| {
             role == Role::None && room.is_non_anonymous()
         }),
-        rule(ReadBans, OUTSIDE, Admin, always),
-        rule(JoinFullRoom, OUTSIDE, Admin, always),
-        rule(Register, OUTSIDE, ANYONE, |room, _| room.allows_registration),
-        rule(Configure, OUTSIDE, Owner, always),
+        rule(ReadBans, ANY_ROLE, Admin, always),
+        rule(JoinFullRoom, ANY_ROLE, Admin, always),
+        rule(Register, ANY_ROLE, ANYONE, |room, _| room.allows_registration),
+        rule(Configure, ANY_ROLE, Owner, always),
     ]
 };
 
 impl Privileges {
     /// Returns whether these privileges grant `right` under the given room configuration.
-    pub(crate) fn may(self, right: Right, room: &Config) -> bool {
+    pub(crate) fn may(self, right: Right, config: &Config) -> bool {
         RULES.iter().any(|rule| {
             rule.right == right
                 && self.role >= rule.role
                 && self.affiliation >= rule.affiliation
-                && (rule.applies)(room, self.role)
+                && (rule.applies)(config, self.role)
         })
     }
 }

@@ -74,7 +74,7 @@ fn default_configuration_grants_expected_rights() {
 
 #[test]
 fn each_setting_changes_its_right() {
-    let with = |change: fn(&mut Config)| {
+    let config_with = |change: fn(&mut Config)| {
         let mut room = Config::default();
         change(&mut room);
         room
@@ -132,7 +132,7 @@ fn each_setting_changes_its_right() {
             Right::ReadMembers,
             |room| {
                 room.real_jids_visible_to = Audience::Anyone;
-                room.list_roles = BTreeSet::from([Role::Participant]);
+                room.member_list_roles = BTreeSet::from([Role::Participant]);
             },
             &["absent member", "absent admin", "participant", "member", "owner"],
         ),
@@ -151,7 +151,7 @@ fn each_setting_changes_its_right() {
         ),
         (Right::Register, |room| room.allows_registration = false, &[]),
     ] {
-        check(right, &with(change), expected);
+        check(right, &config_with(change), expected);
     }
 }
 

@@ -30,32 +30,32 @@ use std::{
 
 use protocol::Jid;
 use router::{Context, WorkGuard};
-use storage::{GroupAffiliations, RoomNumber, StorageError};
+use storage::{GroupAffiliations, RoomId, StorageError};
 use tokio::{
     sync::mpsc::{UnboundedSender, unbounded_channel},
     time::{Instant, sleep, sleep_until},
 };
 
 use crate::{
-    absent::AbsentMembers,
+    absent::AbsentMemberQueue,
     affiliations::Affiliations,
     config::Config,
     durable::{DurableOccupants, StoredSession},
-    logged::Origin,
-    message_memory::RoomMemory,
-    occupant_counts::OccupantCount,
+    logged::RequestId,
+    message_memory::HistoryReservation,
+    occupant_counts::CountHandle,
     ownership::RoomClaim,
     persist,
     record::Record,
-    relays::{EventSender, Events, QueuedEvent, RelayEvent},
+    relays::{EventReceiver, EventSender, QueuedEvent, RelayEvent},
     room_request::Output,
     service::Shared,
     state::RoomState,
-    visits::Visits,
+    visits::VisitTracker,
     wire::{Content, Delivery},
 };
-use durable_occupants::Missed;
-use pending::Pending;
+use durable_occupants::MissedDeliveries;
+use pending::PendingMessages;
 use takeover::Takeover;
 
 pub(crate) use requests::no_such_room;
@@ -93,11 +93,11 @@ pub(crate) struct Room {
     cx: Context,
     shared: Arc<Shared>,
     claim: Box<dyn RoomClaim>,
-    events: Events<RoomEvent>,
-    resyncs: resync::Notices,
+    events: EventReceiver<RoomEvent>,
+    resyncs: resync::ResyncReceiver,
     state: RoomState,
     /// The room's database ID, or `None` if the room does not exist.
-    number: Option<RoomNumber>,
+    room_number: Option<RoomId>,
     /// The takeover in progress, or `None` during normal operation.
     takeover: Option<Takeover>,
     /// Partially received reports from outside a takeover, by node.
@@ -110,23 +110,23 @@ pub(crate) struct Room {
     /// Nodes that have missed an update and must report before they receive more.
     lagging_nodes: Vec<u64>,
     /// Request IDs of recently broadcast messages, for deduplication.
-    recent_origins: VecDeque<Origin>,
+    recent_request_ids: VecDeque<RequestId>,
     /// Messages that were accepted and are waiting for their database commit.
-    pending: Pending,
+    pending: PendingMessages,
     /// The occupant count shown to administrators.
-    occupant_count: OccupantCount,
+    occupant_count: CountHandle,
     /// Memory reservation for the history cache.
-    memory: RoomMemory,
+    history_reservation: HistoryReservation,
     /// The join and leave log shown to administrators.
-    visits: Visits,
+    visits: VisitTracker,
     /// Occupants that are stored in the database so that they survive a node failure.
-    durable: DurableOccupants,
+    durable_occupants: DurableOccupants,
     /// Sessions stored by the previous owner node. Consumed when the takeover completes.
     stored_sessions: Vec<StoredSession>,
     /// Stanzas that failed nodes never delivered.
-    missed: Missed,
+    missed_deliveries: MissedDeliveries,
     /// Messages queued for members who are not in the room.
-    absent: AbsentMembers,
+    absent_queue: AbsentMemberQueue,
     /// Whether the affiliations inherited from groups must be reloaded.
     has_stale_groups: bool,
     next_tick: Instant,
@@ -164,21 +164,21 @@ impl Room {
             events,
             resyncs: shared.resync.subscribe(),
             state: RoomState::new(jid.clone(), Config::default(), Affiliations::default()),
-            number: None,
+            room_number: None,
             takeover: None,
             late_reports: BTreeMap::new(),
             last_requests: BTreeMap::new(),
             up_to_date_nodes: BTreeSet::new(),
             lagging_nodes: Vec::new(),
-            recent_origins: VecDeque::new(),
-            pending: Pending::default(),
+            recent_request_ids: VecDeque::new(),
+            pending: PendingMessages::default(),
             occupant_count: shared.counts.entry(jid),
-            memory: shared.messages.add_room(),
-            visits: Visits::new(&shared.visits),
-            durable: DurableOccupants::default(),
+            history_reservation: shared.history_budget.add_room(),
+            visits: VisitTracker::new(&shared.visit_log),
+            durable_occupants: DurableOccupants::default(),
             stored_sessions: Vec::new(),
-            missed: Missed::default(),
-            absent: AbsentMembers::default(),
+            missed_deliveries: MissedDeliveries::default(),
+            absent_queue: AbsentMemberQueue::default(),
             has_stale_groups: false,
             next_tick: Instant::now() + TICK,
             empty_since: Instant::now(),
@@ -192,14 +192,14 @@ impl Room {
     }
 
     /// Runs the event loop. The handler futures are boxed to keep the mostly idle task small.
-    async fn run(mut self: Box<Self>, starting: WorkGuard) {
+    async fn run(mut self: Box<Self>, startup_guard: WorkGuard) {
         Box::pin(self.load()).await;
         self.trim_history();
         // Recheck the claim, since a database outage may have delayed loading for a long time.
         if self.wait_until_active().await {
             self.begin_takeover();
         }
-        drop(starting);
+        drop(startup_guard);
 
         while self.wait_until_active().await {
             tokio::select! {
@@ -219,7 +219,7 @@ impl Room {
                         break;
                     }
                 }
-                is_stored = self.durable.finish_write() => {
+                is_stored = self.durable_occupants.finish_write() => {
                     if is_stored {
                         self.store_occupants();
                     }
@@ -232,7 +232,7 @@ impl Room {
                         return Box::pin(self.shut_down(Some(work))).await;
                     }
                 }
-                () = self.pending.ready() => drop(Box::pin(self.send_finished()).await),
+                () = self.pending.ready() => drop(Box::pin(self.send_committed()).await),
             }
         }
         Box::pin(self.flush_pending()).await;
@@ -241,7 +241,7 @@ impl Room {
 
     /// Returns whether the room was stopped, or does not exist and has no queued events.
     fn should_exit(&self) -> bool {
-        let is_missing = self.number.is_none() && self.takeover.is_none();
+        let is_missing = self.room_number.is_none() && self.takeover.is_none();
         self.is_stopped || is_missing && self.events.is_empty()
     }
 
@@ -266,13 +266,13 @@ impl Room {
         let Some(service) = self.shared.service_at(&self.cx, self.state.jid.domain()) else {
             return Ok(());
         };
-        let _permit = self.shared.loading.take(self.state.jid.to_string(), 1).await;
+        let _permit = self.shared.load_budget.acquire(self.state.jid.to_string(), 1).await;
         let loaded = persist::load(self.cx.storage(), service, &self.state.jid).await?;
         if let Some(room) = loaded.filter(|room| room.destroyed.is_none()) {
             let rows = self.cx.storage().rooms().occupants(room.number).await?;
             self.stored_sessions = rows.into_iter().filter_map(StoredSession::decode).collect();
-            self.number = Some(room.number);
-            self.recent_origins = room.recent_origins;
+            self.room_number = Some(room.number);
+            self.recent_request_ids = room.recent_request_ids;
             self.state = room.state;
         }
         Ok(())
@@ -304,7 +304,7 @@ impl Room {
                 | Content::Delivered(_) => {}
             },
             RoomEvent::NodesChanged => self.on_nodes_changed().await,
-            RoomEvent::Undelivered { node, deliveries } => self.missed.add_undelivered(node, deliveries),
+            RoomEvent::Undelivered { node, deliveries } => self.missed_deliveries.add_undelivered(node, deliveries),
             RoomEvent::Purge(jid) => self.state.purge(&jid),
             RoomEvent::GroupsChanged(groups) => self.on_groups_changed(groups.as_deref()).await,
             RoomEvent::RemoveBlocked(response) => {
@@ -321,7 +321,7 @@ impl Room {
                 if self.cx.nodes().is_empty() {
                     self.visits.pause();
                     if self.shared.is_stopping() && self.takeover.is_none() {
-                        self.dismiss_remote().await;
+                        self.remove_remote_occupants().await;
                     }
                 }
                 self.flush_occupants().await;
@@ -338,9 +338,9 @@ impl Room {
             self.store_occupants();
         }
         self.occupant_count.set(self.state.occupants.len());
-        let is_recorded = self.shared.settings.load().visit_days > 0;
-        match self.number {
-            Some(number) if is_recorded && self.takeover.is_none() => {
+        let is_visit_log_enabled = self.shared.settings.load().visit_days > 0;
+        match self.room_number {
+            Some(number) if is_visit_log_enabled && self.takeover.is_none() => {
                 self.visits.update(&self.cx, number, &self.state.occupants);
             }
             _ => self.visits.pause(),
@@ -350,12 +350,12 @@ impl Room {
     async fn tick(&mut self) {
         self.flush_pending().await;
         self.retry_report_requests().await;
-        self.remove_overdue().await;
+        self.remove_unadopted_sessions().await;
         self.expire_grace_period().await;
         self.refresh_groups().await;
         self.trim_history();
         self.record_occupants();
-        if self.state.is_locked && self.number.is_some() && Instant::now() >= self.unlock_at {
+        if self.state.is_locked && self.room_number.is_some() && Instant::now() >= self.unlock_at {
             self.unlock().await;
         }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use protocol::Jid;
-use router::{Context, content_of, warrants_event};
+use router::{Context, extract_content, warrants_event};
 use storage::{
     NewEvent,
     events::{AffiliationData, EventData, EventType, OccupantData, RoomData, RoomMessageData},
@@ -13,11 +13,11 @@ use storage::{
 use crate::{logged::LoggedMessage, state::RoomState};
 
 fn create(cx: &Context, room: &Jid, data: &EventData) -> Option<NewEvent> {
-    cx.storage().events().create(cx.host_of(room), data)
+    cx.storage().events().create(cx.owning_host(room), data)
 }
 
 /// Builds a `room.created` event.
-pub(crate) fn created(cx: &Context, room: &Jid, creator: &Jid) -> Option<NewEvent> {
+pub(crate) fn room_created(cx: &Context, room: &Jid, creator: &Jid) -> Option<NewEvent> {
     let data = RoomData {
         room: room.to_string(),
         creator: Some(creator.bare_str().to_owned()),
@@ -26,7 +26,7 @@ pub(crate) fn created(cx: &Context, room: &Jid, creator: &Jid) -> Option<NewEven
 }
 
 /// Builds a `room.destroyed` event.
-pub(crate) fn destroyed(cx: &Context, room: &Jid) -> Option<NewEvent> {
+pub(crate) fn room_destroyed(cx: &Context, room: &Jid) -> Option<NewEvent> {
     let data = RoomData {
         room: room.to_string(),
         creator: None,
@@ -48,11 +48,13 @@ pub(crate) fn message(cx: &Context, room: &Jid, message: &LoggedMessage, is_stor
         id: stanza.id.as_deref().map(str::to_owned),
         stanza_id: is_stored.then(|| message.id.to_string()),
     });
-    events.create_for_message(message.id, [cx.host_of(room), ""], &data, || Some(content_of(stanza)))
+    events.create_for_message(message.id, [cx.owning_host(room), ""], &data, || {
+        Some(extract_content(stanza))
+    })
 }
 
 /// Builds a `room.affiliation_changed` event for each given JID whose affiliation differs between the two states.
-pub(crate) fn affiliations<'a>(
+pub(crate) fn affiliation_changes<'a>(
     cx: &Context,
     (before, after): (&RoomState, &RoomState),
     jids: impl Iterator<Item = &'a String>,
@@ -61,12 +63,12 @@ pub(crate) fn affiliations<'a>(
         return Vec::new();
     }
 
-    let event = |address: &String| {
-        let jid: Jid = address.parse().ok()?;
+    let event = |jid_text: &String| {
+        let jid: Jid = jid_text.parse().ok()?;
         let affiliation = after.affiliations.effective(&jid);
         let data = EventData::RoomAffiliation(AffiliationData {
             room: after.jid.to_string(),
-            jid: address.clone(),
+            jid: jid_text.clone(),
             affiliation: affiliation.as_str(),
         });
         (affiliation != before.affiliations.effective(&jid)).then(|| create(cx, &after.jid, &data))?
@@ -75,7 +77,7 @@ pub(crate) fn affiliations<'a>(
 }
 
 /// Builds `room.entered` and `room.left` events. Additional sessions and nickname changes produce neither.
-pub(crate) fn visits(cx: &Context, before: &RoomState, after: &RoomState) -> Vec<NewEvent> {
+pub(crate) fn joins_and_leaves(cx: &Context, before: &RoomState, after: &RoomState) -> Vec<NewEvent> {
     let events = cx.storage().events();
     let mut visits = Vec::new();
     if !events.has_subscribers(EventType::RoomEntered) && !events.has_subscribers(EventType::RoomLeft) {

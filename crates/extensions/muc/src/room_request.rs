@@ -17,16 +17,16 @@ use storage::{LogId, ServerClock};
 
 use crate::{
     behaviours::{self, StrangerSlots},
-    logged::{LoggedMessage, Origin},
-    notification::{Announcement, Cause, Notification},
+    logged::{LoggedMessage, RequestId},
+    notification::{Cause, Notification, PresenceAnnouncement},
     occupants::Occupant,
-    request::{Destruction, Request},
+    request::{DestroyRequest, Request},
     rights::{Privileges, Right},
     service::Shared,
     settings::Settings,
     state::RoomState,
     trust_level::TrustLevel,
-    wire::RESPONSE_MAX_BYTES,
+    wire::MAX_RESPONSE_BYTES,
 };
 
 /// Length of an occupant ID before hex encoding.
@@ -34,7 +34,7 @@ const OCCUPANT_ID_BYTES: usize = 20;
 
 /// External data fetched before a request is handled.
 #[derive(Debug, Clone)]
-pub(crate) struct Facts {
+pub(crate) struct RequestInputs {
     pub(crate) settings: Arc<Settings>,
     /// Converts message IDs to timestamps.
     pub(crate) clock: Arc<ServerClock>,
@@ -46,20 +46,20 @@ pub(crate) struct Facts {
     pub(crate) node: u64,
     /// Identifies the stanza for deduplication. `None` if no node forwarded it, as with changes that the room
     /// initiates.
-    pub(crate) origin: Option<Origin>,
+    pub(crate) request_id: Option<RequestId>,
     /// Whether this request created the room.
     pub(crate) is_new_room: bool,
     /// The sender's trust level. Set only for presence and invitations.
     pub(crate) trust_level: TrustLevel,
     /// How much of the room's capacity is used by remote users and guests who are not members. Set only for presence.
-    pub(crate) strangers: StrangerSlots,
+    pub(crate) stranger_slots: StrangerSlots,
     /// Size of the largest list that the sender's server accepts. Set only for list requests.
-    pub(crate) list_bytes_max: usize,
+    pub(crate) max_list_bytes: usize,
     /// The limit that the sender exceeded, set by a handler so that the caller can record the violation. It is kept
     /// here because `Output` is discarded when a request fails.
-    pub(crate) exceeded: OnceLock<&'static Limit>,
+    pub(crate) exceeded_limit: OnceLock<&'static Limit>,
     /// Status of each local invitee. Remote invitees are omitted.
-    pub(crate) invitees: BTreeMap<Jid, Invitee>,
+    pub(crate) invitees: BTreeMap<Jid, InviteeStatus>,
     /// Whether the recipient of a private message or decline has blocked the sender.
     pub(crate) is_blocked: bool,
     /// The message that the request refers to, if it had to be loaded from the database.
@@ -70,7 +70,7 @@ pub(crate) struct Facts {
 
 /// The result of looking up a local invitee.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Invitee {
+pub(crate) enum InviteeStatus {
     Reachable,
     /// There is no such account.
     Unknown,
@@ -85,8 +85,8 @@ pub(crate) struct RoomRequest<'a> {
     pub(crate) sender: &'a Jid,
     pub(crate) stanza: &'a Stanza,
     /// The request's strictly increasing sequence number, which doubles as its timestamp.
-    pub(crate) now: LogId,
-    pub(crate) facts: &'a Facts,
+    pub(crate) sequence: LogId,
+    pub(crate) inputs: &'a RequestInputs,
     pub(crate) output: Output,
 }
 
@@ -98,15 +98,15 @@ pub(crate) struct Output {
     /// Message to store before any notification is sent.
     pub(crate) message: Option<Arc<LoggedMessage>>,
     /// Message that is not stored but still produces an event for integrations.
-    pub(crate) unstored: Option<Box<LoggedMessage>>,
+    pub(crate) ephemeral_message: Option<Box<LoggedMessage>>,
     /// Set if the sender's message is broadcast, whether or not it is stored. Used for deduplication.
-    pub(crate) broadcast_origin: Option<Origin>,
+    pub(crate) broadcast_request_id: Option<RequestId>,
     /// Tombstone that replaces a retracted message in the log.
-    pub(crate) replaced: Option<Arc<LoggedMessage>>,
+    pub(crate) tombstone: Option<Arc<LoggedMessage>>,
     /// vCard to store. An empty vCard deletes the current one.
     pub(crate) vcard: Option<Element>,
     /// Set if the request destroyed the room.
-    pub(crate) destroyed: Option<Destruction>,
+    pub(crate) destruction: Option<DestroyRequest>,
 }
 
 /// A handler's reply to a successful request.
@@ -119,7 +119,7 @@ pub(crate) enum Reply {
     Forwarded,
 }
 
-impl Facts {
+impl RequestInputs {
     /// Creates inputs with no request-specific data, which is enough for changes that the room initiates.
     pub(crate) fn new(shared: &Shared, cx: &Context) -> Self {
         Self {
@@ -132,12 +132,12 @@ impl Facts {
                 .unwrap_or_default(),
             clock: Arc::clone(cx.storage().clock()),
             node: cx.node(),
-            origin: None,
+            request_id: None,
             is_new_room: false,
             trust_level: TrustLevel::Moderator,
-            strangers: StrangerSlots::default(),
-            list_bytes_max: usize::MAX,
-            exceeded: OnceLock::new(),
+            stranger_slots: StrangerSlots::default(),
+            max_list_bytes: usize::MAX,
+            exceeded_limit: OnceLock::new(),
             invitees: BTreeMap::new(),
             is_blocked: false,
             message: None,
@@ -161,7 +161,7 @@ impl<'a> RoomRequest<'a> {
         };
         if is_request {
             let result = self.stanza.result(payload.as_ref());
-            if result.size() > RESPONSE_MAX_BYTES {
+            if result.size() > MAX_RESPONSE_BYTES {
                 let text = "the list is too long for a single response";
                 return Err(StanzaError::with_text(Condition::ResourceConstraint, text).with_type(ErrorType::Cancel));
             }
@@ -171,13 +171,18 @@ impl<'a> RoomRequest<'a> {
     }
 
     /// Creates the context for a change that the room initiates. `stanza` is synthetic and must have a `from`.
-    pub(crate) fn internal(room: &'a mut RoomState, stanza: &'a Stanza, now: LogId, facts: &'a Facts) -> Self {
+    pub(crate) fn internal(
+        room: &'a mut RoomState,
+        stanza: &'a Stanza,
+        sequence: LogId,
+        inputs: &'a RequestInputs,
+    ) -> Self {
         Self {
             room,
             sender: stanza.from.as_ref().expect("internal stanza has a sender"),
             stanza,
-            now,
-            facts,
+            sequence,
+            inputs,
             output: Output::default(),
         }
     }
@@ -209,7 +214,7 @@ impl<'a> RoomRequest<'a> {
     }
 
     /// Returns the sender's nickname, or `None` if the sender is not in the room.
-    pub(crate) fn actor(&self) -> Option<String> {
+    pub(crate) fn sender_nick(&self) -> Option<String> {
         let occupant = self.room.occupants.by_session(self.sender);
         occupant.map(|occupant| occupant.nick.as_str().to_owned())
     }
@@ -238,14 +243,14 @@ impl<'a> RoomRequest<'a> {
     }
 
     /// Inserts or updates an occupant and bumps its presence version.
-    pub(crate) fn put(&mut self, occupant: Occupant) -> Arc<Occupant> {
+    pub(crate) fn upsert_occupant(&mut self, occupant: Occupant) -> Arc<Occupant> {
         let occupant = Occupant {
-            version: self.now.raw(),
+            version: self.sequence.raw(),
             ..occupant
         };
         let nick = occupant.nick.clone();
         let occupants = Arc::make_mut(&mut self.room.occupants);
-        occupants.put(occupant);
+        occupants.upsert(occupant);
         occupants
             .by_nick(nick.as_str())
             .expect("occupant was just inserted")
@@ -253,14 +258,14 @@ impl<'a> RoomRequest<'a> {
     }
 
     /// Removes an occupant and all its sessions without sending any presence.
-    pub(crate) fn remove(&mut self, occupant: &Occupant) {
+    pub(crate) fn remove_occupant(&mut self, occupant: &Occupant) {
         Arc::make_mut(&mut self.room.occupants).remove(occupant.nick.as_str());
     }
 
     /// Broadcasts an occupant's presence to the other occupants, unless its role is hidden.
     pub(crate) fn notify_others(&mut self, occupant: &Occupant, kind: PresenceType, cause: &Cause) {
         if self.room.is_visible(occupant.role) {
-            let announcement = Announcement { occupant, kind, cause };
+            let announcement = PresenceAnnouncement { occupant, kind, cause };
             let mut notifications = announcement.to_others(self.room);
             for notification in &mut notifications {
                 self.reflect_id(occupant, &mut notification.stanza);
@@ -271,7 +276,7 @@ impl<'a> RoomRequest<'a> {
 
     /// Broadcasts unavailable presence for an occupant whose role has become hidden.
     pub(crate) fn hide(&mut self, occupant: &Occupant, cause: &Cause) {
-        let announcement = Announcement {
+        let announcement = PresenceAnnouncement {
             occupant,
             kind: PresenceType::Unavailable,
             cause,
@@ -281,7 +286,7 @@ impl<'a> RoomRequest<'a> {
 
     /// Sends an occupant its self-presence with the additional status `codes`.
     pub(crate) fn notify_self(&mut self, occupant: &Occupant, kind: PresenceType, cause: &Cause, codes: &[u16]) {
-        let announcement = Announcement { occupant, kind, cause };
+        let announcement = PresenceAnnouncement { occupant, kind, cause };
         let mut stanza = announcement.for_self(self.room, codes);
         self.reflect_id(occupant, &mut stanza);
         self.send_to_occupant(occupant, stanza);
@@ -302,7 +307,7 @@ impl<'a> RoomRequest<'a> {
     /// Changes an occupant's role and broadcasts the change.
     pub(crate) fn set_role(&mut self, occupant: &Occupant, role: Role, cause: &Cause) {
         let was_visible = self.room.is_visible(occupant.role);
-        let changed = self.put(Occupant {
+        let changed = self.upsert_occupant(Occupant {
             role,
             ..occupant.clone()
         });
@@ -315,7 +320,7 @@ impl<'a> RoomRequest<'a> {
 
     /// Returns the user's occupant ID (XEP-0421), which differs between rooms and does not reveal the real JID.
     pub(crate) fn occupant_id(&self, user: &Jid) -> Arc<str> {
-        occupant_id(&self.facts.key, &self.room.jid, user)
+        occupant_id(&self.inputs.key, &self.room.jid, user)
     }
 }
 

@@ -13,7 +13,7 @@ use router::{Context, RequestError};
 
 use crate::{
     Rooms,
-    administration::ADMINISTRATION,
+    administration::ADMIN_NS,
     request::{IqRequest, MessageRequest, Request},
     room_request::Reply,
     state::RoomState,
@@ -27,15 +27,17 @@ pub(crate) async fn final_recipients(rooms: &Rooms, cx: &Context, stanza: &Stanz
     let room = to.to_bare();
     let nick = match Request::decode(stanza, &room)? {
         Request::Message(MessageRequest::Private(nick)) | Request::Iq(IqRequest::ToOccupant(nick)) => nick,
-        Request::Message(MessageRequest::Invite(all)) => return Ok(all.into_iter().map(|it| it.to).collect()),
+        Request::Message(MessageRequest::Invite(invitations)) => {
+            return Ok(invitations.into_iter().map(|invitation| invitation.to).collect());
+        }
         Request::Message(MessageRequest::Decline(response)) => return Ok(vec![response.to]),
         _ => return Ok(Vec::new()),
     };
 
-    let query = Element::new("resolve", ADMINISTRATION)
+    let query = Element::new("resolve", ADMIN_NS)
         .attr("sender", sender)
         .attr("nick", nick);
-    let response = match rooms.administer(cx, &room, IqType::Set, &query).await {
+    let response = match rooms.send_admin_request(cx, &room, IqType::Set, &query).await {
         Ok(response) => response,
         Err(RequestError::Rejected(error)) => return Err(error),
         Err(RequestError::Timeout | RequestError::TooMany) => None,
@@ -57,12 +59,12 @@ pub(crate) fn resolve(room: &RoomState, sender: &Jid, nick: &str) -> Result<Repl
     let missing = || StanzaError::with_text(Condition::ItemNotFound, "no occupant has this nickname");
     let occupant = room.occupants.by_nick(nick).ok_or_else(missing)?;
     Ok(Reply::Result(
-        Element::new("resolved", ADMINISTRATION).attr("jid", &occupant.user),
+        Element::new("resolved", ADMIN_NS).attr("jid", &occupant.user),
     ))
 }
 
 /// Returns the JID whose limits a request counts against. A nickname lookup is charged to the user it is made for.
-pub(crate) fn payer<'a>(request: &'a Request, sender: &'a Jid) -> &'a Jid {
+pub(crate) fn charged_jid<'a>(request: &'a Request, sender: &'a Jid) -> &'a Jid {
     match request {
         Request::Iq(IqRequest::Resolve { sender: user, .. }) => user,
         _ => sender,
@@ -70,11 +72,15 @@ pub(crate) fn payer<'a>(request: &'a Request, sender: &'a Jid) -> &'a Jid {
 }
 
 /// Rejects a stanza addressed to a nickname if the hooks approved it for a user other than the current holder.
-/// `screened` is empty if no hook ran.
-pub(crate) fn check_recipient(room: &RoomState, stanza: &Stanza, screened: &[Jid]) -> Result<(), StanzaError> {
+/// `approved_recipients` is empty if no hook ran.
+pub(crate) fn check_recipient(
+    room: &RoomState,
+    stanza: &Stanza,
+    approved_recipients: &[Jid],
+) -> Result<(), StanzaError> {
     let nick = stanza.to.as_ref().and_then(Jid::resource);
     match nick.and_then(|nick| room.occupants.by_nick(nick)) {
-        Some(holder) if !screened.is_empty() && !screened.contains(&holder.user) => {
+        Some(holder) if !approved_recipients.is_empty() && !approved_recipients.contains(&holder.user) => {
             Err(try_again("this nickname now belongs to a different user"))
         }
         _ => Ok(()),

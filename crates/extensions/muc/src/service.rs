@@ -14,7 +14,7 @@ use std::{
 };
 
 use base::{
-    jobs::{Done, HOUR, Job},
+    jobs::{HOUR, Job, JobSuccess},
     limits::{Bound, Budget, Limit, Unit},
 };
 use bytes::Bytes;
@@ -34,12 +34,12 @@ use crate::{
     directory,
     durable::is_remote,
     lookups::RoomArchive,
-    message_memory::MessageMemory,
+    message_memory::HistoryBudget,
     occupant_counts::CountTable,
     occupant_store::OccupantStore,
     ownership::Ownership,
-    queues::{self, Queue},
-    rates::Rates,
+    queues::{self, QueueBudget},
+    rates::RateLimiters,
     relays::{RelayEvent, Relays},
     room::RoomResync,
     screening,
@@ -47,29 +47,29 @@ use crate::{
     trust_level::is_limited_by_domain,
     unloaded,
     visits::VisitLog,
-    wire::{Content, Message, Packet, Report, STANZA_MAX_BYTES, Update},
+    wire::{Content, MAX_STANZA_BYTES, Message, Packet, Report, Update},
 };
 
 /// Service name used to route messages between nodes.
 pub(crate) const NAME: &str = "rooms";
 /// Name of the stored secret from which occupant IDs are derived.
-const SECRET: &str = "muc-occupant-ids";
+const SECRET_NAME: &str = "muc-occupant-ids";
 /// Number of rooms fetched per database query.
 const PAGE_SIZE: u32 = 500;
 /// Maximum number of concurrent room loads. Each can briefly use several megabytes.
-const LOADING_MAX: usize = 8;
+const MAX_LOADS: usize = 8;
 /// Maximum number of concurrent room loads for a single sender.
-const LOADING_PER_SENDER: usize = 2;
+const MAX_LOADS_PER_SENDER: usize = 2;
 /// Time to wait for rooms to report how many blocked occupants they removed. Slower rooms still remove theirs.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(crate) const LOADING: Limit = Limit {
+pub(crate) const CONCURRENT_LOADS: Limit = Limit {
     name: "muc_loading",
     subject: "Rooms being loaded from the database concurrently",
     unit: Unit::Count,
     bounds: &[
-        ("node", Bound::Fixed(LOADING_MAX)),
-        ("account or remote domain", Bound::Fixed(LOADING_PER_SENDER)),
+        ("node", Bound::Fixed(MAX_LOADS)),
+        ("account or remote domain", Bound::Fixed(MAX_LOADS_PER_SENDER)),
     ],
     when_exceeded: "The stanza waits.",
 };
@@ -105,28 +105,28 @@ pub(crate) struct Shared {
     pub(crate) relays: Relays,
     pub(crate) resync: Arc<RoomResync>,
     /// Node-wide budget for queued stanzas.
-    queue: Queue,
-    pub(crate) rates: Rates,
+    queue: QueueBudget,
+    pub(crate) rates: RateLimiters,
     /// Limits concurrent room loads. Keyed by the sender's account or remote domain, or by room JID when a room task
     /// loads its own state.
-    pub(crate) loading: Budget<String>,
+    pub(crate) load_budget: Budget<String>,
     /// Occupant counts for the rooms that this node owns.
     pub(crate) counts: CountTable,
     /// Memory budget for the rooms' history caches.
-    pub(crate) messages: MessageMemory,
+    pub(crate) history_budget: HistoryBudget,
     /// Serializes checks of the per-creator quota for affiliations and hats. Held until the checked change is stored.
-    pub(crate) list_growth: tokio::sync::Mutex<()>,
+    pub(crate) list_quota_lock: tokio::sync::Mutex<()>,
     /// Background writer for joins and leaves.
-    pub(crate) visits: VisitLog,
+    pub(crate) visit_log: VisitLog,
     /// Background writer for the occupants that must survive a node failure.
-    pub(crate) occupants: OccupantStore,
+    pub(crate) occupant_store: OccupantStore,
     /// Memory budget for messages queued for absent members, keyed by room JID.
-    pub(crate) absent: Budget<String>,
+    pub(crate) absent_budget: Budget<String>,
     is_draining: AtomicBool,
     is_stopping: AtomicBool,
     /// Tracks the handover of remote occupants to peers during shutdown. Each relay holds a receiver until it has
     /// finished.
-    pub(crate) handing_over: watch::Sender<()>,
+    pub(crate) pending_handovers: watch::Sender<()>,
 }
 
 impl Rooms {
@@ -144,7 +144,7 @@ impl Rooms {
     ) -> Result<Self, StorageError> {
         let key = storage
             .secrets()
-            .get_or_create(SECRET, || base::random::bytes::<32>().to_vec())
+            .get_or_create(SECRET_NAME, || base::random::bytes::<32>().to_vec())
             .await?;
         let shared = Arc::new(Shared {
             settings,
@@ -154,18 +154,18 @@ impl Rooms {
             archive: OnceLock::new(),
             relays: Relays::default(),
             resync: Arc::default(),
-            queue: Queue::for_node(),
-            rates: Rates::default(),
-            loading: Budget::new(&LOADING, LOADING_MAX, LOADING_PER_SENDER),
+            queue: QueueBudget::for_node(),
+            rates: RateLimiters::default(),
+            load_budget: Budget::new(&CONCURRENT_LOADS, MAX_LOADS, MAX_LOADS_PER_SENDER),
             counts: CountTable::default(),
-            messages: MessageMemory::default(),
-            list_growth: tokio::sync::Mutex::default(),
-            visits: VisitLog::default(),
-            occupants: OccupantStore::default(),
-            absent: absent::budget(),
+            history_budget: HistoryBudget::default(),
+            list_quota_lock: tokio::sync::Mutex::default(),
+            visit_log: VisitLog::default(),
+            occupant_store: OccupantStore::default(),
+            absent_budget: absent::budget(),
             is_draining: AtomicBool::new(false),
             is_stopping: AtomicBool::new(false),
-            handing_over: watch::Sender::new(()),
+            pending_handovers: watch::Sender::new(()),
         });
         Ok(Self(Arc::new(Inner {
             shared,
@@ -190,21 +190,21 @@ impl Rooms {
 
         let settings = shared.settings.load_full();
         let hosts = router.hosts().list();
-        let served = |host: &String, config| ServiceDomain {
+        let service_domain = |host: &String, config| ServiceDomain {
             host: host.clone(),
             config,
         };
         let additional = router.hosts().room_services();
         let additional = additional
             .iter()
-            .map(|(domain, (host, config))| (domain.clone(), served(host, Some(config.clone()))));
+            .map(|(domain, (host, config))| (domain.clone(), service_domain(host, Some(config.clone()))));
         let main = hosts
             .iter()
-            .filter_map(|host| Some((settings.domain_of(host)?, served(host, None))));
-        let wanted: BTreeMap<String, ServiceDomain> = additional.chain(main).collect();
+            .filter_map(|host| Some((settings.service_domain(host)?, service_domain(host, None))));
+        let configured_domains: BTreeMap<String, ServiceDomain> = additional.chain(main).collect();
 
         let mut domains = self.0.domains.lock();
-        let removed = domains.extract_if(.., |domain, _| !wanted.contains_key(domain));
+        let removed = domains.extract_if(.., |domain, _| !configured_domains.contains_key(domain));
         for (domain, (ServiceDomain { host, .. }, _registration)) in removed.collect::<Vec<_>>() {
             shared.relays.stop_domain(&cx, &domain);
             if !hosts.contains(&host)
@@ -214,13 +214,13 @@ impl Rooms {
             }
         }
 
-        for (domain, served) in wanted {
-            if let Some((known, _)) = domains.get_mut(&domain) {
-                *known = served;
+        for (domain, service_domain) in configured_domains {
+            if let Some((existing, _)) = domains.get_mut(&domain) {
+                *existing = service_domain;
                 continue;
             }
             match router.services().register(&domain, Arc::new(self.clone())) {
-                Ok(registration) => _ = domains.insert(domain, (served, registration)),
+                Ok(registration) => _ = domains.insert(domain, (service_domain, registration)),
                 Err(error) => tracing::warn!(
                     target: "muc", %error,
                     "failed to register chat room service; change its subdomain"
@@ -238,7 +238,7 @@ impl Rooms {
             (self.clone(), router.context()),
             |(rooms, cx)| async move {
                 rooms.clean_up(&cx).await?;
-                Ok(Done::quietly())
+                Ok(JobSuccess::without_summary())
             },
         )
     }
@@ -309,7 +309,7 @@ impl Rooms {
     /// Waits for [`Rooms::stop`] to complete, after which this node sends no more room stanzas to remote servers.
     pub async fn stopped(&self, router: &Router) {
         router.settled().await;
-        self.0.shared.handing_over.closed().await;
+        self.0.shared.pending_handovers.closed().await;
     }
 
     pub(crate) fn count_table(&self) -> &CountTable {
@@ -329,18 +329,18 @@ impl Rooms {
         relays.notify_all(cx, || RelayEvent::RemoveBlocked(response.clone()));
         drop(response);
         let mut removed = 0;
-        let counting = async {
+        let sum_responses = async {
             while let Some(count) = responses.recv().await {
                 removed += count;
             }
         };
-        let _ = timeout(REMOVAL_TIMEOUT, counting).await;
+        let _ = timeout(REMOVAL_TIMEOUT, sum_responses).await;
         removed
     }
 
     /// Removes a deleted account from all loaded rooms across the cluster.
     pub(crate) fn purge_account(&self, cx: &Context, account: &Jid) {
-        let message = Message::Forget(account.clone());
+        let message = Message::Purge(account.clone());
         for node in cx.nodes() {
             // A peer that misses this message has failed or is about to.
             let _ = cx.send_to_service(node, &message);
@@ -374,7 +374,7 @@ impl Shared {
     }
 
     /// Returns the virtual host that `room` belongs to.
-    pub(crate) fn host_of(&self, cx: &Context, room: &Jid) -> Option<HostId> {
+    pub(crate) fn room_host(&self, cx: &Context, room: &Jid) -> Option<HostId> {
         Some(self.service_at(cx, room.domain())?.host)
     }
 
@@ -401,7 +401,7 @@ impl Shared {
 
     /// Returns whether a local client no longer has a session on any node. Always `false` for remote clients.
     pub(crate) fn is_gone(&self, cx: &Context, client: &Jid) -> bool {
-        cx.hosts().contains(client.domain()) && cx.node_of(client).is_none()
+        cx.hosts().contains(client.domain()) && cx.session_node(client).is_none()
     }
 
     /// Passes a peer's packet to the room's relay, or replies directly if this node has none.
@@ -416,7 +416,7 @@ impl Shared {
                 return self.relays.send(cx, self, &room, event);
             }
             Content::Claimed { .. } => Some(Content::Report(Report {
-                is_complete: true,
+                is_last_part: true,
                 ..Report::default()
             })),
             Content::Request(_) | Content::Report(_) => Some(Content::NotOwner),
@@ -438,7 +438,7 @@ impl Shared {
 /// mistake it for a new removal. Any node may have served the session before, so all are notified.
 fn withdraw_removal(cx: &Context, room: Jid, session: Jid) {
     cx.withdraw_removal(&room, &session);
-    let message = Message::Entering { room, session };
+    let message = Message::RemoteJoin { room, session };
     for node in cx.nodes() {
         // A peer that misses this message has failed or is about to.
         let _ = cx.send_to_service(node, &message);
@@ -464,13 +464,14 @@ impl Service for Rooms {
         }
         // The server uses presence probes internally to announce that a session has moved (see `arrival`). Rooms trust
         // these, so drop any probe from a client or remote server.
-        let is_from_outside = || flow.sender.is_some() || flow.stanza.from.as_ref().is_some_and(|it| is_remote(cx, it));
+        let is_from_outside =
+            || flow.sender.is_some() || flow.stanza.from.as_ref().is_some_and(|jid| is_remote(cx, jid));
         if is_arrival(&flow.stanza) && is_from_outside() {
             return Ok(());
         }
 
         let room = to.to_bare();
-        let queue = shared.relays.queue_of(&room);
+        let queue = shared.relays.queue_budget(&room);
         let is_running = queue.is_some() || shared.ownership.owner(room.as_str()).is_some();
         let is_join = unloaded::is_join(&flow.stanza);
         if is_join {
@@ -481,7 +482,7 @@ impl Service for Rooms {
         }
 
         let from = flow.stanza.from.as_ref().ok_or(Condition::BadRequest)?;
-        if flow.stanza.size() > STANZA_MAX_BYTES {
+        if flow.stanza.size() > MAX_STANZA_BYTES {
             let text = "the stanza is too large for a room";
             return Err(StanzaError::with_text(Condition::PolicyViolation, text));
         }
@@ -493,12 +494,12 @@ impl Service for Rooms {
         }
 
         let is_from_room = from.local().is_some() && self.has_domain(from.domain());
-        let joining = (is_join && is_remote(cx, from)).then(|| from.clone());
-        let reserved = queues::reserve(cx, (&shared.queue, queue.as_ref()), &mut flow.stanza, is_from_room).await?;
-        if let Some(session) = joining {
+        let remote_joiner = (is_join && is_remote(cx, from)).then(|| from.clone());
+        let reservation = queues::reserve(cx, (&shared.queue, queue.as_ref()), &mut flow.stanza, is_from_room).await?;
+        if let Some(session) = remote_joiner {
             withdraw_removal(cx, room.clone(), session);
         }
-        shared.relays.send_stanza(cx, shared, &room, flow, reserved);
+        shared.relays.send_stanza(cx, shared, &room, flow, reservation);
         Ok(())
     }
 
@@ -510,19 +511,19 @@ impl Service for Rooms {
         let domains = self.0.domains.lock();
         domains
             .get(domain)
-            .is_some_and(|(served, _)| served.host == host && served.config.is_none())
+            .is_some_and(|(service, _)| service.host == host && service.config.is_none())
     }
 
     fn disco_item(&self, domain: &str, host: &str) -> Option<Item> {
         let domains = self.0.domains.lock();
-        let (served, _) = domains.get(domain).filter(|(served, _)| served.host == host)?;
-        if served.config.as_ref().is_some_and(|config| config.is_hidden) {
+        let (service, _) = domains.get(domain).filter(|(service, _)| service.host == host)?;
+        if service.config.as_ref().is_some_and(|config| config.is_hidden) {
             return None;
         }
         Some(Item {
             jid: domain.parse().ok()?,
             node: None,
-            name: Some(directory::title(served.config.as_ref()).to_owned()),
+            name: Some(directory::title(service.config.as_ref()).to_owned()),
         })
     }
 
@@ -533,10 +534,10 @@ impl Service for Rooms {
     async fn node_message(&self, cx: &Context, node: u64, message: Bytes) {
         match base::rpc::decode(node, &message) {
             Some(Message::Room(packet)) => self.0.shared.receive_packet(cx, node, packet),
-            Some(Message::Forget(jid)) => {
+            Some(Message::Purge(jid)) => {
                 self.0.shared.relays.notify_all(cx, || RelayEvent::Purge(jid.clone()));
             }
-            Some(Message::Entering { room, session }) => cx.withdraw_removal(&room, &session),
+            Some(Message::RemoteJoin { room, session }) => cx.withdraw_removal(&room, &session),
             None => {}
         }
     }

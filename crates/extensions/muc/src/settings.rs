@@ -19,7 +19,7 @@ pub struct Settings {
     /// Allow everyone (including users on remote servers), local users, or only server administrators to create rooms.
     #[property("muc.creation", "Who can create rooms")]
     #[effects(none)]
-    pub creation: Creation,
+    pub creation: CreationPolicy,
     /// These accounts, and all users at these domains, can create rooms regardless of muc.creation.
     #[property("muc.creators", "Additional room creators", list = CREATORS)]
     #[effects(none)]
@@ -37,7 +37,7 @@ pub struct Settings {
     /// Room administrators can join even when the room is full.
     #[property("muc.max_occupants", "Maximum occupants per room", range = 2..=100_000)]
     #[default(2000)]
-    pub occupants: u32,
+    pub max_occupants: u32,
     /// Default configuration for new rooms.
     #[properties]
     pub defaults: RoomDefaults,
@@ -128,12 +128,12 @@ pub struct RoomDefaults {
     #[property("muc.default_history", "Recent messages shown in new rooms", range = 0..=200)]
     #[effects(none)]
     #[default(25)]
-    pub history_max: u32,
+    pub max_history: u32,
 }
 
 /// Users who may create rooms.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Creation {
+pub enum CreationPolicy {
     /// All users, including those on remote servers.
     Everybody,
     /// Users of this server.
@@ -143,7 +143,7 @@ pub enum Creation {
     Administrators,
 }
 
-impl Choice for Creation {
+impl Choice for CreationPolicy {
     const ALL: &[(Self, &str, StaticText)] = &[
         (Self::Everybody, "everybody", StaticText("Everyone")),
         (Self::LocalUsers, "local", StaticText("Users of this server")),
@@ -164,7 +164,7 @@ impl Settings {
 
     /// Returns the main MUC domain for `host`, or `None` if rooms are disabled.
     #[must_use]
-    pub fn domain_of(&self, host: &str) -> Option<String> {
+    pub fn service_domain(&self, host: &str) -> Option<String> {
         (!self.subdomain.is_empty()).then(|| format!("{}.{host}", self.subdomain))
     }
 }

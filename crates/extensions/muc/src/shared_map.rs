@@ -3,7 +3,7 @@
 use std::{borrow::Borrow, sync::Arc};
 
 /// Maximum number of entries per chunk. Modifying a shared chunk copies it.
-const CHUNK_MAX: usize = 128;
+const MAX_CHUNK_LEN: usize = 128;
 
 /// A map that is sorted by key and cheap to clone.
 #[derive(Debug, Clone)]
@@ -50,8 +50,8 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
                 self.len += 1;
             }
         }
-        if chunk.len() > CHUNK_MAX {
-            let rest = chunk.split_off(CHUNK_MAX / 2);
+        if chunk.len() > MAX_CHUNK_LEN {
+            let rest = chunk.split_off(MAX_CHUNK_LEN / 2);
             self.chunks.insert(index + 1, Arc::new(rest));
         }
     }
@@ -104,7 +104,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
 
 /// Returns the position of `key` in a chunk, or its insertion point as the error.
 fn find<K: Borrow<Q>, V, Q: Ord + ?Sized>(chunk: &[(K, V)], key: &Q) -> Result<usize, usize> {
-    chunk.binary_search_by(|(own, _)| key.cmp(own.borrow()).reverse())
+    chunk.binary_search_by(|(entry_key, _)| key.cmp(entry_key.borrow()).reverse())
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use base::limits::{Bound, Limit, Unit};
 use protocol::{Condition, Jid, Kind, PresenceType, Stanza, StanzaError};
-use router::{Context, INBOX_BYTES_MAX};
+use router::{Context, MAX_INBOX_BYTES};
 
 use crate::wire::Update;
 
@@ -16,13 +16,13 @@ const CHECK_STANZAS: usize = 32;
 /// Amount of data that also triggers an inbox check.
 const CHECK_BYTES: usize = 64 << 10;
 /// Inbox size at which a client counts as slow.
-const UNREAD_BYTES_MAX: usize = INBOX_BYTES_MAX / 4 * 3;
+const MAX_UNREAD_BYTES: usize = MAX_INBOX_BYTES / 4 * 3;
 
-pub(crate) const UNREAD: Limit = Limit {
+pub(crate) const UNREAD_STANZAS: Limit = Limit {
     name: "muc_unread",
     subject: "Unread stanzas queued for a room occupant",
     unit: Unit::Bytes,
-    bounds: &[("session", Bound::Fixed(UNREAD_BYTES_MAX))],
+    bounds: &[("session", Bound::Fixed(MAX_UNREAD_BYTES))],
     when_exceeded: "The client is removed from the room but keeps its session. This also happens when its inbox reaches 7/8 \
          of the stanza limit.",
 };
@@ -31,7 +31,7 @@ pub(crate) const UNREAD: Limit = Limit {
 #[derive(Default)]
 pub(crate) struct SlowReaders {
     /// Clients awaiting removal, with the number of the removal request. Nothing is delivered to them in the meantime.
-    leaving: BTreeMap<Jid, i64>,
+    pending_removals: BTreeMap<Jid, i64>,
     /// Stanzas since the last check.
     stanzas: usize,
     /// Total size of those stanzas.
@@ -40,7 +40,7 @@ pub(crate) struct SlowReaders {
 
 impl SlowReaders {
     /// Counts a stanza and returns whether its recipients' inboxes are due for a check.
-    pub(crate) fn count(&mut self, stanza: &Stanza) -> bool {
+    pub(crate) fn record_stanza(&mut self, stanza: &Stanza) -> bool {
         self.stanzas += 1;
         self.bytes += stanza.size();
         let is_due = self.stanzas >= CHECK_STANZAS || self.bytes >= CHECK_BYTES;
@@ -52,18 +52,21 @@ impl SlowReaders {
 
     /// Suspends delivery to `client` until the removal `request` has been handled.
     pub(crate) fn add(&mut self, client: Jid, request: i64) {
-        UNREAD.count_rejection();
-        self.leaving.insert(client, request);
+        UNREAD_STANZAS.count_rejection();
+        self.pending_removals.insert(client, request);
     }
 
     pub(crate) fn contains(&self, client: &Jid) -> bool {
-        self.leaving.contains_key(client)
+        self.pending_removals.contains_key(client)
     }
 
     /// Resumes delivery to the clients that `update` removes, so that they receive their unavailable presence.
     pub(crate) fn update(&mut self, update: &Update) {
-        let is_leaving = |client: &Jid, request| !update.knowledge.left.contains(client) && Some(request) > update.done;
-        self.leaving.retain(|client, request| is_leaving(client, *request));
+        let is_leaving = |client: &Jid, request| {
+            !update.delta.removed_sessions.contains(client) && Some(request) > update.acked_up_to
+        };
+        self.pending_removals
+            .retain(|client, request| is_leaving(client, *request));
     }
 }
 
@@ -73,19 +76,19 @@ pub(crate) fn is_slow(cx: &Context, client: &Jid) -> bool {
     let mut sessions = sessions.iter().filter(|session| session.jid == *client);
     sessions.any(|session| {
         let inbox = &session.inbox;
-        inbox.waiting_bytes() >= UNREAD_BYTES_MAX || inbox.is_nearly_full()
+        inbox.queued_bytes() >= MAX_UNREAD_BYTES || inbox.is_nearly_full()
     })
 }
 
 /// Builds the internal error presence that asks a room to remove a local client, such as a slow reader.
-pub(crate) fn removal(client: &Jid, room: &Jid) -> Stanza {
+pub(crate) fn removal_request(client: &Jid, room: &Jid) -> Stanza {
     let error = StanzaError::from(Condition::ResourceConstraint).to_element();
     let presence = Stanza::presence(PresenceType::Error).from(client.clone());
     presence.to(room.clone()).child(&error)
 }
 
-/// Returns whether a stanza from a local client is a [`removal`].
-pub(crate) fn is_removal(stanza: &Stanza) -> bool {
+/// Returns whether a stanza from a local client is a [`removal_request`].
+pub(crate) fn is_removal_request(stanza: &Stanza) -> bool {
     stanza.kind == Kind::Presence(PresenceType::Error)
         && StanzaError::from_stanza(stanza).is_some_and(|error| error.condition == Condition::ResourceConstraint)
 }

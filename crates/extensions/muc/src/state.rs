@@ -20,9 +20,9 @@ use crate::{
 };
 
 /// Maximum number of messages cached for the join history and for catching up lagging nodes.
-pub(crate) const MESSAGES_MAX: usize = 250;
+pub(crate) const MAX_CACHED_MESSAGES: usize = 250;
 /// Maximum size of a room's cached messages.
-pub(crate) const MESSAGES_MAX_BYTES: usize = 1 << 20;
+pub(crate) const MAX_CACHED_BYTES: usize = 1 << 20;
 
 /// A copy-on-write snapshot of a room.
 #[derive(Debug, Clone)]
@@ -90,7 +90,7 @@ impl RoomState {
     }
 
     /// Returns an occupant's role and affiliation.
-    pub(crate) fn privileges_of(&self, occupant: &Occupant) -> Privileges {
+    pub(crate) fn occupant_privileges(&self, occupant: &Occupant) -> Privileges {
         Privileges {
             role: occupant.role,
             affiliation: self.affiliations.effective(&occupant.user),
@@ -117,7 +117,7 @@ impl RoomState {
 
     /// Returns whether `viewer` can see other occupants' real JIDs.
     pub(crate) fn sees_real_jids(&self, viewer: &Occupant) -> bool {
-        self.privileges_of(viewer).may(Right::SeeRealJids, &self.config)
+        self.occupant_privileges(viewer).may(Right::SeeRealJids, &self.config)
     }
 
     /// Returns whether the presence of occupants with this role is broadcast.
@@ -171,7 +171,7 @@ impl HistoryCache {
     pub(crate) fn push(&mut self, message: Arc<LoggedMessage>) {
         self.bytes += message.stanza.size();
         self.queue.push_back(message);
-        self.remove_oldest(MESSAGES_MAX_BYTES);
+        self.remove_oldest(MAX_CACHED_BYTES);
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -190,7 +190,7 @@ impl HistoryCache {
     }
 
     fn remove_oldest(&mut self, max_bytes: usize) {
-        while self.queue.len() > MESSAGES_MAX || self.bytes > max_bytes {
+        while self.queue.len() > MAX_CACHED_MESSAGES || self.bytes > max_bytes {
             let Some(oldest) = self.queue.pop_front() else { return };
             self.bytes -= oldest.stanza.size();
         }

@@ -46,7 +46,7 @@ pub(crate) fn is_limited_by_domain(cx: &Context, sender: &Jid) -> bool {
 }
 
 /// Returns whether a JID belongs to `domain` or one of its subdomains.
-pub(crate) fn is_within(jid: &Jid, domain: &str) -> bool {
+pub(crate) fn is_within_domain(jid: &Jid, domain: &str) -> bool {
     let rest = jid.domain().strip_suffix(domain);
     rest.is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
 }

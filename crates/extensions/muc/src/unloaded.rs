@@ -49,13 +49,16 @@ async fn try_handle(
     let parsed = Request::decode(stanza, room)?;
     let sender = match (&parsed, &stanza.from) {
         (Request::Presence(PresenceRequest::Join(_)) | Request::Iq(IqRequest::Create { .. }), _) => return Ok(None),
-        (Request::Ignore | Request::Undelivered | Request::Rejection(_), _) | (_, None) => return Ok(Some(Vec::new())),
+        (Request::Ignore | Request::Bounce | Request::Rejection(_), _) | (_, None) => return Ok(Some(Vec::new())),
         (_, Some(sender)) => sender,
     };
 
     let service = shared.service_at(cx, room.domain()).ok_or_else(no_such_room)?;
-    let payer = screening::payer(&parsed, sender);
-    let permit = shared.loading.take(cx.trust_policy().origin(payer).to_owned(), 1).await;
+    let charged_jid = screening::charged_jid(&parsed, sender);
+    let permit = shared
+        .load_budget
+        .acquire(cx.trust_policy().origin(charged_jid).to_owned(), 1)
+        .await;
     // If occupants are stored, the node that ran the room has gone down. The sender may be one of them, so start the
     // room.
     let is_occupied = cx
@@ -96,14 +99,14 @@ async fn try_handle(
         _ => {}
     }
 
-    let facts = lookups::gather_facts(cx, shared, (&state, number), (sender, stanza), &parsed).await?;
+    let inputs = lookups::fetch_inputs(cx, shared, (&state, number), (sender, stanza), &parsed).await?;
     let before = state.clone();
     let request = RoomRequest {
         room: &mut state,
         sender,
         stanza,
-        now: cx.storage().log().next_id(),
-        facts: &facts,
+        sequence: cx.storage().log().next_id(),
+        inputs: &inputs,
         output: Output::default(),
     };
     let output = request.run(parsed)?;

@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use base::limits::{Batcher, Batches, Bound, Limit, Unit};
 use router::Context;
-use storage::{RoomNumber, RoomVisitor, RoomVisitors, StorageError, VisitorsChange};
+use storage::{OccupancyChange, OccupancyEvent, RoomId, RoomVisitor, StorageError};
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
@@ -16,76 +16,76 @@ use tokio::{
 use crate::occupants::{Occupant, Occupants};
 
 /// Maximum total size of queued changes. A single snapshot may exceed it.
-const WAITING_BYTES_MAX: usize = 4 << 20;
+const MAX_QUEUED_BYTES: usize = 4 << 20;
 /// Memory overhead per change, excluding JIDs and nicknames.
 const CHANGE_BYTES: usize = 400;
 /// Maximum number of changes per transaction.
-const BATCH: usize = 100;
+const BATCH_SIZE: usize = 100;
 /// Delay between writes, during which changes accumulate into the next batch.
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 /// Backoff after a failed write.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-pub(crate) const UNWRITTEN: Limit = Limit {
+pub(crate) const VISIT_WRITE_QUEUE: Limit = Limit {
     name: "muc_visits",
     subject: "Pending database writes for room joins and leaves",
     unit: Unit::Bytes,
-    bounds: &[("node", Bound::Fixed(WAITING_BYTES_MAX))],
+    bounds: &[("node", Bound::Fixed(MAX_QUEUED_BYTES))],
     when_exceeded: "The change is not recorded. The next occupant snapshot corrects the visit log.",
 };
 
 /// Write queue for all rooms on this node. Clones share the same queue.
 #[derive(Clone)]
-pub(crate) struct VisitLog(Batcher<Unwritten>);
+pub(crate) struct VisitLog(Batcher<QueuedChange>);
 
 /// A queued change, with a receiver whose drop signals completion to the room.
-type Unwritten = (VisitorsChange, watch::Receiver<()>);
+type QueuedChange = (OccupancyChange, watch::Receiver<()>);
 
 /// Tracks which of a room's occupants have been recorded.
-pub(crate) struct Visits {
+pub(crate) struct VisitTracker {
     log: VisitLog,
     /// The occupants at the last update. `None` forces a snapshot, as when the room has just started on this node.
-    recorded: Option<Arc<Occupants>>,
+    last_occupants: Option<Arc<Occupants>>,
     /// Time of the next snapshot, which confirms that the occupants are still present.
     next_snapshot: Instant,
     /// Lets the room wait for its queued changes, each of which holds a receiver until it has been written.
-    unwritten: watch::Sender<()>,
+    pending_writes: watch::Sender<()>,
 }
 
-impl Visits {
+impl VisitTracker {
     pub(crate) fn new(log: &VisitLog) -> Self {
         Self {
             log: log.clone(),
-            recorded: None,
+            last_occupants: None,
             next_snapshot: Instant::now(),
-            unwritten: watch::Sender::new(()),
+            pending_writes: watch::Sender::new(()),
         }
     }
 
     /// Records the joins and leaves since the last call, and a snapshot if one is due.
-    pub(crate) fn update(&mut self, cx: &Context, room: RoomNumber, occupants: &Arc<Occupants>) {
+    pub(crate) fn update(&mut self, cx: &Context, room: RoomId, occupants: &Arc<Occupants>) {
         let now = Instant::now();
-        let mut changes = match &self.recorded {
+        let mut changes = match &self.last_occupants {
             Some(before) if !Arc::ptr_eq(before, occupants) => joins_and_leaves(before, occupants),
             _ => Vec::new(),
         };
-        if self.recorded.is_none() || now >= self.next_snapshot && !occupants.is_empty() {
-            changes.push(RoomVisitors::Present(
-                occupants.iter().map(|one| visitor(one)).collect(),
+        if self.last_occupants.is_none() || now >= self.next_snapshot && !occupants.is_empty() {
+            changes.push(OccupancyEvent::Present(
+                occupants.iter().map(|occupant| visitor(occupant)).collect(),
             ));
             self.next_snapshot = now + storage::Rooms::VISIT_INTERVAL;
         }
-        self.recorded = Some(occupants.clone());
+        self.last_occupants = Some(occupants.clone());
 
         let at = cx.storage().now();
         // `add` returns the batches only if no writer task is running.
         let mut writer = None;
-        for users in changes {
-            let bytes = CHANGE_BYTES + size(&users);
-            writer = writer.or(self
-                .log
-                .0
-                .add((VisitorsChange { room, at, users }, self.unwritten.subscribe()), bytes));
+        for event in changes {
+            let bytes = CHANGE_BYTES + size(&event);
+            writer = writer.or(self.log.0.add(
+                (OccupancyChange { room, at, event }, self.pending_writes.subscribe()),
+                bytes,
+            ));
         }
         if let Some(batches) = writer {
             cx.spawn(write(batches, cx.clone()));
@@ -94,27 +94,27 @@ impl Visits {
 
     /// Records that all occupants have left a destroyed room. The returned future resolves once the room's queued
     /// changes are written.
-    pub(crate) fn end(&mut self, cx: &Context, room: RoomNumber) -> impl Future<Output = ()> + use<> {
-        if self.recorded.is_some() {
+    pub(crate) fn end(&mut self, cx: &Context, room: RoomId) -> impl Future<Output = ()> + use<> {
+        if self.last_occupants.is_some() {
             self.update(cx, room, &Arc::default());
         }
-        let Self { unwritten, .. } = std::mem::replace(self, Self::new(&self.log));
-        async move { unwritten.closed().await }
+        let Self { pending_writes, .. } = std::mem::replace(self, Self::new(&self.log));
+        async move { pending_writes.closed().await }
     }
 
     /// Stops tracking, so that the next update starts over with a snapshot.
     pub(crate) fn pause(&mut self) {
-        self.recorded = None;
+        self.last_occupants = None;
     }
 }
 
 impl Default for VisitLog {
     fn default() -> Self {
-        Self(Batcher::new(&UNWRITTEN, WAITING_BYTES_MAX))
+        Self(Batcher::new(&VISIT_WRITE_QUEUE, MAX_QUEUED_BYTES))
     }
 }
 
-async fn write(mut batches: Batches<Unwritten>, cx: Context) {
+async fn write(mut batches: Batches<QueuedChange>, cx: Context) {
     while let Some(batch) = batches.next() {
         let (changes, receivers): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
         let stored = store(&cx, &changes).await;
@@ -129,21 +129,21 @@ async fn write(mut batches: Batches<Unwritten>, cx: Context) {
 }
 
 /// Writes `changes`, skipping the remainder after an error. The next snapshot corrects the log.
-async fn store(cx: &Context, changes: &[VisitorsChange]) -> Result<(), StorageError> {
-    for batch in changes.chunks(BATCH) {
+async fn store(cx: &Context, changes: &[OccupancyChange]) -> Result<(), StorageError> {
+    for batch in changes.chunks(BATCH_SIZE) {
         cx.storage().rooms().record_visits(batch).await?;
     }
     Ok(())
 }
 
 /// Returns the leaves and joins between two occupant sets.
-fn joins_and_leaves(before: &Occupants, after: &Occupants) -> Vec<RoomVisitors> {
+fn joins_and_leaves(before: &Occupants, after: &Occupants) -> Vec<OccupancyEvent> {
     let changes = after.changes_since(before).into_iter();
-    let users = changes.filter(|(one, other)| one.map(|one| &one.user) != other.map(|other| &other.user));
-    let users = users.flat_map(|(one, other)| {
-        let left = one.map(|one| RoomVisitors::Left(visitor(one)));
-        let entered = other.map(|other| RoomVisitors::Joined(visitor(other)));
-        left.into_iter().chain(entered)
+    let users = changes.filter(|(old, new)| old.map(|old| &old.user) != new.map(|new| &new.user));
+    let users = users.flat_map(|(old, new)| {
+        let left = old.map(|old| OccupancyEvent::Left(visitor(old)));
+        let joined = new.map(|new| OccupancyEvent::Joined(visitor(new)));
+        left.into_iter().chain(joined)
     });
     users.collect()
 }
@@ -156,10 +156,10 @@ fn visitor(occupant: &Occupant) -> RoomVisitor {
 }
 
 /// Returns the total length of the JIDs and nicknames in a change.
-fn size(users: &RoomVisitors) -> usize {
-    let size = |one: &RoomVisitor| one.jid.len() + one.nick.len();
+fn size(users: &OccupancyEvent) -> usize {
+    let size = |visitor: &RoomVisitor| visitor.jid.len() + visitor.nick.len();
     match users {
-        RoomVisitors::Joined(one) | RoomVisitors::Left(one) => size(one),
-        RoomVisitors::Present(all) => all.iter().map(size).sum(),
+        OccupancyEvent::Joined(visitor) | OccupancyEvent::Left(visitor) => size(visitor),
+        OccupancyEvent::Present(visitors) => visitors.iter().map(size).sum(),
     }
 }

@@ -12,15 +12,15 @@
 //! | [`Content::Delivered`] | the session's previous node | Confirms that all earlier stanzas were delivered. |
 
 use protocol::{Jid, Stanza};
-use router::SERVICE_MESSAGE_MAX;
+use router::MAX_SERVICE_MESSAGE;
 use serde::{Deserialize, Serialize};
 
-use crate::{logged::Origin, service::NAME};
+use crate::{logged::RequestId, service::NAME};
 
 /// Maximum size of a stanza sent to a room. Leaves space in a cluster message for the recipient list.
-pub(crate) const STANZA_MAX_BYTES: usize = SERVICE_MESSAGE_MAX / 10 * 6;
+pub(crate) const MAX_STANZA_BYTES: usize = MAX_SERVICE_MESSAGE / 10 * 6;
 /// Maximum size of a room's response, which has only one recipient.
-pub(crate) const RESPONSE_MAX_BYTES: usize = SERVICE_MESSAGE_MAX / 10 * 9;
+pub(crate) const MAX_RESPONSE_BYTES: usize = MAX_SERVICE_MESSAGE / 10 * 9;
 
 /// A message between nodes.
 #[derive(Debug, Serialize, Deserialize)]
@@ -29,10 +29,10 @@ pub(crate) enum Message {
     /// A message concerning a single room.
     Room(Packet),
     /// An account or domain was deleted, and its affiliations must be removed.
-    Forget(#[serde(with = "jid")] Jid),
+    Purge(#[serde(with = "jid")] Jid),
     /// A session on a remote server or component is joining a room, so any queued presence about its earlier removal
     /// must be dropped.
-    Entering {
+    RemoteJoin {
         #[serde(with = "jid")]
         room: Jid,
         #[serde(with = "jid")]
@@ -57,7 +57,7 @@ pub(crate) enum Content {
     Report(Report),
     Claimed {
         /// Set on a retry, in which case the receiver must stop waiting for the previous owner.
-        is_repeated: bool,
+        is_retry: bool,
     },
     Update(Update),
     NotOwner,
@@ -73,7 +73,7 @@ pub(crate) enum Content {
 /// A client's stanza, forwarded to the owner node.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Request {
-    pub(crate) origin: Origin,
+    pub(crate) request_id: RequestId,
     #[serde(with = "stanza")]
     pub(crate) stanza: Stanza,
     /// Whether the sender's node is closing its client streams, because it is shutting down or fenced.
@@ -86,21 +86,21 @@ pub(crate) struct Request {
 /// One part of a node's record, sent to the owner node.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Report {
-    pub(crate) knowledge: RecordDelta,
+    pub(crate) delta: RecordDelta,
     /// Whether this is the final part.
-    pub(crate) is_complete: bool,
+    pub(crate) is_last_part: bool,
 }
 
 /// Record changes and stanzas that the owner node sends to a relay.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Update {
     /// Whether the relay must clear its record first.
-    pub(crate) is_new: bool,
+    pub(crate) resets_record: bool,
     /// Changes to the relay's record, applied before the deliveries.
-    pub(crate) knowledge: RecordDelta,
+    pub(crate) delta: RecordDelta,
     pub(crate) deliveries: Vec<Delivery>,
     /// Cumulative ack: all of the node's requests up to this number have been handled.
-    pub(crate) done: Option<i64>,
+    pub(crate) acked_up_to: Option<i64>,
 }
 
 /// A stanza and its recipients on one node. It crosses the link only once, however many recipients there are.
@@ -125,13 +125,13 @@ pub(crate) struct RecordDelta {
     pub(crate) sessions: Vec<SessionRecord>,
     /// Sessions that have left.
     #[serde(with = "jids")]
-    pub(crate) left: Vec<Jid>,
+    pub(crate) removed_sessions: Vec<Jid>,
     /// Nickname and presence version of each new or updated visible occupant.
-    pub(crate) visible: Vec<(String, i64)>,
+    pub(crate) visible_occupants: Vec<(String, i64)>,
     /// Nicknames that are no longer visible.
-    pub(crate) vanished: Vec<String>,
+    pub(crate) removed_nicks: Vec<String>,
     /// Request IDs of recently broadcast messages, for deduplication.
-    pub(crate) messages: Vec<Origin>,
+    pub(crate) request_ids: Vec<RequestId>,
     /// Sequence number of the last included change, which doubles as its timestamp.
     pub(crate) last_sequence: i64,
 }
@@ -159,12 +159,20 @@ impl RecordDelta {
             .sessions
             .iter()
             .map(|session| session.nick.len() + session.presence.size());
-        let jids = self.sessions.iter().map(|session| &session.jid).chain(&self.left);
-        let nicks = self.visible.iter().map(|(nick, _)| nick).chain(&self.vanished);
+        let jids = self
+            .sessions
+            .iter()
+            .map(|session| &session.jid)
+            .chain(&self.removed_sessions);
+        let nicks = self
+            .visible_occupants
+            .iter()
+            .map(|(nick, _)| nick)
+            .chain(&self.removed_nicks);
         sizes.sum::<usize>()
             + jids.map(|jid| jid.as_str().len()).sum::<usize>()
             + nicks.map(String::len).sum::<usize>()
-            + size_of_val(self.messages.as_slice())
+            + size_of_val(self.request_ids.as_slice())
     }
 }
 
@@ -249,19 +257,19 @@ mod tests {
             version: i64::MAX,
             presence: stanza("<presence><show>xa</show></presence>"),
         };
-        let origin = Origin {
+        let request_id = RequestId {
             process: u64::MAX,
             number: 1,
         };
         let update = Update {
-            is_new: true,
-            knowledge: RecordDelta {
+            resets_record: true,
+            delta: RecordDelta {
                 room: Some(3),
                 sessions: vec![session],
-                left: vec![room.clone()],
-                visible: vec![("thirdwitch".into(), 7)],
-                vanished: vec!["hag".into()],
-                messages: vec![origin],
+                removed_sessions: vec![room.clone()],
+                visible_occupants: vec![("thirdwitch".into(), 7)],
+                removed_nicks: vec!["hag".into()],
+                request_ids: vec![request_id],
                 last_sequence: 8,
             },
             deliveries: vec![Delivery {
@@ -269,11 +277,11 @@ mod tests {
                 to: vec![room.clone()],
                 initiator: Some("hag66@shakespeare.lit/pda".parse().unwrap()),
             }],
-            done: Some(9),
+            acked_up_to: Some(9),
         };
         for content in [
             Content::Update(update),
-            Content::Claimed { is_repeated: true },
+            Content::Claimed { is_retry: true },
             Content::NotOwner,
             Content::Moved {
                 session: room.clone(),

@@ -12,7 +12,7 @@ use protocol::{
 use router::Context;
 
 use crate::{
-    call::Call,
+    call::RequestContext,
     clients::Capabilities,
     engine::Engine,
     node::Node,
@@ -24,11 +24,11 @@ use crate::{
 };
 
 /// Name of the feature that receives notifications on other cluster nodes.
-pub(crate) const FEATURE: &str = "pubsub";
+pub(crate) const FEATURE_NAME: &str = "pubsub";
 
 /// Result of sending notifications.
 #[derive(Default)]
-pub(crate) struct Announced {
+pub(crate) struct FanOutResult {
     /// Notifications for the owning account's clients, to be sent after the response to its request.
     pub(crate) to_own_clients: Vec<Stanza>,
     /// Number of accounts notified.
@@ -39,15 +39,19 @@ pub(crate) struct Announced {
 
 impl Engine {
     /// Sends notifications. The caller must hold the owner's lock for them to go out in commit order.
-    pub(crate) async fn announce(self: &Arc<Self>, call: &Call<'_>, notifications: &[Notification]) -> Announced {
-        let owner = call.owner;
-        let roster = &call.roster;
+    pub(crate) async fn send_notifications(
+        self: &Arc<Self>,
+        ctx: &RequestContext<'_>,
+        notifications: &[Notification],
+    ) -> FanOutResult {
+        let owner = ctx.owner;
+        let roster = &ctx.roster;
         // Anyone can subscribe to an open node, so the fan-out must not count against the publisher's limits.
-        let cx = &call.cx.without_initiator();
-        let mut announced = Announced::default();
+        let cx = &ctx.cx.without_initiator();
+        let mut fan_out = FanOutResult::default();
         for notification in notifications
             .iter()
-            .filter(|notification| notification.node.config.notifies)
+            .filter(|notification| notification.node.config.delivers_notifications)
         {
             let roster = match roster.for_changed_node(cx, owner, &notification.node).await {
                 Ok(roster) => roster,
@@ -57,42 +61,44 @@ impl Engine {
                 }
             };
             let message = notification_message(&owner.jid, &notification.node, &notification.event);
-            let notified = self.notify_subscribers(cx, call, &roster, notification, &message).await;
-            announced.recipients += notified;
-            announced.bytes += notified * message.size();
+            let notified = self.notify_subscribers(cx, ctx, &roster, notification, &message).await;
+            fan_out.recipients += notified;
+            fan_out.bytes += notified * message.size();
             if !owner.is_service() {
-                self.notify_contacts(cx, owner, &roster, notification, &message, &mut announced)
+                self.notify_contacts(cx, owner, &roster, notification, &message, &mut fan_out)
                     .await;
             }
         }
-        announced
+        fan_out
     }
 
     /// Notifies subscribers of the node and its ancestor collections. Returns the number notified.
     async fn notify_subscribers(
         &self,
         cx: &Context,
-        call: &Call<'_>,
+        ctx: &RequestContext<'_>,
         roster: &RosterOwner,
         notification: &Notification,
         message: &Stanza,
     ) -> usize {
         let mut count = 0;
         let mut unauthorized = Vec::new();
-        let mut blocking = Vec::new();
-        let owner = call.owner;
-        let creator = call.owner.responsible_for(&notification.node);
+        let mut blockers = Vec::new();
+        let owner = ctx.owner;
+        let creator = ctx.owner.charged_jid(&notification.node);
         // If a node owner subscribed a user who did not ask for it, the notifications count against the creator's
         // limits.
-        let for_creator = cx.on_behalf_of(&creator);
+        let creator_cx = cx.on_behalf_of(&creator);
         let notify = async |subscriber: &Subscriber, message: &Stanza| {
             let cx = if subscriber.options.is_unrequested {
-                &for_creator
+                &creator_cx
             } else {
                 cx
             };
             let to = &subscriber.jid;
-            usize::from(may_reach(cx, message, to) && send(cx, &call.actor.jid, message.clone().to(to.clone())).await)
+            usize::from(
+                is_deliverable(cx, message, to) && send(cx, &ctx.actor.jid, message.clone().to(to.clone())).await,
+            )
         };
 
         for subscriber in interested_subscribers(notification, &notification.audience.subscribers, 0) {
@@ -106,10 +112,10 @@ impl Engine {
             }
             // A subscription that the creator set up for a user ends when that user blocks the creator.
             if subscriber.options.is_unrequested
-                && may_reach(cx, message, &subscriber.jid)
+                && is_deliverable(cx, message, &subscriber.jid)
                 && has_blocked(cx, &subscriber.jid, &creator).await
             {
-                blocking.push(subscriber.jid.clone());
+                blockers.push(subscriber.jid.clone());
                 continue;
             }
             count += notify(subscriber, message).await;
@@ -124,8 +130,8 @@ impl Engine {
             }
         }
 
-        if unauthorized.len() + blocking.len() > 0 && !matches!(notification.event, Event::Deleted(_)) {
-            cancel_subscriptions(&for_creator, owner, &notification.node, &unauthorized, &blocking).await;
+        if unauthorized.len() + blockers.len() > 0 && !matches!(notification.event, Event::Deleted(_)) {
+            cancel_subscriptions(&creator_cx, owner, &notification.node, &unauthorized, &blockers).await;
         }
         count
     }
@@ -139,7 +145,7 @@ impl Engine {
         roster: &RosterOwner,
         notification: &Notification,
         message: &Stanza,
-        announced: &mut Announced,
+        fan_out: &mut FanOutResult,
     ) {
         let Some(account) = &owner.account else { return };
         let subscribers = notification.audience.subscribers.iter();
@@ -162,14 +168,14 @@ impl Engine {
                 cx.send(message).await;
             }
         }
-        announced.recipients += recipients.len();
+        fan_out.recipients += recipients.len();
 
         if !subscribers.contains(&account.jid) {
             let own = self.messages_for_clients(cx, &account.jid, notification.node.name(), message);
-            announced.to_own_clients.extend(own);
+            fan_out.to_own_clients.extend(own);
             recipients.insert(account.jid.clone());
         }
-        cx.send_to_nodes(FEATURE, &recipients, message);
+        cx.send_to_nodes(FEATURE_NAME, &recipients, message);
     }
 
     /// Returns a copy of `message` for each of the account's locally connected clients that is interested in `node`.
@@ -275,11 +281,11 @@ fn interested_subscribers<'a>(
     let event = &notification.event;
     subscribers
         .iter()
-        .filter(move |subscriber| wants(event, subscriber.options, depth))
+        .filter(move |subscriber| covers_event(event, subscriber.options, depth))
 }
 
 /// Returns whether a subscription with these options covers `event` (XEP-0248 §6.1).
-fn wants(event: &Event, options: SubscriptionOptions, depth: usize) -> bool {
+fn covers_event(event: &Event, options: SubscriptionOptions, depth: usize) -> bool {
     let (kind, distance) = match event {
         Event::Associated(_) | Event::Dissociated(_) => (SubscriptionKind::Nodes, depth + 1),
         Event::Published(_) | Event::Retracted(_) | Event::Purged => (SubscriptionKind::Items, depth),
@@ -289,11 +295,11 @@ fn wants(event: &Event, options: SubscriptionOptions, depth: usize) -> bool {
     };
     // Collection options do not apply to the subscribed node's own items.
     let is_included = distance == 0 || options.kind == SubscriptionKind::All || options.kind == kind;
-    options.delivers && is_included && (distance <= 1 || options.is_deep)
+    options.delivers && is_included && (distance <= 1 || options.is_recursive)
 }
 
 /// Returns `false` if `message` would be dropped anyway, because it is a headline for an offline local account.
-fn may_reach(cx: &Context, message: &Stanza, to: &Jid) -> bool {
+fn is_deliverable(cx: &Context, message: &Stanza, to: &Jid) -> bool {
     let is_account = to.local().is_some() && cx.hosts().contains(to.domain());
     message.kind != Kind::Message(MessageType::Headline) || !is_account || cx.has_sessions(to)
 }
@@ -315,7 +321,7 @@ pub(crate) async fn send(cx: &Context, author: &Jid, message: Stanza) -> bool {
     {
         return false;
     }
-    cx.send_published(author, message).await;
+    cx.send_notification(author, message).await;
     true
 }
 
@@ -326,15 +332,15 @@ pub(crate) async fn has_blocked(cx: &Context, user: &Jid, other: &Jid) -> bool {
     is_account && cx.has_blocked(&user.to_bare(), other).await.unwrap_or(false)
 }
 
-/// Unsubscribes and notifies `subscribers`, who have lost read access (XEP-0163 §6.1). The users in `blocking` have
+/// Unsubscribes and notifies `subscribers`, who have lost read access (XEP-0163 §6.1). The users in `blockers` have
 /// blocked the node's creator and are unsubscribed silently.
-async fn cancel_subscriptions(cx: &Context, owner: &Owner, node: &Node, subscribers: &[Jid], blocking: &[Jid]) {
+async fn cancel_subscriptions(cx: &Context, owner: &Owner, node: &Node, subscribers: &[Jid], blockers: &[Jid]) {
     let cancel = async {
-        let mut change = cx.storage().pubsub().change(&owner.stored).await?;
-        for jid in subscribers.iter().chain(blocking) {
-            change.unsubscribe(&node.stored, jid.as_str()).await?;
+        let mut tx = cx.storage().pubsub().begin(&owner.stored).await?;
+        for jid in subscribers.iter().chain(blockers) {
+            tx.unsubscribe(&node.stored, jid.as_str()).await?;
         }
-        change.commit().await
+        tx.commit().await
     };
     if let Err(error) = cancel.await {
         tracing::warn!(target: "pubsub", %error, "failed to cancel unauthorized subscriptions; retrying on the next notification");
@@ -360,9 +366,9 @@ mod tests {
     fn subscription_options_filter_notifications() {
         let published = || Event::Published(None);
         let associated = || Event::Associated("n".to_owned());
-        let options = |kind, is_deep| SubscriptionOptions {
+        let options = |kind, is_recursive| SubscriptionOptions {
             kind,
-            is_deep,
+            is_recursive,
             ..SubscriptionOptions::default()
         };
         let items = SubscriptionKind::Items;
@@ -385,12 +391,16 @@ mod tests {
             (Event::Configured(None), options(items, true), 1, false),
             (Event::Deleted(None), options(all, true), 1, false),
         ] {
-            assert_eq!(wants(&event, options, depth), expected, "{event:?} {options:?} {depth}");
+            assert_eq!(
+                covers_event(&event, options, depth),
+                expected,
+                "{event:?} {options:?} {depth}"
+            );
             let silent = SubscriptionOptions {
                 delivers: false,
                 ..options
             };
-            assert!(!wants(&event, silent, depth));
+            assert!(!covers_event(&event, silent, depth));
         }
     }
 }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use protocol::{Condition, Jid, StanzaError};
-use router::{Account, Context, REMOTE_RESPONSE_BYTES};
-use storage::{PubsubChange, StorageError};
+use router::{Account, Context, MAX_REMOTE_RESPONSE_BYTES};
+use storage::{PubsubTransaction, StorageError};
 use tokio::sync::Mutex;
 
 use crate::{
@@ -12,11 +12,11 @@ use crate::{
     node::Node,
     owner::{Owner, RosterOwner},
     rights::{Action, Roster as _},
-    strangers::Rates,
+    strangers::StrangerRateLimiters,
 };
 
 /// Size at which lists in responses to local clients are truncated.
-pub(crate) const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
+pub(crate) const MAX_RESPONSE_BYTES: usize = 1024 * 1024;
 
 /// Sender of a request.
 #[derive(Clone)]
@@ -32,7 +32,7 @@ pub(crate) struct Actor {
 }
 
 /// The context of one request against an owner's nodes.
-pub(crate) struct Call<'a> {
+pub(crate) struct RequestContext<'a> {
     pub(crate) cx: &'a Context,
     /// The account or service that the nodes belong to.
     pub(crate) owner: &'a Owner,
@@ -42,47 +42,47 @@ pub(crate) struct Call<'a> {
     pub(crate) roster: RosterOwner,
     /// Held while loading a node's full subscription or affiliation list, which can take 10 MB of memory.
     pub(crate) list_lock: Arc<Mutex<()>>,
-    pub(crate) rates: Arc<Rates>,
+    pub(crate) rates: Arc<StrangerRateLimiters>,
 }
 
 /// Node lookup.
-impl Call<'_> {
+impl RequestContext<'_> {
     /// Begins a transaction. The caller must not access the database in any other way until it ends.
-    pub(crate) async fn begin(&self) -> Result<PubsubChange, StanzaError> {
-        self.map_db_err(self.cx.storage().pubsub().change(&self.owner.stored).await)
+    pub(crate) async fn begin(&self) -> Result<PubsubTransaction, StanzaError> {
+        self.map_db_err(self.cx.storage().pubsub().begin(&self.owner.stored).await)
     }
 
     /// Looks up a node and locks it for the rest of the transaction.
-    pub(crate) async fn find(&self, change: &mut PubsubChange, name: &str) -> Result<Option<Node>, StanzaError> {
-        let found = self.map_db_err(change.node(name, self.bare()).await)?;
-        Ok(found.map(|(stored, relation)| Node::from_stored(self.bare(), stored, &relation)))
+    pub(crate) async fn find_node(&self, tx: &mut PubsubTransaction, name: &str) -> Result<Option<Node>, StanzaError> {
+        let found = self.map_db_err(tx.lock_node(name, self.sender_bare_jid()).await)?;
+        Ok(found.map(|(stored, relation)| Node::from_stored(self.sender_bare_jid(), stored, &relation)))
     }
 
-    /// Like [`Call::find`], but fails if the node does not exist or the sender may not perform `action`.
-    pub(crate) async fn node(
+    /// Like [`RequestContext::find_node`], but fails if the node does not exist or the sender may not perform `action`.
+    pub(crate) async fn node_for_update(
         &self,
-        change: &mut PubsubChange,
+        tx: &mut PubsubTransaction,
         name: &str,
         action: Action,
     ) -> Result<Node, StanzaError> {
-        let node = self.find(change, name).await?.ok_or(Condition::ItemNotFound)?;
+        let node = self.find_node(tx, name).await?.ok_or(Condition::ItemNotFound)?;
         self.check(action, &node)?;
         Ok(node)
     }
 
-    /// Like [`Call::node`], but for read-only requests.
-    pub(crate) async fn read(&self, name: &str, action: Action) -> Result<Node, StanzaError> {
+    /// Like [`RequestContext::node_for_update`], but for read-only requests.
+    pub(crate) async fn read_node(&self, name: &str, action: Action) -> Result<Node, StanzaError> {
         let pubsub = self.cx.storage().pubsub();
-        let found = self.map_db_err(pubsub.node(&self.owner.stored.jid, name, self.bare()).await)?;
+        let found = self.map_db_err(pubsub.node(&self.owner.stored.jid, name, self.sender_bare_jid()).await)?;
         let (stored, relation) = found.ok_or(Condition::ItemNotFound)?;
-        let node = Node::from_stored(self.bare(), stored, &relation);
+        let node = Node::from_stored(self.sender_bare_jid(), stored, &relation);
         self.check(action, &node)?;
         Ok(node)
     }
 }
 
 /// Access control.
-impl Call<'_> {
+impl RequestContext<'_> {
     /// Returns the account that owns the nodes.
     ///
     /// # Errors
@@ -93,16 +93,16 @@ impl Call<'_> {
     }
 
     /// Returns the sender's bare JID.
-    pub(crate) fn bare(&self) -> &str {
+    pub(crate) fn sender_bare_jid(&self) -> &str {
         self.actor.jid.bare_str()
     }
 
     /// Returns the size at which lists in the response are truncated. A request from a local chat room gets the limit
     /// for remote servers, because the room may forward the response to one.
-    pub(crate) fn response_bytes_max(&self) -> usize {
+    pub(crate) fn max_response_bytes(&self) -> usize {
         match self.cx.hosts().contains(self.actor.jid.domain()) {
-            true => RESPONSE_BYTES_MAX,
-            false => REMOTE_RESPONSE_BYTES,
+            true => MAX_RESPONSE_BYTES,
+            false => MAX_REMOTE_RESPONSE_BYTES,
         }
     }
 
@@ -111,7 +111,7 @@ impl Call<'_> {
     /// The account's existence must be hidden from such strangers, so they get the same error for a missing account, a
     /// missing node and a node that they may not read.
     pub(crate) fn is_stranger(&self) -> bool {
-        !self.owner.is_service() && !self.actor.is_owner && !self.roster.shares_presence_with(self.bare())
+        !self.owner.is_service() && !self.actor.is_owner && !self.roster.shares_presence_with(self.sender_bare_jid())
     }
 
     /// Returns the error for a denied request: `item-not-found` for strangers, and `error` for everyone else.
@@ -131,37 +131,37 @@ impl Call<'_> {
             return Ok(());
         }
         let roster = self.roster.for_node(self.owner, &node.stored.creator);
-        let checked = node.entity(self.bare()).check(action, &node.config, roster);
+        let checked = node.entity(self.sender_bare_jid()).check(action, &node.config, roster);
         checked.map_err(|error| self.deny(error))
     }
 
     /// Checks that the subscriber `jid` belongs to the sender.
     ///
     /// # Errors
-    /// Returns `otherwise` if the bare JIDs differ.
+    /// Returns `mismatch_error` if the bare JIDs differ.
     pub(crate) fn check_own_jid(
         &self,
         node: &Node,
         jid: &Jid,
-        otherwise: impl Into<StanzaError>,
+        mismatch_error: impl Into<StanzaError>,
     ) -> Result<(), StanzaError> {
-        if jid.bare_str() == self.bare() {
+        if jid.bare_str() == self.sender_bare_jid() {
             return Ok(());
         }
         self.check(Action::Subscribe, node)?;
-        Err(otherwise.into())
+        Err(mismatch_error.into())
     }
 }
 
 /// Storage.
-impl Call<'_> {
+impl RequestContext<'_> {
     /// Maps a storage error to a stanza error, logging it if the database is unavailable.
     pub(crate) fn map_db_err<T>(&self, result: Result<T, StorageError>) -> Result<T, StanzaError> {
         result.map_err(|error| storage_error(self.cx, &error))
     }
 
-    pub(crate) async fn commit(&self, change: PubsubChange) -> Result<(), StanzaError> {
-        self.map_db_err(change.commit().await)
+    pub(crate) async fn commit(&self, tx: PubsubTransaction) -> Result<(), StanzaError> {
+        self.map_db_err(tx.commit().await)
     }
 }
 

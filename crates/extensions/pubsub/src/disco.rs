@@ -11,7 +11,7 @@ use protocol::{
     },
 };
 
-use crate::{call::Call, node::Node, rights::Action};
+use crate::{call::RequestContext, node::Node, rights::Action};
 
 /// Defines the advertised feature lists. Features before the first `|` are common to accounts and services.
 macro_rules! features {
@@ -54,22 +54,22 @@ features! {
 }
 
 /// Maximum number of entries per response.
-const ENTRIES_MAX: usize = 1_000;
+const MAX_ENTRIES: usize = 1_000;
 /// Number of nodes fetched per query.
 const BATCH_SIZE: u32 = 200;
 /// Maximum number of nodes scanned per response, including those hidden from the requester.
-const SCAN_MAX: usize = 10_000;
+const MAX_SCANNED_NODES: usize = 10_000;
 
 /// Lists the top-level nodes that the requester may read, ordered by name. Child nodes are listed under their
 /// collection.
-pub(crate) async fn nodes(call: &Call<'_>) -> Result<Vec<Item>, StanzaError> {
-    list(call, None, None).await.map(|(items, _)| items)
+pub(crate) async fn top_level_nodes(ctx: &RequestContext<'_>) -> Result<Vec<Item>, StanzaError> {
+    list(ctx, None, None).await.map(|(items, _)| items)
 }
 
 /// Returns a page of the service's top-level nodes.
-pub(crate) async fn node_list(call: &Call<'_>, payload: &Element) -> Result<Element, StanzaError> {
+pub(crate) async fn node_list(ctx: &RequestContext<'_>, payload: &Element) -> Result<Element, StanzaError> {
     let page = PageRequest::find_in(payload)?;
-    let (items, is_complete) = list(call, None, page.as_ref()).await?;
+    let (items, is_complete) = list(ctx, None, page.as_ref()).await?;
     let name = |item: &Item| item.node.clone().unwrap_or_default();
     let info = PageInfo {
         first: items.first().map(|item| (name(item), None)),
@@ -83,34 +83,34 @@ pub(crate) async fn node_list(call: &Call<'_>, payload: &Element) -> Result<Elem
 /// Returns a page of the nodes in `collection` (or at the top level) and whether it is the last page. Only forward
 /// pagination is supported.
 async fn list(
-    call: &Call<'_>,
+    ctx: &RequestContext<'_>,
     collection: Option<&str>,
     page: Option<&PageRequest>,
 ) -> Result<(Vec<Item>, bool), StanzaError> {
-    let limit = page.and_then(|page| page.max).map_or(ENTRIES_MAX, |max| max as usize);
-    let limit = limit.min(ENTRIES_MAX);
+    let limit = page.and_then(|page| page.max).map_or(MAX_ENTRIES, |max| max as usize);
+    let limit = limit.min(MAX_ENTRIES);
     let mut after = page.map_or(Ok(""), PageRequest::after)?.to_owned();
-    let pubsub = call.cx.storage().pubsub();
+    let pubsub = ctx.cx.storage().pubsub();
     let mut items = Vec::new();
     let mut scanned = 0;
     let mut bytes = 0;
 
-    while scanned < SCAN_MAX {
-        let rows = call.map_db_err(
+    while scanned < MAX_SCANNED_NODES {
+        let rows = ctx.map_db_err(
             pubsub
-                .nodes(&call.owner.stored.jid, call.bare(), &after, BATCH_SIZE)
+                .nodes(&ctx.owner.stored.jid, ctx.sender_bare_jid(), &after, BATCH_SIZE)
                 .await,
         )?;
         let is_last = rows.len() < BATCH_SIZE as usize;
         for (stored, relation) in rows {
-            if items.len() >= limit || bytes >= call.response_bytes_max() {
+            if items.len() >= limit || bytes >= ctx.max_response_bytes() {
                 return Ok((items, false));
             }
             (after, scanned) = (stored.name.clone(), scanned + 1);
             let is_child = stored.collection.as_deref() == collection;
-            let node = Node::from_stored(call.bare(), stored, &relation);
-            if is_child && call.check(Action::Read, &node).is_ok() {
-                let item = entry(call, &node);
+            let node = Node::from_stored(ctx.sender_bare_jid(), stored, &relation);
+            if is_child && ctx.check(Action::Read, &node).is_ok() {
+                let item = entry(ctx, &node);
                 bytes += entry_bytes(&item);
                 items.push(item);
             }
@@ -122,9 +122,9 @@ async fn list(
     Ok((items, false))
 }
 
-fn entry(call: &Call<'_>, node: &Node) -> Item {
+fn entry(ctx: &RequestContext<'_>, node: &Node) -> Item {
     Item {
-        jid: call.owner.jid.clone(),
+        jid: ctx.owner.jid.clone(),
         node: Some(node.name().to_owned()),
         name: Some(node.config.title.clone()).filter(|title| !title.is_empty()),
     }
@@ -140,22 +140,26 @@ fn entry_bytes(item: &Item) -> usize {
 ///
 /// # Errors
 /// Fails if the node is not visible to the requester.
-pub(crate) async fn node(call: &Call<'_>, name: &str, payload: &Element) -> Result<Element, StanzaError> {
+pub(crate) async fn query_node(
+    ctx: &RequestContext<'_>,
+    name: &str,
+    payload: &Element,
+) -> Result<Element, StanzaError> {
     match payload.is("query", ns::DISCO_INFO) {
         true => {
-            let node = call.read(name, Action::Subscribe).await?;
-            info(call, &node).await
+            let node = ctx.read_node(name, Action::Subscribe).await?;
+            info(ctx, &node).await
         }
         false => {
-            let node = call.read(name, Action::Read).await?;
-            items(call, &node).await
+            let node = ctx.read_node(name, Action::Read).await?;
+            items(ctx, &node).await
         }
     }
 }
 
 /// Returns a node's type and metadata (§5.3, §5.4).
-async fn info(call: &Call<'_>, node: &Node) -> Result<Element, StanzaError> {
-    let count = call.map_db_err(call.cx.storage().pubsub().count_subscriptions(&node.stored).await)?;
+async fn info(ctx: &RequestContext<'_>, node: &Node) -> Result<Element, StanzaError> {
+    let count = ctx.map_db_err(ctx.cx.storage().pubsub().count_subscriptions(&node.stored).await)?;
     let config = &node.config;
     let creator = node.stored.creator.parse::<Jid>().ok();
     let text = |var: &str, value: &str| Field::new(var, FieldKind::TextSingle).value(value);
@@ -171,7 +175,7 @@ async fn info(call: &Call<'_>, node: &Node) -> Result<Element, StanzaError> {
         .field(choice("pubsub#language", &config.language))
         .field(Field::new("pubsub#contact", FieldKind::JidMulti).values_from(config.contacts.clone()))
         .field(choice("pubsub#access_model", config.access.as_str()))
-        .field(choice("pubsub#publish_model", config.publish.as_str()))
+        .field(choice("pubsub#publish_model", config.publish_model.as_str()))
         .field(text("pubsub#num_subscribers", &count.to_string()));
     let info = Info {
         node: Some(node.name().to_owned()),
@@ -183,20 +187,20 @@ async fn info(call: &Call<'_>, node: &Node) -> Result<Element, StanzaError> {
 }
 
 /// Lists a leaf's newest item IDs or a collection's child nodes (§5.5).
-async fn items(call: &Call<'_>, node: &Node) -> Result<Element, StanzaError> {
+async fn items(ctx: &RequestContext<'_>, node: &Node) -> Result<Element, StanzaError> {
     let items = match node.config.kind {
-        NodeKind::Collection => list(call, Some(node.name()), None).await?.0,
+        NodeKind::Collection => list(ctx, Some(node.name()), None).await?.0,
         NodeKind::Leaf => {
-            let ids = call.map_db_err(call.cx.storage().pubsub().item_ids(&node.stored, BATCH_SIZE).await)?;
+            let ids = ctx.map_db_err(ctx.cx.storage().pubsub().item_ids(&node.stored, BATCH_SIZE).await)?;
             let items = ids.into_iter().map(|id| Item {
-                jid: call.owner.jid.clone(),
+                jid: ctx.owner.jid.clone(),
                 node: None,
                 name: Some(id),
             });
             let mut bytes = 0;
             let fits = |item: &Item| {
                 bytes += entry_bytes(item);
-                bytes <= call.response_bytes_max()
+                bytes <= ctx.max_response_bytes()
             };
             items.take_while(fits).collect()
         }

@@ -15,34 +15,34 @@ use tokio::{
 
 use crate::{
     Settings,
-    call::{Actor, Call, storage_error},
-    clients::{Capabilities, Clients, Interests, RemoteClients},
+    call::{Actor, RequestContext, storage_error},
+    clients::{Capabilities, ClientInterests, Interests, RemoteClients},
     interest_changes::InterestChanges,
-    legacy::{Avatars, group_bookmarks::GroupBookmarks},
+    legacy::{AvatarHashCache, group_bookmarks::GroupBookmarks},
     owner::{Owner, RosterOwner},
-    settings::ReadSettings,
-    strangers::Rates,
-    waiting_items::WaitingItems,
+    settings::SettingsReader,
+    strangers::StrangerRateLimiters,
+    waiting_items::DeferredItems,
 };
 
 /// Number of lock stripes. Different owners may hash to the same lock.
 const LOCK_STRIPES: usize = 256;
 /// Memory budget for notifications deferred until their recipient's interests are known.
-const NOTIFICATION_BYTES_MAX: usize = 32 << 20;
+const MAX_NOTIFICATION_BYTES: usize = 32 << 20;
 /// The portion of that budget available to one publishing account.
 const NOTIFICATION_BYTES_PER_ACCOUNT: usize = 2 << 20;
 /// Task overhead charged per deferred notification, so that the budget also bounds their number.
 const TASK_BYTES: usize = 2048;
 /// Maximum number of remote clients waiting for last items.
-const WAITING_REMOTE_CLIENTS_MAX: usize = 20_000;
+const MAX_WAITING_REMOTE_CLIENTS: usize = 20_000;
 const WAITING_CLIENTS_PER_DOMAIN: usize = 5_000;
 
-pub(crate) const WAITING_NOTIFICATIONS: Limit = Limit {
+pub(crate) const DEFERRED_NOTIFICATIONS: Limit = Limit {
     name: "pubsub_waiting_notifications",
     subject: "Notifications deferred until a client reports its capabilities",
     unit: Unit::Bytes,
     bounds: &[
-        ("node", Bound::Fixed(NOTIFICATION_BYTES_MAX)),
+        ("node", Bound::Fixed(MAX_NOTIFICATION_BYTES)),
         ("publishing account", Bound::Fixed(NOTIFICATION_BYTES_PER_ACCOUNT)),
     ],
     when_exceeded: "The notification is dropped.",
@@ -53,7 +53,7 @@ pub(crate) const WAITING_CLIENTS: Limit = Limit {
     subject: "Remote clients with a pending capabilities query or pending last items",
     unit: Unit::Count,
     bounds: &[
-        ("node", Bound::Fixed(WAITING_REMOTE_CLIENTS_MAX)),
+        ("node", Bound::Fixed(MAX_WAITING_REMOTE_CLIENTS)),
         ("remote domain", Bound::Fixed(WAITING_CLIENTS_PER_DOMAIN)),
     ],
     when_exceeded: "The client receives no last items.",
@@ -65,47 +65,47 @@ pub(crate) type OwnerLock = OwnedMutexGuard<()>;
 
 /// PubSub state on this cluster node.
 pub(crate) struct Engine {
-    settings: ReadSettings,
+    settings: SettingsReader,
     /// Striped owner locks, indexed by a hash of the owner's JID.
     locks: Vec<Arc<Mutex<()>>>,
     /// Ensures that only one request at a time lists a node's subscriptions or affiliations, which can be large.
     list_lock: Arc<Mutex<()>>,
     hasher: RandomState,
-    pub(crate) clients: Clients,
+    pub(crate) clients: ClientInterests,
     pub(crate) remote_clients: RemoteClients,
-    rates: Arc<Rates>,
-    waiting_notifications: Budget<String>,
+    rates: Arc<StrangerRateLimiters>,
+    deferred_notifications: Budget<String>,
     waiting_remote_clients: Budget<String>,
     pub(crate) interest_changes: InterestChanges,
-    pub(crate) avatars: Avatars,
+    pub(crate) avatars: AvatarHashCache,
     pub(crate) group_bookmarks: GroupBookmarks,
-    pub(crate) waiting_items: WaitingItems,
+    pub(crate) waiting_items: DeferredItems,
 }
 
 impl Engine {
-    pub(crate) fn new(settings: ReadSettings) -> Arc<Self> {
+    pub(crate) fn new(settings: SettingsReader) -> Arc<Self> {
         Arc::new(Self {
             settings,
             locks: (0..LOCK_STRIPES).map(|_| Arc::default()).collect(),
             list_lock: Arc::default(),
             hasher: RandomState::new(),
-            clients: Clients::default(),
+            clients: ClientInterests::default(),
             remote_clients: RemoteClients::default(),
             rates: Arc::default(),
-            waiting_notifications: Budget::new(
-                &WAITING_NOTIFICATIONS,
-                NOTIFICATION_BYTES_MAX,
+            deferred_notifications: Budget::new(
+                &DEFERRED_NOTIFICATIONS,
+                MAX_NOTIFICATION_BYTES,
                 NOTIFICATION_BYTES_PER_ACCOUNT,
             ),
             waiting_remote_clients: Budget::new(
                 &WAITING_CLIENTS,
-                WAITING_REMOTE_CLIENTS_MAX,
+                MAX_WAITING_REMOTE_CLIENTS,
                 WAITING_CLIENTS_PER_DOMAIN,
             ),
             interest_changes: InterestChanges::default(),
-            avatars: Avatars::default(),
+            avatars: AvatarHashCache::default(),
             group_bookmarks: GroupBookmarks::default(),
-            waiting_items: WaitingItems::default(),
+            waiting_items: DeferredItems::default(),
         })
     }
 
@@ -133,7 +133,11 @@ impl Engine {
     ///
     /// # Errors
     /// Returns `resource-constraint` if the deadline passes first.
-    pub(crate) async fn lock_before(&self, owner: &Owner, deadline: Option<Instant>) -> Result<OwnerLock, StanzaError> {
+    pub(crate) async fn lock_with_deadline(
+        &self,
+        owner: &Owner,
+        deadline: Option<Instant>,
+    ) -> Result<OwnerLock, StanzaError> {
         let Some(deadline) = deadline else {
             return Ok(self.lock(owner).await);
         };
@@ -151,7 +155,7 @@ impl Engine {
     /// Reserves memory for a deferred notification. Returns `None` if the budget is exhausted.
     pub(crate) fn reserve_notification(&self, notification: &Stanza) -> Option<Permit<String>> {
         let sender = notification.from.as_ref().map_or("", Jid::as_str);
-        reserve(&self.waiting_notifications, sender, notification.size() + TASK_BYTES)
+        reserve(&self.deferred_notifications, sender, notification.size() + TASK_BYTES)
     }
 
     /// Reserves a slot for a client at the remote domain `origin` that is waiting for last items. Returns `None` if
@@ -160,34 +164,34 @@ impl Engine {
         reserve(&self.waiting_remote_clients, origin, 1)
     }
 
-    /// Runs `then` in the background once a client's interests are known, querying it on behalf of `from` if necessary.
+    /// Runs `callback` in the background once a client's interests are known, querying it on behalf of `from` if necessary.
     pub(crate) fn with_interests<W: Future<Output = ()> + Send + 'static>(
         self: &Arc<Self>,
         cx: &Context,
         from: Jid,
         client: Jid,
         capabilities: Capabilities,
-        then: impl FnOnce(Context, Arc<Interests>) -> W + Send + 'static,
+        callback: impl FnOnce(Context, Arc<Interests>) -> W + Send + 'static,
     ) {
         let engine = self.clone();
         let cx = cx.clone();
         // Detached, because the client may never respond.
         tokio::spawn(async move {
             let interests = engine.clients.resolve(&cx, &from, &client, &capabilities).await;
-            cx.spawn(then(cx.clone(), interests));
+            cx.spawn(callback(cx.clone(), interests));
         });
     }
 
     /// Builds the context for a request. On a service, roster-based access checks use the roster of `creator`.
-    pub(crate) async fn call<'a>(
+    pub(crate) async fn request_context<'a>(
         &self,
         cx: &'a Context,
         owner: &'a Owner,
         actor: Actor,
         creator: Option<Arc<Account>>,
-    ) -> Result<Call<'a>, StanzaError> {
+    ) -> Result<RequestContext<'a>, StanzaError> {
         let roster = RosterOwner::load(cx, owner.account.clone().or(creator)).await;
-        Ok(Call {
+        Ok(RequestContext {
             cx,
             owner,
             actor,
@@ -201,7 +205,7 @@ impl Engine {
 
 /// Tries to reserve `amount` without waiting, and counts a dropped notification on failure.
 fn reserve(budget: &Budget<String>, key: &str, amount: usize) -> Option<Permit<String>> {
-    let reserved = budget.try_take(key.to_owned(), amount).ok();
+    let reserved = budget.try_acquire(key.to_owned(), amount).ok();
     if reserved.is_none() {
         base::metrics::PUBSUB_NOTIFICATIONS_DROPPED.increment();
     }
@@ -254,7 +258,7 @@ mod tests {
         let owner = Owner::service(domain, "localhost", HostId::new(1));
         let deadline = Some(Instant::now());
         let lock_error = async || {
-            let rejected = engine.lock_before(&owner, deadline).await.err();
+            let rejected = engine.lock_with_deadline(&owner, deadline).await.err();
             rejected.map(|error| error.condition)
         };
         let other = engine.lock(&owner).await;
@@ -265,6 +269,6 @@ mod tests {
             Some(Condition::ResourceConstraint),
             "should fail even when the lock is free"
         );
-        assert!(engine.lock_before(&owner, None).await.is_ok());
+        assert!(engine.lock_with_deadline(&owner, None).await.is_ok());
     }
 }

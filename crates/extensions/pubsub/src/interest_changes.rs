@@ -19,19 +19,19 @@ use crate::{
 };
 
 /// A change in a client's capabilities.
-pub(crate) struct Change {
+pub(crate) struct CapsChange {
     pub(crate) capabilities: Capabilities,
     /// Interests whose last items the client already has.
-    pub(crate) before: Arc<Interests>,
+    pub(crate) previous_interests: Arc<Interests>,
     /// Whether this is the client's initial presence, in which case it also receives last items for its subscriptions.
-    pub(crate) has_come_online: bool,
+    pub(crate) is_initial_presence: bool,
 }
 
-impl Change {
+impl CapsChange {
     /// Merges in an earlier change whose items were never sent.
     fn coalesce(self, earlier: Option<Self>) -> Self {
         match earlier {
-            Some(earlier) if !self.has_come_online => Self {
+            Some(earlier) if !self.is_initial_presence => Self {
                 capabilities: self.capabilities,
                 ..earlier
             },
@@ -47,25 +47,25 @@ pub(crate) struct InterestChanges(Mutex<HashMap<u64, Entry>>);
 
 #[derive(Default)]
 struct Entry {
-    next: Option<Change>,
+    next: Option<CapsChange>,
     /// Dropped to signal that the change being processed has been superseded.
-    current: Option<oneshot::Sender<()>>,
+    supersede_signal: Option<oneshot::Sender<()>>,
 }
 
 impl InterestChanges {
     /// Queues a change. Returns whether the caller must spawn a task.
-    fn add(&self, session: u64, change: Change) -> bool {
+    fn add(&self, session: u64, change: CapsChange) -> bool {
         let mut sessions = self.0.lock();
         let is_first = !sessions.contains_key(&session);
         let entry = sessions.entry(session).or_default();
         entry.next = Some(change.coalesce(entry.next.take()));
-        entry.current = None;
+        entry.supersede_signal = None;
         is_first
     }
 
     /// Takes the next change, along with a future that completes when it is superseded. Once this returns `None`, the
     /// next [`Self::add`] requires a new task.
-    fn next(&self, session: u64) -> Option<(Change, oneshot::Receiver<()>)> {
+    fn next(&self, session: u64) -> Option<(CapsChange, oneshot::Receiver<()>)> {
         let mut sessions = self.0.lock();
         let entry = sessions.get_mut(&session)?;
         let Some(change) = entry.next.take() else {
@@ -73,22 +73,22 @@ impl InterestChanges {
             return None;
         };
         let (current, superseded) = oneshot::channel();
-        entry.current = Some(current);
+        entry.supersede_signal = Some(current);
         Some((change, superseded))
     }
 }
 
 /// Sends a session the last items for its new interests in the background, querying the client if necessary.
-pub(crate) fn send_later(engine: &Arc<Engine>, cx: &Context, session: &Arc<Session>, change: Change) {
+pub(crate) fn send_later(engine: &Arc<Engine>, cx: &Context, session: &Arc<Session>, change: CapsChange) {
     if engine.interest_changes.add(session.generation, change) {
         // Detached, because the client may never respond.
-        tokio::spawn(serve(engine.clone(), cx.clone(), session.clone()));
+        tokio::spawn(run_until_session_ends(engine.clone(), cx.clone(), session.clone()));
     }
 }
 
-async fn serve(engine: Arc<Engine>, cx: Context, session: Arc<Session>) {
+async fn run_until_session_ends(engine: Arc<Engine>, cx: Context, session: Arc<Session>) {
     tokio::select! {
-        () = serve_changes(&engine, &cx, &session) => {}
+        () = process_changes(&engine, &cx, &session) => {}
         // Otherwise the task would keep the session in memory while awaiting a response.
         () = session.ended() => {
             engine.interest_changes.0.lock().remove(&session.generation);
@@ -96,7 +96,7 @@ async fn serve(engine: Arc<Engine>, cx: Context, session: Arc<Session>) {
     }
 }
 
-async fn serve_changes(engine: &Arc<Engine>, cx: &Context, session: &Arc<Session>) {
+async fn process_changes(engine: &Arc<Engine>, cx: &Context, session: &Arc<Session>) {
     let host = session.jid.to_domain();
     let mut skipped = None;
     while let Some((change, superseded)) = engine.interest_changes.next(session.generation) {
@@ -109,21 +109,21 @@ async fn serve_changes(engine: &Arc<Engine>, cx: &Context, session: &Arc<Session
                 continue;
             }
         };
-        let names = interests.without(&change.before);
-        if names.is_empty() && !change.has_come_online {
+        let names = interests.added_since(&change.previous_interests);
+        if names.is_empty() && !change.is_initial_presence {
             continue;
         }
 
         let engine = engine.clone();
         let context = cx.clone();
         let session = session.clone();
-        let (sending, sent) = oneshot::channel::<()>();
+        let (done_tx, done_rx) = oneshot::channel::<()>();
         // Spawn through the context so that shutdown waits for the send.
         cx.spawn(async move {
-            last_items::send_visible(&engine, &context, &session, &names, change.has_come_online).await;
-            drop(sending);
+            last_items::send_visible(&engine, &context, &session, &names, change.is_initial_presence).await;
+            drop(done_tx);
         });
         // Limit each session to one database query at a time.
-        let _ = sent.await;
+        let _ = done_rx.await;
     }
 }

@@ -17,15 +17,15 @@ use storage::{ItemStart, LastItemOwners, LastItemsQuery, PubsubItem, RosterItem,
 use tokio::time::timeout;
 
 use crate::{
-    announce::{FEATURE, has_blocked, notification_message},
+    announce::{FEATURE_NAME, has_blocked, notification_message},
     clients::Capabilities,
     engine::Engine,
-    interest_changes::{self, Change},
+    interest_changes::{self, CapsChange},
     legacy,
     node::Node,
     requests::to_published_item,
     rights::{Action, Roster},
-    waiting_items::{self, WaitingNode},
+    waiting_items::{self, DeferredNode},
 };
 
 /// Bytes charged against a client's rate limit for each capabilities change, which triggers a disco request or database
@@ -48,7 +48,7 @@ struct Client<'a> {
     /// Names of the nodes that the client is interested in.
     names: &'a [String],
     /// Whether this is the client's initial presence, in which case its subscriptions are included.
-    has_come_online: bool,
+    is_initial_presence: bool,
 }
 
 /// Sends last items to a session that has just become available.
@@ -64,10 +64,10 @@ pub(crate) async fn send_to_session(engine: &Arc<Engine>, cx: &Context, session:
     }
     session.add_cost(CHANGE_COST);
     // Query the client in the background, since its response can only be processed after this presence.
-    let change = Change {
+    let change = CapsChange {
         capabilities,
-        before: Arc::default(),
-        has_come_online: true,
+        previous_interests: Arc::default(),
+        is_initial_presence: true,
     };
     interest_changes::send_later(engine, cx, session, change);
 }
@@ -76,7 +76,7 @@ pub(crate) async fn send_to_session(engine: &Arc<Engine>, cx: &Context, session:
 pub(crate) fn send_after_change(engine: &Arc<Engine>, cx: &Context, session: &Arc<Session>, before: &Stanza) {
     let before = Capabilities::from_presence(before);
     let capabilities = session.presence().as_deref().and_then(Capabilities::from_presence);
-    let Some(capabilities) = capabilities.filter(|now| before.as_ref() != Some(now)) else {
+    let Some(capabilities) = capabilities.filter(|current| before.as_ref() != Some(current)) else {
         return;
     };
     if session.account.is_anonymous {
@@ -84,10 +84,10 @@ pub(crate) fn send_after_change(engine: &Arc<Engine>, cx: &Context, session: &Ar
     }
     session.add_cost(CHANGE_COST);
     let before = before.and_then(|before| engine.clients.interests(&session.jid, &before));
-    let change = Change {
+    let change = CapsChange {
         capabilities,
-        before: before.unwrap_or_default(),
-        has_come_online: false,
+        previous_interests: before.unwrap_or_default(),
+        is_initial_presence: false,
     };
     interest_changes::send_later(engine, cx, session, change);
 }
@@ -102,7 +102,7 @@ pub(crate) async fn send_to_contact(engine: &Arc<Engine>, cx: &Context, account:
     }
     // Ask peers to do the same for the contact's clients; see `on_peer_message`.
     let presence = Stanza::presence(PresenceType::Available).from(account.clone());
-    cx.send_to_nodes(FEATURE, [contact], &presence);
+    cx.send_to_nodes(FEATURE_NAME, [contact], &presence);
 }
 
 /// Handles a stanza from a cluster peer for a locally connected account.
@@ -110,7 +110,7 @@ pub(crate) async fn send_to_contact(engine: &Arc<Engine>, cx: &Context, account:
 /// A message stanza is a notification to deliver to the account's interested clients. A presence stanza is an internal
 /// request to send those clients the last items of the account in its `from` attribute.
 pub(crate) async fn on_peer_message(engine: &Arc<Engine>, cx: &Context, account: &Arc<Account>, stanza: &Stanza) {
-    match (stanza.kind, &stanza.from, Event::node_of(stanza)) {
+    match (stanza.kind, &stanza.from, Event::extract_node(stanza)) {
         (Kind::Message(_), _, Some(node)) => {
             legacy::on_notification(engine, cx, account, stanza).await;
             for message in engine.messages_for_clients(cx, &account.jid, &node, stanza) {
@@ -126,12 +126,12 @@ pub(crate) async fn on_peer_message(engine: &Arc<Engine>, cx: &Context, account:
 async fn send_from_owner(engine: &Arc<Engine>, cx: &Context, owner: &Jid, account: &Jid) {
     for session in cx.local_sessions(account) {
         let capabilities = session.presence().as_deref().and_then(Capabilities::from_presence);
-        let interests = capabilities.and_then(|known| engine.clients.interests(&session.jid, &known));
+        let interests = capabilities.and_then(|caps| engine.clients.interests(&session.jid, &caps));
         if let Some(interests) = interests.filter(|interests| !interests.names().is_empty()) {
             let client = Client {
                 jid: &session.jid,
                 names: interests.names(),
-                has_come_online: false,
+                is_initial_presence: false,
             };
             send(engine, cx, LastItemOwners::One(owner.as_str()), client).await;
         }
@@ -152,7 +152,7 @@ pub(crate) fn send_to_remote(
     let account = account.clone();
     let queried = client.clone();
     let recipient = client.clone();
-    let this = engine.clone();
+    let task_engine = engine.clone();
     engine.with_interests(
         cx,
         account.clone(),
@@ -164,9 +164,9 @@ pub(crate) fn send_to_remote(
                 let client = Client {
                     jid: &recipient,
                     names: interests.names(),
-                    has_come_online: false,
+                    is_initial_presence: false,
                 };
-                send(&this, &cx, LastItemOwners::One(account.as_str()), client).await;
+                send(&task_engine, &cx, LastItemOwners::One(account.as_str()), client).await;
             }
         },
     );
@@ -178,17 +178,17 @@ pub(crate) async fn send_visible(
     cx: &Context,
     session: &Session,
     names: &[String],
-    has_come_online: bool,
+    is_initial_presence: bool,
 ) {
     let account = &session.account;
     let groups = cx.sharing().visible_groups(&account.jid);
     let client = Client {
         jid: &session.jid,
         names,
-        has_come_online,
+        is_initial_presence,
     };
     send(engine, cx, LastItemOwners::VisibleTo(account.id, &groups), client).await;
-    if names.iter().any(|name| name == ns::OLD_BOOKMARKS)
+    if names.iter().any(|name| name == ns::LEGACY_BOOKMARKS)
         && let Some(message) = legacy::last_bookmarks(cx, account).await
     {
         cx.send(message.to(session.jid.clone())).await;
@@ -199,10 +199,10 @@ async fn send(engine: &Arc<Engine>, cx: &Context, owners: LastItemOwners<'_>, cl
     let query = LastItemsQuery {
         jid: client.jid.bare_str(),
         domain: client.jid.domain(),
-        full: client.jid.as_str(),
+        full_jid: client.jid.as_str(),
         owners,
         names: client.names,
-        service_config: LastItem::OnSubscriptionAndPresence.as_str(),
+        service_config_filter: LastItem::OnSubscriptionAndPresence.as_str(),
     };
     let found = match cx.storage().pubsub().last_items(&query).await {
         Ok(found) => found,
@@ -215,11 +215,11 @@ async fn send(engine: &Arc<Engine>, cx: &Context, owners: LastItemOwners<'_>, cl
     let sharing = cx.sharing();
     let mut items = Vec::new();
     for last in found {
-        let Some(due) = due_item(engine, &sharing, last, &client) else {
+        let Some(outgoing) = select_item(engine, &sharing, last, &client) else {
             continue;
         };
-        if !is_publisher_blocked(cx, client.jid, &due.from, &due.item).await {
-            items.push(due);
+        if !is_publisher_blocked(cx, client.jid, &outgoing.from, &outgoing.item).await {
+            items.push(outgoing);
         }
     }
     deliver(engine, cx, client.jid, items).await;
@@ -239,18 +239,18 @@ pub(crate) async fn is_publisher_blocked(cx: &Context, client: &Jid, from: &Jid,
 ///
 /// Overflowing a session's inbox would close it, so a slow client's remaining items are handed to a background task
 /// instead of blocking the caller.
-async fn deliver(engine: &Arc<Engine>, cx: &Context, client: &Jid, due: Vec<DueItem>) {
+async fn deliver(engine: &Arc<Engine>, cx: &Context, client: &Jid, outgoing: Vec<OutgoingItem>) {
     let session = cx
         .local_sessions(client)
         .into_iter()
         .find(|session| session.jid == *client);
-    let mut due = due.into_iter();
-    while let Some(item) = due.next() {
+    let mut outgoing = outgoing.into_iter();
+    while let Some(item) = outgoing.next() {
         if let Some(session) = &session
             && timeout(Duration::ZERO, session.inbox.until_half_empty()).await.is_err()
         {
-            let rest = std::iter::once(item).chain(due);
-            let rest = rest.map(|due| (due.waiting_node(client), due.item.ordinal));
+            let rest = std::iter::once(item).chain(outgoing);
+            let rest = rest.map(|outgoing| (outgoing.waiting_node(client), outgoing.item.ordinal));
             waiting_items::send_later(engine, cx, session, rest);
             return;
         }
@@ -259,44 +259,53 @@ async fn deliver(engine: &Arc<Engine>, cx: &Context, client: &Jid, due: Vec<DueI
 }
 
 /// A last item that should be sent to a client.
-struct DueItem {
+struct OutgoingItem {
     /// The account or service that the notification is sent from.
     from: Jid,
     node: Node,
     item: PubsubItem,
     /// Whether the payload still has to be loaded separately.
     has_large_payload: bool,
-    cause: Cause,
+    cause: DeliveryReason,
 }
 
 /// The reason a client receives a last item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Cause {
+pub(crate) enum DeliveryReason {
     /// The client's capabilities express interest in a contact's node (XEP-0163 §4.2).
     Interest,
     /// The user subscribed to the node.
     Subscription,
     /// A node owner subscribed the user.
-    Unrequested,
+    OwnerSubscription,
 }
 
 /// Sends a last item, subject to the same checks as a live notification with this `cause`.
-pub(crate) async fn send_item(cx: &Context, from: &Jid, node: &Node, item: PubsubItem, cause: Cause, to: &Jid) {
+pub(crate) async fn send_item(
+    cx: &Context,
+    from: &Jid,
+    node: &Node,
+    item: PubsubItem,
+    cause: DeliveryReason,
+    to: &Jid,
+) {
     let cx = match cause {
-        Cause::Interest => return cx.send(message(from, node, item).to(to.clone())).await,
-        Cause::Subscription => cx.without_initiator(),
-        Cause::Unrequested => cx.on_behalf_of(&node.stored.creator.parse::<Jid>().unwrap_or_else(|_| from.clone())),
+        DeliveryReason::Interest => return cx.send(message(from, node, item).to(to.clone())).await,
+        DeliveryReason::Subscription => cx.without_initiator(),
+        DeliveryReason::OwnerSubscription => {
+            cx.on_behalf_of(&node.stored.creator.parse::<Jid>().unwrap_or_else(|_| from.clone()))
+        }
     };
     let publisher = item.publisher.parse::<Jid>().unwrap_or_else(|_| from.clone());
-    cx.send_published(&publisher, message(from, node, item).to(to.clone()))
+    cx.send_notification(&publisher, message(from, node, item).to(to.clone()))
         .await;
 }
 
-impl DueItem {
-    fn waiting_node(&self, client: &Jid) -> WaitingNode {
-        WaitingNode {
+impl OutgoingItem {
+    fn waiting_node(&self, client: &Jid) -> DeferredNode {
+        DeferredNode {
             is_foreign: self.node.stored.owner != client.bare_str(),
-            number: self.node.stored.number(),
+            number: self.node.stored.id(),
             cause: self.cause,
         }
     }
@@ -321,7 +330,12 @@ impl DueItem {
 }
 
 /// Returns the item if the client wants it and is allowed to read it.
-fn due_item(engine: &Engine, sharing: &SharingIndex, last: storage::LastItem, client: &Client<'_>) -> Option<DueItem> {
+fn select_item(
+    engine: &Engine,
+    sharing: &SharingIndex,
+    last: storage::LastItem,
+    client: &Client<'_>,
+) -> Option<OutgoingItem> {
     let bare = client.jid.bare_str();
     let owner: Jid = last.node.owner.parse().ok()?;
     let node = Node::from_stored(bare, last.node, &last.relation);
@@ -334,9 +348,9 @@ fn due_item(engine: &Engine, sharing: &SharingIndex, last: storage::LastItem, cl
     let options = last.options.as_deref().map(SubscriptionOptions::from_stored);
     let has_subscribed = node.subscription == SubscriptionState::Subscribed
         && options.is_some_and(|options| options.delivers)
-        && client.has_come_online;
+        && client.is_initial_presence;
     let is_interested = owner.local().is_some() && client.names.iter().any(|name| name == node.name());
-    let is_due = node.config.notifies
+    let should_send = node.config.delivers_notifications
         && node.config.last_item == LastItem::OnSubscriptionAndPresence
         && (has_subscribed || is_interested)
         && node.entity(bare).check(Action::Read, &node.config, &roster).is_ok();
@@ -345,11 +359,11 @@ fn due_item(engine: &Engine, sharing: &SharingIndex, last: storage::LastItem, cl
     let cause = match options {
         // This takes precedence over interest, which skips the policy checks. Otherwise a stranger could bypass them by
         // subscribing the user to a node whose name every client is interested in.
-        Some(options) if options.is_unrequested => Cause::Unrequested,
-        _ if is_interested => Cause::Interest,
-        _ => Cause::Subscription,
+        Some(options) if options.is_unrequested => DeliveryReason::OwnerSubscription,
+        _ if is_interested => DeliveryReason::Interest,
+        _ => DeliveryReason::Subscription,
     };
-    is_due.then_some(DueItem {
+    should_send.then_some(OutgoingItem {
         cause,
         from,
         node,
@@ -382,8 +396,8 @@ impl Roster for StoredRoster<'_> {
     }
 
     fn is_in_any_group(&self, bare: &str, groups: &[String]) -> bool {
-        let own = self.contact.into_iter().flat_map(|contact| &contact.groups);
+        let roster_groups = self.contact.into_iter().flat_map(|contact| &contact.groups);
         let shared = self.sharing.subscription(self.owner, bare).groups;
-        own.chain(&shared).any(|group| groups.contains(group))
+        roster_groups.chain(&shared).any(|group| groups.contains(group))
     }
 }

@@ -44,10 +44,10 @@ use base::random::hex_id as random_id;
 pub const LIMITS: &[&base::limits::Limit] = &[
     &strangers::ACCOUNT_SUBSCRIPTIONS,
     &strangers::SERVICE_SUBSCRIPTIONS,
-    &strangers::REQUESTS,
+    &strangers::OWNER_MESSAGES,
     &strangers::ITEM_BYTES,
     &strangers::NOTIFICATIONS,
-    &engine::WAITING_NOTIFICATIONS,
+    &engine::DEFERRED_NOTIFICATIONS,
     &engine::WAITING_CLIENTS,
     &clients::REMOTE_CLIENTS,
 ];

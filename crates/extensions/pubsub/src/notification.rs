@@ -6,16 +6,16 @@ use protocol::{
     Element, Jid, Stanza,
     xep::pubsub::{Affiliation, Event, SubscriptionOptions, SubscriptionState},
 };
-use storage::{PubsubChange, PubsubSubscription, StorageError};
+use storage::{PubsubSubscription, PubsubTransaction, StorageError};
 
 use crate::{
     announce,
-    call::Call,
+    call::RequestContext,
     node::{self, Node},
 };
 
 /// Maximum number of ancestor collections whose subscribers are notified. Any further up are ignored.
-const DEPTH_MAX: usize = 8;
+const MAX_DEPTH: usize = 8;
 
 /// The stanzas to send after a successful request.
 #[derive(Default)]
@@ -33,16 +33,16 @@ pub(crate) struct Outcome {
 /// Messages for a node's owners, kept separate because the requester did not choose these recipients.
 pub(crate) struct OwnerMessages {
     /// The JID whose limits these messages count against. See
-    /// [`Owner::responsible_for`](crate::owner::Owner::responsible_for).
-    pub(crate) responsible: Jid,
+    /// [`Owner::charged_jid`](crate::owner::Owner::charged_jid).
+    pub(crate) charged_jid: Jid,
     pub(crate) messages: Vec<Stanza>,
 }
 
 impl OwnerMessages {
-    pub(crate) async fn send(self, call: &Call<'_>) {
-        let cx = call.cx.on_behalf_of(&self.responsible);
+    pub(crate) async fn send(self, ctx: &RequestContext<'_>) {
+        let cx = ctx.cx.on_behalf_of(&self.charged_jid);
         for message in self.messages {
-            announce::send(&cx, &call.actor.jid, message).await;
+            announce::send(&cx, &ctx.actor.jid, message).await;
         }
     }
 }
@@ -88,24 +88,24 @@ pub(crate) struct Subscriber {
 
 impl Audience {
     /// Loads the node's audience within the current transaction.
-    pub(crate) async fn read(change: &mut PubsubChange, node: &Node) -> Result<Arc<Self>, StorageError> {
-        let affiliations = change.affiliations(&node.stored).await?;
+    pub(crate) async fn read(tx: &mut PubsubTransaction, node: &Node) -> Result<Arc<Self>, StorageError> {
+        let affiliations = tx.affiliations(&node.stored).await?;
         let affiliations = affiliations.into_iter().map(|row| {
             let affiliation = node::parse_affiliation(Some(&row.affiliation));
             (row.jid, affiliation)
         });
         let mut audience = Self {
             affiliations: affiliations.collect(),
-            subscribers: subscribers(change.subscriptions(&node.stored).await?),
+            subscribers: subscribers(tx.subscriptions(&node.stored).await?),
             collections: Vec::new(),
         };
 
-        let mut parent = change.parent(&node.stored).await?;
-        while audience.collections.len() < DEPTH_MAX
+        let mut parent = tx.parent(&node.stored).await?;
+        while audience.collections.len() < MAX_DEPTH
             && let Some(collection) = parent
         {
-            let found = subscribers(change.subscriptions(&collection).await?);
-            parent = change.parent(&collection).await?;
+            let found = subscribers(tx.subscriptions(&collection).await?);
+            parent = tx.parent(&collection).await?;
             audience.collections.push((collection.name, found));
         }
         Ok(Arc::new(audience))

@@ -50,7 +50,7 @@ impl Owner {
 
     /// Returns the JID whose limits are charged when the node sends messages to recipients picked by its owners, such
     /// as users whom an owner subscribed. This is the node's creator, or the service if the creator is not an account.
-    pub(crate) fn responsible_for(&self, node: &Node) -> Jid {
+    pub(crate) fn charged_jid(&self, node: &Node) -> Jid {
         let creator = node.stored.creator.parse::<Jid>().ok();
         creator
             .filter(|jid| jid.local().is_some())
@@ -62,7 +62,7 @@ impl Owner {
 ///
 /// # Errors
 /// Fails if the database is unavailable.
-pub(crate) async fn creator(cx: &Context, node: &Node) -> Result<Option<Arc<Account>>, StorageError> {
+pub(crate) async fn find_creator(cx: &Context, node: &Node) -> Result<Option<Arc<Account>>, StorageError> {
     match (node.config.access, node.stored.creator.parse::<Jid>()) {
         (AccessModel::Presence | AccessModel::Roster, Ok(creator)) => cx.find_account(&creator).await,
         _ => Ok(None),
@@ -92,7 +92,7 @@ impl RosterOwner {
     /// Returns this roster if it governs a node created by `creator`, or an empty one otherwise.
     pub(crate) fn for_node(&self, owner: &Owner, creator: &str) -> &Self {
         // The node may have been recreated since its creator was looked up.
-        match !owner.is_service() || self.is(creator) {
+        match !owner.is_service() || self.has_jid(creator) {
             true => self,
             false => &EMPTY_ROSTER,
         }
@@ -109,36 +109,40 @@ impl RosterOwner {
         owner: &Owner,
         node: &Node,
     ) -> Result<Self, StorageError> {
-        match !owner.is_service() || self.is(&node.stored.creator) {
+        match !owner.is_service() || self.has_jid(&node.stored.creator) {
             true => Ok(self.clone()),
-            false => Self::load(cx, creator(cx, node).await?).await,
+            false => Self::load(cx, find_creator(cx, node).await?).await,
         }
     }
 
     /// Returns whether `bare` is this account's JID.
-    pub(crate) fn is(&self, bare: &str) -> bool {
+    pub(crate) fn has_jid(&self, bare: &str) -> bool {
         self.0.as_ref().is_some_and(|account| account.jid.as_str() == bare)
     }
 
     /// Returns whether `jid` is on the account's blocklist.
     pub(crate) fn has_blocked(&self, jid: &Jid) -> bool {
-        let profile = self.0.as_ref().and_then(|account| account.loaded());
+        let profile = self.0.as_ref().and_then(|account| account.loaded_profile());
         profile.is_some_and(|profile| profile.blocked().matches(jid))
     }
 }
 
 impl Roster for RosterOwner {
     fn shares_presence_with(&self, bare: &str) -> bool {
-        self.is(bare) || self.0.as_ref().is_some_and(|account| account.may_be_seen_by(bare))
+        self.has_jid(bare)
+            || self
+                .0
+                .as_ref()
+                .is_some_and(|account| account.shares_presence_with(bare))
     }
 
     fn is_in_any_group(&self, bare: &str, groups: &[String]) -> bool {
         let Some(account) = &self.0 else { return false };
         let contact = account
-            .loaded()
+            .loaded_profile()
             .and_then(|profile| profile.contacts().get(bare).cloned());
-        let own = contact.iter().flat_map(|contact| &contact.groups);
+        let roster_groups = contact.iter().flat_map(|contact| &contact.groups);
         let shared = account.shared_subscription(bare).groups;
-        own.chain(&shared).any(|group| groups.contains(group))
+        roster_groups.chain(&shared).any(|group| groups.contains(group))
     }
 }

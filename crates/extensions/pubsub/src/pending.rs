@@ -10,7 +10,7 @@ use protocol::{
     },
 };
 
-use crate::{approval, call::Call, random_id, rights};
+use crate::{approval, call::RequestContext, random_id, rights};
 
 /// The command's disco node.
 pub(crate) const NODE: &str = "http://jabber.org/protocol/pubsub#get-pending";
@@ -18,7 +18,7 @@ const NAME: &str = "Show pending subscriptions";
 const FIELD: &str = "pubsub#node";
 
 /// Executes the command. Returns the response and an approval request for each pending subscription.
-pub(crate) async fn run(call: &Call<'_>, command: &Command) -> Result<(Element, Vec<Stanza>), StanzaError> {
+pub(crate) async fn run(ctx: &RequestContext<'_>, command: &Command) -> Result<(Element, Vec<Stanza>), StanzaError> {
     if command.node != NODE {
         return Err(Condition::ItemNotFound.into());
     }
@@ -34,7 +34,7 @@ pub(crate) async fn run(call: &Call<'_>, command: &Command) -> Result<(Element, 
     match (command.action, submitted) {
         (Action::Cancel, _) => Ok((response(Status::Canceled, None).to_element(), Vec::new())),
         (_, Some(form)) => {
-            let approval_requests = approval_requests(call, form.get(FIELD).unwrap_or_default()).await?;
+            let approval_requests = approval_requests(ctx, form.get(FIELD).unwrap_or_default()).await?;
             Ok((response(Status::Completed, None).to_element(), approval_requests))
         }
         (_, None) => {
@@ -42,46 +42,46 @@ pub(crate) async fn run(call: &Call<'_>, command: &Command) -> Result<(Element, 
                 has_prev: false,
                 is_last: true,
             };
-            let form = node_form(call).await?;
+            let form = node_form(ctx).await?;
             Ok((response(status, Some(form)).to_element(), Vec::new()))
         }
     }
 }
 
 /// Builds a form listing the sender's nodes that have pending subscriptions.
-async fn node_form(call: &Call<'_>) -> Result<Form, StanzaError> {
+async fn node_form(ctx: &RequestContext<'_>) -> Result<Form, StanzaError> {
     let owner = Affiliation::Owner.as_str();
     let pending = SubscriptionState::Pending.as_str();
-    let pubsub = call.cx.storage().pubsub();
+    let pubsub = ctx.cx.storage().pubsub();
     let found = pubsub
-        .nodes_with_subscriptions(&call.owner.stored.jid, call.bare(), owner, pending)
+        .nodes_with_subscriptions(&ctx.owner.stored.jid, ctx.sender_bare_jid(), owner, pending)
         .await;
     let field = Field::new(FIELD, FieldKind::ListSingle).label("Node");
-    let field = call
+    let field = ctx
         .map_db_err(found)?
         .iter()
         .fold(field, |field, node| field.option(node, node));
     Ok(Form::with_form_type(FormKind::Form, form_types::SUBSCRIBE_AUTHORIZATION).field(field))
 }
 
-async fn approval_requests(call: &Call<'_>, name: &str) -> Result<Vec<Stanza>, StanzaError> {
-    let node = call.read(name, rights::Action::Manage).await?;
-    let _lock = call.list_lock.lock().await;
-    let rows = call.map_db_err(call.cx.storage().pubsub().subscriptions(&node.stored).await)?;
+async fn approval_requests(ctx: &RequestContext<'_>, name: &str) -> Result<Vec<Stanza>, StanzaError> {
+    let node = ctx.read_node(name, rights::Action::Manage).await?;
+    let _lock = ctx.list_lock.lock().await;
+    let rows = ctx.map_db_err(ctx.cx.storage().pubsub().subscriptions(&node.stored).await)?;
     let pending = rows
         .iter()
         .filter(|row| row.state == SubscriptionState::Pending.as_str());
     let subscribers = pending.filter_map(|row| row.jid.parse::<Jid>().ok());
-    let request = |subscriber| approval::request(&call.owner.jid, &call.actor.jid, name, &subscriber);
+    let request = |subscriber| approval::request(&ctx.owner.jid, &ctx.actor.jid, name, &subscriber);
     Ok(subscribers.map(request).collect())
 }
 
 /// Handles service discovery for the command (XEP-0050 §2).
-pub(crate) fn discover(call: &Call<'_>, payload: &Element) -> Element {
+pub(crate) fn discover(ctx: &RequestContext<'_>, payload: &Element) -> Element {
     let node = payload.get("node").map(str::to_owned);
     if payload.ns == ns::DISCO_ITEMS {
         let command = Item {
-            jid: call.owner.jid.clone(),
+            jid: ctx.owner.jid.clone(),
             node: Some(NODE.to_owned()),
             name: Some(NAME.to_owned()),
         };

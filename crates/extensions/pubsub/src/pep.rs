@@ -21,9 +21,9 @@ use tokio::time::{Instant, timeout};
 
 use crate::{
     Settings,
-    announce::{self, FEATURE},
+    announce::{self, FEATURE_NAME},
     approval,
-    call::{Actor, Call, storage_error},
+    call::{Actor, RequestContext, storage_error},
     clients::Capabilities,
     disco,
     engine::{Engine, node_not_found},
@@ -76,16 +76,16 @@ impl Pubsub {
         let is_rewritten = request.is_own() && self.intercept_legacy_bookmarks(request, account, &mut parsed).await?;
         if request.is_set() {
             // A rewritten request must be handled locally, because a peer would receive the original stanza.
-            if !is_rewritten && delegate(request, account).await? {
+            if !is_rewritten && forward_to_writer(request, account).await? {
                 return Ok(None);
             }
             self.lock(request, account).await;
         }
 
         let owner = Owner::account(account);
-        let call = self.engine.call(&request.cx, &owner, actor, None).await?;
-        let done = legacy::handle(&self.engine, &call, parsed, request.is_set()).await?;
-        Ok(self.finish(request, &call, done).await)
+        let ctx = self.engine.request_context(&request.cx, &owner, actor, None).await?;
+        let outcome = legacy::handle(&self.engine, &ctx, parsed, request.is_set()).await?;
+        Ok(self.finish(request, &ctx, outcome).await)
     }
 
     /// Keeps a legacy client, which writes back its whole bookmark list, from undoing changes that the server made
@@ -98,10 +98,12 @@ impl Pubsub {
         parsed: &mut NodeRequest,
     ) -> Result<bool, StanzaError> {
         match parsed {
-            NodeRequest::Items { node, .. } if node == ns::OLD_BOOKMARKS => self.record_bookmarks_read(request).await?,
-            NodeRequest::Publish { node, items, .. } if node == ns::OLD_BOOKMARKS => {
+            NodeRequest::Items { node, .. } if node == ns::LEGACY_BOOKMARKS => {
+                self.record_bookmarks_read(request).await?;
+            }
+            NodeRequest::Publish { node, items, .. } if node == ns::LEGACY_BOOKMARKS => {
                 let list = items.iter_mut().find_map(|item| item.payload.as_mut());
-                if let Some(list) = list.filter(|list| list.is("storage", ns::OLD_BOOKMARKS)) {
+                if let Some(list) = list.filter(|list| list.is("storage", ns::LEGACY_BOOKMARKS)) {
                     let reconciled = self.reconcile_bookmarks(request, account, list).await?;
                     return Ok(std::mem::replace(list, reconciled) != *list);
                 }
@@ -112,19 +114,19 @@ impl Pubsub {
     }
 
     /// Sends a request's notifications and returns its response payload.
-    async fn finish(&self, request: &Request, call: &Call<'_>, done: Outcome) -> Option<Element> {
-        let announced = self.engine.announce(call, &done.notifications).await;
+    async fn finish(&self, request: &Request, ctx: &RequestContext<'_>, outcome: Outcome) -> Option<Element> {
+        let fan_out = self.engine.send_notifications(ctx, &outcome.notifications).await;
         if let Some(sender) = &request.sender {
-            sender.add_cost(announced.recipients * RECIPIENT_COST);
+            sender.add_cost(fan_out.recipients * RECIPIENT_COST);
         }
-        if let Some(to_owners) = done.to_owners {
-            to_owners.send(call).await;
+        if let Some(to_owners) = outcome.to_owners {
+            to_owners.send(ctx).await;
         }
-        for message in announced.to_own_clients {
+        for message in fan_out.to_own_clients {
             request.send(message);
         }
-        let requester = &call.actor.jid;
-        for message in done.messages {
+        let requester = &ctx.actor.jid;
+        for message in outcome.messages {
             // Messages for the requester must follow the response. Messages for anyone else are subject to the server's
             // policy checks.
             if message.to.as_ref().map(Jid::bare_str) == Some(requester.bare_str()) {
@@ -133,7 +135,7 @@ impl Pubsub {
                 announce::send(&request.cx, requester, message).await;
             }
         }
-        done.response
+        outcome.response
     }
 }
 
@@ -158,11 +160,11 @@ impl Pubsub {
     ) -> Result<(), StanzaError> {
         let owner = Owner::account(account);
         let actor = legacy::owner_actor(account);
-        let mut call = self.engine.call(&request.cx, &owner, actor, None).await?;
+        let mut ctx = self.engine.request_context(&request.cx, &owner, actor, None).await?;
         // vCards have their own size limit.
-        call.settings.item_bytes = usize::MAX;
-        let done = legacy::set_vcard(&self.engine, &call, card, true).await?;
-        self.finish(request, &call, done).await;
+        ctx.settings.item_bytes = usize::MAX;
+        let outcome = legacy::set_vcard(&self.engine, &ctx, card, true).await?;
+        self.finish(request, &ctx, outcome).await;
         Ok(())
     }
 
@@ -192,8 +194,8 @@ impl Pubsub {
         };
         let owner = Owner::account(account);
         let actor = legacy::owner_actor(account);
-        let call = self.engine.call(&request.cx, &owner, actor, None).await?;
-        group_bookmarks::reconcile(&self.engine, &call, session, list).await
+        let ctx = self.engine.request_context(&request.cx, &owner, actor, None).await?;
+        group_bookmarks::reconcile(&self.engine, &ctx, session, list).await
     }
 
     /// Updates the account's nodes to match bookmarks in private XML (XEP-0049). The request must hold the lock.
@@ -208,9 +210,9 @@ impl Pubsub {
     ) -> Result<(), StanzaError> {
         let owner = Owner::account(account);
         let actor = legacy::owner_actor(account);
-        let call = self.engine.call(&request.cx, &owner, actor, None).await?;
-        let done = legacy::set_bookmarks(&call, storage).await?;
-        self.finish(request, &call, done).await;
+        let ctx = self.engine.request_context(&request.cx, &owner, actor, None).await?;
+        let outcome = legacy::set_bookmarks(&ctx, storage).await?;
+        self.finish(request, &ctx, outcome).await;
         Ok(())
     }
 
@@ -226,8 +228,11 @@ impl Pubsub {
         card: Element,
     ) -> Result<Option<Element>, StanzaError> {
         let owner = Owner::account(account);
-        let call = self.engine.call(&request.cx, &owner, actor(request), None).await?;
-        legacy::visible_vcard(&call, card).await
+        let ctx = self
+            .engine
+            .request_context(&request.cx, &owner, actor(request), None)
+            .await?;
+        legacy::visible_vcard(&ctx, card).await
     }
 
     /// Returns whether `reader`, who must not be a guest, may see the names and contact details in the account's vCard.
@@ -247,14 +252,14 @@ impl Pubsub {
             is_guest: false,
             is_owner: false,
         };
-        let call = self.engine.call(cx, &owner, actor, None).await?;
-        legacy::may_read_profile(&call).await
+        let ctx = self.engine.request_context(cx, &owner, actor, None).await?;
+        legacy::may_read_profile(&ctx).await
     }
 }
 
 /// Forwards a client's write to its own PEP nodes to the account's *writer*, the one cluster node that executes such
 /// writes. Returns `false` if the write must be handled locally.
-async fn delegate(request: &Request, account: &Account) -> Result<bool, StanzaError> {
+async fn forward_to_writer(request: &Request, account: &Account) -> Result<bool, StanzaError> {
     if request.to != To::OwnAccount {
         return Ok(false);
     }
@@ -263,13 +268,13 @@ async fn delegate(request: &Request, account: &Account) -> Result<bool, StanzaEr
     };
 
     let stanza = request.stanza.clone().to(account.jid.clone());
-    let change = ServiceRequest {
+    let write = ServiceRequest {
         stanza: &stanza,
         is_guest: false,
         start_deadline: None,
     };
     let writer = writer::for_account(&request.cx, &account.jid);
-    let Some(cost) = writer::delegate(&request.cx, writer, &change).await else {
+    let Some(cost) = writer::forward(&request.cx, writer, &write).await else {
         return Ok(false);
     };
     sender.add_cost(cost?);
@@ -281,7 +286,7 @@ async fn delegate(request: &Request, account: &Account) -> Result<bool, StanzaEr
 /// rate limit.
 ///
 /// The write is never started after `deadline`.
-pub(crate) async fn handle_delegated(
+pub(crate) async fn handle_forwarded(
     engine: &Arc<Engine>,
     cx: &Context,
     stanza: &Stanza,
@@ -296,26 +301,26 @@ pub(crate) async fn handle_delegated(
         .ok_or_else(node_not_found)?;
 
     let owner = Owner::account(&account);
-    let _lock = engine.lock_before(&owner, Some(deadline)).await?;
+    let _lock = engine.lock_with_deadline(&owner, Some(deadline)).await?;
     let actor = Actor {
         jid: from.clone(),
         ..legacy::owner_actor(&account)
     };
-    let call = engine.call(cx, &owner, actor, None).await?;
-    let done = legacy::handle(engine, &call, NodeRequest::parse(&payload, true)?, true).await?;
+    let ctx = engine.request_context(cx, &owner, actor, None).await?;
+    let outcome = legacy::handle(engine, &ctx, NodeRequest::parse(&payload, true)?, true).await?;
 
-    cx.send(stanza.result(done.response.as_ref())).await;
-    let announced = engine.announce(&call, &done.notifications).await;
-    if let Some(to_owners) = done.to_owners {
-        to_owners.send(&call).await;
+    cx.send(stanza.result(outcome.response.as_ref())).await;
+    let fan_out = engine.send_notifications(&ctx, &outcome.notifications).await;
+    if let Some(to_owners) = outcome.to_owners {
+        to_owners.send(&ctx).await;
     }
-    for message in announced.to_own_clients {
+    for message in fan_out.to_own_clients {
         cx.send(message).await;
     }
-    for message in done.messages {
+    for message in outcome.messages {
         announce::send(cx, from, message).await;
     }
-    Ok(announced.recipients * RECIPIENT_COST)
+    Ok(fan_out.recipients * RECIPIENT_COST)
 }
 
 /// Identifies the sender of a request. Requests that the server makes on an account's behalf come from its bare JID.
@@ -337,7 +342,7 @@ fn actor(request: &Request) -> Actor {
 #[async_trait]
 impl Feature for Pubsub {
     fn name(&self) -> &'static str {
-        FEATURE
+        FEATURE_NAME
     }
 
     fn xeps(&self) -> &'static [Xep] {
@@ -384,7 +389,13 @@ impl Feature for Pubsub {
         match &request.account {
             Some(account) if !account.is_anonymous => {
                 let owner = Owner::account(account);
-                disco::nodes(&self.engine.call(&request.cx, &owner, actor(request), None).await?).await
+                disco::top_level_nodes(
+                    &self
+                        .engine
+                        .request_context(&request.cx, &owner, actor(request), None)
+                        .await?,
+                )
+                .await
             }
             _ => Ok(Vec::new()),
         }
@@ -393,8 +404,12 @@ impl Feature for Pubsub {
     async fn handle_disco_node(&self, node: &str, request: &Request) -> Option<IqResult> {
         let account = request.account.as_ref().filter(|account| !account.is_anonymous)?;
         let owner = Owner::account(account);
-        let response = match self.engine.call(&request.cx, &owner, actor(request), None).await {
-            Ok(call) => disco::node(&call, node, &request.payload).await,
+        let response = match self
+            .engine
+            .request_context(&request.cx, &owner, actor(request), None)
+            .await
+        {
+            Ok(ctx) => disco::query_node(&ctx, node, &request.payload).await,
             Err(error) => Err(error),
         };
         match response {
@@ -416,7 +431,7 @@ impl Feature for Pubsub {
         };
         if phase == Phase::Change {
             if matches!(flow.stanza.kind, Kind::Presence(_)) {
-                self.engine.avatars.announce(account, &mut flow.stanza);
+                self.engine.avatars.add_to_presence(account, &mut flow.stanza);
             }
             return FilterResult::Continue;
         }
@@ -473,9 +488,11 @@ impl Feature for Pubsub {
         let Some(client) = &presence.from else { return };
         let clients = &self.engine.remote_clients;
         let bare = client.bare_str();
-        let is_watcher = account.may_be_seen_by(bare);
+        let is_watcher = account.shares_presence_with(bare);
         match (presence.kind, Capabilities::from_presence(presence)) {
-            (Kind::Presence(PresenceType::Available), Some(capabilities)) if is_watcher || account.sees(bare) => {
+            (Kind::Presence(PresenceType::Available), Some(capabilities))
+                if is_watcher || account.can_see_presence(bare) =>
+            {
                 let is_new = clients.add(&account.jid, client, capabilities.clone());
                 // Query only contacts who can see the account's presence. Querying anyone else, such as a room
                 // occupant, would reveal that the account is online.

@@ -29,7 +29,7 @@ pub(crate) enum Action {
 
 /// Whether an affiliation allows an action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Right {
+enum Permission {
     Yes,
     /// Depends on the node's access model or publish model.
     ByModel,
@@ -37,8 +37,8 @@ enum Right {
 }
 
 /// Rights per affiliation, in the order subscribe, read, publish, manage.
-const RIGHTS: [(Affiliation, [Right; 4]); 6] = {
-    use Right::{ByModel, No, Yes};
+const RIGHTS: [(Affiliation, [Permission; 4]); 6] = {
+    use Permission::{ByModel, No, Yes};
     [
         (Affiliation::Owner, [Yes, Yes, Yes, Yes]),
         (Affiliation::Publisher, [Yes, Yes, Yes, No]),
@@ -65,18 +65,18 @@ impl Entity<'_> {
     /// Returns the error that XEP-0060 specifies for the denial.
     pub(crate) fn check(self, action: Action, config: &NodeConfig, roster: &impl Roster) -> Result<(), StanzaError> {
         let row = RIGHTS.iter().find(|(affiliation, _)| *affiliation == self.affiliation);
-        match row.map_or(Right::No, |(_, rights)| rights[action as usize]) {
-            Right::Yes => Ok(()),
-            Right::No => Err(Condition::Forbidden.into()),
-            Right::ByModel if action == Action::Publish => self.check_publish_model(config),
-            Right::ByModel => self
+        match row.map_or(Permission::No, |(_, rights)| rights[action as usize]) {
+            Permission::Yes => Ok(()),
+            Permission::No => Err(Condition::Forbidden.into()),
+            Permission::ByModel if action == Action::Publish => self.check_publish_model(config),
+            Permission::ByModel => self
                 .check_access_model(action, config, roster)
                 .map_err(StanzaError::from),
         }
     }
 
     fn check_publish_model(self, config: &NodeConfig) -> Result<(), StanzaError> {
-        let is_allowed = match config.publish {
+        let is_allowed = match config.publish_model {
             PublishModel::Publishers => false,
             PublishModel::Subscribers => self.subscription == SubscriptionState::Subscribed,
             PublishModel::Open => true,
@@ -135,7 +135,7 @@ mod tests {
         };
         let open = NodeConfig {
             access: AccessModel::Open,
-            publish: PublishModel::Open,
+            publish_model: PublishModel::Open,
             ..NodeConfig::pep_default()
         };
         for (affiliation, in_closed, in_open) in [
@@ -207,7 +207,7 @@ mod tests {
         ] {
             let config = NodeConfig {
                 access,
-                publish: PublishModel::Subscribers,
+                publish_model: PublishModel::Subscribers,
                 ..NodeConfig::pep_default()
             };
             let entity = Entity {

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::{
     announce,
     approval::{self, Approval},
-    call::{Actor, Call, storage_error},
+    call::{Actor, RequestContext, storage_error},
     disco,
     engine::Engine,
     node::Node,
@@ -33,7 +33,7 @@ pub(crate) struct HostService {
     engine: Arc<Engine>,
     domain: Jid,
     host: String,
-    id: HostId,
+    host_id: HostId,
 }
 
 /// A stanza addressed to the service.
@@ -50,15 +50,15 @@ pub(crate) type Services = BTreeMap<String, (HostId, Registration)>;
 
 /// Registers services for new hosts, and unregisters those that are disabled or whose host was deleted.
 pub(crate) fn register(engine: &Arc<Engine>, cx: &Context, services: &mut Services) {
-    let wanted = HostService::all(engine, cx).map(|service| (service.domain.to_string(), service));
-    let wanted: BTreeMap<String, HostService> = wanted.collect();
+    let configured = HostService::all(engine, cx).map(|service| (service.domain.to_string(), service));
+    let configured: BTreeMap<String, HostService> = configured.collect();
     // Compare IDs, because a host that was deleted and recreated needs a new service.
-    services.retain(|key, (host, _)| wanted.get(key).is_some_and(|service| service.id == *host));
-    for (key, service) in wanted {
+    services.retain(|key, (host, _)| configured.get(key).is_some_and(|service| service.host_id == *host));
+    for (key, service) in configured {
         if services.contains_key(&key) {
             continue;
         }
-        let id = service.id;
+        let id = service.host_id;
         match cx.register(&key, Arc::new(service)) {
             Ok(registration) => {
                 services.insert(key, (id, registration));
@@ -81,11 +81,11 @@ impl Service for HostService {
             start_deadline: None,
         };
         // In a cluster, one node executes all of a service's writes so that they have a single order.
-        let delegated = match request.is_write() {
-            true => writer::delegate(cx, cx.writer_of(self.domain.as_str()).await, &request).await,
+        let forward_result = match request.is_write() {
+            true => writer::forward(cx, cx.writer_node(self.domain.as_str()).await, &request).await,
             false => None,
         };
-        let cost = match delegated {
+        let cost = match forward_result {
             Some(cost) => cost?,
             None => self.handle(cx, &request).await?,
         };
@@ -119,7 +119,7 @@ impl HostService {
             Some(Self {
                 engine: engine.clone(),
                 domain: engine.service_domain(&host)?,
-                id: cx.hosts().id(&host)?,
+                host_id: cx.hosts().id(&host)?,
                 host,
             })
         })
@@ -151,7 +151,7 @@ impl HostService {
         }
 
         let is_set = stanza.kind == Kind::Iq(IqType::Set);
-        let owner = Owner::service(self.domain.clone(), &self.host, self.id);
+        let owner = Owner::service(self.domain.clone(), &self.host, self.host_id);
         let response = match (payload.name.as_str(), payload.ns.as_str(), is_set) {
             ("pubsub", ns::PUBSUB | ns::PUBSUB_OWNER, _) => {
                 let parsed = NodeRequest::parse(&payload, is_set)?;
@@ -161,12 +161,12 @@ impl HostService {
                 return self.handle_node_request(cx, request, &owner, parsed, is_set).await;
             }
             ("query", ns::DISCO_INFO | ns::DISCO_ITEMS, false) => {
-                let call = self.call(cx, request, &owner, payload.get("node")).await?;
-                self.discover(&call, &payload).await?
+                let ctx = self.request_context(cx, request, &owner, payload.get("node")).await?;
+                self.discover(&ctx, &payload).await?
             }
             ("command", ns::COMMANDS, true) => {
-                let call = self.call(cx, request, &owner, None).await?;
-                let (response, approval_requests) = pending::run(&call, &Command::parse(&payload)?).await?;
+                let ctx = self.request_context(cx, request, &owner, None).await?;
+                let (response, approval_requests) = pending::run(&ctx, &Command::parse(&payload)?).await?;
                 respond(cx, stanza, Some(&response)).await;
                 for message in approval_requests {
                     cx.send(message).await;
@@ -201,9 +201,9 @@ impl HostService {
         parsed: NodeRequest,
         is_set: bool,
     ) -> Result<usize, StanzaError> {
-        let call = self.call(cx, request, owner, parsed.node()).await?;
+        let ctx = self.request_context(cx, request, owner, parsed.node()).await?;
         let _lock = match is_set {
-            true => Some(self.engine.lock_before(owner, request.start_deadline).await?),
+            true => Some(self.engine.lock_with_deadline(owner, request.start_deadline).await?),
             false => None,
         };
         let Outcome {
@@ -211,18 +211,18 @@ impl HostService {
             notifications,
             messages,
             to_owners,
-        } = requests::handle(&call, parsed).await?;
+        } = requests::handle(&ctx, parsed).await?;
 
         respond(cx, request.stanza, response.as_ref()).await;
-        let announced = self.engine.announce(&call, &notifications).await;
+        let fan_out = self.engine.send_notifications(&ctx, &notifications).await;
         if let Some(to_owners) = to_owners {
-            to_owners.send(&call).await;
+            to_owners.send(&ctx).await;
         }
         for message in messages {
-            announce::send(cx, &call.actor.jid, message).await;
+            announce::send(cx, &ctx.actor.jid, message).await;
         }
-        let cost = announced.recipients * RECIPIENT_COST;
-        Ok(cost.max(announced.bytes / BYTES_COST_DIVISOR))
+        let cost = fan_out.recipients * RECIPIENT_COST;
+        Ok(cost.max(fan_out.bytes / BYTES_COST_DIVISOR))
     }
 
     /// Applies an owner's decision on a pending subscription (XEP-0060 §8.6).
@@ -232,33 +232,33 @@ impl HostService {
         request: &ServiceRequest<'_>,
         approval: &Approval,
     ) -> Result<(), StanzaError> {
-        let owner = Owner::service(self.domain.clone(), &self.host, self.id);
+        let owner = Owner::service(self.domain.clone(), &self.host, self.host_id);
         let parsed = NodeRequest::parse(&approval.to_request(), true)?;
-        let call = self.call(cx, request, &owner, parsed.node()).await?;
-        let _lock = self.engine.lock_before(&owner, request.start_deadline).await?;
-        for message in requests::handle(&call, parsed).await?.messages {
-            announce::send(cx, &call.actor.jid, message).await;
+        let ctx = self.request_context(cx, request, &owner, parsed.node()).await?;
+        let _lock = self.engine.lock_with_deadline(&owner, request.start_deadline).await?;
+        for message in requests::handle(&ctx, parsed).await?.messages {
+            announce::send(cx, &ctx.actor.jid, message).await;
         }
         Ok(())
     }
 
-    async fn discover(&self, call: &Call<'_>, payload: &Element) -> Result<Element, StanzaError> {
+    async fn discover(&self, ctx: &RequestContext<'_>, payload: &Element) -> Result<Element, StanzaError> {
         match (payload.get("node"), payload.ns == ns::DISCO_INFO) {
-            (Some(node), _) if node == ns::COMMANDS || node == pending::NODE => Ok(pending::discover(call, payload)),
-            (Some(node), _) => disco::node(call, node, payload).await,
+            (Some(node), _) if node == ns::COMMANDS || node == pending::NODE => Ok(pending::discover(ctx, payload)),
+            (Some(node), _) => disco::query_node(ctx, node, payload).await,
             (None, true) => Ok(disco::service_info().to_element()),
-            (None, false) => disco::node_list(call, payload).await,
+            (None, false) => disco::node_list(ctx, payload).await,
         }
     }
 
     /// Builds the context for a request that targets `node`.
-    async fn call<'a>(
+    async fn request_context<'a>(
         &self,
         cx: &'a Context,
         request: &ServiceRequest<'_>,
         owner: &'a Owner,
         node: Option<&str>,
-    ) -> Result<Call<'a>, StanzaError> {
+    ) -> Result<RequestContext<'a>, StanzaError> {
         let from = request.stanza.from.clone().ok_or(Condition::BadRequest)?;
         let is_guest = request.is_guest;
         let actor = Actor {
@@ -268,12 +268,12 @@ impl HostService {
             is_owner: from.as_str() == self.host,
             jid: from,
         };
-        let creator = self.creator(cx, owner, node).await?;
-        self.engine.call(cx, owner, actor, creator).await
+        let creator = self.find_creator(cx, owner, node).await?;
+        self.engine.request_context(cx, owner, actor, creator).await
     }
 
     /// Looks up the account that created a node, if the node's access model depends on that account's roster.
-    async fn creator(
+    async fn find_creator(
         &self,
         cx: &Context,
         owner: &Owner,
@@ -289,7 +289,7 @@ impl HostService {
             .map_err(to_stanza_error)?;
         let Some((node, relation)) = found else { return Ok(None) };
         let node = Node::from_stored("", node, &relation);
-        owner::creator(cx, &node).await.map_err(to_stanza_error)
+        owner::find_creator(cx, &node).await.map_err(to_stanza_error)
     }
 }
 

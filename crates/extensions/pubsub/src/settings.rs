@@ -34,11 +34,11 @@ pub struct Settings {
     pub max_bytes: u64,
     /// Whether vCards (XEP-0054) are public. If so, nodes created from a vCard get the open access model.
     #[default(true)]
-    pub has_public_cards: bool,
+    pub has_public_vcards: bool,
 }
 
 /// Reads the current settings.
-pub(crate) type ReadSettings = Box<dyn Fn() -> Settings + Send + Sync>;
+pub(crate) type SettingsReader = Box<dyn Fn() -> Settings + Send + Sync>;
 
 const SUBDOMAIN: Check = Check {
     allowed: StaticText("a name of up to 63 lowercase letters, digits, hyphens and dots"),

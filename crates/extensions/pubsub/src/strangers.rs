@@ -9,14 +9,14 @@ use protocol::{
     xep::pubsub::{Affiliation, Problem},
 };
 use router::Trust;
-use storage::PubsubChange;
+use storage::PubsubTransaction;
 use tokio::time::Instant;
 
-use crate::{call::Call, node::Node};
+use crate::{call::RequestContext, node::Node};
 
 /// Subscription limits for strangers on a PEP node. The first value is the total number of subscriptions at which the
 /// node stops accepting strangers, and the second is the maximum per origin.
-const ACCOUNT_SUBSCRIPTIONS_MAX: [usize; 2] = [1_000, 100];
+const MAX_ACCOUNT_SUBSCRIPTIONS: [usize; 2] = [1_000, 100];
 /// The corresponding limits for a service node: a half and a tenth of `max_subscriptions`.
 const SERVICE_SUBSCRIPTION_DIVISORS: [usize; 2] = [2, 10];
 /// One remote domain may use a quarter of the storage quota and of a full node's items. A quarter of the storage quota
@@ -24,8 +24,8 @@ const SERVICE_SUBSCRIPTION_DIVISORS: [usize; 2] = [2, 10];
 const ITEM_QUOTA_DIVISOR: usize = 4;
 
 const DAY_SECS: u32 = 24 * 60 * 60;
-const REQUESTS_PER_ACCOUNT: Rate = Rate::per(200, DAY_SECS, 200);
-const REQUESTS_PER_ORIGIN: Rate = Rate::per(50, DAY_SECS, 50);
+const OWNER_MESSAGES_PER_ACCOUNT: Rate = Rate::per(200, DAY_SECS, 200);
+const OWNER_MESSAGES_PER_ORIGIN: Rate = Rate::per(50, DAY_SECS, 50);
 const NOTIFICATION_BYTES: Rate = Rate::per_second(1 << 20, 16 << 20);
 
 pub(crate) const ACCOUNT_SUBSCRIPTIONS: Limit = Limit {
@@ -34,8 +34,8 @@ pub(crate) const ACCOUNT_SUBSCRIPTIONS: Limit = Limit {
     unit: Unit::Count,
     bounds: &[
         ("PubSub node", Bound::Property("pubsub.max_subscriptions")),
-        ("all strangers", Bound::Fixed(ACCOUNT_SUBSCRIPTIONS_MAX[0])),
-        ("one remote domain", Bound::Fixed(ACCOUNT_SUBSCRIPTIONS_MAX[1])),
+        ("all strangers", Bound::Fixed(MAX_ACCOUNT_SUBSCRIPTIONS[0])),
+        ("one remote domain", Bound::Fixed(MAX_ACCOUNT_SUBSCRIPTIONS[1])),
     ],
     when_exceeded: "The subscription is rejected.",
 };
@@ -58,15 +58,15 @@ pub(crate) const SERVICE_SUBSCRIPTIONS: Limit = Limit {
     when_exceeded: "The subscription is rejected.",
 };
 
-pub(crate) const REQUESTS: Limit = Limit {
+pub(crate) const OWNER_MESSAGES: Limit = Limit {
     name: "pubsub_requests",
     subject: "Messages to a PubSub node's owners about subscriptions from strangers",
     unit: Unit::Count,
     bounds: &[
-        ("all of an account's PEP nodes", Bound::Rate(REQUESTS_PER_ACCOUNT)),
+        ("all of an account's PEP nodes", Bound::Rate(OWNER_MESSAGES_PER_ACCOUNT)),
         (
             "one stranger or remote domain per PubSub node",
-            Bound::Rate(REQUESTS_PER_ORIGIN),
+            Bound::Rate(OWNER_MESSAGES_PER_ORIGIN),
         ),
     ],
     when_exceeded: "No message is sent. A subscription that needs approval is rejected on a PEP node, and listed as pending \
@@ -96,21 +96,21 @@ pub(crate) const NOTIFICATIONS: Limit = Limit {
 };
 
 /// Stranger rate limiters, local to this cluster node.
-pub(crate) struct Rates {
-    requests: KeyedRate<String>,
+pub(crate) struct StrangerRateLimiters {
+    owner_messages: KeyedRate<String>,
     notifications: KeyedRate<String>,
 }
 
-impl Default for Rates {
+impl Default for StrangerRateLimiters {
     fn default() -> Self {
         Self {
-            requests: KeyedRate::new(&REQUESTS),
+            owner_messages: KeyedRate::new(&OWNER_MESSAGES),
             notifications: KeyedRate::new(&NOTIFICATIONS),
         }
     }
 }
 
-impl Call<'_> {
+impl RequestContext<'_> {
     /// Returns the sender's trust level for `node`. Affiliated senders count as contacts.
     fn trust(&self, node: &Node) -> Trust {
         match &self.owner.account {
@@ -127,15 +127,15 @@ impl Call<'_> {
     /// Checks the stranger quotas before adding a subscription to a node that already has `count` subscriptions.
     pub(crate) async fn check_subscription_quota(
         &self,
-        change: &mut PubsubChange,
+        tx: &mut PubsubTransaction,
         node: &Node,
         count: u64,
     ) -> Result<(), StanzaError> {
-        let quotas = SERVICE_SUBSCRIPTION_DIVISORS.map(|part| self.settings.max_subscriptions.div_ceil(part));
+        let quotas = SERVICE_SUBSCRIPTION_DIVISORS.map(|divisor| self.settings.max_subscriptions.div_ceil(divisor));
         let (limit, [total_max, origin_max]) = match (self.trust(node), self.owner.is_service()) {
             (Trust::RemoteStranger, true) => (&SERVICE_SUBSCRIPTIONS, quotas),
             (Trust::RemoteStranger | Trust::LocalStranger, false) => {
-                let [total_max, origin_max] = ACCOUNT_SUBSCRIPTIONS_MAX;
+                let [total_max, origin_max] = MAX_ACCOUNT_SUBSCRIPTIONS;
                 (&ACCOUNT_SUBSCRIPTIONS, [total_max.min(quotas[0]), origin_max])
             }
             // Local users are exempt on the service, since it exists for them.
@@ -143,7 +143,7 @@ impl Call<'_> {
         };
 
         let is_over_quota =
-            self.map_db_err(change.count_subscriptions_from(&node.stored, self.origin()).await)? >= origin_max as u64;
+            self.map_db_err(tx.count_subscriptions_from(&node.stored, self.origin()).await)? >= origin_max as u64;
         if is_over_quota {
             self.cx.record_limit_hit(&self.actor.jid, limit);
         } else if count < total_max as u64 {
@@ -154,28 +154,28 @@ impl Call<'_> {
     }
 
     /// Charges the sender for a message to the node's owners. Returns whether it may be sent.
-    pub(crate) fn charge_request(&self, node: &Node) -> bool {
+    pub(crate) fn try_charge_owner_message(&self, node: &Node) -> bool {
         if !self.trust(node).is_stranger() {
             return true;
         }
         let now = Instant::now().into_std();
-        let spend = |key: &str, rate| self.rates.requests.try_spend(key, rate, now, 1).is_ok();
+        let spend = |key: &str, rate| self.rates.owner_messages.try_spend(key, rate, now, 1).is_ok();
         if !spend(
-            &format!("{} {}", node.stored.number(), self.origin()),
-            REQUESTS_PER_ORIGIN,
+            &format!("{} {}", node.stored.id(), self.origin()),
+            OWNER_MESSAGES_PER_ORIGIN,
         ) {
-            self.cx.record_limit_hit(&self.actor.jid, &REQUESTS);
+            self.cx.record_limit_hit(&self.actor.jid, &OWNER_MESSAGES);
             return false;
         }
         // On a PEP node these messages come from the account itself, so no other stranger quota covers them.
-        self.owner.is_service() || spend(self.owner.jid.as_str(), REQUESTS_PER_ACCOUNT)
+        self.owner.is_service() || spend(self.owner.jid.as_str(), OWNER_MESSAGES_PER_ACCOUNT)
     }
 
     /// Checks a stranger's storage quota after a publish. `used` is the new total size, in bytes, of all the creator's
     /// nodes.
     pub(crate) async fn check_item_quota(
         &self,
-        change: &mut PubsubChange,
+        tx: &mut PubsubTransaction,
         node: &Node,
         used: u64,
     ) -> Result<(), StanzaError> {
@@ -183,7 +183,7 @@ impl Call<'_> {
         let quota = self.settings.max_bytes / ITEM_QUOTA_DIVISOR as u64;
         let is_over_quota = trust == Trust::RemoteStranger
             && used > quota
-            && self.map_db_err(change.bytes_from(&node.stored.creator, self.origin()).await)? > quota;
+            && self.map_db_err(tx.bytes_from(&node.stored.creator, self.origin()).await)? > quota;
         if is_over_quota {
             self.cx.record_limit_hit(&self.actor.jid, &ITEM_BYTES);
         } else if !trust.is_stranger() || used + quota <= self.settings.max_bytes {
@@ -198,9 +198,9 @@ impl Call<'_> {
     ///
     /// If the publisher is a remote stranger whose domain holds more than its quota of items, that domain's oldest
     /// items are evicted first. This keeps one domain from displacing everyone else's items.
-    pub(crate) async fn evict_own_items(
+    pub(crate) async fn evict_over_quota_items(
         &self,
-        change: &mut PubsubChange,
+        tx: &mut PubsubTransaction,
         node: &Node,
         count: u64,
         capacity: u32,
@@ -210,12 +210,12 @@ impl Call<'_> {
             return Ok(Vec::new());
         }
 
-        let kept = (capacity as usize).div_ceil(ITEM_QUOTA_DIVISOR);
-        let limit = surplus.saturating_add(u32::try_from(kept).unwrap_or(capacity));
-        let mut ids = self.map_db_err(change.items_from(&node.stored, self.origin(), limit).await)?;
-        ids.truncate(ids.len().saturating_sub(kept));
+        let domain_quota = (capacity as usize).div_ceil(ITEM_QUOTA_DIVISOR);
+        let limit = surplus.saturating_add(u32::try_from(domain_quota).unwrap_or(capacity));
+        let mut ids = self.map_db_err(tx.items_from(&node.stored, self.origin(), limit).await)?;
+        ids.truncate(ids.len().saturating_sub(domain_quota));
         for id in &ids {
-            self.map_db_err(change.remove(&node.stored, id).await)?;
+            self.map_db_err(tx.remove_item(&node.stored, id).await)?;
         }
         Ok(ids)
     }

@@ -17,44 +17,44 @@ use storage::{ItemStart, StorageError};
 
 use crate::{
     engine::Engine,
-    last_items::{self, Cause},
+    last_items::{self, DeliveryReason},
     node::Node,
     owner::{self, RosterOwner},
     rights::Action,
 };
 
 /// Maximum number of deferred items per session.
-const ITEMS_MAX: usize = 10_000;
+const MAX_ITEMS: usize = 10_000;
 
 /// The deferred items of each session, keyed by `Session::generation`. An item is identified by its node and its
 /// position in publication order. One task per session sends the items.
 #[derive(Default)]
-pub(crate) struct WaitingItems(Mutex<HashMap<u64, BTreeMap<WaitingNode, i64>>>);
+pub(crate) struct DeferredItems(Mutex<HashMap<u64, BTreeMap<DeferredNode, i64>>>);
 
 /// A node with a deferred last item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct WaitingNode {
+pub(crate) struct DeferredNode {
     /// Whether the node belongs to someone other than the client's account. This field comes first so that the
     /// account's own items are sent first.
     pub(crate) is_foreign: bool,
     /// The node's database ID.
     pub(crate) number: i64,
-    pub(crate) cause: Cause,
+    pub(crate) cause: DeliveryReason,
 }
 
-impl WaitingItems {
+impl DeferredItems {
     /// Queues items, keeping one per node. Returns whether the caller must spawn a task to send them.
-    fn add(&self, session: u64, items: impl Iterator<Item = (WaitingNode, i64)>) -> bool {
+    fn add(&self, session: u64, items: impl Iterator<Item = (DeferredNode, i64)>) -> bool {
         let mut sessions = self.0.lock();
         let is_first = !sessions.contains_key(&session);
-        let waiting = sessions.entry(session).or_default();
-        let space = ITEMS_MAX.saturating_sub(waiting.len());
-        waiting.extend(items.take(space));
+        let deferred = sessions.entry(session).or_default();
+        let space = MAX_ITEMS.saturating_sub(deferred.len());
+        deferred.extend(items.take(space));
         is_first
     }
 
     /// Takes the next item. Once this returns `None`, the next [`Self::add`] requires a new task.
-    fn next(&self, session: u64) -> Option<(WaitingNode, i64)> {
+    fn next(&self, session: u64) -> Option<(DeferredNode, i64)> {
         let mut sessions = self.0.lock();
         let next = sessions.get_mut(&session)?.pop_first();
         if next.is_none() {
@@ -74,7 +74,7 @@ pub(crate) fn send_later(
     engine: &Arc<Engine>,
     cx: &Context,
     session: &Arc<Session>,
-    items: impl Iterator<Item = (WaitingNode, i64)>,
+    items: impl Iterator<Item = (DeferredNode, i64)>,
 ) {
     if !engine.waiting_items.add(session.generation, items) {
         return;
@@ -102,12 +102,12 @@ async fn send(
     engine: &Engine,
     cx: &Context,
     session: &Session,
-    waiting: WaitingNode,
+    deferred: DeferredNode,
     position: i64,
 ) -> Result<(), StorageError> {
     let pubsub = cx.storage().pubsub();
     let bare = session.jid.bare_str();
-    let Some((stored, relation)) = pubsub.node_by_number(waiting.number, bare).await? else {
+    let Some((stored, relation)) = pubsub.node_by_id(deferred.number, bare).await? else {
         return Ok(());
     };
     let node = Node::from_stored(bare, stored, &relation);
@@ -115,10 +115,10 @@ async fn send(
     let item = found.into_iter().next().filter(|item| item.ordinal <= position);
     let from = last_items::sender(engine, &node.stored.owner);
     if let Some((item, from)) = item.zip(from)
-        && (!waiting.is_foreign || may_read(cx, &session.jid, &from, &node).await?)
+        && (!deferred.is_foreign || may_read(cx, &session.jid, &from, &node).await?)
         && !last_items::is_publisher_blocked(cx, &session.jid, &from, &item).await
     {
-        last_items::send_item(cx, &from, &node, item, waiting.cause, &session.jid).await;
+        last_items::send_item(cx, &from, &node, item, deferred.cause, &session.jid).await;
     }
     Ok(())
 }
@@ -127,7 +127,7 @@ async fn send(
 async fn may_read(cx: &Context, client: &Jid, from: &Jid, node: &Node) -> Result<bool, StorageError> {
     let account = match from.local() {
         Some(_) => cx.find_account(from).await?,
-        None => owner::creator(cx, node).await?,
+        None => owner::find_creator(cx, node).await?,
     };
     let roster = RosterOwner::load(cx, account).await?;
     let entity = node.entity(client.bare_str());
@@ -138,14 +138,14 @@ async fn may_read(cx: &Context, client: &Jid, from: &Jid, node: &Node) -> Result
 mod tests {
     use super::*;
 
-    fn items(numbers: std::ops::Range<i64>) -> impl Iterator<Item = (WaitingNode, i64)> {
+    fn items(numbers: std::ops::Range<i64>) -> impl Iterator<Item = (DeferredNode, i64)> {
         numbers.map(|number| {
             let is_foreign = number % 2 == 0;
             (
-                WaitingNode {
+                DeferredNode {
                     is_foreign,
                     number,
-                    cause: Cause::Interest,
+                    cause: DeliveryReason::Interest,
                 },
                 1,
             )
@@ -154,22 +154,22 @@ mod tests {
 
     #[test]
     fn one_task_sends_each_node_once() {
-        let waiting = WaitingItems::default();
-        assert!(waiting.add(7, items(0..4)));
-        assert!(!waiting.add(7, items(0..5)), "a task is already running");
-        assert!(waiting.add(8, items(0..1)), "another session");
-        let taken: Vec<i64> = std::iter::from_fn(|| waiting.next(7))
+        let deferred = DeferredItems::default();
+        assert!(deferred.add(7, items(0..4)));
+        assert!(!deferred.add(7, items(0..5)), "a task is already running");
+        assert!(deferred.add(8, items(0..1)), "another session");
+        let taken: Vec<i64> = std::iter::from_fn(|| deferred.next(7))
             .map(|(node, _)| node.number)
             .collect();
         assert_eq!(taken, [1, 3, 0, 2, 4]);
-        assert!(waiting.add(7, items(0..1)), "the first task has ended");
+        assert!(deferred.add(7, items(0..1)), "the first task has ended");
     }
 
     #[test]
     fn queue_length_is_limited() {
-        let waiting = WaitingItems::default();
-        waiting.add(7, items(0..20_000));
-        waiting.add(7, items(20_000..40_000));
-        assert_eq!(std::iter::from_fn(|| waiting.next(7)).count(), ITEMS_MAX);
+        let deferred = DeferredItems::default();
+        deferred.add(7, items(0..20_000));
+        deferred.add(7, items(20_000..40_000));
+        assert_eq!(std::iter::from_fn(|| deferred.next(7)).count(), MAX_ITEMS);
     }
 }

@@ -12,7 +12,7 @@ use std::{sync::Arc, time::Duration};
 use base::rpc::RpcError;
 use bytes::Bytes;
 use protocol::{Condition, ErrorType, Jid, Stanza, StanzaError};
-use router::{Context, SERVICE_MESSAGE_MAX};
+use router::{Context, MAX_SERVICE_MESSAGE};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -33,13 +33,13 @@ const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// Asks the writer to execute a write. The response is the cost to charge the sender, or `None` if the stanza is
 /// malformed.
 #[derive(Serialize, Deserialize)]
-struct Change {
+struct ForwardedWrite {
     is_guest: bool,
     stanza: Bytes,
 }
 
 base::rpc::requests! {
-    "pubsub.change": Change => Option<usize>;
+    "pubsub.change": ForwardedWrite => Option<usize>;
 }
 
 /// Returns the writer for a locally connected account. It is always a cluster node with one of the account's sessions,
@@ -51,30 +51,30 @@ pub(crate) fn for_account(cx: &Context, account: &Jid) -> u64 {
 
 /// Forwards a write to `writer`, which also responds to the sender. Returns the cost to charge the sender, or `None` if
 /// the write must be handled locally.
-pub(crate) async fn delegate(
+pub(crate) async fn forward(
     cx: &Context,
     writer: u64,
     request: &ServiceRequest<'_>,
 ) -> Option<Result<usize, StanzaError>> {
     // Server-generated requests stay local, because the response is awaited on this cluster node.
-    let is_own = |from: &Jid| from.is_bare() && cx.hosts().contains(from.domain());
-    if writer == cx.node() || request.stanza.from.as_ref().is_none_or(is_own) {
+    let is_server_generated = |from: &Jid| from.is_bare() && cx.hosts().contains(from.domain());
+    if writer == cx.node() || request.stanza.from.as_ref().is_none_or(is_server_generated) {
         return None;
     }
     let mut xml = Vec::new();
     request.stanza.write(&mut xml);
-    if xml.len() >= SERVICE_MESSAGE_MAX {
+    if xml.len() >= MAX_SERVICE_MESSAGE {
         return None;
     }
 
-    let change = Change {
+    let write = ForwardedWrite {
         is_guest: request.is_guest,
         stanza: xml.into(),
     };
-    match cx.call(writer, &change, TIMEOUT).await {
+    match cx.call(writer, &write, TIMEOUT).await {
         Ok(Some(cost)) => Some(Ok(cost)),
         // The writer has left the cluster or has not registered its handler yet.
-        Err(RpcError::Gone | RpcError::Unknown) => None,
+        Err(RpcError::Gone | RpcError::UnsupportedRequest) => None,
         Ok(None) | Err(RpcError::Timeout | RpcError::Failed(_)) => Some(Err(StanzaError::with_text(
             Condition::RemoteServerTimeout,
             "another node in this cluster is not responding; try again later",
@@ -85,26 +85,26 @@ pub(crate) async fn delegate(
 
 /// Registers the handler for writes forwarded by peers.
 pub(crate) fn register_rpc(engine: Arc<Engine>, cx: &Context) {
-    cx.register_rpc(move |cx, _, change: Change| {
+    cx.register_rpc(move |cx, _, write: ForwardedWrite| {
         let engine = engine.clone();
-        async move { apply(&engine, &cx, &change).await }
+        async move { apply(&engine, &cx, &write).await }
     });
 }
 
 /// Executes a write that a peer forwarded, and bounces the stanza if it fails.
-async fn apply(engine: &Arc<Engine>, cx: &Context, change: &Change) -> Option<usize> {
-    let stanza = Stanza::parse(&change.stanza).ok()?;
+async fn apply(engine: &Arc<Engine>, cx: &Context, write: &ForwardedWrite) -> Option<usize> {
+    let stanza = Stanza::parse(&write.stanza).ok()?;
     let deadline = Instant::now() + START_TIMEOUT;
     let request = ServiceRequest {
         stanza: &stanza,
-        is_guest: change.is_guest,
+        is_guest: write.is_guest,
         start_deadline: Some(deadline),
     };
-    let handled = match HostService::find(engine, cx, stanza.to.as_ref()?) {
+    let result = match HostService::find(engine, cx, stanza.to.as_ref()?) {
         Some(service) => service.handle(cx, &request).await,
-        None => pep::handle_delegated(engine, cx, &stanza, deadline).await,
+        None => pep::handle_forwarded(engine, cx, &stanza, deadline).await,
     };
-    let cost = match handled {
+    let cost = match result {
         Ok(cost) => cost,
         Err(error) => {
             if let Some(response) = stanza.bounce(&error) {

@@ -37,15 +37,15 @@ const ASSIGNMENT_NS: &str = "urn:hearth:push:assignment";
 
 /// Whether a member wants to receive a room's messages while absent.
 enum Registration {
-    WithMessages { nick: String },
-    WithoutMessages,
+    OptedIn { nick: String },
+    OptedOut,
 }
 
 impl Registration {
     fn nick(&self) -> Option<&str> {
         match self {
-            Self::WithMessages { nick } => Some(nick),
-            Self::WithoutMessages => None,
+            Self::OptedIn { nick } => Some(nick),
+            Self::OptedOut => None,
         }
     }
 }
@@ -139,7 +139,7 @@ impl AbsentMembers {
             return;
         }
         pending_forms.lock().remove(room);
-        if let Some(Registration::WithMessages { nick }) = self.parse_registration(response, room)
+        if let Some(Registration::OptedIn { nick }) = self.parse_registration(response, room)
             && !account.registered_rooms.contains(room.as_str())
             && let Err(error) = self.set_registration(account, room, Some(&nick)).await
         {
@@ -160,15 +160,15 @@ impl AbsentMembers {
 
         let query = query.to_element();
         if query.find("remove", ns::REGISTER).is_some() {
-            return Some(Registration::WithoutMessages);
+            return Some(Registration::OptedOut);
         }
         let form = Form::find_in(&query).filter(|form| form.form_type().is_none_or(|name| name == REGISTER_FORM))?;
-        let registered = query.find("username", ns::REGISTER).map(Element::own_text);
-        let nick = form.get(REGISTER_NICKNAME).map(str::to_owned).or(registered);
+        let registered_nick = query.find("username", ns::REGISTER).map(Element::own_text);
+        let nick = form.get(REGISTER_NICKNAME).map(str::to_owned).or(registered_nick);
         let nick = nick.unwrap_or_default();
         Some(match form.get_bool(REGISTER_OFFLINE)? {
-            true => Registration::WithMessages { nick },
-            false => Registration::WithoutMessages,
+            true => Registration::OptedIn { nick },
+            false => Registration::OptedOut,
         })
     }
 
@@ -222,9 +222,10 @@ impl AbsentMembers {
         // While any device is in the room, the room sends nothing to the bare JID, but the other devices still need
         // waking.
         let sessions = self.directory.sessions(to.bare_str());
-        let is_own = from.resource() == Some(&nick) || sessions.iter().any(|session| session.has_directed(from));
-        let is_new = !is_own && !is_history(message) && needs_attention(message);
-        if is_new && account.registered_rooms.note_message(message, &from.to_bare()) {
+        let is_own_message =
+            from.resource() == Some(&nick) || sessions.iter().any(|session| session.has_directed(from));
+        let is_new = !is_own_message && !is_history(message) && needs_attention(message);
+        if is_new && account.registered_rooms.record_message(message, &from.to_bare()) {
             let assigned = self.assign_devices(router, account, message, &sessions);
             self.wake_absent(router, account, message, &sessions, &assigned);
         }
@@ -241,14 +242,14 @@ impl AbsentMembers {
     ) -> Vec<String> {
         let peer_sessions = self.session_table.remote_sessions(&account.jid);
         let is_local = |resource: &str| sessions.iter().any(|session| session.jid.resource() == Some(resource));
-        let node_of = |resource: &str| {
+        let peer_for = |resource: &str| {
             let entry = peer_sessions
                 .iter()
                 .find(|entry| entry.jid.resource() == Some(resource));
             entry.map(|entry| entry.node)
         };
         let recipient = message.to.as_ref().and_then(Jid::resource);
-        let recipient_node = recipient.filter(|resource| !is_local(resource)).and_then(node_of);
+        let recipient_node = recipient.filter(|resource| !is_local(resource)).and_then(peer_for);
 
         let mut local = Vec::new();
         let mut by_node: BTreeMap<u64, Vec<Element>> = BTreeMap::new();
@@ -257,7 +258,7 @@ impl AbsentMembers {
             // Assign a device to the node that has its session, because only that node knows which rooms the session is
             // in. Assign a device with no session to the node of the addressed session, which alone can recognize the
             // user's own messages by their nickname.
-            match node_of(resource).or(recipient_node) {
+            match peer_for(resource).or(recipient_node) {
                 Some(node) if !is_local(resource) => {
                     let element = Element::new("device", ASSIGNMENT_NS).text(resource);
                     by_node.entry(node).or_default().push(element);
@@ -285,7 +286,7 @@ impl AbsentMembers {
     }
 
     /// Like [`Self::wake_assigned`], but for an account that no longer has any sessions on this node.
-    pub(crate) async fn wake_departed(&self, router: &Arc<Router>, message: Stanza) {
+    pub(crate) async fn wake_without_sessions(&self, router: &Arc<Router>, message: Stanza) {
         let Some(to) = &message.to else { return };
         let found = self.accounts.find(&to.to_bare()).await;
         let found = found.map_err(|error| unavailable("looking up an account", &error));
@@ -306,8 +307,8 @@ impl AbsentMembers {
         };
         let Some(from) = &message.from else { return };
         let sessions = self.directory.sessions(account.jid.as_str());
-        let is_own = sessions.iter().any(|session| session.has_directed(from));
-        if is_own || !account.registered_rooms.note_message(&message, &from.to_bare()) {
+        let is_own_message = sessions.iter().any(|session| session.has_directed(from));
+        if is_own_message || !account.registered_rooms.record_message(&message, &from.to_bare()) {
             return;
         }
 
@@ -356,7 +357,7 @@ impl AbsentMembers {
         let message = UndeliveredMessage {
             stanza: message.clone(),
             ack_guard: None,
-            is_counted: false,
+            is_quota_charged: false,
             needs_sent_event: false,
         };
         feature.store_message(&router.context(), Some(account), message).await?;
@@ -385,7 +386,7 @@ impl AbsentMembers {
             return;
         };
         let mut flow = Flow::new(message, None);
-        if router.filter_received(&mut flow, &account).await == Ok(true) {
+        if router.run_recipient_stages(&mut flow, &account).await == Ok(true) {
             // Quota rejections are already counted by a metric.
             let _ = self.deliver_to_absent(router, &account, &flow.stanza, present).await;
         }

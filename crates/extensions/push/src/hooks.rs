@@ -21,9 +21,9 @@ impl DeviceHooks for Devices {
         router: &Arc<Router>,
         session: &Arc<Session>,
         delivery: Delivery,
-        put: &dyn Fn(Delivery) -> Result<(), EnqueueError>,
+        enqueue: &dyn Fn(Delivery) -> Result<(), EnqueueError>,
     ) -> Result<(), EnqueueError> {
-        self.waker.watch_queued(router, session, delivery, put)
+        self.waker.enqueue_and_track(router, session, delivery, enqueue)
     }
 
     fn is_wanted(&self, session: &Session, stanza: &Stanza) -> bool {
@@ -39,7 +39,7 @@ impl DeviceHooks for Devices {
     }
 
     fn recipient_gone(&self, router: &Arc<Router>, session: &Jid, message: &Stanza) {
-        self.waker.wake_ended(router, session, message);
+        self.waker.wake_for_ended_session(router, session, message);
     }
 
     async fn send_to_absent(&self, router: &Arc<Router>, message: Stanza, present: &[Jid]) {
@@ -75,7 +75,7 @@ impl DeviceHooks for Devices {
     }
 
     fn disconnected(&self, router: &Arc<Router>, session: &Session) {
-        self.waker.wake_unconfirmed(router, session);
+        self.waker.wake_for_unacked(router, session);
     }
 
     fn session_ending(&self, router: &Arc<Router>, session: &Session) -> bool {
@@ -99,7 +99,7 @@ impl DeviceHooks for Devices {
     }
 
     fn sessions_lost(&self, router: &Arc<Router>, lost: &[Arc<SessionEntry>]) {
-        self.waker.wake_lost(router, lost);
+        self.waker.wake_for_lost_sessions(router, lost);
     }
 
     fn nodes_changed(&self) {
@@ -146,7 +146,9 @@ impl Hibernation for Devices {
         session: &Session,
         former_resource: Option<&str>,
     ) -> Result<(), StorageError> {
-        self.registrations.assign_push(router, session, former_resource).await
+        self.registrations
+            .assign_to_session(router, session, former_resource)
+            .await
     }
 
     async fn hand_over_hibernated(&self) {

@@ -32,9 +32,9 @@ pub use wake::Waker;
 /// Limits that this crate enforces.
 pub const LIMITS: &[&base::limits::Limit] = &[
     &hibernation::BACKLOG,
-    &hibernation::BUFFERED,
-    &hibernation::UNWRITTEN,
-    &notifications::FROM_STRANGERS,
+    &hibernation::BUFFERED_ROOM_MESSAGES,
+    &hibernation::PENDING_RECORD_WRITES,
+    &notifications::STRANGER_NOTIFICATIONS,
     &notifications::TASKS,
 ];
 
@@ -80,7 +80,7 @@ impl Devices {
     ///
     /// Panics if the router was built with a different [`router::DeviceHooks`] implementation.
     #[must_use]
-    pub fn of(router: &Router) -> &Self {
+    pub fn from_router(router: &Router) -> &Self {
         let hooks: &dyn Any = router.device_hooks();
         hooks.downcast_ref().expect("router should be built with Devices")
     }

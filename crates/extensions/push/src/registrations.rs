@@ -33,7 +33,7 @@ impl Registrations {
     ///
     /// # Errors
     /// Fails if `change` fails or the database is unavailable.
-    pub async fn change_push(
+    pub async fn apply_change(
         &self,
         router: &Arc<Router>,
         account: &Account,
@@ -50,7 +50,7 @@ impl Registrations {
     ///
     /// # Errors
     /// Fails if the database is unavailable.
-    pub(crate) async fn assign_push(
+    pub(crate) async fn assign_to_session(
         &self,
         router: &Arc<Router>,
         session: &Session,
@@ -66,7 +66,7 @@ impl Registrations {
         for device in devices {
             let services = self.storage.push_services();
             let change = services.set_resource(device.id, session.resource());
-            self.change_push(router, account, change).await?;
+            self.apply_change(router, account, change).await?;
         }
         Ok(())
     }
@@ -80,7 +80,9 @@ impl Registrations {
             self.cluster_state.spawn(async move {
                 // This cannot fail once the profile is loaded.
                 let _ = account.profile(router.storage()).await;
-                Devices::of(&router).registrations.notify_sessions(&router, &account);
+                Devices::from_router(&router)
+                    .registrations
+                    .notify_sessions(&router, &account);
             });
         }
     }

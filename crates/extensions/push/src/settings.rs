@@ -14,7 +14,7 @@ pub struct PushSettings {
     /// Adds the sender's JID to each push notification.
     #[property("push.sender", "Show the sender in push notifications")]
     #[effects(RevealsMetadata)]
-    pub has_sender: bool,
+    pub include_sender: bool,
 }
 
 /// The text that a push notification carries for the latest message.

@@ -23,7 +23,7 @@ pub fn escape(name: &str) -> String {
     for (position, character) in name.char_indices() {
         // §3.2: a backslash is escaped only if it would otherwise start an escape sequence.
         let is_plain_backslash = character == '\\' && sequence_at_start(&name[position..]).is_none();
-        match SEQUENCES.iter().find(|(known, _)| *known == character) {
+        match SEQUENCES.iter().find(|(escapable, _)| *escapable == character) {
             Some((_, sequence)) if !is_plain_backslash => escaped.push_str(sequence),
             _ => escaped.push(character),
         }
@@ -33,9 +33,9 @@ pub fn escape(name: &str) -> String {
 
 /// Converts a possibly escaped username to a normalized localpart. Returns `None` if it is invalid even after escaping.
 #[must_use]
-pub fn localpart(name: &str) -> Option<String> {
-    let prepared = |name: &str| Some(Jid::from_parts(Some(name), "localhost", None).ok()?.local()?.to_owned());
-    prepared(name).or_else(|| prepared(&escape(name)))
+pub fn to_localpart(name: &str) -> Option<String> {
+    let normalize = |name: &str| Some(Jid::from_parts(Some(name), "localhost", None).ok()?.local()?.to_owned());
+    normalize(name).or_else(|| normalize(&escape(name)))
 }
 
 /// Recovers the original username from an escaped localpart.
@@ -44,7 +44,7 @@ pub fn unescape(localpart: &str) -> String {
     let mut name = String::with_capacity(localpart.len());
     let mut rest = localpart;
     while let Some(first) = rest.chars().next() {
-        let (character, length) = sequence_at_start(rest).map_or((first, first.len_utf8()), |it| (it, 3));
+        let (character, length) = sequence_at_start(rest).map_or((first, first.len_utf8()), |decoded| (decoded, 3));
         name.push(character);
         rest = &rest[length..];
     }
@@ -86,8 +86,8 @@ mod tests {
     #[test]
     fn escaped_name_is_not_escaped_again() {
         for name in ["John Doe", r"john\20doe"] {
-            assert_eq!(localpart(name).as_deref(), Some(r"john\20doe"));
+            assert_eq!(to_localpart(name).as_deref(), Some(r"john\20doe"));
         }
-        assert_eq!(localpart(""), None);
+        assert_eq!(to_localpart(""), None);
     }
 }

@@ -28,10 +28,10 @@ mod class {
 /// Maps each byte to its `class` flags.
 type Table = [u8; 256];
 
-static LOCALPART: Table = table(b"!#$%()*+,-.0123456789;=?[\\]^_`abcdefghijklmnopqrstuvwxyz{|}~");
-static DOMAIN: Table = table(b"-.0123456789_abcdefghijklmnopqrstuvwxyz");
+static LOCALPART: Table = build_table(b"!#$%()*+,-.0123456789;=?[\\]^_`abcdefghijklmnopqrstuvwxyz{|}~");
+static DOMAIN: Table = build_table(b"-.0123456789_abcdefghijklmnopqrstuvwxyz");
 
-const fn table(allowed: &[u8]) -> Table {
+const fn build_table(allowed: &[u8]) -> Table {
     let mut table = [class::FORBIDDEN; 256];
     let mut index = 0;
     while index < allowed.len() {
@@ -56,7 +56,7 @@ fn classes(text: &str, table: &Table) -> u8 {
 }
 
 /// Lowercases valid ASCII `text`, allocating only if `classes` shows that it contains uppercase.
-fn lower(text: &str, classes: u8) -> Cow<'_, str> {
+fn to_lowercase(text: &str, classes: u8) -> Cow<'_, str> {
     if classes & class::UPPER == 0 {
         Cow::Borrowed(text)
     } else {
@@ -76,7 +76,7 @@ pub(super) fn localpart(text: &str) -> Result<Cow<'_, str>, JidError> {
     if classes & class::FORBIDDEN != 0 {
         return Err(JidError::Localpart);
     }
-    Ok(lower(text, classes))
+    Ok(to_lowercase(text, classes))
 }
 
 /// Normalizes a resourcepart (RFC 7622 §3.4).
@@ -97,7 +97,7 @@ pub(super) fn resource(text: &str) -> Result<Cow<'_, str>, JidError> {
 pub(super) fn domain(text: &str) -> Result<Cow<'_, str>, JidError> {
     check_length(text, JidError::EmptyDomain)?;
     if let Some(rest) = text.strip_prefix('[') {
-        return ipv6(text, rest);
+        return normalize_ipv6(text, rest);
     }
     let text = text.strip_suffix('.').unwrap_or(text);
     if text.is_empty() {
@@ -111,7 +111,7 @@ pub(super) fn domain(text: &str) -> Result<Cow<'_, str>, JidError> {
     if classes & class::FORBIDDEN != 0 || pairs & pair::FORBIDDEN != 0 || !has_short_labels(text) {
         return Err(JidError::Domain);
     }
-    Ok(lower(text, classes))
+    Ok(to_lowercase(text, classes))
 }
 
 /// Returns whether every label fits in [`LABEL_MAX_BYTES`] bytes in its ASCII form.
@@ -168,7 +168,7 @@ fn normalize_idn(text: &str) -> Result<Cow<'_, str>, JidError> {
 
 /// Normalizes a bracketed IPv6 address (RFC 3986 §3.2.2) to its shortest form (RFC 5952). `rest` is `text` without the
 /// opening bracket.
-fn ipv6<'a>(text: &'a str, rest: &str) -> Result<Cow<'a, str>, JidError> {
+fn normalize_ipv6<'a>(text: &'a str, rest: &str) -> Result<Cow<'a, str>, JidError> {
     let address: Ipv6Addr = rest
         .strip_suffix(']')
         .and_then(|address| address.parse().ok())
@@ -181,9 +181,9 @@ fn ipv6<'a>(text: &'a str, rest: &str) -> Result<Cow<'a, str>, JidError> {
     })
 }
 
-fn check_length(text: &str, empty: JidError) -> Result<(), JidError> {
+fn check_length(text: &str, empty_error: JidError) -> Result<(), JidError> {
     match text.len() {
-        0 => Err(empty),
+        0 => Err(empty_error),
         1..=PART_MAX_BYTES => Ok(()),
         _ => Err(JidError::TooLong),
     }

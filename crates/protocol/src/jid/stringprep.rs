@@ -47,10 +47,10 @@ fn map_and_normalize(profile: Profile, text: &str) -> String {
         Profile::Saslprep if tables::non_ascii_space_character(character) => ' ',
         _ => character,
     });
-    let kept = mapped.filter(|&character| !tables::commonly_mapped_to_nothing(character));
+    let filtered = mapped.filter(|&character| !tables::commonly_mapped_to_nothing(character));
     match profile {
-        Profile::Nodeprep => kept.flat_map(tables::case_fold_for_nfkc).nfkc().collect(),
-        Profile::Saslprep => kept.nfkc().collect(),
+        Profile::Nodeprep => filtered.flat_map(tables::case_fold_for_nfkc).nfkc().collect(),
+        Profile::Saslprep => filtered.nfkc().collect(),
     }
 }
 

@@ -8,9 +8,9 @@ use proptest::prelude::*;
 use super::*;
 
 fn check(text: &str, expected: Result<&str, JidError>) {
-    let found = text.parse::<Jid>();
-    assert_eq!(found.as_ref().map(Jid::as_str), expected.as_ref().copied(), "{text:?}");
-    let Ok(jid) = found else { return };
+    let actual = text.parse::<Jid>();
+    assert_eq!(actual.as_ref().map(Jid::as_str), expected.as_ref().copied(), "{text:?}");
+    let Ok(jid) = actual else { return };
     assert_eq!(
         jid.as_str().parse(),
         Ok(jid.clone()),

@@ -20,16 +20,16 @@ impl<'a> Message<'a> {
     /// # Errors
     /// Returns `malformed-request` unless the message is a username and a hash separated by NUL.
     pub fn parse(message: &'a [u8]) -> Result<Self, Failure> {
-        const BAD: &str = "expected a username and a hashed token separated by NUL";
+        const SYNTAX_ERROR: &str = "expected a username and a hashed token separated by NUL";
         let end = message
             .iter()
             .position(|byte| *byte == 0)
-            .ok_or_else(|| Failure::malformed(BAD))?;
+            .ok_or_else(|| Failure::malformed(SYNTAX_ERROR))?;
         let authcid = &message[..end];
         let hashed_token = &message[end + 1..];
-        let authcid = std::str::from_utf8(authcid).map_err(|_| Failure::malformed(BAD))?;
+        let authcid = std::str::from_utf8(authcid).map_err(|_| Failure::malformed(SYNTAX_ERROR))?;
         if authcid.is_empty() || hashed_token.is_empty() {
-            return Err(Failure::malformed(BAD));
+            return Err(Failure::malformed(SYNTAX_ERROR));
         }
         Ok(Self { authcid, hashed_token })
     }
@@ -44,13 +44,13 @@ impl<'a> Message<'a> {
 
 /// Computes the server's response, which proves that the server also knows the token.
 #[must_use]
-pub fn responder(token: &str, channel_data: &[u8]) -> Output {
+pub fn responder_message(token: &str, channel_data: &[u8]) -> Output {
     HASH.hmac(token.as_bytes(), &[b"Responder", channel_data])
 }
 
 /// Builds the client's message for `token`.
 #[must_use]
-pub fn initiator(authcid: &str, token: &str, channel_data: &[u8]) -> Vec<u8> {
+pub fn initiator_message(authcid: &str, token: &str, channel_data: &[u8]) -> Vec<u8> {
     let hashed_token = HASH.hmac(token.as_bytes(), &[b"Initiator", channel_data]);
     [authcid.as_bytes(), b"\0", &hashed_token].concat()
 }
@@ -64,7 +64,7 @@ mod tests {
 
     #[test]
     fn proof_requires_matching_token_and_channel() {
-        let sent = initiator("juliet", "secret-token:a", b"channel");
+        let sent = initiator_message("juliet", "secret-token:a", b"channel");
         let message = Message::parse(&sent).unwrap();
         assert_eq!(message.authcid, "juliet");
         assert!(message.proves("secret-token:a", b"channel"));
@@ -76,7 +76,7 @@ mod tests {
                 .proves("secret-token:a", b"channel")
         );
         assert!(
-            !responder("secret-token:a", b"channel").constant_time_eq(message.hashed_token),
+            !responder_message("secret-token:a", b"channel").constant_time_eq(message.hashed_token),
             "server and client proofs should differ"
         );
     }
@@ -84,12 +84,12 @@ mod tests {
     #[test]
     fn proof_is_hmac_of_label_and_channel_data() {
         // Expected values from Python's hmac module.
-        let request = initiator("j", "secret-token:a", b"");
+        let request = initiator_message("j", "secret-token:a", b"");
         assert_eq!(
             HEXLOWER.encode(&request[2..]),
             "55156d9745f87547f960e5a0409e375c7742a8b23a66357daaa49efdf3a8f608"
         );
-        let response = responder("secret-token:a", &[1, 2]);
+        let response = responder_message("secret-token:a", &[1, 2]);
         assert_eq!(
             HEXLOWER.encode(&response),
             "886f0cbbd9a9220b7156402004fb8238e60927fb37c15af8a93406727a68d3f2"

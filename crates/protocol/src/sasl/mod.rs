@@ -22,4 +22,4 @@ pub mod scram;
 pub use channel_binding::{Channel, ChannelBinding};
 pub use failure::{Failure, FailureCondition};
 pub use mechanism::{Mechanism, UnknownMechanism};
-pub use prepare::{BadPassword, PASSWORD_MAX_BYTES, saslprep};
+pub use prepare::{InvalidPassword, PASSWORD_MAX_BYTES, saslprep};

@@ -56,7 +56,9 @@ mod tests {
             let bytes = text.replace('^', "\u{1}").into_bytes();
             let parsed = Message::parse(&bytes).ok();
             assert_eq!(
-                parsed.as_ref().map(|it| (it.authzid.as_deref(), it.token)),
+                parsed
+                    .as_ref()
+                    .map(|message| (message.authzid.as_deref(), message.token)),
                 expected,
                 "{text}"
             );

@@ -41,9 +41,9 @@ mod tests {
     use super::*;
 
     fn check(text: &str, expected: Result<Option<&[u8]>, FailureCondition>) {
-        let found = decode(text);
+        let actual = decode(text);
         assert_eq!(
-            found
+            actual
                 .as_ref()
                 .map(Option::as_deref)
                 .map_err(|failure| failure.condition),

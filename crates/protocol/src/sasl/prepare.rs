@@ -12,44 +12,46 @@ pub const PASSWORD_MAX_BYTES: usize = 1024;
 
 /// The reason a password is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum BadPassword {
+pub enum InvalidPassword {
     /// Empty, either before or after normalization.
     Empty,
     /// Longer than [`PASSWORD_MAX_BYTES`].
     TooLong,
     /// Contains a character that RFC 4013 prohibits, such as a control character.
-    Character,
+    ProhibitedCharacter,
 }
 
-impl Translatable for BadPassword {
+impl Translatable for InvalidPassword {
     fn text(&self) -> Text {
         match self {
             Self::Empty => text!("the password is empty"),
             Self::TooLong => text!("the password is longer than {max} bytes", max = PASSWORD_MAX_BYTES),
-            Self::Character => text!("the password contains an invalid character, such as a control character"),
+            Self::ProhibitedCharacter => {
+                text!("the password contains an invalid character, such as a control character")
+            }
         }
     }
 }
 
-i18n::impl_display!(BadPassword);
+i18n::impl_display!(InvalidPassword);
 
 /// Normalizes a password so that it hashes the same way regardless of keyboard or client.
 ///
 /// # Errors
 /// Fails if the password is empty, is too long or contains prohibited characters.
-pub fn saslprep(password: &str) -> Result<Cow<'_, str>, BadPassword> {
+pub fn saslprep(password: &str) -> Result<Cow<'_, str>, InvalidPassword> {
     if password.len() > PASSWORD_MAX_BYTES {
-        return Err(BadPassword::TooLong);
+        return Err(InvalidPassword::TooLong);
     }
     let prepared = if password.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
         Cow::Borrowed(password)
     } else {
-        Cow::Owned(prepare(Profile::Saslprep, password).ok_or(BadPassword::Character)?)
+        Cow::Owned(prepare(Profile::Saslprep, password).ok_or(InvalidPassword::ProhibitedCharacter)?)
     };
     match prepared.len() {
-        0 => Err(BadPassword::Empty),
+        0 => Err(InvalidPassword::Empty),
         1..=PASSWORD_MAX_BYTES => Ok(prepared),
-        _ => Err(BadPassword::TooLong),
+        _ => Err(InvalidPassword::TooLong),
     }
 }
 
@@ -57,7 +59,7 @@ pub fn saslprep(password: &str) -> Result<Cow<'_, str>, BadPassword> {
 mod tests {
     use super::*;
 
-    fn check(password: &str, expected: Result<&str, BadPassword>) {
+    fn check(password: &str, expected: Result<&str, InvalidPassword>) {
         assert_eq!(
             saslprep(password).as_deref(),
             expected.as_ref().map(|text| *text),
@@ -70,11 +72,11 @@ mod tests {
         check("r0m30 myr0m30", Ok("r0m30 myr0m30"));
         check("I\u{ad}X", Ok("IX"));
         check("\u{1f511}", Ok("\u{1f511}"));
-        check("", Err(BadPassword::Empty));
-        check("\u{ad}", Err(BadPassword::Empty));
-        check("a\nb", Err(BadPassword::Character));
-        check(&"x".repeat(1025), Err(BadPassword::TooLong));
+        check("", Err(InvalidPassword::Empty));
+        check("\u{ad}", Err(InvalidPassword::Empty));
+        check("a\nb", Err(InvalidPassword::ProhibitedCharacter));
+        check(&"x".repeat(1025), Err(InvalidPassword::TooLong));
         // This three-byte character normalizes to 18 characters.
-        check(&"\u{fdfa}".repeat(300), Err(BadPassword::TooLong));
+        check(&"\u{fdfa}".repeat(300), Err(InvalidPassword::TooLong));
     }
 }

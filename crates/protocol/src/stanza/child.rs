@@ -27,7 +27,7 @@ pub struct Child {
 const CONTENT_NS: u32 = u32::MAX;
 /// Maximum unused capacity in a child's buffer. Larger buffers are shrunk, because queue limits count only the bytes in
 /// use.
-const SPARE_BYTES_MAX: usize = 1024;
+const MAX_SPARE_BYTES: usize = 1024;
 /// The bytes between an element's name and its namespace in canonical XML.
 const XMLNS: &[u8] = b" xmlns='";
 
@@ -37,7 +37,7 @@ impl Child {
     pub fn from_element(element: &Element) -> Self {
         let mut bytes = Vec::with_capacity(96);
         element.write(&mut bytes, ns::CLIENT);
-        if bytes.capacity() - bytes.len() > SPARE_BYTES_MAX {
+        if bytes.capacity() - bytes.len() > MAX_SPARE_BYTES {
             return Self::from_canonical(Bytes::copy_from_slice(&bytes));
         }
         Self::from_canonical(bytes.into())
@@ -72,13 +72,13 @@ impl Child {
     /// Returns the local name.
     #[must_use]
     pub fn name(&self) -> &str {
-        text(self.name_bytes())
+        as_utf8(self.name_bytes())
     }
 
     /// Returns the namespace, still XML-escaped. The content namespace is reported as `jabber:client`.
     #[must_use]
     pub fn ns(&self) -> &str {
-        text(self.ns_bytes())
+        as_utf8(self.ns_bytes())
     }
 
     fn name_bytes(&self) -> &[u8] {
@@ -133,6 +133,6 @@ impl Child {
     }
 }
 
-fn text(bytes: &[u8]) -> &str {
+fn as_utf8(bytes: &[u8]) -> &str {
     std::str::from_utf8(bytes).expect("canonical bytes are UTF-8")
 }

@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 
 use super::{
     Frame, Limits,
-    canonical::{Canonical, Parent, WrittenTag},
+    canonical::{CanonicalWriter, Parent, WrittenTag},
     fault,
     scope::{Mark, Ns, ParentNamespaces, Scope},
     tag::{self, Attribute, Attributes, Tag},
@@ -23,7 +23,7 @@ use crate::{Condition, StanzaError, StreamCondition, StreamError, ns, stanza::Na
 
 /// Number of bytes of an inherited namespace URI that do not count toward the stanza size limit. Typical URIs are
 /// shorter than this.
-const FREE_NAMESPACE_BYTES: usize = 64;
+const EXEMPT_NAMESPACE_BYTES: usize = 64;
 
 /// Parser state for the current first-level element.
 pub(super) struct Builder {
@@ -31,19 +31,19 @@ pub(super) struct Builder {
     scope: Scope,
     /// Qualified names of all open elements, concatenated.
     names: SmallVec<[u8; 128]>,
-    open: SmallVec<[OpenElement; 8]>,
+    open_elements: SmallVec<[OpenElement; 8]>,
     /// Number of elements and text nodes so far.
-    nodes: usize,
+    node_count: usize,
     /// Total length of the namespaces in the output.
     namespace_bytes: usize,
-    /// Total length of the namespace URIs that elements inherit from their parents, less `FREE_NAMESPACE_BYTES` for
+    /// Total length of the namespace URIs that elements inherit from their parents, less `EXEMPT_NAMESPACE_BYTES` for
     /// each. Canonical XML omits these URIs, but they count toward the size limit because parsing the stanza into a
     /// tree later would copy them into every element.
     inherited_bytes: usize,
     /// Default namespace of the enclosing scope.
     parent_default: Ns,
     target: Target,
-    canonical: Canonical,
+    canonical: CanonicalWriter,
     tree: TreeBuilder,
 }
 
@@ -58,7 +58,7 @@ struct OpenElement {
     /// Scope to restore when the element closes.
     mark: Mark,
     /// The element's start tag in the canonical output.
-    written: WrittenTag,
+    written_tag: WrittenTag,
 }
 
 /// The kind of frame being built.
@@ -74,14 +74,14 @@ impl Builder {
     /// Creates a builder for a first-level stream element, which may or may not be a stanza.
     pub(super) fn for_stream(namespaces: &ParentNamespaces, content_ns: &'static str, limits: Limits) -> Self {
         let mut builder = Self::new(Target::Undecided(content_ns), limits.clamp_depth());
-        builder.enter(namespaces);
+        builder.inherit_namespaces(namespaces);
         builder
     }
 
     /// Creates a builder that always produces a tree.
     pub(super) fn for_tree(namespaces: &ParentNamespaces, limits: Limits) -> Self {
         let mut builder = Self::new(Target::Tree, limits);
-        builder.enter(namespaces);
+        builder.inherit_namespaces(namespaces);
         builder
     }
 
@@ -90,18 +90,18 @@ impl Builder {
             limits,
             scope: Scope::default(),
             names: SmallVec::new(),
-            open: SmallVec::new(),
-            nodes: 0,
+            open_elements: SmallVec::new(),
+            node_count: 0,
             namespace_bytes: 0,
             inherited_bytes: 0,
             parent_default: Ns::None,
             target,
-            canonical: Canonical::default(),
+            canonical: CanonicalWriter::default(),
             tree: TreeBuilder::default(),
         }
     }
 
-    fn enter(&mut self, namespaces: &ParentNamespaces) {
+    fn inherit_namespaces(&mut self, namespaces: &ParentNamespaces) {
         self.parent_default = self.scope.add_parent(namespaces);
     }
 
@@ -111,7 +111,7 @@ impl Builder {
 
     /// Returns the number of open elements.
     pub(super) fn depth(&self) -> usize {
-        self.open.len()
+        self.open_elements.len()
     }
 
     /// Rejects an oversized stanza. The caller must skip the rest of it.
@@ -129,14 +129,14 @@ impl Builder {
     /// # Errors
     /// Returns `error` if the stream must be closed instead. Only limit violations are recoverable.
     #[cold]
-    pub(super) fn reject_for(&mut self, token: &Token<'_>, error: StreamError) -> Result<Frame, StreamError> {
+    pub(super) fn reject_after_error(&mut self, token: &Token<'_>, error: StreamError) -> Result<Frame, StreamError> {
         if error.condition != StreamCondition::PolicyViolation {
             return Err(error);
         }
         // The stanza's own start tag can exceed a limit, because remote servers relay whatever attributes their users
         // put on a stanza. In that case, parse the tag again with only the attributes needed to bounce the stanza.
-        let is_head = matches!(self.target, Target::Undecided(_)) && self.limits.skipped_bytes > 0;
-        if is_head && self.start(&tag::stanza_head(&token.bytes)?).is_err() {
+        let is_first_tag = matches!(self.target, Target::Undecided(_)) && self.limits.skipped_bytes > 0;
+        if is_first_tag && self.start_element(&tag::minimal_stanza_tag(&token.bytes)?).is_err() {
             return Err(error);
         }
         self.reject(error.text.clone().unwrap_or_default()).ok_or(error)
@@ -150,30 +150,30 @@ impl Builder {
     }
 
     /// Returns `true` until the first tag has been processed.
-    pub(super) fn is_fresh(&self) -> bool {
-        self.nodes == 0
+    pub(super) fn is_empty(&self) -> bool {
+        self.node_count == 0
     }
 
     /// Processes a token. Returns whether the element is complete.
     pub(super) fn feed(&mut self, token: &Token<'_>) -> Result<bool, StreamError> {
         match token.kind {
-            TokenKind::Start => self.start(&token.bytes)?,
-            TokenKind::End => self.end(tag::end_name(&token.bytes))?,
+            TokenKind::Start => self.start_element(&token.bytes)?,
+            TokenKind::End => self.end_element(tag::end_name(&token.bytes))?,
             TokenKind::Text => self.text(&token.bytes, Context::Text)?,
             TokenKind::CData => self.text(&token.bytes[9..token.bytes.len() - 3], Context::CData)?,
             TokenKind::Declaration => return Err(fault::restricted("processing instructions are not allowed")),
         }
-        Ok(self.open.is_empty())
+        Ok(self.open_elements.is_empty())
     }
 
-    fn start(&mut self, bytes: &[u8]) -> Result<(), StreamError> {
+    fn start_element(&mut self, bytes: &[u8]) -> Result<(), StreamError> {
         let mut attributes = Attributes::new();
         let tag = Tag::parse(bytes, &self.limits, &mut attributes)?;
-        self.limits.check_depth(self.open.len() + 1)?;
+        self.limits.check_depth(self.open_elements.len() + 1)?;
         self.count_node()?;
 
         let mark = self.scope.mark();
-        let default = self.declare(&attributes)?;
+        let default = self.declare_namespaces(&attributes)?;
         let ns = match tag.name.prefix() {
             [] => default,
             prefix => self.scope.resolve(prefix)?,
@@ -192,17 +192,17 @@ impl Builder {
 
         self.scope.resolve_attributes(&mut attributes)?;
         self.count_namespace_bytes(ns, &attributes)?;
-        let written = self.begin(tag.name.local(), ns, &attributes)?;
-        self.open.push(OpenElement {
+        let written_tag = self.emit_start_tag(tag.name.local(), ns, &attributes)?;
+        self.open_elements.push(OpenElement {
             name_start: u32::try_from(self.names.len()).expect("names are bounded"),
             ns,
             default,
             mark,
-            written,
+            written_tag,
         });
         self.names.extend_from_slice(tag.name.bytes());
         if tag.is_empty {
-            self.close();
+            self.pop_element();
         }
         Ok(())
     }
@@ -210,18 +210,21 @@ impl Builder {
     /// Returns whether a stream element such as `<stream:features/>` is allowed here: at the first level, or directly
     /// inside a BOSH `<body/>` (XEP-0206 §3).
     fn may_begin_stream_element(&self) -> bool {
-        self.open.is_empty() || self.is_in_bosh_body()
+        self.open_elements.is_empty() || self.is_in_bosh_body()
     }
 
     /// Returns whether the next element is a BOSH payload, which is logically a first-level element of the client's
     /// stream.
     fn is_in_bosh_body(&self) -> bool {
-        matches!(self.open.as_slice(), [body] if self.scope.uri(body.ns) == ns::BOSH.as_bytes())
+        matches!(self.open_elements.as_slice(), [body] if self.scope.uri(body.ns) == ns::BOSH.as_bytes())
     }
 
     /// Processes the namespace declarations of an element and returns its default namespace.
-    fn declare(&mut self, attributes: &[Attribute<'_>]) -> Result<Ns, StreamError> {
-        let mut default = self.open.last().map_or(self.parent_default, |open| open.default);
+    fn declare_namespaces(&mut self, attributes: &[Attribute<'_>]) -> Result<Ns, StreamError> {
+        let mut default = self
+            .open_elements
+            .last()
+            .map_or(self.parent_default, |open| open.default);
         let mut declared = 0;
         for attribute in attributes {
             let Some(prefix) = attribute.declared_prefix() else {
@@ -240,7 +243,12 @@ impl Builder {
     }
 
     /// Passes a start tag to the stanza builder or the tree builder. The first tag decides which one is used.
-    fn begin(&mut self, local: &[u8], ns: Ns, attributes: &[Attribute<'_>]) -> Result<WrittenTag, StreamError> {
+    fn emit_start_tag(
+        &mut self,
+        local: &[u8],
+        ns: Ns,
+        attributes: &[Attribute<'_>],
+    ) -> Result<WrittenTag, StreamError> {
         if let Target::Undecided(content_ns) = self.target {
             self.target = match stanza_name(local, ns, content_ns)? {
                 Some(name) => {
@@ -254,13 +262,13 @@ impl Builder {
             self.tree.start(&self.scope, local, ns, attributes)?;
             return Ok(WrittenTag::default());
         }
-        match self.open.last() {
-            None => self.canonical.head(attributes),
+        match self.open_elements.last() {
+            None => self.canonical.set_header(attributes),
             Some(parent) => {
                 let parent = Parent {
                     ns: parent.ns,
-                    is_stanza: self.open.len() == 1,
-                    written: parent.written,
+                    is_stanza: self.open_elements.len() == 1,
+                    written_tag: parent.written_tag,
                 };
                 self.canonical
                     .start(&self.limits, &self.scope, local, ns, parent, attributes)
@@ -268,48 +276,54 @@ impl Builder {
         }
     }
 
-    fn end(&mut self, name: &[u8]) -> Result<(), StreamError> {
-        match self.open.last() {
+    fn end_element(&mut self, name: &[u8]) -> Result<(), StreamError> {
+        match self.open_elements.last() {
             Some(open) if &self.names[open.name_start as usize..] == name => {
-                self.close();
+                self.pop_element();
                 Ok(())
             }
             _ => Err(fault::not_well_formed("mismatched end tag")),
         }
     }
 
-    fn close(&mut self) {
-        let Some(open) = self.open.pop() else { return };
+    fn pop_element(&mut self) {
+        let Some(open) = self.open_elements.pop() else { return };
         let name = &self.names[open.name_start as usize..];
         if self.target == Target::Tree {
             self.tree.end();
-        } else if !self.open.is_empty() {
+        } else if !self.open_elements.is_empty() {
             let local = memchr::memchr(b':', name).map_or(name, |colon| &name[colon + 1..]);
-            self.canonical
-                .end(local, open.written.content as usize, self.open.len() == 1);
+            self.canonical.end(
+                local,
+                open.written_tag.content_start as usize,
+                self.open_elements.len() == 1,
+            );
         }
         self.names.truncate(open.name_start as usize);
         self.scope.restore(open.mark);
     }
 
     fn text(&mut self, bytes: &[u8], context: Context) -> Result<(), StreamError> {
-        if self.open.is_empty() {
+        if self.open_elements.is_empty() {
             return Err(fault::not_well_formed("unexpected text outside an element"));
         }
         self.count_node()?;
         if self.target == Target::Tree {
             self.tree.text(bytes, context)
         } else {
-            self.canonical.text(bytes, context, self.open.len() > 1)
+            self.canonical.text(bytes, context, self.open_elements.len() > 1)
         }
     }
 
     fn count_namespace_bytes(&mut self, ns: Ns, attributes: &[Attribute<'_>]) -> Result<(), StreamError> {
         // Canonical XML omits inherited namespaces, whereas a tree stores a copy in every element.
-        let is_inherited =
-            self.target != Target::Tree && self.open.last().is_some_and(|parent| self.scope.is_same(parent.ns, ns));
+        let is_inherited = self.target != Target::Tree
+            && self
+                .open_elements
+                .last()
+                .is_some_and(|parent| self.scope.is_same(parent.ns, ns));
         if is_inherited {
-            self.inherited_bytes += self.scope.uri(ns).len().saturating_sub(FREE_NAMESPACE_BYTES);
+            self.inherited_bytes += self.scope.uri(ns).len().saturating_sub(EXEMPT_NAMESPACE_BYTES);
         } else {
             self.namespace_bytes += self.scope.uri(ns).len();
         }
@@ -320,8 +334,8 @@ impl Builder {
     }
 
     fn count_node(&mut self) -> Result<(), StreamError> {
-        self.nodes += 1;
-        self.limits.check_nodes(self.nodes)
+        self.node_count += 1;
+        self.limits.check_nodes(self.node_count)
     }
 
     /// Returns the complete element.
@@ -331,8 +345,8 @@ impl Builder {
         }
         // Allow the re-serialized stanza to exceed the limit by 25%. Typical stanzas barely grow, but escaping can
         // expand crafted input sixfold.
-        let bytes_max = self.limits.stanza_bytes + self.limits.stanza_bytes / 4;
-        if self.canonical.len() + self.inherited_bytes > bytes_max {
+        let max_bytes = self.limits.stanza_bytes + self.limits.stanza_bytes / 4;
+        if self.canonical.len() + self.inherited_bytes > max_bytes {
             let text = "stanza is too large after escaping special characters and expanding namespaces";
             return self
                 .canonical

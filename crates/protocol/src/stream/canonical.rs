@@ -7,8 +7,8 @@ use bytes::Bytes;
 use smallvec::SmallVec;
 
 use super::{
-    Frame, Limits, Malformed,
-    head::Head,
+    Frame, Limits, MalformedStanza,
+    head::HeaderBuilder,
     scope::{Ns, Scope, to_u32},
     tag::Attribute,
     text::{self, Context},
@@ -23,12 +23,12 @@ use crate::{
 const INITIAL_CAPACITY: usize = 384;
 /// Maximum size of a buffer shared by all children. In a larger stanza, each child gets its own copy, because a shared
 /// buffer lives until the last child is dropped and removing a large child would free no memory.
-const SHARED_BYTES_MAX: usize = 1024;
+const MAX_SHARED_BYTES: usize = 1024;
 
 /// Accumulates the header and canonical children of the stanza being parsed.
 #[derive(Default)]
-pub(super) struct Canonical {
-    head: Head,
+pub(super) struct CanonicalWriter {
+    head: HeaderBuilder,
     out: Vec<u8>,
     children: SmallVec<[Span; 6]>,
 }
@@ -48,19 +48,19 @@ struct Span {
 pub(super) struct Parent {
     pub(super) ns: Ns,
     pub(super) is_stanza: bool,
-    pub(super) written: WrittenTag,
+    pub(super) written_tag: WrittenTag,
 }
 
 /// A start tag in the output.
 #[derive(Clone, Copy, Default)]
 pub(super) struct WrittenTag {
     /// Offset of the element's content.
-    pub(super) content: u32,
+    pub(super) content_start: u32,
     /// Number of prefixes declared by the element and its ancestors.
-    prefixes: u32,
+    prefixes_in_scope: u32,
 }
 
-impl Canonical {
+impl CanonicalWriter {
     /// Starts a stanza of the given kind.
     pub(super) fn begin(&mut self, name: Name) {
         self.head.begin(name);
@@ -68,15 +68,15 @@ impl Canonical {
     }
 
     /// Processes the stanza's own start tag.
-    pub(super) fn head(&mut self, attributes: &[Attribute<'_>]) -> Result<WrittenTag, StreamError> {
+    pub(super) fn set_header(&mut self, attributes: &[Attribute<'_>]) -> Result<WrittenTag, StreamError> {
         for attribute in attributes {
             if attribute.declared_prefix().is_some() {
                 continue;
             }
             let value = attribute.value()?;
             match attribute.ns {
-                Ns::None => self.head.set(attribute.name.bytes(), &value),
-                Ns::Xml => self.head.set_xml(attribute.name.local(), &value),
+                Ns::None => self.head.set_attribute(attribute.name.bytes(), &value),
+                Ns::Xml => self.head.set_xml_attribute(attribute.name.local(), &value),
                 _ => {}
             }
         }
@@ -100,21 +100,21 @@ impl Canonical {
         let ns_len = if scope.is_same(ns, parent.ns) {
             None
         } else {
-            Some(self.declare(b" xmlns='", scope.uri(ns))?)
+            Some(self.write_declaration(b" xmlns='", scope.uri(ns))?)
         };
 
         let mut prefixes = Prefixes::default();
         let mut count = usize::from(ns_len.is_some());
         for attribute in attributes {
             if attribute.declared_prefix().is_none() {
-                self.attribute(limits, scope, attribute, &mut prefixes)?;
+                self.write_attribute(limits, scope, attribute, &mut prefixes)?;
                 count += 1;
             }
         }
 
-        let declared = prefixes.known.len();
+        let declared = prefixes.namespaces.len();
         limits.check_attributes(count + declared)?;
-        let in_scope = parent.written.prefixes as usize + declared;
+        let in_scope = parent.written_tag.prefixes_in_scope as usize + declared;
         if declared > 0 {
             limits.check_namespaces(declared + usize::from(ns_len.is_some()))?;
             // Leave room for the outgoing stream's header, which may declare as many prefixes as any other element.
@@ -131,27 +131,27 @@ impl Canonical {
             });
         }
         Ok(WrittenTag {
-            content: to_u32(self.out.len()),
-            prefixes: to_u32(in_scope),
+            content_start: to_u32(self.out.len()),
+            prefixes_in_scope: to_u32(in_scope),
         })
     }
 
     /// Writes a namespace declaration that starts with `opening`, such as ` xmlns='`. Returns the length of the escaped
     /// URI.
-    fn declare(&mut self, opening: &[u8], uri: &[u8]) -> Result<u32, StreamError> {
+    fn write_declaration(&mut self, opening: &[u8], uri: &[u8]) -> Result<u32, StreamError> {
         self.out.extend_from_slice(opening);
         let start = self.out.len();
         if text::is_canonical_attribute(uri) {
             self.out.extend_from_slice(uri);
         } else {
-            writer::escape_attribute(&mut self.out, text::utf_8(uri)?);
+            writer::escape_attribute(&mut self.out, text::from_utf8(uri)?);
         }
         let len = self.out.len() - start;
         self.out.push(b'\'');
         Ok(to_u32(len))
     }
 
-    fn attribute(
+    fn write_attribute(
         &mut self,
         limits: &Limits,
         scope: &Scope,
@@ -165,7 +165,7 @@ impl Canonical {
                 let (prefix, is_new) = prefixes.get(scope, ns);
                 limits.check_name(prefix.len() + 1 + attribute.name.local().len())?;
                 if is_new {
-                    self.declare(format!(" xmlns:{prefix}='").as_bytes(), scope.uri(ns))?;
+                    self.write_declaration(format!(" xmlns:{prefix}='").as_bytes(), scope.uri(ns))?;
                 }
                 self.out.push(b' ');
                 self.out.extend_from_slice(prefix.as_bytes());
@@ -183,26 +183,26 @@ impl Canonical {
         Ok(())
     }
 
-    /// Validates text, and writes it if `is_kept` is set. Text directly inside the stanza element is meaningless (RFC
+    /// Validates text, and writes it if `is_inside_child` is set. Text directly inside the stanza element is meaningless (RFC
     /// 6120 §8.1) and is dropped.
-    pub(super) fn text(&mut self, raw: &[u8], context: Context, is_kept: bool) -> Result<(), StreamError> {
-        if text::is_plain(raw) || text::is_canonical_text(text::utf_8(raw)?) {
-            if is_kept {
+    pub(super) fn text(&mut self, raw: &[u8], context: Context, is_inside_child: bool) -> Result<(), StreamError> {
+        if text::is_plain(raw) || text::is_canonical_text(text::from_utf8(raw)?) {
+            if is_inside_child {
                 self.out.extend_from_slice(raw);
             }
             return Ok(());
         }
         let decoded = text::decode(raw, context)?;
-        if is_kept {
+        if is_inside_child {
             writer::escape_text(&mut self.out, &decoded);
         }
         Ok(())
     }
 
-    /// Closes the element whose content starts at offset `content`, using a self-closing tag if it is empty. `is_child`
+    /// Closes the element whose content starts at offset `content_start`, using a self-closing tag if it is empty. `is_direct_child`
     /// is set if the element's parent is the stanza itself.
-    pub(super) fn end(&mut self, local: &[u8], content: usize, is_child: bool) {
-        if self.out.len() == content {
+    pub(super) fn end(&mut self, local: &[u8], content_start: usize, is_direct_child: bool) {
+        if self.out.len() == content_start {
             self.out.pop();
             self.out.extend_from_slice(b"/>");
         } else {
@@ -210,7 +210,7 @@ impl Canonical {
             self.out.extend_from_slice(local);
             self.out.push(b'>');
         }
-        if is_child && let Some(child) = self.children.last_mut() {
+        if is_direct_child && let Some(child) = self.children.last_mut() {
             child.end = to_u32(self.out.len());
         }
     }
@@ -223,7 +223,7 @@ impl Canonical {
     /// Discards the children and returns the stanza's header with the error to bounce.
     pub(super) fn reject(&mut self, error: StanzaError) -> Frame {
         let stanza = self.head.finish(Children::new());
-        Frame::Malformed(Malformed { stanza, error })
+        Frame::Malformed(MalformedStanza { stanza, error })
     }
 
     /// Returns the complete stanza.
@@ -232,11 +232,11 @@ impl Canonical {
             return self.reject(error);
         }
         let out = std::mem::take(&mut self.out);
-        let children = if out.len() > SHARED_BYTES_MAX {
+        let children = if out.len() > MAX_SHARED_BYTES {
             let copy = |span: &Span| child(Bytes::copy_from_slice(&out[span.range()]), span);
             self.children.iter().map(copy).collect()
         } else {
-            share(out.into(), &self.children)
+            slice_into_children(out.into(), &self.children)
         };
         Frame::Stanza(self.head.finish(children))
     }
@@ -249,7 +249,7 @@ impl Span {
 }
 
 /// Slices `bytes` into children without copying.
-fn share(bytes: Bytes, spans: &[Span]) -> Children {
+fn slice_into_children(bytes: Bytes, spans: &[Span]) -> Children {
     match spans {
         [only] => Children::from_iter([child(bytes, only)]),
         _ => spans
@@ -266,17 +266,17 @@ fn child(bytes: Bytes, span: &Span) -> Child {
 /// Assigns the prefixes `a`, `b`, … to the attribute namespaces on one element.
 #[derive(Default)]
 struct Prefixes {
-    known: SmallVec<[Ns; 4]>,
+    namespaces: SmallVec<[Ns; 4]>,
 }
 
 impl Prefixes {
     /// Returns the prefix for `ns` and whether it still needs to be declared.
     fn get(&mut self, scope: &Scope, ns: Ns) -> (Cow<'static, str>, bool) {
-        match self.known.iter().position(|&other| scope.is_same(other, ns)) {
+        match self.namespaces.iter().position(|&other| scope.is_same(other, ns)) {
             Some(at) => (writer::prefix(at), false),
             None => {
-                self.known.push(ns);
-                (writer::prefix(self.known.len() - 1), true)
+                self.namespaces.push(ns);
+                (writer::prefix(self.namespaces.len() - 1), true)
             }
         }
     }

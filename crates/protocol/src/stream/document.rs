@@ -6,7 +6,7 @@ use super::{
     declaration, fault,
     scope::ParentNamespaces,
     text::is_whitespace,
-    token::{Scanned, Scanner, TokenKind},
+    token::{ScanResult, Scanner, TokenKind},
 };
 use crate::{Stanza, StreamError, ns};
 
@@ -57,20 +57,20 @@ pub(super) fn parse_single(xml: &[u8], mut builder: Builder) -> Result<Frame, St
     let mut rest = xml;
     let mut scanner = Scanner::default();
     loop {
-        let bytes_max = builder.limits().stanza_bytes.saturating_sub(xml.len() - rest.len());
+        let max_bytes = builder.limits().stanza_bytes.saturating_sub(xml.len() - rest.len());
         let is_first = rest.len() == xml.len();
-        let token = match scanner.next(&mut rest, bytes_max)? {
-            Scanned::Token(token) => token,
-            Scanned::Incomplete => return Err(fault::not_well_formed("unterminated element")),
-            Scanned::TooLarge => return builder.reject_too_large(),
+        let token = match scanner.next(&mut rest, max_bytes)? {
+            ScanResult::Token(token) => token,
+            ScanResult::Incomplete => return Err(fault::not_well_formed("unterminated element")),
+            ScanResult::TooLarge => return builder.reject_too_large(),
         };
         match token.kind {
             TokenKind::Declaration if is_first => declaration::check(&token.bytes)?,
-            TokenKind::Text if builder.is_fresh() && token.bytes.iter().copied().all(is_whitespace) => {}
+            TokenKind::Text if builder.is_empty() && token.bytes.iter().copied().all(is_whitespace) => {}
             _ => match builder.feed(&token) {
                 Ok(false) => {}
                 Ok(true) => break,
-                Err(error) => return builder.reject_for(&token, error),
+                Err(error) => return builder.reject_after_error(&token, error),
             },
         }
     }

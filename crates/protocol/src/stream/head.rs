@@ -4,20 +4,20 @@ use std::borrow::Cow;
 
 use compact_str::CompactString;
 
-use super::Malformed;
+use super::MalformedStanza;
 use crate::{
     Child, Children, Condition, Element, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns,
     stanza::Name,
 };
 
 /// Maximum length of a stanza ID. Generated IDs are typically 8 to 64 bytes long.
-pub const ID_BYTES: usize = 1023;
+pub const MAX_ID_BYTES: usize = 1023;
 /// Maximum length of a language tag; longer tags are dropped. RFC 5646 §4.4.1 requires support for at least 35 bytes.
-pub const LANG_BYTES: usize = 64;
+pub const MAX_LANG_BYTES: usize = 64;
 
 /// Accumulates the header of the stanza being parsed.
 #[derive(Default)]
-pub(super) struct Head {
+pub(super) struct HeaderBuilder {
     kind: Option<Kind>,
     to: Option<Jid>,
     from: Option<Jid>,
@@ -28,7 +28,7 @@ pub(super) struct Head {
     error: Option<Box<StanzaError>>,
 }
 
-impl Head {
+impl HeaderBuilder {
     pub(super) fn new(name: Name) -> Self {
         let mut head = Self::default();
         head.begin(name);
@@ -45,11 +45,11 @@ impl Head {
     }
 
     /// Processes an unprefixed attribute. Unknown attributes are dropped.
-    pub(super) fn set(&mut self, name: &[u8], value: &str) {
+    pub(super) fn set_attribute(&mut self, name: &[u8], value: &str) {
         match name {
             b"to" => self.to = self.parse_jid("to", value),
             b"from" => self.from = self.parse_jid("from", value),
-            b"id" if value.len() > ID_BYTES => self.set_error(Condition::PolicyViolation, "stanza ID is too long"),
+            b"id" if value.len() > MAX_ID_BYTES => self.set_error(Condition::PolicyViolation, "stanza ID is too long"),
             b"id" => self.id = Some(value.into()),
             b"type" => self.set_type(value),
             _ => {}
@@ -57,9 +57,9 @@ impl Head {
     }
 
     /// Processes an `xml:` attribute. Only `xml:lang` is kept.
-    pub(super) fn set_xml(&mut self, local: &[u8], value: &str) {
+    pub(super) fn set_xml_attribute(&mut self, local: &[u8], value: &str) {
         if local == b"lang" {
-            self.lang = language(value).map(Into::into);
+            self.lang = parse_language_tag(value).map(Into::into);
         }
     }
 
@@ -79,11 +79,11 @@ impl Head {
             None => {}
             Some(Kind::Message(kind)) => *kind = MessageType::parse(Some(value)),
             Some(Kind::Presence(kind)) => match PresenceType::parse(Some(value)) {
-                Some(known) => *kind = known,
+                Some(parsed) => *kind = parsed,
                 None => self.set_error(Condition::BadRequest, "unknown presence type"),
             },
             Some(Kind::Iq(kind)) => match IqType::parse(Some(value)) {
-                Some(known) => *kind = known,
+                Some(parsed) => *kind = parsed,
                 None => self.set_error(Condition::BadRequest, "IQ type must be get, set, result or error"),
             },
         }
@@ -96,7 +96,7 @@ impl Head {
 
     /// Applies the IQ rules (RFC 6120 §8.2.3) to a stanza with the given number of children, then returns the header's
     /// first error, if any.
-    pub(super) fn check(&mut self, children: usize) -> Option<StanzaError> {
+    pub(super) fn check(&mut self, child_count: usize) -> Option<StanzaError> {
         if let Some(Kind::Iq(kind)) = self.kind {
             if !self.has_type {
                 self.set_error(Condition::BadRequest, "IQ must have a type");
@@ -104,7 +104,7 @@ impl Head {
             if self.id.is_none() {
                 self.set_error(Condition::BadRequest, "IQ must have an ID");
             }
-            if kind.is_request() && children != 1 {
+            if kind.is_request() && child_count != 1 {
                 self.set_error(Condition::BadRequest, "IQ request must have exactly one child");
             }
         }
@@ -125,21 +125,21 @@ impl Head {
 }
 
 /// Converts an element to a stanza. Returns `None` unless it is a message, presence or IQ in a content namespace.
-pub(crate) fn stanza_from_element(element: &Element) -> Option<Result<Stanza, Malformed>> {
+pub(crate) fn stanza_from_element(element: &Element) -> Option<Result<Stanza, MalformedStanza>> {
     if element.ns != ns::CLIENT && element.ns != ns::SERVER {
         return None;
     }
-    let mut head = Head::new(Name::parse(element.name.as_bytes())?);
+    let mut head = HeaderBuilder::new(Name::parse(element.name.as_bytes())?);
     for (name, value) in &element.attributes {
         match name.strip_prefix("xml:") {
-            Some(local) => head.set_xml(local.as_bytes(), value),
-            None => head.set(name.as_bytes(), value),
+            Some(local) => head.set_xml_attribute(local.as_bytes(), value),
+            None => head.set_attribute(name.as_bytes(), value),
         }
     }
     let children: Children = element.elements().map(Child::from_element).collect();
     Some(match head.check(children.len()) {
         None => Ok(head.finish(children)),
-        Some(error) => Err(Malformed {
+        Some(error) => Err(MalformedStanza {
             stanza: head.finish(Children::new()),
             error,
         }),
@@ -147,9 +147,9 @@ pub(crate) fn stanza_from_element(element: &Element) -> Option<Result<Stanza, Ma
 }
 
 /// Returns the value if it looks like a language tag.
-pub(super) fn language(value: &str) -> Option<&str> {
+pub(super) fn parse_language_tag(value: &str) -> Option<&str> {
     let is_tag = !value.is_empty()
-        && value.len() <= LANG_BYTES
+        && value.len() <= MAX_LANG_BYTES
         && value.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
     is_tag.then_some(value)
 }

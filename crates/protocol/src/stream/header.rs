@@ -1,6 +1,6 @@
 //! Stream header (RFC 6120 §4.7).
 
-use super::head::language;
+use super::head::parse_language_tag;
 use crate::{Element, ns};
 
 /// The attributes of a `<stream:stream>` tag. The tokenizer validates the tag's namespaces, but not these values.
@@ -28,7 +28,7 @@ impl StreamHeader {
             from: attribute("from"),
             id: attribute("id"),
             version: attribute("version"),
-            lang: open.get("xml:lang").and_then(language).map(str::to_owned),
+            lang: open.get("xml:lang").and_then(parse_language_tag).map(str::to_owned),
         }
     }
 

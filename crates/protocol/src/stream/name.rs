@@ -6,7 +6,7 @@ use crate::StreamError;
 /// A qualified name: either `local` or `prefix:local`, with no empty parts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct QName<'a> {
-    whole: &'a [u8],
+    raw: &'a [u8],
     /// Length of the prefix without the colon; 0 if there is none.
     prefix_len: usize,
 }
@@ -21,11 +21,11 @@ impl<'a> QName<'a> {
     /// Parses `text`, which must consist of exactly one name.
     #[cfg(test)]
     pub(super) fn new(text: &'a str) -> Option<Self> {
-        Self::scan(text.as_bytes()).filter(|name| name.whole.len() == text.len())
+        Self::scan(text.as_bytes()).filter(|name| name.raw.len() == text.len())
     }
 
     fn scan(text: &'a [u8]) -> Option<Self> {
-        let mut union = 0;
+        let mut seen_classes = 0;
         let mut colon = 0;
         let mut end = text.len();
         for (at, &byte) in text.iter().enumerate() {
@@ -40,46 +40,42 @@ impl<'a> QName<'a> {
                 }
                 colon = at;
             }
-            union |= class;
+            seen_classes |= class;
         }
 
-        let whole = &text[..end];
+        let raw = &text[..end];
         let local = if colon > 0 { colon + 1 } else { 0 };
-        let starts = |at: usize| {
-            whole
-                .get(at)
-                .is_some_and(|&byte| CLASSES[usize::from(byte)] & START != 0)
+        let is_name_start_at = |at: usize| {
+            raw.get(at)
+                .is_some_and(|&byte| CLASSES[usize::from(byte)] & NAME_START != 0)
         };
-        let is_name = starts(0)
-            && starts(local)
-            && (union & NON_ASCII == 0 || (is_unicode_name(&whole[..colon]) && is_unicode_name(&whole[local..])));
-        is_name.then_some(Self {
-            whole,
-            prefix_len: colon,
-        })
+        let is_name = is_name_start_at(0)
+            && is_name_start_at(local)
+            && (seen_classes & NON_ASCII == 0 || (is_unicode_name(&raw[..colon]) && is_unicode_name(&raw[local..])));
+        is_name.then_some(Self { raw, prefix_len: colon })
     }
 
     /// Returns the qualified name as it appeared in the input.
     pub(super) fn bytes(&self) -> &'a [u8] {
-        self.whole
+        self.raw
     }
 
     /// Returns the prefix without the colon, or an empty slice if there is none.
     pub(super) fn prefix(&self) -> &'a [u8] {
-        &self.whole[..self.prefix_len]
+        &self.raw[..self.prefix_len]
     }
 
     pub(super) fn local(&self) -> &'a [u8] {
         if self.prefix_len == 0 {
-            self.whole
+            self.raw
         } else {
-            &self.whole[self.prefix_len + 1..]
+            &self.raw[self.prefix_len + 1..]
         }
     }
 }
 
 /// Flags bytes that can start a name.
-const START: u8 = 1;
+const NAME_START: u8 = 1;
 /// Flags bytes that can appear in a name.
 const NAME_CHAR: u8 = 2;
 /// Flags bytes that must be decoded and validated as characters.
@@ -92,9 +88,9 @@ const fn classes() -> [u8; 256] {
     let mut byte = 0_u8;
     loop {
         classes[byte as usize] = match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'_' => START | NAME_CHAR,
+            b'a'..=b'z' | b'A'..=b'Z' | b'_' => NAME_START | NAME_CHAR,
             b'0'..=b'9' | b'-' | b'.' => NAME_CHAR,
-            0x80.. => START | NAME_CHAR | NON_ASCII,
+            0x80.. => NAME_START | NAME_CHAR | NON_ASCII,
             _ => 0,
         };
         if byte == u8::MAX {

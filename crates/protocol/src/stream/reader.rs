@@ -10,7 +10,7 @@ use super::{
     scope::ParentNamespaces,
     tag::{self, Attributes, Tag},
     text,
-    token::{Scanned, Scanner, Token, TokenKind},
+    token::{ScanResult, Scanner, Token, TokenKind},
 };
 use crate::{Element, StreamError};
 
@@ -36,7 +36,7 @@ pub struct DocumentReader {
     has_root: bool,
     /// Open containers, outermost first.
     containers: Vec<Container>,
-    partial: Option<Box<Partial>>,
+    partial: Option<Box<PartialElement>>,
 }
 
 /// An open element whose children are yielded individually.
@@ -48,10 +48,10 @@ struct Container {
 }
 
 /// An incomplete element.
-struct Partial {
+struct PartialElement {
     builder: Builder,
     /// Bytes consumed so far.
-    used: usize,
+    bytes_consumed: usize,
 }
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
@@ -86,12 +86,12 @@ impl DocumentReader {
     /// Fails if the document is not well-formed or exceeds a limit. The reader must not be used after an error.
     pub fn next(&mut self, input: &mut &[u8]) -> Result<Option<DocumentPart>, StreamError> {
         loop {
-            let used = self.partial.as_ref().map_or(0, |partial| partial.used);
-            let bytes_max = self.limits.stanza_bytes.saturating_sub(used);
-            let token = match self.scanner.next(input, bytes_max)? {
-                Scanned::Token(token) => token,
-                Scanned::Incomplete => return Ok(None),
-                Scanned::TooLarge => return Err(fault::too_large()),
+            let used = self.partial.as_ref().map_or(0, |partial| partial.bytes_consumed);
+            let max_bytes = self.limits.stanza_bytes.saturating_sub(used);
+            let token = match self.scanner.next(input, max_bytes)? {
+                ScanResult::Token(token) => token,
+                ScanResult::Incomplete => return Ok(None),
+                ScanResult::TooLarge => return Err(fault::too_large()),
             };
             if let Some(part) = self.feed(&token)? {
                 return Ok(Some(part));
@@ -101,7 +101,7 @@ impl DocumentReader {
 
     fn feed(&mut self, token: &Token<'_>) -> Result<Option<DocumentPart>, StreamError> {
         if let Some(partial) = &mut self.partial {
-            partial.used += token.bytes.len();
+            partial.bytes_consumed += token.bytes.len();
             if !partial.builder.feed(token)? {
                 return Ok(None);
             }
@@ -132,21 +132,24 @@ impl DocumentReader {
             return Ok(Some(DocumentPart::Element(finish(&mut builder))));
         }
 
-        let head = self.head(token)?;
+        let head = self.parse_start_tag(token)?;
         if (self.is_container)(&head) {
             self.limits.check_depth(self.containers.len() + 1)?;
-            let container = self.container(token)?;
+            let container = self.parse_container(token)?;
             self.containers.push(container);
             return Ok(Some(DocumentPart::Start(head)));
         }
 
-        let used = token.bytes.len();
-        self.partial = Some(Box::new(Partial { builder, used }));
+        let bytes_consumed = token.bytes.len();
+        self.partial = Some(Box::new(PartialElement {
+            builder,
+            bytes_consumed,
+        }));
         Ok(None)
     }
 
     /// Parses a start tag as if it were an empty element.
-    fn head(&self, token: &Token<'_>) -> Result<Element, StreamError> {
+    fn parse_start_tag(&self, token: &Token<'_>) -> Result<Element, StreamError> {
         let tag = token.bytes.strip_suffix(b">").unwrap_or_default();
         let mut builder = self.builder();
         builder.feed(&Token {
@@ -156,7 +159,7 @@ impl DocumentReader {
         Ok(finish(&mut builder))
     }
 
-    fn container(&self, token: &Token<'_>) -> Result<Container, StreamError> {
+    fn parse_container(&self, token: &Token<'_>) -> Result<Container, StreamError> {
         let mut attributes = Attributes::new();
         let tag = Tag::parse(&token.bytes, &self.limits, &mut attributes)?;
         let mut namespaces = self.namespaces().cloned().unwrap_or_default();
@@ -165,7 +168,7 @@ impl DocumentReader {
                 None => {}
                 Some([]) => namespaces.default = attribute.value()?.into(),
                 Some(prefix) => {
-                    let prefix = text::utf_8(prefix)?.into();
+                    let prefix = text::from_utf8(prefix)?.into();
                     namespaces.prefixes.push((prefix, attribute.value()?.into()));
                 }
             }
@@ -194,8 +197,8 @@ impl DocumentReader {
 
     /// Creates a builder that inherits the namespaces currently in scope.
     fn builder(&self) -> Builder {
-        let none = ParentNamespaces::default();
-        Builder::for_tree(self.namespaces().unwrap_or(&none), self.limits)
+        let no_namespaces = ParentNamespaces::default();
+        Builder::for_tree(self.namespaces().unwrap_or(&no_namespaces), self.limits)
     }
 
     fn namespaces(&self) -> Option<&ParentNamespaces> {
@@ -228,8 +231,8 @@ mod tests {
         for mut input in xml.as_bytes().chunks(chunk) {
             loop {
                 match reader.next(&mut input) {
-                    Ok(Some(DocumentPart::Start(element))) => parts.push(format!("start {}", xml_of(&element))),
-                    Ok(Some(DocumentPart::Element(element))) => parts.push(xml_of(&element)),
+                    Ok(Some(DocumentPart::Start(element))) => parts.push(format!("start {}", to_xml(&element))),
+                    Ok(Some(DocumentPart::Element(element))) => parts.push(to_xml(&element)),
                     Ok(Some(DocumentPart::End)) => parts.push("end".to_owned()),
                     Ok(None) => break,
                     Err(error) => return (parts, Err(error.condition)),
@@ -239,7 +242,7 @@ mod tests {
         (parts, Ok(reader.is_complete()))
     }
 
-    fn xml_of(element: &Element) -> String {
+    fn to_xml(element: &Element) -> String {
         let mut xml = Vec::new();
         element.write(&mut xml, "");
         String::from_utf8(xml).unwrap()
@@ -247,9 +250,9 @@ mod tests {
 
     fn check(xml: &str, parts: &[&str], end: Result<bool, StreamCondition>) {
         for chunk in [1, 7, xml.len().max(1)] {
-            let (found, found_end) = read(xml, chunk);
-            assert_eq!(found, parts, "{xml} with chunk size {chunk}");
-            assert_eq!(found_end, end, "{xml} with chunk size {chunk}");
+            let (actual_parts, actual_end) = read(xml, chunk);
+            assert_eq!(actual_parts, parts, "{xml} with chunk size {chunk}");
+            assert_eq!(actual_end, end, "{xml} with chunk size {chunk}");
         }
     }
 

@@ -4,7 +4,7 @@ use compact_str::CompactString;
 
 use super::{
     Limits, StreamHeader, fault,
-    head::language,
+    head::parse_language_tag,
     scope::{ParentNamespaces, Scope},
     tag::{Attribute, Attributes, Tag},
     text,
@@ -24,21 +24,25 @@ impl Root {
     pub(super) fn open(bytes: &[u8], content_ns: &str, limits: &Limits) -> Result<(Self, StreamHeader), StreamError> {
         let mut attributes = Attributes::new();
         let tag = Tag::parse(bytes, limits, &mut attributes)?;
-        let namespaces = declarations(&tag, &attributes, limits)?;
+        let namespaces = parse_declarations(&tag, &attributes, limits)?;
         Scope::with_parent(&namespaces).0.resolve_attributes(&mut attributes)?;
         check_names(&tag, &namespaces, content_ns)?;
         if tag.is_empty {
             return Err(fault::bad_format("stream header must not be self-closing"));
         }
         let root = Self {
-            name: text::utf_8(tag.name.bytes())?.into(),
+            name: text::from_utf8(tag.name.bytes())?.into(),
             namespaces,
         };
-        Ok((root, header(&attributes)?))
+        Ok((root, parse_header(&attributes)?))
     }
 }
 
-fn declarations(tag: &Tag<'_>, attributes: &[Attribute<'_>], limits: &Limits) -> Result<ParentNamespaces, StreamError> {
+fn parse_declarations(
+    tag: &Tag<'_>,
+    attributes: &[Attribute<'_>],
+    limits: &Limits,
+) -> Result<ParentNamespaces, StreamError> {
     let mut namespaces = ParentNamespaces::default();
     let (mut scope, _) = Scope::with_parent(&namespaces);
     let mut declared = 0;
@@ -57,7 +61,7 @@ fn declarations(tag: &Tag<'_>, attributes: &[Attribute<'_>], limits: &Limits) ->
         if prefix.is_empty() {
             namespaces.default = uri.into();
         } else {
-            namespaces.prefixes.push((text::utf_8(prefix)?.into(), uri.into()));
+            namespaces.prefixes.push((text::from_utf8(prefix)?.into(), uri.into()));
         }
     }
     Ok(namespaces)
@@ -73,7 +77,7 @@ fn check_names(tag: &Tag<'_>, namespaces: &ParentNamespaces, content_ns: &str) -
         prefix => namespaces
             .prefixes
             .iter()
-            .find(|(known, _)| known.as_bytes() == prefix)
+            .find(|(declared_prefix, _)| declared_prefix.as_bytes() == prefix)
             .map(|(_, uri)| uri.as_str())
             .ok_or_else(|| fault::bad_prefix("undeclared stream prefix"))?,
     };
@@ -89,7 +93,7 @@ fn check_names(tag: &Tag<'_>, namespaces: &ParentNamespaces, content_ns: &str) -
     Ok(())
 }
 
-fn header(attributes: &[Attribute<'_>]) -> Result<StreamHeader, StreamError> {
+fn parse_header(attributes: &[Attribute<'_>]) -> Result<StreamHeader, StreamError> {
     let mut header = StreamHeader::default();
     for attribute in attributes {
         if attribute.declared_prefix().is_some() {
@@ -102,7 +106,7 @@ fn header(attributes: &[Attribute<'_>]) -> Result<StreamHeader, StreamError> {
             b"id" => &mut header.id,
             b"version" => &mut header.version,
             b"xml:lang" => {
-                header.lang = language(&value).map(Into::into);
+                header.lang = parse_language_tag(&value).map(Into::into);
                 continue;
             }
             _ => continue,

@@ -49,8 +49,8 @@ pub(super) struct Scope {
 /// Saved state of a [`Scope`], restored when an element ends.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Mark {
-    text: u32,
-    bindings: u32,
+    text_len: u32,
+    bindings_len: u32,
 }
 
 /// Namespaces that an element inherits from the stream root or its parent.
@@ -81,20 +81,20 @@ impl Scope {
 
     pub(super) fn mark(&self) -> Mark {
         Mark {
-            text: to_u32(self.text.len()),
-            bindings: to_u32(self.bindings.len()),
+            text_len: to_u32(self.text.len()),
+            bindings_len: to_u32(self.bindings.len()),
         }
     }
 
     pub(super) fn restore(&mut self, mark: Mark) {
-        self.text.truncate(mark.text as usize);
-        self.bindings.truncate(mark.bindings as usize);
+        self.text.truncate(mark.text_len as usize);
+        self.bindings.truncate(mark.bindings_len as usize);
     }
 
     /// Binds `prefix` to `uri`. If `prefix` is empty, returns the new default namespace for the caller to track
     /// instead.
     pub(super) fn declare(&mut self, prefix: &[u8], uri: &[u8]) -> Result<Option<Ns>, StreamError> {
-        check(prefix, uri)?;
+        check_declaration(prefix, uri)?;
         let ns = self.intern(uri);
         if prefix.is_empty() {
             return Ok(Some(ns));
@@ -206,7 +206,7 @@ pub(super) fn to_u32(len: usize) -> u32 {
 
 /// Validates a declaration (Namespaces in XML §3). We also forbid rebinding the `stream` prefix, because XMPP software
 /// relies on its conventional meaning.
-fn check(prefix: &[u8], uri: &[u8]) -> Result<(), StreamError> {
+fn check_declaration(prefix: &[u8], uri: &[u8]) -> Result<(), StreamError> {
     let is_forbidden = match (prefix, uri) {
         (b"xml", XML) | (b"stream", STREAM) => false,
         (b"xml" | b"xmlns" | b"stream", _) | (_, XML | XMLNS) => true,

@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 
 use super::{
     fault,
-    token::{Search, TokenKind},
+    token::{SearchState, TokenKind},
 };
 use crate::StreamError;
 
@@ -20,22 +20,22 @@ pub(super) struct Skipper {
     depth: usize,
     /// How many more bytes may be skipped.
     bytes_left: usize,
-    search: Search,
+    search: SearchState,
     /// The current token's leading bytes until its kind is known, and its trailing bytes after that.
-    seen: SmallVec<[u8; 16]>,
+    token_bytes: SmallVec<[u8; 16]>,
 }
 
 impl Skipper {
-    /// Creates a skipper that discards at most `bytes_max` bytes.
+    /// Creates a skipper that discards at most `max_bytes` bytes.
     ///
     /// `depth` is the number of open elements, and `consumed` is the part of the current token that has already been read.
     /// If `depth` is 0, `consumed` is the stanza's own start tag.
-    pub(super) fn new(depth: usize, bytes_max: usize, mut consumed: &[u8]) -> Result<Self, StreamError> {
+    pub(super) fn new(depth: usize, max_bytes: usize, mut consumed: &[u8]) -> Result<Self, StreamError> {
         let mut skipper = Self {
             depth,
-            bytes_left: bytes_max,
-            search: Search::Kind,
-            seen: SmallVec::new(),
+            bytes_left: max_bytes,
+            search: SearchState::UnknownKind,
+            token_bytes: SmallVec::new(),
         };
         if depth == 0 {
             skipper.depth = usize::from(!consumed.ends_with(b"/>"));
@@ -72,13 +72,13 @@ impl Skipper {
 
     /// Advances to the end of the current token or the end of `window`, whichever comes first.
     fn step(&mut self, window: &mut &[u8]) -> Result<(), StreamError> {
-        if matches!(self.search, Search::Kind) {
-            self.seen.push(window[0]);
+        if matches!(self.search, SearchState::UnknownKind) {
+            self.token_bytes.push(window[0]);
             *window = &window[1..];
-            self.search = Search::begin(&self.seen)?.unwrap_or_default();
+            self.search = SearchState::begin(&self.token_bytes)?.unwrap_or_default();
             return Ok(());
         }
-        let Some(end) = self.search.find(&self.seen, window) else {
+        let Some(end) = self.search.find(&self.token_bytes, window) else {
             self.keep_tail(window);
             *window = &[];
             return Ok(());
@@ -86,23 +86,23 @@ impl Skipper {
         self.keep_tail(&window[..end]);
         *window = &window[end..];
         self.update_depth(self.search.kind())?;
-        self.search = Search::Kind;
-        self.seen.clear();
+        self.search = SearchState::UnknownKind;
+        self.token_bytes.clear();
         Ok(())
     }
 
     fn keep_tail(&mut self, bytes: &[u8]) {
         let tail = &bytes[bytes.len().saturating_sub(TAIL_BYTES)..];
-        self.seen.extend_from_slice(tail);
-        while self.seen.len() > TAIL_BYTES {
-            self.seen.remove(0);
+        self.token_bytes.extend_from_slice(tail);
+        while self.token_bytes.len() > TAIL_BYTES {
+            self.token_bytes.remove(0);
         }
     }
 
     /// Adjusts the nesting depth after a complete token.
     fn update_depth(&mut self, kind: TokenKind) -> Result<(), StreamError> {
         match kind {
-            TokenKind::Start if self.seen.ends_with(b"/>") => {}
+            TokenKind::Start if self.token_bytes.ends_with(b"/>") => {}
             TokenKind::Start => self.depth += 1,
             TokenKind::End => self.depth -= 1,
             TokenKind::Text | TokenKind::CData => {}

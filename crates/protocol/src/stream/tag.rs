@@ -56,7 +56,7 @@ impl<'a> Attribute<'a> {
     /// Returns the decoded value.
     pub(super) fn value(&self) -> Result<Cow<'a, str>, StreamError> {
         if self.is_plain {
-            return text::utf_8(self.raw).map(Cow::Borrowed);
+            return text::from_utf8(self.raw).map(Cow::Borrowed);
         }
         text::decode(self.raw, text::Context::Attribute)
     }
@@ -78,7 +78,7 @@ impl<'a> Tag<'a> {
         };
         let is_plain = text::is_plain(inner);
         if !is_plain {
-            text::utf_8(inner)?;
+            text::from_utf8(inner)?;
         }
 
         let name = QName::parse_leading(inner)?;
@@ -93,10 +93,10 @@ impl<'a> Tag<'a> {
 }
 
 /// Reduces a complete start tag to an empty-element tag with only the attributes needed to bounce the stanza.
-pub(super) fn stanza_head(bytes: &[u8]) -> Result<Vec<u8>, StreamError> {
+pub(super) fn minimal_stanza_tag(bytes: &[u8]) -> Result<Vec<u8>, StreamError> {
     let inner = &bytes[1..bytes.len() - 1];
     let inner = inner.strip_suffix(b"/").unwrap_or(inner);
-    text::utf_8(inner)?;
+    text::from_utf8(inner)?;
     let (name, mut rest) = inner.split_at(QName::parse_leading(inner)?.bytes().len());
     let mut head = [b"<", name].concat();
     while let Some((attribute, after)) = parse_attribute(rest, false)? {
@@ -157,8 +157,8 @@ fn parse_attribute(text: &[u8], is_plain: bool) -> Result<Option<(Attribute<'_>,
 fn skip_whitespace(text: &[u8]) -> &[u8] {
     match text {
         [first, ..] if is_whitespace(*first) => {
-            let blank = text.iter().take_while(|&&byte| is_whitespace(byte)).count();
-            &text[blank..]
+            let whitespace_len = text.iter().take_while(|&&byte| is_whitespace(byte)).count();
+            &text[whitespace_len..]
         }
         _ => text,
     }
@@ -167,6 +167,6 @@ fn skip_whitespace(text: &[u8]) -> &[u8] {
 /// Extracts the name from a complete end tag.
 pub(super) fn end_name(bytes: &[u8]) -> &[u8] {
     let inner = &bytes[2..bytes.len() - 1];
-    let blank = inner.iter().rev().take_while(|&&byte| is_whitespace(byte)).count();
-    &inner[..inner.len() - blank]
+    let whitespace_len = inner.iter().rev().take_while(|&&byte| is_whitespace(byte)).count();
+    &inner[..inner.len() - whitespace_len]
 }

@@ -66,11 +66,11 @@ pub(super) fn is_plain(bytes: &[u8]) -> bool {
 /// Must not be inlined: the compiler does not vectorize the loop if the length is known at compile time.
 #[inline(never)]
 fn is_plain_vectorized(bytes: &[u8]) -> bool {
-    let special = |byte: u8| {
+    let is_special = |byte: u8| {
         // Non-ASCII bytes are negative when signed, and `<` and `>` differ by a single bit.
         (byte.cast_signed() < 32) | (byte == b'&') | (byte | 2 == b'>')
     };
-    !bytes.iter().fold(false, |found, &byte| found | special(byte))
+    !bytes.iter().fold(false, |found, &byte| found | is_special(byte))
 }
 
 /// Returns whether `text` can be copied verbatim into canonical XML. Newlines and tabs can, but `>` may need escaping.
@@ -84,7 +84,7 @@ pub(super) fn is_canonical_attribute(bytes: &[u8]) -> bool {
 }
 
 /// Validates `bytes` as UTF-8.
-pub(super) fn utf_8(bytes: &[u8]) -> Result<&str, StreamError> {
+pub(super) fn from_utf8(bytes: &[u8]) -> Result<&str, StreamError> {
     std::str::from_utf8(bytes).map_err(|_| fault::not_well_formed("invalid UTF-8"))
 }
 
@@ -109,21 +109,21 @@ impl Context {
 
 /// Validates character data, resolves references, and normalizes line endings and attribute whitespace.
 pub(super) fn decode(raw: &[u8], context: Context) -> Result<Cow<'_, str>, StreamError> {
-    let raw = utf_8(raw)?;
+    let raw = from_utf8(raw)?;
     if classes_in(raw.as_bytes()) & context.classes() == 0 {
         return Ok(Cow::Borrowed(raw));
     }
     let mut out = String::with_capacity(raw.len());
-    let mut done = 0;
-    while let Some(skip) = raw.as_bytes()[done..]
+    let mut consumed = 0;
+    while let Some(skip) = raw.as_bytes()[consumed..]
         .iter()
         .position(|&byte| class(byte) & context.classes() != 0)
     {
-        let at = done + skip;
-        out.push_str(&raw[done..at]);
-        done = at + decode_special(raw, at, context, &mut out)?;
+        let at = consumed + skip;
+        out.push_str(&raw[consumed..at]);
+        consumed = at + decode_special(raw, at, context, &mut out)?;
     }
-    out.push_str(&raw[done..]);
+    out.push_str(&raw[consumed..]);
     Ok(Cow::Owned(out))
 }
 

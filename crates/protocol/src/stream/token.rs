@@ -34,7 +34,7 @@ pub(super) enum TokenKind {
 }
 
 /// Result of [`Scanner::next`].
-pub(super) enum Scanned<'a> {
+pub(super) enum ScanResult<'a> {
     Token(Token<'a>),
     /// All of the input was consumed, and more is needed.
     Incomplete,
@@ -46,16 +46,16 @@ pub(super) enum Scanned<'a> {
 #[derive(Default)]
 pub(super) struct Scanner {
     /// Bytes of an incomplete token.
-    stash: Vec<u8>,
-    search: Search,
+    partial_token: Vec<u8>,
+    search: SearchState,
 }
 
 /// Progress in finding the end of the current token.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) enum Search {
+pub(super) enum SearchState {
     /// More bytes are needed to determine the token's kind.
     #[default]
-    Kind,
+    UnknownKind,
     /// Looking for the end of a start tag.
     Tag(ElementParser),
     /// Looking for the end of any other kind of token.
@@ -65,100 +65,100 @@ pub(super) enum Search {
 impl Scanner {
     /// Returns whether a partial token is buffered.
     pub(super) fn is_pending(&self) -> bool {
-        !self.stash.is_empty()
+        !self.partial_token.is_empty()
     }
 
-    /// Scans the next token and advances `input` past it. A token longer than `bytes_max` is rejected before the excess
+    /// Scans the next token and advances `input` past it. A token longer than `max_bytes` is rejected before the excess
     /// is buffered.
-    pub(super) fn next<'a>(&mut self, input: &mut &'a [u8], bytes_max: usize) -> Result<Scanned<'a>, StreamError> {
+    pub(super) fn next<'a>(&mut self, input: &mut &'a [u8], max_bytes: usize) -> Result<ScanResult<'a>, StreamError> {
         if self.is_pending() {
-            return self.resume(input, bytes_max);
+            return self.resume(input, max_bytes);
         }
-        let window = &input[..input.len().min(bytes_max)];
+        let window = &input[..input.len().min(max_bytes)];
         let Some(mut search) = classify(window)? else {
-            return Ok(self.buffer(input, bytes_max));
+            return Ok(self.buffer(input, max_bytes));
         };
         match search.find(&[], window) {
             Some(end) => {
                 let (bytes, rest) = input.split_at(end);
                 *input = rest;
-                Ok(Scanned::Token(search.token(Cow::Borrowed(bytes))))
+                Ok(ScanResult::Token(search.token(Cow::Borrowed(bytes))))
             }
             None => {
                 self.search = search;
-                Ok(self.buffer(input, bytes_max))
+                Ok(self.buffer(input, max_bytes))
             }
         }
     }
 
     /// Returns the buffered part of an incomplete token.
     pub(super) fn into_buffered(self) -> Vec<u8> {
-        self.stash
+        self.partial_token
     }
 
-    fn resume<'a>(&mut self, input: &mut &'a [u8], bytes_max: usize) -> Result<Scanned<'a>, StreamError> {
-        while matches!(self.search, Search::Kind) {
+    fn resume<'a>(&mut self, input: &mut &'a [u8], max_bytes: usize) -> Result<ScanResult<'a>, StreamError> {
+        while matches!(self.search, SearchState::UnknownKind) {
             let Some((first, rest)) = input.split_first() else {
-                return Ok(Scanned::Incomplete);
+                return Ok(ScanResult::Incomplete);
             };
-            self.stash.push(*first);
+            self.partial_token.push(*first);
             *input = rest;
-            match Search::begin(&self.stash)? {
+            match SearchState::begin(&self.partial_token)? {
                 Some(search) => self.search = search,
-                None if self.is_too_large(0, bytes_max) => return Ok(Scanned::TooLarge),
+                None if self.is_too_large(0, max_bytes) => return Ok(ScanResult::TooLarge),
                 None => {}
             }
         }
 
-        let window = &input[..input.len().min(bytes_max.saturating_sub(self.stash.len()))];
-        let Some(end) = self.search.find(&self.stash, window) else {
-            return Ok(self.buffer(input, bytes_max));
+        let window = &input[..input.len().min(max_bytes.saturating_sub(self.partial_token.len()))];
+        let Some(end) = self.search.find(&self.partial_token, window) else {
+            return Ok(self.buffer(input, max_bytes));
         };
-        self.stash.extend_from_slice(&input[..end]);
+        self.partial_token.extend_from_slice(&input[..end]);
         *input = &input[end..];
-        let bytes = std::mem::take(&mut self.stash);
+        let bytes = std::mem::take(&mut self.partial_token);
         let search = std::mem::take(&mut self.search);
-        Ok(Scanned::Token(search.token(Cow::Owned(bytes))))
+        Ok(ScanResult::Token(search.token(Cow::Owned(bytes))))
     }
 
-    /// Buffers all of `input` as part of an incomplete token, unless that would exceed `bytes_max`.
-    fn buffer(&mut self, input: &mut &[u8], bytes_max: usize) -> Scanned<'static> {
-        if self.is_too_large(input.len(), bytes_max) {
-            return Scanned::TooLarge;
+    /// Buffers all of `input` as part of an incomplete token, unless that would exceed `max_bytes`.
+    fn buffer(&mut self, input: &mut &[u8], max_bytes: usize) -> ScanResult<'static> {
+        if self.is_too_large(input.len(), max_bytes) {
+            return ScanResult::TooLarge;
         }
-        self.stash.extend_from_slice(input);
+        self.partial_token.extend_from_slice(input);
         *input = &[];
-        Scanned::Incomplete
+        ScanResult::Incomplete
     }
 
-    /// Returns whether a token that is still incomplete after `more` bytes are appended is bound to exceed `bytes_max`.
-    fn is_too_large(&self, more: usize, bytes_max: usize) -> bool {
-        self.stash.len() + more >= bytes_max
+    /// Returns whether a token that is still incomplete after `additional` bytes are appended is bound to exceed `max_bytes`.
+    fn is_too_large(&self, additional: usize, max_bytes: usize) -> bool {
+        self.partial_token.len() + additional >= max_bytes
     }
 }
 
 /// Determines a token's kind from its leading bytes. Returns `None` if more bytes are needed.
-fn classify(bytes: &[u8]) -> Result<Option<Search>, StreamError> {
+fn classify(bytes: &[u8]) -> Result<Option<SearchState>, StreamError> {
     Ok(match bytes {
         [] | [b'<'] => None,
-        [b'<', b'/', ..] => Some(Search::End(TokenKind::End)),
+        [b'<', b'/', ..] => Some(SearchState::End(TokenKind::End)),
         [b'<', b'!', ..] => {
-            let known = bytes.len().min(CDATA.len());
-            if bytes[..known] != CDATA[..known] {
+            let prefix_len = bytes.len().min(CDATA.len());
+            if bytes[..prefix_len] != CDATA[..prefix_len] {
                 return Err(fault::restricted("comments and DTDs are not allowed"));
             }
-            (known == CDATA.len()).then_some(Search::End(TokenKind::CData))
+            (prefix_len == CDATA.len()).then_some(SearchState::End(TokenKind::CData))
         }
-        [b'<', b'?', ..] => Some(Search::End(TokenKind::Declaration)),
+        [b'<', b'?', ..] => Some(SearchState::End(TokenKind::Declaration)),
         // This looks like UTF-16.
         [b'<', 0, ..] => return Err(fault::encoding()),
         [b'<', b'>', ..] => return Err(fault::not_well_formed("missing tag name")),
-        [b'<', ..] => Some(Search::Tag(ElementParser::Outside)),
-        _ => Some(Search::End(TokenKind::Text)),
+        [b'<', ..] => Some(SearchState::Tag(ElementParser::Outside)),
+        _ => Some(SearchState::End(TokenKind::Text)),
     })
 }
 
-impl Search {
+impl SearchState {
     /// Starts a search from a token's leading bytes. Returns `None` if more bytes are needed to determine its kind.
     pub(super) fn begin(bytes: &[u8]) -> Result<Option<Self>, StreamError> {
         let Some(mut search) = classify(bytes)? else {
@@ -172,7 +172,7 @@ impl Search {
     /// Returns the offset in `chunk` at which the token ends, if it does. `before` holds the token's preceding bytes.
     pub(super) fn find(&mut self, before: &[u8], chunk: &[u8]) -> Option<usize> {
         match self {
-            Self::Kind => None,
+            Self::UnknownKind => None,
             Self::Tag(parser) => parser.feed(chunk).map(|at| at + 1),
             Self::End(TokenKind::Text) => memchr::memchr(b'<', chunk),
             Self::End(TokenKind::CData) => find_end(b"]]", before, chunk),
@@ -184,7 +184,7 @@ impl Search {
     pub(super) fn kind(self) -> TokenKind {
         match self {
             Self::End(kind) => kind,
-            Self::Kind | Self::Tag(_) => TokenKind::Start,
+            Self::UnknownKind | Self::Tag(_) => TokenKind::Start,
         }
     }
 
@@ -194,14 +194,14 @@ impl Search {
     }
 }
 
-/// Returns the offset just past the first `>` in `chunk` that directly follows `mark`, which may straddle `before` and
+/// Returns the offset just past the first `>` in `chunk` that directly follows `delimiter`, which may straddle `before` and
 /// `chunk`.
-fn find_end(mark: &[u8], before: &[u8], chunk: &[u8]) -> Option<usize> {
+fn find_end(delimiter: &[u8], before: &[u8], chunk: &[u8]) -> Option<usize> {
     memchr::memchr_iter(b'>', chunk)
         .find(|&at| {
-            let here = &chunk[at.saturating_sub(mark.len())..at];
-            let missing = mark.len() - here.len();
-            mark.ends_with(here) && before.ends_with(&mark[..missing])
+            let in_chunk = &chunk[at.saturating_sub(delimiter.len())..at];
+            let missing = delimiter.len() - in_chunk.len();
+            delimiter.ends_with(in_chunk) && before.ends_with(&delimiter[..missing])
         })
         .map(|at| at + 1)
 }

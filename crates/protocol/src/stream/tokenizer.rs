@@ -12,7 +12,7 @@ use super::{
     skipper::Skipper,
     tag,
     text::is_whitespace,
-    token::{Scanned, Scanner, Token, TokenKind},
+    token::{ScanResult, Scanner, Token, TokenKind},
 };
 use crate::{Element, Stanza, StanzaError, StreamError};
 
@@ -28,7 +28,7 @@ pub enum Frame {
     /// A message, presence or IQ in the content namespace.
     Stanza(Stanza),
     /// A stanza that has an invalid header or exceeds a limit. The caller should bounce it and keep reading.
-    Malformed(Malformed),
+    Malformed(MalformedStanza),
     /// Any other element, such as `<auth/>` or `<r/>`.
     Element(Element),
     /// The stream's closing tag. Any further input is discarded.
@@ -38,7 +38,7 @@ pub enum Frame {
 /// A stanza that has an invalid JID, ID or type, or that exceeds a limit. A limit violation is reported without waiting
 /// for the end of the stanza.
 #[derive(Debug)]
-pub struct Malformed {
+pub struct MalformedStanza {
     /// The stanza, stripped of its children and any invalid attributes.
     pub stanza: Stanza,
     /// The error to bounce the stanza with.
@@ -56,7 +56,7 @@ pub struct Tokenizer {
     /// Bytes consumed outside any element since the last frame.
     gap_bytes: usize,
     root: Option<Box<Root>>,
-    partial: Option<Box<Partial>>,
+    partial: Option<Box<PartialElement>>,
     /// Present while discarding the rest of a stanza that exceeded a limit.
     skipper: Option<Box<Skipper>>,
 }
@@ -76,11 +76,11 @@ enum State {
 }
 
 /// An incomplete first-level element or header.
-struct Partial {
+struct PartialElement {
     scanner: Scanner,
     builder: Builder,
     /// Total size of the tokens completed so far.
-    used: usize,
+    bytes_consumed: usize,
 }
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
@@ -153,26 +153,26 @@ impl Tokenizer {
 
         if let Some(mut partial) = self.partial.take() {
             match self.read(&mut partial, input)? {
-                Read::Element => return Ok(Some(partial.builder.finish())),
-                Read::Other(frame) => return Ok(Some(*frame)),
-                Read::Incomplete => {
+                ReadOutcome::Element => return Ok(Some(partial.builder.finish())),
+                ReadOutcome::Other(frame) => return Ok(Some(*frame)),
+                ReadOutcome::Incomplete => {
                     self.partial = Some(partial);
                     return Ok(None);
                 }
-                Read::Declaration => {}
+                ReadOutcome::Declaration => {}
             }
         }
 
         while self.skip_whitespace(input)? {
             let mut partial = self.new_partial();
             match self.read(&mut partial, input)? {
-                Read::Element => return Ok(Some(partial.builder.finish())),
-                Read::Other(frame) => return Ok(Some(*frame)),
-                Read::Incomplete => {
+                ReadOutcome::Element => return Ok(Some(partial.builder.finish())),
+                ReadOutcome::Other(frame) => return Ok(Some(*frame)),
+                ReadOutcome::Incomplete => {
                     self.partial = Some(Box::new(partial));
                     return Ok(None);
                 }
-                Read::Declaration => {}
+                ReadOutcome::Declaration => {}
             }
         }
         Ok(None)
@@ -223,44 +223,44 @@ impl Tokenizer {
     }
 
     /// Starts a new element or header. Any bytes preceding the header count toward its size.
-    fn new_partial(&self) -> Partial {
+    fn new_partial(&self) -> PartialElement {
         let no_namespaces = ParentNamespaces::default();
         let namespaces = self.root.as_ref().map_or(&no_namespaces, |root| &root.namespaces);
-        Partial {
+        PartialElement {
             scanner: Scanner::default(),
             builder: Builder::for_stream(namespaces, self.content_ns, self.limits),
-            used: if self.state == State::Open { 0 } else { self.gap_bytes },
+            bytes_consumed: if self.state == State::Open { 0 } else { self.gap_bytes },
         }
     }
 
-    fn read(&mut self, partial: &mut Partial, input: &mut &[u8]) -> Result<Read, StreamError> {
+    fn read(&mut self, partial: &mut PartialElement, input: &mut &[u8]) -> Result<ReadOutcome, StreamError> {
         loop {
-            let token = match partial.token(input)? {
-                Scanned::Token(token) => token,
-                Scanned::Incomplete => return Ok(Read::Incomplete),
-                Scanned::TooLarge => {
+            let token = match partial.next_token(input)? {
+                ScanResult::Token(token) => token,
+                ScanResult::Incomplete => return Ok(ReadOutcome::Incomplete),
+                ScanResult::TooLarge => {
                     let consumed = std::mem::take(&mut partial.scanner).into_buffered();
                     let frame = partial.builder.reject_too_large()?;
                     return self.start_skipping(&partial.builder, &consumed, frame);
                 }
             };
             match (self.state, token.kind) {
-                _ if !partial.builder.is_fresh() => {}
+                _ if !partial.builder.is_empty() => {}
                 (State::Open, TokenKind::Start) => self.gap_bytes = 0,
-                (State::Open, TokenKind::End) => return self.close(&token),
+                (State::Open, TokenKind::End) => return self.handle_stream_close(&token),
                 (State::Open, TokenKind::Declaration) => {
                     return Err(fault::restricted("processing instructions are not allowed"));
                 }
                 (State::Open, _) => return Err(fault::bad_format("unexpected text between stanzas")),
-                (_, TokenKind::Declaration) => return self.declaration(&token),
-                (_, TokenKind::Start) => return self.open(&token),
+                (_, TokenKind::Declaration) => return self.handle_declaration(&token),
+                (_, TokenKind::Start) => return self.handle_stream_open(&token),
                 _ => return Err(fault::not_well_formed("expected a stream header")),
             }
             match partial.builder.feed(&token) {
                 Ok(false) => {}
-                Ok(true) => return Ok(Read::Element),
+                Ok(true) => return Ok(ReadOutcome::Element),
                 Err(error) => {
-                    let frame = partial.builder.reject_for(&token, error)?;
+                    let frame = partial.builder.reject_after_error(&token, error)?;
                     return self.start_skipping(&partial.builder, &token.bytes, frame);
                 }
             }
@@ -269,13 +269,13 @@ impl Tokenizer {
 
     /// Starts skipping a rejected stanza and yields `frame`, which reports the rejection. `consumed` is the part of the
     /// current token that has already been read.
-    fn start_skipping(&mut self, builder: &Builder, consumed: &[u8], frame: Frame) -> Result<Read, StreamError> {
+    fn start_skipping(&mut self, builder: &Builder, consumed: &[u8], frame: Frame) -> Result<ReadOutcome, StreamError> {
         let skipper = Skipper::new(builder.depth(), builder.limits().skipped_bytes, consumed)?;
         self.skipper = Some(Box::new(skipper));
-        Ok(Read::Other(Box::new(frame)))
+        Ok(ReadOutcome::Other(Box::new(frame)))
     }
 
-    fn declaration(&mut self, token: &Token<'_>) -> Result<Read, StreamError> {
+    fn handle_declaration(&mut self, token: &Token<'_>) -> Result<ReadOutcome, StreamError> {
         let is_first = matches!(self.state, State::Start(_)) && self.gap_bytes == 0;
         if !is_first && self.state != State::Restarted {
             return Err(fault::restricted("XML declaration must come first"));
@@ -283,28 +283,28 @@ impl Tokenizer {
         declaration::check(&token.bytes)?;
         self.state = State::Header;
         self.gap_bytes += token.bytes.len();
-        Ok(Read::Declaration)
+        Ok(ReadOutcome::Declaration)
     }
 
-    fn open(&mut self, token: &Token<'_>) -> Result<Read, StreamError> {
+    fn handle_stream_open(&mut self, token: &Token<'_>) -> Result<ReadOutcome, StreamError> {
         let (root, header) = Root::open(&token.bytes, self.content_ns, &self.limits)?;
         self.root = Some(Box::new(root));
         self.state = State::Open;
         self.gap_bytes = 0;
-        Ok(Read::Other(Box::new(Frame::Open(header))))
+        Ok(ReadOutcome::Other(Box::new(Frame::Open(header))))
     }
 
-    fn close(&self, token: &Token<'_>) -> Result<Read, StreamError> {
+    fn handle_stream_close(&self, token: &Token<'_>) -> Result<ReadOutcome, StreamError> {
         let root = self.root.as_ref().expect("an open stream has a root");
         if tag::end_name(&token.bytes) != root.name.as_bytes() {
             return Err(fault::not_well_formed("mismatched end tag"));
         }
-        Ok(Read::Other(Box::new(Frame::Close)))
+        Ok(ReadOutcome::Other(Box::new(Frame::Close)))
     }
 }
 
 /// Result of [`Tokenizer::read`].
-enum Read {
+enum ReadOutcome {
     /// A complete first-level element.
     Element,
     /// The stream's opening or closing tag, or a stanza that exceeds a limit.
@@ -314,12 +314,12 @@ enum Read {
     Incomplete,
 }
 
-impl Partial {
-    fn token<'a>(&mut self, input: &mut &'a [u8]) -> Result<Scanned<'a>, StreamError> {
-        let bytes_max = self.builder.limits().stanza_bytes.saturating_sub(self.used);
-        let scanned = self.scanner.next(input, bytes_max)?;
-        if let Scanned::Token(token) = &scanned {
-            self.used += token.bytes.len();
+impl PartialElement {
+    fn next_token<'a>(&mut self, input: &mut &'a [u8]) -> Result<ScanResult<'a>, StreamError> {
+        let max_bytes = self.builder.limits().stanza_bytes.saturating_sub(self.bytes_consumed);
+        let scanned = self.scanner.next(input, max_bytes)?;
+        if let ScanResult::Token(token) = &scanned {
+            self.bytes_consumed += token.bytes.len();
         }
         Ok(scanned)
     }

@@ -36,11 +36,11 @@ pub fn parse_with_limits(xml: &[u8], parent_ns: &str, limits: Limits) -> Result<
 /// Estimates the additional memory, in bytes, needed to hold `xml` as a tree. XML with many short tags can grow
 /// 30-fold.
 #[must_use]
-pub fn overhead(xml: &[u8]) -> usize {
+pub fn memory_overhead(xml: &[u8]) -> usize {
     // Each `<` or `=` stands for an element or attribute. Charge it the size of two nodes to allow for unused capacity,
     // since a `Vec` allocates room for at least four entries.
-    const BYTES_PER_MARK: usize = 2 * size_of::<Node>();
-    memchr::memchr2_iter(b'<', b'=', xml).count() * BYTES_PER_MARK
+    const BYTES_PER_ITEM: usize = 2 * size_of::<Node>();
+    memchr::memchr2_iter(b'<', b'=', xml).count() * BYTES_PER_ITEM
 }
 
 /// Assembles start tags, text and end tags into an element tree.
@@ -58,16 +58,16 @@ impl TreeBuilder {
         ns: Ns,
         attributes: &[Attribute<'_>],
     ) -> Result<(), StreamError> {
-        let mut element = Element::new(text::utf_8(local)?, text::utf_8(scope.uri(ns))?);
+        let mut element = Element::new(text::from_utf8(local)?, text::from_utf8(scope.uri(ns))?);
         for attribute in attributes {
             if attribute.declared_prefix().is_some() {
                 continue;
             }
-            let local = text::utf_8(attribute.name.local())?;
+            let local = text::from_utf8(attribute.name.local())?;
             let name = match attribute.ns {
                 Ns::None => local.into(),
                 Ns::Xml => compact_str::format_compact!("xml:{local}"),
-                ns => compact_str::format_compact!("{{{}}}{local}", text::utf_8(scope.uri(ns))?),
+                ns => compact_str::format_compact!("{{{}}}{local}", text::from_utf8(scope.uri(ns))?),
             };
             element.attributes.push((name, attribute.value()?.into()));
         }

@@ -28,26 +28,26 @@ pub fn escape_attribute(out: &mut Vec<u8>, value: &str) {
 }
 
 fn escape(out: &mut Vec<u8>, text: &str, in_attribute: bool) {
-    let mut done = 0;
+    let mut consumed = 0;
     for (at, character) in text.char_indices() {
-        let Some(reference) = reference(character, in_attribute) else {
+        let Some(reference) = escape_sequence(character, in_attribute) else {
             continue;
         };
-        out.extend_from_slice(&text.as_bytes()[done..at]);
-        done = at;
+        out.extend_from_slice(&text.as_bytes()[consumed..at]);
+        consumed = at;
         // XML 1.0 §2.4: in text, `>` only needs escaping after `]]`. We always escape it in attribute values, so that a
         // tag ends at its first `>`.
         if character == '>' && !in_attribute && !out.ends_with(b"]]") {
             continue;
         }
         out.extend_from_slice(reference.as_bytes());
-        done += character.len_utf8();
+        consumed += character.len_utf8();
     }
-    out.extend_from_slice(&text.as_bytes()[done..]);
+    out.extend_from_slice(&text.as_bytes()[consumed..]);
 }
 
 /// Returns the replacement for `character`, or `None` if it can be written as is.
-fn reference(character: char, in_attribute: bool) -> Option<&'static str> {
+fn escape_sequence(character: char, in_attribute: bool) -> Option<&'static str> {
     Some(match character {
         '<' => "&lt;",
         '>' => "&gt;",
@@ -72,25 +72,25 @@ pub fn attribute(out: &mut Vec<u8>, name: &str, value: &str) {
 
 /// Appends an element, declaring its namespace only if it differs from `parent_ns`.
 pub fn element(out: &mut Vec<u8>, element: &Element, parent_ns: &str) {
-    write(out, element, element.ns != parent_ns);
+    write_element(out, element, element.ns != parent_ns);
 }
 
 /// Appends a standalone element, always declaring its namespace.
 pub fn document(out: &mut Vec<u8>, element: &Element) {
-    write(out, element, true);
+    write_element(out, element, true);
 }
 
-fn write(out: &mut Vec<u8>, element: &Element, declare: bool) {
+fn write_element(out: &mut Vec<u8>, element: &Element, declare_ns: bool) {
     out.push(b'<');
     out.extend_from_slice(element.name.as_bytes());
-    if declare {
+    if declare_ns {
         attribute(out, "xmlns", &element.ns);
     }
-    attributes(out, element);
-    content(out, element, &element.name, Some(&element.ns));
+    write_attributes(out, element);
+    write_content(out, element, &element.name, Some(&element.ns));
 }
 
-fn attributes(out: &mut Vec<u8>, element: &Element) {
+fn write_attributes(out: &mut Vec<u8>, element: &Element) {
     let mut prefixes: Vec<&str> = Vec::new();
     for (name, value) in &element.attributes {
         let Some((uri, local)) = name.strip_prefix('{').and_then(|name| name.rsplit_once('}')) else {
@@ -117,7 +117,7 @@ pub(super) fn prefix(index: usize) -> Cow<'static, str> {
 }
 
 /// Closes the start tag, then appends the content and end tag. `default_ns` is the namespace that children inherit.
-fn content(out: &mut Vec<u8>, element: &Element, tag: &str, default_ns: Option<&str>) {
+fn write_content(out: &mut Vec<u8>, element: &Element, tag: &str, default_ns: Option<&str>) {
     if element.nodes.is_empty() {
         out.extend_from_slice(b"/>");
         return;
@@ -126,13 +126,13 @@ fn content(out: &mut Vec<u8>, element: &Element, tag: &str, default_ns: Option<&
     for node in &element.nodes {
         match node {
             Node::Text(text) => escape_text(out, text),
-            Node::Element(child) => write(out, child, Some(child.ns.as_str()) != default_ns),
+            Node::Element(child) => write_element(out, child, Some(child.ns.as_str()) != default_ns),
         }
     }
-    end(out, tag);
+    write_end_tag(out, tag);
 }
 
-fn end(out: &mut Vec<u8>, tag: &str) {
+fn write_end_tag(out: &mut Vec<u8>, tag: &str) {
     out.extend_from_slice(b"</");
     out.extend_from_slice(tag.as_bytes());
     out.push(b'>');
@@ -166,7 +166,7 @@ pub fn stanza(out: &mut Vec<u8>, stanza: &Stanza, ns: Option<&str>) {
     for child in &stanza.children {
         out.extend_from_slice(child.bytes());
     }
-    end(out, name);
+    write_end_tag(out, name);
 }
 
 /// Estimated size of a stanza's start and end tags.
@@ -199,28 +199,28 @@ pub fn stream_open(out: &mut Vec<u8>, header: &StreamHeader, content_ns: &str) {
 /// Appends `<stream:features>` using the `stream` prefix declared in the header, since some clients require that
 /// prefix.
 pub fn features(out: &mut Vec<u8>, features: &Element) {
-    prefixed(out, features, false);
+    write_stream_element(out, features, false);
 }
 
 /// Appends `<stream:error>` (RFC 6120 §4.9.2) using the `stream` prefix declared in the header, since some clients
 /// require that prefix.
 pub fn stream_error(out: &mut Vec<u8>, error: &StreamError) {
-    prefixed(out, &error.to_element(), false);
+    write_stream_element(out, &error.to_element(), false);
 }
 
 /// Appends a stream element with its own declaration of the `stream` prefix, for WebSocket (RFC 7395 §3.3.3) and BOSH.
 pub fn stream_document(out: &mut Vec<u8>, element: &Element) {
-    prefixed(out, element, true);
+    write_stream_element(out, element, true);
 }
 
-fn prefixed(out: &mut Vec<u8>, element: &Element, declare: bool) {
+fn write_stream_element(out: &mut Vec<u8>, element: &Element, declare_prefix: bool) {
     let tag = format!("stream:{}", element.name);
     out.push(b'<');
     out.extend_from_slice(tag.as_bytes());
-    if declare {
+    if declare_prefix {
         attribute(out, "xmlns:stream", ns::STREAM);
     }
-    attributes(out, element);
+    write_attributes(out, element);
     // A prefixed element does not set the default namespace, so each child must declare its own.
-    content(out, element, &tag, None);
+    write_content(out, element, &tag, None);
 }

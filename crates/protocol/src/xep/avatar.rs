@@ -13,7 +13,7 @@ pub struct Avatar {
     /// Raw contents of the image file.
     pub image: Vec<u8>,
     /// Media type, such as `image/png`.
-    pub kind: String,
+    pub media_type: String,
 }
 
 impl Avatar {
@@ -24,7 +24,7 @@ impl Avatar {
         let image = decode(&photo.find("BINVAL", ns::VCARD)?.own_text())?;
         let declared = photo.find("TYPE", ns::VCARD).map(Element::own_text);
         Some(Self {
-            kind: media_type(&image).map(str::to_owned).or(declared)?,
+            media_type: sniff_media_type(&image).map(str::to_owned).or(declared)?,
             image,
         })
     }
@@ -38,7 +38,7 @@ impl Avatar {
         }
         let image = decode(&data.own_text())?;
         let avatar = Self {
-            kind: info.get("type").unwrap_or("image/png").to_owned(),
+            media_type: info.get("type").unwrap_or("image/png").to_owned(),
             image,
         };
         info.get("id")
@@ -64,7 +64,7 @@ impl Avatar {
         let info = Element::new("info", ns::AVATAR_METADATA)
             .attr("bytes", self.image.len().to_string())
             .attr("id", self.id())
-            .attr("type", &self.kind);
+            .attr("type", &self.media_type);
         Element::new("metadata", ns::AVATAR_METADATA).child(info)
     }
 
@@ -73,7 +73,7 @@ impl Avatar {
     pub fn to_photo(&self) -> Element {
         let part = |name: &str, text: &str| Element::new(name, ns::VCARD).text(text);
         Element::new("PHOTO", ns::VCARD)
-            .child(part("TYPE", &self.kind))
+            .child(part("TYPE", &self.media_type))
             .child(part("BINVAL", &STANDARD.encode(&self.image)))
     }
 }
@@ -100,7 +100,7 @@ fn main_info(metadata: &Element) -> Option<&Element> {
 
 /// Adds the avatar ID to available presence (XEP-0398 §3.3), unless the client explicitly advertises that it has no
 /// avatar.
-pub fn announce(presence: &mut Stanza, id: &str) {
+pub fn advertise_in_presence(presence: &mut Stanza, id: &str) {
     if presence.kind != Kind::Presence(PresenceType::Available) {
         return;
     }
@@ -131,7 +131,7 @@ fn decode(base64: &str) -> Option<Vec<u8>> {
 }
 
 /// Sniffs the media type from the image's magic bytes, because clients often declare the wrong type.
-fn media_type(image: &[u8]) -> Option<&'static str> {
+fn sniff_media_type(image: &[u8]) -> Option<&'static str> {
     let is_webp = image.starts_with(b"RIFF") && image.get(8..12) == Some(b"WEBP");
     match image {
         [0x89, b'P', b'N', b'G', ..] => Some("image/png"),
@@ -155,7 +155,7 @@ mod tests {
     fn avatar() -> Avatar {
         Avatar {
             image: b"\x89PNG 1".to_vec(),
-            kind: "image/png".to_owned(),
+            media_type: "image/png".to_owned(),
         }
     }
 
@@ -185,7 +185,7 @@ mod tests {
             let xml = format!(
                 "<vCard xmlns='vcard-temp'><PHOTO><TYPE>{kind}</TYPE><BINVAL>\n {base64}\n</BINVAL></PHOTO></vCard>"
             );
-            Avatar::from_vcard(&parse(&xml)).map(|avatar| avatar.kind)
+            Avatar::from_vcard(&parse(&xml)).map(|avatar| avatar.media_type)
         };
         assert_eq!(card("image/png", "/9j/4AAQ").as_deref(), Some("image/jpeg"));
         assert_eq!(card("image/bmp", "Qk0=").as_deref(), Some("image/bmp"));
@@ -207,11 +207,11 @@ mod tests {
             ),
         ] {
             let mut presence = Stanza::parse(format!("<presence>{before}</presence>").as_bytes()).unwrap();
-            announce(&mut presence, "h");
+            advertise_in_presence(&mut presence, "h");
             assert_eq!(presence.to_xml(), format!("<presence>{after}</presence>"), "{before}");
         }
         let mut unavailable = Stanza::presence(PresenceType::Unavailable);
-        announce(&mut unavailable, "h");
+        advertise_in_presence(&mut unavailable, "h");
         assert!(unavailable.children.is_empty());
     }
 }

@@ -45,11 +45,11 @@ impl Bookmark {
         let extensions = payload.find("extensions", ns::BOOKMARKS).cloned();
         Some(Self {
             extensions,
-            ..Self::read(id, payload)?
+            ..Self::parse_conference(id, payload)?
         })
     }
 
-    fn read(jid: &str, conference: &Element) -> Option<Self> {
+    fn parse_conference(jid: &str, conference: &Element) -> Option<Self> {
         let jid: Jid = jid.parse().ok()?;
         let text = |name: &str| conference.find(name, &conference.ns).map(Element::own_text);
         Some(Self {
@@ -65,11 +65,11 @@ impl Bookmark {
     /// Builds the payload for the bookmark's PEP item. The room's JID is carried separately, as the item ID.
     #[must_use]
     pub fn to_payload(&self) -> Element {
-        self.write(Element::new("conference", ns::BOOKMARKS))
+        self.fill_conference(Element::new("conference", ns::BOOKMARKS))
             .children_from(self.extensions.clone())
     }
 
-    fn write(&self, conference: Element) -> Element {
+    fn fill_conference(&self, conference: Element) -> Element {
         let ns = conference.ns.clone();
         let part = |name: &str, text: &Option<String>| text.as_ref().map(|text| Element::new(name, &ns).text(text));
         let parts = [part("nick", &self.nick), part("password", &self.password)];
@@ -85,33 +85,40 @@ impl Bookmark {
 pub fn from_storage(storage: &Element) -> Vec<Bookmark> {
     let conferences = storage
         .elements()
-        .filter(|part| part.is("conference", ns::OLD_BOOKMARKS));
+        .filter(|part| part.is("conference", ns::LEGACY_BOOKMARKS));
     conferences
-        .filter_map(|conference| Bookmark::read(conference.get("jid")?, conference))
+        .filter_map(|conference| Bookmark::parse_conference(conference.get("jid")?, conference))
         .collect()
 }
 
-/// Builds a legacy `<storage/>` element to replace `before`.
+/// Builds a legacy `<storage/>` element to replace `previous`.
 ///
 /// Entries other than rooms, such as URL bookmarks, are carried over. Unchanged rooms are also kept verbatim, because
 /// legacy clients may have stored extra data in them.
 #[must_use]
-pub fn to_storage(bookmarks: &[Bookmark], before: Option<&Element>) -> Element {
-    let write = |room: &Bookmark| room.write(Element::new("conference", ns::OLD_BOOKMARKS).attr("jid", &room.jid));
+pub fn to_storage(bookmarks: &[Bookmark], previous: Option<&Element>) -> Element {
+    let write =
+        |room: &Bookmark| room.fill_conference(Element::new("conference", ns::LEGACY_BOOKMARKS).attr("jid", &room.jid));
     // Map each existing room to its re-serialized form, for detecting changes, and its original element.
-    let known = before.into_iter().flat_map(Element::elements);
-    let known: HashMap<Jid, (Element, &Element)> = known
-        .filter(|part| part.is("conference", ns::OLD_BOOKMARKS))
-        .filter_map(|part| Bookmark::read(part.get("jid")?, part).map(|room| (room.jid.clone(), (write(&room), part))))
+    let existing_rooms = previous.into_iter().flat_map(Element::elements);
+    let existing_rooms: HashMap<Jid, (Element, &Element)> = existing_rooms
+        .filter(|part| part.is("conference", ns::LEGACY_BOOKMARKS))
+        .filter_map(|part| {
+            Bookmark::parse_conference(part.get("jid")?, part).map(|room| (room.jid.clone(), (write(&room), part)))
+        })
         .collect();
 
-    let rooms = bookmarks.iter().map(|room| match (known.get(&room.jid), write(room)) {
-        (Some((old, part)), new) if *old == new => Element::clone(part),
-        (_, new) => new,
-    });
-    let others = before.into_iter().flat_map(Element::elements);
-    let others = others.filter(|part| !part.is("conference", ns::OLD_BOOKMARKS)).cloned();
-    Element::new("storage", ns::OLD_BOOKMARKS)
+    let rooms = bookmarks
+        .iter()
+        .map(|room| match (existing_rooms.get(&room.jid), write(room)) {
+            (Some((old, part)), new) if *old == new => Element::clone(part),
+            (_, new) => new,
+        });
+    let others = previous.into_iter().flat_map(Element::elements);
+    let others = others
+        .filter(|part| !part.is("conference", ns::LEGACY_BOOKMARKS))
+        .cloned();
+    Element::new("storage", ns::LEGACY_BOOKMARKS)
         .children_from(rooms)
         .children_from(others)
 }

@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// Maximum request ID: 2⁵³ − 1 (XEP-0124 §14.1).
-pub const RID_MAX: u64 = (1 << 53) - 1;
+pub const MAX_RID: u64 = (1 << 53) - 1;
 
 /// The supported XEP-0124 version, as `(major, minor)`.
 pub const VERSION: (u32, u32) = (1, 11);
@@ -76,25 +76,25 @@ impl Request {
             _ => return Err(invalid("root element must be a BOSH <body/>")),
         };
         let text = |name| body.get(name).map(str::to_owned);
-        let rid = number(&body, "rid")?.filter(|rid| (1..=RID_MAX).contains(rid));
+        let rid = parse_number(&body, "rid")?.filter(|rid| (1..=MAX_RID).contains(rid));
         Ok(Self {
             rid: rid.ok_or_else(|| invalid("rid is missing or out of range"))?,
             sid: text("sid"),
-            ack: number(&body, "ack")?,
+            ack: parse_number(&body, "ack")?,
             key: text("key"),
             new_key: text("newkey"),
-            action: action(&body)?,
+            action: parse_action(&body)?,
             header: StreamHeader {
                 version: text("{urn:xmpp:xbosh}version"),
                 ..StreamHeader::from_open(&body)
             },
             session: SessionRequest {
-                version: body.get("ver").map(version),
-                wait: number(&body, "wait")?,
-                hold: number(&body, "hold")?,
+                version: body.get("ver").map(parse_version),
+                wait: parse_number(&body, "wait")?,
+                hold: parse_number(&body, "hold")?,
                 content: text("content"),
             },
-            payloads: payloads(body)?,
+            payloads: parse_payloads(body)?,
         })
     }
 
@@ -114,7 +114,7 @@ impl Request {
 }
 
 /// Parses a version, falling back to the latest supported one if it is invalid.
-fn version(text: &str) -> (u32, u32) {
+fn parse_version(text: &str) -> (u32, u32) {
     let numbers = text
         .split_once('.')
         .map(|(major, minor)| (major.parse(), minor.parse()));
@@ -124,11 +124,11 @@ fn version(text: &str) -> (u32, u32) {
     }
 }
 
-fn action(body: &Element) -> Result<Action, StreamError> {
+fn parse_action(body: &Element) -> Result<Action, StreamError> {
     if body.get("type") == Some("terminate") {
         return Ok(Action::Terminate);
     }
-    if let Some(secs) = number(body, "pause")? {
+    if let Some(secs) = parse_number(body, "pause")? {
         return Ok(Action::Pause(secs));
     }
     let is_restart = matches!(body.get("{urn:xmpp:xbosh}restart"), Some("true" | "1"));
@@ -136,7 +136,7 @@ fn action(body: &Element) -> Result<Action, StreamError> {
 }
 
 /// Parses an optional attribute as an unsigned decimal integer.
-fn number(body: &Element, name: &str) -> Result<Option<u64>, StreamError> {
+fn parse_number(body: &Element, name: &str) -> Result<Option<u64>, StreamError> {
     let Some(text) = body.get(name) else { return Ok(None) };
     let is_digits = text.bytes().all(|byte| byte.is_ascii_digit());
     match text.parse::<u64>() {
@@ -145,7 +145,7 @@ fn number(body: &Element, name: &str) -> Result<Option<u64>, StreamError> {
     }
 }
 
-fn payloads(body: Element) -> Result<Vec<Vec<u8>>, StreamError> {
+fn parse_payloads(body: Element) -> Result<Vec<Vec<u8>>, StreamError> {
     let mut payloads = Vec::new();
     for node in body.nodes {
         match node {
@@ -314,7 +314,7 @@ mod tests {
             assert_eq!(parse(&xml).unwrap_err(), condition, "{xml}");
         }
         let highest = body(" rid='9007199254740991'/>");
-        assert_eq!(parse(&highest).unwrap().rid, RID_MAX);
+        assert_eq!(parse(&highest).unwrap().rid, MAX_RID);
         let limits = Limits {
             stanza_bytes: 60,
             ..Limits::client()

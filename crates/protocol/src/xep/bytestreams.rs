@@ -12,7 +12,7 @@ pub enum ProxyRequest {
     /// Starts relaying between the requester's and the target's connections.
     Activate {
         /// The stream ID (`sid`).
-        stream: String,
+        stream_id: String,
         /// The target's full JID, exactly as the requester sent it.
         target: String,
     },
@@ -29,7 +29,7 @@ impl ProxyRequest {
         }
         match (query.get("sid"), query.find("activate", ns::BYTESTREAMS)) {
             (Some(stream), Some(target)) => Ok(Self::Activate {
-                stream: stream.to_owned(),
+                stream_id: stream.to_owned(),
                 target: target.own_text(),
             }),
             _ => Err(Condition::BadRequest.into()),
@@ -49,8 +49,8 @@ pub fn proxy_address(proxy: &Jid, host: &str, port: u16) -> Element {
 
 /// Computes the SOCKS5 destination that both clients connect to: a hash of the stream ID and their JIDs.
 #[must_use]
-pub fn destination(stream: &str, requester: &str, target: &str) -> String {
-    HEXLOWER.encode(&Hash::Sha1.digest(format!("{stream}{requester}{target}").as_bytes()))
+pub fn destination(stream_id: &str, requester: &str, target: &str) -> String {
+    HEXLOWER.encode(&Hash::Sha1.digest(format!("{stream_id}{requester}{target}").as_bytes()))
 }
 
 #[cfg(test)]
@@ -67,7 +67,7 @@ mod tests {
     #[test]
     fn activation_requires_sid_and_target() {
         let expected = ProxyRequest::Activate {
-            stream: "s1".to_owned(),
+            stream_id: "s1".to_owned(),
             target: "juliet@capulet.lit/balcony".to_owned(),
         };
         assert_eq!(ProxyRequest::parse(&activation(Some("s1")), true), Ok(expected));

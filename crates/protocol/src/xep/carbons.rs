@@ -33,13 +33,13 @@ impl Carbon {
 /// Returns whether `message` is a carbon rather than an original.
 #[must_use]
 pub fn is_carbon(message: &Stanza) -> bool {
-    matches!(message.kind, Kind::Message(_)) && message.children.iter().any(is_copy)
+    matches!(message.kind, Kind::Message(_)) && message.children.iter().any(is_carbon_wrapper)
 }
 
 /// Returns a carbon's direction and original message, or `None` if `message` is not a carbon.
 #[must_use]
 pub fn unwrap_carbon(message: &Stanza) -> Option<(Carbon, Stanza)> {
-    let copy = message.children.iter().find(|child| is_copy(child))?;
+    let copy = message.children.iter().find(|child| is_carbon_wrapper(child))?;
     let direction = match copy.name() {
         "sent" => Carbon::Sent,
         _ => Carbon::Received,
@@ -48,7 +48,7 @@ pub fn unwrap_carbon(message: &Stanza) -> Option<(Carbon, Stanza)> {
     Some((direction, copied))
 }
 
-fn is_copy(child: &Child) -> bool {
+fn is_carbon_wrapper(child: &Child) -> bool {
     child.is_in(ns::CARBONS) && matches!(child.name(), "received" | "sent")
 }
 
@@ -87,14 +87,14 @@ mod tests {
 
     #[test]
     fn sender_can_suppress_carbons() {
-        for (inside, expected) in [
+        for (children, expected) in [
             ("<body>hi</body>", false),
             ("<private xmlns='urn:xmpp:carbons:2'/>", true),
             ("<no-copy xmlns='urn:xmpp:hints'/>", true),
             ("<private xmlns='urn:x'/>", false),
         ] {
-            let message = Stanza::parse(format!("<message>{inside}</message>").as_bytes()).unwrap();
-            assert_eq!(is_private(&message), expected, "{inside}");
+            let message = Stanza::parse(format!("<message>{children}</message>").as_bytes()).unwrap();
+            assert_eq!(is_private(&message), expected, "{children}");
         }
     }
 }

@@ -12,13 +12,13 @@ const BY_ADDRESS: &str = "{urn:xmpp:channel-search:0:order}address";
 /// Anonymity mode for rooms that expose real JIDs.
 const NOT_ANONYMOUS: &str = "{urn:xmpp:channel-search:0:anonymity}none";
 /// Maximum query length. This bounds the cost of a search, since every keyword is matched against every room.
-const TEXT_BYTES_MAX: usize = 256;
+const MAX_QUERY_BYTES: usize = 256;
 
 /// A parsed search request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChannelSearch {
     /// Lowercase keywords, all of which must match. An empty list matches every room.
-    words: Vec<String>,
+    keywords: Vec<String>,
     /// Whether to search each room's JID. The next two fields do the same for its name and description.
     in_address: bool,
     in_name: bool,
@@ -55,10 +55,10 @@ impl ChannelSearch {
         if form.get("key").is_some_and(|key| key != BY_ADDRESS && key != "address") {
             return Err(search_error(Condition::FeatureNotImplemented, "invalid-sort-key"));
         }
-        let words = parse_keywords(&form)?;
+        let keywords = parse_keywords(&form)?;
         let searches = |var: &str| form.get_bool(var).unwrap_or(true);
         Ok(Some(Self {
-            words,
+            keywords,
             in_address: searches("sinaddress"),
             in_name: searches("sinname"),
             in_description: searches("sindescription"),
@@ -76,7 +76,7 @@ impl ChannelSearch {
         let fields = fields.into_iter().filter(|(is_searched, _)| *is_searched);
         let fields: Vec<String> = fields.map(|(_, text)| text.to_lowercase()).collect();
         let occurs = |word: &String| fields.iter().any(|text| text.contains(word.as_str()));
-        self.words.iter().all(occurs)
+        self.keywords.iter().all(occurs)
     }
 }
 
@@ -97,10 +97,10 @@ impl Channel {
             ("is-open", if self.is_open { "true" } else { "" }),
             ("anonymity-mode", anonymity),
         ];
-        let known = parts.into_iter().filter(|(_, text)| !text.is_empty());
+        let non_empty = parts.into_iter().filter(|(_, text)| !text.is_empty());
         Element::new("item", ns::CHANNEL_SEARCH)
             .attr("address", &self.address)
-            .children_from(known.map(|(name, text)| Element::new(name, ns::CHANNEL_SEARCH).text(text)))
+            .children_from(non_empty.map(|(name, text)| Element::new(name, ns::CHANNEL_SEARCH).text(text)))
     }
 }
 
@@ -130,7 +130,7 @@ fn parse_keywords(form: &Form) -> Result<Vec<String>, StanzaError> {
     let error_name = match (text.is_empty(), wants_all) {
         (true, false) => "no-search-conditions",
         (false, true) => "conflicting-fields",
-        (false, false) if words.is_empty() || text.len() > TEXT_BYTES_MAX => "invalid-search-terms",
+        (false, false) if words.is_empty() || text.len() > MAX_QUERY_BYTES => "invalid-search-terms",
         _ => return Ok(words),
     };
     Err(search_error(Condition::BadRequest, error_name))
@@ -182,7 +182,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_keywords_and_sort_keys() {
-        let long = format!("q={}", "a ".repeat(TEXT_BYTES_MAX));
+        let long = format!("q={}", "a ".repeat(MAX_QUERY_BYTES));
         for (fields, expected) in [
             (long.as_str(), "invalid-search-terms"),
             ("", "no-search-conditions"),

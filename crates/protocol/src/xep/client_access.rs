@@ -29,37 +29,37 @@ pub struct Client {
 /// Builds the response to `<list/>`.
 #[must_use]
 pub fn clients(clients: &[Client]) -> Element {
-    leaf("clients").children_from(clients.iter().map(Client::to_element))
+    element("clients").children_from(clients.iter().map(Client::to_element))
 }
 
 /// Builds the application-specific error for revoking a client that knows the password and could simply log in again.
 #[must_use]
 pub fn password_reset_required() -> Element {
-    leaf("password-reset-required")
+    element("password-reset-required")
 }
 
 impl Client {
     fn to_element(&self) -> Element {
         let auth = [("password", self.knows_password), ("fast", self.has_token)];
-        let auth = auth.into_iter().filter(|(_, has)| *has).map(|(name, _)| leaf(name));
+        let auth = auth.into_iter().filter(|(_, has)| *has).map(|(name, _)| element(name));
         let software = self.software.as_deref().map(|software| {
             let is_url = software.starts_with("https://") || software.starts_with("http://");
-            leaf(if is_url { "uri" } else { "software" }).text(software)
+            element(if is_url { "uri" } else { "software" }).text(software)
         });
-        let device = self.device.as_deref().map(|device| leaf("device").text(device));
-        leaf("client")
+        let device = self.device.as_deref().map(|device| element("device").text(device));
+        element("client")
             .attr("connected", if self.is_connected { "true" } else { "false" })
             .attr("id", &self.id)
             .attr("type", "session")
-            .child(leaf("first-seen").text(datetime::format(self.first_seen)))
-            .child(leaf("last-seen").text(datetime::format(self.last_seen)))
-            .child(leaf("auth").children_from(auth))
-            .child(leaf("permission").attr("status", "unrestricted"))
-            .child(leaf("user-agent").children_from(software.into_iter().chain(device)))
+            .child(element("first-seen").text(datetime::format(self.first_seen)))
+            .child(element("last-seen").text(datetime::format(self.last_seen)))
+            .child(element("auth").children_from(auth))
+            .child(element("permission").attr("status", "unrestricted"))
+            .child(element("user-agent").children_from(software.into_iter().chain(device)))
     }
 }
 
-fn leaf(name: &str) -> Element {
+fn element(name: &str) -> Element {
     Element::new(name, ns::CLIENT_ACCESS)
 }
 

@@ -129,8 +129,8 @@ impl Form {
     #[must_use]
     pub fn to_element(&self) -> Element {
         let mut form = Element::new("x", ns::DATA_FORMS).attr("type", kind_name(&FORM_KINDS, self.kind));
-        form = form.children_from(self.title.iter().map(|title| leaf("title", title)));
-        form = form.children_from(self.instructions.iter().map(|text| leaf("instructions", text)));
+        form = form.children_from(self.title.iter().map(|title| text_element("title", title)));
+        form = form.children_from(self.instructions.iter().map(|text| text_element("instructions", text)));
         if !self.reported.is_empty() {
             form = form.child(row("reported", &self.reported));
         }
@@ -170,7 +170,7 @@ impl Form {
     }
 }
 
-fn leaf(name: &str, text: &str) -> Element {
+fn text_element(name: &str, text: &str) -> Element {
     Element::new(name, ns::DATA_FORMS).text(text)
 }
 
@@ -197,12 +197,15 @@ fn child_texts(element: &Element, name: &str) -> Vec<String> {
 fn kind_name<K: Copy + PartialEq>(table: &[(K, &'static str)], kind: K) -> &'static str {
     table
         .iter()
-        .find(|(known, _)| *known == kind)
+        .find(|(candidate, _)| *candidate == kind)
         .map_or("", |(_, name)| name)
 }
 
 fn parse_kind<K: Copy>(table: &[(K, &'static str)], name: &str) -> Option<K> {
-    table.iter().find(|(_, known)| *known == name).map(|(kind, _)| *kind)
+    table
+        .iter()
+        .find(|(_, candidate)| *candidate == name)
+        .map(|(kind, _)| *kind)
 }
 
 #[cfg(test)]

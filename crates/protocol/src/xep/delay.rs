@@ -81,11 +81,11 @@ mod tests {
     fn check(xml: &str, expected: Option<(&str, &str)>) {
         let element = tree::parse(xml.as_bytes(), ns::CLIENT).unwrap();
         let delay = Delay::parse(&element);
-        let found = delay.as_ref().map(|delay| {
+        let actual = delay.as_ref().map(|delay| {
             let from = delay.from.as_ref().map_or("", Jid::as_str);
             (from, delay.reason.as_deref().unwrap_or_default())
         });
-        assert_eq!(found, expected, "{xml}");
+        assert_eq!(actual, expected, "{xml}");
         if let Some(delay) = delay {
             assert_eq!(delay.to_element().to_xml(), xml);
         }

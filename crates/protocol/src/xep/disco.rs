@@ -104,7 +104,7 @@ impl Info {
     /// Returns `None` if the payload is ill-formed (§5.4), meaning that it has a duplicate identity, feature or form,
     /// or a form with more than one `FORM_TYPE`.
     #[must_use]
-    pub fn verification(&self) -> Option<String> {
+    pub fn verification_string(&self) -> Option<String> {
         Some(STANDARD.encode(Sha1::digest(self.hash_input()?)))
     }
 

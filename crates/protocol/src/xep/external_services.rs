@@ -47,7 +47,7 @@ pub enum Transport {
 /// The error returned for an invalid STUN or TURN URI.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid URI {0:?}: expected \"turn:<host>[:<port>][?transport=udp]\" (or turns:, stun:, stuns:)")]
-pub struct BadExternalService(String);
+pub struct InvalidServiceUri(String);
 
 /// Credentials for TURN servers that share a secret with this server.
 #[derive(Clone)]
@@ -151,10 +151,10 @@ impl fmt::Display for ExternalService {
 }
 
 impl FromStr for ExternalService {
-    type Err = BadExternalService;
+    type Err = InvalidServiceUri;
 
-    fn from_str(text: &str) -> Result<Self, BadExternalService> {
-        parse(text).ok_or_else(|| BadExternalService(text.to_owned()))
+    fn from_str(text: &str) -> Result<Self, InvalidServiceUri> {
+        parse(text).ok_or_else(|| InvalidServiceUri(text.to_owned()))
     }
 }
 
@@ -241,10 +241,7 @@ mod tests {
             "turn:exa mple.org",
             "turn:example..org",
         ] {
-            assert_eq!(
-                text.parse::<ExternalService>(),
-                Err(BadExternalService(text.to_owned()))
-            );
+            assert_eq!(text.parse::<ExternalService>(), Err(InvalidServiceUri(text.to_owned())));
         }
     }
 

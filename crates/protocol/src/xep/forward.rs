@@ -11,8 +11,8 @@ const TAGS_BYTES: usize = 256;
 #[must_use]
 pub fn wrap(wrapper: &Element, delay: Option<&Delay>, stanza: &Stanza) -> Child {
     let mut xml = Vec::with_capacity(stanza.size() + TAGS_BYTES);
-    open(&mut xml, wrapper, ns::CLIENT);
-    open(&mut xml, &Element::new("forwarded", ns::FORWARD), &wrapper.ns);
+    write_start_tag(&mut xml, wrapper, ns::CLIENT);
+    write_start_tag(&mut xml, &Element::new("forwarded", ns::FORWARD), &wrapper.ns);
     if let Some(delay) = delay {
         delay.to_element().write(&mut xml, ns::FORWARD);
     }
@@ -24,7 +24,7 @@ pub fn wrap(wrapper: &Element, delay: Option<&Delay>, stanza: &Stanza) -> Child 
 }
 
 /// Appends just the start tag of `element`, which must be empty.
-fn open(xml: &mut Vec<u8>, element: &Element, parent_ns: &str) {
+fn write_start_tag(xml: &mut Vec<u8>, element: &Element, parent_ns: &str) {
     element.write(xml, parent_ns);
     // Turn the self-closing `/>` into `>`.
     xml.truncate(xml.len() - 2);

@@ -52,7 +52,7 @@ pub fn slot(put: &str, get: &str) -> Element {
 
 /// Builds the disco extension form that advertises the maximum file size (§3).
 #[must_use]
-pub fn limits(max_bytes: u64) -> Form {
+pub fn limits_form(max_bytes: u64) -> Form {
     Form::with_form_type(FormKind::Result, ns::HTTP_UPLOAD)
         .field(Field::new("max-file-size", FieldKind::TextSingle).value(max_bytes.to_string()))
 }
@@ -67,7 +67,7 @@ pub fn too_large(text: String, max_bytes: u64) -> StanzaError {
 
 /// Builds the temporary error that tells the client when it may retry (§6).
 #[must_use]
-pub fn retry(text: String, at: Timestamp) -> StanzaError {
+pub fn retry_later(text: String, at: Timestamp) -> StanzaError {
     let details = Element::new("retry", ns::HTTP_UPLOAD).attr("stamp", datetime::format(at));
     StanzaError::with_text(Condition::ResourceConstraint, text).with_application(details)
 }
@@ -117,8 +117,10 @@ mod tests {
         );
         let error = too_large("no".to_owned(), 5).to_element().to_xml();
         assert!(error.contains("<max-file-size>5</max-file-size>"), "{error}");
-        let error = retry("no".to_owned(), Timestamp::UNIX_EPOCH).to_element().to_xml();
+        let error = retry_later("no".to_owned(), Timestamp::UNIX_EPOCH)
+            .to_element()
+            .to_xml();
         assert!(error.contains("stamp='1970-01-01T00:00:00Z'"), "{error}");
-        assert!(limits(5).to_element().to_xml().contains("<value>5</value>"));
+        assert!(limits_form(5).to_element().to_xml().contains("<value>5</value>"));
     }
 }

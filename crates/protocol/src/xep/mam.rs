@@ -18,9 +18,9 @@ pub const GROUPCHAT_FIELD: &str = "urn:xmpp:mam:2#groupchat-field";
 /// Namespace for data form validation (XEP-0122).
 const VALIDATION: &str = "http://jabber.org/protocol/xdata-validate";
 /// Maximum length of a query ID, which is echoed in every result.
-const QUERY_ID_BYTES_MAX: usize = 256;
+const MAX_QUERY_ID_BYTES: usize = 256;
 /// Maximum length of a full-text search string. All archives share one index, so every extra search term is costly.
-const TEXT_BYTES_MAX: usize = 256;
+const MAX_SEARCH_TEXT_BYTES: usize = 256;
 
 /// An archive query (§4).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -55,7 +55,7 @@ impl Query {
     /// `policy-violation` for a value that is too long.
     pub fn parse(query: &Element) -> Result<Self, StanzaError> {
         let id = query.get("queryid");
-        if id.is_some_and(|id| id.len() > QUERY_ID_BYTES_MAX) {
+        if id.is_some_and(|id| id.len() > MAX_QUERY_ID_BYTES) {
             return Err(too_long("queryid must be at most 256 bytes"));
         }
         let mut parsed = Self {
@@ -89,7 +89,7 @@ impl Query {
             ("after-id", Some(value)) => self.after_id = Some(value.clone()),
             ("before-id", Some(value)) => self.before_id = Some(value.clone()),
             ("ids", _) => self.ids.clone_from(&field.values),
-            (full_text::FIELD, Some(value)) if value.len() > TEXT_BYTES_MAX => {
+            (full_text::FIELD, Some(value)) if value.len() > MAX_SEARCH_TEXT_BYTES => {
                 return Err(too_long("search text must be at most 256 bytes"));
             }
             (full_text::FIELD, Some(value)) => self.text = Some(value.clone()),
@@ -183,14 +183,14 @@ impl Fin {
 /// Builds `<metadata/>` from the ID and timestamp of the archive's first and last messages (§5). Pass `None` for an
 /// empty archive.
 #[must_use]
-pub fn metadata(ends: Option<[(&str, Timestamp); 2]>) -> Element {
-    let end = |name: &str, (id, at): (&str, Timestamp)| {
+pub fn metadata(bounds: Option<[(&str, Timestamp); 2]>) -> Element {
+    let bound_element = |name: &str, (id, at): (&str, Timestamp)| {
         Element::new(name, ns::MAM)
             .attr("id", id)
             .attr("timestamp", datetime::format(at))
     };
-    let ends = ends.map(|[first, last]| [end("start", first), end("end", last)]);
-    Element::new("metadata", ns::MAM).children_from(ends.into_iter().flatten())
+    let bounds = bounds.map(|[first, last]| [bound_element("start", first), bound_element("end", last)]);
+    Element::new("metadata", ns::MAM).children_from(bounds.into_iter().flatten())
 }
 
 /// The archiving policy for JIDs on neither the `always` nor the `never` list (XEP-0441 §2.1.1).
@@ -345,14 +345,14 @@ mod tests {
     #[test]
     fn rejects_overlong_query_id_and_search_text() {
         for (length, expected) in [
-            (QUERY_ID_BYTES_MAX, None),
-            (QUERY_ID_BYTES_MAX + 1, Some(Condition::PolicyViolation)),
+            (MAX_QUERY_ID_BYTES, None),
+            (MAX_QUERY_ID_BYTES + 1, Some(Condition::PolicyViolation)),
         ] {
             let xml = format!("<query xmlns='urn:xmpp:mam:2' queryid='{}'/>", "x".repeat(length));
             let rejected = Query::parse(&payload(&xml)).err();
             assert_eq!(rejected.map(|error| error.condition), expected, "{length}");
         }
-        let text = "x".repeat(TEXT_BYTES_MAX + 1);
+        let text = "x".repeat(MAX_SEARCH_TEXT_BYTES + 1);
         assert_eq!(
             query(&[(full_text::FIELD, text.as_str())]),
             Err(Condition::PolicyViolation)

@@ -129,8 +129,8 @@ impl Item {
         let jid = element.get("jid").map(str::parse::<Jid>).transpose();
         let child = |name| element.find(name, &element.ns);
         Ok(Self {
-            affiliation: affiliation.map(|known| known.ok_or_else(unknown)).transpose()?,
-            role: role.map(|known| known.ok_or_else(unknown)).transpose()?,
+            affiliation: affiliation.map(|parsed| parsed.ok_or_else(unknown)).transpose()?,
+            role: role.map(|parsed| parsed.ok_or_else(unknown)).transpose()?,
             jid: jid.map_err(|_| StanzaError::with_text(Condition::JidMalformed, "invalid JID"))?,
             nick: element.get("nick").map(str::to_owned),
             reason: child("reason")

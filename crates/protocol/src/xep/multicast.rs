@@ -19,12 +19,12 @@ pub struct Addresses {
 struct Recipient {
     jid: Jid,
     /// For a `bcc` recipient, the `<address/>` entry that appears only in their own copy.
-    blind: Option<Element>,
+    bcc_entry: Option<Element>,
 }
 
 /// The reason an `<addresses/>` element was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum BadAddresses {
+pub enum AddressesError {
     /// A recipient's JID is missing or invalid. URI recipients are not supported.
     #[error("missing or invalid recipient JID")]
     Malformed,
@@ -39,15 +39,15 @@ pub enum BadAddresses {
 impl Addresses {
     /// Parses a stanza's `<addresses/>` child. Returns `None` if it has none.
     #[must_use]
-    pub fn parse(stanza: &Stanza, recipients_max: usize) -> Option<Result<Self, BadAddresses>> {
+    pub fn parse(stanza: &Stanza, max_recipients: usize) -> Option<Result<Self, AddressesError>> {
         let addresses = stanza.find("addresses", ns::ADDRESSES)?;
-        if addresses.bytes().len() > BASE_BYTES + recipients_max.saturating_sub(1) * BYTES_PER_RECIPIENT {
-            return Some(Err(BadAddresses::TooLarge));
+        if addresses.bytes().len() > BASE_BYTES + max_recipients.saturating_sub(1) * BYTES_PER_RECIPIENT {
+            return Some(Err(AddressesError::TooLarge));
         }
-        Some(Self::read(&addresses.to_element(), recipients_max))
+        Some(Self::from_element(&addresses.to_element(), max_recipients))
     }
 
-    fn read(addresses: &Element, recipients_max: usize) -> Result<Self, BadAddresses> {
+    fn from_element(addresses: &Element, max_recipients: usize) -> Result<Self, AddressesError> {
         let mut recipients = Vec::new();
         let mut visible = Vec::new();
         for address in addresses.elements().filter(|child| child.is("address", ns::ADDRESSES)) {
@@ -55,7 +55,7 @@ impl Addresses {
             // §4.5: skip recipients that are already marked as delivered.
             let is_recipient = matches!(kind, "to" | "cc" | "bcc") && address.get("delivered") != Some("true");
             if is_recipient {
-                add_recipient(&mut recipients, address, recipients_max)?;
+                add_recipient(&mut recipients, address, max_recipients)?;
             }
             match kind {
                 // Hide `bcc` entries, and strip `ofrom` because only a room may assert an occupant's real JID.
@@ -83,7 +83,7 @@ impl Addresses {
         let visible = Child::from_element(&self.visible);
         let copy = move |recipient: Recipient| {
             let mut copy = template.clone().to(recipient.jid);
-            copy.children.push(match recipient.blind {
+            copy.children.push(match recipient.bcc_entry {
                 Some(blind) => Child::from_element(&self.visible.clone().child(blind)),
                 None => visible.clone(),
             });
@@ -94,19 +94,19 @@ impl Addresses {
 }
 
 /// Adds the recipient named by an `<address/>` entry, ignoring duplicates.
-fn add_recipient(recipients: &mut Vec<Recipient>, address: &Element, max: usize) -> Result<(), BadAddresses> {
+fn add_recipient(recipients: &mut Vec<Recipient>, address: &Element, max: usize) -> Result<(), AddressesError> {
     let jid = address.get("jid").and_then(|jid| jid.parse().ok());
-    let jid: Jid = jid.ok_or(BadAddresses::Malformed)?;
-    if recipients.iter().any(|known| known.jid == jid) {
+    let jid: Jid = jid.ok_or(AddressesError::Malformed)?;
+    if recipients.iter().any(|existing| existing.jid == jid) {
         return Ok(());
     }
     if recipients.len() >= max {
-        return Err(BadAddresses::TooMany);
+        return Err(AddressesError::TooMany);
     }
     let is_blind = address.get("type") == Some("bcc");
     recipients.push(Recipient {
         jid,
-        blind: is_blind.then(|| address.clone()),
+        bcc_entry: is_blind.then(|| address.clone()),
     });
     Ok(())
 }
@@ -123,20 +123,20 @@ mod tests {
     }
 
     /// Returns the recipient and the `<address/>` entries of each copy.
-    fn copies(message: &Stanza) -> Result<Vec<(String, String)>, BadAddresses> {
+    fn copies(message: &Stanza) -> Result<Vec<(String, String)>, AddressesError> {
         let addresses = Addresses::parse(message, 3).expect("the message has addresses")?;
         let copies = addresses.into_copies(message);
         Ok(copies
             .map(|copy| {
-                let shown = copy
+                let entries = copy
                     .children
                     .last()
                     .expect("copy has an <addresses/> child")
                     .to_element()
                     .to_xml();
                 let start = "<addresses xmlns='http://jabber.org/protocol/address'>";
-                let shown = shown.trim_start_matches(start).trim_end_matches("</addresses>");
-                (copy.to.expect("copy has a recipient").to_string(), shown.to_owned())
+                let entries = entries.trim_start_matches(start).trim_end_matches("</addresses>");
+                (copy.to.expect("copy has a recipient").to_string(), entries.to_owned())
             })
             .collect())
     }
@@ -155,7 +155,7 @@ mod tests {
                        <address type='cc' jid='B@x' delivered='true'/>";
         let blind = format!("{visible}<address type='bcc' jid='d@x'/>");
         let expected = [("b@x", visible), ("c@x", visible), ("d@x", blind.as_str())];
-        let expected = expected.map(|(to, shown)| (to.to_owned(), shown.to_owned()));
+        let expected = expected.map(|(to, entries)| (to.to_owned(), entries.to_owned()));
         assert_eq!(copies(&message), Ok(expected.to_vec()));
     }
 
@@ -166,11 +166,11 @@ mod tests {
             .collect();
         let large = format!("<address type='replyto' desc='{}'/>", "x".repeat(2 * BASE_BYTES));
         for (addresses, expected) in [
-            ("<address type='to' uri='sip:b@x'/>", BadAddresses::Malformed),
-            ("<address type='to'/>", BadAddresses::Malformed),
-            ("<address type='cc' jid='@'/>", BadAddresses::Malformed),
-            (four.as_str(), BadAddresses::TooMany),
-            (large.as_str(), BadAddresses::TooLarge),
+            ("<address type='to' uri='sip:b@x'/>", AddressesError::Malformed),
+            ("<address type='to'/>", AddressesError::Malformed),
+            ("<address type='cc' jid='@'/>", AddressesError::Malformed),
+            (four.as_str(), AddressesError::TooMany),
+            (large.as_str(), AddressesError::TooLarge),
         ] {
             assert_eq!(copies(&message(addresses)), Err(expected), "{addresses}");
         }

@@ -46,7 +46,7 @@ fn nodes(payload: &Element, action: &str) -> Option<Vec<String>> {
 
 /// Builds the `<offline/>` marker that identifies a retrieved message to the client (§2.4).
 #[must_use]
-pub fn mark(node: &str) -> Element {
+pub fn marker(node: &str) -> Element {
     Element::new("offline", ns::OFFLINE).child(Element::new("item", ns::OFFLINE).attr("node", node))
 }
 
@@ -56,8 +56,8 @@ mod tests {
     use super::*;
     use crate::stream::tree;
 
-    fn parse(inside: &str, is_set: bool) -> Result<OfflineRequest, Condition> {
-        let xml = format!("<offline xmlns='http://jabber.org/protocol/offline'>{inside}</offline>");
+    fn parse(children: &str, is_set: bool) -> Result<OfflineRequest, Condition> {
+        let xml = format!("<offline xmlns='http://jabber.org/protocol/offline'>{children}</offline>");
         let payload = tree::parse(xml.as_bytes(), ns::CLIENT).unwrap();
         OfflineRequest::parse(&payload, is_set).map_err(|error| error.condition)
     }
@@ -65,7 +65,7 @@ mod tests {
     #[test]
     fn requests_are_parsed() {
         let nodes = || vec!["a".to_owned(), "b".to_owned()];
-        for (inside, is_set, expected) in [
+        for (children, is_set, expected) in [
             (
                 "<item action='view' node='a'/><item action='view' node='b'/>",
                 false,
@@ -79,13 +79,13 @@ mod tests {
             ("<fetch/>", false, OfflineRequest::Fetch),
             ("<purge/>", true, OfflineRequest::Purge),
         ] {
-            assert_eq!(parse(inside, is_set), Ok(expected), "{inside}");
+            assert_eq!(parse(children, is_set), Ok(expected), "{children}");
         }
     }
 
     #[test]
     fn rejects_invalid_requests() {
-        for (inside, is_set) in [
+        for (children, is_set) in [
             ("", false),
             ("", true),
             ("<fetch/>", true),
@@ -97,7 +97,7 @@ mod tests {
             ("<item action='remove' node='a'/><item action='view' node='b'/>", true),
             ("<item action='remove' node='a'/><purge/>", true),
         ] {
-            assert_eq!(parse(inside, is_set), Err(Condition::BadRequest), "{inside}");
+            assert_eq!(parse(children, is_set), Err(Condition::BadRequest), "{children}");
         }
     }
 }

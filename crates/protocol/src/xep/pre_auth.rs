@@ -44,7 +44,8 @@ mod tests {
 
     #[test]
     fn extracts_preauth_token() {
-        let stanza = |inside: &str| Stanza::parse(format!("<iq type='set' id='a'>{inside}</iq>").as_bytes()).unwrap();
+        let stanza =
+            |children: &str| Stanza::parse(format!("<iq type='set' id='a'>{children}</iq>").as_bytes()).unwrap();
         assert_eq!(
             token(&stanza("<preauth xmlns='urn:xmpp:pars:0' token='abc'/>")).as_deref(),
             Some("abc")

@@ -25,16 +25,16 @@ pub struct Rule {
     /// Sort key. Rules are evaluated in ascending order.
     pub order: u32,
     /// Whether the action is `deny` rather than `allow`.
-    pub is_block: bool,
+    pub is_deny: bool,
     /// The entities the rule applies to.
     pub target: RuleTarget,
     /// The stanza kinds the rule applies to.
-    pub stanzas: Stanzas,
+    pub stanzas: StanzaKinds,
 }
 
 /// The stanza kinds a rule applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Stanzas {
+pub enum StanzaKinds {
     /// All kinds.
     All,
     /// Outbound presence only.
@@ -95,7 +95,7 @@ fn parse_rules(list: &Element) -> Result<Vec<Rule>, StanzaError> {
 impl Rule {
     fn parse(item: &Element) -> Result<Self, StanzaError> {
         let order = item.get("order").and_then(|order| order.parse().ok());
-        let is_block = match item.get("action") {
+        let is_deny = match item.get("action") {
             Some("deny") => true,
             Some("allow") => false,
             _ => return Err(bad_request("missing or invalid item action")),
@@ -107,13 +107,13 @@ impl Rule {
             _ => return Err(bad_request("invalid item type or value")),
         };
         let stanzas = match STANZAS.map(|name| item.find(name, ns::PRIVACY_LISTS).is_some()) {
-            [false, false, false, false] | [true, true, true, true] => Stanzas::All,
-            [false, false, false, true] => Stanzas::PresenceOut,
-            _ => Stanzas::Other,
+            [false, false, false, false] | [true, true, true, true] => StanzaKinds::All,
+            [false, false, false, true] => StanzaKinds::PresenceOut,
+            _ => StanzaKinds::Other,
         };
         Ok(Self {
             order: order.ok_or_else(|| bad_request("missing or invalid item order"))?,
-            is_block,
+            is_deny,
             target,
             stanzas,
         })
@@ -134,8 +134,8 @@ mod tests {
     use super::*;
     use crate::stream::tree;
 
-    fn parse(inside: &str, is_set: bool) -> Result<PrivacyRequest, Condition> {
-        let xml = format!("<query xmlns='jabber:iq:privacy'>{inside}</query>");
+    fn parse(children: &str, is_set: bool) -> Result<PrivacyRequest, Condition> {
+        let xml = format!("<query xmlns='jabber:iq:privacy'>{children}</query>");
         let query = tree::parse(xml.as_bytes(), ns::CLIENT).unwrap();
         PrivacyRequest::parse(&query, is_set).map_err(|error| error.condition)
     }
@@ -143,7 +143,7 @@ mod tests {
     #[test]
     fn parses_get_and_set_requests() {
         let name = || "a".to_owned();
-        for (inside, is_set, expected) in [
+        for (children, is_set, expected) in [
             ("", false, PrivacyRequest::GetNames),
             ("<list name='a'/>", false, PrivacyRequest::Get(name())),
             ("<list name='a'/>", true, PrivacyRequest::Set(name(), Vec::new())),
@@ -151,14 +151,14 @@ mod tests {
             ("<active/>", true, PrivacyRequest::SetActive(None)),
             ("<default/>", true, PrivacyRequest::SetDefault(None)),
         ] {
-            assert_eq!(parse(inside, is_set), Ok(expected), "{inside}");
+            assert_eq!(parse(children, is_set), Ok(expected), "{children}");
         }
     }
 
     #[test]
     fn rejects_invalid_requests() {
         let item = |attributes: &str| format!("<list name='a'><item {attributes}/></list>");
-        for (inside, is_set, expected) in [
+        for (children, is_set, expected) in [
             (String::new(), true, Condition::BadRequest),
             ("<list/>".to_owned(), false, Condition::BadRequest),
             ("<active/>".to_owned(), false, Condition::BadRequest),
@@ -182,28 +182,28 @@ mod tests {
                 Condition::BadRequest,
             ),
         ] {
-            assert_eq!(parse(&inside, is_set), Err(expected), "{inside}");
+            assert_eq!(parse(&children, is_set), Err(expected), "{children}");
         }
     }
 
     #[test]
     fn rules_are_sorted_by_their_order() {
-        let inside = "<list name='a'><item action='allow' order='9'/>\
+        let children = "<list name='a'><item action='allow' order='9'/>\
                       <item type='jid' value='Tybalt@Example.com' action='deny' order='3'><message/></item>\
                       <item type='group' value='Enemies' action='deny' order='5'>\
                       <message/><iq/><presence-in/><presence-out/></item></list>";
-        let rule = |order, is_block, target, stanzas| Rule {
+        let rule = |order, is_deny, target, stanzas| Rule {
             order,
-            is_block,
+            is_deny,
             target,
             stanzas,
         };
         let tybalt = RuleTarget::Jid("tybalt@example.com".parse().unwrap());
         let rules = vec![
-            rule(3, true, tybalt, Stanzas::Other),
-            rule(5, true, RuleTarget::Contacts, Stanzas::All),
-            rule(9, false, RuleTarget::All, Stanzas::All),
+            rule(3, true, tybalt, StanzaKinds::Other),
+            rule(5, true, RuleTarget::Contacts, StanzaKinds::All),
+            rule(9, false, RuleTarget::All, StanzaKinds::All),
         ];
-        assert_eq!(parse(inside, true), Ok(PrivacyRequest::Set("a".to_owned(), rules)));
+        assert_eq!(parse(children, true), Ok(PrivacyRequest::Set("a".to_owned(), rules)));
     }
 }

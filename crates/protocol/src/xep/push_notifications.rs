@@ -59,7 +59,7 @@ impl PushRequest {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Summary {
     /// Number of new messages.
-    pub messages: u32,
+    pub message_count: u32,
     /// Sender of the most recent message.
     pub sender: Option<Jid>,
     /// Body of the most recent message.
@@ -70,7 +70,7 @@ impl Summary {
     /// Builds the IQ payload that publishes this summary to a push service. `options` is the form that the client
     /// supplied when enabling push.
     #[must_use]
-    pub fn publish_to(&self, node: &str, options: Option<Element>) -> Element {
+    pub fn to_publish_request(&self, node: &str, options: Option<Element>) -> Element {
         // COMPAT(Siskin, Snikket): without a priority, their push service sends a silent notification, which iOS may
         // delay or drop.
         let priority = Element::new("priority", PRIORITY).text("high");
@@ -86,7 +86,11 @@ impl Summary {
         let mut form = Form::with_form_type(FormKind::Submit, SUMMARY);
         let sender = self.sender.as_ref().map(Jid::to_string);
         for (var, kind, value) in [
-            ("message-count", FieldKind::TextSingle, Some(self.messages.to_string())),
+            (
+                "message-count",
+                FieldKind::TextSingle,
+                Some(self.message_count.to_string()),
+            ),
             ("last-message-sender", FieldKind::JidSingle, sender),
             ("last-message-body", FieldKind::TextSingle, self.text.clone()),
         ] {
@@ -161,10 +165,10 @@ mod tests {
     #[test]
     fn summary_omits_absent_fields() {
         let summary = Summary {
-            messages: 2,
+            message_count: 2,
             ..Summary::default()
         };
-        let xml = summary.publish_to("a", None).to_xml();
+        let xml = summary.to_publish_request("a", None).to_xml();
         assert!(xml.contains("<value>2</value>"), "{xml}");
         for absent in ["last-message", "publish-options"] {
             assert!(!xml.contains(absent), "{xml}");

@@ -5,7 +5,7 @@ use crate::{Condition, Element, StanzaError, ns};
 
 /// A `jabber:iq:register` request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Register {
+pub enum RegisterRequest {
     /// Retrieves the registration form.
     GetForm,
     /// Creates an account or changes its password.
@@ -32,7 +32,7 @@ impl std::fmt::Debug for SubmittedForm {
     }
 }
 
-impl Register {
+impl RegisterRequest {
     /// Parses the payload of an IQ get or set.
     ///
     /// # Errors
@@ -95,22 +95,22 @@ mod tests {
     use super::*;
     use crate::stream::tree;
 
-    fn parse(inside: &str, is_set: bool) -> Result<Register, Condition> {
-        let xml = format!("<query xmlns='jabber:iq:register'>{inside}</query>");
-        Register::parse(&tree::parse(xml.as_bytes(), "").unwrap(), is_set).map_err(|error| error.condition)
+    fn parse(children: &str, is_set: bool) -> Result<RegisterRequest, Condition> {
+        let xml = format!("<query xmlns='jabber:iq:register'>{children}</query>");
+        RegisterRequest::parse(&tree::parse(xml.as_bytes(), "").unwrap(), is_set).map_err(|error| error.condition)
     }
 
     #[test]
     fn requests_are_parsed() {
-        let submitted = Ok(Register::Submit(SubmittedForm {
+        let submitted = Ok(RegisterRequest::Submit(SubmittedForm {
             username: "bill".into(),
             password: "Calliope".into(),
         }));
         let form = "<x xmlns='jabber:x:data' type='submit'><field var='username'><value>bill</value></field>\
                     <field var='password'><value>Calliope</value></field></x>";
-        for (inside, is_set, expected) in [
-            ("", false, Ok(Register::GetForm)),
-            ("<remove/>", true, Ok(Register::Remove)),
+        for (children, is_set, expected) in [
+            ("", false, Ok(RegisterRequest::GetForm)),
+            ("<remove/>", true, Ok(RegisterRequest::Remove)),
             ("<remove/><username>bill</username>", true, Err(Condition::BadRequest)),
             ("", true, Err(Condition::BadRequest)),
             (
@@ -136,7 +136,7 @@ mod tests {
                 Err(Condition::NotAcceptable),
             ),
         ] {
-            assert_eq!(parse(inside, is_set), expected, "{inside}");
+            assert_eq!(parse(children, is_set), expected, "{children}");
         }
     }
 

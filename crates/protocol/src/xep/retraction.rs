@@ -14,7 +14,7 @@ pub const TOMBSTONES: &str = "urn:xmpp:message-retract:1#tombstone";
 #[must_use]
 pub fn is_retraction(child: &Child) -> bool {
     child.is("retract", ns::RETRACT)
-        || child.is("apply-to", ns::FASTEN) && child.to_element().find("retract", ns::OLD_RETRACT).is_some()
+        || child.is("apply-to", ns::FASTEN) && child.to_element().find("retract", ns::LEGACY_RETRACT).is_some()
 }
 
 /// Returns the retraction element in `message`, preferring the current format if both are present.
@@ -40,7 +40,7 @@ pub fn origin_id(message: &Stanza) -> Option<String> {
 #[must_use]
 pub fn legacy_marker(original: &Stanza, retracted_at: Timestamp) -> Element {
     let id = origin_id(original).map(|id| Element::new("origin-id", ns::STANZA_IDS).attr("id", id));
-    Element::new("retracted", ns::OLD_RETRACT)
+    Element::new("retracted", ns::LEGACY_RETRACT)
         .attr("stamp", datetime::format(retracted_at))
         .children_from(id)
 }

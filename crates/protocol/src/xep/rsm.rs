@@ -105,7 +105,7 @@ mod tests {
     #[test]
     fn requests_are_parsed() {
         let page = |max, start| Ok(Some(PageRequest { max, start }));
-        for (inside, expected) in [
+        for (children, expected) in [
             ("<max>10</max>", page(Some(10), PageStart::First)),
             (
                 "<max>10</max><after>a</after>",
@@ -118,9 +118,9 @@ mod tests {
             ("<max>many</max>", Err(Condition::BadRequest.into())),
             ("<max>-1</max>", Err(Condition::BadRequest.into())),
         ] {
-            let xml = format!("<q xmlns='urn:q'><set xmlns='http://jabber.org/protocol/rsm'>{inside}</set></q>");
+            let xml = format!("<q xmlns='urn:q'><set xmlns='http://jabber.org/protocol/rsm'>{children}</set></q>");
             let payload = tree::parse(xml.as_bytes(), "").unwrap();
-            assert_eq!(PageRequest::find_in(&payload), expected, "{inside}");
+            assert_eq!(PageRequest::find_in(&payload), expected, "{children}");
         }
         assert_eq!(PageRequest::find_in(&Element::new("q", "urn:q")), Ok(None));
     }

@@ -5,7 +5,7 @@ use super::data_forms::{Field, FieldKind, Form, FormKind};
 use crate::{Condition, Element, Jid, StanzaError, ns};
 
 /// A user's first name, last name, nickname and email address, in that order. Unknown values are empty.
-pub type Names = [String; 4];
+pub type UserFields = [String; 4];
 
 /// The standard search fields, as `(name, label)` pairs.
 const FIELDS: [(&str, &str); 4] = [
@@ -30,7 +30,7 @@ const SHORT_INSTRUCTIONS: &str = "Enter all or part of a name or email address. 
 pub struct Search {
     /// Substrings that must all occur in their respective fields. An empty string matches anything, and `*` is a
     /// wildcard.
-    pub all_of: Names,
+    pub all_of: UserFields,
     /// The short form's search term for the username, name and email address, at least one of which must contain it. An
     /// entry is `None` if its checkbox is cleared or there is no search term.
     pub any_of: [Option<String>; 3],
@@ -56,18 +56,18 @@ impl Search {
         let all_of = FIELDS.map(|(name, _)| value(name).unwrap_or_default());
         let term = value(SEARCH_FIELD).filter(|term| !term.is_empty());
 
-        let boxes = SHORT_FIELDS.map(value);
+        let checkboxes = SHORT_FIELDS.map(value);
         // If the client omits all checkboxes, they default to selected. Otherwise, omitted ones count as cleared.
-        let has_boxes = boxes.iter().any(Option::is_some);
-        let is_on = boxes.map(|state| !has_boxes || matches!(state.as_deref(), Some("1" | "true")));
+        let has_checkboxes = checkboxes.iter().any(Option::is_some);
+        let is_checked = checkboxes.map(|state| !has_checkboxes || matches!(state.as_deref(), Some("1" | "true")));
 
         let reject = |text: &'static str| Err(StanzaError::with_text(Condition::NotAcceptable, text));
         match &term {
             None if all_of.iter().all(String::is_empty) => reject(INSTRUCTIONS),
-            Some(_) if !is_on.contains(&true) => reject("Select at least one of Username, Name or Email."),
+            Some(_) if !is_checked.contains(&true) => reject("Select at least one of Username, Name or Email."),
             _ => Ok(Self {
                 all_of,
-                any_of: is_on.map(|is_on| if is_on { term.clone() } else { None }),
+                any_of: is_checked.map(|is_checked| if is_checked { term.clone() } else { None }),
                 is_form: form.is_some(),
             }),
         }
@@ -75,10 +75,10 @@ impl Search {
 
     /// Builds the response that lists the matching users, in the same format as the request.
     #[must_use]
-    pub fn results(&self, found: &[(Jid, Names)]) -> Element {
+    pub fn results(&self, users: &[(Jid, UserFields)]) -> Element {
         let query = Element::new("query", ns::SEARCH);
         if !self.is_form {
-            return query.children_from(found.iter().map(|(jid, names)| {
+            return query.children_from(users.iter().map(|(jid, names)| {
                 let values = FIELDS.iter().zip(names);
                 Element::new("item", ns::SEARCH)
                     .attr("jid", jid)
@@ -87,8 +87,8 @@ impl Search {
         }
         // COMPAT(Spark, 3.0): requires the column headers even when there are no results.
         let table = match self.any_of.iter().any(Option::is_some) {
-            true => table(SHORT_FIELDS.map(|name| (name, name)), found, short_row),
-            false => table(FIELDS, found, |_, names| names.clone()),
+            true => table(SHORT_FIELDS.map(|name| (name, name)), users, short_row),
+            false => table(FIELDS, users, |_, names| names.clone()),
         };
         query.child(table.to_element())
     }
@@ -131,10 +131,10 @@ fn with_plain_fields(form: &Form) -> Element {
 /// Builds a result table with a JID column followed by `columns`, which are `(name, label)` pairs.
 fn table<const N: usize>(
     columns: [(&str, &str); N],
-    found: &[(Jid, Names)],
-    values: impl Fn(&Jid, &Names) -> [String; N],
+    users: &[(Jid, UserFields)],
+    values: impl Fn(&Jid, &UserFields) -> [String; N],
 ) -> Form {
-    let row = |(jid, names): &(Jid, Names)| {
+    let row = |(jid, names): &(Jid, UserFields)| {
         let cell = |name: &str, value: String| Field {
             var: Some(name.to_owned()),
             values: vec![value],
@@ -149,13 +149,13 @@ fn table<const N: usize>(
     let others = columns.map(|(name, label)| Field::new(name, FieldKind::TextSingle).label(label));
     Form {
         reported: std::iter::once(jid).chain(others).collect(),
-        items: found.iter().map(row).collect(),
+        items: users.iter().map(row).collect(),
         ..Form::with_form_type(FormKind::Result, ns::SEARCH)
     }
 }
 
 /// Returns a user's values for the [`SHORT_FIELDS`] columns.
-fn short_row(jid: &Jid, [first, last, nickname, email]: &Names) -> [String; 3] {
+fn short_row(jid: &Jid, [first, last, nickname, email]: &UserFields) -> [String; 3] {
     let full_name = format!("{first} {last}");
     let name = match full_name.trim() {
         "" => nickname.as_str(),
@@ -167,7 +167,7 @@ fn short_row(jid: &Jid, [first, last, nickname, email]: &Names) -> [String; 3] {
 /// Extracts the searchable fields from a vCard (XEP-0054). A missing first name is derived by removing the last name
 /// from the full name.
 #[must_use]
-pub fn names_in_vcard(card: &Element) -> Names {
+pub fn fields_from_vcard(card: &Element) -> UserFields {
     let text = |path: &[&str]| {
         let found = path
             .iter()
@@ -194,14 +194,14 @@ mod tests {
         tree::parse(xml.as_bytes(), "").unwrap()
     }
 
-    fn names(names: [&str; 4]) -> Names {
+    fn names(names: [&str; 4]) -> UserFields {
         names.map(str::to_owned)
     }
 
     #[test]
     fn parses_plain_fields_and_data_forms() {
         let form = |fields: &str| format!("<x xmlns='jabber:x:data' type='submit'>{fields}</x>");
-        for (inside, expected) in [
+        for (children, expected) in [
             ("<last> Capulet </last>".to_owned(), Some(["", "Capulet", "", ""])),
             (
                 form("<field var='nick'><value>jul*</value></field>"),
@@ -212,15 +212,15 @@ mod tests {
             (form(""), None),
             (String::new(), None),
         ] {
-            let query = element(&format!("<query xmlns='jabber:iq:search'>{inside}</query>"));
+            let query = element(&format!("<query xmlns='jabber:iq:search'>{children}</query>"));
             let terms = Search::parse(&query).ok().map(|search| search.all_of);
-            assert_eq!(terms, expected.map(names), "{inside}");
+            assert_eq!(terms, expected.map(names), "{children}");
         }
     }
 
     #[test]
     fn extracts_names_from_vcard() {
-        for (inside, expected) in [
+        for (children, expected) in [
             (
                 "<FN>J. C.</FN><N><GIVEN>Juliet</GIVEN><FAMILY>Capulet</FAMILY></N><NICKNAME>Jul</NICKNAME>\
                  <EMAIL><WORK/><USERID>j@capulet.example</USERID></EMAIL>",
@@ -233,8 +233,8 @@ mod tests {
             ),
             ("<PHOTO><BINVAL>AA==</BINVAL></PHOTO>", ["", "", "", ""]),
         ] {
-            let card = element(&format!("<vCard xmlns='vcard-temp'>{inside}</vCard>"));
-            assert_eq!(names_in_vcard(&card), names(expected), "{inside}");
+            let card = element(&format!("<vCard xmlns='vcard-temp'>{children}</vCard>"));
+            assert_eq!(fields_from_vcard(&card), names(expected), "{children}");
         }
     }
 }

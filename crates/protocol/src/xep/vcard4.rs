@@ -47,60 +47,68 @@ const KINDS: &[&str] = &["home", "work", "voice", "fax", "cell", "video", "pager
 
 /// Maps a field between its vCard4 name and its vcard-temp name.
 struct Field {
-    new: &'static str,
-    old: &'static str,
+    vcard4_name: &'static str,
+    temp_name: &'static str,
     components: &'static [Component],
 }
 
 /// Maps one text component of a field.
 struct Component {
     /// Element name in vCard4.
-    new: &'static str,
+    vcard4_name: &'static str,
     /// URI scheme that prefixes the value in vCard4 only.
     scheme: &'static str,
     /// Element name in vcard-temp, or empty if the value is the field's own text.
-    old: &'static str,
+    temp_name: &'static str,
 }
 
-const fn field(new: &'static str, old: &'static str, components: &'static [Component]) -> Field {
-    Field { new, old, components }
-}
-
-const fn text(new: &'static str, old: &'static str) -> Component {
-    Component { new, scheme: "", old }
-}
-
-const fn uri(scheme: &'static str, old: &'static str) -> Component {
-    Component {
-        new: "uri",
-        scheme,
-        old,
+const fn field(vcard4_name: &'static str, temp_name: &'static str, components: &'static [Component]) -> Field {
+    Field {
+        vcard4_name,
+        temp_name,
+        components,
     }
 }
 
-/// Converts a vCard4 to vcard-temp, carrying over unmapped fields from the existing vcard-temp in `before`.
+const fn text(vcard4_name: &'static str, temp_name: &'static str) -> Component {
+    Component {
+        vcard4_name,
+        scheme: "",
+        temp_name,
+    }
+}
+
+const fn uri(scheme: &'static str, temp_name: &'static str) -> Component {
+    Component {
+        vcard4_name: "uri",
+        scheme,
+        temp_name,
+    }
+}
+
+/// Converts a vCard4 to vcard-temp, carrying over unmapped fields from the existing vcard-temp in `existing`.
 #[must_use]
-pub fn to_vcard_temp(card: &Element, before: Option<&Element>) -> Element {
+pub fn to_vcard_temp(card: &Element, existing: Option<&Element>) -> Element {
     let fields = card.elements().filter(|part| part.ns == ns::VCARD4).filter_map(|part| {
-        let field = FIELDS.iter().find(|field| part.name == field.new)?;
+        let field = FIELDS.iter().find(|field| part.name == field.vcard4_name)?;
         Some(field.to_vcard_temp(part)).filter(|old| !old.nodes.is_empty())
     });
-    let is_unmapped = |part: &&Element| FIELDS.iter().all(|field| part.name != field.old);
-    let others = before.into_iter().flat_map(Element::elements).filter(is_unmapped);
+    let is_unmapped = |part: &&Element| FIELDS.iter().all(|field| part.name != field.temp_name);
+    let others = existing.into_iter().flat_map(Element::elements).filter(is_unmapped);
     Element::new("vCard", ns::VCARD)
         .children_from(fields)
         .children_from(others.cloned())
 }
 
-/// Converts a vcard-temp to vCard4, carrying over unmapped fields from the existing vCard4 in `before`.
+/// Converts a vcard-temp to vCard4, carrying over unmapped fields from the existing vCard4 in `existing`.
 #[must_use]
-pub fn to_vcard4(card: &Element, before: Option<&Element>) -> Element {
+pub fn to_vcard4(card: &Element, existing: Option<&Element>) -> Element {
     let fields = card.elements().filter_map(|part| {
-        let field = FIELDS.iter().find(|field| part.name == field.old)?;
+        let field = FIELDS.iter().find(|field| part.name == field.temp_name)?;
         Some(field.to_vcard4(part)).filter(|new| !new.nodes.is_empty())
     });
-    let is_unmapped = |part: &&Element| FIELDS.iter().all(|field| part.name != field.new);
-    let others = before.into_iter().flat_map(Element::elements).filter(is_unmapped);
+    let is_unmapped = |part: &&Element| FIELDS.iter().all(|field| part.name != field.vcard4_name);
+    let others = existing.into_iter().flat_map(Element::elements).filter(is_unmapped);
     Element::new("vcard", ns::VCARD4)
         .children_from(fields)
         .children_from(others.cloned())
@@ -118,33 +126,33 @@ impl Field {
             .collect();
         let kinds = KINDS.iter().filter(|kind| kinds.iter().any(|found| found == *kind));
 
-        let mut old = Element::new(self.old, ns::VCARD);
+        let mut element = Element::new(self.temp_name, ns::VCARD);
         let mut seen = Vec::new();
         for component in self.components {
             let content = part
-                .find(component.new, ns::VCARD4)
+                .find(component.vcard4_name, ns::VCARD4)
                 .map(Element::own_text)
                 .unwrap_or_default();
             let content = content.trim();
             let content = content.strip_prefix(component.scheme).unwrap_or(content);
-            if content.is_empty() || seen.contains(&component.old) {
+            if content.is_empty() || seen.contains(&component.temp_name) {
                 continue;
             }
-            seen.push(component.old);
-            old = match component.old {
-                "" => old.text(content),
-                name => old.child(Element::new(name, ns::VCARD).text(content)),
+            seen.push(component.temp_name);
+            element = match component.temp_name {
+                "" => element.text(content),
+                name => element.child(Element::new(name, ns::VCARD).text(content)),
             };
         }
 
-        match old.nodes.is_empty() {
-            true => old,
+        match element.nodes.is_empty() {
+            true => element,
             false => {
                 let kinds = kinds.map(|kind| Element::new(&kind.to_uppercase(), ns::VCARD));
-                let values = std::mem::take(&mut old.nodes);
-                old.nodes.extend(kinds.map(Node::Element));
-                old.nodes.extend(values);
-                old
+                let values = std::mem::take(&mut element.nodes);
+                element.nodes.extend(kinds.map(Node::Element));
+                element.nodes.extend(values);
+                element
             }
         }
     }
@@ -158,24 +166,25 @@ impl Field {
         let mut values: Vec<Element> = Vec::new();
         let mut seen = Vec::new();
         for component in self.components {
-            let content = match component.old {
+            let content = match component.temp_name {
                 "" => part.own_text(),
                 name => part.find(name, ns::VCARD).map(Element::own_text).unwrap_or_default(),
             };
-            if content.trim().is_empty() || seen.contains(&component.old) {
+            if content.trim().is_empty() || seen.contains(&component.temp_name) {
                 continue;
             }
-            seen.push(component.old);
+            seen.push(component.temp_name);
             let content = format!("{}{}", component.scheme, content.trim());
-            values.push(Element::new(component.new, ns::VCARD4).text(content));
+            values.push(Element::new(component.vcard4_name, ns::VCARD4).text(content));
         }
 
-        let new = Element::new(self.new, ns::VCARD4);
+        let element = Element::new(self.vcard4_name, ns::VCARD4);
         if values.is_empty() || kinds.is_empty() {
-            return new.children_from(values);
+            return element.children_from(values);
         }
         let kinds = Element::new("type", ns::VCARD4).children_from(kinds);
-        new.child(Element::new("parameters", ns::VCARD4).child(kinds))
+        element
+            .child(Element::new("parameters", ns::VCARD4).child(kinds))
             .children_from(values)
     }
 }
@@ -186,10 +195,10 @@ mod tests {
     use super::*;
     use crate::stream::tree;
 
-    const OLD: &str = "<vCard xmlns='vcard-temp'><FN>Juliet</FN><N><FAMILY>Capulet</FAMILY><GIVEN>Juliet</GIVEN></N>\
+    const VCARD_TEMP_XML: &str = "<vCard xmlns='vcard-temp'><FN>Juliet</FN><N><FAMILY>Capulet</FAMILY><GIVEN>Juliet</GIVEN></N>\
                        <BDAY>1597-07-31</BDAY><TEL><HOME/><VOICE/><NUMBER>+39 1</NUMBER></TEL>\
                        <EMAIL><USERID>j@capulet.example</USERID></EMAIL><JABBERID>juliet@capulet.example</JABBERID></vCard>";
-    const NEW: &str = "<vcard xmlns='urn:ietf:params:xml:ns:vcard-4.0'><fn><text>Juliet</text></fn>\
+    const VCARD4_XML: &str = "<vcard xmlns='urn:ietf:params:xml:ns:vcard-4.0'><fn><text>Juliet</text></fn>\
                        <n><surname>Capulet</surname><given>Juliet</given></n><bday><date>1597-07-31</date></bday>\
                        <tel><parameters><type><text>home</text><text>voice</text></type></parameters>\
                        <uri>tel:+39 1</uri></tel><email><text>j@capulet.example</text></email>\
@@ -201,8 +210,8 @@ mod tests {
 
     #[test]
     fn common_fields_convert_both_ways() {
-        assert_eq!(to_vcard4(&parse(OLD), None).to_xml(), NEW);
-        assert_eq!(to_vcard_temp(&parse(NEW), None).to_xml(), OLD);
+        assert_eq!(to_vcard4(&parse(VCARD_TEMP_XML), None).to_xml(), VCARD4_XML);
+        assert_eq!(to_vcard_temp(&parse(VCARD4_XML), None).to_xml(), VCARD_TEMP_XML);
     }
 
     #[test]

@@ -93,7 +93,7 @@ async fn measure_reads(storage: &Storage, host: HostId) -> Duration {
     let names: Vec<_> = (0..LOGINS).map(|login| format!("user{}", login % 1_000)).collect();
     let start = cpu_time();
     for name in &names {
-        let found = storage.accounts().for_login(host, name, false).await;
+        let found = storage.accounts().login_data(host, name, false).await;
         assert!(found.is_ok_and(|found| found.is_some()));
     }
     cpu_time() - start
@@ -116,7 +116,7 @@ async fn measure_logins(authenticator: &Authenticator, prefix: &str) -> [Duratio
     let clients: Vec<_> = (0..LOGINS)
         .map(|login| client(&format!("{prefix}{}", login % 1_000)))
         .collect();
-    let firsts: Vec<_> = clients.iter().map(Client::first).collect();
+    let firsts: Vec<_> = clients.iter().map(Client::first_message).collect();
     let mut challenges = Vec::with_capacity(clients.len());
     let start = cpu_time();
     for first in &firsts {
@@ -169,7 +169,7 @@ fn measure_scram_only() -> Duration {
         channel,
     };
     let client = client("user");
-    let first = client.first();
+    let first = client.first_message();
     let challenge = || {
         let first = ClientFirst::parse(first.as_bytes(), context).expect("the client-first message is well-formed");
         first.challenge(Hash::Sha256, &keys, "3rfcNHYJY1ZVvWVs7j012345", "")

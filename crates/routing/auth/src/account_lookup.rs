@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use protocol::sasl::{Failure, FailureCondition, Mechanism};
 use protocol::{Jid, jid::escaping};
-use storage::{Lock, Login, LoginFailure, StorageError, Token, within_login_timeout};
+use storage::{Lock, Login, LoginFailure, StorageError, Token, with_login_timeout};
 
-use crate::authenticator::unavailable;
+use crate::authenticator::database_unavailable;
 use crate::exchange::Exchange;
 use crate::lockout::Target;
-use crate::{Authenticated, LoginKind};
+use crate::{AuthenticatedClient, LoginKind};
 
 /// A client-supplied username and the matching account, if any.
 pub(crate) struct AccountLookup {
@@ -54,8 +54,8 @@ impl Exchange {
         let found = match jid {
             Ok(jid) => {
                 let is_known_address = self.is_known_address(target);
-                let found = self.find(&name, jid, client, is_known_address).await;
-                found.map_err(|error| unavailable(&error))?
+                let found = self.find_account(&name, jid, client, is_known_address).await;
+                found.map_err(|error| database_unavailable(&error))?
             }
             Err(_) => None,
         };
@@ -71,20 +71,20 @@ impl Exchange {
             .is_known_address(target, self.connection.address, now)
     }
 
-    async fn find(
+    async fn find_account(
         &self,
         localpart: &str,
         jid: Jid,
         client: Option<&str>,
         use_cache: bool,
     ) -> Result<Option<(FoundAccount, Vec<Token>)>, StorageError> {
-        let Some(host) = within_login_timeout(self.inner.host(&self.connection.host)).await? else {
+        let Some(host) = with_login_timeout(self.inner.host_id(&self.connection.host)).await? else {
             return Ok(None);
         };
         let accounts = self.inner.storage.accounts();
         let found = match client {
-            Some(client) => within_login_timeout(accounts.for_token_login(host, localpart, client)).await?,
-            None => within_login_timeout(accounts.for_login(host, localpart, use_cache))
+            Some(client) => with_login_timeout(accounts.login_data_with_tokens(host, localpart, client)).await?,
+            None => with_login_timeout(accounts.login_data(host, localpart, use_cache))
                 .await?
                 .map(|login| (login, Vec::new())),
         };
@@ -99,12 +99,12 @@ impl Exchange {
         lookup: &AccountLookup,
         found: FoundAccount,
         authzid: Option<&str>,
-    ) -> Result<Authenticated, Failure> {
+    ) -> Result<AuthenticatedClient, Failure> {
         let now = self.inner.clock.now();
         let is_locked = found.login.is_locked(now);
         // Each established account that logs in raises the number of failures tolerated from its IP address (see
         // `lockout`). Accounts that registered under new account limits do not count.
-        if found.login.young_until.is_none() && !is_locked {
+        if found.login.new_until.is_none() && !is_locked {
             self.inner.lockout.count_known_user(self.attempt(lookup), now);
         }
         self.inner.lockout.record_success(self.attempt(lookup), now);
@@ -116,13 +116,13 @@ impl Exchange {
             } else {
                 (LoginFailure::Locked, "this account is locked")
             };
-            self.report(lookup, reason);
+            self.report_failure(lookup, reason);
             return Err(Failure::new(FailureCondition::AccountDisabled, text));
         }
         // A user who was deprovisioned by an authentication backend stays locked out even if that backend is later
         // removed.
         let link = &found.login.link;
-        if link.left_at.is_some() && self.inner.backend_of(&self.connection.host, link).is_none() {
+        if link.left_at.is_some() && self.inner.managing_backend(&self.connection.host, link).is_none() {
             return Err(self.inactive_in_backend(lookup, LoginFailure::NotInBackend));
         }
         if authzid.is_some_and(|authzid| !authzid_matches(authzid, &found.jid)) {
@@ -135,12 +135,12 @@ impl Exchange {
         if self.connection.kind == LoginKind::Xmpp {
             self.inner.storage.accounts().record_login(found.login.account);
         }
-        Ok(Authenticated {
+        Ok(AuthenticatedClient {
             account_id: Some(found.login.account),
             jid: found.jid,
             credentials_version: found.login.credentials_version,
             revocations_version: found.login.revocations_version,
-            new_until: found.login.young_until,
+            new_until: found.login.new_until,
             mechanism: self.mechanism,
             device: None,
             additional_data: None,
@@ -152,7 +152,7 @@ impl Exchange {
     }
 }
 
-impl Authenticated {
+impl AuthenticatedClient {
     /// Creates the result of an anonymous login, which has no account.
     pub(crate) fn guest(jid: Jid) -> Self {
         Self {

@@ -4,14 +4,14 @@ use protocol::Jid;
 use protocol::sasl::{Failure, anonymous};
 
 use crate::exchange::Exchange;
-use crate::{Authenticated, random};
+use crate::{AuthenticatedClient, random};
 
 impl Exchange {
-    pub(crate) fn anonymous(&self, message: &[u8]) -> Result<Authenticated, Failure> {
+    pub(crate) fn authenticate_anonymous(&self, message: &[u8]) -> Result<AuthenticatedClient, Failure> {
         anonymous::check(message)?;
         let localpart = anonymous::guest_name(&random::bytes(&*self.inner.random));
         let jid = Jid::from_parts(Some(&localpart), &self.connection.host, None);
-        Ok(Authenticated::guest(jid.expect(
+        Ok(AuthenticatedClient::guest(jid.expect(
             "hex digits form a valid localpart, and the host is already prepared",
         )))
     }

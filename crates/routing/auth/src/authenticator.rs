@@ -22,7 +22,7 @@ use crate::lockout::{Attempt, Guess, LimitedSource, Lockout, LoginKind, LoginSou
 use crate::rejection_delay::RejectionDelay;
 use crate::token::{TokenPepper, TokenUse};
 use crate::{
-    AuthBackends, Authenticated, ConnectionInfo, PasswordRules, Random, Settings, SharedFailures, Step, Upgrade,
+    AuthBackends, AuthenticatedClient, ConnectionInfo, PasswordRules, Random, Settings, SharedFailures, Step, Upgrade,
     certificate, random,
 };
 
@@ -50,7 +50,7 @@ pub(crate) struct Inner {
     pub(crate) lockout: Lockout,
     pub(crate) guess_slots: GuessSlots,
     /// Number of requests whose admission is in progress, per entry point and IP address.
-    pub(crate) pending: Budget<(EntryPoint, IpAddr)>,
+    pub(crate) pending_admissions: Budget<(EntryPoint, IpAddr)>,
     pub(crate) allowed_networks: ArcSwap<AllowedNetworks>,
     disabled_hosts: RwLock<HashSet<String>>,
     pub(crate) failure_reports: Batcher<(AccountId, FailedLogin)>,
@@ -89,7 +89,7 @@ impl Authenticator {
             clock,
             random,
             lockout: Lockout::new(secret.clone()),
-            failure_reports: Batcher::new(&failure_report::UNWRITTEN, failure_report::UNWRITTEN_MAX),
+            failure_reports: Batcher::new(&failure_report::QUEUED_FAILURES, failure_report::MAX_QUEUED_FAILURES),
             backends: OnceLock::new(),
             screening: OnceLock::new(),
             rejection_delay: RejectionDelay::default(),
@@ -99,7 +99,7 @@ impl Authenticator {
             token_pepper,
             key_derivation: KeyDerivationPool::new(),
             guess_slots: GuessSlots::new(),
-            pending: Budget::new(&admission::PENDING, UNLIMITED, admission::PENDING_MAX),
+            pending_admissions: Budget::new(&admission::PENDING_REQUESTS, UNLIMITED, admission::MAX_PENDING_REQUESTS),
             allowed_networks: ArcSwap::default(),
             disabled_hosts: RwLock::new(disabled_domains(&hosts)),
             hosts: RwLock::new(host_ids(&hosts)),
@@ -178,14 +178,14 @@ impl Authenticator {
     /// Returns the mechanisms to advertise in `<mechanisms/>` (RFC 6120 §6.4.1) and `<authentication/>` (XEP-0388
     /// §2.2), in order of preference. Any other mechanism is rejected.
     #[must_use]
-    pub fn offered(&self, connection: &ConnectionInfo) -> Vec<Mechanism> {
-        self.inner.offered(connection)
+    pub fn offered_mechanisms(&self, connection: &ConnectionInfo) -> Vec<Mechanism> {
+        self.inner.offered_mechanisms(connection)
     }
 
     /// Returns the token mechanisms to advertise in the SASL2 `<fast/>` element (XEP-0484 §3.1).
     #[must_use]
-    pub fn offered_for_tokens(&self, connection: &ConnectionInfo) -> Vec<Mechanism> {
-        self.inner.offered_for_tokens(connection)
+    pub fn offered_token_mechanisms(&self, connection: &ConnectionInfo) -> Vec<Mechanism> {
+        self.inner.offered_token_mechanisms(connection)
     }
 
     /// Returns the types to advertise in `<sasl-channel-binding/>` (XEP-0440). Omit the element if there are none.
@@ -229,8 +229,8 @@ impl Authenticator {
         username: &str,
         password: &str,
         address: IpAddr,
-    ) -> Result<Authenticated, Failure> {
-        self.check_form(host, username, password, address, (LoginKind::Console, "console"))
+    ) -> Result<AuthenticatedClient, Failure> {
+        self.check_form_password(host, username, password, address, (LoginKind::Console, "console"))
             .await
     }
 
@@ -241,16 +241,16 @@ impl Authenticator {
     /// See [`Self::check_password`]. Device passwords and bearer tokens are also rejected, as they are only valid for
     /// chat.
     #[crate::boxed]
-    pub async fn check_user_password(
+    pub async fn check_portal_password(
         &self,
         host: &str,
         username: &str,
         password: &str,
         address: IpAddr,
-    ) -> Result<Authenticated, Failure> {
+    ) -> Result<AuthenticatedClient, Failure> {
         // This client name is stored and appears in the API, so it keeps its 0.1.0 wording.
         let login = self
-            .check_form(host, username, password, address, (LoginKind::Xmpp, "page for users"))
+            .check_form_password(host, username, password, address, (LoginKind::Xmpp, "page for users"))
             .await?;
         (!login.is_delegated())
             .then_some(login)
@@ -258,14 +258,14 @@ impl Authenticator {
     }
 
     /// Verifies a password by running a PLAIN exchange internally. `page` is recorded as the client's software name.
-    async fn check_form(
+    async fn check_form_password(
         &self,
         host: &str,
         username: &str,
         password: &str,
         address: IpAddr,
         (kind, page): (LoginKind, &str),
-    ) -> Result<Authenticated, Failure> {
+    ) -> Result<AuthenticatedClient, Failure> {
         let connection = ConnectionInfo {
             host: host.to_owned(),
             encrypted: true,
@@ -280,7 +280,7 @@ impl Authenticator {
         };
         let exchange = Exchange::new(Arc::clone(&self.inner), connection, Mechanism::Plain, Vec::new(), None);
         let message = format!("\0{username}\0{password}");
-        on_behalf_of(address, exchange.plain(message.as_bytes())).await
+        on_behalf_of(address, exchange.authenticate_plain(message.as_bytes())).await
     }
 
     /// Records a wrong 2FA code. It counts against the IP address like a wrong password, except that a later correct
@@ -297,12 +297,12 @@ impl Authenticator {
 
     /// Rate-limits log lines about over-quota registrations from `address`. Returns `true` if this one should be
     /// logged.
-    pub(crate) fn mark_rejection_logged(&self, address: IpAddr) -> bool {
+    pub(crate) fn should_log_rejection(&self, address: IpAddr) -> bool {
         let attempt = Attempt {
             source: LoginSource::new(LoginKind::Xmpp, address),
             target: self.inner.lockout.target("", "\0registration"),
         };
-        self.inner.lockout.mark_logged(attempt, self.inner.clock.now())
+        self.inner.lockout.should_log(attempt, self.inner.clock.now())
     }
 
     /// Starts a token-based exchange (SASL2 with `<fast/>`).
@@ -324,13 +324,13 @@ impl Authenticator {
         token: Option<TokenUse<'_>>,
     ) -> Step {
         let offered = match token {
-            Some(_) => self.inner.offered_for_tokens(connection),
-            None => self.inner.offered(connection),
+            Some(_) => self.inner.offered_token_mechanisms(connection),
+            None => self.inner.offered_mechanisms(connection),
         };
         // An unoffered mechanism name is arbitrary client input, so it must not be used as a metric label.
         let Some(mechanism) = mechanism.parse().ok().filter(|mechanism| offered.contains(mechanism)) else {
             count_failure(FailureCondition::InvalidMechanism);
-            let report = self.inner.report_unoffered(connection, mechanism, initial);
+            let report = self.inner.report_unoffered_mechanism(connection, mechanism, initial);
             on_behalf_of(connection.address, Box::pin(report)).await;
             return Failure::new(FailureCondition::InvalidMechanism, "this mechanism was not offered").into();
         };
@@ -378,7 +378,7 @@ impl Authenticator {
 }
 
 impl Inner {
-    fn offered(&self, connection: &ConnectionInfo) -> Vec<Mechanism> {
+    fn offered_mechanisms(&self, connection: &ConnectionInfo) -> Vec<Mechanism> {
         let settings = self.settings.load();
         let can_bind = !connection.channel_binding_types().is_empty();
         let backends = self.backend_requirements(&connection.host);
@@ -400,14 +400,14 @@ impl Inner {
         Mechanism::ALL.into_iter().filter(is_offered).collect()
     }
 
-    fn offered_for_tokens(&self, connection: &ConnectionInfo) -> Vec<Mechanism> {
+    fn offered_token_mechanisms(&self, connection: &ConnectionInfo) -> Vec<Mechanism> {
         let has_pepper = self.token_pepper.as_ref().is_some_and(|pepper| pepper.is_available());
         if !has_pepper || !self.settings.load().fast || !connection.encrypted {
             return Vec::new();
         }
         let channel = connection.channel();
         let is_offered = |mechanism: &Mechanism| match *mechanism {
-            Mechanism::HashedToken(Some(bound)) => channel.data(bound).is_some(),
+            Mechanism::HashedToken(Some(binding)) => channel.data(binding).is_some(),
             Mechanism::HashedToken(None) => true,
             _ => false,
         };
@@ -419,7 +419,7 @@ impl Inner {
     }
 
     /// Returns the host ID for `domain`, or `None` if it is not a local host.
-    pub(crate) async fn host(&self, domain: &str) -> Result<Option<HostId>, StorageError> {
+    pub(crate) async fn host_id(&self, domain: &str) -> Result<Option<HostId>, StorageError> {
         if let Some(host) = self.hosts.read().get(domain) {
             return Ok(Some(*host));
         }
@@ -449,7 +449,7 @@ pub(crate) fn address_blocked() -> Failure {
 }
 
 /// Logs a database error and returns a temporary SASL failure for the client.
-pub(crate) fn unavailable(error: &StorageError) -> Failure {
+pub(crate) fn database_unavailable(error: &StorageError) -> Failure {
     tracing::error!(target: "auth", %error, "failed to read or update accounts");
     Failure::new(
         FailureCondition::TemporaryAuthFailure,

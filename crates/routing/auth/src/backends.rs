@@ -94,8 +94,8 @@ impl Authenticator {
 
     /// Returns the name of the backend that manages an account on `host`, or `None` for a local account.
     #[must_use]
-    pub fn backend_of<'a>(&self, host: &str, link: &'a BackendLink) -> Option<&'a str> {
-        self.inner.backend_of(host, link)
+    pub fn managing_backend<'a>(&self, host: &str, link: &'a BackendLink) -> Option<&'a str> {
+        self.inner.managing_backend(host, link)
     }
 
     /// Returns whether any backend has a user with this JID, or `None` if a backend is unavailable.
@@ -118,7 +118,7 @@ impl Authenticator {
         };
         let hosts = self.inner.storage.hosts().list().await?;
         let host = hosts.iter().find(|host| host.id == account.host);
-        match host.and_then(|host| self.backend_of(&host.domain, &account.link)) {
+        match host.and_then(|host| self.managing_backend(&host.domain, &account.link)) {
             Some(backend) => Err(PasswordError::ManagedByBackend(backend.to_owned())),
             None => Ok(()),
         }
@@ -136,7 +136,7 @@ impl Inner {
             .is_some_and(|backends| backends.has_backend(host, backend))
     }
 
-    pub(crate) fn backend_of<'a>(&self, host: &str, link: &'a BackendLink) -> Option<&'a str> {
+    pub(crate) fn managing_backend<'a>(&self, host: &str, link: &'a BackendLink) -> Option<&'a str> {
         link.source.as_deref().filter(|name| self.has_backend(host, name))
     }
 }
@@ -144,7 +144,7 @@ impl Inner {
 impl Exchange {
     /// Checks that the account is still active in its backend, for logins that do not use the backend password.
     pub(crate) async fn require_active_in_backend(&self, lookup: &AccountLookup) -> Result<AccountChange, Failure> {
-        match self.decide(lookup, LoginCredential::Verified).await {
+        match self.query_backends(lookup, LoginCredential::Verified).await {
             Decision::Local => Ok(AccountChange::SameCredentials),
             Decision::Accepted(change) => Ok(change),
             Decision::Unavailable => Err(self.report_backend_unavailable(lookup)),
@@ -155,7 +155,7 @@ impl Exchange {
 
     /// Reports and returns the failure for an authenticated client whose account is no longer active in its backend.
     pub(crate) fn inactive_in_backend(&self, lookup: &AccountLookup, reason: LoginFailure) -> Failure {
-        self.report(lookup, reason);
+        self.report_failure(lookup, reason);
         Failure::new(
             FailureCondition::AccountDisabled,
             "your organization has no active account with this name",
@@ -183,9 +183,14 @@ impl Exchange {
     }
 
     /// Asks the host's backends to decide on a login. Returns `Decision::Local` if the host has none.
-    pub(crate) async fn decide(&self, lookup: &AccountLookup, credential: LoginCredential<'_>) -> Decision {
+    pub(crate) async fn query_backends(&self, lookup: &AccountLookup, credential: LoginCredential<'_>) -> Decision {
         let host = &self.connection.host;
-        let Some(backends) = self.inner.backends.get().filter(|it| it.requirements(host).is_some()) else {
+        let Some(backends) = self
+            .inner
+            .backends
+            .get()
+            .filter(|installed| installed.requirements(host).is_some())
+        else {
             return Decision::Local;
         };
         let Ok(jid) = Jid::from_parts(Some(&lookup.name), host, None) else {
@@ -196,7 +201,7 @@ impl Exchange {
     }
 
     pub(crate) fn report_backend_unavailable(&self, lookup: &AccountLookup) -> Failure {
-        self.report(lookup, LoginFailure::BackendUnavailable);
+        self.report_failure(lookup, LoginFailure::BackendUnavailable);
         backend_unavailable()
     }
 }

@@ -22,7 +22,7 @@ impl Authenticator {
             // The empty name cannot collide with an account.
             target: lockout.target(domain, ""),
         };
-        let Some(delay) = lockout.reserve_turn(attempt, now(), &settings) else {
+        let Some(delay) = lockout.schedule_attempt(attempt, now(), &settings) else {
             return false;
         };
         tokio::time::sleep(delay).await;

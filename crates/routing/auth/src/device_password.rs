@@ -10,13 +10,13 @@ use data_encoding::{BASE32_NOPAD, HEXLOWER};
 use jiff::Timestamp;
 use protocol::sasl::Failure;
 use sha2::{Digest, Sha256};
-use storage::{Account, Credentials, DevicePassword, StorageError, within_login_timeout};
+use storage::{Account, Credentials, DevicePassword, StorageError, with_login_timeout};
 use subtle::ConstantTimeEq;
 
 use crate::account_lookup::AccountLookup;
-use crate::authenticator::{Authenticator, unavailable};
+use crate::authenticator::{Authenticator, database_unavailable};
 use crate::exchange::Exchange;
-use crate::{Authenticated, PasswordError};
+use crate::{AuthenticatedClient, PasswordError};
 
 const PREFIX: &str = "app";
 /// Number of four-character base32 groups, giving 100 bits of entropy.
@@ -52,7 +52,7 @@ impl DeviceSecret {
 
     /// Returns the device ID stored in [`DevicePassword::client`].
     #[must_use]
-    pub fn client(&self) -> String {
+    pub fn client_id(&self) -> String {
         format!(
             "{}{}",
             DevicePassword::CLIENT_PREFIX,
@@ -89,17 +89,17 @@ impl Authenticator {
         let devices = self.inner.storage.devices();
         let mut credentials = Credentials::default();
         if expires_at.is_none() {
-            let others = devices.passwords(account.id).await?;
-            let own = self.inner.storage.accounts().credentials(account.id).await?;
-            let template = own
+            let other_devices = devices.passwords(account.id).await?;
+            let account_credentials = self.inner.storage.accounts().credentials(account.id).await?;
+            let template = account_credentials
                 .iter()
-                .chain(others.iter().map(|other| &other.credentials))
+                .chain(other_devices.iter().map(|other| &other.credentials))
                 .find(|keys| !keys.is_empty());
             let derived = self.inner.derive_credentials(secret.reveal(), template).await;
             credentials = derived.map_err(|_| PasswordError::Busy)?;
         }
         let password = DevicePassword {
-            client: secret.client(),
+            client: secret.client_id(),
             hash: secret.hash().to_vec(),
             credentials,
             backend: backend.to_owned(),
@@ -115,11 +115,11 @@ impl Authenticator {
     ///
     /// # Errors
     /// Fails on a database error.
-    pub async fn is_device_revoked(&self, login: &Authenticated) -> Result<bool, StorageError> {
+    pub async fn is_device_revoked(&self, login: &AuthenticatedClient) -> Result<bool, StorageError> {
         let Some((account, device)) = login.account_id.zip(login.device.as_ref()) else {
             return Ok(false);
         };
-        let passwords = Box::pin(within_login_timeout(self.inner.storage.devices().passwords(account))).await?;
+        let passwords = Box::pin(with_login_timeout(self.inner.storage.devices().passwords(account))).await?;
         Ok(!passwords.iter().any(|password| password.client == *device))
     }
 }
@@ -130,8 +130,8 @@ impl Exchange {
         let Some(found) = &lookup.found else {
             return Ok(Vec::new());
         };
-        let read = within_login_timeout(self.inner.storage.devices().passwords(found.login.account));
-        let mut devices = read.await.map_err(|error| unavailable(&error))?;
+        let read = with_login_timeout(self.inner.storage.devices().passwords(found.login.account));
+        let mut devices = read.await.map_err(|error| database_unavailable(&error))?;
         devices.retain(|device| {
             device.backend == DevicePassword::NO_BACKEND
                 || self.inner.has_backend(&self.connection.host, &device.backend)
@@ -145,12 +145,12 @@ impl Exchange {
         lookup: &AccountLookup,
         device: DevicePassword,
         authzid: Option<&str>,
-    ) -> Result<Authenticated, Failure> {
+    ) -> Result<AuthenticatedClient, Failure> {
         self.require_active_in_backend(lookup).await?;
         // The check above may have just moved the account to a different backend. In that case the credentials version
         // in `lookup` is stale, and the login will be rejected when the client binds a resource.
         let found = lookup.found.clone().ok_or(Failure::not_authorized())?;
-        Ok(Authenticated {
+        Ok(AuthenticatedClient {
             device: Some(device.client),
             ..self.authorize(lookup, found, authzid)?
         })

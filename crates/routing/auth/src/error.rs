@@ -1,14 +1,14 @@
 //! Errors that can occur when setting a password.
 
 use i18n::{Text, Translatable, text};
-use protocol::sasl::BadPassword;
+use protocol::sasl::InvalidPassword;
 use storage::StorageError;
 
 /// A password could not be set.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum PasswordError {
     /// The string is not a valid password.
-    Invalid(#[from] BadPassword),
+    Invalid(#[from] InvalidPassword),
     /// The password is shorter than the given number of characters.
     TooShort(usize),
     /// The password is on the blocklist.

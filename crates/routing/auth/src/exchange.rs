@@ -8,7 +8,7 @@ use protocol::sasl::{Failure, FailureCondition, Mechanism};
 use crate::admission::on_behalf_of;
 use crate::authenticator::{Inner, count_failure, count_success};
 use crate::token::{OwnedTokenUse, TokenUse};
-use crate::{Authenticated, ConnectionInfo, Step, scram};
+use crate::{AuthenticatedClient, ConnectionInfo, Step, scram};
 
 /// Maximum size of a client message. Fits a maximum-length username, authorization identity and password.
 const MESSAGE_MAX_BYTES: usize = 8 * 1024;
@@ -25,9 +25,9 @@ pub struct Exchange {
 
 enum State {
     /// Awaiting the client's first message.
-    First(Option<OwnedTokenUse>),
+    Initial(Option<OwnedTokenUse>),
     /// The SCRAM challenge was sent.
-    Scram(Box<scram::Challenged>),
+    Scram(Box<scram::PendingScram>),
     /// An error challenge was sent. The exchange ends with this failure once the client responds.
     Rejected(Failure),
     Ended,
@@ -35,10 +35,10 @@ enum State {
 
 /// The outcome of a client message that does not fail the exchange immediately.
 pub(crate) enum Progress {
-    Challenge(String, Box<scram::Challenged>),
+    Challenge(String, Box<scram::PendingScram>),
     /// A challenge that carries an error, and the failure to send afterward regardless of the client's response.
     ErrorChallenge(String, Failure),
-    Done(Box<Authenticated>),
+    Done(Box<AuthenticatedClient>),
 }
 
 impl Exchange {
@@ -54,7 +54,7 @@ impl Exchange {
             connection,
             mechanism,
             offered,
-            state: State::First(token.map(OwnedTokenUse::from)),
+            state: State::Initial(token.map(OwnedTokenUse::from)),
         }
     }
 
@@ -63,8 +63,8 @@ impl Exchange {
     pub async fn respond(mut self: Box<Self>, message: &[u8]) -> Step {
         let progress = on_behalf_of(self.connection.address, self.handle(message)).await;
         match progress {
-            Ok(Progress::Challenge(challenge, challenged)) => {
-                self.state = State::Scram(challenged);
+            Ok(Progress::Challenge(challenge, scram_state)) => {
+                self.state = State::Scram(scram_state);
                 Step::Challenge(challenge.into_bytes(), self)
             }
             Ok(Progress::ErrorChallenge(challenge, failure)) => {
@@ -88,20 +88,20 @@ impl Exchange {
             return Err(Failure::malformed("the message is too long"));
         }
         let state = std::mem::replace(&mut self.state, State::Ended);
-        let done = match state {
-            State::Scram(challenged) => self.scram_final(*challenged, message).await?,
-            State::First(token) => match self.mechanism {
+        let authenticated = match state {
+            State::Scram(scram_state) => self.scram_final(*scram_state, message).await?,
+            State::Initial(token) => match self.mechanism {
                 Mechanism::Scram { hash, plus } => return self.scram_first(hash, plus, message).await,
-                Mechanism::Plain => self.plain(message).await?,
-                Mechanism::OAuthBearer => return self.oauth_bearer(message).await,
-                Mechanism::External => self.external(message).await?,
-                Mechanism::Anonymous => self.anonymous(message)?,
-                Mechanism::HashedToken(bound) => self.hashed_token(bound, token, message).await?,
+                Mechanism::Plain => self.authenticate_plain(message).await?,
+                Mechanism::OAuthBearer => return self.authenticate_oauth_bearer(message).await,
+                Mechanism::External => self.authenticate_external(message).await?,
+                Mechanism::Anonymous => self.authenticate_anonymous(message)?,
+                Mechanism::HashedToken(binding) => self.hashed_token(binding, token, message).await?,
             },
             State::Rejected(failure) => return Err(failure),
             State::Ended => return Err(FailureCondition::MalformedRequest.into()),
         };
-        Ok(Progress::Done(Box::new(done)))
+        Ok(Progress::Done(Box::new(authenticated)))
     }
 }
 

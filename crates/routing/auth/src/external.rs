@@ -4,10 +4,10 @@ use protocol::Jid;
 use protocol::sasl::{Failure, FailureCondition, external};
 
 use crate::exchange::Exchange;
-use crate::{Authenticated, certificate};
+use crate::{AuthenticatedClient, certificate};
 
 impl Exchange {
-    pub(crate) async fn external(&self, message: &[u8]) -> Result<Authenticated, Failure> {
+    pub(crate) async fn authenticate_external(&self, message: &[u8]) -> Result<AuthenticatedClient, Failure> {
         let authzid = external::parse(message)?;
         let accounts = certificate::accounts(&self.connection, &self.inner.settings.load());
         let jid = choose_account(accounts, authzid)?;

@@ -17,30 +17,31 @@ use crate::lockout::{Attempt, LoginSource};
 /// Minimum interval between database writes. Failures for the same account are coalesced in the meantime.
 const WRITE_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of accounts per batch. Failures for any others are only logged.
-const ACCOUNTS_MAX: usize = 256;
+const MAX_ACCOUNTS_PER_BATCH: usize = 256;
 
 /// Maximum number of failures queued for writing.
-pub(crate) const UNWRITTEN_MAX: usize = 10_000;
+pub(crate) const MAX_QUEUED_FAILURES: usize = 10_000;
 
-pub(crate) const UNWRITTEN: Limit = Limit {
+pub(crate) const QUEUED_FAILURES: Limit = Limit {
     name: "auth_unwritten_failures",
     subject: "Failed logins queued for storage",
     unit: Unit::Count,
-    bounds: &[("node", Bound::Fixed(UNWRITTEN_MAX))],
+    bounds: &[("node", Bound::Fixed(MAX_QUEUED_FAILURES))],
     when_exceeded: "Further failures are logged but not stored.",
 };
 
 impl Exchange {
     /// Reports why this login failed.
-    pub(crate) fn report(&self, lookup: &AccountLookup, reason: LoginFailure) {
+    pub(crate) fn report_failure(&self, lookup: &AccountLookup, reason: LoginFailure) {
         let account = lookup.found.as_ref().map(|found| found.login.account);
-        self.inner.report(&self.connection, &lookup.name, account, reason);
+        self.inner
+            .report_failure(&self.connection, &lookup.name, account, reason);
     }
 }
 
 impl Inner {
     /// Reports a failed login. `name` is the localpart supplied by the client.
-    pub(crate) fn report(
+    pub(crate) fn report_failure(
         self: &Arc<Self>,
         connection: &ConnectionInfo,
         name: &str,
@@ -56,7 +57,7 @@ impl Inner {
             client: connection.software.clone(),
         };
         if let Some(batches) = self.failure_reports.add((account, login), 1) {
-            tokio::spawn(write(Arc::clone(self), batches));
+            tokio::spawn(write_batches(Arc::clone(self), batches));
         }
     }
 
@@ -66,7 +67,7 @@ impl Inner {
             source: LoginSource::new(connection.kind, connection.address),
             target: self.lockout.target(&connection.host, name),
         };
-        if !self.lockout.mark_logged(attempt, self.clock.now()) {
+        if !self.lockout.should_log(attempt, self.clock.now()) {
             return;
         }
         // Log only valid localparts, since anything else may be a password typed into the wrong field.
@@ -79,7 +80,7 @@ impl Inner {
     }
 }
 
-async fn write(inner: Arc<Inner>, batches: Batches<(AccountId, FailedLogin)>) {
+async fn write_batches(inner: Arc<Inner>, batches: Batches<(AccountId, FailedLogin)>) {
     for failures in batches {
         for (account, (login, count)) in by_account(failures) {
             // The account may have been deleted in the meantime.
@@ -95,9 +96,9 @@ async fn write(inner: Arc<Inner>, batches: Batches<(AccountId, FailedLogin)>) {
 fn by_account(failures: Vec<(AccountId, FailedLogin)>) -> HashMap<AccountId, (FailedLogin, u32)> {
     let mut accounts = HashMap::new();
     for (account, login) in failures {
-        let before = accounts.remove(&account).map_or(0, |(_, count)| count);
-        if accounts.len() < ACCOUNTS_MAX {
-            accounts.insert(account, (login, before + 1));
+        let previous_count = accounts.remove(&account).map_or(0, |(_, count)| count);
+        if accounts.len() < MAX_ACCOUNTS_PER_BATCH {
+            accounts.insert(account, (login, previous_count + 1));
         }
     }
     accounts
@@ -120,7 +121,7 @@ mod tests {
     fn batch_coalesces_failures_and_caps_accounts() {
         let accounts = (0..1000).chain([0]).map(AccountId::new);
         let failures = by_account(accounts.zip((0..).map(login)).collect());
-        assert_eq!(failures.len(), ACCOUNTS_MAX);
+        assert_eq!(failures.len(), MAX_ACCOUNTS_PER_BATCH);
         assert_eq!(failures[&AccountId::new(0)], (login(1000), 2));
     }
 }

@@ -21,13 +21,13 @@ const SALT_MAX_BYTES: usize = 1024;
 /// Salt length for accounts imported from Prosody, which uses UUID strings as salts.
 const UUID_BYTES: usize = 36;
 /// Ratio of fake accounts that imitate existing accounts to those that imitate a newly created one.
-const IMITATIONS_PER_NEW: u128 = 8;
+const EXISTING_TO_NEW_RATIO: u128 = 8;
 
 /// Generates fake salts and keys deterministically, so that every node returns the same values for a name.
 pub(crate) struct FakeCredentials {
     secret: Vec<u8>,
     /// Key shapes in use and their weights, by domain.
-    in_use: ArcSwap<HashMap<String, Vec<(Shapes, u64)>>>,
+    shapes_in_use: ArcSwap<HashMap<String, Vec<(Shapes, u64)>>>,
 }
 
 /// An account's key shape for each hash function.
@@ -51,15 +51,19 @@ impl Exchange {
     pub(crate) fn fake_keys(&self, lookup: &AccountLookup, hash: Option<Hash>) -> FakeKeys {
         let fake = &self.inner.fake_credentials;
         let host = &self.connection.host;
-        let new = KeyShape {
+        let default_shape = KeyShape {
             iterations: self.inner.settings.load().iterations,
             salt_bytes: SALT_BYTES,
         };
         // Computed unconditionally so that timing does not reveal whether the account exists.
-        let chosen = fake.choose_shapes(host, &lookup.name, new);
-        let shapes = if lookup.found.is_some() { Shapes::NONE } else { chosen };
-        let hash = hash.unwrap_or_else(|| shapes.preferred());
-        fake.keys(hash, host, &lookup.name, shapes.get(hash).unwrap_or(new))
+        let fake_shapes = fake.choose_shapes(host, &lookup.name, default_shape);
+        let shapes = if lookup.found.is_some() {
+            Shapes::NONE
+        } else {
+            fake_shapes
+        };
+        let hash = hash.unwrap_or_else(|| shapes.preferred_hash());
+        fake.keys(hash, host, &lookup.name, shapes.get(hash).unwrap_or(default_shape))
     }
 }
 
@@ -68,7 +72,7 @@ impl FakeCredentials {
     pub(crate) fn new(secret: Vec<u8>) -> Self {
         Self {
             secret,
-            in_use: ArcSwap::default(),
+            shapes_in_use: ArcSwap::default(),
         }
     }
 
@@ -87,22 +91,22 @@ impl FakeCredentials {
         for shapes in in_use.values_mut() {
             shapes.sort_unstable();
         }
-        self.in_use.store(in_use.into());
+        self.shapes_in_use.store(in_use.into());
     }
 
-    /// Chooses key shapes for a nonexistent account. `new` is the shape that a newly created account would get.
+    /// Chooses key shapes for a nonexistent account. `default_shape` is the shape that a newly created account would get.
     ///
-    /// Eight in nine names follow the distribution last measured on the host, and the rest get `new`. Without that
+    /// Eight in nine names follow the distribution last measured on the host, and the rest get `default_shape`. Without that
     /// second group, an account that has received new keys since the measurement could have a shape that no fake
     /// account has, which would prove that it exists.
     ///
     /// The choice is derived from a keyed hash of the name, so it is stable across nodes and restarts. A settings
     /// change alters a name's fake keys at most once, just as a password change would.
-    fn choose_shapes(&self, host: &str, username: &str, new: KeyShape) -> Shapes {
-        let in_use = self.in_use.load();
+    fn choose_shapes(&self, host: &str, username: &str, default_shape: KeyShape) -> Shapes {
+        let in_use = self.shapes_in_use.load();
         let in_use = in_use.get(host).map_or(&[][..], Vec::as_slice);
         let existing: u128 = in_use.iter().map(|(_, weight)| u128::from(*weight)).sum();
-        let total = existing + existing / IMITATIONS_PER_NEW + 1;
+        let total = existing + existing / EXISTING_TO_NEW_RATIO + 1;
         let name: [&[u8]; 4] = [b"shape\0", host.as_bytes(), b"\0", username.as_bytes()];
         let hash = Hash::Sha256.hmac(&self.secret, &name);
         let (first, _) = hash.split_first_chunk().expect("SHA-256 output is 32 bytes");
@@ -116,8 +120,8 @@ impl FakeCredentials {
             position -= weight;
         }
         Shapes {
-            sha1: Some(new),
-            sha256: Some(new),
+            sha1: Some(default_shape),
+            sha256: Some(default_shape),
         }
     }
 
@@ -195,7 +199,7 @@ impl Shapes {
     }
 
     /// Returns the hash function that PLAIN verifies passwords with.
-    fn preferred(&self) -> Hash {
+    fn preferred_hash(&self) -> Hash {
         if self.sha256.is_none() && self.sha1.is_some() {
             Hash::Sha1
         } else {
@@ -220,7 +224,7 @@ impl FakeKeys {
 mod tests {
     use super::*;
 
-    const NEW: KeyShape = shape(10_000, SALT_BYTES);
+    const DEFAULT_SHAPE: KeyShape = shape(10_000, SALT_BYTES);
     const HOST: &str = "example.org";
 
     const fn shape(iterations: u32, salt_bytes: usize) -> KeyShape {
@@ -237,14 +241,14 @@ mod tests {
     }
 
     /// Creates a generator for a host with the given key shape distribution.
-    fn fake(counts: &[KeyShapeCount]) -> FakeCredentials {
+    fn generator(counts: &[KeyShapeCount]) -> FakeCredentials {
         let fake = FakeCredentials::new(b"secret".to_vec());
         fake.set_shapes_in_use(counts.to_vec());
         fake
     }
 
     /// Returns the shapes chosen for 1,000 nonexistent accounts.
-    fn chosen(fake: &FakeCredentials, new: KeyShape) -> Vec<Shapes> {
+    fn sample_shapes(fake: &FakeCredentials, new: KeyShape) -> Vec<Shapes> {
         let names = (0..1_000).map(|number| format!("user{number}"));
         names.map(|name| fake.choose_shapes(HOST, &name, new)).collect()
     }
@@ -271,7 +275,7 @@ mod tests {
 
     #[test]
     fn fake_keys_and_salts_have_realistic_lengths() {
-        let fake = fake(&[]);
+        let fake = generator(&[]);
         for hash in [Hash::Sha1, Hash::Sha256] {
             for salt_bytes in [1, 16, 24, 32, 33, 36, 1024] {
                 let keys = fake.keys(hash, HOST, "romeo", shape(4096, salt_bytes));
@@ -284,7 +288,7 @@ mod tests {
 
     #[test]
     fn prosody_style_salts_are_uuids() {
-        let keys = fake(&[]).keys(Hash::Sha1, HOST, "romeo", shape(10_000, UUID_BYTES));
+        let keys = generator(&[]).keys(Hash::Sha1, HOST, "romeo", shape(10_000, UUID_BYTES));
         let salt = String::from_utf8(keys.salt).expect("UUIDs are ASCII");
         let lengths: Vec<_> = salt.split('-').map(str::len).collect();
         assert_eq!(lengths, [8, 4, 4, 4, 12], "{salt}");
@@ -310,7 +314,7 @@ mod tests {
                 vec![(Some(imported), None, 711), (Some(old), Some(old), 178)],
             ),
         ] {
-            let chosen = chosen(&fake(&counts), NEW);
+            let chosen = sample_shapes(&generator(&counts), DEFAULT_SHAPE);
             let mut rest = chosen.len();
             for (sha1, sha256, share) in expected {
                 let shapes = Shapes { sha1, sha256 };
@@ -319,8 +323,8 @@ mod tests {
                 rest -= found;
             }
             let new = Shapes {
-                sha1: Some(NEW),
-                sha256: Some(NEW),
+                sha1: Some(DEFAULT_SHAPE),
+                sha256: Some(DEFAULT_SHAPE),
             };
             assert_eq!(chosen.iter().filter(|chosen| **chosen == new).count(), rest);
         }
@@ -330,14 +334,19 @@ mod tests {
     fn adding_accounts_rarely_changes_fake_shapes() {
         let old = shape(4096, SALT_BYTES);
         let imported = shape(10_000, UUID_BYTES);
-        let counts = |more: u64| [count(Some(old), Some(old), 600 + more), count(Some(imported), None, 70)];
-        let before = chosen(&fake(&counts(0)), NEW);
-        assert_eq!(before, chosen(&fake(&counts(400)), NEW));
+        let counts = |additional: u64| {
+            [
+                count(Some(old), Some(old), 600 + additional),
+                count(Some(imported), None, 70),
+            ]
+        };
+        let before = sample_shapes(&generator(&counts(0)), DEFAULT_SHAPE);
+        assert_eq!(before, sample_shapes(&generator(&counts(400)), DEFAULT_SHAPE));
         let mut reordered = counts(0);
         reordered.reverse();
         assert_eq!(
             before,
-            chosen(&fake(&reordered), NEW),
+            sample_shapes(&generator(&reordered), DEFAULT_SHAPE),
             "the choice must not depend on row order"
         );
     }
@@ -345,9 +354,9 @@ mod tests {
     #[test]
     fn some_fake_shapes_adopt_new_iteration_count_immediately() {
         let stronger = shape(20_000, SALT_BYTES);
-        let fake = fake(&[count(Some(NEW), Some(NEW), 1 << 20)]);
-        let before = chosen(&fake, NEW);
-        let after = chosen(&fake, stronger);
+        let fake = generator(&[count(Some(DEFAULT_SHAPE), Some(DEFAULT_SHAPE), 1 << 20)]);
+        let before = sample_shapes(&fake, DEFAULT_SHAPE);
+        let after = sample_shapes(&fake, stronger);
         let changed = before.iter().zip(&after).filter(|(before, after)| before != after);
         let changed: Vec<_> = changed.map(|(_, after)| after.sha256).collect();
         assert!((50..200).contains(&changed.len()), "{} of 1,000", changed.len());

@@ -21,7 +21,7 @@ use crate::scram::keys_for;
 const MIGRATION_PERIOD: Duration = storage::days(30);
 
 /// Maximum concurrent password checks per account and IP address.
-const CONCURRENT_MAX: usize = 4;
+const MAX_CONCURRENT_GUESSES: usize = 4;
 /// Maximum time to wait for a slot.
 const SLOT_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -29,7 +29,7 @@ pub(crate) const CONCURRENT_GUESSES: Limit = Limit {
     name: "auth_concurrent_guesses",
     subject: "Concurrent password checks",
     unit: Unit::Count,
-    bounds: &[("account, from one IP address", Bound::Fixed(CONCURRENT_MAX))],
+    bounds: &[("account, from one IP address", Bound::Fixed(MAX_CONCURRENT_GUESSES))],
     when_exceeded: "Further checks wait, and are rejected if the wrong password limit is reached in the meantime.",
 };
 
@@ -51,7 +51,7 @@ pub(crate) struct GuessSlots {
 impl GuessSlots {
     pub(crate) fn new() -> Self {
         Self {
-            accounts: Budget::new(&CONCURRENT_GUESSES, UNLIMITED, CONCURRENT_MAX),
+            accounts: Budget::new(&CONCURRENT_GUESSES, UNLIMITED, MAX_CONCURRENT_GUESSES),
             addresses: Budget::new(&FIRST_LOGINS, UNLIMITED, 1),
         }
     }
@@ -68,23 +68,27 @@ impl Exchange {
                 .guesses_left(attempt, inner.clock.now(), &inner.settings.load()) as usize
         };
         let was_over_limit = guesses_left() == 0;
-        self.wait_for_turn(lookup).await?;
+        self.wait_if_throttled(lookup).await?;
 
         let reserve = async {
-            let slot = inner.guess_slots.accounts.take(attempt, 1).await;
-            if guesses_left() >= CONCURRENT_MAX {
+            let slot = inner.guess_slots.accounts.acquire(attempt, 1).await;
+            if guesses_left() >= MAX_CONCURRENT_GUESSES {
                 return slot;
             }
             // Near the limit, take every slot so that guesses are serialized.
             drop(slot);
-            inner.guess_slots.accounts.take(attempt, CONCURRENT_MAX).await
+            inner
+                .guess_slots
+                .accounts
+                .acquire(attempt, MAX_CONCURRENT_GUESSES)
+                .await
         };
         let slot = timeout(SLOT_TIMEOUT, reserve).await.map_err(|_| too_many_attempts())?;
         if guesses_left() == 0 && !was_over_limit {
             GUESSES.count_rejection();
             return Err(too_many_attempts());
         }
-        self.check_block(lookup)?;
+        self.ensure_not_blocked(lookup)?;
         Ok(slot)
     }
 
@@ -104,19 +108,19 @@ impl Exchange {
         }
         let slots = &self.inner.guess_slots.addresses;
         slots.resize(UNLIMITED, settings.failures_per_address as usize);
-        let slot = timeout(SLOT_TIMEOUT, slots.take(source, 1))
+        let slot = timeout(SLOT_TIMEOUT, slots.acquire(source, 1))
             .await
             .map_err(|_| crate::plain::busy())?;
-        self.check_block(lookup)?;
+        self.ensure_not_blocked(lookup)?;
         Ok(Some(slot))
     }
 
     /// Fails if the client's IP address is blocked from logging in to this account.
-    pub(crate) fn check_block(&self, lookup: &AccountLookup) -> Result<(), Failure> {
+    pub(crate) fn ensure_not_blocked(&self, lookup: &AccountLookup) -> Result<(), Failure> {
         let now = self.inner.clock.now();
         let settings = self.inner.settings.load();
         if self.inner.lockout.is_blocked(self.attempt(lookup), now, &settings) {
-            self.report(lookup, LoginFailure::Blocked);
+            self.report_failure(lookup, LoginFailure::Blocked);
             FAILED_ACCOUNTS.count_rejection();
             Err(address_blocked())
         } else {
@@ -125,13 +129,13 @@ impl Exchange {
     }
 
     /// Delays the password check if the client's IP address is throttled for this account.
-    async fn wait_for_turn(&self, lookup: &AccountLookup) -> Result<(), Failure> {
+    async fn wait_if_throttled(&self, lookup: &AccountLookup) -> Result<(), Failure> {
         let now = self.inner.clock.now();
-        let turn = self
-            .inner
-            .lockout
-            .reserve_turn(self.attempt(lookup), now, &self.inner.settings.load());
-        let delay = turn.ok_or_else(too_many_attempts)?;
+        let scheduled_delay =
+            self.inner
+                .lockout
+                .schedule_attempt(self.attempt(lookup), now, &self.inner.settings.load());
+        let delay = scheduled_delay.ok_or_else(too_many_attempts)?;
         if !delay.is_zero() {
             GUESSES.count_rejection();
             tokio::time::sleep(delay).await;
@@ -142,14 +146,14 @@ impl Exchange {
     /// Records a wrong password. The returned failure is the same for every cause, so it reveals nothing to an
     /// attacker.
     pub(crate) fn fail(&self, lookup: &AccountLookup, guess: Guess<'_>) -> Failure {
-        self.fail_with_reason(lookup, guess, self.reason(lookup))
+        self.fail_with_reason(lookup, guess, self.failure_reason(lookup))
     }
 
     /// Like `fail`, but with an explicit reason to show to administrators.
     pub(crate) fn fail_with_reason(&self, lookup: &AccountLookup, guess: Guess<'_>, reason: LoginFailure) -> Failure {
         let now = self.inner.clock.now();
         let settings = self.inner.settings.load();
-        self.report(lookup, reason);
+        self.report_failure(lookup, reason);
         let attempt = self.attempt(lookup);
         let address = self.connection.address;
         let account = lookup.found.as_ref().map(|found| found.login.account);
@@ -157,7 +161,7 @@ impl Exchange {
         let is_migrating = match &lookup.found {
             Some(found) => found
                 .login
-                .moving_in_since
+                .imported_at
                 .is_some_and(|since| self.inner.clock.now() - MIGRATION_PERIOD < since),
             // The user exists in a backend, and their first successful login will create the account.
             None => reason == LoginFailure::WrongPassword,
@@ -167,14 +171,14 @@ impl Exchange {
         // Flood detection only covers plaintext secrets. SCRAM does not need it, because a proof is cheap to check and
         // each new stream already counts as a new guess.
         if matches!(guess, Guess::Secret(_)) {
-            lockout.charge_failure(attempt, now, &settings);
+            lockout.count_toward_flood(attempt, now, &settings);
         }
-        let alarm = lockout.record_failed_login(attempt, (account, is_migrating), guess, now, &settings);
-        if alarm.is_address_blocked {
+        let crossed = lockout.record_failed_login(attempt, (account, is_migrating), guess, now, &settings);
+        if crossed.is_address_blocked {
             tracing::warn!(target: "auth", %address, "failed logins to too many accounts; IP address blocked temporarily");
             base::metrics::AUTH_ADDRESS_BLOCKS.increment();
         }
-        if alarm.is_account_delayed {
+        if crossed.is_account_delayed {
             tracing::warn!(target: "auth", %address, host = self.connection.host, "password guessing detected; delaying logins to the account from this IP address");
             base::metrics::AUTH_ACCOUNT_DELAYS.increment();
         }
@@ -188,7 +192,7 @@ impl Exchange {
     }
 
     /// Determines why the password was rejected.
-    fn reason(&self, lookup: &AccountLookup) -> LoginFailure {
+    fn failure_reason(&self, lookup: &AccountLookup) -> LoginFailure {
         let Some(found) = &lookup.found else {
             return LoginFailure::NoAccount;
         };

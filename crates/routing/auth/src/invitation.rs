@@ -13,7 +13,7 @@ pub struct InvitationToken(String);
 
 impl InvitationToken {
     /// Token length in hex digits (128 bits).
-    pub const CHARS: usize = 32;
+    pub const LEN: usize = 32;
 
     /// Generates an unguessable token. Tokens are alphanumeric because they are embedded in links (XEP-0401 §5.1).
     #[must_use]
@@ -25,7 +25,7 @@ impl InvitationToken {
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let is_digit = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
-        (text.len() == Self::CHARS && text.bytes().all(is_digit)).then(|| Self(text.to_owned()))
+        (text.len() == Self::LEN && text.bytes().all(is_digit)).then(|| Self(text.to_owned()))
     }
 
     /// Returns the plaintext token for use in a link.
@@ -58,7 +58,7 @@ mod tests {
         assert_eq!(InvitationToken::parse(token.reveal()).as_ref(), Some(&token));
         assert_ne!(InvitationToken::generate(&SystemRandom), token);
         assert!(!format!("{token:?}").contains(token.reveal()));
-        let upper = "A".repeat(InvitationToken::CHARS);
+        let upper = "A".repeat(InvitationToken::LEN);
         for text in ["", "abc", &token.reveal()[1..], &format!("{}0", token.reveal()), &upper] {
             assert_eq!(InvitationToken::parse(text), None, "{text}");
         }

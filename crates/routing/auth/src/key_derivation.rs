@@ -40,7 +40,7 @@ pub(crate) struct KeyDerivationPool {
 
 /// The queue is full.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Busy;
+pub(crate) struct QueueFull;
 
 /// PBKDF2 parameters for one derivation.
 pub(crate) struct KeyDerivationParams {
@@ -59,7 +59,7 @@ impl KeyDerivationPool {
         }
     }
 
-    /// Derives keys from a normalized password for each entry in `params`. At most `queue` callers can wait.
+    /// Derives keys from a normalized password for each entry in `params`. At most `queue_capacity` callers can wait.
     ///
     /// If the future is canceled, the remaining derivations are skipped, but the core stays occupied until the current
     /// one finishes.
@@ -67,12 +67,12 @@ impl KeyDerivationPool {
         &self,
         password: &str,
         params: Vec<KeyDerivationParams>,
-        queue: usize,
-    ) -> Result<Vec<DerivedKeys>, Busy> {
-        self.quotas.resize(UNLIMITED, queue.div_ceil(QUOTA_DIVISOR));
-        let _quota = self.quotas.take(base::limits::current_client(), 1).await;
-        let slot = QueueSlot::take(&self.waiting, queue + self.cores.available_permits());
-        let slot = slot.ok_or(Busy).inspect_err(|_| QUEUE.count_rejection())?;
+        queue_capacity: usize,
+    ) -> Result<Vec<DerivedKeys>, QueueFull> {
+        self.quotas.resize(UNLIMITED, queue_capacity.div_ceil(QUOTA_DIVISOR));
+        let _quota = self.quotas.acquire(base::limits::current_client(), 1).await;
+        let slot = QueueSlot::take(&self.waiting, queue_capacity + self.cores.available_permits());
+        let slot = slot.ok_or(QueueFull).inspect_err(|_| QUEUE.count_rejection())?;
         let core = Arc::clone(&self.cores).acquire_owned().await;
         let core = core.expect("the semaphore is never closed");
         drop(slot);
@@ -80,10 +80,10 @@ impl KeyDerivationPool {
         let password: Arc<str> = password.into();
         // Dropped with this future, which signals cancellation to the blocking task.
         let caller = Arc::new(());
-        let waiting = Arc::downgrade(&caller);
+        let caller_alive = Arc::downgrade(&caller);
         let work = move || {
-            let wanted = params.iter().take_while(|_| waiting.strong_count() > 0);
-            let keys = wanted.map(|params| params.derive(&password)).collect();
+            let uncanceled = params.iter().take_while(|_| caller_alive.strong_count() > 0);
+            let keys = uncanceled.map(|params| params.derive(&password)).collect();
             drop(core);
             keys
         };

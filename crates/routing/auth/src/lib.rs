@@ -1,6 +1,6 @@
 //! SASL authentication, credential management and admission control.
 //!
-//! Given a [`ConnectionInfo`], [`Authenticator::offered`] lists the available mechanisms and [`Authenticator::start`]
+//! Given a [`ConnectionInfo`], [`Authenticator::offered_mechanisms`] lists the available mechanisms and [`Authenticator::start`]
 //! begins an exchange. A login costs one database read and, with SCRAM, microseconds of CPU time:
 //!
 //! ```text
@@ -74,14 +74,14 @@ pub use device_password::DeviceSecret;
 pub use error::PasswordError;
 pub use exchange::Exchange;
 pub use invitation::InvitationToken;
-pub use lockout::{CountedLogin, LimitedSource, LoginKind, LoginSource, Outcome, SharedFailures, SourceFailures};
+pub use lockout::{LimitedSource, LoginEvent, LoginKind, LoginSource, Outcome, SharedFailures, SourceFailures};
 pub use password_rules::PasswordRules;
 pub use random::{Random, SystemRandom};
-pub use registration::{Applicant, PreparedRegistration, Registered, RegistrationError, RegistrationSettings};
+pub use registration::{Applicant, PreparedRegistration, RegisteredAccount, RegistrationError, RegistrationSettings};
 pub use screening::{LoginAttempt, PolicyRejection, Screening};
 pub use self_test::SELF_TEST_MECHANISM;
 pub use settings::{CertificateAccount, InvalidCertificateAccount, Settings};
-pub use step::{Authenticated, Step};
+pub use step::{AuthenticatedClient, Step};
 pub use token::{IssuedToken, PepperFuture, TokenPepper, TokenRequest, TokenUse};
 pub use upgrade::{UnknownUpgrade, Upgrade, UpgradeTask};
 
@@ -89,8 +89,8 @@ use protocol::xep::Xep;
 
 /// Limits that this crate enforces.
 pub const LIMITS: &[&base::limits::Limit] = &[
-    &admission::PENDING,
-    &failure_report::UNWRITTEN,
+    &admission::PENDING_REQUESTS,
+    &failure_report::QUEUED_FAILURES,
     &guess_limits::CONCURRENT_GUESSES,
     &guess_limits::FIRST_LOGINS,
     &key_derivation::QUEUE,

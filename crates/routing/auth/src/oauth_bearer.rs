@@ -7,10 +7,10 @@ use storage::LoginFailure;
 use crate::account_lookup::AccountLookup;
 use crate::exchange::{Exchange, Progress};
 use crate::lockout::Guess;
-use crate::{Authenticated, Decision, LoginCredential};
+use crate::{AuthenticatedClient, Decision, LoginCredential};
 
 impl Exchange {
-    pub(crate) async fn oauth_bearer(&self, message: &[u8]) -> Result<Progress, Failure> {
+    pub(crate) async fn authenticate_oauth_bearer(&self, message: &[u8]) -> Result<Progress, Failure> {
         let message = oauth_bearer::Message::parse(message)?;
         let host = &self.connection.host;
         let backends = self.inner.backends.get();
@@ -18,7 +18,7 @@ impl Exchange {
         let login = async {
             let jid = backends.jid_from_token(host, message.token)?;
             let lookup = self.look_up_account(jid.local().unwrap_or_default()).await?;
-            self.check_block(&lookup)?;
+            self.ensure_not_blocked(&lookup)?;
             // SASL libraries written for email clients send the username without its domain as the authorization
             // identity.
             let authzid = message.authzid.as_deref().filter(|name| *name != lookup.name);
@@ -39,23 +39,23 @@ impl Exchange {
         lookup: &AccountLookup,
         token: &str,
         authzid: Option<&str>,
-    ) -> Result<Authenticated, Failure> {
-        let _guess = self.reserve_guess(lookup).await?;
-        let decision = self.decide(lookup, LoginCredential::Token(token)).await;
+    ) -> Result<AuthenticatedClient, Failure> {
+        let _guess_permit = self.reserve_guess(lookup).await?;
+        let decision = self.query_backends(lookup, LoginCredential::Token(token)).await;
         if decision == Decision::Unavailable {
             return Err(self.report_backend_unavailable(lookup));
         }
-        self.check_block(lookup)?;
+        self.ensure_not_blocked(lookup)?;
         let Decision::Accepted(change) = decision else {
             let failure = self.fail_with_reason(lookup, Guess::Secret(token), LoginFailure::BadToken);
-            return Err(if let Decision::BadToken(why) = decision {
-                why
+            return Err(if let Decision::BadToken(token_failure) = decision {
+                token_failure
             } else {
                 failure
             });
         };
         let found = self.reload_if_changed(lookup, change).await?;
-        Ok(Authenticated {
+        Ok(AuthenticatedClient {
             mechanism: Mechanism::OAuthBearer,
             ..self.authorize(lookup, found, authzid)?
         })

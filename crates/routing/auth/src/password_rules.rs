@@ -16,7 +16,7 @@ pub struct PasswordRules {
     /// New administrator passwords must have at least this many characters. They also must not be a blocklisted
     /// password with digits or symbols added to either end.
     #[property("passwords.admin_min_length", "Minimum password length for administrators", range = 8..=100)]
-    #[effects(LastingAccess)]
+    #[effects(PersistentAccess)]
     #[default(12)]
     pub admin_min_length: usize,
     /// These passwords cannot be chosen, regardless of case. The default list contains the most common passwords.
@@ -91,12 +91,12 @@ impl PasswordRules {
             return Err(PasswordError::TooShort(min));
         }
         let folded = password.to_lowercase();
-        let word = folded.trim_matches(|character: char| !character.is_alphabetic());
-        if word == name {
+        let stem = folded.trim_matches(|character: char| !character.is_alphabetic());
+        if stem == name {
             return Err(PasswordError::SameAsName);
         }
         let is_blocklisted = |text: &str| self.blocklist.iter().any(|entry| entry.to_lowercase() == text);
-        if is_blocklisted(&folded) || is_administrator && is_blocklisted(word) {
+        if is_blocklisted(&folded) || is_administrator && is_blocklisted(stem) {
             return Err(PasswordError::Common);
         }
         Ok(())
@@ -140,8 +140,8 @@ mod tests {
     use super::*;
 
     fn verdict(password: &str, is_administrator: bool) -> String {
-        let checked = PasswordRules::default().check("juliet", password, is_administrator);
-        checked.map_or_else(|error| error.to_string(), |()| "allowed".to_owned())
+        let result = PasswordRules::default().check("juliet", password, is_administrator);
+        result.map_or_else(|error| error.to_string(), |()| "allowed".to_owned())
     }
 
     #[test]
@@ -174,7 +174,7 @@ mod tests {
             min_length: 20,
             ..PasswordRules::default()
         };
-        let checked = rules.check("juliet", "wherefore art thou", true);
-        assert!(matches!(checked, Err(PasswordError::TooShort(20))), "{checked:?}");
+        let result = rules.check("juliet", "wherefore art thou", true);
+        assert!(matches!(result, Err(PasswordError::TooShort(20))), "{result:?}");
     }
 }

@@ -9,7 +9,7 @@ use crate::admission::{Grant, on_behalf_of};
 use crate::authenticator::{Authenticator, Inner};
 use crate::exchange::Exchange;
 use crate::fake_credentials::SALT_BYTES;
-use crate::key_derivation::{Busy, KeyDerivationParams};
+use crate::key_derivation::{KeyDerivationParams, QueueFull};
 use crate::scram::keys_for;
 use crate::upgrade::scram_keys;
 use crate::{PasswordError, Upgrade, random};
@@ -26,7 +26,7 @@ impl Authenticator {
         self.inner
             .derive_credentials(&password, None)
             .await
-            .map_err(|Busy| PasswordError::Busy)
+            .map_err(|QueueFull| PasswordError::Busy)
     }
 
     /// Like [`Self::derive_credentials`], but for an imported password, which may contain any characters.
@@ -39,7 +39,7 @@ impl Authenticator {
             return self.derive_credentials(password).await;
         };
         let credentials = self.inner.derive_credentials(&password, None).await;
-        credentials.map_err(|Busy| PasswordError::Busy)
+        credentials.map_err(|QueueFull| PasswordError::Busy)
     }
 
     /// Changes an account's password and revokes all its tokens, so that anyone who knew the old password loses access.
@@ -110,7 +110,7 @@ impl Inner {
         if self.storage.is_unavailable() {
             return Vec::new();
         }
-        Upgrade::due(credentials, &self.settings.load())
+        Upgrade::needed_for(credentials, &self.settings.load())
     }
 
     /// Derives SCRAM keys, reusing the salts and iteration counts from `template` if one is given.
@@ -118,7 +118,7 @@ impl Inner {
         &self,
         password: &str,
         template: Option<&Credentials>,
-    ) -> Result<Credentials, Busy> {
+    ) -> Result<Credentials, QueueFull> {
         let settings = self.settings.load_full();
         let shapes =
             [Hash::Sha1, Hash::Sha256].map(|hash| match template.and_then(|existing| keys_for(hash, existing)) {

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use protocol::sasl::scram::{DerivedKeys, Hash};
-use protocol::sasl::{BadPassword, Failure, FailureCondition, plain, saslprep};
+use protocol::sasl::{Failure, FailureCondition, InvalidPassword, plain, saslprep};
 use storage::LoginFailure;
 use subtle::ConstantTimeEq;
 use tokio::time::Instant;
@@ -13,7 +13,7 @@ use crate::exchange::Exchange;
 use crate::key_derivation::KeyDerivationParams;
 use crate::lockout::Guess;
 use crate::oauth_bearer::looks_like_jwt;
-use crate::{Authenticated, Decision, DeviceSecret, LoginCredential, LoginKind, scram};
+use crate::{AuthenticatedClient, Decision, DeviceSecret, LoginCredential, LoginKind, scram};
 
 /// Returns the variants of a password that stored keys may have been derived from, starting with the SASLprep form.
 ///
@@ -22,17 +22,17 @@ pub(crate) fn password_variants(password: &str) -> Vec<Cow<'_, str>> {
     match saslprep(password) {
         Ok(prepared) if prepared == password => vec![prepared],
         Ok(prepared) => vec![prepared, password.into()],
-        Err(BadPassword::Character) => vec![password.into()],
-        Err(BadPassword::Empty | BadPassword::TooLong) => Vec::new(),
+        Err(InvalidPassword::ProhibitedCharacter) => vec![password.into()],
+        Err(InvalidPassword::Empty | InvalidPassword::TooLong) => Vec::new(),
     }
 }
 
 impl Exchange {
-    pub(crate) async fn plain(&self, message: &[u8]) -> Result<Authenticated, Failure> {
+    pub(crate) async fn authenticate_plain(&self, message: &[u8]) -> Result<AuthenticatedClient, Failure> {
         let message = plain::Message::parse(message)?;
         let lookup = self.look_up_account(message.authcid).await?;
         // Check this before key derivation, which takes milliseconds of CPU time.
-        self.check_block(&lookup)?;
+        self.ensure_not_blocked(&lookup)?;
         let guess = Guess::Secret(message.password);
         let authzid = Some(message.authzid).filter(|authzid| !authzid.is_empty());
 
@@ -44,7 +44,7 @@ impl Exchange {
         }
 
         // Guesses beyond the limit must not reach a backend, which might lock the account in response.
-        let _guess = self.reserve_guess(&lookup).await?;
+        let _guess_permit = self.reserve_guess(&lookup).await?;
         if is_chat && let Some(secret) = DeviceSecret::parse(message.password) {
             let devices = self.device_passwords(&lookup).await?;
             let device = devices.into_iter().find(|device| secret.matches(device));
@@ -58,7 +58,7 @@ impl Exchange {
             }
         }
 
-        let _first_login = self.reserve_first_login(&lookup).await?;
+        let _first_login_permit = self.reserve_first_login(&lookup).await?;
         let started_at = Instant::now();
         let login = self.password_login(&lookup, message.password, authzid).await;
         if login.is_err() && requirements.is_some_and(|required| required.needs_plaintext) {
@@ -72,20 +72,20 @@ impl Exchange {
         lookup: &AccountLookup,
         password: &str,
         authzid: Option<&str>,
-    ) -> Result<Authenticated, Failure> {
+    ) -> Result<AuthenticatedClient, Failure> {
         let guess = Guess::Secret(password);
         let started_at = Instant::now();
         // Skip SASLprep, because external systems hash the password exactly as typed.
         let decision = self
-            .decide(lookup, LoginCredential::Password(password, self.connection.address))
+            .query_backends(lookup, LoginCredential::Password(password, self.connection.address))
             .await;
-        let mut correct = None;
+        let mut matching_variant = None;
         match &decision {
             Decision::Unavailable => return Err(self.report_backend_unavailable(lookup)),
             Decision::Local => {
                 for variant in password_variants(password) {
                     if self.is_correct_password(lookup, &variant).await? {
-                        correct = Some(variant);
+                        matching_variant = Some(variant);
                         break;
                     }
                 }
@@ -103,8 +103,8 @@ impl Exchange {
         }
 
         // Concurrent failures may have blocked this IP address in the meantime.
-        self.check_block(lookup)?;
-        let found = match (decision, correct.zip(lookup.found.clone())) {
+        self.ensure_not_blocked(lookup)?;
+        let found = match (decision, matching_variant.zip(lookup.found.clone())) {
             (Decision::Accepted(change), _) => self.reload_if_changed(lookup, change).await?,
             (Decision::Rejected(reason), _) => return Err(self.fail_with_reason(lookup, guess, reason)),
             (_, Some((password, found))) => {
@@ -142,11 +142,13 @@ impl Exchange {
             .derive(password, vec![params], settings.password_queue)
             .await;
         let derived = derived.map_err(|_| busy())?;
-        Ok(derived.iter().all(|derived| is_equal(derived, keys.stored_key)))
+        Ok(derived
+            .iter()
+            .all(|derived| matches_stored_key(derived, keys.stored_key)))
     }
 }
 
-fn is_equal(derived: &DerivedKeys, stored_key: &[u8]) -> bool {
+fn matches_stored_key(derived: &DerivedKeys, stored_key: &[u8]) -> bool {
     derived.stored_key.ct_eq(stored_key).into()
 }
 

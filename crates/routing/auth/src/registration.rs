@@ -16,8 +16,8 @@ use base::{
 use i18n::{Text, Translatable, text};
 use protocol::Jid;
 use storage::{
-    AccountId, Accounts, Creation, Credentials, HostId, Invitation, Lock, NewAccount, NewRegistration, OriginKind,
-    RegistrationLimit, RegistrationQuota, Role, StorageError, within_login_timeout,
+    AccountId, Accounts, CreateAccountOutcome, Credentials, HostId, Invitation, Lock, NewAccount, NewRegistration,
+    OriginKind, RegistrationLimit, RegistrationQuota, Role, StorageError, with_login_timeout,
 };
 
 use crate::{
@@ -42,8 +42,8 @@ pub(crate) const AWAITING_APPROVAL: Limit = Limit {
     subject: "Accounts awaiting approval",
     unit: Unit::Count,
     bounds: &[
-        ("cluster", Bound::Fixed(Accounts::PENDING_MAX as usize)),
-        ("IP network", Bound::Fixed(Accounts::PENDING_PER_NETWORK as usize)),
+        ("cluster", Bound::Fixed(Accounts::MAX_PENDING as usize)),
+        ("IP network", Bound::Fixed(Accounts::MAX_PENDING_PER_NETWORK as usize)),
     ],
     when_exceeded: "The registration is rejected. Open registration can use up to three quarters of the total.",
 };
@@ -124,7 +124,7 @@ pub struct PreparedRegistration<'a> {
 
 /// The result of a successful registration.
 #[derive(Debug, Clone, Copy)]
-pub struct Registered {
+pub struct RegisteredAccount {
     /// ID of the created account.
     pub account: AccountId,
     /// Whether the account is awaiting approval.
@@ -158,7 +158,7 @@ impl Authenticator {
     /// # Errors
     /// Fails if the client's IP address is blocked or not allowlisted, or the host is disabled.
     pub async fn admit_applicant<'a>(&self, applicant: Applicant<'a>) -> Result<Grant<Applicant<'a>>, Denial> {
-        let arrival = self.arrive(EntryPoint::XmppRegistration, applicant.address)?;
+        let arrival = self.begin_admission(EntryPoint::XmppRegistration, applicant.address)?;
         arrival.admit(Subject::host(applicant.jid.domain()), applicant).await
     }
 
@@ -175,7 +175,7 @@ impl Authenticator {
         let settings = self.settings();
         let now = self.inner.clock.now();
         let rules = &settings.registration;
-        let origin = within_login_timeout(on_behalf_of(applicant.address, self.origin_of(applicant))).await?;
+        let origin = with_login_timeout(on_behalf_of(applicant.address, self.classify_origin(applicant))).await?;
         let is_unvetted = origin != OriginKind::Invitation;
         let is_limited = is_unvetted && !settings.is_trusted(applicant.address);
         let mut prepared = PreparedRegistration {
@@ -187,7 +187,7 @@ impl Authenticator {
                 invited_by: applicant
                     .invitation
                     .map(|(_, invitation)| invitation.created_by.as_str()),
-                young_until: is_limited.then(|| rules.new_until(now)),
+                new_until: is_limited.then(|| rules.new_account_limits_expiry(now)),
                 quota: is_limited.then_some(rules.quota),
                 reserved_since: rules.reserved_since(now),
             },
@@ -208,7 +208,7 @@ impl Authenticator {
     /// Classifies a registration as open, invited by an administrator (`OriginKind::Invitation`) or invited by a user.
     /// An invitation that an account issued on its own behalf counts as a user's, unless that account administers the
     /// host.
-    async fn origin_of(&self, applicant: Applicant<'_>) -> Result<OriginKind, StorageError> {
+    async fn classify_origin(&self, applicant: Applicant<'_>) -> Result<OriginKind, StorageError> {
         let Some((_, invitation)) = applicant.invitation else {
             return Ok(OriginKind::OpenRegistration);
         };
@@ -232,10 +232,10 @@ impl PreparedRegistration<'_> {
     ///
     /// # Errors
     /// Fails if the registration is rejected.
-    pub async fn complete(self) -> Result<Registered, RegistrationError> {
+    pub async fn complete(self) -> Result<RegisteredAccount, RegistrationError> {
         let accounts = self.authenticator.inner.storage.accounts();
         let account = match Box::pin(accounts.add(&self.new_account())).await? {
-            Creation::Created(account) => account,
+            CreateAccountOutcome::Created(account) => account,
             rejection => return Err(self.reject(&rejection)),
         };
         let is_waiting = self.lock.is_some();
@@ -245,7 +245,7 @@ impl PreparedRegistration<'_> {
             source = self.origin.as_str(), invited_by = self.registration.invited_by, is_waiting,
             "account registered"
         );
-        Ok(Registered { account, is_waiting })
+        Ok(RegisteredAccount { account, is_waiting })
     }
 
     /// Checks the quota and then the name, so that an over-quota client cannot learn whether a name is taken.
@@ -257,21 +257,21 @@ impl PreparedRegistration<'_> {
         } = self;
         let accounts = authenticator.inner.storage.accounts();
         let name = applicant.name();
-        if let Some(rejection) = within_login_timeout(accounts.check_registration(&self.new_account())).await? {
+        if let Some(rejection) = with_login_timeout(accounts.check_registration(&self.new_account())).await? {
             return Err(self.reject(&rejection));
         }
         // An invitation for a specific name may use a reserved name, because only administrators can issue one.
-        let is_named = applicant.invitation.is_some_and(|(_, invitation)| invitation.localpart.is_some());
+        let is_named = applicant
+            .invitation
+            .is_some_and(|(_, invitation)| invitation.localpart.is_some());
         if (!is_named && authenticator.is_reserved_name(name))
-            || within_login_timeout(accounts.find(applicant.host, name))
-                .await?
-                .is_some()
+            || with_login_timeout(accounts.find(applicant.host, name)).await?.is_some()
         {
-            return Err(self.reject(&Creation::Taken));
+            return Err(self.reject(&CreateAccountOutcome::NameTaken));
         }
         match authenticator.exists_in_backend(applicant.jid).await {
             Some(false) => Ok(()),
-            Some(true) => Err(self.reject(&Creation::Taken)),
+            Some(true) => Err(self.reject(&CreateAccountOutcome::NameTaken)),
             None => Err(RegistrationError::BackendUnavailable),
         }
     }
@@ -283,30 +283,32 @@ impl PreparedRegistration<'_> {
             invitation: self.applicant.invitation.map(|(hash, _)| hash.as_slice()),
             source: self.origin,
             registration: Some(&self.registration),
-            ..NewAccount::open(self.applicant.host, self.applicant.name(), &self.credentials)
+            ..NewAccount::new(self.applicant.host, self.applicant.name(), &self.credentials)
         }
     }
 
     /// Records a rejection and converts it to an error. An unavailable name counts against the IP address like a wrong
     /// password, because it reveals that an account exists.
-    fn reject(&self, rejection: &Creation) -> RegistrationError {
+    fn reject(&self, rejection: &CreateAccountOutcome) -> RegistrationError {
         let Applicant { jid, address, .. } = self.applicant;
         let error = match *rejection {
-            Creation::NotInvited => return RegistrationError::NotInvited,
-            Creation::TooMany(limit) => {
-                let declared = if limit == RegistrationLimit::Waiting {
+            CreateAccountOutcome::NotInvited => return RegistrationError::NotInvited,
+            CreateAccountOutcome::LimitReached(limit) => {
+                let exceeded_limit = if limit == RegistrationLimit::Pending {
                     &AWAITING_APPROVAL
                 } else {
                     &REGISTRATIONS
                 };
-                declared.count_rejection();
-                if self.authenticator.mark_rejection_logged(address) {
+                exceeded_limit.count_rejection();
+                if self.authenticator.should_log_rejection(address) {
                     tracing::warn!(target: "registration", %address, ?limit, "registration rejected: quota exceeded");
                 }
                 return RegistrationError::TooMany(limit);
             }
-            Creation::LooksLike(_) => RegistrationError::Lookalike,
-            Creation::Created(_) | Creation::Taken | Creation::Reserved => RegistrationError::Taken,
+            CreateAccountOutcome::ConfusableWith(_) => RegistrationError::Lookalike,
+            CreateAccountOutcome::Created(_) | CreateAccountOutcome::NameTaken | CreateAccountOutcome::NameReserved => {
+                RegistrationError::Taken
+            }
         };
         self.authenticator
             .count_rejected_registration(jid.domain(), self.applicant.name(), address);
@@ -323,7 +325,7 @@ impl<'a> Applicant<'a> {
 impl RegistrationSettings {
     /// Returns when the new account limits expire for an account activated at `now`.
     #[must_use]
-    pub fn new_until(&self, now: Timestamp) -> Timestamp {
+    pub fn new_account_limits_expiry(&self, now: Timestamp) -> Timestamp {
         storage::later(now, storage::days(self.new_account_days))
     }
 
@@ -350,7 +352,7 @@ impl Translatable for RegistrationError {
             Self::TooMany(RegistrationLimit::Server) => {
                 text!("too many accounts have been registered on this server; try again in an hour")
             }
-            Self::TooMany(RegistrationLimit::Waiting) => {
+            Self::TooMany(RegistrationLimit::Pending) => {
                 text!("too many accounts are waiting for approval; try again in a few days")
             }
             Self::BackendUnavailable => text!("the login service is unavailable; try again later"),

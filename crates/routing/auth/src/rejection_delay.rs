@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 /// Caps the delay, so that one slow backend cannot hold up all other rejections.
-const MAX: Duration = Duration::from_secs(1);
+const MAX_DELAY: Duration = Duration::from_secs(1);
 /// Each faster check reduces the delay by `1 / DECAY`.
 const DECAY: u32 = 64;
 
@@ -22,14 +22,14 @@ impl RejectionDelay {
     pub(crate) fn record(&self, started_at: Instant) {
         // Add a margin so that jitter is unlikely to push the next check past the delay.
         let padded = started_at.elapsed() * 3 / 2;
-        let mut time = self.0.lock();
-        *time = time.saturating_sub(*time / DECAY).max(padded).min(MAX);
+        let mut delay = self.0.lock();
+        *delay = delay.saturating_sub(*delay / DECAY).max(padded).min(MAX_DELAY);
     }
 
     /// Sleeps until the current delay has elapsed since the login started.
     pub(crate) async fn wait(&self, started_at: Instant) {
-        let time = *self.0.lock();
-        sleep_until(started_at + time).await;
+        let delay = *self.0.lock();
+        sleep_until(started_at + delay).await;
     }
 }
 

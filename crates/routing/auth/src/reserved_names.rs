@@ -6,7 +6,7 @@ use crate::{Authenticator, Settings};
 
 /// Default for [`Settings::reserved_names`](crate::Settings::reserved_names): the RFC 2142 mailboxes, plus other
 /// official-looking names.
-pub(crate) const RESERVED: [&str; 34] = [
+pub(crate) const DEFAULT_RESERVED_NAMES: [&str; 34] = [
     "abuse",
     "admin",
     "administrator",

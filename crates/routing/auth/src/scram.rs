@@ -13,20 +13,20 @@ use storage::{Credentials, DevicePassword, ScramKeys};
 use crate::account_lookup::AccountLookup;
 use crate::exchange::{Exchange, Progress};
 use crate::step::VerifiedKey;
-use crate::{Authenticated, random};
+use crate::{AuthenticatedClient, random};
 
 /// Random bytes in the server nonce: 144 bits, or 24 base64 characters.
 const NONCE_BYTES: usize = 18;
 
 /// The state of a SCRAM exchange between the server's challenge and the client's final message.
-pub(crate) struct Challenged {
+pub(crate) struct PendingScram {
     hash: Hash,
     exchange: scram::Exchange,
     lookup: AccountLookup,
     authzid: Option<String>,
     /// The account's device passwords, if an authentication backend such as LDAP manages the account. Such an account
     /// can only use SCRAM with a device password. `None` for local accounts.
-    devices: Option<Vec<DevicePassword>>,
+    device_passwords: Option<Vec<DevicePassword>>,
 }
 
 impl Exchange {
@@ -47,60 +47,71 @@ impl Exchange {
 
         // Unknown accounts get a challenge based on fake keys. These are generated even if they are not needed, so that
         // timing does not reveal whether the account exists.
-        let fake = self.fake_keys(&lookup, Some(hash));
+        let fake_keys = self.fake_keys(&lookup, Some(hash));
         let login = lookup.found.as_ref().map(|found| &found.login);
-        let devices = match login.and_then(|login| self.inner.backend_of(&self.connection.host, &login.link)) {
-            Some(_) => Some(self.device_passwords(&lookup).await?),
-            None => None,
-        };
-        let real = match &devices {
-            Some(devices) => devices.iter().find_map(|device| keys_for(hash, &device.credentials)),
+        let device_passwords =
+            match login.and_then(|login| self.inner.managing_backend(&self.connection.host, &login.link)) {
+                Some(_) => Some(self.device_passwords(&lookup).await?),
+                None => None,
+            };
+        let real_keys = match &device_passwords {
+            Some(device_passwords) => device_passwords
+                .iter()
+                .find_map(|device| keys_for(hash, &device.credentials)),
             None => login.and_then(|login| keys_for(hash, &login.credentials)),
         };
-        let keys = real.map_or_else(|| fake.as_keys(), as_keys);
+        let keys = real_keys.map_or_else(|| fake_keys.as_keys(), as_keys);
 
         let nonce = STANDARD_NO_PAD.encode(random::bytes::<NONCE_BYTES>(&*self.inner.random));
         let authzid = first.authzid.clone();
         let (challenge, exchange) = first.challenge(hash, &keys, &nonce, &self.downgrade_attributes(hash));
         Ok(Progress::Challenge(
             challenge,
-            Box::new(Challenged {
+            Box::new(PendingScram {
                 hash,
                 exchange,
                 lookup,
                 authzid,
-                devices,
+                device_passwords,
             }),
         ))
     }
 
     /// Verifies the proof in the client-final message against the account password and any device passwords.
-    pub(crate) async fn scram_final(&self, challenged: Challenged, message: &[u8]) -> Result<Authenticated, Failure> {
-        let Challenged {
+    pub(crate) async fn scram_final(
+        &self,
+        pending: PendingScram,
+        message: &[u8],
+    ) -> Result<AuthenticatedClient, Failure> {
+        let PendingScram {
             hash,
             mut exchange,
             lookup,
             authzid,
-            devices,
-        } = challenged;
-        let _guess = self.reserve_guess(&lookup).await?;
-        let local_account = if devices.is_none() { lookup.found.clone() } else { None };
+            device_passwords,
+        } = pending;
+        let _guess_permit = self.reserve_guess(&lookup).await?;
+        let local_account = if device_passwords.is_none() {
+            lookup.found.clone()
+        } else {
+            None
+        };
         let password_result = exchange.finish(message);
-        let devices = match devices {
+        let device_passwords = match device_passwords {
             // The account password did not match, but a local account can also have device passwords. Ignore errors
             // while loading them, because returning early would keep the wrong password from counting toward a lockout.
             None if password_result.is_err() && self.inner.backend_requirements(&self.connection.host).is_some() => {
                 self.device_passwords(&lookup).await.unwrap_or_default()
             }
-            devices => devices.unwrap_or_default(),
+            device_passwords => device_passwords.unwrap_or_default(),
         };
-        for device in devices {
+        for device in device_passwords {
             let Some(keys) = keys_for(hash, &device.credentials) else {
                 continue;
             };
             exchange.replace_keys(&as_keys(keys));
             if let Ok(server_final) = exchange.finish(message) {
-                return Ok(Authenticated {
+                return Ok(AuthenticatedClient {
                     additional_data: Some(server_final.into_bytes()),
                     ..self.device_login(&lookup, device, authzid.as_deref()).await?
                 });
@@ -118,7 +129,7 @@ impl Exchange {
             stored_key: keys.stored_key.clone(),
         });
         let authenticated = self.authorize(&lookup, found, authzid.as_deref())?;
-        Ok(Authenticated {
+        Ok(AuthenticatedClient {
             additional_data: Some(server_final.into_bytes()),
             upgrades,
             verified_key,

@@ -35,7 +35,7 @@ pub struct LoginAttempt<'a> {
     pub software: Option<&'a str>,
     /// Whether this is a login to an administrative interface. If so, only the rules and hooks defined by an owner (the
     /// highest administrator role) apply, so that the administrator of a single host cannot lock the owners out.
-    pub is_administration: bool,
+    pub is_admin_login: bool,
     /// Whether hooks apply in addition to rules.
     pub calls_hooks: bool,
 }

@@ -9,7 +9,7 @@ use protocol::Jid;
 use protocol::sasl::{Failure, anonymous, scram::Hash};
 use subtle::ConstantTimeEq as _;
 
-use crate::{Authenticated, Authenticator, random};
+use crate::{AuthenticatedClient, Authenticator, random};
 
 /// Name of the SASL mechanism.
 pub const SELF_TEST_MECHANISM: &str = "X-HEARTH-SELF-TEST";
@@ -39,16 +39,16 @@ impl Authenticator {
         host: &str,
         challenge: &[u8],
         response: &[u8],
-    ) -> Result<Authenticated, Failure> {
+    ) -> Result<AuthenticatedClient, Failure> {
         let expected = self.self_test_response(host, challenge).await;
         if !expected.is_some_and(|expected| bool::from(expected.as_slice().ct_eq(response))) {
             return Err(Failure::not_authorized());
         }
         let localpart = anonymous::guest_name(&random::bytes(&*self.inner.random));
         let jid = Jid::from_parts(Some(&localpart), host, None).map_err(|_| Failure::not_authorized())?;
-        Ok(Authenticated {
+        Ok(AuthenticatedClient {
             is_self_test: true,
-            ..Authenticated::guest(jid)
+            ..AuthenticatedClient::guest(jid)
         })
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use base::settings::{Check, DAY, Properties, StaticText};
 use data_encoding::HEXLOWER;
 use protocol::Jid;
-use storage::Lookalikes;
+use storage::LookalikePolicy;
 use transport::Network;
 
 use crate::{RegistrationSettings, reserved_names};
@@ -21,7 +21,7 @@ pub struct Settings {
     /// with these names.
     #[property("registration.reserved_names", "Reserved names", list = NAMES)]
     #[effects(none)]
-    #[default(reserved_names::RESERVED.map(str::to_owned).into())]
+    #[default(reserved_names::DEFAULT_RESERVED_NAMES.map(str::to_owned).into())]
     pub reserved_names: Vec<String>,
     /// Rejects a new account if its name is confusable with another on the same host (UTS #39), for example because it
     /// uses a character from a different alphabet. Administrators can make exceptions.
@@ -73,12 +73,12 @@ pub struct Settings {
     pub iterations: u32,
     /// The client certificate must name the account and be signed by a CA in tls.trust.
     #[property("sasl.external", "Allow client certificate authentication")]
-    #[effects(LastingAccess, FullControl)]
+    #[effects(PersistentAccess, FullControl)]
     #[default(true)]
     pub external: bool,
     /// Maps client certificates that do not contain a JID to accounts.
-    #[property("sasl.certificate_accounts", "Certificate-to-account mapping", list = MAPPED)]
-    #[effects(LastingAccess, FullControl)]
+    #[property("sasl.certificate_accounts", "Certificate-to-account mapping", list = CERTIFICATE_MAPPINGS)]
+    #[effects(PersistentAccess, FullControl)]
     pub certificate_accounts: Vec<CertificateAccount>,
     /// Guests can log in to these hosts without an account.
     #[property("sasl.anonymous_hosts", "Hosts that allow anonymous login", list = DOMAINS)]
@@ -89,34 +89,34 @@ pub struct Settings {
     #[property(
         "lockout.failures_per_ip", "Accounts with failed logins before an IP address is blocked", range = 1..=1_000_000
     )]
-    #[effects(LastingAccess)]
+    #[effects(PersistentAccess)]
     #[default(20)]
     pub failures_per_address: u32,
     /// After this many different wrong passwords for one account from one IP address, further attempts from that IP
     /// address are delayed. After ten times as many, they are blocked for the rest of the time window.
     #[property("lockout.failures_per_account", "Wrong passwords before logins are delayed", range = 1..=1_000_000)]
-    #[effects(LastingAccess)]
+    #[effects(PersistentAccess)]
     #[default(10)]
     pub failures_per_account: u32,
     /// After repeated wrong passwords, login attempts for an account are delayed by up to this long. Logins from other
     /// IP addresses are not delayed.
     #[property("lockout.account_delay_secs", "Maximum login delay", range = 0..=30)]
-    #[effects(LastingAccess)]
+    #[effects(PersistentAccess)]
     #[default(Duration::from_secs(5))]
     pub account_delay: Duration,
     /// Failed logins are counted within this time window. Blocks are lifted when it ends.
     #[property("lockout.window_secs", "Time window for failed logins", range = 60..=DAY)]
-    #[effects(LastingAccess)]
+    #[effects(PersistentAccess)]
     #[default(Duration::from_hours(1))]
     pub failure_window: Duration,
     /// Failed logins never cause these networks to be blocked. Networks in connections.trusted are also exempt.
     #[property("lockout.exempt", "Networks that are never blocked", list = Network::CHECK)]
-    #[effects(LastingAccess)]
+    #[effects(PersistentAccess)]
     pub exempt_addresses: Vec<Network>,
     /// These networks, such as your office network, are exempt from all per-IP limits on connections, failed logins,
     /// registrations and guests. Accounts registered from them are exempt from new account limits.
     #[property("connections.trusted", "Trusted networks", list = Network::CHECK)]
-    #[effects(LastingAccess)]
+    #[effects(PersistentAccess)]
     pub trusted_networks: Vec<Network>,
     /// When this many logins are waiting for password hashing, further logins fail with a temporary error.
     #[property("sasl.password_queue", "Password hashing queue size", range = 1..=10_000)]
@@ -136,11 +136,11 @@ impl Settings {
 
     /// Returns the policy for new names that are confusable with existing ones.
     #[must_use]
-    pub fn lookalikes(&self) -> Lookalikes {
+    pub fn lookalikes(&self) -> LookalikePolicy {
         if self.rejects_lookalikes {
-            Lookalikes::Rejected
+            LookalikePolicy::Rejected
         } else {
-            Lookalikes::Allowed
+            LookalikePolicy::Allowed
         }
     }
 }
@@ -200,7 +200,7 @@ const DOMAINS: Check = Check {
     allowed: StaticText("domain names"),
     is_allowed: |text| Jid::from_parts(None, text, None).is_ok(),
 };
-const MAPPED: Check = Check {
+const CERTIFICATE_MAPPINGS: Check = Check {
     allowed: StaticText("entries of the form \"<hex SHA-256 fingerprint>=<user>@<domain>\""),
     is_allowed: |text| text.parse::<CertificateAccount>().is_ok(),
 };
@@ -218,9 +218,9 @@ mod tests {
         let plain = format!("{} = Juliet@Example.org", "0a".repeat(32));
         let colons = format!("{}={}", ["0A"; 32].join(":"), "juliet@example.org");
         for text in [plain, colons] {
-            let mapped: CertificateAccount = text.parse().expect("the mapping is well-formed");
+            let mapping: CertificateAccount = text.parse().expect("the mapping is well-formed");
             assert_eq!(
-                (mapped.fingerprint, mapped.account.as_str()),
+                (mapping.fingerprint, mapping.account.as_str()),
                 ([10; 32], "juliet@example.org")
             );
         }

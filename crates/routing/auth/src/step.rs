@@ -18,14 +18,14 @@ pub enum Step {
     /// `<challenge/>`, possibly empty. Pass the client's response to [`Exchange::respond`].
     Challenge(Vec<u8>, Box<Exchange>),
     /// `<success/>`.
-    Success(Box<Authenticated>),
+    Success(Box<AuthenticatedClient>),
     /// `<failure/>`.
     Failure(Failure),
 }
 
 /// An authenticated client.
 #[derive(Clone)]
-pub struct Authenticated {
+pub struct AuthenticatedClient {
     /// The account ID, or `None` for an anonymous guest, who has no stored data.
     pub account_id: Option<AccountId>,
     /// Whether this is the server's own self-test client, which also has no account.
@@ -60,7 +60,7 @@ pub(crate) struct VerifiedKey {
     pub(crate) stored_key: Vec<u8>,
 }
 
-impl fmt::Debug for Authenticated {
+impl fmt::Debug for AuthenticatedClient {
     /// Omits keys and proofs to keep them out of logs.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Authenticated")
@@ -77,7 +77,7 @@ impl From<Failure> for Step {
     }
 }
 
-impl Authenticated {
+impl AuthenticatedClient {
     /// Returns whether the client used a device password or bearer token, which only grant chat access.
     pub(crate) fn is_delegated(&self) -> bool {
         self.device.is_some() || self.mechanism == Mechanism::OAuthBearer

@@ -12,14 +12,14 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use protocol::sasl::scram::{Hash, Output};
 use protocol::sasl::{ChannelBinding, Failure, FailureCondition, Mechanism, hashed_token};
-use storage::{AccountId, DevicePassword, LoginVersions, NewToken, Token, TokenId, within_login_timeout};
+use storage::{AccountId, DevicePassword, LoginVersions, NewToken, Token, TokenId, with_login_timeout};
 
-use crate::authenticator::{Authenticator, Inner, unavailable};
+use crate::authenticator::{Authenticator, Inner, database_unavailable};
 use crate::exchange::Exchange;
-use crate::{AccountChange, Authenticated, random};
+use crate::{AccountChange, AuthenticatedClient, random};
 
 /// Maximum length of a `<user-agent/>` ID. XEP-0388 §2.4 requires a UUID, which has 36 characters.
-const CLIENT_MAX_BYTES: usize = 128;
+const MAX_CLIENT_ID_BYTES: usize = 128;
 const SEED_BYTES: usize = 32;
 
 /// Supplies the pepper, a secret shared by all nodes and kept outside the database. Changing it invalidates all
@@ -127,18 +127,18 @@ impl Exchange {
     /// Authenticates a client with one of the hashed-token (`HT-*`) mechanisms.
     pub(crate) async fn hashed_token(
         &self,
-        bound: Option<ChannelBinding>,
+        binding: Option<ChannelBinding>,
         token: Option<OwnedTokenUse>,
         message: &[u8],
-    ) -> Result<Authenticated, Failure> {
+    ) -> Result<AuthenticatedClient, Failure> {
         let message = hashed_token::Message::parse(message)?;
         let OwnedTokenUse { client, counter } = token.unwrap_or(OwnedTokenUse {
             client: None,
             counter: None,
         });
         let client = client.ok_or_else(|| Failure::malformed("token authentication requires a <user-agent/> ID"))?;
-        let channel = bound.map_or(Some(&b""[..]), |bound| self.connection.channel().data(bound));
-        let channel = channel.ok_or(Failure::not_authorized())?;
+        let binding_data = binding.map_or(Some(&b""[..]), |binding| self.connection.channel().data(binding));
+        let binding_data = binding_data.ok_or(Failure::not_authorized())?;
         // Use a temporary failure so that the client keeps its token. FAST will not be offered when it reconnects.
         let token_key = self.inner.token_key().await.ok_or_else(|| {
             let text = "token authentication is temporarily unavailable; log in with your password";
@@ -151,7 +151,7 @@ impl Exchange {
         let tokens = self.inner.storage.tokens();
         let is_match = |stored: &Token| {
             stored.mechanism == self.mechanism.as_str()
-                && message.proves(&token_key.token(account, self.mechanism, &stored.secret), channel)
+                && message.proves(&token_key.token(account, self.mechanism, &stored.secret), binding_data)
         };
         let position = stored
             .iter()
@@ -176,19 +176,19 @@ impl Exchange {
         // XEP-0484 §3.5: using a token invalidates all earlier ones. The newest token is at position 0. During a
         // database outage, the earlier tokens are not deleted until the next login.
         if position == 0 && stored.len() > 1 && !self.inner.storage.is_unavailable() {
-            within_login_timeout(tokens.confirm(account, &client, used.id))
+            with_login_timeout(tokens.confirm(account, &client, used.id))
                 .await
-                .map_err(|error| unavailable(&error))?;
+                .map_err(|error| database_unavailable(&error))?;
         }
         let token = token_key.token(account, self.mechanism, &used.secret);
-        let response = hashed_token::responder(&token, channel).to_vec();
+        let response = hashed_token::responder_message(&token, binding_data).to_vec();
         let used = UsedToken {
             id: used.id,
             client,
             mechanism: self.mechanism,
             expires_at: used.expires_at,
         };
-        Ok(Authenticated {
+        Ok(AuthenticatedClient {
             additional_data: Some(response),
             used_token: Some(used),
             is_self_test: false,
@@ -200,8 +200,8 @@ impl Exchange {
     async fn advance_counter(&self, account: AccountId, token: TokenId, counter: u64) -> Result<(), Failure> {
         let counter = i64::try_from(counter).map_err(|_| Failure::malformed("the counter is too large"))?;
         let tokens = self.inner.storage.tokens();
-        let is_new = within_login_timeout(tokens.advance(account, token, counter)).await;
-        let is_new = is_new.map_err(|error| unavailable(&error))?;
+        let is_new = with_login_timeout(tokens.advance_counter(account, token, counter)).await;
+        let is_new = is_new.map_err(|error| database_unavailable(&error))?;
         if is_new { Ok(()) } else { Err(Failure::not_authorized()) }
     }
 }
@@ -216,7 +216,7 @@ impl Authenticator {
     /// Fails if the token cannot be revoked, or if the password has changed since the client authenticated.
     pub async fn update_tokens(
         &self,
-        authenticated: &Authenticated,
+        authenticated: &AuthenticatedClient,
         request: TokenRequest<'_>,
     ) -> Result<Option<IssuedToken>, Failure> {
         // A FAST token would outlive the device password or bearer token used to obtain it.
@@ -229,9 +229,9 @@ impl Authenticator {
         let used = authenticated.used_token.as_ref();
         let tokens = self.inner.storage.tokens();
         if let (true, Some(used)) = (request.invalidate, used) {
-            within_login_timeout(tokens.revoke(account, &used.client))
+            with_login_timeout(tokens.revoke(account, &used.client))
                 .await
-                .map_err(|error| unavailable(&error))?;
+                .map_err(|error| database_unavailable(&error))?;
         }
 
         // During a database outage, the login succeeds without a new token.
@@ -241,7 +241,7 @@ impl Authenticator {
         let Some((client, mechanism)) = self.token_to_issue(used, request) else {
             return Ok(None);
         };
-        let still_valid = used
+        let token_to_keep = used
             .filter(|used| !request.invalidate && used.client == client)
             .map(|used| used.id);
         let Some(key) = self.inner.token_key().await else {
@@ -251,7 +251,10 @@ impl Authenticator {
             credentials: authenticated.credentials_version,
             revocations: authenticated.revocations_version,
         };
-        match self.issue(&key, account, login, client, mechanism, still_valid).await {
+        match self
+            .issue_token(&key, account, login, client, mechanism, token_to_keep)
+            .await
+        {
             // The database may be serving reads while failing writes.
             Err(failure) if failure.condition == FailureCondition::TemporaryAuthFailure => Ok(None),
             issued => issued.map(Some),
@@ -280,21 +283,21 @@ impl Authenticator {
         }
         let used = used?;
         // Rotate a token once it is older than `token_rotation`. Its age is inferred from its remaining lifetime.
-        let rotate_below = settings.token_lifetime.saturating_sub(settings.token_rotation);
-        (used.expires_at <= storage::later(self.inner.clock.now(), rotate_below))
+        let min_remaining_lifetime = settings.token_lifetime.saturating_sub(settings.token_rotation);
+        (used.expires_at <= storage::later(self.inner.clock.now(), min_remaining_lifetime))
             .then_some((used.client.as_str(), used.mechanism))
     }
 
-    /// Generates and stores a new token. `used` is the token that the client just logged in with, which remains valid
+    /// Generates and stores a new token. `token_to_keep` is the token that the client just logged in with, which remains valid
     /// until the client uses the new one.
-    async fn issue(
+    async fn issue_token(
         &self,
         key: &TokenKey,
         account: AccountId,
         login: LoginVersions,
         client: &str,
         mechanism: Mechanism,
-        used: Option<TokenId>,
+        token_to_keep: Option<TokenId>,
     ) -> Result<IssuedToken, Failure> {
         let seed = random::bytes::<SEED_BYTES>(&*self.inner.random);
         let token = key.token(account, mechanism, &seed);
@@ -307,8 +310,8 @@ impl Authenticator {
             revocations_version: login.revocations,
         };
         let tokens = self.inner.storage.tokens();
-        let is_issued = within_login_timeout(tokens.issue(account, client, &new, used)).await;
-        if is_issued.map_err(|error| unavailable(&error))? {
+        let is_issued = with_login_timeout(tokens.issue(account, client, &new, token_to_keep)).await;
+        if is_issued.map_err(|error| database_unavailable(&error))? {
             Ok(IssuedToken { token, expires_at })
         } else {
             Err(Failure::not_authorized())
@@ -319,6 +322,6 @@ impl Authenticator {
 /// Returns the client ID unless it is empty, too long, contains NUL or is reserved for device passwords.
 fn valid_client_id(client: Option<&str>) -> Option<&str> {
     client
-        .filter(|client| !client.is_empty() && client.len() <= CLIENT_MAX_BYTES && !client.contains('\0'))
+        .filter(|client| !client.is_empty() && client.len() <= MAX_CLIENT_ID_BYTES && !client.contains('\0'))
         .filter(|client| !client.starts_with(DevicePassword::CLIENT_PREFIX))
 }

@@ -19,13 +19,13 @@ const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b
 
 /// Generates a random shared secret.
 #[must_use]
-pub fn secret() -> Vec<u8> {
+pub fn generate_secret() -> Vec<u8> {
     base::random::bytes::<SECRET_BYTES>().to_vec()
 }
 
 /// Formats a secret as base32 in groups of four, for manual entry into an authenticator app.
 #[must_use]
-pub fn grouped(secret: &[u8]) -> String {
+pub fn format_secret(secret: &[u8]) -> String {
     let text = BASE32_NOPAD.encode(secret);
     let groups = text.as_bytes().chunks(4).map(String::from_utf8_lossy);
     groups.collect::<Vec<_>>().join(" ")
@@ -33,7 +33,7 @@ pub fn grouped(secret: &[u8]) -> String {
 
 /// Builds the `otpauth:` provisioning URI shown in the QR code.
 #[must_use]
-pub fn uri(secret: &[u8], account: &str) -> String {
+pub fn provisioning_uri(secret: &[u8], account: &str) -> String {
     let account = utf8_percent_encode(account, RESERVED);
     let secret = BASE32_NOPAD.encode(secret);
     format!("otpauth://totp/Hearth:{account}?secret={secret}&issuer=Hearth&algorithm=SHA1&digits=6&period=30")
@@ -86,7 +86,7 @@ mod tests {
 
     #[test]
     fn code_is_accepted_one_step_early_or_late() {
-        let secret = secret();
+        let secret = generate_secret();
         let step = 1_000;
         let code = code_for_step(&secret, step);
         for (now, expected) in [(997, false), (999, true), (1_000, true), (1_001, true), (1_003, false)] {
@@ -105,9 +105,9 @@ mod tests {
     #[test]
     fn secret_formats_as_text_and_uri() {
         let secret = b"12345678901234567890";
-        assert_eq!(grouped(secret), "GEZD GNBV GY3T QOJQ GEZD GNBV GY3T QOJQ");
+        assert_eq!(format_secret(secret), "GEZD GNBV GY3T QOJQ GEZD GNBV GY3T QOJQ");
         assert_eq!(
-            uri(secret, "a&b@one.example"),
+            provisioning_uri(secret, "a&b@one.example"),
             "otpauth://totp/Hearth:a%26b%40one.example?secret=GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ&issuer=Hearth\
              &algorithm=SHA1&digits=6&period=30"
         );

@@ -4,30 +4,30 @@
 use std::sync::Arc;
 
 use protocol::Jid;
-use storage::{LoginFailure, within_login_timeout};
+use storage::{LoginFailure, with_login_timeout};
 
 use crate::ConnectionInfo;
 use crate::authenticator::Inner;
 
 impl Inner {
     /// Reports the failed login, if the client's first message names an account.
-    pub(crate) async fn report_unoffered(
+    pub(crate) async fn report_unoffered_mechanism(
         self: &Arc<Self>,
         connection: &ConnectionInfo,
         mechanism: &str,
-        initial: Option<&[u8]>,
+        initial_response: Option<&[u8]>,
     ) {
-        let name = initial.and_then(|message| extract_username(mechanism, message));
+        let name = initial_response.and_then(|message| extract_username(mechanism, message));
         let jid = name.and_then(|name| Jid::from_parts(Some(name.as_str()), &connection.host, None).ok());
         let Some(name) = jid.as_ref().and_then(Jid::local) else {
             return;
         };
-        let Ok(Some(host)) = within_login_timeout(self.host(&connection.host)).await else {
+        let Ok(Some(host)) = with_login_timeout(self.host_id(&connection.host)).await else {
             return;
         };
-        if let Ok(found) = within_login_timeout(self.storage.accounts().find(host, name)).await {
+        if let Ok(found) = with_login_timeout(self.storage.accounts().find(host, name)).await {
             let account = found.map(|account| account.id);
-            self.report(connection, name, account, LoginFailure::Mechanism);
+            self.report_failure(connection, name, account, LoginFailure::UnsupportedMechanism);
         }
     }
 }

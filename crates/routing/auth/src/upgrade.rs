@@ -5,11 +5,11 @@ use std::str::FromStr;
 
 use protocol::sasl::Failure;
 use protocol::sasl::scram::{DerivedKeys, Hash};
-use storage::{Credentials, ScramKeys, within_login_timeout};
+use storage::{Credentials, ScramKeys, with_login_timeout};
 
-use crate::authenticator::{Authenticator, unavailable};
+use crate::authenticator::{Authenticator, database_unavailable};
 use crate::fake_credentials::SALT_BYTES;
-use crate::{Authenticated, Settings, random, scram};
+use crate::{AuthenticatedClient, Settings, random, scram};
 
 /// A task that the server can request from a client after its login.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +31,7 @@ impl Upgrade {
     }
 
     /// Returns the tasks needed to replace keys that are missing or have too few iterations.
-    pub(crate) fn due(credentials: &Credentials, settings: &Settings) -> Vec<Self> {
+    pub(crate) fn needed_for(credentials: &Credentials, settings: &Settings) -> Vec<Self> {
         let is_current = |keys: &ScramKeys| keys.iterations >= settings.iterations;
         if credentials.sha256.as_ref().is_some_and(is_current) {
             Vec::new()
@@ -92,7 +92,7 @@ impl Authenticator {
     #[crate::boxed]
     pub async fn finish_upgrade(
         &self,
-        authenticated: &Authenticated,
+        authenticated: &AuthenticatedClient,
         task: UpgradeTask,
         salted_password: &[u8],
     ) -> Result<(), Failure> {
@@ -102,8 +102,8 @@ impl Authenticator {
         let account = authenticated.account_id.ok_or(Failure::not_authorized())?;
         let keys = DerivedKeys::from_salted(Hash::Sha256, salted_password);
         let accounts = self.inner.storage.accounts();
-        let credentials = within_login_timeout(accounts.credentials(account)).await;
-        let credentials = credentials.map_err(|error| unavailable(&error))?;
+        let credentials = with_login_timeout(accounts.credentials(account)).await;
+        let credentials = credentials.map_err(|error| database_unavailable(&error))?;
         // If the password has changed since login, keys derived from the old one must not be stored.
         let credentials = credentials.filter(|credentials| authenticated.was_verified_with(credentials));
         let credentials = credentials.ok_or(Failure::not_authorized())?;
@@ -112,8 +112,8 @@ impl Authenticator {
             sha256,
             ..credentials.clone()
         };
-        let is_stored = within_login_timeout(accounts.upgrade_credentials(account, &credentials, &upgraded)).await;
-        if is_stored.map_err(|error| unavailable(&error))? {
+        let is_stored = with_login_timeout(accounts.upgrade_credentials(account, &credentials, &upgraded)).await;
+        if is_stored.map_err(|error| database_unavailable(&error))? {
             Ok(())
         } else {
             Err(Failure::not_authorized())
@@ -121,12 +121,13 @@ impl Authenticator {
     }
 }
 
-impl Authenticated {
+impl AuthenticatedClient {
     /// Returns `true` if this login was verified against `credentials`.
     fn was_verified_with(&self, credentials: &Credentials) -> bool {
-        let proven = self.verified_key.as_ref();
-        proven.is_some_and(|proven| {
-            scram::keys_for(proven.hash, credentials).is_some_and(|keys| keys.stored_key == proven.stored_key)
+        let verified_key = self.verified_key.as_ref();
+        verified_key.is_some_and(|verified_key| {
+            scram::keys_for(verified_key.hash, credentials)
+                .is_some_and(|keys| keys.stored_key == verified_key.stored_key)
         })
     }
 }

@@ -10,24 +10,24 @@
 use auth::AccountChange;
 use data_encoding::HEXLOWER;
 use i18n::{Text, text};
-use protocol::{Element, Jid, ns, xep::search::names_in_vcard};
+use protocol::{Element, Jid, ns, xep::search::fields_from_vcard};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use storage::{
-    AccountId, BackendLink, Creation, Credentials, HostId, ListQuota, Lookalikes, NewAccount, NewAccountData,
-    OriginKind, RevocationEvent,
+    AccountId, BackendLink, CreateAccountOutcome, Credentials, HostId, ListQuota, LookalikePolicy, NewAccount,
+    NewAccountData, OriginKind, RevocationEvent,
 };
 
 use crate::{
     BackendError, BackendRegistry, BackendUser, Identity, Profile,
     backend::Backend,
-    identity::{AccountClaim, Identities, Link, lookalike_error},
+    identity::{AccountClaim, Identities, LinkKind, lookalike_error},
     registry::StoredAccount,
     vcard,
 };
 
 /// Maximum number of attempts to update an account when racing with concurrent logins.
-pub(crate) const ATTEMPTS: usize = 5;
+pub(crate) const MAX_UPDATE_ATTEMPTS: usize = 5;
 
 /// The last known backend state for a user, stored as JSON in [`BackendLink::data`].
 #[derive(Default, Clone, PartialEq, Serialize, Deserialize)]
@@ -58,7 +58,7 @@ pub(crate) enum UpdateTrigger {
 }
 
 /// Returns the account's username in its backend, or an empty string if it is unknown.
-pub(crate) fn known_name(account: Option<&StoredAccount>) -> String {
+pub(crate) fn backend_username(account: Option<&StoredAccount>) -> String {
     account
         .map(|account| LinkData::from_link(&account.link).name)
         .unwrap_or_default()
@@ -79,7 +79,7 @@ impl BackendRegistry {
         if account.is_none() {
             self.require_identity(backend, jid, None, user).await?;
             let host = self.host_id(jid.domain()).await?;
-            let mut created = self.create(backend, host, &[(jid, user)]).await?;
+            let mut created = self.create_accounts(backend, host, &[(jid, user)]).await?;
             match created.pop().transpose() {
                 Ok(Some(id)) => {
                     let stored = self.storage.accounts().get(id).await?;
@@ -88,32 +88,34 @@ impl BackendRegistry {
                         .filter(|account| account.belongs_to(backend));
                 }
                 Ok(None) => {}
-                Err(why) => rejection = Some(why),
+                Err(reason) => rejection = Some(reason),
             }
         }
 
-        for _ in 0..ATTEMPTS {
+        for _ in 0..MAX_UPDATE_ATTEMPTS {
             if let Some(account) = &account
-                && let Some(change) = self.update(backend, jid, account, user, UpdateTrigger::Login).await?
+                && let Some(change) = self
+                    .update_account(backend, jid, account, user, UpdateTrigger::Login)
+                    .await?
             {
                 return Ok(if is_new { AccountChange::NewCredentials } else { change });
             }
             let Some(current) = self.account(jid).await? else {
-                return Err(rejection.map_or_else(concurrent_change, BackendError::Entry));
+                return Err(rejection.map_or_else(concurrent_change_error, BackendError::Entry));
             };
             account = Some(StoredAccount::from(current)).filter(|account| account.belongs_to(backend));
         }
-        Err(concurrent_change())
+        Err(concurrent_change_error())
     }
 
     /// Creates accounts and their vCards. Returns each account's ID, or the reason its name is unavailable.
-    pub(crate) async fn create(
+    pub(crate) async fn create_accounts(
         &self,
         backend: &Backend,
         host: HostId,
         users: &[(&Jid, &BackendUser)],
     ) -> Result<Vec<Result<AccountId, Text>>, BackendError> {
-        let parts = |(_, user): &(&Jid, &BackendUser)| {
+        let links_and_vcards = |(_, user): &(&Jid, &BackendUser)| {
             let link_data = LinkData {
                 name: user.name.clone(),
                 profile: user.profile.sanitized(),
@@ -126,38 +128,38 @@ impl BackendRegistry {
                 &Profile::default(),
                 &link_data.profile,
             );
-            (link_data.link(backend), card.to_xml(), names_in_vcard(&card))
+            (link_data.to_link(backend), card.to_xml(), fields_from_vcard(&card))
         };
-        let parts: Vec<_> = users.iter().map(parts).collect();
+        let links_and_vcards: Vec<_> = users.iter().map(links_and_vcards).collect();
         let no_keys = Credentials::default();
-        let no_list = ListQuota { items: 0, bytes: 0 };
-        let data: Vec<_> = parts
+        let zero_quota = ListQuota { items: 0, bytes: 0 };
+        let data: Vec<_> = links_and_vcards
             .iter()
             .map(|(_, card, names)| NewAccountData {
                 contacts: &[],
-                contacts_quota: no_list,
+                contacts_quota: zero_quota,
                 blocked: &[],
-                blocked_quota: no_list,
-                card: Some(card.as_bytes()),
+                blocked_quota: zero_quota,
+                vcard: Some(card.as_bytes()),
                 names: Some(names),
             })
             .collect();
 
         let lookalikes = if backend.common.trusts_names {
-            Lookalikes::Allowed
+            LookalikePolicy::Allowed
         } else {
             self.name_rules.load().lookalikes()
         };
         let new: Vec<_> = users
             .iter()
-            .zip(&parts)
+            .zip(&links_and_vcards)
             .zip(&data)
             .map(|(((jid, _), (link, ..)), data)| NewAccount {
                 lookalikes,
                 link: Some(link),
                 data: Some(data),
                 source: OriginKind::Directory,
-                ..NewAccount::open(host, jid.local().unwrap_or_default(), &no_keys)
+                ..NewAccount::new(host, jid.local().unwrap_or_default(), &no_keys)
             })
             .collect();
 
@@ -165,13 +167,13 @@ impl BackendRegistry {
         let mut results = Vec::new();
         for (id, new) in ids.into_iter().zip(&new) {
             let creation = match id {
-                Some(id) => Creation::Created(id),
+                Some(id) => CreateAccountOutcome::Created(id),
                 // The batch insert skipped this account. Retry it individually to find out why.
                 None => Box::pin(self.storage.accounts().add(new)).await?,
             };
             results.push(match creation {
-                Creation::Created(id) => Ok(id),
-                Creation::LooksLike(other) => Err(lookalike_error(&other)),
+                CreateAccountOutcome::Created(id) => Ok(id),
+                CreateAccountOutcome::ConfusableWith(other) => Err(lookalike_error(&other)),
                 _ => Err(text!("the name is reserved by an invitation")),
             });
         }
@@ -180,7 +182,7 @@ impl BackendRegistry {
 
     /// Updates an account from its backend record and links it to that backend. Returns `None` if the account was
     /// modified concurrently.
-    pub(crate) async fn update(
+    pub(crate) async fn update_account(
         &self,
         backend: &Backend,
         jid: &Jid,
@@ -194,10 +196,12 @@ impl BackendRegistry {
             name: user.name.clone(),
             ..before.clone()
         };
-        let link = self.identify(&AccountClaim::new(backend, jid, account, user)).await?;
-        after.identities.record(backend, user, link);
+        let link_kind = self
+            .check_claim(&AccountClaim::new(backend, jid, account, user))
+            .await?;
+        after.identities.record(backend, user, link_kind);
         let mut revocation = after.update_password_version(user, trigger);
-        if link == Link::Replacement {
+        if link_kind == LinkKind::Replacement {
             revocation = Some(RevocationEvent::IdentityReplaced);
         }
 
@@ -240,7 +244,7 @@ impl BackendRegistry {
         if !self
             .storage
             .accounts()
-            .relink(account.id, &account.link, &after.link(backend), revocation)
+            .relink(account.id, &account.link, &after.to_link(backend), revocation)
             .await?
         {
             return Ok(None);
@@ -249,7 +253,7 @@ impl BackendRegistry {
             tracing::info!(target: "sources", account = %jid, source = backend.name(), "backend adopted an existing account");
         }
         Ok(Some(if is_adopted || revocation.is_some() {
-            self.access_changed(jid, account.id).await;
+            self.notify_access_changed(jid, account.id).await;
             AccountChange::NewCredentials
         } else {
             AccountChange::SameCredentials
@@ -260,23 +264,23 @@ impl BackendRegistry {
     /// verifies the existing link. This is how an SSO user logs in to their LDAP account, for example.
     ///
     /// If the caller has already loaded the account, passing it as `current` saves a query.
-    pub(crate) async fn link_shared(
+    pub(crate) async fn link_shared_account(
         &self,
         backend: &Backend,
         jid: &Jid,
         mut current: Option<StoredAccount>,
         user: &BackendUser,
-    ) -> Result<Link, BackendError> {
-        for _ in 0..ATTEMPTS {
+    ) -> Result<LinkKind, BackendError> {
+        for _ in 0..MAX_UPDATE_ATTEMPTS {
             let account = match current.take() {
                 Some(account) => account,
-                None => self.account(jid).await?.ok_or_else(concurrent_change)?.into(),
+                None => self.account(jid).await?.ok_or_else(concurrent_change_error)?.into(),
             };
-            let link = self
-                .identify(&AccountClaim::new(backend, jid, &account, user).shared())
+            let link_kind = self
+                .check_claim(&AccountClaim::new(backend, jid, &account, user).shared())
                 .await?;
-            let linked = account.with_identities(|identities| identities.record(backend, user, link));
-            let revocation = (link == Link::Replacement).then_some(RevocationEvent::IdentityReplaced);
+            let linked = account.with_identities(|identities| identities.record(backend, user, link_kind));
+            let revocation = (link_kind == LinkKind::Replacement).then_some(RevocationEvent::IdentityReplaced);
             if linked.link == account.link
                 || self
                     .storage
@@ -285,24 +289,24 @@ impl BackendRegistry {
                     .await?
             {
                 if revocation.is_some() {
-                    self.access_changed(jid, account.id).await;
+                    self.notify_access_changed(jid, account.id).await;
                 }
-                return Ok(link);
+                return Ok(link_kind);
             }
         }
-        Err(concurrent_change())
+        Err(concurrent_change_error())
     }
 
     /// Stores the result of [`StoredAccount::with_identities`], unless the account has changed since it was read.
-    pub(crate) async fn store(&self, from: &StoredAccount, to: &StoredAccount) -> Result<(), BackendError> {
-        if self.try_store(from, to).await? {
+    pub(crate) async fn store_link(&self, from: &StoredAccount, to: &StoredAccount) -> Result<(), BackendError> {
+        if self.try_store_link(from, to).await? {
             return Ok(());
         }
-        Err(concurrent_change())
+        Err(concurrent_change_error())
     }
 
-    /// Like [`Self::store`], but returns false if the account has changed.
-    pub(crate) async fn try_store(&self, from: &StoredAccount, to: &StoredAccount) -> Result<bool, BackendError> {
+    /// Like [`Self::store_link`], but returns false if the account has changed.
+    pub(crate) async fn try_store_link(&self, from: &StoredAccount, to: &StoredAccount) -> Result<bool, BackendError> {
         let accounts = self.storage.accounts();
         Ok(from.link == to.link || accounts.relink(from.id, &from.link, &to.link, None).await?)
     }
@@ -310,38 +314,40 @@ impl BackendRegistry {
     /// Deprovisions an account after a sync found that its user was removed from the backend, replaced by another user
     /// with the same name, or disabled. Returns whether this call revoked their access.
     ///
-    /// `disabled` is the backend's record for a disabled user. Their identity is stored, so that they get the account
+    /// `disabled_user` is the backend's record for a disabled user. Their identity is stored, so that they get the account
     /// back when they are re-enabled.
     pub(crate) async fn record_departure(
         &self,
         backend: &Backend,
         jid: &Jid,
         account: &StoredAccount,
-        disabled: Option<&BackendUser>,
+        disabled_user: Option<&BackendUser>,
     ) -> Result<bool, BackendError> {
-        let mut accepted = None;
-        if let Some(user) = disabled {
+        let mut identity_to_store = None;
+        if let Some(user) = disabled_user {
             // Hearth 0.1.0 did not store the identity of a disabled user, and a deprovisioned account normally cannot
             // be linked to a new identity. Treat such an account as active, so that the first sync after the upgrade
             // can link it.
-            let mut claimed = account.clone();
+            let mut claimed_account = account.clone();
             if account.belongs_to(backend) && !account.is_departure_recorded() {
-                claimed.link.left_at = None;
+                claimed_account.link.left_at = None;
             }
-            let link = self.identify(&AccountClaim::new(backend, jid, &claimed, user)).await;
-            accepted = link.ok().map(|link| (user, link));
+            let link = self
+                .check_claim(&AccountClaim::new(backend, jid, &claimed_account, user))
+                .await;
+            identity_to_store = link.ok().map(|link| (user, link));
         }
-        if accepted.is_none() && !account.belongs_to(backend) {
+        if identity_to_store.is_none() && !account.belongs_to(backend) {
             return Ok(false);
         }
 
         let departed = account.with_identities(|identities| {
-            if let Some((user, link)) = accepted {
+            if let Some((user, link)) = identity_to_store {
                 identities.record(backend, user, link);
             }
             identities.record_departure(backend);
         });
-        self.store(account, &departed).await?;
+        self.store_link(account, &departed).await?;
         self.deprovision(backend, jid, &departed).await?;
         Ok(account.link.left_at.is_none())
     }
@@ -382,15 +388,15 @@ impl BackendRegistry {
             accounts.relink(account.id, &account.link, &link, None).await?
         };
         if !is_stored {
-            return Err(concurrent_change());
+            return Err(concurrent_change_error());
         }
         tracing::info!(target: "sources", account = %jid, source = backend.name(), "user is no longer active in the backend; closing their sessions");
-        self.access_changed(jid, account.id).await;
+        self.notify_access_changed(jid, account.id).await;
         Ok(())
     }
 
     /// Notifies the router so that it closes any of the account's sessions that are no longer authorized.
-    pub(crate) async fn access_changed(&self, jid: &Jid, account: AccountId) {
+    pub(crate) async fn notify_access_changed(&self, jid: &Jid, account: AccountId) {
         if let Some(router) = self.router() {
             Box::pin(router.access().access_changed(jid, account, None)).await;
         }
@@ -443,7 +449,7 @@ impl LinkData {
         serde_json::to_string(self).expect("link data is always serializable")
     }
 
-    fn link(&self, backend: &Backend) -> BackendLink {
+    fn to_link(&self, backend: &Backend) -> BackendLink {
         BackendLink {
             source: Some(backend.name().to_owned()),
             data: self.to_json(),
@@ -458,6 +464,6 @@ pub(crate) fn digest(text: &str) -> String {
     HEXLOWER.encode(&Sha256::digest(text)[..8])
 }
 
-pub(crate) fn concurrent_change() -> BackendError {
+pub(crate) fn concurrent_change_error() -> BackendError {
     text!("an account was modified concurrently; try again").into()
 }

@@ -28,34 +28,34 @@ use crate::{
 };
 
 /// Maximum number of concurrent requests to one backend.
-const REQUESTS_MAX: usize = 16;
+const MAX_REQUESTS: usize = 16;
 /// Maximum concurrent password checks. The remaining slots are kept for syncs, which unauthenticated clients must not
 /// be able to stall.
-const PASSWORDS_MAX: usize = 12;
+const MAX_PASSWORD_CHECKS: usize = 12;
 /// Maximum concurrent password checks per client network.
-const PASSWORDS_PER_NETWORK_MAX: usize = 4;
+const MAX_PASSWORD_CHECKS_PER_NETWORK: usize = 4;
 /// Maximum concurrent requests of any kind per client network, including lookups of unknown names.
-const REQUESTS_PER_NETWORK_MAX: usize = 12;
+const MAX_REQUESTS_PER_NETWORK: usize = 12;
 
 pub(crate) const REQUESTS: Limit = Limit {
     name: "source_requests",
     subject: "Concurrent requests to an authentication backend",
     unit: Unit::Count,
     bounds: &[
-        ("backend", Bound::Fixed(REQUESTS_MAX)),
-        ("backend and IP address", Bound::Fixed(REQUESTS_PER_NETWORK_MAX)),
+        ("backend", Bound::Fixed(MAX_REQUESTS)),
+        ("backend and IP address", Bound::Fixed(MAX_REQUESTS_PER_NETWORK)),
     ],
     when_exceeded: "Further requests wait, and IP addresses are served round-robin. After the backend's timeout, the login \
          fails with a temporary error.",
 };
 
-pub(crate) const PASSWORDS: Limit = Limit {
+pub(crate) const PASSWORD_CHECKS: Limit = Limit {
     name: "source_password_checks",
     subject: "Concurrent password checks against an authentication backend",
     unit: Unit::Count,
     bounds: &[
-        ("backend", Bound::Fixed(PASSWORDS_MAX)),
-        ("backend and IP address", Bound::Fixed(PASSWORDS_PER_NETWORK_MAX)),
+        ("backend", Bound::Fixed(MAX_PASSWORD_CHECKS)),
+        ("backend and IP address", Bound::Fixed(MAX_PASSWORD_CHECKS_PER_NETWORK)),
     ],
     when_exceeded: "Further checks wait. After the backend's timeout, the login fails with a temporary error.",
 };
@@ -74,12 +74,12 @@ pub(crate) struct CommonSettings {
     /// For example, with corp.example in this list, kim@corp.example gets the account kim. The host's own domain is
     /// always removed.
     #[property("strip_domains", "Domains to strip from names", list = SHORT)]
-    #[effects(LastingAccess, FullControl, Outbound)]
+    #[effects(PersistentAccess, FullControl, Outbound)]
     strip_domains: Vec<String>,
     /// Allows this backend's users to have reserved and lookalike names, and links them to existing accounts even if
     /// the spelling or domain of the name differs. Leave this disabled if users can choose their own names.
     #[property("trust_names", "Administrators assign all names")]
-    #[effects(LastingAccess, FullControl)]
+    #[effects(PersistentAccess, FullControl)]
     pub(crate) trusts_names: bool,
     /// Each sync imports users, profiles and groups, and closes the sessions of users who have left.
     #[property("sync_interval_secs", "Sync interval", range = 10..=DAY)]
@@ -97,12 +97,12 @@ pub(crate) struct CommonSettings {
     timeout: Duration,
     /// Required if the backend's certificate is issued by a private CA. If empty, the system's trusted CAs are used.
     /// For a database, specify the CA in its URL.
-    #[property("trusted_cas", "Trusted CAs", text = AUTHORITIES, lines)]
-    #[effects(LastingAccess, FullControl, Outbound)]
+    #[property("trusted_cas", "Trusted CAs", text = CA_CERTIFICATES, lines)]
+    #[effects(PersistentAccess, FullControl, Outbound)]
     trusted_cas: String,
 }
 
-const AUTHORITIES: Check = Check {
+const CA_CERTIFICATES: Check = Check {
     allowed: StaticText("certificates in PEM format"),
     is_allowed: |text| text.is_empty() || (!text.contains("PRIVATE KEY") && tls_config_from_pem(text).is_some()),
 };
@@ -114,8 +114,8 @@ pub(crate) struct Backend {
     pub(crate) checks_passwords: bool,
     pub(crate) inner: Box<dyn AuthBackend>,
     /// Limits concurrent requests, in total and per client network. The key is `None` for background work.
-    requests: Budget<Option<IpAddr>>,
-    passwords: Budget<Option<IpAddr>>,
+    request_slots: Budget<Option<IpAddr>>,
+    password_check_slots: Budget<Option<IpAddr>>,
     /// The latest error and the number of consecutive failures, or `None` while the backend is healthy.
     outage: Mutex<Option<(Text, u64)>>,
     /// When `find_best_effort` may query this backend again after a timeout.
@@ -123,15 +123,15 @@ pub(crate) struct Backend {
 }
 
 /// Placeholder for local accounts, whose passwords are verified by the `auth` crate.
-struct Local;
+struct LocalBackend;
 
-impl AuthBackend for Local {}
+impl AuthBackend for LocalBackend {}
 
 /// Placeholder for a backend with invalid settings. Every lookup fails, so that no other backend can claim its users.
-struct Misconfigured(Text);
+struct MisconfiguredBackend(Text);
 
 #[async_trait]
-impl AuthBackend for Misconfigured {
+impl AuthBackend for MisconfiguredBackend {
     async fn find(&self, _: &str, _: Option<&str>) -> Result<LookupResult, BackendError> {
         Err(self.0.clone().into())
     }
@@ -140,14 +140,19 @@ impl AuthBackend for Misconfigured {
 impl Backend {
     pub(crate) fn open(config: &BackendConfig, tls: &TlsSource) -> Result<Self, Text> {
         if config.is_local() {
-            return Ok(Self::new(config, CommonSettings::default(), false, Box::new(Local)));
+            return Ok(Self::new(
+                config,
+                CommonSettings::default(),
+                false,
+                Box::new(LocalBackend),
+            ));
         }
-        let kind = Kind::named(&config.kind)?;
+        let kind = Kind::from_name(&config.kind)?;
         let values = config.values(kind)?;
         let common: CommonSettings = values.read();
         let tls: TlsSource = match tls_config_from_pem(&common.trusted_cas) {
             Some(custom) => Arc::new(move || Ok(Arc::clone(&custom))),
-            None => cached(Arc::clone(tls)),
+            None => cache_tls_config(Arc::clone(tls)),
         };
         let inner = (kind.open)(
             &values,
@@ -159,13 +164,13 @@ impl Backend {
         Ok(Self::new(config, common, kind.checks_passwords, inner))
     }
 
-    pub(crate) fn misconfigured(config: &BackendConfig, why: Text) -> Self {
-        let checks_passwords = Kind::named(&config.kind).map_or(true, |kind| kind.checks_passwords);
+    pub(crate) fn misconfigured(config: &BackendConfig, reason: Text) -> Self {
+        let checks_passwords = Kind::from_name(&config.kind).map_or(true, |kind| kind.checks_passwords);
         Self::new(
             config,
             CommonSettings::default(),
             checks_passwords,
-            Box::new(Misconfigured(why)),
+            Box::new(MisconfiguredBackend(reason)),
         )
     }
 
@@ -180,8 +185,8 @@ impl Backend {
             common,
             checks_passwords,
             inner,
-            requests: Budget::new(&REQUESTS, REQUESTS_MAX, REQUESTS_PER_NETWORK_MAX),
-            passwords: Budget::new(&PASSWORDS, PASSWORDS_MAX, PASSWORDS_PER_NETWORK_MAX),
+            request_slots: Budget::new(&REQUESTS, MAX_REQUESTS, MAX_REQUESTS_PER_NETWORK),
+            password_check_slots: Budget::new(&PASSWORD_CHECKS, MAX_PASSWORD_CHECKS, MAX_PASSWORD_CHECKS_PER_NETWORK),
             outage: Mutex::default(),
             slow_until: Mutex::default(),
         }
@@ -206,7 +211,9 @@ impl Backend {
 
     /// Returns the token issuer, if this is a JWT or OpenID Connect backend.
     pub(crate) fn issuer(&self) -> Option<&Issuer> {
-        self.jwt().map(|jwt| &jwt.issuer).or(self.provider().map(|provider| &provider.issuer))
+        self.jwt()
+            .map(|jwt| &jwt.issuer)
+            .or(self.provider().map(|provider| &provider.issuer))
     }
 
     /// Returns the backend's issuer if bearer token login is enabled.
@@ -221,7 +228,10 @@ impl Backend {
 
     /// Maps a backend username to a JID, stripping configured domains and applying XEP-0106 escaping.
     pub(crate) fn jid_for(&self, name: &str) -> Result<Jid, Text> {
-        let is_stripped = |domain: &str| self.domains().any(|own| own.eq_ignore_ascii_case(domain));
+        let is_stripped = |domain: &str| {
+            self.domains_to_strip()
+                .any(|candidate| candidate.eq_ignore_ascii_case(domain))
+        };
         let name = name
             .rsplit_once('@')
             .filter(|(_, domain)| is_stripped(domain))
@@ -234,7 +244,7 @@ impl Backend {
         }
     }
 
-    fn domains(&self) -> impl Iterator<Item = &str> {
+    fn domains_to_strip(&self) -> impl Iterator<Item = &str> {
         self.common
             .strip_domains
             .iter()
@@ -255,14 +265,14 @@ impl Backend {
             return Ok(LookupResult::WrongPassword);
         }
 
-        let maps_to_jid = |name: &str| self.jid_for(name).is_ok_and(|address| address == *jid);
+        let maps_to_jid = |name: &str| self.jid_for(name).is_ok_and(|mapped_jid| mapped_jid == *jid);
         let unescaped = escaping::unescape(jid.local().unwrap_or_default());
         // If the username is unknown, try each name that maps to the JID: the localpart alone, then with each domain.
         let mut names = vec![known_name.to_owned()];
         if !maps_to_jid(known_name) {
             names = [unescaped.clone()]
                 .into_iter()
-                .chain(self.domains().map(|domain| format!("{unescaped}@{domain}")))
+                .chain(self.domains_to_strip().map(|domain| format!("{unescaped}@{domain}")))
                 .collect();
             names.retain(|name| maps_to_jid(name));
         }
@@ -277,16 +287,16 @@ impl Backend {
         Ok(LookupResult::Unknown)
     }
 
-    /// Like [`Self::find`], but subject to the password check quota for the client at `from`.
+    /// Like [`Self::find`], but subject to the password check quota for the client at `client_ip`.
     pub(crate) async fn check_password(
         &self,
         jid: &Jid,
         known_name: &str,
         password: &str,
-        from: IpAddr,
+        client_ip: IpAddr,
     ) -> Result<LookupResult, BackendError> {
         let _slot = self
-            .acquire_slot(&self.passwords, Some(transport::client_network(from)))
+            .acquire_slot(&self.password_check_slots, Some(transport::client_network(client_ip)))
             .await?;
         self.find(jid, known_name, Some(password)).await
     }
@@ -322,9 +332,9 @@ impl Backend {
         work: impl Future<Output = Result<T, BackendError>>,
     ) -> Result<T, BackendError> {
         let _slot = self
-            .acquire_slot(&self.requests, base::limits::current_client())
+            .acquire_slot(&self.request_slots, base::limits::current_client())
             .await?;
-        let result = guarded(self.common.timeout, work).await;
+        let result = with_timeout_and_panic_guard(self.common.timeout, work).await;
         self.record_result(result.as_ref().err());
         result
     }
@@ -335,7 +345,7 @@ impl Backend {
         queue: &Budget<Option<IpAddr>>,
         client: Option<IpAddr>,
     ) -> Result<Permit<Option<IpAddr>>, BackendError> {
-        let slot = timeout(self.common.timeout, queue.take(client, 1)).await;
+        let slot = timeout(self.common.timeout, queue.acquire(client, 1)).await;
         slot.map_err(|_| BackendError::Failed(text!("too many logins are waiting for the backend")))
     }
 
@@ -344,32 +354,32 @@ impl Backend {
         let host = self.host();
         let source = self.name();
         let mut outage = self.outage.lock();
-        let before = outage.take().map_or(0, |(_, failures)| failures);
+        let previous_failures = outage.take().map_or(0, |(_, failures)| failures);
         if let Some(BackendError::Failed(error)) = error {
-            let failures = before + 1;
+            let failures = previous_failures + 1;
             *outage = Some((error.clone(), failures));
             if failures == 10_u64.pow(failures.ilog10()) {
                 tracing::warn!(target: "sources", host, source, %error, failures, "authentication backend is not responding");
             }
-        } else if before > 0 {
-            tracing::info!(target: "sources", host, source, failures = before, "authentication backend has recovered");
+        } else if previous_failures > 0 {
+            tracing::info!(target: "sources", host, source, failures = previous_failures, "authentication backend has recovered");
         }
     }
 
     /// Returns the latest error if the backend is currently unavailable from this node.
     pub(crate) fn outage(&self) -> Option<Text> {
-        self.outage.lock().as_ref().map(|(why, _)| why.clone())
+        self.outage.lock().as_ref().map(|(reason, _)| reason.clone())
     }
 }
 
 /// Runs a request with a timeout. Panics become errors, since client libraries panic on some responses.
-pub(crate) async fn guarded<T>(
+pub(crate) async fn with_timeout_and_panic_guard<T>(
     limit: Duration,
     work: impl Future<Output = Result<T, BackendError>>,
 ) -> Result<T, BackendError> {
     match timeout(limit, AssertUnwindSafe(work).catch_unwind()).await {
-        Ok(Ok(Err(BackendError::Failed(why)))) if why.to_string().contains("UnknownIssuer") => Err(text!(
-            "{why}; if the certificate is issued by a private CA, add that CA to the trusted CAs (setting: trusted_cas)"
+        Ok(Ok(Err(BackendError::Failed(reason)))) if reason.to_string().contains("UnknownIssuer") => Err(text!(
+            "{reason}; if the certificate is issued by a private CA, add that CA to the trusted CAs (setting: trusted_cas)"
         )
         .into()),
         Ok(Ok(result)) => result,
@@ -398,7 +408,7 @@ fn tls_config_from_pem(pem: &str) -> Option<Arc<ClientConfig>> {
 }
 
 /// Caches a TLS configuration, because loading the system's CAs is too slow to do for every connection.
-fn cached(read: TlsSource) -> TlsSource {
+fn cache_tls_config(read: TlsSource) -> TlsSource {
     let last: Mutex<Option<(Instant, Arc<ClientConfig>)>> = Mutex::default();
     Arc::new(move || {
         let mut last = last.lock();

@@ -15,16 +15,16 @@ use crate::{
     BackendConfig, BackendError, BackendRegistry, BackendUser, Identity, SourceReport,
     accounts::LinkData,
     backend::Backend,
-    identity::{AccountClaim, Link},
+    identity::{AccountClaim, LinkKind},
     issuer::Claims,
     kinds::oidc::Provider,
     registry::{BackendChain, StoredAccount},
     sso::refresh_token_context,
-    sync::{SYNC_CONCURRENCY, VANISHED_MAX},
+    sync::{MASS_REMOVAL_THRESHOLD, SYNC_CONCURRENCY},
 };
 
 /// Grace period during which a user who cannot be revalidated keeps access.
-const UNCONFIRMED_MAX: Duration = storage::days(7);
+const REVALIDATION_GRACE_PERIOD: Duration = storage::days(7);
 /// Number of sign-ons read per page. The sync stops if the provider is unavailable for an entire page.
 const PAGE_SIZE: u32 = 16;
 
@@ -37,7 +37,7 @@ enum Revalidation {
 
 impl BackendRegistry {
     /// Revalidates every user who has signed in, and revokes access for those the provider rejects.
-    pub(crate) async fn confirm_sign_ons(
+    pub(crate) async fn revalidate_sso_users(
         &self,
         chain: &BackendChain,
         backend: &Backend,
@@ -52,7 +52,8 @@ impl BackendRegistry {
             let page = accounts.sign_ons(host, backend.name(), after, PAGE_SIZE).await?;
             let Some(last) = page.last() else { break };
             after = last.account;
-            let responses = stream::iter(page).map(|sign_on| self.confirm(chain, backend, provider, sign_on));
+            let responses =
+                stream::iter(page).map(|sign_on| self.revalidate_sso_user(chain, backend, provider, sign_on));
             let responses: Vec<_> = responses.buffer_unordered(SYNC_CONCURRENCY).collect().await;
             let is_unavailable = responses.iter().all(Result::is_err) && backend.outage().is_some();
             for response in responses {
@@ -67,12 +68,12 @@ impl BackendRegistry {
             }
         }
 
-        if report.people_count == 0 && rejected.len() > VANISHED_MAX {
+        if report.people_count == 0 && rejected.len() > MASS_REMOVAL_THRESHOLD {
             report.add_problem(text!(
                 "the provider rejected every user, so logouts are suspended for 7 days; check client_id and \
                  required_claim"
             ));
-            rejected.retain(|sign_on| self.is_overdue(sign_on));
+            rejected.retain(|sign_on| self.is_grace_period_over(sign_on));
         }
         for sign_on in rejected {
             // Skip users who have logged in again since they were rejected.
@@ -98,7 +99,7 @@ impl BackendRegistry {
                     .router()
                     .is_some_and(|router| router.session_table().has_sessions(&jid))
             {
-                self.access_changed(&jid, account).await;
+                self.notify_access_changed(&jid, account).await;
             }
             tokio::task::coop::consume_budget().await;
         }
@@ -111,13 +112,13 @@ impl BackendRegistry {
                 return Ok(());
             }
             for sign_on in page {
-                self.end_sign_on(backend, sign_on.account).await?;
+                self.revoke_sign_on(backend, sign_on.account).await?;
             }
         }
     }
 
     /// Checks that the provider still accepts one user, and updates their role and account from the current claims.
-    async fn confirm(
+    async fn revalidate_sso_user(
         &self,
         chain: &BackendChain,
         backend: &Backend,
@@ -125,7 +126,7 @@ impl BackendRegistry {
         mut sign_on: SignOn,
     ) -> Result<Revalidation, BackendError> {
         let claims = match self.refresh_claims(backend, provider, &mut sign_on).await {
-            Err(BackendError::Entry(_)) if self.is_overdue(&sign_on) => None,
+            Err(BackendError::Entry(_)) if self.is_grace_period_over(&sign_on) => None,
             response => response?,
         };
         let claims = claims.filter(|claims| provider.issuer.require_allowed(claims).is_ok());
@@ -152,7 +153,9 @@ impl BackendRegistry {
             identity: identity.clone(),
             ..BackendUser::default()
         };
-        if self.verdict(&AccountClaim::new(backend, &jid, &account, &subject).shared(), true) != Ok(Link::Same) {
+        if self.evaluate_claim(&AccountClaim::new(backend, &jid, &account, &subject).shared(), true)
+            != Ok(LinkKind::Same)
+        {
             return Ok(Revalidation::Rejected(sign_on));
         }
 
@@ -187,49 +190,49 @@ impl BackendRegistry {
         let token = token.map_err(|error| BackendError::Entry(text!("failed to decrypt a refresh token: {error}")))?;
         let tokens = {
             // The old token may be single-use, so the sync must not be canceled until its replacement is stored.
-            let _cancel_guard = self.refreshes.read().await;
+            let _cancel_guard = self.refresh_lock.read().await;
             let Some(tokens) = backend
                 .request(provider.refresh(&String::from_utf8_lossy(&token)))
                 .await?
             else {
                 return Ok(None);
             };
-            let new = self.store_tokens(backend, sign_on.account, &tokens).await?;
-            sign_on.refresh_token = new.or(sign_on.refresh_token.take());
+            let new_token = self.store_tokens(backend, sign_on.account, &tokens).await?;
+            sign_on.refresh_token = new_token.or(sign_on.refresh_token.take());
             tokens
         };
         backend.request(provider.claims(&tokens)).await
     }
 
-    fn is_overdue(&self, sign_on: &SignOn) -> bool {
-        storage::later(sign_on.confirmed_at, UNCONFIRMED_MAX) < self.storage.now()
+    fn is_grace_period_over(&self, sign_on: &SignOn) -> bool {
+        storage::later(sign_on.confirmed_at, REVALIDATION_GRACE_PERIOD) < self.storage.now()
     }
 
     async fn deprovision_sso_user(
         &self,
-        source: &Backend,
+        backend: &Backend,
         account: AccountId,
         report: &mut SourceReport,
     ) -> Result<(), BackendError> {
-        let Some((account, jid)) = self.account_with_jid(source.host(), account).await? else {
+        let Some((account, jid)) = self.account_with_jid(backend.host(), account).await? else {
             return Ok(());
         };
         let account = StoredAccount::from(account);
-        self.sync_role(&source.config, account.id, &jid, None).await?;
-        if account.belongs_to(source) {
-            self.deprovision(source, &jid, &account).await?;
-            self.update_account_groups(source, account.id, &[]).await?;
+        self.sync_role(&backend.config, account.id, &jid, None).await?;
+        if account.belongs_to(backend) {
+            self.deprovision(backend, &jid, &account).await?;
+            self.update_account_groups(backend, account.id, &[]).await?;
         }
-        self.end_sign_on(&source.config, account.id).await?;
+        self.revoke_sign_on(&backend.config, account.id).await?;
         report.add_revoked(&jid);
         Ok(())
     }
 
-    async fn end_sign_on(&self, backend: &BackendConfig, account: AccountId) -> Result<(), BackendError> {
+    async fn revoke_sign_on(&self, backend: &BackendConfig, account: AccountId) -> Result<(), BackendError> {
         self.storage.accounts().end_sign_on(account, &backend.name).await?;
         if let Some((_, jid)) = self.account_with_jid(&backend.host, account).await? {
             tracing::info!(target: "sources", account = %jid, source = backend.name, "revoked an SSO login and its device passwords");
-            self.access_changed(&jid, account).await;
+            self.notify_access_changed(&jid, account).await;
         }
         Ok(())
     }

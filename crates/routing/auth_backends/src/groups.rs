@@ -10,7 +10,7 @@ use crate::{BackendError, BackendRegistry, backend::Backend, vcard::sanitize};
 /// Number of members added per transaction. It is small because the transaction blocks other writers.
 const MEMBER_BATCH_SIZE: u32 = 250;
 /// New groups larger than this start out hidden from rosters, since every login would send presence to all members.
-const SHOWN_MEMBERS_MAX: usize = 1_000;
+const MAX_SHOWN_MEMBERS: usize = 1_000;
 
 /// The groups and memberships found by a sync.
 #[derive(Default)]
@@ -19,34 +19,35 @@ pub(crate) struct Memberships {
     pub(crate) groups: BTreeMap<String, (String, BTreeSet<String>)>,
     /// The accounts whose memberships the sync was able to determine, by localpart. The memberships of all other
     /// accounts are left unchanged.
-    pub(crate) known: HashMap<String, AccountId>,
+    pub(crate) synced_accounts: HashMap<String, AccountId>,
     /// Whether `groups` is exhaustive, so that missing groups can be deleted.
     pub(crate) is_complete: bool,
 }
 
 impl BackendRegistry {
-    /// Reconciles a backend's groups with `found`. `stored` lists the host's existing groups.
+    /// Reconciles a backend's groups with `memberships`. `stored` lists the host's existing groups.
     pub(crate) async fn update_groups(
         &self,
         backend: &Backend,
         host: HostId,
         stored: &[Group],
-        found: &Memberships,
+        memberships: &Memberships,
     ) -> Result<(), BackendError> {
-        let is_gone = |group: &Group| is_managed_by(group, backend) && !found.groups.contains_key(&group.name);
+        let is_gone = |group: &Group| is_managed_by(group, backend) && !memberships.groups.contains_key(&group.name);
         for group in stored {
-            if is_gone(group) && found.is_complete {
+            if is_gone(group) && memberships.is_complete {
                 self.storage.groups().delete(host, &group.name).await?;
             } else if is_gone(group) {
-                self.update_members(group.number, &BTreeSet::new(), &found.known)
+                self.update_members(group.number, &BTreeSet::new(), &memberships.synced_accounts)
                     .await?;
             }
         }
-        for (name, (description, members)) in &found.groups {
+        for (name, (description, members)) in &memberships.groups {
             let number = self
                 .get_or_create_group(backend, host, stored, name, description, members.len())
                 .await?;
-            self.update_members(number, members, &found.known).await?;
+            self.update_members(number, members, &memberships.synced_accounts)
+                .await?;
         }
         self.refresh_rosters().await
     }
@@ -104,8 +105,10 @@ impl BackendRegistry {
             .find(|group| group.name == name)
             .map(|group| group.backend.as_deref())
         {
-            Some(Some(other)) if other == backend.name() || self.chain(backend.host()).named(other).is_none() => Ok(()),
-            Some(_) => Err(foreign_group()),
+            Some(Some(other)) if other == backend.name() || self.chain(backend.host()).by_name(other).is_none() => {
+                Ok(())
+            }
+            Some(_) => Err(foreign_group_error()),
             None => Ok(()),
         }
     }
@@ -118,7 +121,7 @@ impl BackendRegistry {
         stored: &[Group],
         name: &str,
         description: &str,
-        members: usize,
+        member_count: usize,
     ) -> Result<GroupNumber, BackendError> {
         let groups = self.storage.groups();
         if let Some(group) = stored.iter().find(|group| group.name == name) {
@@ -130,52 +133,56 @@ impl BackendRegistry {
         let config = GroupConfig {
             display_name: name.to_owned(),
             description: sanitize(description),
-            shown_to: if members > SHOWN_MEMBERS_MAX || !backend.common.shares_groups {
+            shown_to: if member_count > MAX_SHOWN_MEMBERS || !backend.common.shares_groups {
                 ShownTo::Nobody
             } else {
                 ShownTo::Members
             },
             viewers: Vec::new(),
         };
-        groups.create_from(Some(backend.name()), host, name, &config).await?;
+        groups
+            .create_with_backend(Some(backend.name()), host, name, &config)
+            .await?;
         // A concurrent login or an administrator may have created the group first.
         let created = groups
             .get(host, name)
             .await?
             .filter(|group| is_managed_by(group, backend));
-        Ok(created.ok_or_else(foreign_group)?.number)
+        Ok(created.ok_or_else(foreign_group_error)?.number)
     }
 
-    /// Adds and removes members so that the group matches `wanted`. Only the accounts in `known` are affected.
+    /// Adds and removes members so that the group matches `wanted`. Only the accounts in `synced_accounts` are affected.
     async fn update_members(
         &self,
         group: GroupNumber,
         wanted: &BTreeSet<String>,
-        known: &HashMap<String, AccountId>,
+        synced_accounts: &HashMap<String, AccountId>,
     ) -> Result<(), StorageError> {
         let groups = self.storage.groups();
-        let mut kept = HashSet::new();
+        let mut remaining_members = HashSet::new();
         let mut after = String::new();
         loop {
             let page = groups.members(group, "", &after, 10 * MEMBER_BATCH_SIZE).await?;
             let Some(last) = page.last() else { break };
             after.clone_from(&last.localpart);
             for member in page {
-                match known.get(&member.localpart) {
+                match synced_accounts.get(&member.localpart) {
                     Some(account) if !wanted.contains(&member.localpart) => {
                         groups.remove_member(group, *account).await?
                     }
-                    _ => kept.insert(member.localpart),
+                    _ => remaining_members.insert(member.localpart),
                 };
             }
         }
 
-        let new = wanted
+        let new_members = wanted
             .iter()
-            .filter(|member| !kept.contains(*member))
-            .filter_map(|member| known.get(member).copied());
-        let new: Vec<AccountId> = new.take(Groups::MAX_MEMBERS.saturating_sub(kept.len())).collect();
-        for batch in new.chunks(MEMBER_BATCH_SIZE as usize) {
+            .filter(|member| !remaining_members.contains(*member))
+            .filter_map(|member| synced_accounts.get(member).copied());
+        let new_members: Vec<AccountId> = new_members
+            .take(Groups::MAX_MEMBERS.saturating_sub(remaining_members.len()))
+            .collect();
+        for batch in new_members.chunks(MEMBER_BATCH_SIZE as usize) {
             groups.add_members(group, batch).await?;
         }
         Ok(())
@@ -194,6 +201,6 @@ fn is_managed_by(group: &Group, backend: &Backend) -> bool {
     group.backend.as_deref() == Some(backend.name())
 }
 
-fn foreign_group() -> Text {
+fn foreign_group_error() -> Text {
     text!("a group with this name already exists and is not managed by this backend")
 }

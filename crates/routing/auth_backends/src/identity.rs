@@ -5,7 +5,7 @@
 //! stable ID in the backend, or their exact username if the backend has no IDs.
 //!
 //! Invariant: an account has at most one identity per backend, and replacing it requires an [`Approval`] from an owner
-//! (the highest administrator role). [`decide`] is the only place that compares identities; logins, lookups, syncs and
+//! (the highest administrator role). [`decide_link`] is the only place that compares identities; logins, lookups, syncs and
 //! SSO revalidation all act on its result.
 //!
 //! In this module, an *issuer* is a token-based backend (JWT or OpenID Connect).
@@ -22,40 +22,42 @@ use crate::{
 };
 
 /// Decides whether a backend user may use the existing account that their name maps to.
-fn decide(facts: &Facts<'_>, user: &BackendUser) -> Result<Link, IdentityConflict> {
-    let is_approved = facts.approval.is_some_and(|approval| match &approval.name {
+fn decide_link(context: &LinkContext<'_>, user: &BackendUser) -> Result<LinkKind, IdentityConflict> {
+    let is_approved = context.approval.is_some_and(|approval| match &approval.name {
         Some(name) => *name == user.name,
-        None => facts.is_own_name(&user.name),
+        None => context.is_own_name(&user.name),
     });
-    if facts.is_administrator && facts.relation == Relation::Takeover && !is_approved {
+    if context.is_administrator && context.relation == Relation::Adoption && !is_approved {
         return Err(IdentityConflict::Administrator);
     }
 
-    let mismatch = match (facts.linked_id, facts.linked_name, &user.identity) {
-        (Some(linked), _, Identity::Id(id)) if linked == id => return Ok(Link::Same),
-        (Some(_), _, Identity::Id(_)) => Some(IdentityConflict::OtherId),
+    let mismatch = match (context.linked_id, context.linked_name, &user.identity) {
+        (Some(linked), _, Identity::Id(id)) if linked == id => return Ok(LinkKind::Same),
+        (Some(_), _, Identity::Id(_)) => Some(IdentityConflict::IdMismatch),
         (Some(_), _, Identity::Name) => Some(IdentityConflict::MissingId),
-        (None, Some(linked), _) if linked != user.name => Some(IdentityConflict::OtherName),
-        (None, Some(_), Identity::Name) => return Ok(Link::Same),
+        (None, Some(linked), _) if linked != user.name => Some(IdentityConflict::NameMismatch),
+        (None, Some(_), Identity::Name) => return Ok(LinkKind::Same),
         (None, Some(_), Identity::Id(_)) | (None, None, _) => None,
     };
     match mismatch {
-        Some(_) if is_approved => Ok(Link::Replacement),
-        Some(rejection) => Err(rejection),
-        None if is_approved => Ok(Link::First),
-        None if facts.has_left => Err(IdentityConflict::Leaver),
-        None if facts.is_administrator && facts.is_new_issuer => Err(IdentityConflict::Administrator),
+        Some(_) if is_approved => Ok(LinkKind::Replacement),
+        Some(conflict) => Err(conflict),
+        None if is_approved => Ok(LinkKind::First),
+        None if context.has_left => Err(IdentityConflict::DepartedUser),
+        None if context.is_administrator && context.is_new_issuer => Err(IdentityConflict::Administrator),
         // The account was linked by name before the backend's IDs were known.
-        None if facts.linked_name.is_some() => Ok(Link::First),
-        None if facts.is_administrator && facts.relation != Relation::Holder => Err(IdentityConflict::Administrator),
-        None if facts.is_own_name(&user.name) => Ok(Link::First),
-        None => Err(IdentityConflict::OtherName),
+        None if context.linked_name.is_some() => Ok(LinkKind::First),
+        None if context.is_administrator && context.relation != Relation::Manager => {
+            Err(IdentityConflict::Administrator)
+        }
+        None if context.is_own_name(&user.name) => Ok(LinkKind::First),
+        None => Err(IdentityConflict::NameMismatch),
     }
 }
 
 /// The relationship between an accepted identity and the stored one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Link {
+pub(crate) enum LinkKind {
     /// The account is already linked to this identity.
     Same,
     /// The account is linked for the first time, or a link by name is upgraded to a link by ID.
@@ -68,12 +70,12 @@ pub(crate) enum Link {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum IdentityConflict {
     /// The account is linked to a different ID.
-    OtherId,
+    IdMismatch,
     /// The username maps to the account's JID, but is spelled differently from the account's name.
-    OtherName,
+    NameMismatch,
     /// The account's user left the backend before their ID was stored, so there is no way to know whether this is the
     /// same user returning or a new user with the same name.
-    Leaver,
+    DepartedUser,
     /// The account has an administrator role, so linking it requires an owner's approval.
     Administrator,
     /// The backend has stopped sending IDs. This is treated as a misconfiguration and does not revoke access.
@@ -84,9 +86,9 @@ pub(crate) enum IdentityConflict {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Relation {
     /// The backend already manages the account.
-    Holder,
+    Manager,
     /// The backend would start managing an account that is currently local or managed by another backend.
-    Takeover,
+    Adoption,
     /// The backend is an issuer that only authenticates the user, while another backend continues to manage the
     /// account. The `linked_backends` setting allows this.
     Shared,
@@ -117,8 +119,8 @@ pub(crate) struct Approval {
     pub(crate) expires_at: Timestamp,
 }
 
-/// Everything that [`decide`] knows about one account and one backend.
-struct Facts<'a> {
+/// Everything that [`decide_link`] knows about one account and one backend.
+struct LinkContext<'a> {
     relation: Relation,
     linked_id: Option<&'a str>,
     linked_name: Option<&'a str>,
@@ -144,7 +146,7 @@ enum Spelling {
     Any,
 }
 
-impl Facts<'_> {
+impl LinkContext<'_> {
     fn is_own_name(&self, name: &str) -> bool {
         self.own_names.iter().any(|own| match self.spelling {
             Spelling::Exact => *own == name,
@@ -169,9 +171,9 @@ impl<'a> AccountClaim<'a> {
     /// Creates a claim that, if accepted, makes `backend` the account's managing backend.
     pub(crate) fn new(backend: &'a Backend, jid: &'a Jid, account: &'a StoredAccount, user: &'a BackendUser) -> Self {
         let relation = if account.belongs_to(backend) {
-            Relation::Holder
+            Relation::Manager
         } else {
-            Relation::Takeover
+            Relation::Adoption
         };
         Self {
             backend,
@@ -184,7 +186,7 @@ impl<'a> AccountClaim<'a> {
 
     /// Converts this into a claim that leaves the account with its current backend.
     pub(crate) fn shared(mut self) -> Self {
-        if self.relation == Relation::Takeover {
+        if self.relation == Relation::Adoption {
             self.relation = Relation::Shared;
         }
         self
@@ -193,9 +195,11 @@ impl<'a> AccountClaim<'a> {
 
 impl BackendRegistry {
     /// Evaluates a claim, querying the account's role only if the result depends on it.
-    pub(crate) async fn identify(&self, claim: &AccountClaim<'_>) -> Result<Link, BackendError> {
-        let verdict = match self.verdict(claim, true) {
-            Err(IdentityConflict::Administrator) => self.verdict(claim, self.is_protected(Some(claim.account)).await?),
+    pub(crate) async fn check_claim(&self, claim: &AccountClaim<'_>) -> Result<LinkKind, BackendError> {
+        let verdict = match self.evaluate_claim(claim, true) {
+            Err(IdentityConflict::Administrator) => {
+                self.evaluate_claim(claim, self.has_admin_role(Some(claim.account)).await?)
+            }
             verdict => verdict,
         };
         Ok(verdict?)
@@ -203,12 +207,16 @@ impl BackendRegistry {
 
     /// Evaluates a claim without I/O. `is_administrator` states whether the account has an administrator role. Passing
     /// `true` is safe if that is unknown, because it can only cause more claims to be rejected.
-    pub(crate) fn verdict(&self, claim: &AccountClaim<'_>, is_administrator: bool) -> Result<Link, IdentityConflict> {
+    pub(crate) fn evaluate_claim(
+        &self,
+        claim: &AccountClaim<'_>,
+        is_administrator: bool,
+    ) -> Result<LinkKind, IdentityConflict> {
         let backend = claim.backend;
         let stored = LinkData::from_link(&claim.account.link);
         let namespace = id_namespace(backend);
         let localpart = escaping::unescape(claim.jid.local().unwrap_or_default());
-        let held_name = (claim.relation == Relation::Holder && !stored.name.is_empty()).then_some(&stored.name);
+        let stored_name = (claim.relation == Relation::Manager && !stored.name.is_empty()).then_some(&stored.name);
         let approval = stored.identities.approvals.get(&namespace);
         let spelling = if backend.common.trusts_names {
             Spelling::Any
@@ -218,17 +226,17 @@ impl BackendRegistry {
             Spelling::Exact
         };
 
-        let facts = Facts {
+        let context = LinkContext {
             relation: claim.relation,
             linked_id: stored.identities.subjects.get(&namespace).map(String::as_str),
             linked_name: stored
                 .identities
                 .names
                 .get(&namespace)
-                .or(held_name)
+                .or(stored_name)
                 .map(String::as_str),
             approval: approval.filter(|approval| self.storage.now() < approval.expires_at),
-            own_names: [held_name.unwrap_or(&localpart).as_str(), stored.name.as_str()],
+            own_names: [stored_name.unwrap_or(&localpart).as_str(), stored.name.as_str()],
             spelling,
             is_new_issuer: backend.issuer().is_some()
                 && matches!(claim.user.identity, Identity::Id(_))
@@ -237,7 +245,7 @@ impl BackendRegistry {
             has_left: claim.account.link.left_at.is_some(),
             is_administrator,
         };
-        decide(&facts, claim.user)
+        decide_link(&context, claim.user)
     }
 
     /// Fails with [`BackendError::Entry`] unless the user may use or create the account at `jid`. Lookalikes of other
@@ -251,7 +259,7 @@ impl BackendRegistry {
     ) -> Result<(), BackendError> {
         if let Some(account) = account {
             return self
-                .identify(&AccountClaim::new(backend, jid, account, user))
+                .check_claim(&AccountClaim::new(backend, jid, account, user))
                 .await
                 .map(drop);
         }
@@ -267,12 +275,18 @@ impl BackendRegistry {
         }
         // Apart from case and domain, the username must survive JID normalization unchanged. Otherwise, a user with a
         // lookalike name could take the account meant for the real name.
-        let plain = escaping::unescape(localpart);
-        let is_plain = |name: &str| name.to_lowercase() == plain || name.to_uppercase() == plain.to_uppercase();
-        if is_plain(&user.name) || user.name.rsplit_once('@').is_some_and(|(name, _)| is_plain(name)) {
+        let account_name = escaping::unescape(localpart);
+        let matches_account_name =
+            |name: &str| name.to_lowercase() == account_name || name.to_uppercase() == account_name.to_uppercase();
+        if matches_account_name(&user.name)
+            || user
+                .name
+                .rsplit_once('@')
+                .is_some_and(|(name, _)| matches_account_name(name))
+        {
             return Ok(());
         }
-        Err(BackendError::Entry(lookalike_error(&plain)))
+        Err(BackendError::Entry(lookalike_error(&account_name)))
     }
 }
 
@@ -280,12 +294,12 @@ impl Identities {
     /// Returns the initial identities for a new account.
     pub(crate) fn new(backend: &Backend, user: &BackendUser) -> Self {
         let mut identities = Self::default();
-        identities.record(backend, user, Link::First);
+        identities.record(backend, user, LinkKind::First);
         identities
     }
 
     /// Stores an accepted identity. This consumes any pending approval, unless it was granted for a different name.
-    pub(crate) fn record(&mut self, backend: &Backend, user: &BackendUser, link: Link) {
+    pub(crate) fn record(&mut self, backend: &Backend, user: &BackendUser, link: LinkKind) {
         let namespace = id_namespace(backend);
         let approved_name = self
             .approvals
@@ -294,7 +308,7 @@ impl Identities {
         if approved_name.is_none_or(|name| *name == user.name) {
             self.approvals.remove(&namespace);
         }
-        if link == Link::Same {
+        if link == LinkKind::Same {
             return;
         }
 
@@ -338,13 +352,13 @@ pub(crate) fn lookalike_error(other: &str) -> Text {
 }
 
 impl From<IdentityConflict> for BackendError {
-    fn from(rejection: IdentityConflict) -> Self {
-        match rejection {
-            IdentityConflict::OtherId | IdentityConflict::Leaver => Self::Entry(text!(
+    fn from(conflict: IdentityConflict) -> Self {
+        match conflict {
+            IdentityConflict::IdMismatch | IdentityConflict::DepartedUser => Self::Entry(text!(
                 "this name used to belong to another user; an administrator must delete the old account or, if it \
                  is the same user, run `hearth auth-backend relink`"
             )),
-            IdentityConflict::OtherName => Self::Entry(text!(
+            IdentityConflict::NameMismatch => Self::Entry(text!(
                 "an existing account spells this name differently; if it is the same user, an owner can run \
                  `hearth auth-backend relink` with --user"
             )),

@@ -10,7 +10,7 @@ use storage::StorageError;
 use crate::LeftOut;
 
 /// Maximum number of users in a backend. The same limit applies to groups.
-pub(crate) const ENTRIES_MAX: usize = 200_000;
+pub(crate) const MAX_ENTRIES: usize = 200_000;
 
 /// An external user store, such as an LDAP directory. Names use the backend's own unescaped spelling, such as
 /// `o'brien`.
@@ -131,18 +131,18 @@ pub enum BackendError {
 }
 
 impl BackendError {
-    pub(crate) fn ambiguous(name: &str) -> Self {
+    pub(crate) fn ambiguous_name(name: &str) -> Self {
         Self::Entry(text!("multiple entries have the name {name}"))
     }
 
-    pub(crate) fn too_many() -> Self {
-        Self::Failed(text!("the backend has more than {max} entries", max = ENTRIES_MAX))
+    pub(crate) fn too_many_entries() -> Self {
+        Self::Failed(text!("the backend has more than {max} entries", max = MAX_ENTRIES))
     }
 }
 
 impl From<Text> for BackendError {
-    fn from(why: Text) -> Self {
-        Self::Failed(why)
+    fn from(reason: Text) -> Self {
+        Self::Failed(reason)
     }
 }
 
@@ -154,8 +154,8 @@ impl From<StorageError> for BackendError {
 
 impl Translatable for BackendError {
     fn text(&self) -> Text {
-        let (Self::Failed(why) | Self::Entry(why)) = self;
-        why.clone()
+        let (Self::Failed(reason) | Self::Entry(reason)) = self;
+        reason.clone()
     }
 }
 

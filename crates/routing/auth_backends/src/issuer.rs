@@ -21,14 +21,14 @@ const CLOCK_SKEW_SECS: u64 = 5;
 /// Minimum interval between key fetches, since any client can trigger one with a token that names an unknown key.
 const FETCH_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of keys, since a token without a key ID is tried against all of them.
-const KEYS_MAX: usize = 50;
+const MAX_KEYS: usize = 50;
 
 /// Settings common to all token-based backends.
 #[derive(Clone, Properties)]
-#[effects(LastingAccess, FullControl, Outbound)]
+#[effects(PersistentAccess, FullControl, Outbound)]
 pub(crate) struct ClaimSettings {
     /// Only users with this claim can log in, for example groups=chat. If empty, all of the issuer's users can log in.
-    #[property("required_claim", "Required claim", text = CONDITION)]
+    #[property("required_claim", "Required claim", text = CLAIM_CONDITION)]
     required_claim: String,
     /// For example, groups. Group members appear in each other's rosters. If empty, groups are not imported.
     #[property("groups_claim", "Groups claim", text = TEXT)]
@@ -41,7 +41,7 @@ pub(crate) struct ClaimSettings {
     encryption: Encryption,
 }
 
-const CONDITION: Check = Check {
+const CLAIM_CONDITION: Check = Check {
     allowed: StaticText("values in the form claim=value"),
     is_allowed: |text| text.is_empty() || text.contains('='),
 };
@@ -99,9 +99,9 @@ impl Issuer {
         [id, audience, name_claim]: [&str; 3],
         keys: KeySource,
         settings: ClaimSettings,
-        network: ConnectOptions,
+        options: ConnectOptions,
     ) -> Result<Self, Text> {
-        let client = JsonClient::new(network, settings.encryption);
+        let client = JsonClient::new(options, settings.encryption);
         match &keys {
             KeySource::Discovery => drop(client.validate_url(id)?),
             KeySource::Url(url) => drop(client.validate_url(url)?),
@@ -166,32 +166,32 @@ impl Issuer {
     /// Fetches the metadata and keys, sharing one request among concurrent callers and sending at most one request per
     /// `FETCH_INTERVAL`.
     ///
-    /// If `needs_newest` is set, a successful fetch is only reused if it started after this call.
-    async fn shared_fetch(&self, needs_newest: bool) -> FetchResult {
+    /// If `force_refresh` is set, a successful fetch is only reused if it started after this call.
+    async fn shared_fetch(&self, force_refresh: bool) -> FetchResult {
         let requested_at = Instant::now();
         let mut last = self.last_fetch.lock().await;
         match &*last {
-            Some((_, result @ Ok(_))) if !needs_newest => return result.clone(),
-            Some((at, result))
-                if *at >= requested_at || (result.is_err() && requested_at.elapsed() > FETCH_INTERVAL) =>
+            Some((_, result @ Ok(_))) if !force_refresh => return result.clone(),
+            Some((started_at, result))
+                if *started_at >= requested_at || (result.is_err() && requested_at.elapsed() > FETCH_INTERVAL) =>
             {
                 return result.clone();
             }
-            Some((at, _)) => tokio::time::sleep_until(*at + FETCH_INTERVAL).await,
+            Some((started_at, _)) => tokio::time::sleep_until(*started_at + FETCH_INTERVAL).await,
             None => {}
         }
-        let at = Instant::now();
+        let started_at = Instant::now();
         let result = self.read_info().await.map(Arc::new);
         if let Ok(info) = &result {
             self.cache.store(Some(Arc::clone(info)));
         }
-        last.insert((at, result)).1.clone()
+        last.insert((started_at, result)).1.clone()
     }
 
     async fn read_info(&self) -> Result<IssuerInfo, Text> {
         let mut metadata = Metadata::default();
         if let Some(url) = self.discovery_url() {
-            metadata = self.client.send(&url, None, None).await?.success()?;
+            metadata = self.client.send(&url, None, None).await?.json_if_ok()?;
             if metadata.issuer != self.id {
                 return Err(text!(
                     "the issuer identifies itself as \"{name}\": the issuer setting must match exactly",
@@ -212,7 +212,7 @@ impl Issuer {
         struct KeySet {
             keys: Vec<Value>,
         }
-        let set: KeySet = self.client.send(url, None, None).await?.success()?;
+        let set: KeySet = self.client.send(url, None, None).await?.json_if_ok()?;
         let usable = set
             .keys
             .into_iter()
@@ -225,7 +225,7 @@ impl Issuer {
                     .filter(|key| key.family() != AlgorithmFamily::Hmac)?;
                 Some((jwk.common.key_id, key))
             });
-        let keys: Vec<_> = usable.take(KEYS_MAX).collect();
+        let keys: Vec<_> = usable.take(MAX_KEYS).collect();
         if keys.is_empty() {
             return Err(text!(
                 "no public signing key found at {url}",
@@ -292,7 +292,7 @@ impl IssuerInfo {
                 ErrorKind::ExpiredSignature => text!("the token has expired"),
                 ErrorKind::ImmatureSignature => text!("the token is not valid yet"),
                 ErrorKind::InvalidAudience => text!("the token is for another audience"),
-                ErrorKind::InvalidIssuer => untrusted_issuer(),
+                ErrorKind::InvalidIssuer => untrusted_issuer_error(),
                 ErrorKind::MissingRequiredClaim(claim) | ErrorKind::InvalidClaimFormat(claim) => {
                     text!("the token's {claim} claim is missing or invalid")
                 }
@@ -302,7 +302,7 @@ impl IssuerInfo {
     }
 }
 
-pub(crate) fn untrusted_issuer() -> Text {
+pub(crate) fn untrusted_issuer_error() -> Text {
     text!("the token is not from an issuer that this server trusts")
 }
 
@@ -350,6 +350,6 @@ impl Claims {
     }
 
     pub(crate) fn has(&self, name: &str, value: &str) -> bool {
-        self.list(name).iter().any(|known| known == value)
+        self.list(name).iter().any(|candidate| candidate == value)
     }
 }

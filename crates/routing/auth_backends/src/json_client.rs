@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Maximum size of a response body.
-const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
+const MAX_RESPONSE_BYTES: usize = 1024 * 1024;
 
 pub(crate) const URL: Check = Check {
     allowed: StaticText("https:// or http:// URLs without a password"),
@@ -32,7 +32,7 @@ pub(crate) struct Encryption {
     /// Without encryption, anyone on the network path can read passwords and forge responses. Unencrypted connections
     /// to localhost are always allowed.
     #[property("allow_unencrypted", "Allow unencrypted connections")]
-    #[effects(LastingAccess, FullControl, Outbound)]
+    #[effects(PersistentAccess, FullControl, Outbound)]
     pub(crate) is_optional: bool,
 }
 
@@ -51,10 +51,10 @@ pub(crate) struct Reply {
 }
 
 impl JsonClient {
-    pub(crate) fn new(network: ConnectOptions, encryption: Encryption) -> Self {
+    pub(crate) fn new(options: ConnectOptions, encryption: Encryption) -> Self {
         Self {
-            client: transport::http_client::Client::new(network.tls),
-            timeout: network.timeout,
+            client: transport::http_client::Client::new(options.tls),
+            timeout: options.timeout,
             encryption,
         }
     }
@@ -96,7 +96,7 @@ impl JsonClient {
         };
         let response = self
             .client
-            .fetch(request.map_err(Text::untranslated)?, self.timeout, RESPONSE_BYTES_MAX)
+            .fetch(request.map_err(Text::untranslated)?, self.timeout, MAX_RESPONSE_BYTES)
             .await;
         let (head, body) = response.map_err(Text::untranslated)?.into_parts();
         Ok(Reply {
@@ -118,7 +118,7 @@ pub(crate) fn identity_from_json(field: Option<&Value>) -> Identity {
 
 impl Reply {
     /// Deserializes the body, failing unless the status is 200.
-    pub(crate) fn success<T: DeserializeOwned>(&self) -> Result<T, Text> {
+    pub(crate) fn json_if_ok<T: DeserializeOwned>(&self) -> Result<T, Text> {
         if self.status != StatusCode::OK {
             return Err(text!(
                 "{url} returned status {status}",
@@ -138,12 +138,12 @@ impl Reply {
         serde_path_to_error::deserialize(object).map_err(|error| {
             let field = error.path().to_string();
             let error = error.into_inner().to_string();
-            let why = if error.starts_with("missing field") {
+            let reason = if error.starts_with("missing field") {
                 &*error
             } else {
                 "wrong type or value"
             };
-            text!("the response from {url} is not the expected JSON: {why} at {field}")
+            text!("the response from {url} is not the expected JSON: {reason} at {field}")
         })
     }
 }

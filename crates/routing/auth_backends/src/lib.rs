@@ -49,7 +49,7 @@ pub use redact::redact_urls;
 pub use registry::BackendRegistry;
 pub use report::{LeftOut, SourceReport};
 pub use settings::{BackendConfig, Settings};
-pub use sso::{ProviderName, SsoAttempt, SsoLogin};
+pub use sso::{SsoAttempt, SsoLogin, SsoProviderInfo};
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&base::limits::Limit] = &[&backend::REQUESTS, &backend::PASSWORDS, &logins::LOOKUPS];
+pub const LIMITS: &[&base::limits::Limit] = &[&backend::REQUESTS, &backend::PASSWORD_CHECKS, &logins::LOOKUPS];

@@ -23,10 +23,10 @@ use tokio::time::timeout;
 
 use crate::{
     BackendError, BackendRegistry, BackendUser, LookupResult,
-    accounts::known_name,
+    accounts::backend_username,
     backend::Backend,
-    identity::{AccountClaim, Link},
-    issuer::{Claims, Issuer, untrusted_issuer},
+    identity::{AccountClaim, LinkKind},
+    issuer::{Claims, Issuer, untrusted_issuer_error},
     registry::{BackendChain, StoredAccount},
 };
 
@@ -57,7 +57,7 @@ impl auth::AuthBackends for BackendRegistry {
     }
 
     fn has_backend(&self, host: &str, backend: &str) -> bool {
-        self.chain(host).named(backend).is_some()
+        self.chain(host).by_name(backend).is_some()
     }
 
     fn token_challenge(&self, host: &str) -> String {
@@ -77,20 +77,21 @@ impl auth::AuthBackends for BackendRegistry {
         let chain = self.chain(host);
         let claims = Claims::unverified(token);
         let jid =
-            issuer_of(&chain, &claims).and_then(|(backend, issuer)| backend.jid_for(issuer.account_name(&claims)?));
-        jid.map_err(|why| bad_token(&why))
+            find_issuer(&chain, &claims).and_then(|(backend, issuer)| backend.jid_for(issuer.account_name(&claims)?));
+        jid.map_err(|reason| bad_token(&reason))
     }
 
     async fn decide(&self, jid: &Jid, login: Option<&Login>, credential: LoginCredential<'_>) -> Decision {
         let chain = self.chain(jid.domain());
         let account = login.map(StoredAccount::from);
         let decision = match credential {
-            LoginCredential::Password(password, from) => {
-                self.log_in(&chain, jid, account.as_ref(), Some((password, from))).await
+            LoginCredential::Password(password, client_ip) => {
+                self.log_in(&chain, jid, account.as_ref(), Some((password, client_ip)))
+                    .await
             }
             LoginCredential::Verified => self.log_in(&chain, jid, account.as_ref(), None).await,
             LoginCredential::Token(token) => match self.log_in_by_token(&chain, jid, account, token).await {
-                Err(BackendError::Entry(why)) => Ok(Decision::BadToken(bad_token(&why))),
+                Err(BackendError::Entry(reason)) => Ok(Decision::BadToken(bad_token(&reason))),
                 result => result.map(Decision::Accepted),
             },
         };
@@ -120,7 +121,7 @@ impl auth::AuthBackends for BackendRegistry {
 
 #[async_trait]
 impl router::RecipientProvisioner for BackendRegistry {
-    async fn create(&self, recipient: &Jid, payer: &str) -> Option<bool> {
+    async fn create(&self, recipient: &Jid, rate_limit_key: &str) -> Option<bool> {
         let chain = self.chain(recipient.domain());
         let backends = chain.password_backends();
         if backends.is_empty() {
@@ -128,9 +129,11 @@ impl router::RecipientProvisioner for BackendRegistry {
         } else if self.has_outage(recipient.domain()) {
             return None;
         }
-        self.lookup_rate.try_spend(payer, LOOKUP_RATE, Instant::now(), 1).ok()?;
+        self.lookup_rate
+            .try_spend(rate_limit_key, LOOKUP_RATE, Instant::now(), 1)
+            .ok()?;
         let lookup = async {
-            let _permit = self.lookups.acquire().await;
+            let _permit = self.lookup_permits.acquire().await;
             self.log_in(&chain, recipient, None, None).await
         };
         let decision = timeout(LOOKUP_TIMEOUT, lookup).await.ok()?.ok()?;
@@ -157,27 +160,29 @@ impl BackendRegistry {
         else {
             return Ok(Decision::Local);
         };
-        let managed = account.filter(|account| account.belongs_to(backend));
+        let managed_account = account.filter(|account| account.belongs_to(backend));
         if !backend.checks_passwords {
-            return Ok(match (password, managed.and_then(|account| account.link.left_at)) {
-                (Some(_), _) => Decision::Rejected(LoginFailure::NoPassword),
-                (None, Some(_)) => Decision::Rejected(LoginFailure::NotInBackend),
-                (None, None) => Decision::Accepted(AccountChange::SameCredentials),
-            });
+            return Ok(
+                match (password, managed_account.and_then(|account| account.link.left_at)) {
+                    (Some(_), _) => Decision::Rejected(LoginFailure::NoPassword),
+                    (None, Some(_)) => Decision::Rejected(LoginFailure::NotInBackend),
+                    (None, None) => Decision::Accepted(AccountChange::SameCredentials),
+                },
+            );
         }
 
         let response = match password {
-            Some((password, from)) => {
+            Some((password, client_ip)) => {
                 backend
-                    .check_password(jid, &known_name(managed), password, from)
+                    .check_password(jid, &backend_username(managed_account), password, client_ip)
                     .await?
             }
-            None => backend.find(jid, &known_name(managed), None).await?,
+            None => backend.find(jid, &backend_username(managed_account), None).await?,
         };
         Ok(match response {
             LookupResult::Accepted(user) => match self.provision(backend, jid, account.cloned(), &user).await {
-                Err(BackendError::Entry(why)) => {
-                    tracing::info!(target: "sources", account = %jid, source = backend.name(), %why, "rejected a backend identity");
+                Err(BackendError::Entry(reason)) => {
+                    tracing::info!(target: "sources", account = %jid, source = backend.name(), why = %reason, "rejected a backend identity");
                     Decision::Rejected(LoginFailure::NotInBackend)
                 }
                 change => Decision::Accepted(change?),
@@ -199,8 +204,8 @@ impl BackendRegistry {
         jid: &Jid,
         account: Option<&StoredAccount>,
     ) -> Result<Option<&'a Backend>, BackendError> {
-        let Some(holder) = chain.holder(account) else {
-            if self.is_protected(account).await? {
+        let Some(current_backend) = chain.managing_backend(account) else {
+            if self.has_admin_role(account).await? {
                 return Ok(None);
             }
             for backend in chain.password_backends() {
@@ -210,17 +215,17 @@ impl BackendRegistry {
             }
             return Ok(None);
         };
-        for earlier in chain.before(holder) {
+        for earlier in chain.before(current_backend) {
             if earlier.checks_passwords
                 && let Some(LookupResult::Accepted(user) | LookupResult::Disabled(user)) =
                     earlier.find_best_effort(jid).await
-                && !self.is_protected(account).await?
+                && !self.has_admin_role(account).await?
                 && self.may_adopt(earlier, jid, account, &user)
             {
                 return Ok(Some(earlier));
             }
         }
-        Ok(Some(holder))
+        Ok(Some(current_backend))
     }
 
     /// Returns whether `user` is entitled to `account`, which must not have an administrator role.
@@ -229,7 +234,7 @@ impl BackendRegistry {
     /// case would lock out the account's real user and send their password to the wrong place.
     fn may_adopt(&self, backend: &Backend, jid: &Jid, account: Option<&StoredAccount>, user: &BackendUser) -> bool {
         account.is_none_or(|account| {
-            self.verdict(&AccountClaim::new(backend, jid, account, user), false)
+            self.evaluate_claim(&AccountClaim::new(backend, jid, account, user), false)
                 .is_ok()
         })
     }
@@ -241,7 +246,7 @@ impl BackendRegistry {
         account: Option<StoredAccount>,
         token: &str,
     ) -> Result<AccountChange, BackendError> {
-        let (backend, issuer) = issuer_of(chain, &Claims::unverified(token)).map_err(BackendError::Entry)?;
+        let (backend, issuer) = find_issuer(chain, &Claims::unverified(token)).map_err(BackendError::Entry)?;
         let (claims, user) = verify_bearer_token(backend, issuer, token).await?;
         if backend.jid_for(&user.name).as_ref() != Ok(jid) {
             return Err(BackendError::Entry(text!("the token is for another account")));
@@ -252,7 +257,7 @@ impl BackendRegistry {
             .and_then(|account| account.link.left_at);
         // A token that was issued before the user was deprovisioned must not reactivate the account.
         if left_at.is_some() && claims.time("iat") <= left_at {
-            return Err(BackendError::Entry(no_active_account()));
+            return Err(BackendError::Entry(no_active_account_error()));
         }
         self.provision_from_issuer(chain, backend, jid, account, &user).await
     }
@@ -266,14 +271,16 @@ impl BackendRegistry {
         account: Option<StoredAccount>,
         user: &BackendUser,
     ) -> Result<AccountChange, BackendError> {
-        let shared = backend
+        let linked_backends = backend
             .issuer()
             .map_or(&[][..], |issuer| &issuer.settings.linked_backends);
-        let authoritative = match shared {
+        let authoritative = match linked_backends {
             [] => None,
             _ => self.authoritative_backend(chain, jid, account.as_ref()).await?,
         };
-        if authoritative.is_none_or(|other| other.name() == backend.name() || !shared.contains(&other.config.name)) {
+        if authoritative
+            .is_none_or(|other| other.name() == backend.name() || !linked_backends.contains(&other.config.name))
+        {
             self.require_precedence(chain, backend, jid, account.as_ref()).await?;
             return self.provision(backend, jid, account, user).await;
         }
@@ -281,11 +288,11 @@ impl BackendRegistry {
         let (change, current) = match self.log_in(chain, jid, account.as_ref(), None).await? {
             Decision::Local => (AccountChange::SameCredentials, account),
             Decision::Accepted(change) => (change, None),
-            _ => return Err(BackendError::Entry(no_active_account())),
+            _ => return Err(BackendError::Entry(no_active_account_error())),
         };
-        Ok(match self.link_shared(backend, jid, current, user).await? {
-            Link::Same | Link::First => change,
-            Link::Replacement => AccountChange::NewCredentials,
+        Ok(match self.link_shared_account(backend, jid, current, user).await? {
+            LinkKind::Same | LinkKind::First => change,
+            LinkKind::Replacement => AccountChange::NewCredentials,
         })
     }
 }
@@ -313,21 +320,21 @@ pub(crate) async fn verify_bearer_token(
 }
 
 /// Selects the backend that should verify a token, matching on issuer and preferring a matching audience.
-fn issuer_of<'a>(chain: &'a BackendChain, claims: &Claims) -> Result<(&'a Backend, &'a Issuer), Text> {
+fn find_issuer<'a>(chain: &'a BackendChain, claims: &Claims) -> Result<(&'a Backend, &'a Issuer), Text> {
     let issuers = chain
         .0
         .iter()
         .filter_map(|backend| Some((&**backend, backend.token_issuer()?)));
-    let named = issuers.filter(|(_, issuer)| issuer.id == claims.text("iss"));
-    named
+    let candidates = issuers.filter(|(_, issuer)| issuer.id == claims.text("iss"));
+    candidates
         .min_by_key(|(_, issuer)| !claims.has("aud", &issuer.audience))
-        .ok_or_else(untrusted_issuer)
+        .ok_or_else(untrusted_issuer_error)
 }
 
-fn no_active_account() -> Text {
+fn no_active_account_error() -> Text {
     text!("your organization has no active account with this name")
 }
 
-fn bad_token(why: &Text) -> Failure {
-    Failure::new(FailureCondition::NotAuthorized, why.to_string())
+fn bad_token(reason: &Text) -> Failure {
+    Failure::new(FailureCondition::NotAuthorized, reason.to_string())
 }

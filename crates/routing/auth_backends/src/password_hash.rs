@@ -13,26 +13,26 @@ use tokio::sync::Semaphore;
 
 use crate::BackendError;
 
-pub(crate) const TYPE: Check = Check {
+pub(crate) const HASH_TYPE: Check = Check {
     allowed: StaticText("the values auto, plain, md5, sha1, sha256, sha512, nt and bcrypt"),
     is_allowed: |name| ["auto", "bcrypt"].contains(&name) || digest(name, "").is_some(),
 };
 
 // Stored hashes specify their own cost. These limits keep a single check within a few seconds.
-const BCRYPT_COST_MAX: u32 = 15;
-const ROUNDS_MAX: u32 = 5_000_000;
-const ARGON2_KIB_MAX: u64 = 256 * 1024;
-const ARGON2_PASSES_MAX: u64 = 16;
+const MAX_BCRYPT_COST: u32 = 15;
+const MAX_ROUNDS: u32 = 5_000_000;
+const MAX_ARGON2_KIB: u64 = 256 * 1024;
+const MAX_ARGON2_PASSES: u64 = 16;
 /// SHA-crypt's cost is quadratic in the password length.
-const SHA_CRYPT_BYTES_MAX: usize = 256;
+const MAX_SHA_CRYPT_BYTES: usize = 256;
 /// Minimum PBKDF2 output length. A shorter key could be matched by guessing.
-const KEY_BYTES_MIN: usize = 16;
+const MIN_KEY_BYTES: usize = 16;
 
 /// Verifies passwords for one backend, using at most half of the CPUs.
 pub(crate) struct PasswordChecker {
     /// The configured hash types. Each is applied to the output of the previous one.
     types: Arc<[String]>,
-    cpus: Arc<Semaphore>,
+    cpu_permits: Arc<Semaphore>,
 }
 
 impl PasswordChecker {
@@ -40,7 +40,7 @@ impl PasswordChecker {
         let cpus = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
             types: types.into(),
-            cpus: Arc::new(Semaphore::new(cpus.div_ceil(2))),
+            cpu_permits: Arc::new(Semaphore::new(cpus.div_ceil(2))),
         }
     }
 
@@ -58,7 +58,7 @@ impl PasswordChecker {
         let types = Arc::clone(&self.types);
         let password = password.to_owned();
         let stored = stored.to_owned();
-        let permit = Arc::clone(&self.cpus).acquire_owned().await;
+        let permit = Arc::clone(&self.cpu_permits).acquire_owned().await;
         let result = tokio::task::spawn_blocking(move || {
             let _permit = permit;
             verify(&types, &password, &stored)
@@ -67,11 +67,11 @@ impl PasswordChecker {
             .await
             .ok()
             .flatten()
-            .ok_or_else(|| BackendError::Entry(unknown_format()))
+            .ok_or_else(|| BackendError::Entry(unknown_format_error()))
     }
 }
 
-pub(crate) fn unknown_format() -> i18n::Text {
+pub(crate) fn unknown_format_error() -> i18n::Text {
     text!(
         "the stored password has an unknown format or is too expensive to verify; check that it is in the first \
          column and that password_type is correct"
@@ -80,7 +80,7 @@ pub(crate) fn unknown_format() -> i18n::Text {
 
 /// Returns a fingerprint for detecting password changes, truncated to 16 bits so that it does not help crack the
 /// password.
-pub(crate) fn version(stored: &str) -> String {
+pub(crate) fn fingerprint(stored: &str) -> String {
     HEXLOWER.encode(&Sha256::digest(stored)[..2])
 }
 
@@ -101,12 +101,12 @@ fn verify(types: &[String], password: &str, stored: &str) -> Option<bool> {
         // to stronger hashes. Use that algorithm. In particular, the `plain` type must never accept the hash itself as
         // the password.
         Some(_) if has_algorithm_prefix(stored) => verify_hash(password, stored.trim_end()),
-        Some(plain) if is_plain => Some(is_equal(&plain, stored)),
-        Some(hex) => Some(is_equal(&hex, &stored.trim_end().to_lowercase())),
+        Some(plain) if is_plain => Some(constant_time_eq(&plain, stored)),
+        Some(hex) => Some(constant_time_eq(&hex, &stored.trim_end().to_lowercase())),
     }
 }
 
-fn is_equal(one: &str, other: &str) -> bool {
+fn constant_time_eq(one: &str, other: &str) -> bool {
     one.as_bytes().ct_eq(other.as_bytes()).into()
 }
 
@@ -143,7 +143,7 @@ fn verify_hash(password: &str, stored: &str) -> Option<bool> {
     };
     let bytes = password.as_bytes();
     match stored.split('$').collect::<Vec<_>>()[..] {
-        ["", "2a" | "2b" | "2y", cost, _] if cost.parse::<u32>().ok()? <= BCRYPT_COST_MAX => {
+        ["", "2a" | "2b" | "2y", cost, _] if cost.parse::<u32>().ok()? <= MAX_BCRYPT_COST => {
             bcrypt::verify(password, stored).ok()
         }
         // Argon2, optionally with the extra prefix that Django adds.
@@ -158,9 +158,9 @@ fn verify_hash(password: &str, stored: &str) -> Option<bool> {
             let cost = |name: &str| {
                 costs
                     .split(',')
-                    .find_map(|it| it.strip_prefix(name)?.parse::<u64>().ok())
+                    .find_map(|param| param.strip_prefix(name)?.parse::<u64>().ok())
             };
-            let is_bounded = cost("m=")? <= ARGON2_KIB_MAX && cost("t=")? <= ARGON2_PASSES_MAX;
+            let is_bounded = cost("m=")? <= MAX_ARGON2_KIB && cost("t=")? <= MAX_ARGON2_PASSES;
             is_bounded.then(|| {
                 argon2::Argon2::default()
                     .verify_password(bytes, &stored[django.len()..])
@@ -171,10 +171,10 @@ fn verify_hash(password: &str, stored: &str) -> Option<bool> {
         ["", "5" | "6", first, .., hash] if hash.len() >= 43 => {
             let rounds: u32 = first.strip_prefix("rounds=").unwrap_or("0").parse().ok()?;
             let is_correct = || {
-                bytes.len() <= SHA_CRYPT_BYTES_MAX
+                bytes.len() <= MAX_SHA_CRYPT_BYTES
                     && sha_crypt::ShaCrypt::default().verify_password(bytes, stored).is_ok()
             };
-            (rounds <= ROUNDS_MAX).then(is_correct)
+            (rounds <= MAX_ROUNDS).then(is_correct)
         }
         // PBKDF2 in the PHC string format or Passlib's format.
         ["", method, costs, salt, key] => {
@@ -201,7 +201,7 @@ fn verify_pbkdf2(method: &str, rounds: &str, salt: &[u8], password: &[u8], key: 
         _ => return None,
     };
     let rounds: std::num::NonZeroU32 = rounds.parse().ok()?;
-    let is_usable = rounds.get() <= ROUNDS_MAX && (KEY_BYTES_MIN..=64).contains(&key.len());
+    let is_usable = rounds.get() <= MAX_ROUNDS && (MIN_KEY_BYTES..=64).contains(&key.len());
     is_usable.then(|| pbkdf2::verify(algorithm, rounds, salt, password, key).is_ok())
 }
 

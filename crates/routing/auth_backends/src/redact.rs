@@ -1,6 +1,6 @@
 //! Redaction of credentials in URLs.
 
-use storage::Audit;
+use storage::Redaction;
 
 /// Redacts the password in every URL and the query string in every HTTP URL within `text`, which may be JSON.
 #[must_use]
@@ -17,10 +17,10 @@ pub fn redact_urls(text: &str) -> String {
 
 fn redact_url(word: &str) -> String {
     let mut url = word.to_owned();
-    if let Some((address, _)) = word.split_once('?') {
-        let lowercase = address.to_ascii_lowercase();
+    if let Some((base_url, _)) = word.split_once('?') {
+        let lowercase = base_url.to_ascii_lowercase();
         if lowercase.contains("http:") || lowercase.contains("https:") {
-            url = format!("{address}?{}", Audit::MASK);
+            url = format!("{base_url}?{}", Redaction::MASK);
         }
     }
     if let Some((scheme, rest)) = url.split_once("://")
@@ -28,7 +28,7 @@ fn redact_url(word: &str) -> String {
         && let Some((user, _)) = credentials.split_once(':')
         && !credentials.contains('/')
     {
-        return format!("{scheme}://{user}:{}@{host}", Audit::MASK);
+        return format!("{scheme}://{user}:{}@{host}", Redaction::MASK);
     }
     url
 }

@@ -11,7 +11,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use base::limits::KeyedRate;
-use cluster::secrets::Sealing;
+use cluster::secrets::SecretCipher;
 use i18n::{Text, text};
 use protocol::Jid;
 use router::Router;
@@ -29,7 +29,7 @@ use crate::{
 pub struct BackendRegistry {
     pub(crate) storage: Storage,
     /// Encrypts the refresh tokens that are stored in the database.
-    pub(crate) sealing: Sealing,
+    pub(crate) sealing: SecretCipher,
     pub(crate) tls: TlsSource,
     /// This node's name, for the audit log.
     pub(crate) node: String,
@@ -39,14 +39,14 @@ pub struct BackendRegistry {
     /// Rate limit on lookups for recipients without an account.
     pub(crate) lookup_rate: KeyedRate<String>,
     /// Limits how many of those lookups run concurrently.
-    pub(crate) lookups: Semaphore,
+    pub(crate) lookup_permits: Semaphore,
     /// Prevents a sync from being canceled in the middle of an OAuth token refresh. Refresh tokens are single-use, so
     /// losing the replacement token would log the user out.
     ///
     /// A sync holds a read lock until it has stored the replacement, and cancellation waits for the write lock.
-    pub(crate) refreshes: RwLock<()>,
+    pub(crate) refresh_lock: RwLock<()>,
     router: OnceLock<Weak<Router>>,
-    sqlite_files: ArcSwap<Vec<PathBuf>>,
+    allowed_sqlite_files: ArcSwap<Vec<PathBuf>>,
 }
 
 /// A host's backends, in order of precedence.
@@ -66,7 +66,7 @@ impl BackendRegistry {
     /// Creates an empty registry. `tls` supplies the CAs trusted for backend connections, and `node` is this node's
     /// name.
     #[must_use]
-    pub fn new(storage: Storage, sealing: Sealing, tls: TlsSource, node: String) -> Arc<Self> {
+    pub fn new(storage: Storage, sealing: SecretCipher, tls: TlsSource, node: String) -> Arc<Self> {
         Arc::new(Self {
             storage,
             sealing,
@@ -75,15 +75,15 @@ impl BackendRegistry {
             hosts: ArcSwap::default(),
             name_rules: ArcSwap::default(),
             lookup_rate: KeyedRate::new(&logins::LOOKUPS),
-            lookups: Semaphore::new(logins::LOOKUP_CONCURRENCY),
-            refreshes: RwLock::default(),
+            lookup_permits: Semaphore::new(logins::LOOKUP_CONCURRENCY),
+            refresh_lock: RwLock::default(),
             router: OnceLock::new(),
-            sqlite_files: ArcSwap::default(),
+            allowed_sqlite_files: ArcSwap::default(),
         })
     }
 
     /// Attaches the router, so that account changes reach its sessions and it can look up unknown recipients.
-    pub fn connect(self: &Arc<Self>, router: &Arc<Router>) {
+    pub fn attach_router(self: &Arc<Self>, router: &Arc<Router>) {
         let _ = self.router.set(Arc::downgrade(router));
         router.accounts().set_backends(Arc::<Self>::clone(self));
     }
@@ -125,7 +125,7 @@ impl BackendRegistry {
     /// Sets the allowlist of SQLite files that backends may open, which is empty by default.
     pub fn allow_sqlite_files(&self, files: &[PathBuf]) {
         let files = files.iter().filter_map(|file| path::absolute(file).ok());
-        self.sqlite_files.store(Arc::new(files.collect()));
+        self.allowed_sqlite_files.store(Arc::new(files.collect()));
     }
 
     /// Like [`Self::check`], but also checks a newly configured SQLite file against the allowlist. An unchanged URL is
@@ -139,10 +139,10 @@ impl BackendRegistry {
             return Ok(());
         }
 
-        let values = after.values(Kind::named(&after.kind)?)?;
+        let values = after.values(Kind::from_name(&after.kind)?)?;
         let url = values.0.get("url").map(ToString::to_string).unwrap_or_default();
         if let Some(file) = ForeignDatabase::sqlite_file(&url)
-            && !path::absolute(&file).is_ok_and(|file| self.sqlite_files.load().contains(&file))
+            && !path::absolute(&file).is_ok_and(|file| self.allowed_sqlite_files.load().contains(&file))
         {
             return Err(text!(
                 "add {file} to database.backend_files in hearth.toml, and restart the server",
@@ -155,7 +155,7 @@ impl BackendRegistry {
     /// Returns the latest error if the backend is currently unavailable from this node.
     #[must_use]
     pub fn outage(&self, host: &str, name: &str) -> Option<Text> {
-        self.chain(host).named(name)?.outage()
+        self.chain(host).by_name(name)?.outage()
     }
 
     /// Returns whether `host` has a backend that supports lookups by name.
@@ -176,14 +176,16 @@ impl BackendRegistry {
     /// Builds a chain from `configs`, reusing open backends whose configuration is unchanged.
     pub(crate) fn build_chain(&self, configs: &[BackendConfig]) -> BackendChain {
         let open = |config: &BackendConfig| {
-            let known = self
+            let existing = self
                 .chain(&config.host)
                 .0
                 .iter()
-                .find(|known| known.config == *config)
+                .find(|existing| existing.config == *config)
                 .cloned();
-            known.unwrap_or_else(|| {
-                Arc::new(Backend::open(config, &self.tls).unwrap_or_else(|why| Backend::misconfigured(config, why)))
+            existing.unwrap_or_else(|| {
+                Arc::new(
+                    Backend::open(config, &self.tls).unwrap_or_else(|reason| Backend::misconfigured(config, reason)),
+                )
             })
         };
         BackendChain(configs.iter().map(open).collect())
@@ -194,7 +196,7 @@ impl BackendRegistry {
     }
 
     /// Returns every non-local backend, paired with its host's chain.
-    pub(crate) fn all(&self) -> Vec<(Arc<BackendChain>, Arc<Backend>)> {
+    pub(crate) fn external_backends(&self) -> Vec<(Arc<BackendChain>, Arc<Backend>)> {
         let hosts = self.hosts.load();
         let all = hosts
             .values()
@@ -229,16 +231,20 @@ impl BackendRegistry {
         jid: &Jid,
         account: Option<&StoredAccount>,
     ) -> Result<(), BackendError> {
-        let taken = |other: &Backend| {
+        let name_taken_error = |other: &Backend| {
             BackendError::Entry(text!(
                 "the name belongs to the backend {source}, which takes precedence",
                 source = other.name()
             ))
         };
-        match account.zip(chain.holder(account)) {
-            Some((_, holder)) if holder.name() == backend.name() => return Ok(()),
-            Some((_, holder)) if chain.before(backend).any(|earlier| earlier.name() == holder.name()) => {
-                return Err(taken(holder));
+        match account.zip(chain.managing_backend(account)) {
+            Some((_, current_backend)) if current_backend.name() == backend.name() => return Ok(()),
+            Some((_, current_backend))
+                if chain
+                    .before(backend)
+                    .any(|earlier| earlier.name() == current_backend.name()) =>
+            {
+                return Err(name_taken_error(current_backend));
             }
             _ => {}
         }
@@ -250,7 +256,7 @@ impl BackendRegistry {
                     source = earlier.name()
                 )
             })? {
-                return Err(taken(earlier));
+                return Err(name_taken_error(earlier));
             }
         }
         Ok(())
@@ -261,7 +267,7 @@ impl BackendRegistry {
     ///
     /// Otherwise an attacker could gain the role by registering the same name in, say, a web shop's sign-up form.
     /// Administrators must also be able to log in to repair an unavailable backend.
-    pub(crate) async fn is_protected(&self, account: Option<&StoredAccount>) -> Result<bool, BackendError> {
+    pub(crate) async fn has_admin_role(&self, account: Option<&StoredAccount>) -> Result<bool, BackendError> {
         let Some(account) = account else {
             return Ok(false);
         };
@@ -270,17 +276,17 @@ impl BackendRegistry {
 }
 
 impl BackendChain {
-    pub(crate) fn named(&self, name: &str) -> Option<&Backend> {
+    pub(crate) fn by_name(&self, name: &str) -> Option<&Backend> {
         self.0.iter().find(|backend| backend.name() == name).map(Arc::as_ref)
     }
 
     /// Returns the backend that manages an account. Returns `None` if the account does not exist, or has neither a
     /// configured backend nor a local password. Any backend may then claim the name.
-    pub(crate) fn holder(&self, account: Option<&StoredAccount>) -> Option<&Backend> {
+    pub(crate) fn managing_backend(&self, account: Option<&StoredAccount>) -> Option<&Backend> {
         let account = account?;
-        let linked = account.link.source.as_deref().and_then(|name| self.named(name));
+        let linked = account.link.source.as_deref().and_then(|name| self.by_name(name));
         if linked.is_none() && account.has_keys {
-            return self.named(BackendConfig::LOCAL);
+            return self.by_name(BackendConfig::LOCAL);
         }
         linked
     }
@@ -288,8 +294,9 @@ impl BackendChain {
     /// Returns whether the token-based `backend` may authenticate an account that another backend manages. This
     /// requires the other backend to be listed in its `linked_backends` setting.
     pub(crate) fn is_shared_with(&self, backend: &Backend, account: &StoredAccount) -> bool {
-        let both = backend.issuer().zip(self.holder(Some(account)));
-        both.is_some_and(|(issuer, holder)| issuer.settings.linked_backends.contains(&holder.config.name))
+        let issuer_and_manager = backend.issuer().zip(self.managing_backend(Some(account)));
+        issuer_and_manager
+            .is_some_and(|(issuer, manager)| issuer.settings.linked_backends.contains(&manager.config.name))
     }
 
     /// Returns the backends that take precedence over `backend`.

@@ -11,7 +11,7 @@ use protocol::Jid;
 
 use crate::{
     BackendError, BackendRegistry, LookupResult,
-    accounts::{ATTEMPTS, LinkData, concurrent_change, known_name},
+    accounts::{LinkData, MAX_UPDATE_ATTEMPTS, backend_username, concurrent_change_error},
     backend::Backend,
     identity::Approval,
     registry::{BackendChain, StoredAccount},
@@ -33,84 +33,85 @@ impl BackendRegistry {
     /// Fails if the backend, account or user does not exist, or an earlier backend manages the account.
     #[crate::boxed]
     pub async fn relink(&self, backend: &str, jid: &Jid, name: Option<&str>) -> Result<(), BackendError> {
-        for _ in 0..ATTEMPTS {
+        for _ in 0..MAX_UPDATE_ATTEMPTS {
             if self.try_relink(backend, jid, name).await? {
                 return Ok(());
             }
         }
-        Err(concurrent_change())
+        Err(concurrent_change_error())
     }
 
     /// Makes one attempt at relinking. Returns `false` if a concurrent login or sync changed the account, in which case
     /// all checks must be repeated.
-    async fn try_relink(&self, source: &str, jid: &Jid, name: Option<&str>) -> Result<bool, BackendError> {
+    async fn try_relink(&self, backend: &str, jid: &Jid, name: Option<&str>) -> Result<bool, BackendError> {
         let chain = self.chain(jid.domain());
-        let source = find_backend(&chain, source)?;
+        let backend = find_backend(&chain, backend)?;
         if let Some(name) = name
-            && source.jid_for(name)? != *jid
+            && backend.jid_for(name)? != *jid
         {
             return Err(text!("the name {name} does not map to the JID {jid}").into());
         }
         let account = self.account(jid).await?.map(StoredAccount::from);
         let account = account.ok_or_else(|| text!("account {account} not found", account = jid.to_string()))?;
-        if !chain.is_shared_with(source, &account) {
-            self.require_precedence(&chain, source, jid, Some(&account)).await?;
+        if !chain.is_shared_with(backend, &account) {
+            self.require_precedence(&chain, backend, jid, Some(&account)).await?;
         }
 
-        let approved = self.with_approval(source, &account, name);
-        if !source.checks_passwords {
-            return self.try_store(&account, &approved).await;
+        let approved_account = self.with_approval(backend, &account, name);
+        if !backend.checks_passwords {
+            return self.try_store_link(&account, &approved_account).await;
         }
 
         let username = match name {
             Some(name) => name.to_owned(),
-            None => known_name(account.belongs_to(source).then_some(&account)),
+            None => backend_username(account.belongs_to(backend).then_some(&account)),
         };
-        let LookupResult::Accepted(user) = source.find(jid, &username, None).await? else {
+        let LookupResult::Accepted(user) = backend.find(jid, &username, None).await? else {
             return Err(text!("user not found in the backend").into());
         };
-        self.require_identity(source, jid, Some(&approved), &user).await?;
-        if !self.try_store(&account, &approved).await? {
+        self.require_identity(backend, jid, Some(&approved_account), &user)
+            .await?;
+        if !self.try_store_link(&account, &approved_account).await? {
             return Ok(false);
         }
-        self.provision(source, jid, Some(approved), &user).await?;
+        self.provision(backend, jid, Some(approved_account), &user).await?;
         Ok(true)
     }
 
     /// Approves a new ID for every account linked to a backend. This is needed after the backend was rebuilt and all
     /// its user IDs changed. For the next 7 days, each account accepts one new ID from a user with the same name.
     ///
-    /// Returns the number of affected accounts. Users who have left the backend are skipped unless `includes_leavers`
+    /// Returns the number of affected accounts. Users who have left the backend are skipped unless `include_departed`
     /// is set.
     ///
     /// # Errors
     /// Fails if the backend does not exist, or on a database error. The call is safe to retry.
     #[crate::boxed]
-    pub async fn relink_all(&self, host: &str, source: &str, includes_leavers: bool) -> Result<u64, BackendError> {
+    pub async fn relink_all(&self, host: &str, backend: &str, include_departed: bool) -> Result<u64, BackendError> {
         let chain = self.chain(host);
-        let source = find_backend(&chain, source)?;
+        let backend = find_backend(&chain, backend)?;
         let host = self.host_id(host).await?;
         let accounts = self.storage.accounts();
 
         let mut after = String::new();
         let mut count = 0;
         loop {
-            let page = accounts.for_sync(host, &after, PAGE_SIZE).await?;
+            let page = accounts.list_for_sync(host, &after, PAGE_SIZE).await?;
             let Some(last) = page.last() else { break };
             after.clone_from(&last.account.localpart);
             for stored in page {
                 let account = StoredAccount::from(stored.account);
-                let is_linked = account.belongs_to(source)
-                    || (chain.is_shared_with(source, &account)
-                        && LinkData::from_link(&account.link).identities.get(source).is_some());
-                if is_linked && (includes_leavers || account.link.left_at.is_none()) {
-                    self.store(&account, &self.with_approval(source, &account, None))
+                let is_linked = account.belongs_to(backend)
+                    || (chain.is_shared_with(backend, &account)
+                        && LinkData::from_link(&account.link).identities.get(backend).is_some());
+                if is_linked && (include_departed || account.link.left_at.is_none()) {
+                    self.store_link(&account, &self.with_approval(backend, &account, None))
                         .await?;
                     count += 1;
                 }
             }
         }
-        accounts.request_sync(host, source.name()).await?;
+        accounts.request_sync(host, backend.name()).await?;
         Ok(count)
     }
 
@@ -124,6 +125,6 @@ impl BackendRegistry {
 }
 
 fn find_backend<'a>(chain: &'a BackendChain, name: &str) -> Result<&'a Backend, BackendError> {
-    let backend = chain.named(name).filter(|found| !found.config.is_local());
+    let backend = chain.by_name(name).filter(|found| !found.config.is_local());
     backend.ok_or_else(|| text!("this host has no authentication backend named {name}").into())
 }

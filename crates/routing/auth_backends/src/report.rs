@@ -8,9 +8,9 @@ use utoipa::ToSchema;
 use crate::{BackendUser, vcard::sanitize};
 
 /// Maximum number of sample users, and of sample groups, in a report.
-pub(crate) const EXAMPLES_MAX: usize = 20;
+pub(crate) const MAX_SAMPLES: usize = 20;
 /// Maximum number of skipped entries listed in a report.
-const SKIPPED_MAX: usize = 100;
+const MAX_SKIPPED: usize = 100;
 
 /// A summary of the users and groups found in an authentication backend.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -73,11 +73,11 @@ impl LeftOut {
 impl SourceReport {
     pub(crate) fn add_user(&mut self, jid: &protocol::Jid, user: &BackendUser) {
         self.people_count += 1;
-        if self.people.len() < EXAMPLES_MAX {
+        if self.people.len() < MAX_SAMPLES {
             let profile = user.profile.sanitized();
             let details: Vec<String> = [profile.full_name, profile.email]
                 .into_iter()
-                .filter(|it| !it.is_empty())
+                .filter(|field| !field.is_empty())
                 .collect();
             self.people.push(if details.is_empty() {
                 jid.to_string()
@@ -89,15 +89,15 @@ impl SourceReport {
 
     pub(crate) fn add_revoked(&mut self, jid: &protocol::Jid) {
         self.revoked_count += 1;
-        if self.revoked.len() < EXAMPLES_MAX {
+        if self.revoked.len() < MAX_SAMPLES {
             self.revoked.push(jid.to_string());
         }
     }
 
-    pub(crate) fn add_skipped(&mut self, name: &str, why: Text) {
+    pub(crate) fn add_skipped(&mut self, name: &str, reason: Text) {
         self.left_out_count += 1;
-        if self.left_out.len() < SKIPPED_MAX {
-            self.left_out.push(LeftOut::new(name, why));
+        if self.left_out.len() < MAX_SKIPPED {
+            self.left_out.push(LeftOut::new(name, reason));
         }
     }
 

@@ -23,7 +23,7 @@ impl BackendRegistry {
             .list()
             .await?
             .iter()
-            .any(|it| it.account == account && it.granted_by != granter)
+            .any(|admin| admin.account == account && admin.granted_by != granter)
         {
             // The role was granted manually or by another backend, so leave it unchanged.
             return Ok(true);
@@ -63,11 +63,11 @@ impl BackendRegistry {
 
     /// Revokes all roles granted by a removed backend.
     pub(crate) async fn revoke_roles(&self, backend: &BackendConfig) -> Result<(), BackendError> {
-        for holder in self.storage.administrators().list().await? {
-            if holder.granted_by == granter(backend)
-                && let Ok(jid) = Jid::from_parts(Some(&holder.localpart), &holder.domain, None)
+        for admin in self.storage.administrators().list().await? {
+            if admin.granted_by == granter(backend)
+                && let Ok(jid) = Jid::from_parts(Some(&admin.localpart), &admin.domain, None)
             {
-                self.sync_role(backend, holder.account, &jid, None).await?;
+                self.sync_role(backend, admin.account, &jid, None).await?;
             }
         }
         Ok(())
@@ -76,5 +76,10 @@ impl BackendRegistry {
 
 /// Returns the `granted_by` value that marks a role as granted by this backend.
 fn granter(backend: &BackendConfig) -> String {
-    format!("{}{} of {}", Administrators::BY_BACKEND, backend.name, backend.host)
+    format!(
+        "{}{} of {}",
+        Administrators::GRANTED_BY_BACKEND_PREFIX,
+        backend.name,
+        backend.host
+    )
 }

@@ -6,7 +6,7 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use base::jobs::{Done, HOUR, Job, MINUTE};
+use base::jobs::{HOUR, Job, JobSuccess, MINUTE};
 use i18n::{StaticText, Text, text};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -27,11 +27,11 @@ const RETRY_DELAY: Duration = MINUTE;
 #[derive(Serialize, Deserialize)]
 struct StoredReport {
     /// The value of [`BackendSyncState::requests`] when the sync started.
-    request: i64,
+    request_counter: i64,
     /// The `settings_digest` of the host's backends when the sync started.
     settings: String,
     /// Whether the backend was unavailable when the sync finished, in which case it is retried sooner.
-    was_away: bool,
+    was_unavailable: bool,
     report: SourceReport,
 }
 
@@ -64,9 +64,9 @@ impl BackendRegistry {
             context,
             |(registry, running)| async move {
                 Ok(if registry.start_due_syncs(&running).await? {
-                    Done::quietly()
+                    JobSuccess::without_summary()
                 } else {
-                    Done::skipped()
+                    JobSuccess::skipped()
                 })
             },
         );
@@ -76,11 +76,11 @@ impl BackendRegistry {
             Arc::clone(self),
             |registry| async move {
                 let probes = registry
-                    .all()
+                    .external_backends()
                     .into_iter()
                     .map(|(_, backend)| async move { backend.request(backend.inner.probe()).await });
                 futures_util::future::join_all(probes).await;
-                Ok(Done::quietly())
+                Ok(JobSuccess::without_summary())
             },
         );
         let clean_up = Job::new(
@@ -90,13 +90,15 @@ impl BackendRegistry {
             |storage| async move {
                 storage.accounts().delete_old_sign_on_codes().await?;
                 storage.devices().delete_expired().await?;
-                Ok(Done::deleted(storage.accounts().delete_expired_user_sessions().await?))
+                Ok(JobSuccess::deleted(
+                    storage.accounts().delete_expired_user_sessions().await?,
+                ))
             },
         );
         [sync, probe.on_every_node(), clean_up]
     }
 
-    /// Requests a sync and waits up to `limit` for its report. Returns `None` on timeout.
+    /// Requests a sync and waits up to `timeout` for its report. Returns `None` on timeout.
     ///
     /// # Errors
     /// Fails on a database error.
@@ -105,17 +107,17 @@ impl BackendRegistry {
         &self,
         host: &str,
         name: &str,
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<Option<SourceReport>, BackendError> {
         let accounts = self.storage.accounts();
-        let deadline = tokio::time::Instant::now() + limit;
+        let deadline = tokio::time::Instant::now() + timeout;
         accounts.request_sync(self.host_id(host).await?, name).await?;
         let mut own_request = None;
         while tokio::time::Instant::now() < deadline {
             let (requests, last) = sync_state(&accounts.sync_states().await?, host, name);
             let own_request = *own_request.get_or_insert(requests);
             let settings = settings_digest(&self.chain(host));
-            if let Some(last) = last.filter(|last| last.request >= own_request && last.settings == settings) {
+            if let Some(last) = last.filter(|last| last.request_counter >= own_request && last.settings == settings) {
                 return Ok(Some(last.report));
             }
             tokio::time::sleep(POLL_INTERVAL / 10).await;
@@ -137,8 +139,8 @@ impl BackendRegistry {
     /// its last sync was merely incomplete.
     #[crate::boxed]
     pub async fn warnings(&self) -> Vec<(Text, bool)> {
-        let all = self.all();
-        if all.is_empty() {
+        let backends = self.external_backends();
+        if backends.is_empty() {
             return Vec::new();
         }
         // Database outages are reported by other health checks.
@@ -146,25 +148,25 @@ impl BackendRegistry {
         let warning = |backend: &Backend| {
             let host = backend.host();
             let name = backend.name();
-            if let Some(why) = backend.outage() {
+            if let Some(reason) = backend.outage() {
                 return Some((
-                    text!("the authentication backend {name} on {host} is not responding: {why}"),
+                    text!("the authentication backend {name} on {host} is not responding: {reason}"),
                     true,
                 ));
             }
-            let why = sync_state(&stored, host, name).1?.report.problems.into_iter().next()?;
+            let reason = sync_state(&stored, host, name).1?.report.problems.into_iter().next()?;
             Some((
-                text!("the last sync with the authentication backend {name} on {host} was incomplete: {why}"),
+                text!("the last sync with the authentication backend {name} on {host} was incomplete: {reason}"),
                 false,
             ))
         };
-        all.iter().filter_map(|(_, backend)| warning(backend)).collect()
+        backends.iter().filter_map(|(_, backend)| warning(backend)).collect()
     }
 
     /// Starts all due syncs and returns whether there were any.
     async fn start_due_syncs(self: &Arc<Self>, running: &Arc<RunningSyncs>) -> Result<bool, StorageError> {
         running.syncs.lock().retain(|_, task| !task.is_finished());
-        let mut idle = self.all();
+        let mut idle = self.external_backends();
         idle.retain(|(_, backend)| !running.syncs.lock().contains_key(&key(backend)));
         if idle.is_empty() {
             return Ok(false);
@@ -176,12 +178,12 @@ impl BackendRegistry {
             let (request, last) = sync_state(&stored, backend.host(), backend.name());
             let settings = settings_digest(&chain);
             let is_current = |last: &StoredReport| {
-                let interval =
-                    backend
-                        .common
-                        .sync_interval
-                        .min(if last.was_away { RETRY_DELAY } else { Duration::MAX });
-                last.request == request
+                let interval = backend.common.sync_interval.min(if last.was_unavailable {
+                    RETRY_DELAY
+                } else {
+                    Duration::MAX
+                });
+                last.request_counter == request
                     && last.settings == settings
                     && self.storage.now() < storage::later(last.report.at, interval)
             };
@@ -211,10 +213,10 @@ impl BackendRegistry {
             tokio::time::sleep(POLL_INTERVAL / 10).await;
         }
         // Wait for any OAuth token refreshes in progress, so that their new tokens are not lost.
-        drop(self.refreshes.write().await);
+        drop(self.refresh_lock.write().await);
     }
 
-    async fn sync_and_report(&self, backend: &Backend, host_id: storage::HostId, request: i64, settings: &str) {
+    async fn sync_and_report(&self, backend: &Backend, host_id: storage::HostId, request_counter: i64, settings: &str) {
         let host = backend.host();
         let name = backend.name();
         let mut report = self.sync(host, name).await;
@@ -227,9 +229,9 @@ impl BackendRegistry {
             *problem = problem.clone().on_node(&self.node);
         }
         let bytes = postcard::to_allocvec(&StoredReport {
-            request,
+            request_counter,
             settings: settings.to_owned(),
-            was_away: backend.outage().is_some(),
+            was_unavailable: backend.outage().is_some(),
             report,
         })
         .expect("sync reports are always serializable");
@@ -245,13 +247,15 @@ fn key(backend: &Backend) -> (String, String) {
 }
 
 /// Returns a backend's sync request counter and latest report.
-fn sync_state(all: &[BackendSyncState], host: &str, name: &str) -> (i64, Option<StoredReport>) {
-    let found = all.iter().find(|it| it.domain == host && it.backend == name);
-    let report = found.and_then(|it| decode(it.report.as_deref()?));
-    (found.map_or(0, |it| it.requests), report)
+fn sync_state(states: &[BackendSyncState], host: &str, name: &str) -> (i64, Option<StoredReport>) {
+    let found = states
+        .iter()
+        .find(|state| state.domain == host && state.backend == name);
+    let report = found.and_then(|state| decode_report(state.report.as_deref()?));
+    (found.map_or(0, |state| state.requests), report)
 }
 
-fn decode(bytes: &[u8]) -> Option<StoredReport> {
+fn decode_report(bytes: &[u8]) -> Option<StoredReport> {
     // COMPAT(Hearth, 0.1.0): older reports lack the last two fields, `revoked_count` and `revoked`. Append two zero
     // bytes, which decode as 0 and an empty list.
     let mut padded = bytes.to_vec();
@@ -267,7 +271,7 @@ fn settings_digest(chain: &BackendChain) -> String {
         text += &config.name;
         for (name, value) in &config.settings {
             let value = if base::settings::is_secret_name(name) {
-                &crate::password_hash::version(value)
+                &crate::password_hash::fingerprint(value)
             } else {
                 value
             };
@@ -284,13 +288,13 @@ mod tests {
     #[test]
     fn a_report_without_the_revocation_fields_is_readable() {
         let stored = StoredReport {
-            request: 7,
+            request_counter: 7,
             settings: String::new(),
-            was_away: false,
+            was_unavailable: false,
             report: SourceReport::default(),
         };
         let bytes = postcard::to_allocvec(&stored).expect("a report can be serialized");
-        let old = decode(&bytes[..bytes.len() - 2]);
+        let old = decode_report(&bytes[..bytes.len() - 2]);
         assert_eq!(old.map(|old| old.report), Some(stored.report));
     }
 }

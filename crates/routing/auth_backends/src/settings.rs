@@ -13,7 +13,7 @@ use crate::Kind;
 
 /// The backend configuration for all hosts.
 #[derive(Clone, PartialEq, Eq, Properties)]
-#[effects(LastingAccess, FullControl, Outbound)]
+#[effects(PersistentAccess, FullControl, Outbound)]
 pub struct Settings {
     /// Contains the authentication backends for all hosts. To change them, use the Authentication backends page or
     /// hearth auth-backend.
@@ -85,10 +85,10 @@ impl Settings {
         let mut list: Vec<BackendConfig> = parse(&self.list).unwrap_or_default();
         for backend in &mut list {
             let prefix = backend.secret_prefix();
-            let own = secrets
+            let backend_secrets = secrets
                 .iter()
                 .filter_map(|(name, secret)| Some((name.strip_prefix(&prefix)?.to_owned(), secret.clone())));
-            backend.settings.extend(own);
+            backend.settings.extend(backend_secrets);
             for alias in NameKind::BackendSetting.aliases() {
                 if let Some(value) = backend.settings.remove(alias.old) {
                     backend.settings.entry(alias.new.to_owned()).or_insert(value);
@@ -126,11 +126,11 @@ impl Settings {
         for backend in &mut list {
             let prefix = backend.secret_prefix();
             // Leave an empty value in the list, so that a node that cannot decrypt the secrets knows one is missing.
-            let own = backend.settings.iter_mut().filter(|(name, _)| is_secret_name(name));
-            secrets.extend(own.map(|(name, secret)| (format!("{prefix}{name}"), std::mem::take(secret))));
+            let backend_secrets = backend.settings.iter_mut().filter(|(name, _)| is_secret_name(name));
+            secrets.extend(backend_secrets.map(|(name, secret)| (format!("{prefix}{name}"), std::mem::take(secret))));
         }
         let before = [&self.list, &self.secrets, &self.directories, &self.directory_passwords];
-        let after = [write(&list), write(&secrets), String::new(), String::new()];
+        let after = [serialize(&list), serialize(&secrets), String::new(), String::new()];
         let all = Self::PROPERTIES.into_iter().zip(after).zip(before);
         all.filter(|((_, after), before)| after != *before)
             .map(|(change, _)| change)
@@ -202,11 +202,15 @@ impl BackendConfig {
 
     /// Parses the settings. Errors never include the value, which may be a secret.
     pub(crate) fn values(&self, kind: &Kind) -> Result<Values, Text> {
-        let known = kind.settings();
+        let definitions = kind.settings();
         let mut values = Values::default();
         for (name, text) in &self.settings {
-            let Some(setting) = known.iter().find(|setting| setting.name == name) else {
-                let names = known.iter().map(|setting| setting.name).collect::<Vec<_>>().join(", ");
+            let Some(setting) = definitions.iter().find(|setting| setting.name == name) else {
+                let names = definitions
+                    .iter()
+                    .map(|setting| setting.name)
+                    .collect::<Vec<_>>()
+                    .join(", ");
                 return Err(text!("unknown setting {name}; expected one of {names}"));
             };
             if text.is_empty() && is_secret_name(name) {
@@ -217,7 +221,7 @@ impl BackendConfig {
             let value = setting
                 .kind
                 .parse(text)
-                .map_err(|bad| text!("the setting {name} only accepts {allowed}", allowed = bad.allowed))?;
+                .map_err(|error| text!("the setting {name} only accepts {allowed}", allowed = error.allowed))?;
             values.0.insert(setting.name, value);
         }
         Ok(values)
@@ -237,7 +241,7 @@ fn parse<T: Default + DeserializeOwned>(text: &str) -> Option<T> {
 }
 
 /// Serializes a value as JSON, or as an empty string if it is the default. This is the inverse of `parse`.
-fn write<T: Default + PartialEq + Serialize>(value: &T) -> String {
+fn serialize<T: Default + PartialEq + Serialize>(value: &T) -> String {
     match *value == T::default() {
         true => String::new(),
         false => serde_json::to_string(value).expect("backend settings are always serializable"),
@@ -284,7 +288,7 @@ mod tests {
             list: Settings::default().changes_for(hosts).remove(0).1,
             ..Settings::default()
         };
-        let error = without_key.by_host()["a.org"][0].values(Kind::named("oidc").unwrap());
-        assert!(error.is_err_and(|why| why.to_string().contains("cannot read the secret client_secret")));
+        let error = without_key.by_host()["a.org"][0].values(Kind::from_name("oidc").unwrap());
+        assert!(error.is_err_and(|reason| reason.to_string().contains("cannot read the secret client_secret")));
     }
 }

@@ -18,7 +18,7 @@ use crate::{
 
 /// An SSO provider to offer on login pages.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ProviderName {
+pub struct SsoProviderInfo {
     /// The host's domain.
     pub host: String,
     /// The backend's name.
@@ -64,15 +64,18 @@ impl SsoAttempt {
 impl BackendRegistry {
     /// Returns the SSO providers for all hosts.
     #[must_use]
-    pub fn providers(&self) -> Vec<ProviderName> {
+    pub fn providers(&self) -> Vec<SsoProviderInfo> {
         let name = |backend: &Backend| {
-            Some(ProviderName {
+            Some(SsoProviderInfo {
                 label: backend.provider()?.label.clone(),
                 host: backend.host().to_owned(),
                 source: backend.name().to_owned(),
             })
         };
-        self.all().iter().filter_map(|(_, backend)| name(backend)).collect()
+        self.external_backends()
+            .iter()
+            .filter_map(|(_, backend)| name(backend))
+            .collect()
     }
 
     /// Returns the authorization URL to redirect the browser to. An existing login at the provider is accepted if it is
@@ -83,7 +86,10 @@ impl BackendRegistry {
     #[crate::boxed]
     pub async fn begin_sign_on(&self, attempt: &SsoAttempt, max_age_secs: Option<u64>) -> Result<String, BackendError> {
         let chain = self.chain(&attempt.host);
-        Ok(provider_of(&chain, attempt)?.1.login_url(attempt, max_age_secs).await?)
+        Ok(find_provider(&chain, attempt)?
+            .1
+            .login_url(attempt, max_age_secs)
+            .await?)
     }
 
     /// Validates the callback's query string, then creates or updates the account and its role.
@@ -93,14 +99,14 @@ impl BackendRegistry {
     #[crate::boxed]
     pub async fn finish_sign_on(&self, attempt: &SsoAttempt, query: &str) -> Result<SsoLogin, BackendError> {
         let chain = self.chain(&attempt.host);
-        let (backend, provider) = provider_of(&chain, attempt)?;
+        let (backend, provider) = find_provider(&chain, attempt)?;
         let code = extract_code(query, attempt, provider).map_err(BackendError::Entry)?;
         // RFC 6749 §4.1.2: a provider that sees a code twice revokes the user's tokens, so stop replays here.
         if !self.storage.accounts().use_sign_on_code(&Sha256::digest(&code)).await? {
             return Err(BackendError::Entry(text!("this login has already been used")));
         }
 
-        let (claims, tokens) = backend.request(provider.redeem(attempt, &code)).await?;
+        let (claims, tokens) = backend.request(provider.exchange_code(attempt, &code)).await?;
         let user = provider.issuer.user_from_claims(&claims).map_err(BackendError::Entry)?;
         let jid = backend.jid_for(&user.name).map_err(BackendError::Entry)?;
         let before = self.account(&jid).await?.map(StoredAccount::from);
@@ -148,8 +154,11 @@ impl BackendRegistry {
     }
 }
 
-fn provider_of<'a>(chain: &'a BackendChain, attempt: &SsoAttempt) -> Result<(&'a Backend, &'a Provider), BackendError> {
-    let backend = chain.named(&attempt.backend);
+fn find_provider<'a>(
+    chain: &'a BackendChain,
+    attempt: &SsoAttempt,
+) -> Result<(&'a Backend, &'a Provider), BackendError> {
+    let backend = chain.by_name(&attempt.backend);
     backend
         .zip(backend.and_then(Backend::provider))
         .ok_or_else(|| BackendError::Entry(text!("single sign-on provider not found")))

@@ -8,9 +8,9 @@ use storage::AccountId;
 use crate::{BackendError, BackendRegistry, Profile};
 
 /// Maximum photo size. Larger photos are skipped.
-const PHOTO_BYTES_MAX: usize = 100 * 1024;
+const MAX_PHOTO_BYTES: usize = 100 * 1024;
 /// Maximum length of a backend-supplied string, in characters.
-const TEXT_CHARS_MAX: usize = 200;
+const MAX_TEXT_CHARS: usize = 200;
 
 impl BackendRegistry {
     /// Applies a profile change to an account's vCard. Returns `false` if the update must be retried.
@@ -95,8 +95,8 @@ impl Profile {
 pub(crate) fn sanitize(text: &str) -> String {
     let usable = text
         .chars()
-        .filter(|it| !it.is_control() && !matches!(it, '\u{fffe}' | '\u{ffff}'));
-    usable.take(TEXT_CHARS_MAX).collect::<String>().trim().to_owned()
+        .filter(|ch| !ch.is_control() && !matches!(ch, '\u{fffe}' | '\u{ffff}'));
+    usable.take(MAX_TEXT_CHARS).collect::<String>().trim().to_owned()
 }
 
 /// Applies the profile change from `before` to `after` to a vCard.
@@ -127,7 +127,7 @@ fn photo_element(photo: &[u8]) -> Option<Element> {
     let kinds: [(&[u8], _); 2] = [(&[0xff, 0xd8, 0xff], "image/jpeg"), (b"\x89PNG", "image/png")];
     let (_, kind) = kinds
         .into_iter()
-        .find(|(start, _)| photo.starts_with(start) && photo.len() <= PHOTO_BYTES_MAX)?;
+        .find(|(start, _)| photo.starts_with(start) && photo.len() <= MAX_PHOTO_BYTES)?;
     Some(
         element("PHOTO")
             .child(element("TYPE").text(kind))

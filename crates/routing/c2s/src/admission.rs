@@ -67,17 +67,17 @@ struct State {
     /// Waiters, indexed by `LoginStep`. Each stream has at most one entry.
     waiting: [Queue; 4],
     /// Sequence number of the most recent waiter.
-    arrivals: u64,
+    last_seq: u64,
     /// Number of times a permit has been passed to a waiter.
     handoffs: u64,
 }
 
 impl State {
     /// Dequeues the waiter that receives the next permit.
-    fn next(&mut self) -> Option<oneshot::Sender<Permit>> {
+    fn next_waiter(&mut self) -> Option<oneshot::Sender<Permit>> {
         let mut queues = self.waiting.iter_mut().filter(|queue| !queue.order.is_empty());
         let queue = match (self.handoffs + 1).is_multiple_of(FAIRNESS_INTERVAL) {
-            true => queues.min_by_key(|queue| queue.next_arrival())?,
+            true => queues.min_by_key(|queue| queue.front_seq())?,
             false => queues.next()?,
         };
         self.handoffs += 1;
@@ -91,28 +91,28 @@ struct Queue {
     /// The networks that have waiters, in the order in which they will be served.
     order: VecDeque<IpAddr>,
     /// Waiters for each network in `order`, with their arrival sequence numbers.
-    steps: HashMap<IpAddr, VecDeque<(u64, oneshot::Sender<Permit>)>>,
+    waiters: HashMap<IpAddr, VecDeque<(u64, oneshot::Sender<Permit>)>>,
 }
 
 impl Queue {
-    fn push(&mut self, network: IpAddr, arrival: u64, sender: oneshot::Sender<Permit>) {
-        let steps = self.steps.entry(network).or_default();
+    fn push(&mut self, network: IpAddr, seq: u64, sender: oneshot::Sender<Permit>) {
+        let steps = self.waiters.entry(network).or_default();
         if steps.is_empty() {
             self.order.push_back(network);
         }
-        steps.push_back((arrival, sender));
+        steps.push_back((seq, sender));
     }
 
-    fn next_arrival(&self) -> Option<u64> {
-        Some(self.steps.get(self.order.front()?)?.front()?.0)
+    fn front_seq(&self) -> Option<u64> {
+        Some(self.waiters.get(self.order.front()?)?.front()?.0)
     }
 
     fn pop(&mut self) -> Option<oneshot::Sender<Permit>> {
         let network = self.order.pop_front()?;
-        let steps = self.steps.get_mut(&network)?;
+        let steps = self.waiters.get_mut(&network)?;
         let (_, sender) = steps.pop_front()?;
         if steps.is_empty() {
-            self.steps.remove(&network);
+            self.waiters.remove(&network);
         } else {
             self.order.push_back(network);
         }
@@ -157,9 +157,9 @@ impl Admission {
                 drop(state);
                 return Some(Permit(Some(self)));
             }
-            state.arrivals += 1;
-            let arrival = state.arrivals;
-            state.waiting[step as usize].push(transport::client_network(address), arrival, sender);
+            state.last_seq += 1;
+            let seq = state.last_seq;
+            state.waiting[step as usize].push(transport::client_network(address), seq, sender);
         }
         LOGIN_STEPS.count_rejection();
         receiver.await.ok()
@@ -171,7 +171,7 @@ impl Drop for Permit {
         let Some(admission) = self.0.take() else { return };
         loop {
             let mut state = admission.state.lock();
-            let Some(next) = state.next() else {
+            let Some(next) = state.next_waiter() else {
                 state.in_use -= 1;
                 return;
             };

@@ -4,7 +4,7 @@
 
 use std::{collections::VecDeque, mem, sync::Arc, thread};
 
-use router::{Acks, Delivery, Session};
+use router::{AckMode, Delivery, Session};
 use tokio::runtime::Handle;
 
 use crate::{Server, client_state::ClientState, resume, stream_management::StreamManagement};
@@ -22,10 +22,10 @@ pub(crate) struct BoundStream {
     pub(crate) client_state: ClientState,
     /// Stanzas taken from the session's inbox that are to be written next. The event loop drains this queue before it
     /// handles another event.
-    pub(crate) due: VecDeque<Delivery>,
+    pub(crate) outgoing: VecDeque<Delivery>,
     /// Stanzas not yet flushed to the socket. Without stream management the client sends no acks, so a stanza counts as
     /// delivered once it is flushed.
-    pub(crate) unwritten: VecDeque<Delivery>,
+    pub(crate) unflushed: VecDeque<Delivery>,
 }
 
 impl BoundStream {
@@ -35,8 +35,8 @@ impl BoundStream {
             session,
             management: None,
             client_state: ClientState::default(),
-            due: VecDeque::new(),
-            unwritten: VecDeque::new(),
+            outgoing: VecDeque::new(),
+            unflushed: VecDeque::new(),
         }
     }
 
@@ -48,16 +48,16 @@ impl BoundStream {
     pub(crate) fn record_state(&self) {
         let stats = &self.session.stats;
         stats.set_acks(match &self.management {
-            None => Acks::Off,
-            Some(management) if management.is_resumable() => Acks::Resumable,
-            Some(_) => Acks::On,
+            None => AckMode::Off,
+            Some(management) if management.is_resumable() => AckMode::Resumable,
+            Some(_) => AckMode::On,
         });
         stats.set_inactive(self.client_state.is_inactive());
     }
 
     /// Updates the session's statistics after a write.
     pub(crate) fn record_written(&self, bytes: usize) {
-        self.session.stats.wrote(bytes);
+        self.session.stats.record_bytes_out(bytes);
         if let Some(management) = &self.management {
             self.session.stats.set_unacked(management.outbox.unacked().len());
         }
@@ -67,8 +67,8 @@ impl BoundStream {
     /// presence updates are kept for later.
     pub(crate) fn hold_back(&mut self, max_held: usize) {
         if self.client_state.is_inactive() {
-            let due = mem::take(&mut self.due).into_iter();
-            self.due = due
+            let due = mem::take(&mut self.outgoing).into_iter();
+            self.outgoing = due
                 .flat_map(|delivery| self.client_state.filter(delivery, max_held))
                 .collect();
         }
@@ -76,48 +76,50 @@ impl BoundStream {
 
     /// Marks the first outgoing stanza as sent, retaining it until its delivery is confirmed.
     pub(crate) fn mark_sent(&mut self) {
-        let Some(delivery) = self.due.pop_front() else { return };
+        let Some(delivery) = self.outgoing.pop_front() else {
+            return;
+        };
         match &mut self.management {
             Some(management) => management.outbox.push(delivery),
-            None => self.unwritten.push_back(delivery),
+            None => self.unflushed.push_back(delivery),
         }
     }
 
     /// Buffers the outgoing stanzas for the next connection. Inactive clients still receive only the latest presence
     /// from each sender.
-    pub(crate) fn buffer_due(&mut self, max_held: usize) {
+    pub(crate) fn buffer_outgoing(&mut self, max_held: usize) {
         self.hold_back(max_held);
         self.buffer_all(VecDeque::new());
     }
 
     /// Buffers the outgoing stanzas, followed by `stanzas`, for the next connection, even if the client is inactive.
     pub(crate) fn buffer_all(&mut self, stanzas: VecDeque<Delivery>) {
-        self.due.extend(stanzas);
-        while !self.due.is_empty() {
+        self.outgoing.extend(stanzas);
+        while !self.outgoing.is_empty() {
             self.mark_sent();
         }
-        self.due = VecDeque::new();
+        self.outgoing = VecDeque::new();
     }
 
     /// Returns the stanzas that the client may not have received, excluding deferred presence.
     pub(crate) fn undelivered_mut(&mut self) -> Vec<&mut Delivery> {
-        let mut undelivered: Vec<_> = self.unwritten.iter_mut().collect();
+        let mut undelivered: Vec<_> = self.unflushed.iter_mut().collect();
         if let Some(management) = &mut self.management {
             undelivered.extend(management.outbox.unacked_mut());
         }
-        undelivered.extend(&mut self.due);
+        undelivered.extend(&mut self.outgoing);
         undelivered
     }
 
     /// Returns the session and its undelivered stanzas. The caller must end the session or transfer it to another node.
     pub(crate) fn into_parts(mut self) -> (Arc<Session>, VecDeque<Delivery>) {
         self.server = None;
-        let mut undelivered = mem::take(&mut self.unwritten);
+        let mut undelivered = mem::take(&mut self.unflushed);
         if let Some(management) = &mut self.management {
             undelivered.extend(management.outbox.take());
         }
-        undelivered.extend(self.client_state.take());
-        undelivered.append(&mut self.due);
+        undelivered.extend(self.client_state.take_held());
+        undelivered.append(&mut self.outgoing);
         (self.session.clone(), undelivered)
     }
 }
@@ -132,8 +134,8 @@ impl Drop for BoundStream {
             session: self.session.clone(),
             management: self.management.take(),
             client_state: mem::take(&mut self.client_state),
-            due: mem::take(&mut self.due),
-            unwritten: mem::take(&mut self.unwritten),
+            outgoing: mem::take(&mut self.outgoing),
+            unflushed: mem::take(&mut self.unflushed),
         };
         // A panic may have left the state inconsistent, so it must not be resumed.
         let is_valid = !thread::panicking();
@@ -145,7 +147,7 @@ impl Drop for BoundStream {
             if is_valid {
                 resume::park(&server, bound).await;
             } else {
-                end(&server, bound).await;
+                end_session(&server, bound).await;
             }
         };
         streams.spawn_on(recover, &runtime);
@@ -155,7 +157,7 @@ impl Drop for BoundStream {
 /// Ends the session and hands its undelivered stanzas back to the router.
 ///
 /// This function is not cancel-safe.
-pub(crate) async fn end(server: &Server, bound: BoundStream) {
+pub(crate) async fn end_session(server: &Server, bound: BoundStream) {
     if let Some(management) = &bound.management {
         server.resumptions.mark_ended(management);
     }

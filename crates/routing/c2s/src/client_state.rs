@@ -8,7 +8,7 @@ use protocol::{Element, Jid, Kind, PresenceType};
 use router::{Delivery, is_transient};
 
 /// Maximum total size of held presence. Exceeding it flushes all held stanzas.
-pub(crate) const HELD_BYTES_MAX: usize = 512 * 1024;
+pub(crate) const MAX_HELD_BYTES: usize = 512 * 1024;
 
 /// Tracks whether a client is inactive, and the presence held back in the meantime.
 #[derive(Debug, Default)]
@@ -27,7 +27,7 @@ impl ClientState {
     }
 
     /// Handles `<active/>` or `<inactive/>`, and returns any held stanzas that must now be sent.
-    pub(crate) fn change(&mut self, element: &Element) -> VecDeque<Delivery> {
+    pub(crate) fn handle_indication(&mut self, element: &Element) -> VecDeque<Delivery> {
         if element.name == "inactive" {
             self.is_inactive = true;
             return VecDeque::new();
@@ -38,7 +38,7 @@ impl ClientState {
     /// Marks the client as active and returns the held stanzas for sending.
     pub(crate) fn activate(&mut self) -> VecDeque<Delivery> {
         self.is_inactive = false;
-        self.take()
+        self.take_held()
     }
 
     /// Processes a delivery for an inactive client and returns the stanzas to send now.
@@ -49,8 +49,8 @@ impl ClientState {
             (Kind::Presence(PresenceType::Available | PresenceType::Unavailable), Some(from)) => {
                 let from = from.clone();
                 self.hold(from, delivery);
-                if self.held.len() > max_held || self.held_bytes > HELD_BYTES_MAX {
-                    self.take()
+                if self.held.len() > max_held || self.held_bytes > MAX_HELD_BYTES {
+                    self.take_held()
                 } else {
                     VecDeque::new()
                 }
@@ -58,7 +58,7 @@ impl ClientState {
             // A chat state would be stale by the time the user returns.
             (Kind::Message(_), _) if is_transient(&delivery.stanza) && delivery.log_id.is_none() => VecDeque::new(),
             _ => {
-                let mut all = self.take();
+                let mut all = self.take_held();
                 all.push_back(delivery);
                 all
             }
@@ -74,7 +74,7 @@ impl ClientState {
     }
 
     /// Removes and returns the held stanzas in order.
-    pub(crate) fn take(&mut self) -> VecDeque<Delivery> {
+    pub(crate) fn take_held(&mut self) -> VecDeque<Delivery> {
         self.held_bytes = 0;
         let mut held: Vec<_> = std::mem::take(&mut self.held).into_values().collect();
         held.sort_by_key(|(seq, _)| *seq);
@@ -97,7 +97,7 @@ mod tests {
 
     #[test]
     fn held_presence_is_flushed_at_count_or_size_limit() {
-        const QUARTER: usize = HELD_BYTES_MAX / 4;
+        const QUARTER: usize = MAX_HELD_BYTES / 4;
         for (max_held, bytes, expected) in [(2, 0, [0, 0, 3]), (9, QUARTER, [0, 0, 0]), (9, 2 * QUARTER, [0, 2, 0])] {
             let mut state = ClientState::default();
             let sent = ["a@x", "b@x", "c@x"].map(|from| state.filter(presence(from, bytes), max_held).len());
@@ -111,7 +111,7 @@ mod tests {
         for from in ["a@x", "b@x", "c@x", "a@x"] {
             assert!(state.filter(presence(from, 0), 9).is_empty());
         }
-        let sent = state.take().into_iter().map(|delivery| delivery.stanza.from);
+        let sent = state.take_held().into_iter().map(|delivery| delivery.stanza.from);
         let sent: Vec<_> = sent.flatten().map(|from| from.to_string()).collect();
         assert_eq!(sent, ["b@x", "c@x", "a@x"]);
     }
@@ -120,8 +120,8 @@ mod tests {
     fn only_latest_presence_per_sender_is_held() {
         let mut state = ClientState::default();
         for _ in 0..10 {
-            assert!(state.filter(presence("a@x", HELD_BYTES_MAX / 2), 9).is_empty());
+            assert!(state.filter(presence("a@x", MAX_HELD_BYTES / 2), 9).is_empty());
         }
-        assert_eq!(state.take().len(), 1);
+        assert_eq!(state.take_held().len(), 1);
     }
 }

@@ -10,7 +10,7 @@ use router::{HibernatedSession, HibernationEvent, LostStream};
 
 use crate::{
     Server,
-    bound_stream::{BoundStream, end},
+    bound_stream::{BoundStream, end_session},
     stream_management::StreamManagement,
 };
 
@@ -21,14 +21,14 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Holds a stream until the client resumes it, it is no longer resumable, or the session ends.
 pub(crate) async fn park(server: Arc<Server>, mut bound: BoundStream) {
     let Some(mut hibernated) = Box::pin(hibernate(&server, &mut bound)).await else {
-        return Box::pin(end(&server, bound)).await;
+        return Box::pin(end_session(&server, bound)).await;
     };
     let mut resume_request = None;
     let management = &mut bound.management;
-    let requested = &mut resume_request;
+    let request_slot = &mut resume_request;
     let mut wants_resume = move || {
-        *requested = management.as_ref().and_then(StreamManagement::take_resume_request);
-        requested.is_some()
+        *request_slot = management.as_ref().and_then(StreamManagement::take_resume_request);
+        request_slot.is_some()
     };
     let event = hibernated.hibernate_until(&mut wants_resume).await;
     if let Some(resume_request) = resume_request {
@@ -37,7 +37,7 @@ pub(crate) async fn park(server: Arc<Server>, mut bound: BoundStream) {
     }
     if event == HibernationEvent::End {
         bound.buffer_all(hibernated.into_backlog());
-        return Box::pin(end(&server, bound)).await;
+        return Box::pin(end_session(&server, bound)).await;
     }
 
     // The stream can no longer be resumed, but the session keeps hibernating without it.
@@ -59,13 +59,13 @@ pub(crate) async fn end_on_shutdown(server: &Server, mut bound: BoundStream) {
     {
         hibernated.outlive_node();
     }
-    end(server, bound).await;
+    end_session(server, bound).await;
 }
 
 /// Starts hibernation, reporting to the router which stanzas the client may have received. Returns `None` if stream
 /// management is disabled.
 async fn hibernate(server: &Server, bound: &mut BoundStream) -> Option<Box<dyn HibernatedSession>> {
-    let held = bound.client_state.take();
+    let held = bound.client_state.take_held();
     bound.buffer_all(held);
     let session = &bound.session;
     let outbox = &mut bound.management.as_mut()?.outbox;

@@ -37,7 +37,7 @@ use router::{Router, Session};
 use storage::LogId;
 use stream::{Connection, SocketConnection};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
-use transport::{Accepted, ConnectionPermit, ConnectionRejection, Io, Listener, TlsServer};
+use transport::{AcceptedConnection, ConnectionPermit, ConnectionRejection, Io, Listener, TlsServer};
 
 pub use peer::{Encryption, Peer};
 pub use pending_logins::PendingLogin;
@@ -48,7 +48,11 @@ use pending_logins::PendingLogins;
 use resume::Resumptions;
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&base::limits::Limit] = &[&session::BYTES, &pending_logins::PENDING, &admission::LOGIN_STEPS];
+pub const LIMITS: &[&base::limits::Limit] = &[
+    &session::INBOUND_RATE,
+    &pending_logins::PENDING_LOGINS,
+    &admission::LOGIN_STEPS,
+];
 
 /// XEPs that this crate implements.
 pub const XEPS: &[Xep] = &[
@@ -105,7 +109,7 @@ impl Server {
             tls,
             settings,
             resumptions: Resumptions::default(),
-            account_rates: KeyedRate::new(&session::BYTES),
+            account_rates: KeyedRate::new(&session::INBOUND_RATE),
             pending_logins: Arc::default(),
             admission: admission::Admission::new(move || storage.is_congested()),
             streams: TaskTracker::new(),
@@ -120,7 +124,7 @@ impl Server {
     pub async fn serve(self: &Arc<Self>, listener: Listener, tls_mode: TlsMode) {
         let server = self.clone();
         let accept = move |accepted| {
-            let Accepted {
+            let AcceptedConnection {
                 socket, peer, permit, ..
             } = accepted;
             let connection = SocketConnection::new(Io::from(socket), ns::CLIENT, Limits::before_authentication());
@@ -213,23 +217,23 @@ impl Server {
                 .tracer()
                 .trace(&delivery.stanza, router::Step::BlockedByServer);
         }
-        if let (true, Some(row)) = (is_blocked, delivery.log_id) {
-            self.router.message_log().discard_message(session, row);
+        if let (true, Some(log_id)) = (is_blocked, delivery.log_id) {
+            self.router.message_log().discard_message(session, log_id);
         }
         is_blocked
     }
 
     /// Marks messages as delivered in the message log, which stores each message until a client has received it.
-    fn acknowledge(&self, session: &Session, rows: Vec<LogId>) {
-        if rows.is_empty() {
+    fn acknowledge(&self, session: &Session, log_ids: Vec<LogId>) {
+        if log_ids.is_empty() {
             return;
         }
         self.router
             .storage()
             .log()
-            .acknowledge(session.account.id, rows.iter().copied());
-        for row in rows {
-            session.release_message(row);
+            .acknowledge(session.account.id, log_ids.iter().copied());
+        for log_id in log_ids {
+            session.release_message(log_id);
         }
     }
 }

@@ -31,7 +31,7 @@ const GRACE_PERIOD: Duration = Duration::from_secs(5);
 /// An IP address that holds more than 1/50 of all slots gets no grace period.
 const IP_QUOTA_DIVISOR: usize = 50;
 
-pub(crate) const PENDING: Limit = Limit {
+pub(crate) const PENDING_LOGINS: Limit = Limit {
     name: "c2s_pending_logins",
     subject: "Unauthenticated client streams",
     unit: Unit::Count,
@@ -49,7 +49,7 @@ struct Streams {
     /// Streams by client network and sequence number, oldest first.
     by_client: HashMap<IpAddr, BTreeMap<u64, Stream>>,
     /// Streams queued for their first admission permit.
-    unserved: BTreeSet<(IpAddr, u64)>,
+    awaiting_admission: BTreeSet<(IpAddr, u64)>,
     count: usize,
     last_seq: u64,
 }
@@ -68,7 +68,7 @@ pub struct PendingLogin(Arc<Slot>);
 struct Slot {
     logins: Arc<PendingLogins>,
     client: IpAddr,
-    number: u64,
+    seq: u64,
     evicted: CancellationToken,
     is_bound: AtomicBool,
 }
@@ -80,11 +80,11 @@ impl PendingLogins {
     pub(crate) fn add(self: &Arc<Self>, address: IpAddr, limit: usize) -> PendingLogin {
         let client = client_network(address);
         let evicted = CancellationToken::new();
-        let number = self.0.lock().add(client, evicted.clone(), limit, Instant::now());
+        let seq = self.0.lock().add(client, evicted.clone(), limit, Instant::now());
         PendingLogin(Arc::new(Slot {
             logins: Arc::clone(self),
             client,
-            number,
+            seq,
             evicted,
             is_bound: AtomicBool::new(false),
         }))
@@ -113,34 +113,34 @@ impl Streams {
     /// The stream is taken from the unprotected address that holds the most slots. It is that address's oldest stream
     /// still waiting for its first permit or, if there is none, its oldest stream overall.
     fn evict_one(&mut self, limit: usize, now: Instant) -> bool {
-        PENDING.count_rejection();
+        PENDING_LOGINS.count_rejection();
         let evictable = self.by_client.iter().filter_map(|(client, streams)| {
-            let (number, oldest) = streams.first_key_value()?;
+            let (seq, oldest) = streams.first_key_value()?;
             let is_protected = streams.len() <= limit / IP_QUOTA_DIVISOR && now < oldest.protected_until;
-            (!is_protected).then_some((streams.len(), Reverse(*number), *client))
+            (!is_protected).then_some((streams.len(), Reverse(*seq), *client))
         });
         let Some((_, Reverse(oldest), client)) = evictable.max() else {
             return false;
         };
-        let unserved = self.unserved.range((client, 0)..=(client, u64::MAX)).next();
-        let number = unserved.map_or(oldest, |(_, number)| *number);
-        if let Some(stream) = self.remove(client, number) {
+        let first_queued = self.awaiting_admission.range((client, 0)..=(client, u64::MAX)).next();
+        let seq = first_queued.map_or(oldest, |(_, seq)| *seq);
+        if let Some(stream) = self.remove(client, seq) {
             stream.evicted.cancel();
         }
         true
     }
 
-    fn get_mut(&mut self, client: IpAddr, number: u64) -> Option<&mut Stream> {
-        self.by_client.get_mut(&client)?.get_mut(&number)
+    fn get_mut(&mut self, client: IpAddr, seq: u64) -> Option<&mut Stream> {
+        self.by_client.get_mut(&client)?.get_mut(&seq)
     }
 
-    fn remove(&mut self, client: IpAddr, number: u64) -> Option<Stream> {
+    fn remove(&mut self, client: IpAddr, seq: u64) -> Option<Stream> {
         let streams = self.by_client.get_mut(&client)?;
-        let removed = streams.remove(&number)?;
+        let removed = streams.remove(&seq)?;
         if streams.is_empty() {
             self.by_client.remove(&client);
         }
-        self.unserved.remove(&(client, number));
+        self.awaiting_admission.remove(&(client, seq));
         self.count -= 1;
         Some(removed)
     }
@@ -155,19 +155,16 @@ impl PendingLogin {
     /// Returns whether the stream is unauthenticated and still holds its slot.
     #[must_use]
     pub fn is_pending(&self) -> bool {
-        self.0.logins.0.lock().get_mut(self.0.client, self.0.number).is_some()
+        self.0.logins.0.lock().get_mut(self.0.client, self.0.seq).is_some()
     }
 
     /// Records that the stream is queued for an admission permit.
     pub(crate) fn begin_wait(&self) {
         let mut streams = self.0.logins.0.lock();
         let client = self.0.client;
-        let number = self.0.number;
-        if streams
-            .get_mut(client, number)
-            .is_some_and(|stream| !stream.was_admitted)
-        {
-            streams.unserved.insert((client, number));
+        let seq = self.0.seq;
+        if streams.get_mut(client, seq).is_some_and(|stream| !stream.was_admitted) {
+            streams.awaiting_admission.insert((client, seq));
         }
     }
 
@@ -175,9 +172,9 @@ impl PendingLogin {
     pub(crate) fn end_wait(&self, waited: Duration) {
         let mut streams = self.0.logins.0.lock();
         let client = self.0.client;
-        let number = self.0.number;
-        streams.unserved.remove(&(client, number));
-        if let Some(stream) = streams.get_mut(client, number) {
+        let seq = self.0.seq;
+        streams.awaiting_admission.remove(&(client, seq));
+        if let Some(stream) = streams.get_mut(client, seq) {
             stream.was_admitted = true;
             stream.protected_until += waited;
         }
@@ -202,7 +199,7 @@ impl PendingLogin {
 
 impl Slot {
     fn release(&self) {
-        self.logins.0.lock().remove(self.client, self.number);
+        self.logins.0.lock().remove(self.client, self.seq);
     }
 }
 
@@ -275,19 +272,19 @@ mod tests {
         // Clients either share a load balancer's IP address or each have their own.
         for addresses in [1, u8::MAX] {
             let logins = Arc::new(PendingLogins::default());
-            let arrive = |number| {
+            let connect = |number| {
                 let login = logins.add(address(number % addresses), LIMIT);
                 login.begin_wait();
                 login
             };
-            let first: Vec<_> = (0..100).map(arrive).collect();
+            let first: Vec<_> = (0..100).map(connect).collect();
             tokio::time::advance(2 * GRACE_PERIOD).await;
             first[0].end_wait(2 * GRACE_PERIOD);
             first[0].begin_wait();
-            let later: Vec<_> = (100..250).map(arrive).collect();
+            let later: Vec<_> = (100..250).map(connect).collect();
             assert_eq!(pending(&first)[..3], [true, false, false], "{addresses} addresses");
             drop((first, later));
-            assert!(logins.0.lock().unserved.is_empty());
+            assert!(logins.0.lock().awaiting_admission.is_empty());
         }
     }
 }

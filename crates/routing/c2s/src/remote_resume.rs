@@ -18,8 +18,8 @@ use stream::{
 
 use crate::{
     Server,
-    bound_stream::{BoundStream, end},
-    resume::{ResumeError, Resumed, request_stream, synchronize},
+    bound_stream::{BoundStream, end_session},
+    resume::{ResumeError, ResumedStream, reconcile_counters, request_stream},
     stream_management::StreamManagement,
 };
 
@@ -80,7 +80,7 @@ pub(crate) async fn resume_from_peer(
     client: ClientInfo,
     id: &str,
     h: u32,
-) -> Result<Resumed, ResumeError> {
+) -> Result<ResumedStream, ResumeError> {
     let request = encode(&ResumeRequest {
         id,
         account: account.jid.as_str(),
@@ -98,7 +98,7 @@ pub(crate) async fn resume_from_peer(
             .transfers()
             .take_over_session(&server.router, &account, client, request.into())
             .await?;
-        unpack(&server, session, &state, &id).await
+        restore_stream(&server, session, &state, &id).await
     });
     transfer
         .await
@@ -107,11 +107,16 @@ pub(crate) async fn resume_from_peer(
 
 /// Rebuilds a stream from the state that a peer sent. Undelivered stanzas arrive separately through the session's
 /// inbox.
-async fn unpack(server: &Arc<Server>, session: Arc<Session>, state: &[u8], id: &str) -> Result<Resumed, ResumeError> {
+async fn restore_stream(
+    server: &Arc<Server>,
+    session: Arc<Session>,
+    state: &[u8],
+    id: &str,
+) -> Result<ResumedStream, ResumeError> {
     let mut bound = BoundStream::new(server, session);
     let Ok(state) = postcard::from_bytes::<State>(state) else {
         tracing::warn!(target: "c2s", "failed to decode stream state from peer");
-        end(server, bound).await;
+        end_session(server, bound).await;
         return Err(ResumeError::Failed(not_found(None)));
     };
     base::metrics::C2S_STREAMS_MOVED.increment();
@@ -123,7 +128,7 @@ async fn unpack(server: &Arc<Server>, session: Arc<Session>, state: &[u8], id: &
         .router
         .hibernation()
         .set_resumable(&server.router, &bound.session, id, server.settings().hibernation_secs);
-    Ok(Resumed {
+    Ok(ResumedStream {
         bound,
         reply: resumed(id, state.received),
     })
@@ -134,7 +139,7 @@ impl Streams for Server {
         let server = self.weak_self.upgrade();
         Box::pin(async move {
             match (server, postcard::from_bytes(&request)) {
-                (Some(server), Ok(request)) => release(&server, request).await,
+                (Some(server), Ok(request)) => detach_stream(&server, request).await,
                 _ => DetachResult::Unknown,
             }
         })
@@ -142,13 +147,13 @@ impl Streams for Server {
 }
 
 /// Detaches a local stream so that the requesting peer can resume it.
-async fn release(server: &Server, request: ResumeRequest<'_>) -> DetachResult {
+async fn detach_stream(server: &Server, request: ResumeRequest<'_>) -> DetachResult {
     let Ok(account) = request.account.parse::<Jid>() else {
         return DetachResult::Unknown;
     };
     let account_id = AccountId::new(request.account_id);
     let Some(resumption) = server.resumptions.find(request.id, &account, account_id) else {
-        return match server.resumptions.handled(request.id, &account) {
+        return match server.resumptions.handled_count(request.id, &account) {
             Some(h) => DetachResult::Rejected(encode(&Rejection::Ended { h })),
             None => DetachResult::Unknown,
         };
@@ -156,19 +161,19 @@ async fn release(server: &Server, request: ResumeRequest<'_>) -> DetachResult {
     let Some(mut bound) = request_stream(&resumption, RELEASE_TIMEOUT).await else {
         return DetachResult::Unknown;
     };
-    match synchronize(server, &mut bound, request.h, COMMIT_TIMEOUT).await {
+    match reconcile_counters(server, &mut bound, request.h, COMMIT_TIMEOUT).await {
         Ok(received) => {
             server.resumptions.remove(&resumption);
-            DetachResult::Stream(pack(bound, request.h, received))
+            DetachResult::Stream(into_detached(bound, request.h, received))
         }
         Err(HandledCountTooHigh { h, sent }) => {
-            end(server, bound).await;
+            end_session(server, bound).await;
             DetachResult::Rejected(encode(&Rejection::TooHigh { h, sent }))
         }
     }
 }
 
-fn pack(bound: BoundStream, acked: u32, received: u32) -> DetachedStream {
+fn into_detached(bound: BoundStream, acked: u32, received: u32) -> DetachedStream {
     let (session, undelivered) = bound.into_parts();
     DetachedStream {
         session,

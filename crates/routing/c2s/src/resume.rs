@@ -25,7 +25,7 @@ use tokio::sync::oneshot;
 
 use crate::{
     Server,
-    bound_stream::{BoundStream, end},
+    bound_stream::{BoundStream, end_session},
     hibernation, remote_resume,
     stream_management::StreamManagement,
 };
@@ -35,7 +35,7 @@ use crate::{
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Number of ended streams to remember, so that `<failed/>` can still report how many of the client's stanzas the
 /// server handled (the *handled count*).
-const ENDED_MAX: usize = 1000;
+const MAX_ENDED_STREAMS: usize = 1000;
 
 /// Registry of resumable streams by ID, and of recently ended streams.
 #[derive(Default)]
@@ -85,7 +85,7 @@ impl Resumption {
 
 impl Resumptions {
     /// Registers a resumable stream under a new ID.
-    pub(crate) fn open(&self, session: &Arc<Session>) -> Arc<Resumption> {
+    pub(crate) fn register(&self, session: &Arc<Session>) -> Arc<Resumption> {
         self.insert(random_id(), session)
     }
 
@@ -116,7 +116,7 @@ impl Resumptions {
             handled,
         };
         let mut ended = self.ended.lock();
-        ended.truncate(ENDED_MAX - 1);
+        ended.truncate(MAX_ENDED_STREAMS - 1);
         ended.push_front(stream);
     }
 
@@ -140,7 +140,7 @@ impl Resumptions {
     }
 
     /// Returns the final handled count for a recently ended stream that belonged to `account`.
-    pub(crate) fn handled(&self, id: &str, account: &Jid) -> Option<u32> {
+    pub(crate) fn handled_count(&self, id: &str, account: &Jid) -> Option<u32> {
         let ended = self.ended.lock();
         let found = ended.iter().find(|ended| ended.id == id && ended.account == *account);
         found.map(|ended| ended.handled)
@@ -159,7 +159,7 @@ pub(crate) async fn park(server: &Server, mut bound: BoundStream) {
                 .store_delivery(&server.router, &session, delivery)
                 .await;
         }
-        bound.buffer_due(server.settings().held_presences);
+        bound.buffer_outgoing(server.settings().max_held_presences);
         server.router.on_disconnected(&session);
         if session.can_hibernate()
             && let Some(owner) = server.weak_self.upgrade()
@@ -173,7 +173,7 @@ pub(crate) async fn park(server: &Server, mut bound: BoundStream) {
     match wait_for_resume(server, &mut bound).await {
         Some(resume_request) => resume_request.send(bound),
         None if !server.can_resume() => hibernation::end_on_shutdown(server, bound).await,
-        None => end(server, bound).await,
+        None => end_session(server, bound).await,
     }
 }
 
@@ -187,7 +187,7 @@ async fn wait_for_resume(server: &Server, bound: &mut BoundStream) -> Option<Res
     let settings = server.settings();
     let timeout = Duration::from_secs(u64::from(settings.resume_secs));
     let session = bound.session.clone();
-    let requested = async {
+    let next_request = async {
         loop {
             if let Some(resume_request) = bound
                 .management
@@ -200,21 +200,21 @@ async fn wait_for_resume(server: &Server, bound: &mut BoundStream) -> Option<Res
             let is_full = outbox.is_full(settings.unacked_stanzas, settings.unacked_bytes);
             let event = poll_fn(|cx| match is_full {
                 true => session.inbox.poll_signals(cx),
-                false => session.inbox.poll(cx, &mut bound.due),
+                false => session.inbox.poll(cx, &mut bound.outgoing),
             });
             match event.await {
                 InboxEvent::Stanzas => {}
                 InboxEvent::Rows => server.router.read_overflow(&session),
                 InboxEvent::Close(_) => return None,
             }
-            bound.buffer_due(settings.held_presences);
+            bound.buffer_outgoing(settings.max_held_presences);
         }
     };
-    tokio::time::timeout(timeout, requested).await.ok().flatten()
+    tokio::time::timeout(timeout, next_request).await.ok().flatten()
 }
 
 /// A resumed stream and the `<resumed/>` element to send to its client.
-pub(crate) struct Resumed {
+pub(crate) struct ResumedStream {
     pub(crate) bound: BoundStream,
     pub(crate) reply: Element,
 }
@@ -243,7 +243,7 @@ pub(crate) async fn resume_stream(
     account: &Arc<Account>,
     client: ClientInfo,
     request: &Element,
-) -> Result<Resumed, ResumeError> {
+) -> Result<ResumedStream, ResumeError> {
     let version = client.credentials_version;
     let resumed = match claim_stream(server, account, client.clone(), request).await {
         Err(ResumeError::Failed(failed)) => {
@@ -266,7 +266,7 @@ pub(crate) async fn resume_stream(
         }
         Ok(false) => {
             end_cancel_safe(server, resumed.bound).await;
-            Err(ResumeError::Stream(outdated_login()))
+            Err(ResumeError::Stream(outdated_login_error()))
         }
         Err(error) => {
             tracing::warn!(target: "c2s", %error, "failed to revalidate login before resuming stream");
@@ -280,7 +280,7 @@ pub(crate) async fn resume_stream(
 /// Refines a resumption failure by checking whether the session is still hibernating, on any node or in the database.
 async fn classify_failure(server: &Server, account: &Account, request: &Element, failed: Element) -> ResumeError {
     let h = request.get("h").and_then(|h| h.parse().ok());
-    let ended = match request.get("previd").zip(h) {
+    let hibernated = match request.get("previd").zip(h) {
         Some((id, h)) => {
             server
                 .router
@@ -290,7 +290,7 @@ async fn classify_failure(server: &Server, account: &Account, request: &Element,
         }
         None => None,
     };
-    match ended {
+    match hibernated {
         Some(HibernatedStream { resource, handled }) => ResumeError::Hibernating {
             failed: handled.map_or(failed, |h| not_found(Some(h))),
             resource,
@@ -300,7 +300,7 @@ async fn classify_failure(server: &Server, account: &Account, request: &Element,
 }
 
 /// Returns the stream error for a client whose account has changed since it authenticated.
-pub(crate) fn outdated_login() -> StreamError {
+pub(crate) fn outdated_login_error() -> StreamError {
     let text = "the account has changed since you logged in; log in again";
     StreamError::with_text(StreamCondition::NotAuthorized, text)
 }
@@ -310,7 +310,7 @@ async fn claim_stream(
     account: &Arc<Account>,
     client: ClientInfo,
     request: &Element,
-) -> Result<Resumed, ResumeError> {
+) -> Result<ResumedStream, ResumeError> {
     let unknown = || ResumeError::Failed(not_found(None));
     let h: u32 = request.get("h").and_then(|h| h.parse().ok()).ok_or_else(unknown)?;
     let id = request.get("previd").ok_or_else(unknown)?;
@@ -318,7 +318,7 @@ async fn claim_stream(
     // long, the client retries here or on another node.
     server.router.until_active().await;
     let Some(resumption) = server.resumptions.find(id, &account.jid, account.id) else {
-        return match server.resumptions.handled(id, &account.jid) {
+        return match server.resumptions.handled_count(id, &account.jid) {
             Some(h) => Err(ResumeError::Failed(not_found(Some(h)))),
             None => remote_resume::resume_from_peer(server, account, client, id, h).await,
         };
@@ -326,10 +326,10 @@ async fn claim_stream(
     let mut bound = request_stream(&resumption, HANDOVER_TIMEOUT)
         .await
         .ok_or_else(unknown)?;
-    match synchronize(server, &mut bound, h, HANDOVER_TIMEOUT).await {
+    match reconcile_counters(server, &mut bound, h, HANDOVER_TIMEOUT).await {
         Ok(h) => {
             bound.session.set_address(client.address);
-            Ok(Resumed {
+            Ok(ResumedStream {
                 bound,
                 reply: resumed(id, h),
             })
@@ -343,9 +343,11 @@ async fn claim_stream(
 
 /// Ends a session in a separate task, so that teardown completes even if the caller is canceled.
 async fn end_cancel_safe(server: &Arc<Server>, bound: BoundStream) {
-    let ending = server.clone();
-    let ended = server.streams.spawn(async move { end(&ending, bound).await });
-    let _ = ended.await;
+    let task_server = server.clone();
+    let task = server
+        .streams
+        .spawn(async move { end_session(&task_server, bound).await });
+    let _ = task.await;
 }
 
 /// Requests a stream from the task that owns it. Returns `None` if another request is pending or the stream is not
@@ -367,7 +369,7 @@ pub(crate) async fn request_stream(resumption: &Resumption, timeout: Duration) -
 ///
 /// Waits up to `timeout` for the client's last stanzas to be committed to the database, then returns how many of its
 /// stanzas have been handled. The client resends the rest.
-pub(crate) async fn synchronize(
+pub(crate) async fn reconcile_counters(
     server: &Server,
     bound: &mut BoundStream,
     h: u32,
@@ -377,7 +379,7 @@ pub(crate) async fn synchronize(
         session,
         management,
         client_state,
-        unwritten,
+        unflushed,
         ..
     } = bound;
     let Some(StreamManagement { outbox, .. }) = management else {
@@ -391,14 +393,14 @@ pub(crate) async fn synchronize(
             .tracer()
             .trace_delivery(session, delivery, router::Step::Acknowledged);
     });
-    let rows: Vec<LogId> = received.filter_map(|delivery| delivery.log_id).collect();
-    server.acknowledge(session, rows);
+    let log_ids: Vec<LogId> = received.filter_map(|delivery| delivery.log_id).collect();
+    server.acknowledge(session, log_ids);
 
     let unacked = outbox.take();
     // XEP-0352 §5: a resumed client is active, so release all held stanzas.
     let held = client_state.activate();
     // Stanzas sent before `<enable/>` go first. The client has not counted them and may never have received them.
-    for mut delivery in unwritten.drain(..).chain(unacked).chain(held) {
+    for mut delivery in unflushed.drain(..).chain(unacked).chain(held) {
         if server.discard_if_blocked(session, &delivery) {
             continue;
         }
@@ -414,7 +416,7 @@ pub(crate) async fn synchronize(
 }
 
 /// Returns the stanzas to resend after `<resumed/>`.
-pub(crate) fn unacked(bound: &BoundStream) -> impl Iterator<Item = &Delivery> {
+pub(crate) fn unacked_stanzas(bound: &BoundStream) -> impl Iterator<Item = &Delivery> {
     bound
         .management
         .iter()

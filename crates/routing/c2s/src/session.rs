@@ -5,7 +5,7 @@
 //!
 //! | Buffer | Limited by |
 //! |---|---|
-//! | Stanzas queued for the client | [`router::INBOX_BYTES_MAX`] |
+//! | Stanzas queued for the client | [`router::MAX_INBOX_BYTES`] |
 //! | Responses to the client's own stanzas | the `responses` module |
 //! | Unacked stanzas | `Settings::unacked_bytes`, or twice that while they are being resent after resumption |
 //! | Presence held for an inactive client | the `client_state` module |
@@ -31,14 +31,14 @@ use stream::{Connection, ConnectionError, Outbox, StreamTimers, TimerEvent, rand
 
 use crate::{
     Server, Settings,
-    bound_stream::{BoundStream, end},
+    bound_stream::{BoundStream, end_session},
     close, fence, hibernation,
     resume::{self, ResumeRequest},
 };
 use postponed::{PostponedFrames, can_be_postponed};
 use responses::QueuedResponses;
 
-pub(crate) const BYTES: Limit = Limit {
+pub(crate) const INBOUND_RATE: Limit = Limit {
     name: "c2s_bytes",
     subject: "Data received from a client per second",
     unit: Unit::Bytes,
@@ -112,14 +112,14 @@ async fn disconnect(mut stream: Box<ConnectedStream>, reason: Disconnect) {
         }
         Disconnect::Closed(error) => {
             // Poll `end` first, so that the stream is no longer resumable by the time the client sees it close.
-            tokio::join!(end(&server, bound), close(connection, error.as_ref()));
+            tokio::join!(end_session(&server, bound), close(connection, error.as_ref()));
         }
         Disconnect::LimitExceeded(error) => {
             tokio::join!(resume::park(&server, bound), close(connection, Some(&error)));
         }
         Disconnect::Fenced => {
             drop(connection);
-            end(&server, bound).await;
+            end_session(&server, bound).await;
         }
         Disconnect::ResumeRequested(resume_request) => {
             resume_request.send(bound);
@@ -184,10 +184,10 @@ impl ConnectedStream {
             }
             outcome = match poll_fn(|cx| self.poll_event(cx)).await {
                 Event::Frame(frame) => {
-                    let before = self.bound.session.inbox.waiting_bytes();
+                    let before = self.bound.session.inbox.queued_bytes();
                     let outcome = self.handle_frame(frame).await;
                     self.responses
-                        .record_handled(before, self.bound.session.inbox.waiting_bytes());
+                        .record_handled(before, self.bound.session.inbox.queued_bytes());
                     outcome
                 }
                 Event::Inbox(InboxEvent::Stanzas) => self.deliver(),
@@ -253,8 +253,8 @@ impl ConnectedStream {
                 match self.connection.poll_read(cx) {
                     Poll::Ready(Ok(())) => {
                         let bytes = self.timers.record_read(&mut *self.connection);
-                        let at = self.connection.last_read();
-                        self.bound.session.stats.read(bytes, at);
+                        let read_at = self.connection.last_read();
+                        self.bound.session.stats.record_bytes_in(bytes, read_at);
                         continue;
                     }
                     Poll::Ready(Err(error)) => return Poll::Ready(Event::ConnectionFailed(error.into())),
@@ -279,7 +279,7 @@ impl ConnectedStream {
                 continue;
             }
 
-            let needs_ack_request = self.outbox().is_some_and(Outbox::needs_request);
+            let needs_ack_request = self.outbox().is_some_and(Outbox::can_request_ack);
             return self
                 .timers
                 .poll(cx, &*self.connection, needs_ack_request)
@@ -331,7 +331,7 @@ impl ConnectedStream {
         if is_blocked {
             return inbox.poll_signals(cx);
         }
-        inbox.poll(cx, &mut self.bound.due)
+        inbox.poll(cx, &mut self.bound.outgoing)
     }
 
     fn handle_timer(&mut self, event: TimerEvent) -> Result<Option<Disconnect>, StreamError> {

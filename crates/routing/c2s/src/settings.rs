@@ -13,7 +13,7 @@ use transport::Network;
 
 /// Maximum number of bytes that the parser discards to get past an oversized stanza. Within this limit, the sender
 /// receives a stanza error and the stream stays open.
-const SKIPPED_BYTES: usize = 16 << 20;
+const MAX_SKIPPED_BYTES: usize = 16 << 20;
 
 /// Policies and limits for client streams. Changes apply to new connections.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
@@ -46,14 +46,14 @@ pub struct Settings {
     pub conflict_policy: ConflictPolicy,
     /// Clients must encrypt the connection before they can do anything else.
     #[property("c2s.tls_required", "Require encryption")]
-    #[effects(RevealsContent, LastingAccess)]
+    #[effects(RevealsContent, PersistentAccess)]
     #[default(true)]
     pub is_tls_required: bool,
     /// Restricts logins to these networks, such as your company network. Leave empty to allow all networks. Open
     /// sessions are not affected.
     #[property("c2s.allowed", "Allowed client networks", list = Network::CHECK)]
-    #[effects(LastingAccess)]
-    pub allowed: Vec<Network>,
+    #[effects(PersistentAccess)]
+    pub allowed_networks: Vec<Network>,
     /// This limit applies to all IP addresses combined. Each unauthenticated client uses up to 40 KB of memory. At the
     /// limit, each new connection closes one from the IP address with the most unauthenticated clients.
     #[property("c2s.max_pending_logins", "Maximum unauthenticated clients", range = 100..=1_000_000)]
@@ -76,7 +76,7 @@ pub struct Settings {
         description = "Size limit in bytes for stanzas from authenticated clients. The limit is advertised to clients \
              (XEP-0478)."
     )]
-    #[default(Limits { skipped_bytes: SKIPPED_BYTES, ..Limits::client() })]
+    #[default(Limits { skipped_bytes: MAX_SKIPPED_BYTES, ..Limits::client() })]
     pub limits: Limits,
     /// How long a session waits for its client to reconnect and resume it. Set this to 0 to disable resumption.
     #[property("sm.resume_secs", "Resumption timeout", range = 0..=DAY)]
@@ -108,7 +108,7 @@ pub struct Settings {
     /// The server holds back up to this many presence updates while a client is inactive.
     #[property("csi.max_held", "Presence updates held for an inactive client", range = 0..=10_000)]
     #[default(500)]
-    pub held_presences: usize,
+    pub max_held_presences: usize,
     /// If a client sends nothing for this long, the server pings it to check the connection.
     #[property("c2s.idle_timeout_secs", "Ping idle clients after", range = 10..=DAY)]
     #[default(300)]
@@ -146,16 +146,16 @@ impl Settings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{client_state::HELD_BYTES_MAX, session::postponed::POSTPONED_BYTES_MAX};
+    use crate::{client_state::MAX_HELD_BYTES, session::postponed::MAX_POSTPONED_BYTES};
 
     /// See the `session` module for the list of per-client buffers.
     #[test]
     fn session_buffers_stay_below_60_mb_per_account() {
         let unacked = Settings::default().unacked_bytes;
-        let session = router::INBOX_BYTES_OWN + 2 * unacked + HELD_BYTES_MAX + POSTPONED_BYTES_MAX;
+        let session = router::GUARANTEED_INBOX_BYTES + 2 * unacked + MAX_HELD_BYTES + MAX_POSTPONED_BYTES;
         let sessions = router::Settings::default().sessions_per_account;
         assert!(
-            router::INBOX_BYTES_SHARED + sessions * session <= 60_000_000,
+            router::SHARED_INBOX_BYTES + sessions * session <= 60_000_000,
             "{sessions} sessions of {session} bytes, plus the shared inbox budget"
         );
     }

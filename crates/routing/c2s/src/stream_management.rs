@@ -29,7 +29,7 @@ impl StreamManagement {
         let wants_resumption = matches!(request.get("resume"), Some("true" | "1"));
         // A guest is assigned a new JID at every login, so it could never resume its stream.
         let can_resume = secs > 0 && !session.account.is_anonymous;
-        let resumption = (wants_resumption && can_resume).then(|| server.resumptions.open(session));
+        let resumption = (wants_resumption && can_resume).then(|| server.resumptions.register(session));
         let mut reply = Element::new("enabled", ns::STREAM_MANAGEMENT);
         if let Some(resumption) = &resumption {
             server.router.hibernation().set_resumable(

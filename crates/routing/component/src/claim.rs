@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use crate::Server;
 
 /// Maximum number of attempts to claim a domain while its previous connection shuts down.
-const ATTEMPTS: usize = 50;
+const MAX_CLAIM_ATTEMPTS: usize = 50;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Server {
@@ -21,8 +21,8 @@ impl Server {
     pub(crate) async fn claim(&self, domain: &str) -> Result<Claim, StreamError> {
         let key = domain.to_owned();
         let mut is_previous_dead = false;
-        for _ in 0..ATTEMPTS {
-            let node = match self.placement.claim(&key).await {
+        for _ in 0..MAX_CLAIM_ATTEMPTS {
+            let node = match self.domain_claims.claim(&key).await {
                 Ok(ClaimOutcome::Acquired(claim)) => return Ok(claim),
                 Ok(ClaimOutcome::AlreadyHeld) => None,
                 Ok(ClaimOutcome::OwnedBy(node)) => Some(node.0),
@@ -40,8 +40,8 @@ impl Server {
                 is_previous_dead = true;
             }
             match node {
-                Some(node) => self.close_at(node, domain),
-                None => self.close(domain),
+                Some(node) => self.disconnect_on_peer(node, domain),
+                None => self.disconnect_local(domain),
             }
             sleep(RETRY_INTERVAL).await;
         }
@@ -50,13 +50,13 @@ impl Server {
     }
 
     /// Reclaims a domain after this node has joined or left a cluster.
-    pub(crate) async fn renew(&self, claim: Claim, domain: &str) -> Result<Claim, StreamError> {
+    pub(crate) async fn renew_claim(&self, claim: Claim, domain: &str) -> Result<Claim, StreamError> {
         self.router.until_active().await;
         if claim.is_valid() {
             return Ok(claim);
         }
         drop(claim);
-        match self.placement.claim(&domain.to_owned()).await {
+        match self.domain_claims.claim(&domain.to_owned()).await {
             Ok(ClaimOutcome::Acquired(claim)) => Ok(claim),
             _ => Err(StreamError::with_text(
                 StreamCondition::Conflict,

@@ -2,11 +2,11 @@
 
 use std::{borrow::Borrow, future::poll_fn, net::SocketAddr, sync::Arc, time::Duration};
 
-use base::limits::{Bound, Budget, Full, Limit, Permit, Rate, Unit};
+use base::limits::{Bound, Budget, BudgetExceeded, Limit, Permit, Rate, Unit};
 use cluster::Claim;
 use protocol::{
     Condition, Element, IqType, Jid, Stanza, StanzaError, StreamCondition, StreamError, ns,
-    stream::{Frame, Limits, Malformed},
+    stream::{Frame, Limits, MalformedStanza},
 };
 use router::{Router, SenderQueues, Trust};
 use stream::{
@@ -16,22 +16,22 @@ use stream::{
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Privileges, Server, negotiation::shutting_down, privileged::Privileged};
+use crate::{Privileges, Server, negotiation::shutting_down, privileged::PrivilegedRequest};
 
 /// Limits for each component's outgoing queue.
-pub(crate) const QUEUE: QueueLimits = QueueLimits {
+pub(crate) const QUEUE_LIMITS: QueueLimits = QueueLimits {
     stanzas: 10_000,
     bytes: 16 << 20,
 };
 /// Queue capacity available to all remote servers combined.
-const REMOTE_BYTES_MAX: usize = 8 << 20;
+const MAX_REMOTE_BYTES: usize = 8 << 20;
 /// Queue capacity available to a single remote domain.
-const DOMAIN_BYTES_MAX: usize = 2 << 20;
+const MAX_DOMAIN_BYTES: usize = 2 << 20;
 /// Minimum size charged for a remote stanza, so that the byte quotas also bound the stanza count.
-const STANZA_BYTES_MIN: usize = 1 << 10;
+const MIN_STANZA_BYTES: usize = 1 << 10;
 /// Maximum number of bytes that the parser discards to get past an oversized stanza. Within this limit, the sender
 /// receives a stanza error and the stream stays open, so one user cannot disconnect an entire gateway.
-const SKIPPED_BYTES: usize = 16 << 20;
+const MAX_SKIPPED_BYTES: usize = 16 << 20;
 /// Inbound rate limit per component, in bytes.
 const RATE: Rate = Rate::per_second(10 << 20, 50 << 20);
 const TIMEOUTS: Timeouts = Timeouts {
@@ -42,27 +42,27 @@ const TIMEOUTS: Timeouts = Timeouts {
     overflow: Duration::from_secs(60),
 };
 
-pub(crate) const BYTES: Limit = Limit {
+pub(crate) const INBOUND_RATE: Limit = Limit {
     name: "component_bytes",
     subject: "Data received from a component",
     unit: Unit::Bytes,
     bounds: &[("component", Bound::Rate(RATE))],
     when_exceeded: "Reads are throttled.",
 };
-pub(crate) const QUEUED: Limit = Limit {
+pub(crate) const QUEUED_STANZAS: Limit = Limit {
     name: "component_queue",
     subject: "Stanzas queued for a component",
     unit: Unit::Count,
-    bounds: &[("component", Bound::Fixed(QUEUE.stanzas))],
+    bounds: &[("component", Bound::Fixed(QUEUE_LIMITS.stanzas))],
     when_exceeded: "The stanza is rejected.",
 };
-pub(crate) const REMOTE_QUEUED: Limit = Limit {
+pub(crate) const QUEUED_REMOTE_BYTES: Limit = Limit {
     name: "component_remote_queue",
     subject: "Stanzas from remote servers queued for a component",
     unit: Unit::Bytes,
     bounds: &[
-        ("component", Bound::Fixed(REMOTE_BYTES_MAX)),
-        ("remote domain", Bound::Fixed(DOMAIN_BYTES_MAX)),
+        ("component", Bound::Fixed(MAX_REMOTE_BYTES)),
+        ("remote domain", Bound::Fixed(MAX_DOMAIN_BYTES)),
     ],
     when_exceeded: "The stanza is rejected.",
 };
@@ -72,7 +72,7 @@ pub(crate) struct Component {
     pub(crate) domain: String,
     queue: StanzaQueue<QueuedStanza>,
     /// Limits how much of the queue untrusted remote senders can fill, in total and per domain.
-    remote: Budget<String>,
+    remote_quota: Budget<String>,
     /// Canceled to close the stream.
     pub(crate) closing: CancellationToken,
     pub(crate) settings_changed: Notify,
@@ -98,7 +98,7 @@ struct ComponentStream<'a> {
     /// Routes the component's stanzas, keeping those from each sender JID in order.
     queues: SenderQueues,
     /// The privileges last advertised to the component, and the number of hosts they covered.
-    announced: Option<(Privileges, usize)>,
+    announced_privileges: Option<(Privileges, usize)>,
 }
 
 /// The error to close the stream with, if any.
@@ -124,18 +124,18 @@ pub(crate) async fn serve(
     tracing::info!(target: "component", domain, %address, "component connected");
     connection.write_xml(b"<handshake/>");
     connection.set_limits(Limits {
-        skipped_bytes: SKIPPED_BYTES,
+        skipped_bytes: MAX_SKIPPED_BYTES,
         ..Limits::server()
     });
     let component = Arc::new(Component {
         domain,
         queue: StanzaQueue::default(),
-        remote: Budget::new(&REMOTE_QUEUED, REMOTE_BYTES_MAX, DOMAIN_BYTES_MAX),
+        remote_quota: Budget::new(&QUEUED_REMOTE_BYTES, MAX_REMOTE_BYTES, MAX_DOMAIN_BYTES),
         closing: CancellationToken::new(),
         settings_changed: Notify::new(),
     });
     server
-        .connected
+        .connections
         .lock()
         .insert(component.domain.clone(), component.clone());
     let mut stream = ComponentStream {
@@ -145,26 +145,26 @@ pub(crate) async fn serve(
         queues: SenderQueues::new(&server.router, |task| {
             server.tasks.spawn(task);
         }),
-        announced: None,
+        announced_privileges: None,
     };
     stream.announce_privileges();
     // `run` consumes the cluster-wide claim on the domain, so the component can reconnect without waiting for this
     // stream to finish closing.
-    let end = stream.run(claim).await;
+    let close_reason = stream.run(claim).await;
     server.remove_connection(&component);
     for QueuedStanza { stanza, .. } in component.queue.take_all() {
         server.retry_or_bounce(&stanza).await;
     }
     let domain = &component.domain;
-    let text = end.as_ref().and_then(|error| error.text.as_deref());
+    let text = close_reason.as_ref().and_then(|error| error.text.as_deref());
     tracing::info!(target: "component", domain, %address, text, "component disconnected");
-    stream.stream.close(end.as_ref()).await;
+    stream.stream.close(close_reason.as_ref()).await;
 }
 
 impl Server {
     /// Removes a disconnected component, unless a newer connection has already replaced it.
     fn remove_connection(&self, component: &Arc<Component>) {
-        let mut connected = self.connected.lock();
+        let mut connected = self.connections.lock();
         if connected
             .get(&component.domain)
             .is_some_and(|other| Arc::ptr_eq(other, component))
@@ -177,7 +177,7 @@ impl Server {
 impl Component {
     /// Queues a stanza for the component. Fails if the queue is full or the sender's quota is exhausted.
     pub(crate) fn push(&self, router: &Router, stanza: Stanza) -> Result<(), StanzaError> {
-        let full = || {
+        let queue_full_error = || {
             StanzaError::with_text(
                 Condition::ResourceConstraint,
                 "too many stanzas are queued for this component",
@@ -185,22 +185,22 @@ impl Component {
         };
         let is_stranger = |sender: &&Jid| router.trust_policy().trust_for_server(sender) == Trust::RemoteStranger;
         let permit = stanza.from.as_ref().filter(is_stranger).map(|sender| {
-            let bytes = stanza.size().max(STANZA_BYTES_MIN);
+            let bytes = stanza.size().max(MIN_STANZA_BYTES);
             let permit = self
-                .remote
-                .try_take(router.trust_policy().origin(sender).to_owned(), bytes);
-            if matches!(permit, Err(Full::Quota)) {
-                router.record_limit_hit(sender, &REMOTE_QUEUED);
+                .remote_quota
+                .try_acquire(router.trust_policy().origin(sender).to_owned(), bytes);
+            if matches!(permit, Err(BudgetExceeded::Quota)) {
+                router.record_limit_hit(sender, &QUEUED_REMOTE_BYTES);
             }
             permit
         });
         let queued = QueuedStanza {
-            _permit: permit.transpose().map_err(|_| full())?,
+            _permit: permit.transpose().map_err(|_| queue_full_error())?,
             stanza,
         };
-        self.queue.push(queued, QUEUE).map_err(|QueueFull| {
-            QUEUED.count_rejection();
-            full()
+        self.queue.push(queued, QUEUE_LIMITS).map_err(|QueueFull| {
+            QUEUED_STANZAS.count_rejection();
+            queue_full_error()
         })
     }
 }
@@ -208,10 +208,10 @@ impl Component {
 impl ComponentStream<'_> {
     async fn run(&mut self, mut claim: Claim) -> CloseReason {
         loop {
-            if let Some(end) = self.serve_claim(&claim).await {
-                return end;
+            if let Some(close_reason) = self.serve_claim(&claim).await {
+                return close_reason;
             }
-            claim = match self.server.renew(claim, &self.component.domain).await {
+            claim = match self.server.renew_claim(claim, &self.component.domain).await {
                 Ok(claim) => claim,
                 Err(error) => return Some(error),
             };
@@ -223,15 +223,15 @@ impl ComponentStream<'_> {
     async fn serve_claim(&mut self, claim: &Claim) -> Option<CloseReason> {
         let component = self.component.clone();
         let stopping = self.server.stopping.clone();
-        let mut lost = claim.lost();
+        let mut claim_lost = claim.lost();
         loop {
             let event = tokio::select! {
                 event = poll_fn(|cx| self.stream.poll_event(cx, Some(&component.queue))) => event,
-                () = &mut lost => return None,
+                () = &mut claim_lost => return None,
                 () = stopping.cancelled() => {
                     // Flush the shutdown notices that rooms have just sent to their occupants.
-                    for waiting in component.queue.take_all() {
-                        self.stream.connection().write_stanza(&waiting.stanza);
+                    for queued in component.queue.take_all() {
+                        self.stream.connection().write_stanza(&queued.stanza);
                     }
                     return Some(Some(shutting_down()));
                 }
@@ -244,7 +244,7 @@ impl ComponentStream<'_> {
                     return Some(Some(StreamError::with_text(StreamCondition::Conflict, text)));
                 }
             };
-            let handled = match event {
+            let result = match event {
                 StreamEvent::Frame(Frame::Close) => return Some(None),
                 StreamEvent::Frame(frame) => self.handle_frame(frame).await,
                 StreamEvent::Read(_) => Ok(()),
@@ -255,7 +255,7 @@ impl ComponentStream<'_> {
                 }
                 StreamEvent::Timer(event) => self.handle_timer(event),
             };
-            if let Err(error) = handled {
+            if let Err(error) = result {
                 return Some(Some(error));
             }
         }
@@ -264,7 +264,7 @@ impl ComponentStream<'_> {
     async fn handle_frame(&mut self, frame: Frame) -> Result<(), StreamError> {
         match frame {
             Frame::Stanza(stanza) => self.handle_stanza(stanza).await,
-            Frame::Malformed(Malformed { stanza, error }) => {
+            Frame::Malformed(MalformedStanza { stanza, error }) => {
                 if (stanza.from.as_ref()).is_some_and(|from| from.domain() == self.component.domain) {
                     self.server.router.tracer().trace_malformed(&stanza, &error);
                 }
@@ -299,8 +299,10 @@ impl ComponentStream<'_> {
         }
 
         base::metrics::COMPONENT_STANZAS_RECEIVED.increment();
-        let privileged = Privileged::parse(self.server, domain, &stanza);
-        let Some((sender, privileged)) = privileged.and_then(|it| Some((it.queue_key(&stanza)?.clone(), it))) else {
+        let privileged = PrivilegedRequest::parse(self.server, domain, &stanza);
+        let Some((sender, privileged)) =
+            privileged.and_then(|request| Some((request.queue_key(&stanza)?.clone(), request)))
+        else {
             return self.queues.push(stanza).await;
         };
         let bytes = stanza.size();
@@ -311,17 +313,17 @@ impl ComponentStream<'_> {
     /// Advertises the component's privileges if they have changed since the last announcement.
     fn announce_privileges(&mut self) {
         let settings = self.server.settings.load();
-        let Some(privileges) = settings.privileges_of(&self.component.domain) else {
-            self.announced = None;
+        let Some(privileges) = settings.privileges_for(&self.component.domain) else {
+            self.announced_privileges = None;
             return;
         };
         let announcements = self.server.announcements(privileges);
         let announced = Some((privileges.clone(), announcements.len()));
-        if announced != self.announced {
+        if announced != self.announced_privileges {
             for stanza in announcements.iter().chain(&self.server.initial_presence(privileges)) {
                 self.stream.connection().write_stanza(stanza);
             }
-            self.announced = announced;
+            self.announced_privileges = announced;
         }
     }
 

@@ -30,7 +30,7 @@ use router::{Registration, Router};
 use stream::SocketConnection;
 use tokio::time::timeout;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
-use transport::{Accepted, Io, Listener};
+use transport::{AcceptedConnection, Io, Listener};
 
 pub use presence::PrivilegedPresence;
 pub use privileges::{InvalidPrivilege, Privileges};
@@ -41,7 +41,11 @@ use outage::Outages;
 use service::ComponentService;
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&base::limits::Limit] = &[&connection::BYTES, &connection::QUEUED, &connection::REMOTE_QUEUED];
+pub const LIMITS: &[&base::limits::Limit] = &[
+    &connection::INBOUND_RATE,
+    &connection::QUEUED_STANZAS,
+    &connection::QUEUED_REMOTE_BYTES,
+];
 
 /// XEPs that this crate implements.
 pub const XEPS: &[Xep] = &[Xep(114, "1.6"), Xep(356, "0.4.1")];
@@ -53,12 +57,12 @@ pub struct Server {
     authenticator: Authenticator,
     settings: LiveSettings,
     /// The node that each component is connected to, by domain.
-    placement: Claims<String>,
+    domain_claims: Claims<String>,
     /// Components that are connected to this node, by domain.
-    connected: Mutex<HashMap<String, Arc<Component>>>,
+    connections: Mutex<HashMap<String, Arc<Component>>>,
     outages: Outages,
     /// Component domains registered with the router.
-    registered: Mutex<HashMap<String, Registration>>,
+    registrations: Mutex<HashMap<String, Registration>>,
     tasks: TaskTracker,
     stopping: CancellationToken,
 }
@@ -81,27 +85,27 @@ impl Server {
             router: router.clone(),
             authenticator,
             settings,
-            placement: cache.claims(tables::COMPONENTS),
-            connected: Mutex::default(),
+            domain_claims: cache.claims(tables::COMPONENTS),
+            connections: Mutex::default(),
             outages: Outages::default(),
-            registered: Mutex::default(),
+            registrations: Mutex::default(),
             tasks: TaskTracker::new(),
             stopping: CancellationToken::new(),
         });
         router
             .services()
             .connect(Arc::new(ComponentService(Arc::downgrade(&server))));
-        server.register();
+        server.register_domains();
         server
     }
 
     /// Registers the domains of new components and releases those of removed ones. Call this whenever the settings or
     /// virtual hosts change.
-    pub fn register(self: &Arc<Self>) {
+    pub fn register_domains(self: &Arc<Self>) {
         let settings = self.settings.load();
-        let is_known = |domain: &str| settings.secret_of(domain).is_some();
-        let mut registered = self.registered.lock();
-        registered.retain(|domain, _| is_known(domain));
+        let is_configured = |domain: &str| settings.secret_for(domain).is_some();
+        let mut registered = self.registrations.lock();
+        registered.retain(|domain, _| is_configured(domain));
         for ComponentSecret { domain, .. } in &settings.components {
             if registered.contains_key(domain) {
                 continue;
@@ -116,8 +120,8 @@ impl Server {
         }
         drop(registered);
 
-        let connected = self.connected.lock();
-        for component in connected.values().filter(|component| !is_known(&component.domain)) {
+        let connected = self.connections.lock();
+        for component in connected.values().filter(|component| !is_configured(&component.domain)) {
             component.closing.cancel();
         }
         connected
@@ -129,7 +133,7 @@ impl Server {
     pub async fn serve(self: &Arc<Self>, listener: Listener) {
         let server = self.clone();
         let accept = move |accepted| {
-            let Accepted {
+            let AcceptedConnection {
                 socket, peer, permit, ..
             } = accepted;
             let connection = SocketConnection::new(Io::from(socket), ns::COMPONENT, Limits::before_authentication());
@@ -155,12 +159,12 @@ impl Server {
     /// Returns the number of components connected to this node.
     #[must_use]
     pub fn connected_count(&self) -> usize {
-        self.connected.lock().len()
+        self.connections.lock().len()
     }
 
     /// Returns the ID of the node that the component is connected to, or `None` if it is disconnected.
     #[must_use]
-    pub fn node_of(&self, domain: &str) -> Option<u64> {
-        self.placement.owner(&domain.to_owned()).map(|node| node.0)
+    pub fn connected_node(&self, domain: &str) -> Option<u64> {
+        self.domain_claims.owner(&domain.to_owned()).map(|node| node.0)
     }
 }

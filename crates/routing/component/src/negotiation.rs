@@ -58,19 +58,19 @@ pub(crate) fn shutting_down() -> StreamError {
 impl Negotiation<'_> {
     /// Performs the handshake and returns the authenticated domain.
     async fn authenticate(&mut self, address: SocketAddr) -> Result<String, ConnectionError> {
-        let Frame::Open(requested) = self.connection.next_frame().await? else {
+        let Frame::Open(client_header) = self.connection.next_frame().await? else {
             let text = "expected a stream header";
             return Err(StreamError::with_text(StreamCondition::BadFormat, text).into());
         };
         let settings = self.server.settings.load_full();
-        let host = header::requested_host(&requested, |domain| settings.secret_of(domain).is_some())?;
+        let host = header::requested_host(&client_header, |domain| settings.secret_for(domain).is_some())?;
         let domain = host.domain().to_owned();
         let id = self.write_header(domain.clone());
 
         let Frame::Element(element) = self.connection.next_frame().await? else {
             return Err(not_authorized("send the handshake first").into());
         };
-        let secret = settings.secret_of(&domain).unwrap_or_default();
+        let secret = settings.secret_for(&domain).unwrap_or_default();
         let is_valid = element.name == "handshake" && verify_handshake(&element.own_text(), &id, secret);
         let authenticator = &self.server.authenticator;
         if !authenticator.admit_component(&domain, address, is_valid).await {

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     Server,
-    connection::{QUEUE, QUEUED},
+    connection::{QUEUE_LIMITS, QUEUED_STANZAS},
     service::not_connected,
 };
 
@@ -26,7 +26,7 @@ use crate::{
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Groupchat messages and ordinary presence may fill half of the queue. The rest is reserved for notifying occupants of
 /// their removal.
-const MESSAGES_DIVISOR: usize = 2;
+const GROUPCHAT_DIVISOR: usize = 2;
 /// Private messages and IQs are buffered only while the queue is less than a quarter full. Otherwise, a single user
 /// could fill it and get all of a gateway's occupants removed.
 const PRIVATE_DIVISOR: usize = 4;
@@ -60,7 +60,7 @@ impl Outages {
     pub(crate) fn withdraw_removal(&self, room: &Jid, occupant: &Jid) {
         if let Some(outage) = self.0.lock().get_mut(occupant.domain()) {
             drop_stale_removal(&mut outage.stanzas, room, occupant);
-            outage.bytes = outage.stanzas.iter().map(|waiting| waiting.stanza.size()).sum();
+            outage.bytes = outage.stanzas.iter().map(|buffered| buffered.stanza.size()).sum();
         }
     }
 }
@@ -119,20 +119,22 @@ impl Outage {
         let divisor = match stanza.kind {
             // Only removal notices have a longer retry time. They may use the entire queue.
             _ if retry_time > ROOM_RETRY_TIME => 1,
-            Kind::Presence(_) | Kind::Message(MessageType::Groupchat) => MESSAGES_DIVISOR,
+            Kind::Presence(_) | Kind::Message(MessageType::Groupchat) => GROUPCHAT_DIVISOR,
             Kind::Message(_) | Kind::Iq(_) => PRIVATE_DIVISOR,
         };
-        if self.stanzas.len() >= QUEUE.stanzas / divisor || self.bytes + stanza.size() > QUEUE.bytes / divisor {
-            QUEUED.count_rejection();
+        if self.stanzas.len() >= QUEUE_LIMITS.stanzas / divisor
+            || self.bytes + stanza.size() > QUEUE_LIMITS.bytes / divisor
+        {
+            QUEUED_STANZAS.count_rejection();
             // Unlike `not_connected`, this error does not remove the recipient from the room.
-            let full = || {
+            let queue_full_error = || {
                 StanzaError::with_text(
                     Condition::ResourceConstraint,
                     "too many stanzas are queued for this component",
                 )
             };
             return Err(if divisor == PRIVATE_DIVISOR {
-                full()
+                queue_full_error()
             } else {
                 not_connected()
             });
@@ -147,7 +149,7 @@ impl Outage {
 
     /// Sends and removes stanzas in order, stopping at the first failure.
     fn flush(&mut self, send: impl Fn(&Stanza) -> bool) {
-        while let Some(BufferedStanza { stanza, .. }) = self.stanzas.front().filter(|it| send(&it.stanza)) {
+        while let Some(BufferedStanza { stanza, .. }) = self.stanzas.front().filter(|buffered| send(&buffered.stanza)) {
             self.bytes -= stanza.size();
             self.stanzas.pop_front();
         }

@@ -24,19 +24,20 @@ impl PrivilegedPresence {
     }
 
     /// Returns a copy of `presence` for each component that is allowed to see the sender.
-    fn copies(&self, presence: &Stanza) -> Vec<Stanza> {
+    fn copies_for_components(&self, presence: &Stanza) -> Vec<Stanza> {
         let settings = self.settings.load();
         let host = presence.from.as_ref().map_or("", Jid::domain);
-        let may_see =
-            |it: &&Privileges| it.sees_presence && self.hosts.get().is_some_and(|hosts| it.covers(hosts, host));
+        let may_see = |privileges: &&Privileges| {
+            privileges.can_see_presence && self.hosts.get().is_some_and(|hosts| privileges.covers(hosts, host))
+        };
         let components = settings.privileges.iter().filter(may_see);
         components
-            .filter_map(|it| Some(presence.clone().to(it.domain.parse().ok()?)))
+            .filter_map(|privileges| Some(presence.clone().to(privileges.domain.parse().ok()?)))
             .collect()
     }
 
     async fn send_unavailable(&self, cx: &Context, client: &Jid) {
-        for copy in self.copies(&Stanza::presence(PresenceType::Unavailable).from(client.clone())) {
+        for copy in self.copies_for_components(&Stanza::presence(PresenceType::Unavailable).from(client.clone())) {
             cx.send(copy).await;
         }
     }
@@ -60,7 +61,9 @@ impl Feature for PrivilegedPresence {
         if let Kind::Presence(PresenceType::Available | PresenceType::Unavailable) = flow.stanza.kind
             && flow.stanza.to.is_none()
         {
-            self.copies(&flow.stanza).into_iter().for_each(|copy| flow.send(copy));
+            self.copies_for_components(&flow.stanza)
+                .into_iter()
+                .for_each(|copy| flow.send(copy));
         }
         FilterResult::Continue
     }
@@ -74,8 +77,8 @@ impl Feature for PrivilegedPresence {
     async fn sessions_lost(&self, cx: &Context, lost: &[Arc<SessionEntry>]) {
         // Every node is notified of the lost sessions, but only one should report them. A session has a priority only
         // if it was available.
-        let is_first = cx.is_first_node();
-        for entry in lost.iter().filter(|entry| is_first && entry.priority.is_some()) {
+        let is_first_node = cx.is_first_node();
+        for entry in lost.iter().filter(|entry| is_first_node && entry.priority.is_some()) {
             self.send_unavailable(cx, &entry.jid).await;
         }
     }
@@ -86,7 +89,7 @@ impl Server {
     ///
     /// Sessions on other nodes are reported with an empty presence, because only their JIDs are known here.
     pub(crate) fn initial_presence(&self, privileges: &Privileges) -> Vec<Stanza> {
-        if !privileges.sees_presence {
+        if !privileges.can_see_presence {
             return Vec::new();
         }
         let Ok(to) = privileges.domain.parse::<Jid>() else {
@@ -100,7 +103,8 @@ impl Server {
             .flat_map(|host| self.router.session_table().remote_sessions_at(&host))
             .filter(|entry| entry.priority.is_some());
         let remote = remote.map(|entry| Stanza::presence(PresenceType::Available).from(entry.jid.clone()));
-        let is_covered = |it: &Stanza| privileges.covers(self.router.hosts(), it.from.as_ref().map_or("", Jid::domain));
+        let is_covered =
+            |stanza: &Stanza| privileges.covers(self.router.hosts(), stanza.from.as_ref().map_or("", Jid::domain));
         local
             .chain(remote)
             .filter(is_covered)

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use protocol::{Child, Condition, Element, IqType, Jid, Kind, MessageType, Stanza, StanzaError, ns, xep::forward};
-use router::{Account, Router, Sent};
+use router::{Account, Router, SentStanza};
 use storage::{Credentials, NewAccount};
 
 use crate::{Privileges, Server};
@@ -12,18 +12,18 @@ use crate::{Privileges, Server};
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A component request that requires a privilege.
-pub(crate) enum Privileged {
+pub(crate) enum PrivilegedRequest {
     /// Reads or modifies the recipient's roster (§4.3).
     Roster(IqType),
     /// Sends the wrapped message on behalf of an account (§5.2). `None` if the message is malformed.
     Message(Option<Stanza>),
     /// Sends the wrapped IQ on behalf of the recipient (§6.3). `None` if the IQ is malformed.
-    Request(Option<Stanza>),
+    Iq(Option<Stanza>),
     /// Requests an upload slot for the component itself.
     Upload,
 }
 
-impl Privileged {
+impl PrivilegedRequest {
     /// Parses a privileged request. Returns `None` for a stanza that should be routed normally.
     pub(crate) fn parse(server: &Server, domain: &str, stanza: &Stanza) -> Option<Self> {
         let hosts = server.router.hosts();
@@ -42,14 +42,14 @@ impl Privileged {
             server
                 .settings
                 .load()
-                .privileges_of(domain)
-                .is_some_and(|it| it.uploads)
+                .privileges_for(domain)
+                .is_some_and(|privileges| privileges.can_upload)
         };
         match (payload.name(), payload.ns()) {
             ("query", ns::ROSTER) if is_local && to.local().is_some() => Some(Self::Roster(kind)),
             ("privileged_iq", ns::PRIVILEGE) if is_local => {
                 let request = payload.to_element().elements().find_map(Stanza::from_element);
-                Some(Self::Request(request.and_then(Result::ok)))
+                Some(Self::Iq(request.and_then(Result::ok)))
             }
             ("request", ns::HTTP_UPLOAD) if server.router.services().is_local(to.domain()) && may_upload() => {
                 Some(Self::Upload)
@@ -83,8 +83,9 @@ impl Server {
                     .child(&privileges.to_element()),
             )
         };
-        let all = hosts.list();
-        all.iter()
+        let all_hosts = hosts.list();
+        all_hosts
+            .iter()
             .filter(|host| privileges.covers(hosts, host))
             .filter_map(message)
             .collect()
@@ -92,9 +93,9 @@ impl Server {
 
     /// Executes a privileged request. The response is awaited in a separate task so that it does not delay later
     /// stanzas.
-    pub(crate) async fn handle_privileged(self: Arc<Self>, stanza: Stanza, privileged: Privileged) {
+    pub(crate) async fn handle_privileged(self: Arc<Self>, stanza: Stanza, privileged: PrivilegedRequest) {
         let wrapped_id = match &privileged {
-            Privileged::Request(request) => request.as_ref().map(|request| request.id.clone()),
+            PrivilegedRequest::Iq(request) => request.as_ref().map(|request| request.id.clone()),
             _ => None,
         };
         let sent = self.send_for_account(&stanza, privileged).await;
@@ -106,7 +107,7 @@ impl Server {
             };
             let reply = match (response, wrapped_id) {
                 (Err(error), _) => stanza.bounce(&error),
-                (Ok(Some(response)), Some(id)) => wrap(&stanza, &Stanza { id, ..response }),
+                (Ok(Some(response)), Some(id)) => wrap_response(&stanza, &Stanza { id, ..response }),
                 (Ok(response), _) => match response.as_ref().and_then(StanzaError::from_stanza) {
                     Some(error) => stanza.bounce(&error),
                     None if matches!(stanza.kind, Kind::Message(_)) => None,
@@ -124,7 +125,11 @@ impl Server {
 
     /// Checks the required privilege and sends the stanza on the account's behalf. Returns `None` if the request has
     /// already completed.
-    async fn send_for_account(&self, stanza: &Stanza, privileged: Privileged) -> Result<Option<Sent>, StanzaError> {
+    async fn send_for_account(
+        &self,
+        stanza: &Stanza,
+        privileged: PrivilegedRequest,
+    ) -> Result<Option<SentStanza>, StanzaError> {
         let (from, to) = stanza
             .from
             .as_ref()
@@ -132,20 +137,20 @@ impl Server {
             .ok_or(Condition::BadRequest)?;
         let router = &self.router;
         let settings = self.settings.load_full();
-        let host = router.message_events().host_of(to);
-        let privileges = settings.privileges_of(from.domain());
+        let host = router.message_events().owning_host(to);
+        let privileges = settings.privileges_for(from.domain());
         let privileges = privileges.filter(|privileges| privileges.covers(router.hosts(), host));
         let privileges = privileges.ok_or_else(|| forbidden("this component has no privileges for this host"))?;
 
         let (account, inner) = match privileged {
-            Privileged::Roster(kind) if privileges.roster.is_some_and(|access| access.allows(kind)) => {
+            PrivilegedRequest::Roster(kind) if privileges.roster.is_some_and(|access| access.allows(kind)) => {
                 let account = router.access().account_to_act_for(to).await?;
                 if kind == IqType::Set {
                     return change_roster(router, &account, stanza).await.map(|()| None);
                 }
                 (account, stanza.clone())
             }
-            Privileged::Message(Some(message)) if privileges.sends_messages => {
+            PrivilegedRequest::Message(Some(message)) if privileges.can_send_messages => {
                 let is_message = matches!(message.kind, Kind::Message(_));
                 let sender = message
                     .from
@@ -154,18 +159,18 @@ impl Server {
                 let sender = sender.ok_or_else(|| forbidden("the message must be from a bare JID on this host"))?;
                 (router.access().account_to_act_for(sender).await?, message)
             }
-            Privileged::Request(Some(request)) => {
+            PrivilegedRequest::Iq(Some(request)) => {
                 check_request(privileges, stanza, &request)?;
                 (router.access().account_to_act_for(to).await?, request)
             }
-            Privileged::Upload => (self.upload_account(from.domain(), host).await?, stanza.clone()),
-            Privileged::Message(None) | Privileged::Request(None) => {
+            PrivilegedRequest::Upload => (self.upload_account(from.domain(), host).await?, stanza.clone()),
+            PrivilegedRequest::Message(None) | PrivilegedRequest::Iq(None) => {
                 return Err(StanzaError::with_text(
                     Condition::BadRequest,
                     "the wrapped stanza is missing or invalid",
                 ));
             }
-            Privileged::Roster(_) | Privileged::Message(_) => {
+            PrivilegedRequest::Roster(_) | PrivilegedRequest::Message(_) => {
                 return Err(forbidden("this component lacks the required privilege"));
             }
         };
@@ -187,7 +192,7 @@ impl Server {
             None => {
                 let no_password = Credentials::default();
                 accounts
-                    .add(&NewAccount::open(host, name, &no_password))
+                    .add(&NewAccount::new(host, name, &no_password))
                     .await
                     .map_err(unavailable)?;
             }
@@ -224,14 +229,14 @@ fn check_request(privileges: &Privileges, outer: &Stanza, inner: &Stanza) -> Res
             "the wrapped request must have the same type as the outer IQ and be from the addressed account",
         ));
     }
-    match privileges.requests.get(payload.ns()) {
+    match privileges.iq_access.get(payload.ns()) {
         Some(access) if access.allows(kind) => Ok(()),
         _ => Err(forbidden("this component lacks the privilege for this namespace")),
     }
 }
 
 /// Wraps a response in the reply to a privileged IQ. The reply is an error if the wrapped response is.
-fn wrap(request: &Stanza, response: &Stanza) -> Option<Stanza> {
+fn wrap_response(request: &Stanza, response: &Stanza) -> Option<Stanza> {
     let mut reply = match StanzaError::from_stanza(response) {
         Some(error) => request.bounce(&error)?,
         None => request.result(None),

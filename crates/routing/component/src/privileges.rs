@@ -14,16 +14,16 @@ pub struct Privileges {
     /// The component's normalized domain.
     pub domain: String,
     /// The privilege keywords, exactly as configured.
-    pub words: Vec<String>,
+    pub keywords: Vec<String>,
     /// Hosts that the privileges apply to, or `*` for all. If empty, they apply to the component's parent host, such as
     /// `example.org` for `gateway.example.org`.
     hosts: Vec<String>,
     pub(crate) roster: Option<Access>,
-    pub(crate) sends_messages: bool,
-    pub(crate) sees_presence: bool,
-    pub(crate) uploads: bool,
+    pub(crate) can_send_messages: bool,
+    pub(crate) can_see_presence: bool,
+    pub(crate) can_upload: bool,
     /// IQs that the component may send on behalf of an account, by namespace.
-    pub(crate) requests: BTreeMap<String, Access>,
+    pub(crate) iq_access: BTreeMap<String, Access>,
 }
 
 /// The permitted IQ types: `get` only, or both `get` and `set`.
@@ -42,8 +42,8 @@ impl Privileges {
     /// Returns whether these privileges apply to accounts on `host`.
     pub(crate) fn covers(&self, hosts: &Hosts, host: &str) -> bool {
         match self.hosts.is_empty() {
-            true => hosts.parent_of(&self.domain) == Some(host),
-            false => hosts.contains(host) && self.hosts.iter().any(|named| named == host || named == "*"),
+            true => hosts.parent_host(&self.domain) == Some(host),
+            false => hosts.contains(host) && self.hosts.iter().any(|entry| entry == host || entry == "*"),
         }
     }
 
@@ -54,42 +54,42 @@ impl Privileges {
             .roster
             .map(|access| permission("roster").attr("type", access.as_str()).attr("push", "false"));
         let message = self
-            .sends_messages
+            .can_send_messages
             .then(|| permission("message").attr("type", "outgoing"));
         let presence = self
-            .sees_presence
+            .can_see_presence
             .then(|| permission("presence").attr("type", "managed_entity"));
         let namespace = |(name, access): (&String, &Access)| {
             let element = Element::new("namespace", ns::PRIVILEGE);
             element.attr("ns", name).attr("type", access.as_str())
         };
         let requests =
-            (!self.requests.is_empty()).then(|| permission("iq").children_from(self.requests.iter().map(namespace)));
+            (!self.iq_access.is_empty()).then(|| permission("iq").children_from(self.iq_access.iter().map(namespace)));
         Element::new("privilege", ns::PRIVILEGE)
             .children_from([roster, message, requests, presence].into_iter().flatten())
     }
 
     /// Applies one privilege keyword. Returns `None` if it is invalid.
-    fn add(&mut self, word: &str) -> Option<()> {
-        match word.split_once(':').unwrap_or((word, "")) {
+    fn add(&mut self, keyword: &str) -> Option<()> {
+        match keyword.split_once(':').unwrap_or((keyword, "")) {
             ("gateway", "") => {
-                (self.roster, self.sends_messages, self.uploads) = (Some(Access::Both), true, true);
-                self.requests
+                (self.roster, self.can_send_messages, self.can_upload) = (Some(Access::Both), true, true);
+                self.iq_access
                     .extend(GATEWAY_NAMESPACES.map(|name| (name.to_owned(), Access::Both)));
             }
             ("roster", "") => self.roster = Some(Access::Both),
             ("roster-get", "") => _ = self.roster.get_or_insert(Access::Get),
-            ("message", "") => self.sends_messages = true,
-            ("presence", "") => self.sees_presence = true,
-            ("upload", "") => self.uploads = true,
+            ("message", "") => self.can_send_messages = true,
+            ("presence", "") => self.can_see_presence = true,
+            ("upload", "") => self.can_upload = true,
             (_, "") => return None,
-            ("iq", name) => _ = self.requests.insert(name.to_owned(), Access::Both),
-            ("iq-get", name) => _ = self.requests.entry(name.to_owned()).or_insert(Access::Get),
+            ("iq", name) => _ = self.iq_access.insert(name.to_owned(), Access::Both),
+            ("iq-get", name) => _ = self.iq_access.entry(name.to_owned()).or_insert(Access::Get),
             ("host", "*") => self.hosts.push("*".to_owned()),
             ("host", host) => self.hosts.push(Jid::from_parts(None, host, None).ok()?.to_string()),
             _ => return None,
         }
-        self.words.push(word.to_owned());
+        self.keywords.push(keyword.to_owned());
         Some(())
     }
 }
@@ -111,16 +111,16 @@ impl FromStr for Privileges {
     type Err = InvalidPrivilege;
 
     fn from_str(text: &str) -> Result<Self, InvalidPrivilege> {
-        let (domain, words) = text.split_once('=').ok_or_else(|| InvalidPrivilege(text.to_owned()))?;
+        let (domain, keywords) = text.split_once('=').ok_or_else(|| InvalidPrivilege(text.to_owned()))?;
         let jid = Jid::from_parts(None, domain.trim(), None).map_err(|_| InvalidPrivilege(domain.to_owned()))?;
         let mut privileges = Self {
             domain: jid.to_string(),
             ..Self::default()
         };
-        for word in words.split_whitespace() {
-            let is_plain = word.bytes().all(|byte| byte.is_ascii_graphic() && byte != b',');
-            let added = is_plain.then(|| privileges.add(word)).flatten();
-            added.ok_or_else(|| InvalidPrivilege(word.to_owned()))?;
+        for keyword in keywords.split_whitespace() {
+            let is_plain = keyword.bytes().all(|byte| byte.is_ascii_graphic() && byte != b',');
+            let added = is_plain.then(|| privileges.add(keyword)).flatten();
+            added.ok_or_else(|| InvalidPrivilege(keyword.to_owned()))?;
         }
         Ok(privileges)
     }
@@ -128,6 +128,6 @@ impl FromStr for Privileges {
 
 impl fmt::Display for Privileges {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}={}", self.domain, self.words.join(" "))
+        write!(f, "{}={}", self.domain, self.keywords.join(" "))
     }
 }

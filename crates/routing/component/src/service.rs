@@ -37,7 +37,7 @@ impl Service for ComponentService {
     async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
         let is_from_guest = cx.is_caused_by_guest(flow).await;
         let domain = flow.stanza.to.as_ref().map_or("", Jid::domain);
-        let sent = match self.0.upgrade() {
+        let result = match self.0.upgrade() {
             Some(server) if is_from_guest && !server.settings.load().allows_guests(domain) => {
                 let text = "guests cannot use this service; log in with an account";
                 Err(StanzaError::with_text(Condition::NotAllowed, text))
@@ -48,7 +48,7 @@ impl Service for ComponentService {
             }
             None => Err(not_connected()),
         };
-        match sent {
+        match result {
             Err(error) if expects_response(&flow.stanza) => Err(error),
             _ => Ok(()),
         }
@@ -58,7 +58,7 @@ impl Service for ComponentService {
         // A connected component's queue is flushed before its stream is closed.
         self.0
             .upgrade()
-            .is_some_and(|server| server.node_of(to.domain()).is_some())
+            .is_some_and(|server| server.connected_node(to.domain()).is_some())
     }
 
     fn withdraw_removal(&self, room: &Jid, occupant: &Jid) {
@@ -69,7 +69,7 @@ impl Service for ComponentService {
 
     fn disco_item(&self, domain: &str, host: &str) -> Option<Item> {
         let is_subdomain = domain.strip_suffix(host).is_some_and(|rest| rest.ends_with('.'));
-        let is_connected = self.0.upgrade()?.node_of(domain).is_some();
+        let is_connected = self.0.upgrade()?.connected_node(domain).is_some();
         if !is_subdomain || !is_connected {
             return None;
         }
@@ -91,18 +91,18 @@ impl Service for ComponentService {
         match base::rpc::decode(node, &message) {
             Some(Message::Stanza(xml)) => {
                 let Ok(stanza) = Stanza::parse(xml) else { return };
-                let pushed = match server.router.retry_time(&stanza).is_zero() {
-                    true => server.push(&stanza).unwrap_or_else(|| Err(not_connected())),
+                let result = match server.router.retry_time(&stanza).is_zero() {
+                    true => server.push_local(&stanza).unwrap_or_else(|| Err(not_connected())),
                     false => server.send(&stanza),
                 };
-                if let Err(error) = pushed {
+                if let Err(error) = result {
                     let router = server.router.clone();
                     server
                         .tasks
                         .spawn(async move { router.return_to_sender(&stanza, &error).await });
                 }
             }
-            Some(Message::Close(domain)) => server.close(domain),
+            Some(Message::Close(domain)) => server.disconnect_local(domain),
             None => {}
         }
     }
@@ -122,12 +122,12 @@ impl Service for ComponentService {
 impl Server {
     /// Sends a stanza to the recipient's component, whether it is connected to this node or to a peer.
     pub(crate) fn dispatch(&self, stanza: &Stanza) -> Result<(), StanzaError> {
-        if let Some(pushed) = self.push(stanza) {
-            return pushed;
+        if let Some(result) = self.push_local(stanza) {
+            return result;
         }
         let domain = stanza.to.as_ref().map_or("", Jid::domain);
         let node = self
-            .node_of(domain)
+            .connected_node(domain)
             .filter(|node| *node != self.router.context().node());
         let xml = stanza.to_xml();
         match node.is_some_and(|node| {
@@ -141,11 +141,11 @@ impl Server {
     }
 
     /// Queues a stanza for its component. Returns `None` if the component is not connected to this node.
-    fn push(&self, stanza: &Stanza) -> Option<Result<(), StanzaError>> {
+    fn push_local(&self, stanza: &Stanza) -> Option<Result<(), StanzaError>> {
         let domain = stanza.to.as_ref().map_or("", Jid::domain);
-        let component = self.connected.lock().get(domain).cloned();
-        let pushed = component?.push(&self.router, stanza.clone());
-        Some(pushed.inspect(|()| {
+        let component = self.connections.lock().get(domain).cloned();
+        let result = component?.push(&self.router, stanza.clone());
+        Some(result.inspect(|()| {
             self.router
                 .tracer()
                 .trace_outgoing(stanza, router::Step::SentToComponent);
@@ -153,14 +153,14 @@ impl Server {
     }
 
     /// Disconnects a component from this node.
-    pub(crate) fn close(&self, domain: &str) {
-        if let Some(component) = self.connected.lock().get(domain) {
+    pub(crate) fn disconnect_local(&self, domain: &str) {
+        if let Some(component) = self.connections.lock().get(domain) {
             component.closing.cancel();
         }
     }
 
     /// Asks a peer to disconnect a component.
-    pub(crate) fn close_at(&self, node: u64, domain: &str) {
+    pub(crate) fn disconnect_on_peer(&self, node: u64, domain: &str) {
         // If the node is gone, so is the connection.
         let _ = self.router.forwarder().send_to_service(node, &Message::Close(domain));
     }

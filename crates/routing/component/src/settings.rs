@@ -8,10 +8,10 @@ use protocol::Jid;
 
 use crate::Privileges;
 
-/// Settings that may change at any time. After a change, call [`Server::register`](crate::Server::register).
+/// Settings that may change at any time. After a change, call [`Server::register_domains`](crate::Server::register_domains).
 pub type LiveSettings = base::settings::Live<Settings>;
 
-const SECRET_BYTES_MAX: usize = 200;
+const MAX_SECRET_BYTES: usize = 200;
 /// The CLI command that manages secrets and privileges.
 const COMMAND: &str = "hearth component";
 
@@ -21,7 +21,7 @@ pub struct Settings {
     /// Only these components may connect (XEP-0114), each with its own secret. To generate a secret, use the Components
     /// page or hearth component add.
     #[property("components.secrets", "Component secrets", list = COMPONENTS, managed_by = COMMAND)]
-    #[effects(LastingAccess)]
+    #[effects(PersistentAccess)]
     pub components: Vec<ComponentSecret>,
     /// Enter the domain of each component that guests may use.
     #[property("components.for_guests", "Components available to guests", list = router::DOMAINS)]
@@ -31,7 +31,7 @@ pub struct Settings {
     /// presence, upload, iq:NAMESPACE and iq-get:NAMESPACE. They apply to the component's parent host, unless
     /// host:DOMAIN or host:* names other hosts.
     #[property("components.privileges", "Component privileges", list = PRIVILEGES, managed_by = COMMAND)]
-    #[effects(RevealsContent, LastingAccess)]
+    #[effects(RevealsContent, PersistentAccess)]
     pub privileges: Vec<Privileges>,
     /// Time allowed for a component to respond to a ping, from 1 second to 1 minute. Defaults to 5 seconds.
     #[default(Duration::from_secs(5))]
@@ -68,12 +68,12 @@ impl Settings {
 
     /// Returns the privileges granted to the component at `domain`, if any.
     #[must_use]
-    pub fn privileges_of(&self, domain: &str) -> Option<&Privileges> {
+    pub fn privileges_for(&self, domain: &str) -> Option<&Privileges> {
         self.privileges.iter().find(|privileges| privileges.domain == domain)
     }
 
     /// Returns the secret for `domain`, or `None` if no such component is configured.
-    pub(crate) fn secret_of(&self, domain: &str) -> Option<&str> {
+    pub(crate) fn secret_for(&self, domain: &str) -> Option<&str> {
         let found = self.components.iter().find(|component| component.domain == domain);
         found.map(|component| component.secret.as_str())
     }
@@ -86,7 +86,7 @@ impl FromStr for ComponentSecret {
         let (domain, secret) = text.split_once('=').ok_or(InvalidComponentSecret)?;
         let jid = Jid::from_parts(None, domain, None).map_err(|_| InvalidComponentSecret)?;
         let is_allowed = |byte: u8| byte.is_ascii_graphic() && !b",&<>'\"".contains(&byte);
-        if secret.is_empty() || secret.len() > SECRET_BYTES_MAX || !secret.bytes().all(is_allowed) {
+        if secret.is_empty() || secret.len() > MAX_SECRET_BYTES || !secret.bytes().all(is_allowed) {
             return Err(InvalidComponentSecret);
         }
         Ok(Self {
@@ -151,7 +151,7 @@ mod tests {
             assert_eq!(text.parse::<ComponentSecret>(), Err(InvalidComponentSecret), "{text:?}");
         }
         assert!(
-            format!("a.example={}", "x".repeat(SECRET_BYTES_MAX + 1))
+            format!("a.example={}", "x".repeat(MAX_SECRET_BYTES + 1))
                 .parse::<ComponentSecret>()
                 .is_err()
         );

@@ -33,7 +33,7 @@ struct OpenConnection {
     client: IpAddr,
     is_busy: AtomicBool,
     /// Total response body bytes sent.
-    sent: AtomicU64,
+    sent_bytes: AtomicU64,
     /// Canceled when the connection is evicted.
     evicted: CancellationToken,
 }
@@ -45,12 +45,12 @@ pub(crate) struct Slot {
 }
 
 /// Marks a connection as busy until it is dropped.
-pub(crate) struct Busy(Arc<OpenConnection>);
+pub(crate) struct BusyGuard(Arc<OpenConnection>);
 
 /// A response body that keeps its connection marked busy until it has been sent.
 pub(crate) struct BusyBody {
     body: Body,
-    busy: Busy,
+    busy: BusyGuard,
 }
 
 impl ConnectionSlots {
@@ -76,8 +76,8 @@ impl ConnectionSlots {
         let is_local = address.to_canonical().is_loopback();
         let reserved = if is_local { 0 } else { loopback_connections };
         let mut open = self.lock();
-        let own = open.iter().filter(|other| other.client == client).count();
-        if !is_proxy && !is_local && own >= connections_per_address {
+        let client_connections = open.iter().filter(|other| other.client == client).count();
+        if !is_proxy && !is_local && client_connections >= connections_per_address {
             evict_idle(&mut open, Some(client))?;
         } else if open.len() + reserved >= connections {
             evict_idle(&mut open, None)?;
@@ -85,7 +85,7 @@ impl ConnectionSlots {
         let connection = Arc::new(OpenConnection {
             client,
             is_busy: AtomicBool::new(false),
-            sent: AtomicU64::new(0),
+            sent_bytes: AtomicU64::new(0),
             evicted: CancellationToken::new(),
         });
         open.push(Arc::clone(&connection));
@@ -123,13 +123,13 @@ impl Slot {
 
     /// Returns the total response body bytes sent on this connection.
     pub(crate) fn sent_bytes(&self) -> u64 {
-        self.connection.sent.load(Ordering::Relaxed)
+        self.connection.sent_bytes.load(Ordering::Relaxed)
     }
 
     /// Marks the connection as busy, which protects it from eviction.
-    pub(crate) fn begin_request(&self) -> Busy {
+    pub(crate) fn begin_request(&self) -> BusyGuard {
         self.connection.is_busy.store(true, Ordering::Relaxed);
-        Busy(Arc::clone(&self.connection))
+        BusyGuard(Arc::clone(&self.connection))
     }
 }
 
@@ -140,14 +140,14 @@ impl Drop for Slot {
     }
 }
 
-impl Drop for Busy {
+impl Drop for BusyGuard {
     fn drop(&mut self) {
         self.0.is_busy.store(false, Ordering::Relaxed);
     }
 }
 
 impl BusyBody {
-    pub(crate) fn new(body: Body, busy: Busy) -> Self {
+    pub(crate) fn new(body: Body, busy: BusyGuard) -> Self {
         Self { body, busy }
     }
 }
@@ -163,7 +163,7 @@ impl hyper::body::Body for BusyBody {
         let frame = Pin::new(&mut self.body).poll_frame(context);
         if let Poll::Ready(Some(Ok(frame))) = &frame {
             let bytes = frame.data_ref().map_or(0, Bytes::len);
-            self.busy.0.sent.fetch_add(bytes as u64, Ordering::Relaxed);
+            self.busy.0.sent_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         }
         frame
     }
@@ -192,7 +192,12 @@ mod tests {
     }
 
     /// Opens up to `count` connections from `address`, stopping at the first rejection.
-    fn open(slots: &Arc<ConnectionSlots>, address: &str, count: usize, is_busy: bool) -> Vec<(Slot, Option<Busy>)> {
+    fn open(
+        slots: &Arc<ConnectionSlots>,
+        address: &str,
+        count: usize,
+        is_busy: bool,
+    ) -> Vec<(Slot, Option<BusyGuard>)> {
         let address = address.parse().unwrap();
         let taken = (0..count).map_while(|_| slots.acquire(address, false));
         taken
@@ -203,7 +208,7 @@ mod tests {
             .collect()
     }
 
-    fn is_evicted((slot, _): &(Slot, Option<Busy>)) -> bool {
+    fn is_evicted((slot, _): &(Slot, Option<BusyGuard>)) -> bool {
         slot.connection.evicted.is_cancelled()
     }
 

@@ -8,15 +8,18 @@ use axum::http::{HeaderMap, HeaderValue};
 use transport::Network;
 
 /// Headers that identify the client. A proxy appends to one of them and passes the other through unchanged.
-const NAMES: [&str; 2] = ["x-forwarded-for", "forwarded"];
+const FORWARDING_HEADERS: [&str; 2] = ["x-forwarded-for", "forwarded"];
 
 /// Returns the client IP address for a request received from `peer`.
 ///
 /// Returns `None` if the request was proxied but the client cannot be determined, which includes requests forwarded by
 /// an untrusted proxy on this machine.
-pub(crate) fn client(peer: IpAddr, headers: &HeaderMap, proxies: &[Network]) -> Option<IpAddr> {
+pub(crate) fn client_ip(peer: IpAddr, headers: &HeaderMap, proxies: &[Network]) -> Option<IpAddr> {
     let peer = peer.to_canonical();
-    let mut present = NAMES.into_iter().filter(|name| headers.contains_key(*name)).peekable();
+    let mut present = FORWARDING_HEADERS
+        .into_iter()
+        .filter(|name| headers.contains_key(*name))
+        .peekable();
     if present.peek().is_none() {
         return Some(peer);
     }
@@ -47,7 +50,7 @@ fn last_client(name: &str, headers: &HeaderMap, is_proxy: impl Fn(IpAddr) -> boo
     let mut client = None;
     for element in elements.rev().filter(|element| !element.trim().is_empty()) {
         let node = if name == "forwarded" {
-            for_node(element)?
+            for_parameter(element)?
         } else {
             element
         };
@@ -61,7 +64,7 @@ fn last_client(name: &str, headers: &HeaderMap, is_proxy: impl Fn(IpAddr) -> boo
 }
 
 /// Returns the `for` parameter of a `Forwarded` element (RFC 7239 §4).
-fn for_node(element: &str) -> Option<&str> {
+fn for_parameter(element: &str) -> Option<&str> {
     let mut parameters = element.split(';').filter_map(|parameter| parameter.split_once('='));
     parameters.find_map(|(name, value)| name.trim().eq_ignore_ascii_case("for").then_some(value))
 }
@@ -94,7 +97,7 @@ mod tests {
         let proxies: [Network; 2] = PROXIES.map(|text| text.parse().unwrap());
         let expected: Option<IpAddr> = expected.map(|text| text.parse().unwrap());
         assert_eq!(
-            client(peer.parse().unwrap(), &map, &proxies),
+            client_ip(peer.parse().unwrap(), &map, &proxies),
             expected,
             "{peer} {headers:?}"
         );

@@ -54,7 +54,7 @@ impl Readiness {
         let reasons = self.lock();
         reasons
             .iter()
-            .map(|(subsystem, it)| (*subsystem, it.text.clone()))
+            .map(|(subsystem, reason)| (*subsystem, reason.text.clone()))
             .collect()
     }
 

@@ -16,53 +16,53 @@ use hyper::body::{Body, Frame, SizeHint};
 const CHUNK_BYTES: usize = 8 * 1024;
 
 /// A body in which only the final chunk may be small. Trailers are dropped, since no handler reads them.
-pub(crate) struct JoinedBody<B> {
+pub(crate) struct CoalescedBody<B> {
     body: B,
     /// Data copied from small chunks and not yet yielded.
-    joined: Vec<u8>,
+    buffer: Vec<u8>,
     has_ended: bool,
 }
 
-impl<B> JoinedBody<B> {
+impl<B> CoalescedBody<B> {
     pub(crate) fn new(body: B) -> Self {
         Self {
             body,
-            joined: Vec::new(),
+            buffer: Vec::new(),
             has_ended: false,
         }
     }
 }
 
-impl<B: Body<Data = Bytes> + Unpin> Body for JoinedBody<B> {
+impl<B: Body<Data = Bytes> + Unpin> Body for CoalescedBody<B> {
     type Data = Bytes;
     type Error = B::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
-        while !self.has_ended && self.joined.len() < CHUNK_BYTES {
+        while !self.has_ended && self.buffer.len() < CHUNK_BYTES {
             match ready!(Pin::new(&mut self.body).poll_frame(cx)?).map(Frame::into_data) {
-                Some(Ok(chunk)) if self.joined.is_empty() && chunk.len() >= CHUNK_BYTES => {
+                Some(Ok(chunk)) if self.buffer.is_empty() && chunk.len() >= CHUNK_BYTES => {
                     return Poll::Ready(Some(Ok(Frame::data(chunk))));
                 }
-                Some(Ok(chunk)) => self.joined.extend_from_slice(&chunk),
+                Some(Ok(chunk)) => self.buffer.extend_from_slice(&chunk),
                 Some(Err(_trailers)) => {}
                 None => self.has_ended = true,
             }
         }
-        let joined = mem::take(&mut self.joined);
-        Poll::Ready((!joined.is_empty()).then(|| Ok(Frame::data(joined.into()))))
+        let buffer = mem::take(&mut self.buffer);
+        Poll::Ready((!buffer.is_empty()).then(|| Ok(Frame::data(buffer.into()))))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.joined.is_empty() && (self.has_ended || self.body.is_end_stream())
+        self.buffer.is_empty() && (self.has_ended || self.body.is_end_stream())
     }
 
     fn size_hint(&self) -> SizeHint {
         let rest = self.body.size_hint();
-        let joined = self.joined.len() as u64;
+        let buffered_bytes = self.buffer.len() as u64;
         let mut hint = SizeHint::new();
-        hint.set_lower(rest.lower().saturating_add(joined));
+        hint.set_lower(rest.lower().saturating_add(buffered_bytes));
         if let Some(upper) = rest.upper() {
-            hint.set_upper(upper.saturating_add(joined));
+            hint.set_upper(upper.saturating_add(buffered_bytes));
         }
         hint
     }
@@ -78,12 +78,12 @@ mod tests {
     use super::*;
 
     /// Returns the chunk sizes that a handler sees for the given input sizes. `None` represents an error.
-    async fn joined(sizes: Vec<Option<usize>>) -> Vec<Option<usize>> {
+    async fn coalesced_sizes(sizes: Vec<Option<usize>>) -> Vec<Option<usize>> {
         let chunks = sizes.into_iter().map(|size| match size {
             Some(size) => Ok(vec![b'x'; size]),
             None => Err(io::Error::from(io::ErrorKind::ConnectionReset)),
         });
-        let body = JoinedBody::new(AnyBody::from_stream(stream::iter(chunks)));
+        let body = CoalescedBody::new(AnyBody::from_stream(stream::iter(chunks)));
         let mut chunks = AnyBody::new(body).into_data_stream();
         let mut sizes = Vec::new();
         while sizes.last() != Some(&None)
@@ -104,7 +104,7 @@ mod tests {
             (vec![Some(1), LARGE, Some(1)], vec![Some(CHUNK_BYTES + 1), Some(1)]),
             (vec![Some(1), None], vec![None]),
         ] {
-            assert_eq!(joined(sent).await, expected);
+            assert_eq!(coalesced_sizes(sent).await, expected);
         }
     }
 }

@@ -25,7 +25,7 @@ mod tests;
 // Public async functions return boxed futures, so that they are not recompiled in every calling crate.
 use async_recursion::async_recursion as boxed;
 
-pub use bosh::{BOSH_REQUEST_BYTES, Bosh, BoshCondition, BoshNodes, BoshResponse, BoshSettings, BoxFuture};
+pub use bosh::{Bosh, BoshCondition, BoshForwarder, BoshResponse, BoshSettings, BoxFuture, MAX_BOSH_REQUEST_BYTES};
 pub use clients::{
     ClientListener, ClientPages, DirectTlsPorts, ProviderFileError, ProviderFiles, default_provider_details,
     provider_file_route, serve_clients,
@@ -41,7 +41,11 @@ use axum::{Router, extract::State, http::header::CONTENT_TYPE, response::IntoRes
 use protocol::xep::Xep;
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&base::limits::Limit] = &[&clients::LARGE_REQUESTS, &clients::UNREAD, &file_pages::DOWNLOADS];
+pub const LIMITS: &[&base::limits::Limit] = &[
+    &clients::LARGE_REQUESTS,
+    &clients::UNREAD_RESPONSES,
+    &file_pages::DOWNLOADS,
+];
 
 /// XEPs that this crate implements.
 pub const XEPS: &[Xep] = &[

@@ -31,7 +31,7 @@ use crate::{
     HttpSettings,
     connection_slots::{BusyBody, ConnectionSlots, Slot},
     forwarded,
-    joined_body::JoinedBody,
+    joined_body::CoalescedBody,
     sandbox,
 };
 
@@ -65,11 +65,11 @@ impl Default for HttpLimits {
 }
 
 /// Maximum size of the request line and headers.
-const HEAD_BYTES_MAX: usize = 16 * 1024;
+const MAX_HEAD_BYTES: usize = 16 * 1024;
 
 /// Response bytes that a connection must transfer per [`HttpLimits::connection_timeout`] to stay open. A large download
 /// such as a backup qualifies, but a deliberately slow reader does not.
-const DOWNLOAD_BYTES_MIN: u64 = 1024 * 1024;
+const MIN_DOWNLOAD_BYTES: u64 = 1024 * 1024;
 
 /// Delay after a failed accept, for example when file descriptors run out.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -88,19 +88,19 @@ pub struct HttpListener {
 #[derive(Clone)]
 struct Server {
     tls: Option<TlsAcceptor>,
-    pages: Router,
+    routes: Router,
     limits: HttpLimits,
     settings: Arc<ArcSwap<HttpSettings>>,
     stop: CancellationToken,
 }
 
-/// Serves `pages` until `stop` is canceled, then waits for in-flight requests to finish.
+/// Serves `routes` until `stop` is canceled, then waits for in-flight requests to finish.
 ///
 /// Handlers receive the TCP peer as `ConnectInfo<SocketAddr>` and the client as `ConnectInfo<IpAddr>`; the two differ
 /// behind a proxy. The latter is absent if the proxy does not identify the client, or runs on this machine without
 /// being listed in [`HttpSettings::proxies`].
 #[crate::boxed]
-pub async fn serve(socket: HttpListener, pages: Router, limits: HttpLimits, stop: CancellationToken) {
+pub async fn serve(socket: HttpListener, routes: Router, limits: HttpLimits, stop: CancellationToken) {
     let HttpListener {
         listener,
         tls,
@@ -108,13 +108,13 @@ pub async fn serve(socket: HttpListener, pages: Router, limits: HttpLimits, stop
     } = socket;
     let server = Server {
         tls: tls.map(TlsAcceptor::from),
-        pages,
+        routes,
         limits,
         settings,
         stop: stop.clone(),
     };
     let slots = ConnectionSlots::new(limits);
-    let open = TaskTracker::new();
+    let connections = TaskTracker::new();
     while let Some((stream, peer)) = accept(&listener, &stop).await {
         let Some(slot) = slots.acquire(peer.ip(), server.is_proxy(peer.ip())) else {
             base::metrics::HTTP_CONNECTIONS_REJECTED.increment();
@@ -122,7 +122,7 @@ pub async fn serve(socket: HttpListener, pages: Router, limits: HttpLimits, stop
             continue;
         };
         let server = server.clone();
-        open.spawn(async move {
+        connections.spawn(async move {
             let slot = Arc::new(slot);
             let serving = server.serve_stream(stream, peer, Arc::clone(&slot));
             let with_timeout = async {
@@ -133,7 +133,7 @@ pub async fn serve(socket: HttpListener, pages: Router, limits: HttpLimits, stop
                     .is_err()
                 {
                     let sent_before = std::mem::replace(&mut sent, slot.sent_bytes());
-                    if sent - sent_before < DOWNLOAD_BYTES_MIN {
+                    if sent - sent_before < MIN_DOWNLOAD_BYTES {
                         return;
                     }
                 }
@@ -141,8 +141,8 @@ pub async fn serve(socket: HttpListener, pages: Router, limits: HttpLimits, stop
             slot.run(with_timeout).await;
         });
     }
-    open.close();
-    open.wait().await;
+    connections.close();
+    connections.wait().await;
 }
 
 /// Accepts the next connection, or returns `None` once `stop` is canceled.
@@ -183,33 +183,33 @@ impl Server {
         let mut http = http1::Builder::new();
         http.timer(TokioTimer::new())
             .header_read_timeout(self.limits.head_timeout)
-            .max_buf_size(HEAD_BYTES_MAX);
-        let pages = TowerToHyperService::new(self.pages);
+            .max_buf_size(MAX_HEAD_BYTES);
+        let service = TowerToHyperService::new(self.routes);
         let settings = self.settings;
-        let pages = service_fn(move |mut request: Request<Incoming>| {
+        let service = service_fn(move |mut request: Request<Incoming>| {
             let busy = slot.begin_request();
-            let client = forwarded::client(peer.ip(), request.headers(), &settings.load().proxies);
+            let client = forwarded::client_ip(peer.ip(), request.headers(), &settings.load().proxies);
             request.extensions_mut().insert(ConnectInfo(peer));
             if let Some(client) = client {
                 request.extensions_mut().insert(ConnectInfo(client));
             }
             let network = transport::client_network(client.unwrap_or(peer.ip()));
-            let response = base::limits::with_client(network, pages.call(request.map(JoinedBody::new)));
+            let response = base::limits::with_client(network, service.call(request.map(CoalescedBody::new)));
             async move {
                 let Ok(response) = response.await;
                 Ok::<_, Infallible>(sandbox::apply_defaults(response).map(|body| BusyBody::new(body, busy)))
             }
         });
-        let connection = http.serve_connection(TokioIo::new(stream), pages);
+        let connection = http.serve_connection(TokioIo::new(stream), service);
         let mut connection = std::pin::pin!(connection);
-        let ended = tokio::select! {
-            ended = connection.as_mut() => ended,
+        let result = tokio::select! {
+            result = connection.as_mut() => result,
             () = self.stop.cancelled() => {
                 connection.as_mut().graceful_shutdown();
                 connection.await
             }
         };
-        if let Err(error) = ended {
+        if let Err(error) = result {
             tracing::debug!(%error, "HTTP connection failed");
         }
     }

@@ -22,7 +22,7 @@ pub struct HttpSettings {
     /// behind a proxy. If empty, links use the host's domain and the port of http.tls_listen, and host-meta uses the
     /// request URL.
     #[property("http.public_url", "Public URL", text = PUBLIC_URL)]
-    #[effects(LastingAccess, FullControl)]
+    #[effects(PersistentAccess, FullControl)]
     pub public_url: String,
     /// Advertised in host-meta.json (XEP-0487), so that clients that support it can skip the DNS SRV lookup. If empty,
     /// clients use DNS.
@@ -33,7 +33,7 @@ pub struct HttpSettings {
     /// address in the header that is not a proxy. If a proxy runs on this machine and sends these headers, its requests
     /// are rejected until you list it here. Proxies are exempt from the per-IP connection limit.
     #[property("http.proxies", "Trusted HTTP proxies", list = Network::CHECK)]
-    #[effects(LastingAccess)]
+    #[effects(PersistentAccess)]
     pub proxies: Vec<Network>,
     /// Origins that may connect over WebSocket and BOSH. If empty, all origins are allowed, which is safe because
     /// clients authenticate with a password or token, never with a cookie. The built-in web client can always connect.

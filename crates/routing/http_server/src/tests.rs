@@ -287,10 +287,10 @@ async fn idle_connections_do_not_block_new_ones() {
 async fn handlers_see_client_ip_behind_trusted_proxy() {
     async fn client(request: Request) -> String {
         let client = request.extensions().get::<ConnectInfo<IpAddr>>();
-        let charged = client.map_or([127, 0, 0, 1].into(), |ConnectInfo(client)| *client);
+        let expected_ip = client.map_or([127, 0, 0, 1].into(), |ConnectInfo(client)| *client);
         assert_eq!(
             base::limits::current_client(),
-            Some(charged),
+            Some(expected_ip),
             "per-client limits should apply to this IP address"
         );
         client.map_or_else(|| "unknown".to_owned(), |ConnectInfo(client)| client.to_string())

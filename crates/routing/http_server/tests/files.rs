@@ -96,7 +96,7 @@ impl Fixture {
             bytes: CONTENT.len() as u64,
             media_type,
         };
-        let Slot { put, get } = self.uploads.files.slot(request).await.unwrap();
+        let Slot { put, get } = self.uploads.files.create_slot(request).await.unwrap();
         let path = |url: &str| url.strip_prefix("https://localhost:7443").unwrap().to_owned();
         (path(&put), path(&get))
     }
@@ -253,7 +253,7 @@ async fn unusual_file_names_round_trip() {
         assert!(get.is_ascii() && !get.contains([' ', '?', '#', '&', '+']), "{get}");
         let response = fixture.send("GET", &get, "", b"").await;
         assert_eq!(response.body, CONTENT, "{get} {response:?}");
-        let offered = format!("filename*=utf-8''{}", uploads::percent_encoded(expected)).to_ascii_lowercase();
+        let offered = format!("filename*=utf-8''{}", uploads::percent_encode(expected)).to_ascii_lowercase();
         let lines = response.head.lines().filter(|line| line.ends_with(&offered));
         assert_eq!(lines.count(), 1, "{offered}: {}", response.head);
     }

@@ -28,7 +28,7 @@ pub trait AbuseControl: Any + Send + Sync {
     /// senders who have since become contacts are delivered, and the user may be notified of the rest.
     ///
     /// Called after the user comes online or an administrator changes the account.
-    async fn review_held(&self, router: &Arc<Router>, account: &Account);
+    async fn review_withheld_messages(&self, router: &Arc<Router>, account: &Account);
 }
 
 /// The server-wide blocklist. All lookups are served from memory.
@@ -49,17 +49,17 @@ pub trait Blocklist: Send + Sync {
 
     /// Like [`Self::rejects`], but for a stored message. Messages that were already delivered are never rejected.
     #[must_use]
-    fn rejects_row(&self, row: &StoredMessage) -> bool;
+    fn rejects_stored_message(&self, message: &StoredMessage) -> bool;
 
     /// Replaces the list of domains that are blocked by configuration. The domains must be normalized. At the next
     /// blocklist refresh, their users are removed from rooms and shown as offline.
-    fn set_configured(&self, domains: Vec<String>);
+    fn set_configured_domains(&self, domains: Vec<String>);
 
     /// Returns whether a stored message may have been deleted from the message log because its sender was blocked.
     ///
     /// A session that has fallen behind reads its queued messages back from the log. It uses this to distinguish a
     /// deliberately deleted message, which it skips, from a lost one.
-    fn may_be_removed(&self, row: LogId) -> bool;
+    fn may_have_deleted(&self, log_id: LogId) -> bool;
 }
 
 impl Router {

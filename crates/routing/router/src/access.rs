@@ -3,18 +3,18 @@
 use std::{borrow::Cow, sync::Arc, time::Duration};
 
 use protocol::{Condition, Jid, StanzaError, StreamCondition, StreamError};
-use storage::{Changed, SessionData, SessionStart, Storage, StorageError, within_login_timeout};
+use storage::{Invalidation, SessionData, SessionStart, Storage, StorageError, with_login_timeout};
 use tokio::time::timeout;
 
 use crate::{
     Account, Accounts, ClientInfo, ClusterState, Core, Directory, Forwarder, Hosts, Resync, Session, SessionTable,
-    database_timeout::within_timeout, peers::frame::Frame, resync, unavailable,
+    database_timeout::with_database_timeout, peers::frame::Frame, resync, unavailable,
 };
 
 /// How long a Bind 2 (XEP-0386) login waits for all nodes to write their pending messages to the database. If they
 /// finish in time, the query that validates the login also reads the archive's first and last message. Otherwise, that
 /// takes a separate query later.
-const COMPLETE_LOG_TIMEOUT: Duration = Duration::from_millis(500);
+const LOG_FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Ensures that every session is backed by a valid login.
 pub struct AccessControl {
@@ -46,7 +46,7 @@ impl AccessControl {
     pub(crate) async fn check_login(&self, session: &Session) -> Result<(), StanzaError> {
         match self.is_login_valid(session, &session.client).await {
             Ok(true) => Ok(()),
-            Ok(false) => Err(outdated_login()),
+            Ok(false) => Err(outdated_login_error()),
             Err(error) => Err(unavailable("binding a resource", &error)),
         }
     }
@@ -58,7 +58,7 @@ impl AccessControl {
         if account.is_anonymous {
             return Ok(None);
         }
-        let host = self.hosts.id(account.jid.domain()).ok_or_else(outdated_login)?;
+        let host = self.hosts.id(account.jid.domain()).ok_or_else(outdated_login_error)?;
         let accounts = self.storage.accounts();
         let waiting_events = account.waiting_events();
         // Bind 2 reports where the archive ends, and the client must not miss any message after that point. Reading it
@@ -66,7 +66,7 @@ impl AccessControl {
         let with_archive = session.client.is_bind2
             && self.session_table.is_only_session(session)
             && matches!(
-                timeout(COMPLETE_LOG_TIMEOUT, self.forwarder.complete_log()).await,
+                timeout(LOG_FLUSH_TIMEOUT, self.forwarder.flush_cluster_log()).await,
                 Ok(Ok(()))
             );
 
@@ -77,13 +77,13 @@ impl AccessControl {
             session.credentials_version(),
             with_archive,
         );
-        match within_login_timeout(start).await {
+        match with_login_timeout(start).await {
             Ok(SessionStart::Valid(data)) => {
                 self.check_device(session, data.revocations_version).await?;
                 resync::close_predecessors(&self.directory, account);
                 session.set_prefetched(&data, waiting_events);
                 if account
-                    .loaded()
+                    .loaded_profile()
                     .is_some_and(|profile| profile.contacts().version() < data.roster_version)
                 {
                     account.invalidate_profile();
@@ -93,10 +93,10 @@ impl AccessControl {
             Ok(SessionStart::WithoutDatabase { revocations_version }) => {
                 self.check_device(session, revocations_version).await?;
                 // The login was validated from the cache, so recheck it once the database is available again.
-                self.resync.request(Changed::Access(account.id));
+                self.resync.request(Invalidation::Access(account.id));
                 Ok(None)
             }
-            Ok(SessionStart::Rejected) => Err(outdated_login()),
+            Ok(SessionStart::Rejected) => Err(outdated_login_error()),
             Err(error) => Err(unavailable("binding a resource", &error)),
         }
     }
@@ -111,7 +111,7 @@ impl AccessControl {
         }
         match self.is_device_valid(session).await {
             Ok(true) => Ok(()),
-            Ok(false) => Err(outdated_login()),
+            Ok(false) => Err(outdated_login_error()),
             Err(error) => Err(unavailable("binding a resource", &error)),
         }
     }
@@ -131,8 +131,8 @@ impl AccessControl {
         };
 
         let accounts = self.storage.accounts();
-        let login = accounts.valid_login(host, local, account.id, client.credentials_version);
-        let Some(login) = within_login_timeout(login).await? else {
+        let login = accounts.revalidate_login(host, local, account.id, client.credentials_version);
+        let Some(login) = with_login_timeout(login).await? else {
             return Ok(false);
         };
         Ok(login.revocations_version <= client.revocations_version || self.is_device_valid(session).await?)
@@ -140,36 +140,36 @@ impl AccessControl {
 
     async fn is_device_valid(&self, session: &Session) -> Result<bool, StorageError> {
         let id = session.account.id;
-        let stored = within_login_timeout(self.storage.accounts().access(&[id])).await?;
+        let stored = with_login_timeout(self.storage.accounts().access(&[id])).await?;
         Ok(stored.get(&id).is_some_and(|access| !session.is_device_revoked(access)))
     }
 
     /// Closes the sessions matching `account` on all nodes, and returns the number closed on this node.
     ///
     /// A full JID matches one session. A bare JID matches all of the account's sessions, as well as its streams that
-    /// have not bound a resource yet. To keep one local session open, pass its `Session::generation` as `spared`.
-    pub fn close_sessions(&self, account: &Jid, reason: &StreamError, spared: Option<u64>) -> usize {
-        self.send_close(account, reason, false);
-        self.close_local(account, reason, spared)
+    /// have not bound a resource yet. To keep one local session open, pass its `Session::generation` as `except`.
+    pub fn close_sessions(&self, account: &Jid, reason: &StreamError, except: Option<u64>) -> usize {
+        self.broadcast_close(account, reason, false);
+        self.close_local(account, reason, except)
     }
 
-    pub(crate) fn close_local(&self, account: &Jid, reason: &StreamError, spared: Option<u64>) -> usize {
+    pub(crate) fn close_local(&self, account: &Jid, reason: &StreamError, except: Option<u64>) -> usize {
         if account.is_bare()
-            && let Some(account) = self.accounts.cached(account.as_str())
+            && let Some(account) = self.accounts.get_cached(account.as_str())
         {
-            account.close_unbound(i64::MAX);
+            account.close_unbound_streams(i64::MAX);
         }
         let sessions = self.directory.sessions(account.bare_str());
         let matching = sessions.iter().filter(|session| {
             let is_match = account.is_bare() || session.jid == *account;
-            is_match && Some(session.generation) != spared
+            is_match && Some(session.generation) != except
         });
         matching.map(|session| session.close(reason.clone())).count()
     }
 
     /// Asks all peers to close the matching sessions. `is_removed` means that the account was deleted, so they must
     /// also evict it from their caches.
-    pub(crate) fn send_close(&self, account: &Jid, reason: &StreamError, is_removed: bool) {
+    pub(crate) fn broadcast_close(&self, account: &Jid, reason: &StreamError, is_removed: bool) {
         self.cluster_state.send_all(&Frame::CloseSessions {
             account: account.as_str(),
             condition: reason.condition.as_str(),
@@ -178,12 +178,12 @@ impl AccessControl {
         });
     }
 
-    /// Handles a peer's `send_close`.
+    /// Handles a peer's `broadcast_close`.
     pub(crate) fn on_close_sessions(&self, account: &str, condition: &str, text: &str, is_removed: bool) {
         let Ok(account) = account.parse::<Jid>() else { return };
         let condition = StreamCondition::ALL
             .iter()
-            .find(|known| known.as_str() == condition)
+            .find(|candidate| candidate.as_str() == condition)
             .copied()
             .unwrap_or(StreamCondition::UndefinedCondition);
         let reason = StreamError {
@@ -207,7 +207,7 @@ impl AccessControl {
     pub async fn account_to_act_for(&self, jid: &Jid) -> Result<Arc<Account>, StanzaError> {
         let missing = || StanzaError::with_text(Condition::ItemNotFound, format!("account {jid} not found"));
         let (local, host) = jid.local().zip(self.hosts.id(jid.domain())).ok_or_else(missing)?;
-        let found = within_timeout(self.storage.accounts().find(host, local)).await;
+        let found = with_database_timeout(self.storage.accounts().find(host, local)).await;
         let found = found.map_err(|error| unavailable("looking up an account", &error))?;
         let found = found.ok_or_else(missing)?;
         if found.is_locked(self.storage.now()) || found.link.left_at.is_some() {
@@ -218,7 +218,7 @@ impl AccessControl {
     }
 }
 
-fn outdated_login() -> StanzaError {
+fn outdated_login_error() -> StanzaError {
     StanzaError::with_text(
         Condition::NotAuthorized,
         "the account has changed since you logged in; log in again",

@@ -23,21 +23,21 @@ use std::{
 use arc_swap::{ArcSwap, ArcSwapOption};
 use protocol::Jid;
 use storage::{
-    AccountId, ArchivePreferences, ListQuota, LogId, LogUsage, RosterEdit, RosterEdited, RosterItem, Storage,
+    AccountId, ArchivePreferences, ListQuota, LogId, LogUsage, RosterEdit, RosterEditOutcome, RosterItem, Storage,
     StorageError,
 };
 use tokio::sync::{Notify, OnceCell};
 
 use crate::{
     correspondents::Correspondents,
-    database_timeout::within_timeout,
+    database_timeout::with_database_timeout,
     in_flight::InFlight,
     peers::{ClusterState, frame::Frame},
-    sharing::{SharedSubscription, Sharing, View},
+    sharing::{SharedRoster, SharedSubscription, Sharing},
 };
 
 pub use new_account_limits::NewAccountLimits;
-pub use profile::{Blocked, Contacts, Profile};
+pub use profile::{BlockedJids, Contacts, Profile};
 pub use registrations::RegisteredRooms;
 
 /// A local account. All of its sessions on this node share one instance.
@@ -63,10 +63,10 @@ pub struct Account {
     /// Serializes profile changes, so that they apply to memory and to the database in the same order.
     change_lock: tokio::sync::Mutex<()>,
     /// Number of times the profile was invalidated, for example because a peer changed it.
-    changes: AtomicU64,
+    invalidations: AtomicU64,
     /// Value of `invalidations` at the last load. It is read before the query, so that a concurrent change forces
     /// another load.
-    changes_read: AtomicU64,
+    invalidations_at_load: AtomicU64,
     /// Message log rows that were sent to live sessions and are not yet acknowledged.
     in_flight: Arc<InFlight>,
     /// The log ID of the latest waiting message that this node stored, or 0 if there is none.
@@ -84,15 +84,15 @@ pub struct Account {
     delivery_lock: tokio::sync::Mutex<()>,
     /// The roster version guarded by `push_lock`.
     pushed_version: Arc<tokio::sync::Mutex<Option<i64>>>,
-    /// The [shared bytes](crate::INBOX_BYTES_SHARED) currently used by the account's inboxes.
+    /// The [shared bytes](crate::SHARED_INBOX_BYTES) currently used by the account's inboxes.
     pub(crate) inbox_bytes: Arc<AtomicUsize>,
     /// Held while one of the account's sessions runs a memory-intensive request.
-    pub(crate) large_request: tokio::sync::Mutex<()>,
+    pub(crate) large_request_lock: tokio::sync::Mutex<()>,
     /// Wakes the account's streams that have authenticated but not yet bound a resource, so that they check whether
     /// they must close. They have no session yet, so they cannot be reached any other way.
-    unbound_closed: Notify,
+    unbound_wakeup: Notify,
     /// When those streams wake up, they close if they authenticated with a credentials version below this value.
-    unbound_valid_from: AtomicI64,
+    min_credentials_version: AtomicI64,
 }
 
 /// Guard that orders an account's roster and blocklist pushes. See [`Account::push_lock`].
@@ -113,8 +113,8 @@ impl Account {
             correspondents: Arc::default(),
             registered_rooms: RegisteredRooms::default(),
             change_lock: tokio::sync::Mutex::default(),
-            changes: AtomicU64::new(0),
-            changes_read: AtomicU64::new(0),
+            invalidations: AtomicU64::new(0),
+            invalidations_at_load: AtomicU64::new(0),
             in_flight: Arc::default(),
             last_waiting: AtomicI64::new(0),
             has_waiting: AtomicBool::new(true),
@@ -125,9 +125,9 @@ impl Account {
             delivery_lock: tokio::sync::Mutex::default(),
             pushed_version: Arc::default(),
             inbox_bytes: Arc::default(),
-            large_request: tokio::sync::Mutex::default(),
-            unbound_closed: Notify::default(),
-            unbound_valid_from: AtomicI64::new(0),
+            large_request_lock: tokio::sync::Mutex::default(),
+            unbound_wakeup: Notify::default(),
+            min_credentials_version: AtomicI64::new(0),
         }
     }
 
@@ -145,7 +145,7 @@ impl Account {
             contacts: ArcSwap::default(),
             blocked: ArcSwap::default(),
             archive: ArcSwapOption::empty(),
-            strangers: ArcSwapOption::empty(),
+            stranger_policy: ArcSwapOption::empty(),
             push: ArcSwap::default(),
         };
         Self {
@@ -187,28 +187,28 @@ impl Account {
                     let _guard = self.change_lock.lock().await;
                     self.reload(profile, storage).await
                 };
-                if let Err(error) = within_timeout(reload).await {
+                if let Err(error) = with_database_timeout(reload).await {
                     tracing::warn!(target: "router", %error, "failed to reload changed account; using stale data");
                 }
                 Ok(profile)
             }
             None => {
                 let load = async {
-                    let changes = self.changes.load(Ordering::Acquire);
+                    let invalidations = self.invalidations.load(Ordering::Acquire);
                     let profile = match &self.cluster_state {
                         Some(cluster_state) => Profile::find(self, cluster_state, storage).await?,
                         None => Profile::load(self, storage).await?,
                     };
-                    self.changes_read.store(changes, Ordering::Release);
+                    self.invalidations_at_load.store(invalidations, Ordering::Release);
                     Ok(profile)
                 };
-                within_timeout(self.profile.get_or_try_init(|| load)).await
+                with_database_timeout(self.profile.get_or_try_init(|| load)).await
             }
         }
     }
 
     pub(crate) fn is_fresh(&self) -> bool {
-        self.changes.load(Ordering::Acquire) == self.changes_read.load(Ordering::Acquire)
+        self.invalidations.load(Ordering::Acquire) == self.invalidations_at_load.load(Ordering::Acquire)
     }
 
     /// Reloads the profile if it is stale. The caller must hold `change_lock`.
@@ -216,9 +216,9 @@ impl Account {
         if self.is_fresh() {
             return Ok(());
         }
-        let changes = self.changes.load(Ordering::Acquire);
+        let invalidations = self.invalidations.load(Ordering::Acquire);
         profile.replace(Profile::load(self, storage).await?);
-        self.changes_read.store(changes, Ordering::Release);
+        self.invalidations_at_load.store(invalidations, Ordering::Release);
         Ok(())
     }
 
@@ -230,27 +230,27 @@ impl Account {
         /// A change that is stuck in the database must not hold up the resync of other accounts.
         const LOCK_TIMEOUT: Duration = Duration::from_millis(500);
         let guard = tokio::time::timeout(LOCK_TIMEOUT, self.change_lock.lock()).await;
-        let (Ok(_), Some(profile)) = (&guard, self.loaded()) else {
+        let (Ok(_), Some(profile)) = (&guard, self.loaded_profile()) else {
             // The lock is busy or the profile is not loaded yet, so force a reload on the next access instead. This
             // matters even in the second case, because a first load may be in progress and may have read the old state.
             self.invalidate_profile();
             return Ok(None);
         };
 
-        let changes = self.changes.load(Ordering::Acquire);
+        let invalidations = self.invalidations.load(Ordering::Acquire);
         let before = profile.replace(Profile::load(self, storage).await?);
         let was_missed = self.is_fresh() && !profile.has_same_lists(&before);
-        self.changes_read.store(changes, Ordering::Release);
+        self.invalidations_at_load.store(invalidations, Ordering::Release);
         Ok(was_missed.then_some(before))
     }
 
     /// Marks the profile as stale, so that the next access reloads it.
     pub(crate) fn invalidate_profile(&self) {
-        self.changes.fetch_add(1, Ordering::AcqRel);
+        self.invalidations.fetch_add(1, Ordering::AcqRel);
     }
 
     /// Notifies peers that the profile changed. Must be called after the commit.
-    fn notify_nodes(&self) {
+    fn notify_peers(&self) {
         if let Some(cluster_state) = &self.cluster_state {
             cluster_state.send_all(&Frame::ProfileChanged {
                 account: self.jid.as_str(),
@@ -260,35 +260,37 @@ impl Account {
 
     /// Returns the profile if it is loaded. The router always loads it before running filters.
     #[must_use]
-    pub fn loaded(&self) -> Option<&Profile> {
+    pub fn loaded_profile(&self) -> Option<&Profile> {
         self.profile.get()
     }
 
     /// Returns whether the account may see the presence of the JID `bare`, through its own roster or a shared group.
     /// All such checks must go through this method.
     #[must_use]
-    pub fn sees(&self, bare: &str) -> bool {
-        self.loaded().is_some_and(|profile| profile.contacts().sees(bare))
-            || self.by_shared_groups(|sharing| sharing.current().sees(self.jid.as_str(), bare))
+    pub fn can_see_presence(&self, bare: &str) -> bool {
+        self.loaded_profile()
+            .is_some_and(|profile| profile.contacts().has_subscription_to(bare))
+            || self.check_shared_groups(|sharing| sharing.current().sees(self.jid.as_str(), bare))
     }
 
     /// Returns whether the JID `bare` may see the account's presence, through the account's roster or a shared group.
     /// All such checks must go through this method.
     #[must_use]
-    pub fn may_be_seen_by(&self, bare: &str) -> bool {
-        self.loaded().is_some_and(|profile| profile.contacts().may_see(bare))
-            || self.by_shared_groups(|sharing| sharing.sees(bare, self.jid.as_str()))
+    pub fn shares_presence_with(&self, bare: &str) -> bool {
+        self.loaded_profile()
+            .is_some_and(|profile| profile.contacts().has_subscription_from(bare))
+            || self.check_shared_groups(|sharing| sharing.sees(bare, self.jid.as_str()))
     }
 
     /// Returns whether `bare` is a [contact](crate::Trust::Contact) of the account. Lock-free for JIDs in the roster.
     #[must_use]
-    pub fn knows(&self, bare: &str) -> bool {
+    pub fn has_contact(&self, bare: &str) -> bool {
         let is_listed = |profile: &Profile| profile.contacts().get(bare).is_some_and(|item| item.listed);
-        let own = self.jid.as_str();
-        self.loaded().is_some_and(is_listed)
+        let own_jid = self.jid.as_str();
+        self.loaded_profile().is_some_and(is_listed)
             || self.correspondents.contains(bare)
             || self.registered_rooms.contains(bare)
-            || self.by_shared_groups(|sharing| sharing.current().sees(own, bare) || sharing.sees(bare, own))
+            || self.check_shared_groups(|sharing| sharing.current().sees(own_jid, bare) || sharing.sees(bare, own_jid))
     }
 
     /// Returns the subscriptions that shared groups create between the account and `bare`.
@@ -302,12 +304,12 @@ impl Account {
 
     /// Returns the contacts that shared groups add to the account's roster.
     #[must_use]
-    pub fn shared_view(&self) -> View {
+    pub fn shared_view(&self) -> SharedRoster {
         let sharing = self.sharing.as_ref();
-        sharing.map_or_else(View::default, |sharing| sharing.current().view(&self.jid))
+        sharing.map_or_else(SharedRoster::default, |sharing| sharing.current().view(&self.jid))
     }
 
-    /// Returns a hash of the contacts that shared groups add to the roster (the account's [`View`]), for detecting
+    /// Returns a hash of the contacts that shared groups add to the roster (the account's [`SharedRoster`]), for detecting
     /// changes.
     #[must_use]
     pub fn shared_fingerprint(&self) -> u64 {
@@ -315,8 +317,8 @@ impl Account {
         sharing.map_or(0, |sharing| sharing.current().fingerprint(&self.jid))
     }
 
-    fn by_shared_groups(&self, sees: impl FnOnce(&Sharing) -> bool) -> bool {
-        self.sharing.as_ref().is_some_and(|sharing| sees(sharing))
+    fn check_shared_groups(&self, predicate: impl FnOnce(&Sharing) -> bool) -> bool {
+        self.sharing.as_ref().is_some_and(|sharing| predicate(sharing))
     }
 
     /// Edits one roster item in the database and in memory. `decide` chooses the edit based on the current item.
@@ -329,11 +331,11 @@ impl Account {
         jid: &Jid,
         quota: impl Into<ListQuota>,
         decide: impl FnOnce(Option<&RosterItem>) -> RosterEdit + Send,
-    ) -> Result<RosterEdited, StorageError> {
+    ) -> Result<RosterEditOutcome, StorageError> {
         let profile = self.profile(storage).await?;
         let _guard = self.change_lock.lock().await;
         let edited = storage.roster().edit(self.id, jid.as_str(), quota, decide).await?;
-        self.apply(profile, &edited, |items| {
+        self.apply_roster_edit(profile, &edited, |items| {
             match &edited.after {
                 Some(item) => items.insert(jid.clone(), Arc::new(item.clone())),
                 None => items.remove(jid),
@@ -347,7 +349,7 @@ impl Account {
     ///
     /// # Errors
     /// See [`storage::Roster::edit`].
-    pub async fn remove_contact(&self, storage: &Storage, address: &str) -> Result<RosterEdited, StorageError> {
+    pub async fn remove_contact(&self, storage: &Storage, address: &str) -> Result<RosterEditOutcome, StorageError> {
         let decide = |item: Option<&RosterItem>| match item {
             Some(item) if item.listed => RosterEdit::Remove,
             _ => RosterEdit::Keep,
@@ -355,12 +357,17 @@ impl Account {
         let profile = self.profile(storage).await?;
         let _guard = self.change_lock.lock().await;
         let edited = storage.roster().edit(self.id, address, usize::MAX, decide).await?;
-        self.apply(profile, &edited, |items| items.retain(|_, item| item.jid != address));
+        self.apply_roster_edit(profile, &edited, |items| items.retain(|_, item| item.jid != address));
         Ok(edited)
     }
 
     /// Applies a committed roster change in memory and notifies peers. The caller must hold `change_lock`.
-    fn apply(&self, profile: &Profile, edited: &RosterEdited, change: impl FnOnce(&mut HashMap<Jid, Arc<RosterItem>>)) {
+    fn apply_roster_edit(
+        &self,
+        profile: &Profile,
+        edited: &RosterEditOutcome,
+        change: impl FnOnce(&mut HashMap<Jid, Arc<RosterItem>>),
+    ) {
         if edited.before == edited.after {
             return;
         }
@@ -371,7 +378,7 @@ impl Account {
         }
         change(&mut contacts.items);
         profile.contacts.store(Arc::new(contacts));
-        self.notify_nodes();
+        self.notify_peers();
     }
 
     /// Adds JIDs to the blocklist.
@@ -382,14 +389,14 @@ impl Account {
         let profile = self.profile(storage).await?;
         let _guard = self.change_lock.lock().await;
         storage.blocking().add(self.id, jids, quota).await?;
-        let mut blocked = Blocked::clone(&profile.blocked.load());
+        let mut blocked = BlockedJids::clone(&profile.blocked.load());
         blocked.jids.extend(jids.iter().cloned());
         profile.blocked.store(Arc::new(blocked));
-        self.notify_nodes();
+        self.notify_peers();
         Ok(())
     }
 
-    /// Removes entries, as returned by [`Blocked::addresses`], from the blocklist. An empty slice clears the list.
+    /// Removes entries, as returned by [`BlockedJids::addresses`], from the blocklist. An empty slice clears the list.
     ///
     /// # Errors
     /// See [`storage::Blocking::remove`].
@@ -399,13 +406,13 @@ impl Account {
         self.reload(profile, storage).await?;
         let blocked = if addresses.is_empty() {
             storage.blocking().clear(self.id).await?;
-            Blocked::default()
+            BlockedJids::default()
         } else {
             storage.blocking().remove(self.id, addresses).await?;
             profile.blocked.load().without(addresses)
         };
         profile.blocked.store(Arc::new(blocked));
-        self.notify_nodes();
+        self.notify_peers();
         Ok(())
     }
 
@@ -422,7 +429,7 @@ impl Account {
         let _guard = self.change_lock.lock().await;
         storage.archives().set_preferences(self.id, &preferences).await?;
         profile.archive.store(Some(Arc::new(preferences)));
-        self.notify_nodes();
+        self.notify_peers();
         Ok(())
     }
 
@@ -437,11 +444,11 @@ impl Account {
         change.await?;
         let stored = storage.push_services().list(self.id).await.inspect_err(|_| {
             self.invalidate_profile();
-            self.notify_nodes();
+            self.notify_peers();
         })?;
-        let has_changed = profile.set_push(stored);
+        let has_changed = profile.set_push_registrations(stored);
         if has_changed {
-            self.notify_nodes();
+            self.notify_peers();
         }
         Ok(has_changed)
     }
@@ -453,9 +460,9 @@ impl Account {
     ) -> Result<(), StorageError> {
         let _guard = self.change_lock.lock().await;
         // The change may have been committed even if it reports an error.
-        let changed = change.await.inspect_err(|_| self.invalidate_profile());
-        self.notify_nodes();
-        changed
+        let result = change.await.inspect_err(|_| self.invalidate_profile());
+        self.notify_peers();
+        result
     }
 
     /// Returns the number and size of stored messages that were sent to sessions but not yet acknowledged.
@@ -473,17 +480,17 @@ impl Account {
     /// Returns whether there may be stored messages beyond those counted by [`Self::in_flight_usage`].
     #[must_use]
     pub fn may_have_waiting(&self) -> bool {
-        self.has_waiting.load(Ordering::Acquire) || self.in_flight.has_duplicates()
+        self.has_waiting.load(Ordering::Acquire) || self.in_flight.has_copies()
     }
 
     pub(crate) fn set_has_waiting(&self, has_waiting: bool) {
         if has_waiting {
-            self.note_waiting_event();
+            self.record_waiting_event();
         }
         self.has_waiting.store(has_waiting, Ordering::Release);
     }
 
-    pub(crate) fn note_waiting_event(&self) {
+    pub(crate) fn record_waiting_event(&self) {
         self.waiting_events.fetch_add(1, Ordering::AcqRel);
     }
 
@@ -521,17 +528,17 @@ impl Account {
     }
 
     /// Closes the streams that have authenticated but not yet bound a resource, if their credentials version is below
-    /// `valid_from`.
-    pub(crate) fn close_unbound(&self, valid_from: i64) {
-        self.unbound_valid_from.store(valid_from, Ordering::Release);
-        self.unbound_closed.notify_waiters();
+    /// `min_version`.
+    pub(crate) fn close_unbound_streams(&self, min_version: i64) {
+        self.min_credentials_version.store(min_version, Ordering::Release);
+        self.unbound_wakeup.notify_waiters();
     }
 
-    /// Completes when `close_unbound` applies to a stream that authenticated with `credentials_version`.
-    pub async fn unbound_closed(&self, credentials_version: i64) {
+    /// Completes when `close_unbound_streams` applies to a stream that authenticated with `credentials_version`.
+    pub async fn wait_for_login_revoked(&self, credentials_version: i64) {
         loop {
-            self.unbound_closed.notified().await;
-            if credentials_version < self.unbound_valid_from.load(Ordering::Acquire) {
+            self.unbound_wakeup.notified().await;
+            if credentials_version < self.min_credentials_version.load(Ordering::Acquire) {
                 return;
             }
         }

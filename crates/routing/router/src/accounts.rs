@@ -11,17 +11,17 @@ use std::{
 
 use parking_lot::Mutex;
 use protocol::Jid;
-use storage::{AccountId, Changed, Storage, StorageError};
+use storage::{AccountId, Invalidation, Storage, StorageError};
 
 use crate::{
     Account, Hosts, NewAccountLimits, Profile, RecipientProvisioner, Resync,
-    database_timeout::within_timeout,
+    database_timeout::with_database_timeout,
     peers::{ClusterState, frame::Frame},
     sharing::Sharing,
 };
 
 /// Minimum number of insertions between eviction sweeps, each of which scans the whole cache.
-const SWEEP_INTERVAL_MIN: usize = 100;
+const MIN_SWEEP_INTERVAL: usize = 100;
 /// A large cache is swept less often: each time it has grown by 1/20 (5%) since the last sweep.
 const SWEEP_INTERVAL_DIVISOR: usize = 20;
 /// Limits the memory used by the rosters, blocklists and push registrations of unused accounts. Together, these
@@ -29,7 +29,7 @@ const SWEEP_INTERVAL_DIVISOR: usize = 20;
 ///
 /// Limiting only the number of accounts would not be enough, because anyone can make the server load accounts with huge
 /// rosters by sending them messages.
-const ENTRIES_PER_ACCOUNT: usize = 4;
+const LIST_ITEMS_PER_ACCOUNT: usize = 4;
 
 /// Creates and caches [`Account`] values, ensuring a single instance per account.
 pub struct Accounts {
@@ -38,7 +38,7 @@ pub struct Accounts {
     cluster_state: Arc<ClusterState>,
     sharing: Arc<Sharing>,
     resync: Arc<Resync>,
-    cached: Mutex<Cache>,
+    cache: Mutex<Cache>,
     /// Creates accounts on demand for recipients who so far exist only in an authentication backend, such as LDAP.
     pub(crate) backends: OnceLock<Arc<dyn RecipientProvisioner>>,
 }
@@ -51,12 +51,12 @@ struct Cache {
     /// Cache size that triggers the next sweep.
     sweep_at: usize,
     /// Logical clock, incremented on every access.
-    uses: u64,
+    access_count: u64,
 }
 
 struct CacheEntry {
     account: Arc<Account>,
-    /// Value of [`Cache::uses`] at the last access.
+    /// Value of [`Cache::access_count`] at the last access.
     last_use: u64,
 }
 
@@ -65,49 +65,49 @@ impl Cache {
         Self {
             accounts: HashMap::new(),
             capacity,
-            sweep_at: SWEEP_INTERVAL_MIN,
-            uses: 0,
+            sweep_at: MIN_SWEEP_INTERVAL,
+            access_count: 0,
         }
     }
 
     fn get(&mut self, bare: &str) -> Option<Arc<Account>> {
-        let cached = self.accounts.get_mut(bare)?;
-        self.uses += 1;
-        cached.last_use = self.uses;
-        Some(cached.account.clone())
+        let entry = self.accounts.get_mut(bare)?;
+        self.access_count += 1;
+        entry.last_use = self.access_count;
+        Some(entry.account.clone())
     }
 
     fn insert(&mut self, account: &Arc<Account>) {
         if self.accounts.len() >= self.sweep_at {
             self.evict_unused();
         }
-        self.uses += 1;
-        let cached = CacheEntry {
+        self.access_count += 1;
+        let entry = CacheEntry {
             account: account.clone(),
-            last_use: self.uses,
+            last_use: self.access_count,
         };
-        self.accounts.insert(account.jid.clone(), cached);
+        self.accounts.insert(account.jid.clone(), entry);
     }
 
     /// Evicts unused accounts, least recently used first, until the remaining ones are within both `capacity` and the
     /// limit on list items.
     fn evict_unused(&mut self) {
-        let unused = self.accounts.values().filter(|cached| cached.is_unused());
+        let unused = self.accounts.values().filter(|entry| entry.is_unused());
         let mut unused: Vec<_> = unused
-            .map(|cached| (Reverse(cached.last_use), cached.entries()))
+            .map(|entry| (Reverse(entry.last_use), entry.list_item_count()))
             .collect();
         unused.sort_unstable();
 
-        let mut entries = 0;
-        let newest_removed = unused.iter().enumerate().find(|(newer, (_, account_entries))| {
-            entries += account_entries;
-            *newer >= self.capacity || entries > self.capacity * ENTRIES_PER_ACCOUNT
+        let mut total_items = 0;
+        let newest_to_evict = unused.iter().enumerate().find(|(newer_accounts, (_, account_items))| {
+            total_items += account_items;
+            *newer_accounts >= self.capacity || total_items > self.capacity * LIST_ITEMS_PER_ACCOUNT
         });
-        if let Some((_, (Reverse(last_use), _))) = newest_removed {
+        if let Some((_, (Reverse(last_use), _))) = newest_to_evict {
             self.accounts
-                .retain(|_, cached| cached.last_use > *last_use || !cached.is_unused());
+                .retain(|_, entry| entry.last_use > *last_use || !entry.is_unused());
         }
-        self.sweep_at = self.accounts.len() + SWEEP_INTERVAL_MIN.max(self.accounts.len() / SWEEP_INTERVAL_DIVISOR);
+        self.sweep_at = self.accounts.len() + MIN_SWEEP_INTERVAL.max(self.accounts.len() / SWEEP_INTERVAL_DIVISOR);
     }
 }
 
@@ -120,8 +120,8 @@ impl CacheEntry {
         Arc::strong_count(&self.account) == 1 && self.account.in_flight().is_idle()
     }
 
-    fn entries(&self) -> usize {
-        self.account.loaded().map_or(0, Profile::entries)
+    fn list_item_count(&self) -> usize {
+        self.account.loaded_profile().map_or(0, Profile::entry_count)
     }
 }
 
@@ -140,7 +140,7 @@ impl Accounts {
             cluster_state,
             sharing,
             resync,
-            cached: Mutex::new(Cache::new(capacity)),
+            cache: Mutex::new(Cache::new(capacity)),
             backends: OnceLock::new(),
         }
     }
@@ -150,7 +150,7 @@ impl Accounts {
     /// # Errors
     /// Fails if the database is unavailable.
     pub async fn find(&self, jid: &Jid) -> Result<Option<Arc<Account>>, StorageError> {
-        if let Some(account) = self.cached(jid.bare_str()) {
+        if let Some(account) = self.get_cached(jid.bare_str()) {
             return Ok(Some(account));
         }
         // A session on a peer proves that the account exists, which saves a query. Guests have account ID 0.
@@ -165,7 +165,7 @@ impl Accounts {
             Some(id) => {
                 let account = self.get_or_insert(AccountId::new(id), jid);
                 // The account may have been deleted without the peer noticing yet.
-                self.resync.request(Changed::Access(account.id));
+                self.resync.request(Invalidation::Access(account.id));
                 return Ok(Some(account));
             }
             None => {}
@@ -174,15 +174,15 @@ impl Accounts {
         let (Some(local), Some(host)) = (jid.local(), self.hosts.id(jid.domain())) else {
             return Ok(None);
         };
-        let found = within_timeout(self.storage.accounts().find(host, local)).await?;
+        let found = with_database_timeout(self.storage.accounts().find(host, local)).await?;
         Ok(found.map(|row| self.get_or_insert(row.id, jid)))
     }
 
     /// Returns the cached account with this ID and JID, inserting it if necessary.
     #[must_use]
     pub fn get_or_insert(&self, id: AccountId, jid: &Jid) -> Arc<Account> {
-        let mut cached = self.cached.lock();
-        if let Some(account) = cached.get(jid.bare_str()) {
+        let mut cache = self.cache.lock();
+        if let Some(account) = cache.get(jid.bare_str()) {
             // If an account is deleted and recreated under the same name, the new one has a higher ID. A login to the
             // old account that is still in progress must not replace the new one in the cache.
             match account.id.cmp(&id) {
@@ -192,7 +192,7 @@ impl Accounts {
             }
         }
         let account = Arc::new(self.create(id, jid));
-        cached.insert(&account);
+        cache.insert(&account);
         account
     }
 
@@ -201,27 +201,27 @@ impl Accounts {
     }
 
     /// Evicts the accounts of every host for which `should_keep` returns `false`.
-    pub(crate) fn retain_hosts(&self, is_kept: impl Fn(&str) -> bool) {
-        self.cached.lock().accounts.retain(|jid, _| is_kept(jid.domain()));
+    pub(crate) fn retain_hosts(&self, should_keep: impl Fn(&str) -> bool) {
+        self.cache.lock().accounts.retain(|jid, _| should_keep(jid.domain()));
     }
 
     /// Returns the account with this bare JID if it is cached.
-    pub fn cached(&self, bare: &str) -> Option<Arc<Account>> {
-        self.cached.lock().get(bare)
+    pub fn get_cached(&self, bare: &str) -> Option<Arc<Account>> {
+        self.cache.lock().get(bare)
     }
 
     /// Returns all cached accounts.
     pub(crate) fn all(&self) -> Vec<Arc<Account>> {
-        let cache = self.cached.lock();
-        cache.accounts.values().map(|cached| cached.account.clone()).collect()
+        let cache = self.cache.lock();
+        cache.accounts.values().map(|entry| entry.account.clone()).collect()
     }
 
     /// Evicts a deleted account, but not a newer one with the same name.
     pub(crate) fn evict(&self, deleted: &Account) {
-        let accounts = &mut self.cached.lock().accounts;
+        let accounts = &mut self.cache.lock().accounts;
         if accounts
             .get(&deleted.jid)
-            .is_some_and(|cached| cached.account.id == deleted.id)
+            .is_some_and(|entry| entry.account.id == deleted.id)
         {
             accounts.remove(&deleted.jid);
         }
@@ -229,19 +229,19 @@ impl Accounts {
 
     /// Evicts an account from this node's cache after it was deleted or changed directly in the database.
     pub fn invalidate_local(&self, jid: &Jid) {
-        self.cached.lock().accounts.remove(jid.bare_str());
+        self.cache.lock().accounts.remove(jid.bare_str());
     }
 
     /// Returns the anti-spam limits currently in force for a guest or a new (recently self-registered) account.
     pub fn new_account_limits(&self, account: &Account) -> Option<Arc<NewAccountLimits>> {
         let limits = account.new_account_limits.load();
-        let limits = limits.as_ref().filter(|limits| self.storage.now() < limits.until);
+        let limits = limits.as_ref().filter(|limits| self.storage.now() < limits.expires_at);
         limits.cloned()
     }
 
     /// Returns whether `sender` is a new account. No query is needed, because the sender's login cached that state.
     pub fn is_new_account_sender(&self, sender: &Jid) -> bool {
-        let account = self.cached(sender.bare_str());
+        let account = self.get_cached(sender.bare_str());
         let until = account
             .filter(|account| !account.is_anonymous)
             .and_then(|account| *account.new_until.lock());
@@ -258,7 +258,7 @@ impl Accounts {
 
     /// Makes all nodes reload an account's [profile](crate::Profile) after it has changed in the database.
     pub fn reload_profile(&self, account: &str) {
-        if let Some(cached) = self.cached(account) {
+        if let Some(cached) = self.get_cached(account) {
             cached.invalidate_profile();
         }
         self.cluster_state.send_all(&Frame::ProfileChanged { account });
@@ -292,9 +292,9 @@ mod tests {
         cache.insert(&online);
         {
             let sent_to = SmallVec::from_elem(7, 1);
-            let awaited = account(2);
-            awaited.in_flight().start(LogId::from_raw(1), &[], sent_to, 100);
-            cache.insert(&awaited);
+            let awaiting_ack = account(2);
+            awaiting_ack.in_flight().start(LogId::from_raw(1), &[], sent_to, 100);
+            cache.insert(&awaiting_ack);
         }
         for number in 3..5_000 {
             cache.insert(&account(number));
@@ -303,7 +303,7 @@ mod tests {
             assert!(cache.accounts.contains_key(jid), "{jid}");
         }
         assert!(
-            cache.accounts.len() < 2 * SWEEP_INTERVAL_MIN,
+            cache.accounts.len() < 2 * MIN_SWEEP_INTERVAL,
             "unused accounts should be evicted"
         );
     }
@@ -326,7 +326,7 @@ mod tests {
     fn long_lists_reduce_number_of_cached_accounts() {
         let mut cache = Cache::new(10_000);
         let blocked: Vec<_> = (0..1_000).map(|number| format!("{number}.example")).collect();
-        for number in 0..=3 * SWEEP_INTERVAL_MIN {
+        for number in 0..=3 * MIN_SWEEP_INTERVAL {
             let account = account(number.try_into().unwrap());
             account.set_profile(Profile::from_parts(Vec::new(), 0, &blocked, None));
             cache.insert(&account);
@@ -335,11 +335,11 @@ mod tests {
                 "frequently used account should stay cached"
             );
         }
-        assert!(cache.accounts.len() <= 40 + SWEEP_INTERVAL_MIN);
+        assert!(cache.accounts.len() <= 40 + MIN_SWEEP_INTERVAL);
         assert!(cache.get("user1@localhost").is_none());
         assert!(
             cache
-                .get(&format!("user{}@localhost", 3 * SWEEP_INTERVAL_MIN - 1))
+                .get(&format!("user{}@localhost", 3 * MIN_SWEEP_INTERVAL - 1))
                 .is_some()
         );
     }

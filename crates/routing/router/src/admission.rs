@@ -13,7 +13,7 @@ use std::{
     sync::Arc,
 };
 
-use base::limits::{Bound, Full, Limit, Unit};
+use base::limits::{Bound, BudgetExceeded, Limit, Unit};
 use protocol::{Condition, Element, ErrorType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
 
 use crate::{
@@ -75,7 +75,7 @@ impl Admission {
             return FilterResult::Continue;
         }
 
-        let sender = self.trust_policy.sender_of(&session.account, stanza);
+        let sender = self.trust_policy.effective_sender(&session.account, stanza);
         let limit = match self.class_limit(&sender, stanza) {
             None => return FilterResult::Continue,
             Some(_) if sender.trust.is_stranger() && session.is_solicited_response(stanza) => RESPONSES,
@@ -91,7 +91,7 @@ impl Admission {
         // exempt because the client may have requested them. Contacts are exempt because they are only rejected when
         // the client is far behind, which need not be their fault.
         let is_response = matches!(stanza.kind, Kind::Iq(kind) if !kind.is_request());
-        if sender.trust.is_stranger() && full == Full::Quota && !is_response {
+        if sender.trust.is_stranger() && full == BudgetExceeded::Quota && !is_response {
             self.abuse_control.record_limit_hit(&sender.jid, &INBOX);
         }
         rejection_error(sender.trust, stanza).map_or(FilterResult::Drop, FilterResult::Reject)
@@ -101,7 +101,7 @@ impl Admission {
     ///
     /// Otherwise, the client would never learn that it has missed a message. The removal notice lets it rejoin and
     /// catch up from the room's archive.
-    pub(crate) fn admit_or_leave(&self, router: &Arc<Router>, session: &Session, stanza: &Stanza) -> FilterResult {
+    pub(crate) fn admit_or_leave_room(&self, router: &Arc<Router>, session: &Session, stanza: &Stanza) -> FilterResult {
         if !self.device_hooks.is_wanted(session, stanza) {
             return FilterResult::Drop;
         }
@@ -117,14 +117,14 @@ impl Admission {
         };
 
         let is_in_room = |to: &Jid| !to.is_bare() && to.bare_str() == room.bare_str();
-        for occupant in session.directed().into_iter().filter(is_in_room) {
+        for occupant in session.directed_recipients().into_iter().filter(is_in_room) {
             session.remove_directed(&occupant);
             self.forwarder
                 .send_to_session(session, removed_from_room(occupant.clone()).to(session.jid.clone()));
-            let leaving = Stanza::presence(PresenceType::Unavailable).from(session.jid.clone());
+            let leave_presence = Stanza::presence(PresenceType::Unavailable).from(session.jid.clone());
             let router = router.clone();
             self.cluster_state
-                .spawn(async move { router.route(leaving.to(occupant)).await });
+                .spawn(async move { router.route(leave_presence.to(occupant)).await });
         }
         decision
     }
@@ -135,7 +135,7 @@ impl Admission {
             && !session.inbox.is_nearly_empty(message.stanza.size())
             && self
                 .trust_policy
-                .sender_of(&session.account, &message.stanza)
+                .effective_sender(&session.account, &message.stanza)
                 .trust
                 .is_stranger();
         message
@@ -146,7 +146,7 @@ impl Admission {
         if session.inbox.is_nearly_empty(size) {
             return false;
         }
-        let sender = self.trust_policy.sender_of(&session.account, message);
+        let sender = self.trust_policy.effective_sender(&session.account, message);
         let limit = self.class_limit(&sender, message).unwrap_or(CONTACTS);
         session.inbox.is_congested(limit, size)
     }

@@ -12,33 +12,37 @@ use storage::LogId;
 use crate::Session;
 
 /// Maximum number of messages tracked per session.
-const MESSAGES_MAX: usize = 1000;
+const MAX_MESSAGES: usize = 1000;
 
 /// The messages that a client has read, or will read, from the archive.
 #[derive(Debug, Default)]
 pub(crate) struct ArchiveReads {
-    read: HashSet<LogId>,
+    received_ids: HashSet<LogId>,
     /// Messages that the client is expected to fetch from the archive, as it indicated during resource binding.
-    promised: Option<RangeInclusive<LogId>>,
+    expected_range: Option<RangeInclusive<LogId>>,
 }
 
 impl Session {
     /// Records stored messages that the client received from the archive or as carbons before becoming available.
-    pub fn note_archive_read(&self, rows: impl IntoIterator<Item = LogId>) {
+    pub fn record_archive_reads(&self, log_ids: impl IntoIterator<Item = LogId>) {
         let mut reads = self.archive_reads.lock();
-        let space = MESSAGES_MAX.saturating_sub(reads.read.len());
-        reads.read.extend(rows.into_iter().take(space));
+        let space = MAX_MESSAGES.saturating_sub(reads.received_ids.len());
+        reads.received_ids.extend(log_ids.into_iter().take(space));
     }
 
-    /// Records that the client will fetch `rows` from the archive.
-    pub fn leave_to_archive(&self, rows: RangeInclusive<LogId>) {
-        self.archive_reads.lock().promised = Some(rows);
+    /// Records that the client will fetch `log_ids` from the archive.
+    pub fn expect_archive_reads(&self, log_ids: RangeInclusive<LogId>) {
+        self.archive_reads.lock().expected_range = Some(log_ids);
     }
 
     /// Returns whether offline delivery should skip this archived message because the client reads it from the archive.
     #[must_use]
-    pub fn reads_from_archive(&self, row: LogId) -> bool {
+    pub fn reads_from_archive(&self, log_id: LogId) -> bool {
         let reads = self.archive_reads.lock();
-        reads.read.contains(&row) || reads.promised.as_ref().is_some_and(|promised| promised.contains(&row))
+        reads.received_ids.contains(&log_id)
+            || reads
+                .expected_range
+                .as_ref()
+                .is_some_and(|range| range.contains(&log_id))
     }
 }

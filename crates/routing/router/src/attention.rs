@@ -15,7 +15,7 @@ const STREAM_INITIATION: &str = "http://jabber.org/protocol/si";
 /// XEP-0045 §8.6: form that asks a moderator for voice.
 const VOICE_REQUEST: &str = "http://jabber.org/protocol/muc#request";
 /// Elements that offer a file: XEP-0066 and XEP-0447.
-const FILES: [(&str, &str); 2] = [("x", "jabber:x:oob"), ("file-sharing", "urn:xmpp:sfs:0")];
+const FILE_OFFER_ELEMENTS: [(&str, &str); 2] = [("x", "jabber:x:oob"), ("file-sharing", "urn:xmpp:sfs:0")];
 
 /// Returns whether a stanza needs the user's immediate attention: a human-written message, an invitation, a call, a
 /// file or a subscription request.
@@ -48,7 +48,11 @@ fn is_user_visible(message: &Stanza, child: &Child) -> bool {
         ns::DATA_FORMS => {
             Form::parse(&child.to_element()).is_some_and(|form| form.get("FORM_TYPE") == Some(VOICE_REQUEST))
         }
-        _ => is_readable(child) || is_invitation(child) || FILES.iter().any(|(name, ns)| child.is(name, ns)),
+        _ => {
+            is_readable(child)
+                || is_invitation(child)
+                || FILE_OFFER_ELEMENTS.iter().any(|(name, ns)| child.is(name, ns))
+        }
     }
 }
 
@@ -69,5 +73,5 @@ pub fn is_history(stanza: &Stanza) -> bool {
     let delays = stanza.children.iter().filter(|child| child.is("delay", ns::DELAY));
     delays
         .filter_map(|delay| delay.attr("from")?.parse::<Jid>().ok())
-        .any(|by| by.local().is_some() || by.domain() == room.domain())
+        .any(|delayed_by| delayed_by.local().is_some() || delayed_by.domain() == room.domain())
 }

@@ -12,15 +12,25 @@ impl Context {
     #[must_use]
     pub fn watchers(&self, account: &Account) -> HashSet<Jid> {
         let by_shared_groups = |index: &SharingIndex| self.shared_watchers(index, &account.jid);
-        self.audience(account, account.loaded(), Contacts::may_see, by_shared_groups)
+        self.audience(
+            account,
+            account.loaded_profile(),
+            Contacts::has_subscription_from,
+            by_shared_groups,
+        )
     }
 
     /// Returns the JIDs whose presence this account sees through a subscription or a shared group, excluding blocked
     /// ones.
     #[must_use]
-    pub fn watched(&self, account: &Account) -> HashSet<Jid> {
-        let by_shared_groups = |index: &SharingIndex| self.shared_watched(index, &account.jid);
-        self.audience(account, account.loaded(), Contacts::sees, by_shared_groups)
+    pub fn watched_jids(&self, account: &Account) -> HashSet<Jid> {
+        let by_shared_groups = |index: &SharingIndex| self.shared_contacts(index, &account.jid);
+        self.audience(
+            account,
+            account.loaded_profile(),
+            Contacts::has_subscription_to,
+            by_shared_groups,
+        )
     }
 
     fn audience(
@@ -47,8 +57,13 @@ impl Context {
 
     /// Like [`Self::watchers`], but based on an earlier `profile` of the account.
     #[must_use]
-    pub fn watchers_by(&self, account: &Account, profile: &Profile) -> HashSet<Jid> {
+    pub fn watchers_for_profile(&self, account: &Account, profile: &Profile) -> HashSet<Jid> {
         let by_shared_groups = |index: &SharingIndex| self.shared_watchers(index, &account.jid);
-        self.audience(account, Some(profile), Contacts::may_see, by_shared_groups)
+        self.audience(
+            account,
+            Some(profile),
+            Contacts::has_subscription_from,
+            by_shared_groups,
+        )
     }
 }

@@ -22,20 +22,22 @@ use std::{
 use protocol::Stanza;
 use storage::{LogId, Storage};
 
-use crate::{Account, Accounts, ClusterState, Core, Directory, Features, Forwarder, Router, Session, inbox::Remaining};
+use crate::{
+    Account, Accounts, ClusterState, Core, Directory, Features, Forwarder, Router, Session, inbox::RemainingMessages,
+};
 
 /// Maximum time to hold back new messages while waiting for a peer to report which stored messages may be replayed.
-const PEER_WAIT_MAX: Duration = Duration::from_secs(10);
+const MAX_PEER_WAIT: Duration = Duration::from_secs(10);
 
 /// The outcome of replaying one page of stored messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ReplayEnd {
+pub enum ReplayOutcome {
     /// The session has received every stored message that is not in flight to another session.
     Complete,
     /// The page is full and ends with the message that has this ID. More messages may follow.
     Partial(LogId),
     /// A peer has yet to respond. The router retries the replay.
-    Later,
+    AwaitingPeer,
     /// The log could not be read. The router retries the replay.
     Failed,
 }
@@ -59,7 +61,7 @@ impl Drop for HoldGuard {
 impl Router {
     /// Stores the session's available presence and notifies the features.
     pub async fn make_available(self: &Arc<Self>, session: &Arc<Session>, presence: Arc<Stanza>, priority: i8) {
-        let before = session.presence();
+        let previous_presence = session.presence();
         if priority < 0 || session.accepts_messages() {
             session.set_available(presence, priority);
         } else {
@@ -70,16 +72,18 @@ impl Router {
 
         let cx = self.context();
         for feature in self.features().iter() {
-            match &before {
+            match &previous_presence {
                 None => feature.session_available(&cx, session).await,
-                Some(before) => feature.presence_changed(&cx, session, before),
+                Some(previous_presence) => feature.presence_changed(&cx, session, previous_presence),
             }
         }
-        if before.is_none() && session.has_push() {
+        if previous_presence.is_none() && session.has_push() {
             self.device_hooks.session_available(self, session).await;
         }
-        if before.is_none() {
-            self.abuse_control.review_held(self, &session.account).await;
+        if previous_presence.is_none() {
+            self.abuse_control
+                .review_withheld_messages(self, &session.account)
+                .await;
         }
     }
 }
@@ -142,61 +146,62 @@ impl Replayer {
             match session.inbox.remaining() {
                 // The session repeats the request when its client reconnects.
                 remaining if !session.stats.is_connected() => return session.inbox.set_remaining(remaining),
-                Remaining::Rows(after) if session.accepts_messages() => {
+                RemainingMessages::Rows(after) if session.accepts_messages() => {
                     return self.replay_page(router, session, after).await;
                 }
-                Remaining::Rows(_) => session.inbox.set_remaining(Remaining::Nothing),
-                Remaining::Nothing | Remaining::Unknown => return,
+                RemainingMessages::Rows(_) => session.inbox.set_remaining(RemainingMessages::Nothing),
+                RemainingMessages::Nothing | RemainingMessages::Unknown => return,
             }
         }
         // The client no longer accepts messages, so offer the rest to the other sessions.
-        self.replay_again(router, account).await;
+        self.trigger_replay(router, account).await;
     }
 
     /// Replays the page that follows the message with ID `after`, or the first page if `after` is `None`.
     async fn replay_page(&self, router: &Arc<Router>, session: &Arc<Session>, after: Option<LogId>) {
         let Some(feature) = self.features.ports().message_store.as_deref() else {
-            return session.inbox.set_remaining(Remaining::Nothing);
+            return session.inbox.set_remaining(RemainingMessages::Nothing);
         };
-        if after.is_none() && self.has_other_reader(session) {
+        if after.is_none() && self.has_other_replay(session) {
             // Another client is already receiving the stored messages. Treat this session's replay as complete, so that
             // its new messages are no longer held back.
             session.replay_done_up_to(&session.begin_replay(None), None);
             session.set_replay_pending(false);
-            return session.inbox.set_remaining(Remaining::Nothing);
+            return session.inbox.set_remaining(RemainingMessages::Nothing);
         }
 
         // Do not hold up new messages while the log is unreadable.
-        let _held = self
+        let _hold_guard = self
             .is_log_readable
             .load(Ordering::Relaxed)
             .then(|| HoldGuard::new(session));
         session.account.set_has_waiting(false);
-        let end = feature.replay_messages(&router.context(), session, after).await;
-        if end != ReplayEnd::Complete || session.inbox.is_closed() {
+        let outcome = feature.replay_messages(&router.context(), session, after).await;
+        if outcome != ReplayOutcome::Complete || session.inbox.is_closed() {
             session.account.set_has_waiting(true);
         }
-        self.is_log_readable.store(end != ReplayEnd::Failed, Ordering::Relaxed);
+        self.is_log_readable
+            .store(outcome != ReplayOutcome::Failed, Ordering::Relaxed);
 
-        session.set_replay_pending(matches!(end, ReplayEnd::Partial(_)));
-        let is_new_wait = session.inbox.remaining() != Remaining::Unknown;
-        session.inbox.set_remaining(match end {
-            ReplayEnd::Complete | ReplayEnd::Failed => Remaining::Nothing,
-            ReplayEnd::Partial(last) => Remaining::Rows(Some(last)),
-            ReplayEnd::Later => Remaining::Unknown,
+        session.set_replay_pending(matches!(outcome, ReplayOutcome::Partial(_)));
+        let is_new_wait = session.inbox.remaining() != RemainingMessages::Unknown;
+        session.inbox.set_remaining(match outcome {
+            ReplayOutcome::Complete | ReplayOutcome::Failed => RemainingMessages::Nothing,
+            ReplayOutcome::Partial(last) => RemainingMessages::Rows(Some(last)),
+            ReplayOutcome::AwaitingPeer => RemainingMessages::Unknown,
         });
-        if end == ReplayEnd::Later && is_new_wait {
+        if outcome == ReplayOutcome::AwaitingPeer && is_new_wait {
             tokio::spawn(expire_peer_wait(session.clone()));
         }
     }
 
     /// Returns whether another connected client of the account is partway through a replay.
-    fn has_other_reader(&self, session: &Session) -> bool {
+    fn has_other_replay(&self, session: &Session) -> bool {
         let sessions = self.directory.sessions(session.account.jid.as_str());
         let mut others = sessions
             .iter()
             .filter(|other| other.generation != session.generation && other.accepts_messages());
-        others.any(|other| other.stats.is_connected() && matches!(other.inbox.remaining(), Remaining::Rows(_)))
+        others.any(|other| other.stats.is_connected() && matches!(other.inbox.remaining(), RemainingMessages::Rows(_)))
     }
 
     /// Offers the stored messages to each of the account's sessions in order of priority, with disconnected sessions
@@ -204,7 +209,7 @@ impl Replayer {
     ///
     /// The caller must hold the account's delivery lock.
     pub async fn replay_to_any(&self, router: &Arc<Router>, account: &Account) {
-        account.note_waiting_event();
+        account.record_waiting_event();
         let mut sessions = self.directory.sessions(account.jid.as_str());
         sessions.retain(|session| session.accepts_messages());
         sessions.sort_by_key(|session| Reverse((session.stats.is_connected(), session.priority())));
@@ -222,15 +227,15 @@ impl Replayer {
 
     /// Requeues stored messages that were in flight to `session` but never reached its client. They are replayed to the
     /// account's other sessions, or remain stored if there are none.
-    pub(crate) async fn give_back(&self, router: &Arc<Router>, session: &Session, rows: &[LogId]) {
-        rows.iter().for_each(|row| session.account.mark_waiting(*row));
-        self.forwarder.unlock_messages(session, rows);
-        self.replay_again(router, &session.account).await;
+    pub(crate) async fn requeue_messages(&self, router: &Arc<Router>, session: &Session, log_ids: &[LogId]) {
+        log_ids.iter().for_each(|log_id| session.account.mark_waiting(*log_id));
+        self.forwarder.unlock_messages(session, log_ids);
+        self.trigger_replay(router, &session.account).await;
     }
 }
 
-/// Releases a session's new messages if they are still waiting on a peer after [`PEER_WAIT_MAX`].
+/// Releases a session's new messages if they are still waiting on a peer after [`MAX_PEER_WAIT`].
 async fn expire_peer_wait(session: Arc<Session>) {
-    tokio::time::sleep(PEER_WAIT_MAX).await;
+    tokio::time::sleep(MAX_PEER_WAIT).await;
     session.inbox.stop_waiting_for_peer();
 }

@@ -47,7 +47,7 @@ impl Slot for ConflictPolicy {
 pub(crate) const DISPLACE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum number of bind attempts when clients race for the same resource.
-const ATTEMPTS_MAX: usize = 8;
+const MAX_ATTEMPTS: usize = 8;
 
 impl Router {
     /// Binds a new session of `account` to the JID `full`. If the account is at its session limit, the session that has
@@ -67,8 +67,8 @@ impl Router {
     ) -> Result<Arc<Session>, StanzaError> {
         let session = self.session_table.new_session(full, account, client);
         let mut binding = Binding::new(self, session);
-        for attempts_left in (0..ATTEMPTS_MAX).rev() {
-            let (holder, policy) = match binding.attempt().await {
+        for attempts_left in (0..MAX_ATTEMPTS).rev() {
+            let (blocker, policy) = match binding.attempt().await {
                 Ok(()) => {
                     let session = binding.finish();
                     // The host may have been removed during login.
@@ -78,8 +78,8 @@ impl Router {
                     return Ok(session);
                 }
                 Err(BindFailure::Rejected(error)) => return Err(error),
-                Err(BindFailure::Conflict(holder)) => (holder, policy),
-                Err(BindFailure::TooMany) => {
+                Err(BindFailure::Conflict(blocker)) => (blocker, policy),
+                Err(BindFailure::TooManySessions) => {
                     let suspended = self.session_table.longest_suspended(&account.jid).await;
                     (suspended.ok_or_else(too_many_sessions)?, ConflictPolicy::Kick)
                 }
@@ -94,9 +94,9 @@ impl Router {
             if attempts_left == 0 || binding.session.inbox.is_closed() {
                 break;
             }
-            match holder {
-                Holder::Local(other) => _ = displace(&other, policy).await?,
-                Holder::Remote(other) => {
+            match blocker {
+                BlockingSession::Local(other) => _ = displace(&other, policy).await?,
+                BlockingSession::Remote(other) => {
                     self.session_table.displace_remote(&other, policy).await?;
                     binding.displaced.push(*other);
                 }
@@ -118,7 +118,7 @@ impl Router {
         match binding.reserve(usize::MAX).await {
             Ok(_) => binding.is_bound = true,
             Err(BindFailure::Rejected(error)) => return Err(error),
-            Err(BindFailure::Conflict(_) | BindFailure::TooMany) => return Err(Condition::Conflict.into()),
+            Err(BindFailure::Conflict(_) | BindFailure::TooManySessions) => return Err(Condition::Conflict.into()),
         }
         Ok(())
     }
@@ -140,14 +140,14 @@ struct Binding<'a> {
 
 /// The reason a bind attempt failed.
 enum BindFailure {
-    Conflict(Holder),
+    Conflict(BlockingSession),
     /// The account is at its session limit.
-    TooMany,
+    TooManySessions,
     Rejected(StanzaError),
 }
 
 /// A session that must end before another one can be bound.
-pub(crate) enum Holder {
+pub(crate) enum BlockingSession {
     Local(Arc<Session>),
     Remote(Box<SessionEntry>),
 }
@@ -168,9 +168,9 @@ impl<'a> Binding<'a> {
     fn count_remote_sessions(&self) -> usize {
         let jid = &self.session.jid;
         let remote_sessions = &self.router.cluster_state().remote_sessions;
-        let elsewhere = remote_sessions.sessions(jid.bare_str());
+        let entries = remote_sessions.sessions(jid.bare_str());
         let has_ended = |entry: &SessionEntry| self.displaced.iter().any(|ended| ended.is_same(entry));
-        elsewhere
+        entries
             .iter()
             .filter(|entry| entry.jid != *jid && !has_ended(entry))
             .count()
@@ -193,8 +193,8 @@ impl<'a> Binding<'a> {
         let session = &self.session;
         match router.directory().insert(session, max) {
             Ok(()) => self.is_reserved = true,
-            Err(InsertError::TooMany) => return Err(BindFailure::TooMany),
-            Err(InsertError::Conflict(other)) => return Err(BindFailure::Conflict(Holder::Local(other))),
+            Err(InsertError::TooManySessions) => return Err(BindFailure::TooManySessions),
+            Err(InsertError::Conflict(other)) => return Err(BindFailure::Conflict(BlockingSession::Local(other))),
         }
 
         // Validate the login after the insertion, so that any later revocation finds the session and closes it.
@@ -202,7 +202,8 @@ impl<'a> Binding<'a> {
             router.directory().remove(session);
             self.is_reserved = false;
             // The account may have been deleted, in which case messages to its JID must not find it in the cache.
-            if rejection.condition == Condition::NotAuthorized && !router.directory().has(session.account.jid.as_str())
+            if rejection.condition == Condition::NotAuthorized
+                && !router.directory().contains(session.account.jid.as_str())
             {
                 router.accounts().invalidate_local(&session.account.jid);
             }
@@ -219,7 +220,7 @@ impl<'a> Binding<'a> {
                 peers.withdraw(session.jid.clone(), session.generation).await;
             }
             return Err(match failure {
-                Ok(other) => BindFailure::Conflict(Holder::Remote(Box::new(other))),
+                Ok(other) => BindFailure::Conflict(BlockingSession::Remote(Box::new(other))),
                 Err(error) => BindFailure::Rejected(error),
             });
         }
@@ -243,17 +244,17 @@ impl Drop for Binding<'_> {
         session.set_ended();
         let is_published = self.is_reserved && !router.cluster_state().is_standalone();
         let peers = router.cluster_state().peers();
-        let withdrawn = is_published.then(|| peers.withdraw(session.jid.clone(), session.generation));
+        let withdrawal = is_published.then(|| peers.withdraw(session.jid.clone(), session.generation));
         // Stanzas for the full JID may have arrived already.
         let waiting = session.inbox.close_and_take();
-        if withdrawn.is_none() && waiting.is_empty() {
+        if withdrawal.is_none() && waiting.is_empty() {
             return;
         }
         self.router.cluster_state().spawn(async move {
-            if let Some(withdrawn) = withdrawn {
-                withdrawn.await;
+            if let Some(withdrawal) = withdrawal {
+                withdrawal.await;
             }
-            router.reroute_waiting(&session, waiting, 0).await;
+            router.reroute_queued(&session, waiting, 0).await;
         });
     }
 }

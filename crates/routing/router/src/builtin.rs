@@ -59,9 +59,9 @@ pub fn take_response<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Ver
 
 /// Re-evaluates whether the message's delivery trace counts toward the quota for strangers or for known senders. This
 /// could not be decided before the recipient's contacts were loaded.
-pub fn review_trace<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+pub fn reclassify_trace<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
     if flow.recipient.is_some() {
-        router.tracer.review_trace(flow);
+        router.tracer.reclassify_trace(flow);
     }
     Verdict::Continue
 }
@@ -73,7 +73,7 @@ pub fn recipient_filters<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) ->
     }
     let result = router.features().filter(Side::Receiving, flow);
     if !result.is_continue()
-        && let Some(profile) = flow.recipient.as_deref().and_then(Account::loaded)
+        && let Some(profile) = flow.recipient.as_deref().and_then(Account::loaded_profile)
         && let Some(from) = &flow.stanza.from
         && profile.blocked().matches(from)
     {
@@ -90,7 +90,7 @@ fn check_self_test(router: &Router, sender: &Session, stanza: &Stanza) -> Result
         (Kind::Iq(IqType::Get), Some(to), [payload]) => {
             matches!(payload.ns(), ns::HTTP_UPLOAD | ns::EXTERNAL_SERVICES)
                 && to.local().is_none()
-                && router.message_events.host_of(to) == sender.jid.domain()
+                && router.message_events.owning_host(to) == sender.jid.domain()
         }
         _ => false,
     };
@@ -149,11 +149,11 @@ fn record_sent_message(router: &Arc<Router>, flow: &Flow<'_>) -> Result<(), Stan
         router
             .message_log
             .append_sent(router, account, to, &flow.stanza, (row, event), flow.ack_guard())?;
-        flow.keep_commit();
+        flow.keep_commit_on_bounce();
         router.tracer.trace_flow(flow, Step::ArchivedForSender);
         router.message_log.throttle_sender(flow);
     } else {
-        router.message_events.publish_for(flow, event)?;
+        router.message_events.publish_unstored(flow, event)?;
     }
     router.carbons.copy_sent(router, sender, &flow.stanza, row);
     Ok(())

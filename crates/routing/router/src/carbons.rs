@@ -38,7 +38,7 @@ use crate::{
 };
 
 /// Maximum number of carbon-copied messages tracked per session.
-const COPIED_MAX: usize = 32;
+const MAX_COPIED_MESSAGES: usize = 32;
 
 /// Fingerprints of the recent messages from a client that were carbon-copied. Error replies to them must be copied as
 /// well (§6.1).
@@ -48,7 +48,7 @@ pub(crate) struct CopiedMessages(VecDeque<u64>);
 impl CopiedMessages {
     /// Records a message, evicting the oldest one if the list is full.
     fn add(&mut self, to: &Jid, id: Option<&str>) {
-        if self.0.len() >= COPIED_MAX {
+        if self.0.len() >= MAX_COPIED_MESSAGES {
             self.0.pop_front();
         }
         self.0.push_back(fingerprint(to, id));
@@ -103,15 +103,15 @@ impl CarbonRecipients {
 }
 
 /// Returns whether to carbon-copy a message addressed to `session`, or to the whole account if `session` is `None`.
-pub(crate) fn is_copied(stanza: &Stanza, session: Option<&Session>) -> bool {
+pub(crate) fn should_copy_received(stanza: &Stanza, session: Option<&Session>) -> bool {
     match (stanza.kind, session) {
-        (Kind::Message(MessageType::Error), Some(session)) => session.copied.lock().matches_error(stanza),
+        (Kind::Message(MessageType::Error), Some(session)) => session.copied_messages.lock().matches_error(stanza),
         _ => should_copy(stanza, Carbon::Received),
     }
 }
 
 /// Returns the row ID of the offline message wrapped in a `<received/>` carbon, taken from the message's stanza ID.
-pub(crate) fn waiting_row(copy: &Stanza) -> Option<LogId> {
+pub(crate) fn original_row(copy: &Stanza) -> Option<LogId> {
     if !copy.has("received", ns::CARBONS) {
         return None;
     }
@@ -121,7 +121,7 @@ pub(crate) fn waiting_row(copy: &Stanza) -> Option<LogId> {
 
 /// Prepares a stored message for `session`, wrapping it in a carbon if it was addressed to another resource and the
 /// session has carbons enabled.
-pub(crate) fn for_session(session: &Session, message: Stanza) -> Stanza {
+pub(crate) fn wrap_for_session(session: &Session, message: Stanza) -> Stanza {
     let is_for_other = message
         .to
         .as_ref()
@@ -162,20 +162,20 @@ impl Carbons {
             && should_copy(message, Carbon::Sent)
             && self.copy_to_others(router, session, Carbon::Sent, message, row)
         {
-            session.copied.lock().add(to, message.id.as_deref());
+            session.copied_messages.lock().add(to, message.id.as_deref());
         }
     }
 
     /// Copies an error to the account's other clients if they received a carbon of the message that caused it.
     pub(crate) fn copy_error(&self, router: &Arc<Router>, session: &Session, error: &Stanza) {
-        if is_copied(error, Some(session)) {
+        if should_copy_received(error, Some(session)) {
             self.copy_to_others(router, session, Carbon::Received, error, None);
         }
     }
 
     /// Sends carbons of a message that was not delivered because every client is unavailable or has a negative priority
     /// (§6.1). `row` is the message's row if it was stored offline.
-    pub(crate) async fn copy_waiting(
+    pub(crate) async fn copy_undelivered(
         &self,
         router: &Arc<Router>,
         flow: &mut Flow<'_>,
@@ -232,25 +232,26 @@ impl Carbons {
         }
 
         let copy = copy_with_id(account, direction, message, row);
-        let trace = Some(self.tracer.trace_for(account, message));
+        let trace = Some(self.tracer.trace_for_account(account, message));
         for session in &recipients.local {
             if !self.admission.admit(session, &copy).is_continue() {
                 continue;
             }
             if direction == Carbon::Received {
-                session.note_archive_read(row);
+                session.record_archive_reads(row);
             }
             let delivery = self
                 .tracer
                 .with_trace(session, Delivery::new(copy.clone().to(session.jid.clone())), trace);
-            if let Err(rejected) = router.queue_watched(session, delivery, |delivery| session.inbox.push(delivery)) {
+            if let Err(rejected) = router.enqueue_with_hooks(session, delivery, |delivery| session.inbox.push(delivery))
+            {
                 // The session may have just moved to another node.
                 self.forwarder
                     .send_to_session(session, *rejected.into_delivery().stanza);
             }
         }
 
-        let stanza = frame::bytes(&copy);
+        let stanza = frame::encode_stanza(&copy);
         for entries in recipients.remote.chunk_by(|one, other| one.node == other.node) {
             let to = targets(entries);
             let pause = cluster_state.send(entries[0].node, &Frame::Carbons { to, stanza: &stanza });
@@ -297,11 +298,11 @@ mod tests {
             let error = Stanza::message(MessageType::Error).from(from.parse().unwrap()).id(id);
             assert_eq!(copied.matches_error(&error), expected, "{from} {id}");
         }
-        for number in 0..COPIED_MAX {
+        for number in 0..MAX_COPIED_MESSAGES {
             copied.add(&"nurse@localhost".parse().unwrap(), Some(&number.to_string()));
         }
         let late = Stanza::message(MessageType::Error).from("juliet@localhost".parse().unwrap());
         assert!(!copied.matches_error(&late.id("1")));
-        assert_eq!(copied.0.len(), COPIED_MAX);
+        assert_eq!(copied.0.len(), MAX_COPIED_MESSAGES);
     }
 }

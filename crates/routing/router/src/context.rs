@@ -166,10 +166,10 @@ impl Context {
         Ok(found)
     }
 
-    /// Logs that the database operation described by `what` failed, and returns the stanza error to respond with.
+    /// Logs that the database operation described by `operation` failed, and returns the stanza error to respond with.
     #[must_use]
-    pub fn unavailable(&self, what: &str, error: &StorageError) -> StanzaError {
-        unavailable(what, error)
+    pub fn unavailable(&self, operation: &str, error: &StorageError) -> StanzaError {
+        unavailable(operation, error)
     }
 }
 
@@ -189,11 +189,11 @@ impl Context {
         let stanza = &message.stanza;
         let id = router.storage().log().next_id();
         let is_archived = router.message_log.is_archived(account, stanza, LogDirection::Received);
-        let sent = message
+        let sent_event = message
             .needs_sent_event
             .then(|| router.message_events.sent_event(stanza, id, Some(id)))
             .flatten();
-        let events = sent
+        let events = sent_event
             .into_iter()
             .chain(router.message_events.offline_event(stanza, id))
             .collect();
@@ -225,12 +225,12 @@ impl Context {
     }
 
     /// Waits until every message sent or received so far is committed to the log. See
-    /// [`Forwarder::complete_log`](crate::Forwarder::complete_log).
+    /// [`Forwarder::flush_cluster_log`](crate::Forwarder::flush_cluster_log).
     ///
     /// # Errors
     /// Fails if the database or a peer does not respond.
-    pub async fn complete_log(&self) -> Result<(), StorageError> {
-        self.router.forwarder.complete_log().await
+    pub async fn flush_cluster_log(&self) -> Result<(), StorageError> {
+        self.router.forwarder.flush_cluster_log().await
     }
 
     /// Releases rows that were locked for a session but not delivered to it.
@@ -240,8 +240,8 @@ impl Context {
 
     /// Triggers a replay to the account's sessions on all nodes. Call this after storing messages that have not been
     /// queued for any session.
-    pub async fn replay_again(&self, account: &Account) {
-        self.router.replayer.replay_again(&self.router, account).await;
+    pub async fn trigger_replay(&self, account: &Account) {
+        self.router.replayer.trigger_replay(&self.router, account).await;
     }
 }
 
@@ -326,9 +326,9 @@ impl Context {
     }
 
     /// Returns the node that performs writes for the service at `domain`. See
-    /// [`Peers::writer_of`](crate::Peers::writer_of).
-    pub async fn writer_of(&self, domain: &str) -> u64 {
-        let other = self.router.cluster_state().peers().writer_of(domain);
+    /// [`Peers::writer_node`](crate::Peers::writer_node).
+    pub async fn writer_node(&self, domain: &str) -> u64 {
+        let other = self.router.cluster_state().peers().writer_node(domain);
         other.await.unwrap_or_else(|| self.node())
     }
 
@@ -340,7 +340,7 @@ impl Context {
 
     /// Returns the node that owns the session with this full JID.
     #[must_use]
-    pub fn node_of(&self, full: &Jid) -> Option<u64> {
+    pub fn session_node(&self, full: &Jid) -> Option<u64> {
         let cluster_state = self.router.cluster_state();
         let find = || match self.router.directory().find(full) {
             Some(_) => Some(cluster_state.me()),
@@ -401,8 +401,8 @@ impl Context {
 
     /// Returns the online accounts that `account` has in its roster through a shared group.
     #[must_use]
-    pub fn shared_watched(&self, index: &SharingIndex, account: &Jid) -> Vec<Jid> {
-        self.router.sharing.shared_watched(index, account)
+    pub fn shared_contacts(&self, index: &SharingIndex, account: &Jid) -> Vec<Jid> {
+        self.router.sharing.shared_contacts(index, account)
     }
 }
 
@@ -437,7 +437,7 @@ impl Context {
 
     /// Routes a stanza, which must have both `from` and `to` set.
     pub async fn send(&self, stanza: Stanza) {
-        self.router.route_for(stanza, self.initiator.clone()).await;
+        self.router.route_with_initiator(stanza, self.initiator.clone()).await;
     }
 
     /// Sends a stanza to one session, preserving its order relative to other stanzas for that session.
@@ -482,7 +482,7 @@ impl Context {
             .first()
             .map(|session| session.account.clone());
         if let Some(account) = local
-            && let Some(feature) = self.features().named(feature)
+            && let Some(feature) = self.features().find_by_name(feature)
         {
             feature.node_message(self, &account, stanza).await;
         }

@@ -26,30 +26,30 @@ use crate::{
 };
 
 /// Feature name that identifies correspondent updates in a [`Frame::FeatureMessage`].
-pub(crate) const NAME: &str = "correspondents";
+pub(crate) const FEATURE_NAME: &str = "correspondents";
 
-const PER_ACCOUNT: usize = storage::Correspondents::MAX_PER_ACCOUNT;
+const MAX_PER_ACCOUNT: usize = storage::Correspondents::MAX_PER_ACCOUNT;
 /// Maximum number of new correspondents queued for the database.
-const UNWRITTEN_MAX: usize = 20_000;
+const MAX_QUEUED_WRITES: usize = 20_000;
 /// Maximum number of correspondents per commit.
-const COMMIT_ROWS: usize = 100;
+const ROWS_PER_COMMIT: usize = 100;
 /// Delay after each write, which lets a larger batch accumulate.
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
-pub(crate) const REMEMBERED: Limit = Limit {
+pub(crate) const CORRESPONDENT_LIMIT: Limit = Limit {
     name: "trust_correspondents",
     subject: "JIDs outside the roster that count as contacts because the user has written to them",
     unit: Unit::Count,
-    bounds: &[("account", Bound::Fixed(PER_ACCOUNT))],
+    bounds: &[("account", Bound::Fixed(MAX_PER_ACCOUNT))],
     when_exceeded: "The oldest JID reverts to a stranger until the user writes to it again.",
 };
 
-pub(crate) const UNWRITTEN: Limit = Limit {
+pub(crate) const WRITE_QUEUE_LIMIT: Limit = Limit {
     name: "trust_unwritten",
     subject: "JIDs that users have written to, queued for storage in the database",
     unit: Unit::Count,
-    bounds: &[("server", Bound::Fixed(UNWRITTEN_MAX))],
+    bounds: &[("server", Bound::Fixed(MAX_QUEUED_WRITES))],
     when_exceeded: "The JID counts as a contact only while the account stays cached.",
 };
 
@@ -72,13 +72,13 @@ impl Correspondents {
         let hashes = jids.iter().map(|jid| self.hasher.hash_one(jid.as_str()));
         let stored: Vec<u64> = hashes.collect();
         if !stored.is_empty() {
-            self.hashes.rcu(|known| merge_newest(&stored, known));
+            self.hashes.rcu(|current| merge_newest(&stored, current));
         }
     }
 
     /// Loads the stored JIDs in the background, retrying until the database is available. Used when the database is
     /// slow or down and the account's other data was fetched from a peer instead.
-    pub(crate) fn load_later(self: &Arc<Self>, storage: &Storage, account: AccountId) {
+    pub(crate) fn load_in_background(self: &Arc<Self>, storage: &Storage, account: AccountId) {
         let this = Arc::downgrade(self);
         let storage = storage.clone();
         tokio::spawn(async move {
@@ -95,17 +95,17 @@ impl Correspondents {
 
     fn add(&self, jid: &Jid) {
         let hash = self.hasher.hash_one(jid.as_str());
-        self.hashes.rcu(|known| merge_newest(known, &[hash]));
+        self.hashes.rcu(|current| merge_newest(current, &[hash]));
     }
 }
 
-/// Merges two lists without duplicates, keeping the newest `PER_ACCOUNT` hashes.
+/// Merges two lists without duplicates, keeping the newest `MAX_PER_ACCOUNT` hashes.
 fn merge_newest(older: &[u64], newer: &[u64]) -> Vec<u64> {
     let mut added: HashSet<&u64> = newer.iter().collect();
     added.retain(|hash| !older.contains(hash));
     let added = newer.iter().filter(|hash| added.contains(hash));
     let mut all: Vec<u64> = older.iter().chain(added).copied().collect();
-    all.drain(..all.len().saturating_sub(PER_ACCOUNT));
+    all.drain(..all.len().saturating_sub(MAX_PER_ACCOUNT));
     all
 }
 
@@ -117,7 +117,7 @@ pub(crate) struct CorrespondentLog {
     cluster_state: Arc<ClusterState>,
     session_table: Arc<SessionTable>,
     trust_policy: Arc<TrustPolicy>,
-    unwritten: Batcher<Correspondent>,
+    write_queue: Batcher<Correspondent>,
 }
 
 impl CorrespondentLog {
@@ -129,7 +129,7 @@ impl CorrespondentLog {
             cluster_state: core.cluster_state.clone(),
             session_table: core.session_table.clone(),
             trust_policy: core.trust_policy.clone(),
-            unwritten: Batcher::new(&UNWRITTEN, UNWRITTEN_MAX),
+            write_queue: Batcher::new(&WRITE_QUEUE_LIMIT, MAX_QUEUED_WRITES),
         }
     }
 
@@ -143,19 +143,19 @@ impl CorrespondentLog {
         // key for the request, so that its results can be recognized (see `solicited`).
         if matches!(flow.stanza.kind, Kind::Iq(_))
             && !self.services.is_local(to.domain())
-            && !account.knows(to.bare_str())
+            && !account.has_contact(to.bare_str())
             && !self.is_deliberate(&flow.stanza, to)
-            && let Some(request) = solicited::requested_by(&flow.stanza)
-            && !account.correspondents.contains(request.as_str())
+            && let Some(request_key) = solicited::key_for_request(&flow.stanza)
+            && !account.correspondents.contains(request_key.as_str())
         {
-            self.add_correspondent(account, request);
+            self.add_correspondent(account, request_key);
         }
 
         // A private message in a local room makes only that occupant a correspondent, rather than the whole room.
         let is_private =
             !to.is_bare() && matches!(flow.stanza.kind, Kind::Message(_)) && self.trust_policy.is_relay(to);
         let jid = if is_private { to.as_str() } else { to.bare_str() };
-        if account.knows(jid)
+        if account.has_contact(jid)
             || !self.is_deliberate(&flow.stanza, to)
             || self.trust_policy.trust(account, to) == Trust::Trusted
         {
@@ -174,13 +174,13 @@ impl CorrespondentLog {
             jid: jid.to_string(),
             id: self.storage.log().next_id(),
         };
-        if let Some(batches) = self.unwritten.add(correspondent, 1) {
-            tokio::spawn(write(self.storage.clone(), batches));
+        if let Some(batches) = self.write_queue.add(correspondent, 1) {
+            tokio::spawn(write_batches(self.storage.clone(), batches));
         }
         self.cluster_state.send_all(&Frame::FeatureMessage {
-            feature: NAME,
+            feature: FEATURE_NAME,
             accounts: vec![account.jid.as_str()],
-            stanza: &frame::bytes(&Stanza::message(MessageType::Normal).to(jid)),
+            stanza: &frame::encode_stanza(&Stanza::message(MessageType::Normal).to(jid)),
         });
     }
 
@@ -207,18 +207,18 @@ impl CorrespondentLog {
             // Looking up an account that has a session needs no query.
             let account = match self.session_table.has_sessions(&jid) {
                 true => self.accounts.find(&jid).await.ok().flatten(),
-                false => self.accounts.cached(jid.as_str()),
+                false => self.accounts.get_cached(jid.as_str()),
             };
-            if let (Some(account), Some(address)) = (account, &notice.to) {
-                account.correspondents.add(address);
+            if let (Some(account), Some(correspondent)) = (account, &notice.to) {
+                account.correspondents.add(correspondent);
             }
         }
     }
 }
 
-async fn write(storage: Storage, batches: Batches<Correspondent>) {
+async fn write_batches(storage: Storage, batches: Batches<Correspondent>) {
     for batch in batches {
-        for rows in batch.chunks(COMMIT_ROWS) {
+        for rows in batch.chunks(ROWS_PER_COMMIT) {
             while let Err(error) = storage.correspondents().add(rows).await {
                 tracing::warn!(target: "router", %error, "failed to store correspondents");
                 if !matches!(error, StorageError::Unavailable(_)) {
@@ -239,13 +239,13 @@ mod tests {
     #[test]
     fn newest_correspondents_survive_reload() {
         let correspondents = Correspondents::default();
-        let stored: Vec<String> = (0..PER_ACCOUNT).map(|number| format!("{number}.example")).collect();
+        let stored: Vec<String> = (0..MAX_PER_ACCOUNT).map(|number| format!("{number}.example")).collect();
         correspondents.add(&"new.example".parse().unwrap());
         for _ in 0..2 {
             correspondents.add_stored(&stored);
-            assert_eq!(correspondents.hashes.load().len(), PER_ACCOUNT);
-            for (address, expected) in [("0.example", false), ("1.example", true), ("new.example", true)] {
-                assert_eq!(correspondents.contains(address), expected, "{address}");
+            assert_eq!(correspondents.hashes.load().len(), MAX_PER_ACCOUNT);
+            for (jid, expected) in [("0.example", false), ("1.example", true), ("new.example", true)] {
+                assert_eq!(correspondents.contains(jid), expected, "{jid}");
             }
         }
     }

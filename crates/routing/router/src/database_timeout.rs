@@ -13,16 +13,16 @@ pub(crate) const DATABASE_TIMEOUT: Duration = Duration::from_secs(5);
 ///
 /// # Errors
 /// Returns the query's error, or [`StorageError::Unavailable`] after `DATABASE_TIMEOUT`.
-pub async fn within_timeout<T>(query: impl Future<Output = Result<T, StorageError>>) -> Result<T, StorageError> {
+pub async fn with_database_timeout<T>(query: impl Future<Output = Result<T, StorageError>>) -> Result<T, StorageError> {
     let response = tokio::time::timeout(DATABASE_TIMEOUT, query).await;
     response.unwrap_or_else(|_| Err(StorageError::timed_out("no response within 5 seconds")))
 }
 
-/// Logs a failed database operation, and returns the stanza error to respond with. `what` describes the operation, as
+/// Logs a failed database operation, and returns the stanza error to respond with. `operation` describes the operation, as
 /// in "loading an account".
 #[must_use]
-pub fn unavailable(what: &str, error: &StorageError) -> StanzaError {
-    tracing::warn!(target: "router", %error, "{what} failed");
+pub fn unavailable(operation: &str, error: &StorageError) -> StanzaError {
+    tracing::warn!(target: "router", %error, "{operation} failed");
     base::metrics::DATABASE_ERRORS.increment();
     StanzaError::with_text(
         Condition::InternalServerError,

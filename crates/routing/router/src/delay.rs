@@ -1,7 +1,7 @@
 //! Delayed Delivery (XEP-0203): stamps late messages and presence with their original send time.
 //!
 //! This applies to stored messages, to stanzas delivered after stream resumption (XEP-0198 §5), and to any stanza
-//! queued for at least [`LATE`], for example because the client was not reading. Delays added by the sender, a remote
+//! queued for at least [`LATE_THRESHOLD`], for example because the client was not reading. Delays added by the sender, a remote
 //! server or a room are preserved.
 
 use jiff::{SignedDuration, Timestamp};
@@ -11,7 +11,7 @@ use storage::ServerClock;
 use crate::Delivery;
 
 /// Age at which a stanza counts as late. Below it, the arrival time is accurate enough.
-const LATE: SignedDuration = SignedDuration::from_secs(5);
+const LATE_THRESHOLD: SignedDuration = SignedDuration::from_secs(5);
 
 impl Delivery {
     /// Stamps the stanza with its send time.
@@ -26,7 +26,7 @@ impl Delivery {
 
     /// Stamps the stanza with its send time if it is being delivered late.
     pub fn add_delay_if_late(&mut self, now: Timestamp, clock: &ServerClock) {
-        if now.duration_since(self.sent_at(clock)) >= LATE {
+        if now.duration_since(self.sent_at(clock)) >= LATE_THRESHOLD {
             self.add_delay(clock);
         }
     }
@@ -58,8 +58,8 @@ mod tests {
     use super::*;
 
     /// 2026-02-03T04:05:06Z.
-    const SENT: Timestamp = Timestamp::constant(1_770_091_506, 0);
-    const OURS: &str = "<delay xmlns='urn:xmpp:delay' from='localhost' stamp='2026-02-03T04:05:06Z'/>";
+    const SENT_AT: Timestamp = Timestamp::constant(1_770_091_506, 0);
+    const SERVER_DELAY: &str = "<delay xmlns='urn:xmpp:delay' from='localhost' stamp='2026-02-03T04:05:06Z'/>";
 
     fn clock() -> ServerClock {
         ServerClock::new(std::sync::Arc::new(SystemClock))
@@ -67,7 +67,7 @@ mod tests {
 
     fn delivery(name: &str, children: &str) -> Delivery {
         let xml = format!("<{name} to='juliet@localhost/x' from='romeo@localhost'>{children}</{name}>");
-        Delivery::storable(Stanza::parse(xml.as_bytes()).unwrap(), LogId::first_at(SENT))
+        Delivery::storable(Stanza::parse(xml.as_bytes()).unwrap(), LogId::first_at(SENT_AT))
     }
 
     fn children_xml(delivery: &Delivery) -> String {
@@ -79,11 +79,12 @@ mod tests {
 
     #[test]
     fn delay_is_added_once_and_preserves_other_delays() {
-        const ROOM: &str = "<delay xmlns='urn:xmpp:delay' from='room@muc.localhost' stamp='2001-01-01T00:00:00Z'/>";
+        const ROOM_DELAY: &str =
+            "<delay xmlns='urn:xmpp:delay' from='room@muc.localhost' stamp='2001-01-01T00:00:00Z'/>";
         for (name, before, after) in [
-            ("message", String::new(), OURS.to_owned()),
-            ("presence", String::new(), OURS.to_owned()),
-            ("message", ROOM.to_owned(), format!("{ROOM}{OURS}")),
+            ("message", String::new(), SERVER_DELAY.to_owned()),
+            ("presence", String::new(), SERVER_DELAY.to_owned()),
+            ("message", ROOM_DELAY.to_owned(), format!("{ROOM_DELAY}{SERVER_DELAY}")),
         ] {
             let mut delivery = delivery(name, &before);
             for _ in 0..2 {
@@ -99,12 +100,12 @@ mod tests {
         for (age, is_late) in [
             (-tick, false),
             (SignedDuration::ZERO, false),
-            (LATE - tick, false),
-            (LATE, true),
+            (LATE_THRESHOLD - tick, false),
+            (LATE_THRESHOLD, true),
         ] {
             let mut delivery = delivery("message", "");
-            delivery.add_delay_if_late(SENT + age, &clock());
-            assert_eq!(children_xml(&delivery) == OURS, is_late, "{age}");
+            delivery.add_delay_if_late(SENT_AT + age, &clock());
+            assert_eq!(children_xml(&delivery) == SERVER_DELAY, is_late, "{age}");
         }
         let mut iq = Delivery::new(Stanza::iq(protocol::IqType::Result).to("juliet@localhost".parse().unwrap()));
         iq.add_delay(&clock());

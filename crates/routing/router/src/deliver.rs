@@ -21,7 +21,7 @@ use crate::{
 };
 use live::DeliveryOutcome;
 use recipients::Route;
-use repeats::Repeats;
+use repeats::RepeatTracker;
 
 /// Delivers messages to local accounts: to their sessions on any node, or to offline storage.
 pub(crate) struct MessageDelivery {
@@ -38,7 +38,7 @@ pub(crate) struct MessageDelivery {
     message_log: Arc<MessageLog>,
     carbons: Arc<Carbons>,
     replayer: Arc<Replayer>,
-    repeats: Repeats,
+    repeats: RepeatTracker,
 }
 
 impl MessageDelivery {
@@ -65,7 +65,7 @@ impl MessageDelivery {
             message_log: message_log.clone(),
             carbons: carbons.clone(),
             replayer: replayer.clone(),
-            repeats: Repeats::default(),
+            repeats: RepeatTracker::default(),
         }
     }
 
@@ -103,7 +103,7 @@ impl MessageDelivery {
             None => self.accounts.find_recipient(flow, to).await?,
         };
         let is_admitted = match &account {
-            Some(account) => router.filter_received(flow, account).await?,
+            Some(account) => router.run_recipient_stages(flow, account).await?,
             None => {
                 self.tracer.trace_flow(flow, Step::UnknownAccount);
                 router.run_stages(Point::ToAccount, flow).await?
@@ -120,7 +120,7 @@ impl MessageDelivery {
             return Ok(());
         }
         if let Some(account) = &account
-            && !(flow.is_counted || self.is_within_quota(router, flow, account).await?)
+            && !(flow.is_quota_charged || self.is_within_quota(router, flow, account).await?)
         {
             return Ok(());
         }
@@ -145,7 +145,7 @@ impl MessageDelivery {
                 account.in_flight().abandon(row);
                 account.mark_waiting(row);
                 flow.finish_delivery(router, &account);
-                self.replayer.replay_again(router, &account).await;
+                self.replayer.trigger_replay(router, &account).await;
                 Ok(())
             }
             (DeliveryOutcome::Undelivered | DeliveryOutcome::StoredOnly(_), account) => {
@@ -177,7 +177,7 @@ impl MessageDelivery {
             .await
         {
             FilterResult::Continue => {
-                flow.is_counted = true;
+                flow.is_quota_charged = true;
                 Ok(true)
             }
             FilterResult::Drop => Ok(false),
@@ -223,7 +223,7 @@ impl MessageDelivery {
         let message = UndeliveredMessage {
             stanza: flow.stanza.clone(),
             ack_guard: flow.ack_guard(),
-            is_counted: flow.is_counted,
+            is_quota_charged: flow.is_quota_charged,
             needs_sent_event: flow.needs_sent_event,
         };
         let stored = feature
@@ -236,7 +236,7 @@ impl MessageDelivery {
             self.repeats.add_first(flow, row, std::iter::empty());
         }
         if let Some(account) = account {
-            self.carbons.copy_waiting(router, flow, &account, row).await;
+            self.carbons.copy_undelivered(router, flow, &account, row).await;
             if row.is_some() {
                 router.device_hooks.stored_offline(flow, &account);
                 flow.finish_delivery(router, &account);

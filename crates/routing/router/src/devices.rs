@@ -206,7 +206,7 @@ impl Router {
     }
 
     /// Queues a new stanza with `put`, passing it through [`DeviceHooks::queue`].
-    pub(crate) fn queue_watched(
+    pub(crate) fn enqueue_with_hooks(
         self: &Arc<Self>,
         session: &Arc<Session>,
         delivery: Delivery,
@@ -233,8 +233,8 @@ impl Context {
     ///
     /// # Errors
     /// Fails if the session has ended or is being closed for reading too slowly.
-    pub fn queue_watched(&self, session: &Arc<Session>, delivery: Delivery) -> Result<(), EnqueueError> {
+    pub fn enqueue_with_hooks(&self, session: &Arc<Session>, delivery: Delivery) -> Result<(), EnqueueError> {
         self.router
-            .queue_watched(session, delivery, |delivery| session.inbox.push(delivery))
+            .enqueue_with_hooks(session, delivery, |delivery| session.inbox.push(delivery))
     }
 }

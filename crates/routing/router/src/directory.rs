@@ -28,7 +28,7 @@ pub struct Directory {
     shards: Vec<RwLock<HashMap<Jid, Sessions, RandomState>>>,
     hasher: RandomState,
     /// Accumulated traffic of sessions that have ended.
-    ended: Mutex<Traffic>,
+    ended_traffic: Mutex<Traffic>,
     /// Number of sessions, excluding the one that the server's self-test uses.
     count: AtomicUsize,
 }
@@ -39,7 +39,7 @@ pub enum InsertError {
     /// Another session is bound to the same full JID.
     Conflict(Arc<Session>),
     /// The account is at its session limit, counting disconnected sessions.
-    TooMany,
+    TooManySessions,
 }
 
 impl Default for Directory {
@@ -47,7 +47,7 @@ impl Default for Directory {
         Self {
             shards: (0..SHARDS).map(|_| RwLock::default()).collect(),
             hasher: RandomState::default(),
-            ended: Mutex::default(),
+            ended_traffic: Mutex::default(),
             count: AtomicUsize::default(),
         }
     }
@@ -68,7 +68,7 @@ impl Directory {
 
     /// Returns whether a bare JID has any session.
     #[must_use]
-    pub fn has(&self, bare: &str) -> bool {
+    pub fn contains(&self, bare: &str) -> bool {
         self.shard(bare).read().contains_key(bare)
     }
 
@@ -95,7 +95,7 @@ impl Directory {
             return Err(InsertError::Conflict(other.clone()));
         }
         if others.len() >= max {
-            return Err(InsertError::TooMany);
+            return Err(InsertError::TooManySessions);
         }
         // Create the entry only after the checks, because any account with an entry counts as online.
         let account = session.account.jid.clone();
@@ -113,7 +113,7 @@ impl Directory {
             let before = sessions.len();
             sessions.retain(|other| other.generation != session.generation);
             if sessions.len() < before {
-                *self.ended.lock() += session.stats.traffic();
+                *self.ended_traffic.lock() += session.stats.traffic();
                 self.count
                     .fetch_sub(usize::from(!session.account.is_self_test), Ordering::Relaxed);
             }
@@ -135,13 +135,13 @@ impl Directory {
     /// Returns the total client traffic since startup. Sessions that start or end during the call may be missed.
     #[must_use]
     pub fn traffic(&self) -> Traffic {
-        let mut all = *self.ended.lock();
+        let mut total = *self.ended_traffic.lock();
         for shard in &self.shards {
             for session in shard.read().values().flatten() {
-                all += session.stats.traffic();
+                total += session.stats.traffic();
             }
         }
-        all
+        total
     }
 
     /// Calls `visit` with each account's host and session count, excluding the self-test.

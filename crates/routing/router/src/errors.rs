@@ -8,7 +8,7 @@ use storage::StorageError;
 use crate::{Account, Context, Request};
 
 /// Returns the account whose data a request targets. Fails for guests, for whom nothing is stored.
-pub fn owner(request: &Request) -> Result<&Arc<Account>, StanzaError> {
+pub fn require_account(request: &Request) -> Result<&Arc<Account>, StanzaError> {
     match &request.account {
         Some(account) if !account.is_anonymous => Ok(account),
         _ => Err(StanzaError::with_text(
@@ -19,13 +19,13 @@ pub fn owner(request: &Request) -> Result<&Arc<Account>, StanzaError> {
 }
 
 /// Converts a failed write to a stanza error. Oversized data maps to the condition passed as `too_large`, and NUL
-/// characters map to `not-acceptable`. Anything else is reported as a database outage, and logged with `what` as the
+/// characters map to `not-acceptable`. Anything else is reported as a database outage, and logged with `operation` as the
 /// description of the write.
-pub fn storage(cx: &Context, what: &str, error: &StorageError, too_large: Condition) -> StanzaError {
+pub fn storage(cx: &Context, operation: &str, error: &StorageError, too_large: Condition) -> StanzaError {
     match error {
         StorageError::TooLarge { .. } => StanzaError::with_text(too_large, error.to_string()),
         StorageError::Nul => StanzaError::new(Condition::NotAcceptable),
-        _ => cx.unavailable(what, error),
+        _ => cx.unavailable(operation, error),
     }
 }
 

@@ -41,17 +41,17 @@ impl Features {
     /// Returns a host's disco#info features, sorted.
     #[must_use]
     pub fn host_features(&self) -> Vec<&'static str> {
-        self.advertised(&[To::Host], |disco| [disco.host, &[]])
+        self.advertised_features(&[To::Host], |disco| [disco.host, &[]])
     }
 
     /// Returns an account's disco#info features, sorted. Owner-only features are included if `is_own` is set.
     #[must_use]
     pub fn account_features(&self, is_own: bool) -> Vec<&'static str> {
         match is_own {
-            true => self.advertised(&[To::OwnAccount, To::AnyAccount], |disco| {
+            true => self.advertised_features(&[To::OwnAccount, To::AnyAccount], |disco| {
                 [disco.account, disco.own_account]
             }),
-            false => self.advertised(&[To::AnyAccount], |disco| [disco.account, &[]]),
+            false => self.advertised_features(&[To::AnyAccount], |disco| [disco.account, &[]]),
         }
     }
 
@@ -63,16 +63,23 @@ impl Features {
             .filter(|disco| !disco.is_disabled)
     }
 
-    /// Collects the IQ namespaces handled for the recipients in `to`, plus the disco features selected by `others`.
-    fn advertised(&self, to: &[To], others: fn(&Disco) -> [&'static [&'static str]; 2]) -> Vec<&'static str> {
+    /// Collects the IQ namespaces handled for the recipients in `to`, plus the disco features selected by `extra_features`.
+    fn advertised_features(
+        &self,
+        to: &[To],
+        extra_features: fn(&Disco) -> [&'static [&'static str]; 2],
+    ) -> Vec<&'static str> {
         let mut namespaces: Vec<&str> = Vec::new();
         for feature in &self.all {
             let disco = feature.disco();
             if disco.is_disabled {
                 continue;
             }
-            namespaces.extend(others(&disco).into_iter().flatten());
-            let payloads = feature.iq_payloads().iter().filter(|(at, _, _)| to.contains(at));
+            namespaces.extend(extra_features(&disco).into_iter().flatten());
+            let payloads = feature
+                .iq_payloads()
+                .iter()
+                .filter(|(recipient, _, _)| to.contains(recipient));
             namespaces.extend(payloads.map(|(_, _, ns)| *ns));
         }
         namespaces.sort_unstable();
@@ -118,7 +125,8 @@ impl Features {
     /// Returns the feature that handles this IQ payload.
     pub(crate) fn iq_handler(&self, to: To, name: &str, ns: &str) -> Option<&Arc<dyn Feature>> {
         let mut handlers = self.iq_handlers.iter();
-        let found = handlers.find(|((at, own_name, own_ns), _)| *at == to && *own_name == name && *own_ns == ns);
+        let found =
+            handlers.find(|((recipient, own_name, own_ns), _)| *recipient == to && *own_name == name && *own_ns == ns);
         found.map(|(_, feature)| feature)
     }
 
@@ -136,7 +144,7 @@ impl Features {
     }
 
     /// Looks up a feature by name.
-    pub(crate) fn named(&self, name: &str) -> Option<&Arc<dyn Feature>> {
+    pub(crate) fn find_by_name(&self, name: &str) -> Option<&Arc<dyn Feature>> {
         self.all.iter().find(|feature| feature.name() == name)
     }
 }
@@ -147,7 +155,7 @@ fn filters(all: &[Arc<dyn Feature>], side: Side) -> Vec<(Phase, Arc<dyn Feature>
         .iter()
         .flat_map(|feature| feature.filters().iter().map(move |position| (position, feature)));
     let mut filters: Vec<_> = registrations
-        .filter(|((at, _), _)| *at == side)
+        .filter(|((filter_side, _), _)| *filter_side == side)
         .map(|((_, phase), feature)| (*phase, feature.clone()))
         .collect();
     filters.sort_by_key(|(phase, _)| *phase);
@@ -159,7 +167,7 @@ fn iq_handlers(all: &[Arc<dyn Feature>]) -> Vec<(IqPayload, Arc<dyn Feature>)> {
     let mut table: Vec<(IqPayload, Arc<dyn Feature>)> = Vec::new();
     for feature in all {
         for payload in feature.iq_payloads() {
-            if let Some((_, other)) = table.iter().find(|(known, _)| known == payload) {
+            if let Some((_, other)) = table.iter().find(|(registered, _)| registered == payload) {
                 panic!("{} and {} both handle {payload:?}", other.name(), feature.name());
             }
             table.push((*payload, feature.clone()));

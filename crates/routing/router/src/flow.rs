@@ -25,11 +25,11 @@ pub struct Flow<'a> {
     /// See [`Flow::screened_recipients`].
     pub(crate) screened_recipients: Vec<Jid>,
     /// The stanza's sequence number, if its stream uses acks (XEP-0198).
-    pub(crate) number: Option<StanzaNumber>,
+    pub(crate) seq: Option<StanzaNumber>,
     /// Number of database commits that must complete before the stanza is acknowledged to its sender.
-    commits_due: AtomicU32,
+    pending_commits: AtomicU32,
     /// Whether the stanza is a per-recipient copy of a multicast stanza.
-    pub(crate) is_copy: bool,
+    pub(crate) is_multicast_copy: bool,
     /// Whether the stanza is an error that this server generated on behalf of a recipient.
     pub is_bounce: bool,
     /// Number of times the stanza was forwarded to a node that its target session had already left.
@@ -37,7 +37,7 @@ pub struct Flow<'a> {
     /// Whether to deliver to local sessions only, because peers already have the stanza.
     pub(crate) local_only: bool,
     /// Whether the message has already been charged to the recipient's quota.
-    pub is_counted: bool,
+    pub is_quota_charged: bool,
     /// Whether the stanza is being routed again because its target session is gone.
     pub(crate) is_rerouted: bool,
     /// Whether the `message.sent` event has yet to be emitted.
@@ -56,7 +56,7 @@ pub struct Flow<'a> {
     /// Handle for recording the stanza's path through the server (see `trace`), or `None` if not computed yet.
     pub(crate) trace: Option<crate::Trace>,
     /// Stanzas to send after this one.
-    pub effects: Vec<Stanza>,
+    pub follow_ups: Vec<Stanza>,
     /// Locks to hold until the follow-up stanzas have been sent.
     pub(crate) locks: Locks,
 }
@@ -75,13 +75,13 @@ impl<'a> Flow<'a> {
             initiator: None,
             publisher: None,
             screened_recipients: Vec::new(),
-            number: None,
-            commits_due: AtomicU32::new(0),
-            is_copy: false,
+            seq: None,
+            pending_commits: AtomicU32::new(0),
+            is_multicast_copy: false,
             is_bounce: false,
             hops: 0,
             local_only: false,
-            is_counted: false,
+            is_quota_charged: false,
             is_rerouted: false,
             needs_sent_event: false,
             may_add_contact: false,
@@ -89,7 +89,7 @@ impl<'a> Flow<'a> {
             trace: None,
             fingerprint: None,
             observer: None,
-            effects: Vec::new(),
+            follow_ups: Vec::new(),
             locks: Vec::new(),
         }
     }
@@ -121,19 +121,19 @@ impl<'a> Flow<'a> {
 
     /// Queues another stanza to be sent after this one.
     pub fn send(&mut self, stanza: Stanza) {
-        self.effects.push(stanza);
+        self.follow_ups.push(stanza);
     }
 
     /// Returns the stanzas queued by [`Flow::send`].
     #[must_use]
-    pub fn effects(&self) -> &[Stanza] {
-        &self.effects
+    pub fn follow_ups(&self) -> &[Stanza] {
+        &self.follow_ups
     }
 
     /// Returns whether the stanza is a per-recipient copy of a multicast stanza (XEP-0033).
     #[must_use]
-    pub fn is_copy(&self) -> bool {
-        self.is_copy
+    pub fn is_multicast_copy(&self) -> bool {
+        self.is_multicast_copy
     }
 
     /// Returns whether to deliver to local sessions only, because peers already have the stanza.
@@ -152,8 +152,8 @@ impl<'a> Flow<'a> {
     /// expect an ack.
     #[must_use]
     pub fn ack_guard(&self) -> Option<AckGuard> {
-        let guard = AckGuard::numbered(self.sender?, self.number?);
-        self.commits_due.fetch_add(1, Ordering::Relaxed);
+        let guard = AckGuard::for_stanza(self.sender?, self.seq?);
+        self.pending_commits.fetch_add(1, Ordering::Relaxed);
         Some(guard)
     }
 
@@ -161,18 +161,18 @@ impl<'a> Flow<'a> {
     ///
     /// A bounce normally stops the ack from waiting for any commit. Call this after queuing a write that happens
     /// regardless, such as the copy in the sender's archive.
-    pub fn keep_commit(&self) {
-        if self.number.is_some() {
-            self.commits_due.fetch_sub(1, Ordering::Relaxed);
+    pub fn keep_commit_on_bounce(&self) {
+        if self.seq.is_some() {
+            self.pending_commits.fetch_sub(1, Ordering::Relaxed);
         }
     }
 
     /// Lets a bounced stanza be acknowledged without waiting for its commits.
     pub(crate) fn release_ack(&self) {
-        if let (Some(sender), Some(number)) = (self.sender, self.number)
+        if let (Some(sender), Some(number)) = (self.sender, self.seq)
             && sender
                 .pending_acks
-                .release(number, self.commits_due.load(Ordering::Relaxed))
+                .release(number, self.pending_commits.load(Ordering::Relaxed))
         {
             sender.inbox.notify();
         }
@@ -202,7 +202,7 @@ pub struct UndeliveredMessage {
     pub ack_guard: Option<AckGuard>,
     /// Whether [`MessageStore::check_quota`](crate::MessageStore::check_quota) already counted the message during a
     /// failed attempt at live delivery.
-    pub is_counted: bool,
+    pub is_quota_charged: bool,
     /// Whether the `message.sent` event has yet to be emitted.
     pub needs_sent_event: bool,
 }
@@ -223,7 +223,7 @@ pub struct Request {
     /// The parsed child element of the IQ.
     pub payload: Element,
     /// Stanzas to send after the response.
-    pub(crate) effects: Arc<Mutex<Vec<Stanza>>>,
+    pub(crate) follow_ups: Arc<Mutex<Vec<Stanza>>>,
     /// Locks to hold until the response and the follow-up stanzas have been sent.
     pub(crate) locks: Arc<Mutex<Locks>>,
     /// Whether a peer has already sent the response.
@@ -239,7 +239,7 @@ impl Request {
 
     /// Queues another stanza to be sent after the response.
     pub fn send(&self, stanza: Stanza) {
-        self.effects.lock().push(stanza);
+        self.follow_ups.lock().push(stanza);
     }
 
     /// Records that a peer has already sent the response, which suppresses the feature's own.

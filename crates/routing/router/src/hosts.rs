@@ -4,7 +4,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use arc_swap::ArcSwap;
 use protocol::{StreamCondition, StreamError};
-use storage::{Compliance, Host, HostId, RoomServiceConfig, StrangerPolicy};
+use storage::{ComplianceSettings, Host, HostId, RoomServiceConfig, StrangerPolicy};
 
 use crate::Router;
 
@@ -14,11 +14,11 @@ pub struct Hosts {
     ids: ArcSwap<HashMap<String, HostId>>,
     /// Policies of the hosts that restrict messages from strangers (senders who are not contacts). Usually empty, in
     /// which case lookups skip hashing.
-    strangers: ArcSwap<HashMap<String, StrangerPolicy>>,
+    stranger_policies: ArcSwap<HashMap<String, StrangerPolicy>>,
     /// Additional MUC services with their hosts, keyed by service domain.
     room_services: ArcSwap<HashMap<String, (String, RoomServiceConfig)>>,
     /// The hosts that have a compliance archive enabled.
-    compliance_hosts: ArcSwap<HashMap<String, (HostId, Compliance)>>,
+    compliance_hosts: ArcSwap<HashMap<String, (HostId, ComplianceSettings)>>,
 }
 
 impl Hosts {
@@ -31,34 +31,40 @@ impl Hosts {
 
     /// Replaces the table, omitting disabled hosts.
     fn replace(&self, hosts: impl IntoIterator<Item = Host>) {
-        let served: Vec<Host> = hosts.into_iter().filter(|host| host.disabled_at.is_none()).collect();
+        let enabled_hosts: Vec<Host> = hosts.into_iter().filter(|host| host.disabled_at.is_none()).collect();
 
-        let strict = served.iter().filter(|host| host.strangers != StrangerPolicy::Deliver);
-        let strict = strict.map(|host| (host.domain.clone(), host.strangers));
-        self.strangers.store(Arc::new(strict.collect()));
+        let restricted_hosts = enabled_hosts
+            .iter()
+            .filter(|host| host.strangers != StrangerPolicy::Deliver);
+        let restricted_hosts = restricted_hosts.map(|host| (host.domain.clone(), host.strangers));
+        self.stranger_policies.store(Arc::new(restricted_hosts.collect()));
 
-        let services = served.iter().flat_map(
+        let services = enabled_hosts.iter().flat_map(
             |Host {
                  domain, room_services, ..
              }| {
-                let entry =
-                    move |it: &RoomServiceConfig| (format!("{}.{domain}", it.subdomain), (domain.clone(), it.clone()));
+                let entry = move |config: &RoomServiceConfig| {
+                    (
+                        format!("{}.{domain}", config.subdomain),
+                        (domain.clone(), config.clone()),
+                    )
+                };
                 room_services.iter().map(entry)
             },
         );
         self.room_services.store(Arc::new(services.collect()));
 
-        let recorded = served.iter().filter(|host| host.compliance.since.is_some());
-        let recorded = recorded.map(|host| (host.domain.clone(), (host.id, host.compliance.clone())));
-        self.compliance_hosts.store(Arc::new(recorded.collect()));
+        let archived_hosts = enabled_hosts.iter().filter(|host| host.compliance.since.is_some());
+        let archived_hosts = archived_hosts.map(|host| (host.domain.clone(), (host.id, host.compliance.clone())));
+        self.compliance_hosts.store(Arc::new(archived_hosts.collect()));
 
-        let ids = served.into_iter().map(|host| (host.domain, host.id));
+        let ids = enabled_hosts.into_iter().map(|host| (host.domain, host.id));
         self.ids.store(Arc::new(ids.collect()));
     }
 
     /// Returns a host's policy for messages from strangers.
-    pub fn strangers(&self, domain: &str) -> StrangerPolicy {
-        self.strangers.load().get(domain).copied().unwrap_or_default()
+    pub fn stranger_policy(&self, domain: &str) -> StrangerPolicy {
+        self.stranger_policies.load().get(domain).copied().unwrap_or_default()
     }
 
     /// Returns the MUC services configured in addition to each host's main one, as a map from service domain to host
@@ -70,7 +76,7 @@ impl Hosts {
 
     /// Returns the hosts that have a compliance archive enabled, keyed by domain.
     #[must_use]
-    pub fn compliance_hosts(&self) -> Arc<HashMap<String, (HostId, Compliance)>> {
+    pub fn compliance_hosts(&self) -> Arc<HashMap<String, (HostId, ComplianceSettings)>> {
         self.compliance_hosts.load_full()
     }
 
@@ -81,7 +87,7 @@ impl Hosts {
 
     /// Returns the host that a service at `domain` belongs to, which is the closest parent domain that is a host.
     #[must_use]
-    pub fn parent_of<'a>(&self, domain: &'a str) -> Option<&'a str> {
+    pub fn parent_host<'a>(&self, domain: &'a str) -> Option<&'a str> {
         let mut parents = domain.match_indices('.').map(|(dot, _)| &domain[dot + 1..]);
         parents.find(|parent| self.contains(parent))
     }
@@ -113,15 +119,15 @@ impl Router {
     pub fn replace_hosts(&self, hosts: impl IntoIterator<Item = Host>) {
         let before = self.hosts().ids.load_full();
         self.hosts().replace(hosts);
-        let is_kept = |domain: &str| {
+        let is_still_served = |domain: &str| {
             let id = self.hosts().id(domain);
             id.is_some() && id == before.get(domain).copied()
         };
         let sessions = self.directory().all().into_iter();
-        for session in sessions.filter(|session| !is_kept(session.jid.domain())) {
+        for session in sessions.filter(|session| !is_still_served(session.jid.domain())) {
             session.close(host_gone());
         }
-        self.accounts().retain_hosts(is_kept);
+        self.accounts().retain_hosts(is_still_served);
     }
 }
 

@@ -36,7 +36,7 @@ pub(crate) struct InFlight {
     state: Mutex<State>,
     /// Rows that a client has acknowledged, but whose insert may still be pending on their origin. They are blocked
     /// from being locked for a replay. See `peers::late_acks`.
-    acknowledged: Mutex<HashSet<LogId>>,
+    blocked_rows: Mutex<HashSet<LogId>>,
 }
 
 #[derive(Debug, Default)]
@@ -46,10 +46,10 @@ struct State {
     bytes: u64,
     /// The copies kept by disconnected sessions, keyed by generation. Each list is bounded by the session's limits on
     /// queued and unacknowledged stanzas.
-    duplicates: HashMap<u64, Vec<(LogId, Origins)>>,
+    copies: HashMap<u64, Vec<(LogId, Origins)>>,
     /// Forwarded rows that were given back since the last complete replay. Their origins may not have been notified
     /// yet.
-    returned: HashSet<LogId>,
+    returned_rows: HashSet<LogId>,
 }
 
 /// The sessions and nodes that hold one row.
@@ -94,7 +94,7 @@ impl InFlightMessage {
     }
 
     /// Returns the peers that the row was sent to, or nothing if it is held or locked locally.
-    fn only_sent_to(&self) -> Vec<u64> {
+    fn forwarded_only_to(&self) -> Vec<u64> {
         if !self.local.is_empty() || self.is_locked {
             return Vec::new();
         }
@@ -112,15 +112,15 @@ impl State {
 
     fn note_returned(&mut self, row: LogId, origins: &Origins) {
         if !origins.is_empty() {
-            self.returned.insert(row);
+            self.returned_rows.insert(row);
         }
     }
 
     /// Records a copy for a disconnected session. Returns `false` if the session is connected.
     fn add_copy(&mut self, session: u64, row: LogId, origins: Origins) -> bool {
-        match self.duplicates.get_mut(&session) {
-            Some(duplicates) => {
-                duplicates.push((row, origins));
+        match self.copies.get_mut(&session) {
+            Some(copies) => {
+                copies.push((row, origins));
                 true
             }
             None => false,
@@ -142,12 +142,12 @@ impl InFlight {
     /// rows.
     pub(crate) fn is_idle(&self) -> bool {
         let state = self.state.lock();
-        state.rows.is_empty() && state.duplicates.is_empty() && self.acknowledged.lock().is_empty()
+        state.rows.is_empty() && state.copies.is_empty() && self.blocked_rows.lock().is_empty()
     }
 
     /// Returns whether any disconnected session may have copies of rows.
-    pub(crate) fn has_duplicates(&self) -> bool {
-        !self.state.lock().duplicates.is_empty()
+    pub(crate) fn has_copies(&self) -> bool {
+        !self.state.lock().copies.is_empty()
     }
 
     /// Marks a row as in flight to the given local sessions and peers, replacing any previous holders.
@@ -172,7 +172,7 @@ impl InFlight {
     }
 
     /// Adds local sessions and peers to a row's holders.
-    pub(crate) fn add(&self, row: LogId, sessions: &[u64], sent_to: &[u64]) {
+    pub(crate) fn add_holders(&self, row: LogId, sessions: &[u64], sent_to: &[u64]) {
         let mut state = self.state.lock();
         let sessions = sessions.iter().copied();
         let local: SmallVec<[u64; 2]> = sessions
@@ -200,14 +200,14 @@ impl InFlight {
         store().inspect_err(|_| {
             let mut state = self.state.lock();
             state.remove(row);
-            for duplicates in state.duplicates.values_mut() {
-                duplicates.retain(|(copy, _)| *copy != row);
+            for copies in state.copies.values_mut() {
+                copies.retain(|(copy, _)| *copy != row);
             }
         })
     }
 
     /// Records that a local session holds a row forwarded by the node `origin`.
-    pub(crate) fn arrive(&self, row: LogId, session: u64, origin: u64) {
+    pub(crate) fn receive_forwarded(&self, row: LogId, session: u64, origin: u64) {
         let mut state = self.state.lock();
         if !state.add_copy(session, row, Origins::from_elem((origin, 0), 1)) {
             let entry = state.rows.entry(row).or_default();
@@ -216,12 +216,12 @@ impl InFlight {
         }
     }
 
-    /// Records that a local session is moving to `node` and taking the row with it. The session's generation is `from`
+    /// Records that a local session is moving to `node` and taking the row with it. The session's generation is `local_generation`
     /// here and will be `generation` there. The row stays in flight here until that node reports its release.
-    pub(crate) fn transfer(&self, row: LogId, from: u64, session: &Jid, node: u64, generation: u64) {
+    pub(crate) fn transfer(&self, row: LogId, local_generation: u64, session: &Jid, node: u64, generation: u64) {
         let mut state = self.state.lock();
         let entry = state.rows.entry(row).or_default();
-        entry.local.retain(|local| *local != from);
+        entry.local.retain(|local| *local != local_generation);
         entry.transferred.push((session.clone(), node, generation));
     }
 
@@ -230,7 +230,7 @@ impl InFlight {
     /// Returns `true` if the row has come back: either the session previously took it from this node, or this node
     /// forwarded it and is still awaiting its release. In that case `node` is not added as an origin, since the two
     /// nodes would wait for each other forever.
-    pub(crate) fn arrive_transferred(&self, row: LogId, session: &Jid, node: u64, generation: u64) -> bool {
+    pub(crate) fn receive_transferred(&self, row: LogId, session: &Jid, node: u64, generation: u64) -> bool {
         let mut state = self.state.lock();
         let entry = state.rows.entry(row).or_default();
         entry.add_local(generation);
@@ -247,14 +247,14 @@ impl InFlight {
     /// rows and their origins.
     pub(crate) fn disconnect(&self, session: u64) -> Vec<(LogId, Origins)> {
         let mut state = self.state.lock();
-        let mut duplicates = Vec::new();
+        let mut copies = Vec::new();
         let mut freed = Vec::new();
         for (row, entry) in &mut state.rows {
             if !entry.local.contains(&session) {
                 continue;
             }
             entry.local.retain(|local| *local != session);
-            duplicates.push((*row, entry.origins.clone()));
+            copies.push((*row, entry.origins.clone()));
             if entry.is_free() && !entry.is_locked {
                 freed.push((*row, mem::take(&mut entry.origins)));
             }
@@ -263,22 +263,22 @@ impl InFlight {
             state.remove(*row);
             state.note_returned(*row, origins);
         }
-        state.duplicates.entry(session).or_default().append(&mut duplicates);
+        state.copies.entry(session).or_default().append(&mut copies);
         freed
     }
 
     /// Drops a disconnected session's copies, and any rows that it brought from another node. Returns the released rows
     /// and their origins.
-    pub(crate) fn drop_duplicates(&self, session: u64) -> Vec<(LogId, Origins)> {
+    pub(crate) fn drop_copies(&self, session: u64) -> Vec<(LogId, Origins)> {
         let freed = self.disconnect(session);
-        self.state.lock().duplicates.insert(session, Vec::new());
+        self.state.lock().copies.insert(session, Vec::new());
         freed
     }
 
     /// Puts a reconnected session's copies back in flight.
     pub(crate) fn reconnect(&self, session: u64) {
         let mut state = self.state.lock();
-        for (row, origins) in state.duplicates.remove(&session).unwrap_or_default() {
+        for (row, origins) in state.copies.remove(&session).unwrap_or_default() {
             let entry = state.rows.entry(row).or_default();
             entry.add_local(session);
             entry.is_orphaned |= !origins.is_empty();
@@ -287,10 +287,10 @@ impl InFlight {
     }
 
     /// Removes a session that has ended. Returns the released rows and their origins.
-    pub(crate) fn end(&self, session: u64) -> Vec<(LogId, Origins)> {
+    pub(crate) fn end_session(&self, session: u64) -> Vec<(LogId, Origins)> {
         self.reconnect(session);
         let freed = self.disconnect(session);
-        self.state.lock().duplicates.remove(&session);
+        self.state.lock().copies.remove(&session);
         freed
     }
 
@@ -368,16 +368,16 @@ impl InFlight {
 
     /// Returns whether a local session recently gave the row back to a peer.
     pub(crate) fn is_returned(&self, row: LogId) -> bool {
-        self.state.lock().returned.contains(&row)
+        self.state.lock().returned_rows.contains(&row)
     }
 
     /// Clears the set of rows that were given back. Called once the whole log has been replayed.
     pub(crate) fn clear_returned(&self) {
-        self.state.lock().returned.clear();
+        self.state.lock().returned_rows.clear();
     }
 
     /// Returns whether any session holds the row, as far as this node knows.
-    pub(crate) fn is_known(&self, row: LogId) -> bool {
+    pub(crate) fn contains(&self, row: LogId) -> bool {
         self.state.lock().rows.contains_key(&row)
     }
 
@@ -405,12 +405,12 @@ impl InFlight {
     }
 
     /// Returns the peers that the row was sent to, or nothing if the row is unknown, or held or locked locally.
-    pub(crate) fn only_sent_to(&self, row: LogId) -> Vec<u64> {
+    pub(crate) fn forwarded_only_to(&self, row: LogId) -> Vec<u64> {
         let state = self.state.lock();
         state
             .rows
             .get(&row)
-            .map(InFlightMessage::only_sent_to)
+            .map(InFlightMessage::forwarded_only_to)
             .unwrap_or_default()
     }
 }

@@ -13,8 +13,8 @@
 //! - `deferred_direct` has stanzas for a session that just moved to this node, until its old node has forwarded
 //!   everything (`peers::transfer`).
 //!
-//! The queues share a stanza limit and a size limit of [`INBOX_BYTES_MAX`]. The size limit shrinks while the account's
-//! other sessions are backlogged, but never below [`INBOX_BYTES_OWN`].
+//! The queues share a stanza limit and a size limit of [`MAX_INBOX_BYTES`]. The size limit shrinks while the account's
+//! other sessions are backlogged, but never below [`GUARANTEED_INBOX_BYTES`].
 
 mod class_limits;
 mod deferred;
@@ -38,15 +38,15 @@ use deferred::DeferredQueue;
 pub use deferred::InboxEntry;
 pub(crate) use deferred::split_rows;
 pub use delivery::{Delivery, EnqueueError};
-use held::Held;
-pub(crate) use held::Remaining;
+use held::HeldMessages;
+pub(crate) use held::RemainingMessages;
 pub use permit::InboxPermit;
-pub use shared::{INBOX_BYTES_OWN, INBOX_BYTES_SHARED};
+pub use shared::{GUARANTEED_INBOX_BYTES, SHARED_INBOX_BYTES};
 use shared::{SharedReservation, StateLock};
 
 /// Maximum size in bytes of the stanzas queued for one session. The last stanza may overshoot it, and further messages
 /// spill to the message log.
-pub const INBOX_BYTES_MAX: usize = 4 << 20;
+pub const MAX_INBOX_BYTES: usize = 4 << 20;
 /// Size limit in bytes for the batch that one poll returns. A batch is written as a unit, so this also bounds the
 /// session's output.
 const BATCH_BYTES: usize = 64 << 10;
@@ -74,14 +74,14 @@ struct State {
     /// Whether the next rows in `overflow` are being read from the log.
     is_reading: bool,
     /// Messages held back until the replay completes.
-    held: Held,
+    held: HeldMessages,
     /// Stanzas sent directly to this node while the session's old node is still forwarding older ones. `None` unless
     /// such a transfer is in progress.
     deferred_direct: Option<DeferredQueue>,
     /// Messages from peers, deferred until older rows are replayed. `None` if nothing is deferred.
     deferred_remote: Option<DeferredQueue>,
     /// Reason to close the session. Set at most once.
-    close: Option<StreamError>,
+    close_reason: Option<StreamError>,
     /// Whether the session is being closed for reading too slowly, in which case queued stanzas are not sent.
     is_slow: bool,
     /// Whether the session has ended or was asked to close. A closed inbox accepts no stanzas.
@@ -91,7 +91,7 @@ struct State {
     /// Whether a wakeup from [`Inbox::notify`] is pending.
     is_notified: bool,
     waker: Option<Waker>,
-    /// Reservation from the account's shared budget, for usage beyond [`INBOX_BYTES_OWN`].
+    /// Reservation from the account's shared budget, for usage beyond [`GUARANTEED_INBOX_BYTES`].
     shared: SharedReservation,
     /// The share of the inbox that each sender has used while it was congested, keyed by class and sender hash. See
     /// `class_limits`.
@@ -119,7 +119,7 @@ impl Inbox {
             capacity,
             state: StateLock::default(),
             dequeued: Notify::new(),
-            request_budget: Semaphore::new(permit::REQUESTS_KIB_MAX as usize),
+            request_budget: Semaphore::new(permit::MAX_REQUESTS_KIB as usize),
             response_lock: tokio::sync::Mutex::default(),
         }
     }
@@ -132,7 +132,7 @@ impl Inbox {
 
     /// Returns the number of queued stanzas, including overflowed, held and deferred ones.
     #[must_use]
-    pub fn waiting(&self) -> usize {
+    pub fn queued_count(&self) -> usize {
         let state = self.state.lock();
         let deferred = [&state.deferred_direct, &state.deferred_remote];
         let deferred = deferred.into_iter().flatten().map(DeferredQueue::len);
@@ -142,7 +142,7 @@ impl Inbox {
     /// Returns the size of the queued stanzas in bytes. Messages waiting for a replay are excluded, because they may
     /// not be released for a long time.
     #[must_use]
-    pub fn waiting_bytes(&self) -> usize {
+    pub fn queued_bytes(&self) -> usize {
         let state = self.state.lock();
         let deferred_remote = state.deferred_remote.as_ref().map_or(0, DeferredQueue::bytes);
         state.bytes() - deferred_remote - state.held.queue.bytes()
@@ -167,7 +167,7 @@ impl Inbox {
         }
 
         let space = state.stanza_limit(self.capacity);
-        let bytes_max = state.bytes_max();
+        let max_bytes = state.max_bytes();
         let should_spill = state.should_spill(&delivery, self.capacity);
         state.note_stranger(&delivery);
         let State {
@@ -178,10 +178,10 @@ impl Inbox {
             ..
         } = &mut *state;
         let result = match deferred_direct {
-            Some(deferred_direct) => deferred_direct.put(delivery, space),
-            None if held.must_wait(&delivery) => held.put(delivery, space, bytes_max),
+            Some(deferred_direct) => deferred_direct.try_push(delivery, space),
+            None if held.must_wait(&delivery) => held.put(delivery, space, max_bytes),
             None if should_spill || !overflow.is_empty() || queue.len() >= space => {
-                overflow.put_row_only(delivery, space.saturating_sub(queue.len()))
+                overflow.try_push_as_row(delivery, space.saturating_sub(queue.len()))
             }
             None => {
                 state.enqueue(delivery);
@@ -192,11 +192,11 @@ impl Inbox {
             }
         };
         drop(state);
-        result.or_else(|delivery| self.evict(delivery))
+        result.or_else(|delivery| self.reject_and_close(delivery))
     }
 
     /// Closes a session that is too far behind, and rejects the delivery that did not fit.
-    fn evict(&self, delivery: Delivery) -> Result<(), EnqueueError> {
+    fn reject_and_close(&self, delivery: Delivery) -> Result<(), EnqueueError> {
         self.close_slow();
         Err(EnqueueError::Full(delivery))
     }
@@ -212,31 +212,31 @@ impl Inbox {
     /// Returns the rows to read next, taken from the first `limit` overflow entries.
     pub(crate) fn next_rows(&self, limit: usize) -> Vec<LogId> {
         let state = self.state.lock();
-        let rows = state.overflow.iter().take(limit).filter_map(|waiting| match waiting {
+        let rows = state.overflow.iter().take(limit).filter_map(|entry| match entry {
             InboxEntry::Stanza(_) => None,
             InboxEntry::Row(row) => Some(*row),
         });
         rows.collect()
     }
 
-    /// Moves overflowed stanzas to the queue, stopping at the byte limit or at the first row missing from `read`.
-    pub(crate) fn refill(&self, read: HashMap<LogId, Stanza>) {
-        self.refill_without(read, &[]);
+    /// Moves overflowed stanzas to the queue, stopping at the byte limit or at the first row missing from `loaded_rows`.
+    pub(crate) fn refill(&self, loaded_rows: HashMap<LogId, Stanza>) {
+        self.refill_skipping(loaded_rows, &[]);
     }
 
     /// Like [`Self::refill`], but skips the rows in `removed`, which were deleted from the log.
-    pub(crate) fn refill_without(&self, mut read: HashMap<LogId, Stanza>, removed: &[LogId]) {
+    pub(crate) fn refill_skipping(&self, mut loaded_rows: HashMap<LogId, Stanza>, removed: &[LogId]) {
         let mut state = self.state.lock();
         state.is_reading = false;
-        let bytes_max = state.bytes_max();
-        while state.queue_bytes < bytes_max
+        let max_bytes = state.max_bytes();
+        while state.queue_bytes < max_bytes
             && let Some(next) = state
                 .overflow
-                .pop_if(|row| read.contains_key(&row) || removed.contains(&row))
+                .pop_if(|row| loaded_rows.contains_key(&row) || removed.contains(&row))
         {
             let delivery = match next {
                 InboxEntry::Stanza(delivery) => Some(delivery),
-                InboxEntry::Row(row) => read.remove(&row).map(|stanza| Delivery::stored(stanza, row)),
+                InboxEntry::Row(row) => loaded_rows.remove(&row).map(|stanza| Delivery::stored(stanza, row)),
             };
             if let Some(delivery) = delivery {
                 state.enqueue(delivery);
@@ -278,7 +278,7 @@ impl Inbox {
     pub fn poll(&self, cx: &mut Context<'_>, buffer: &mut VecDeque<Delivery>) -> Poll<InboxEvent> {
         let mut state = self.state.lock();
         if (state.queue.is_empty() || state.is_slow)
-            && let Some(reason) = state.close.take()
+            && let Some(reason) = state.close_reason.take()
         {
             return Poll::Ready(InboxEvent::Close(reason));
         }
@@ -302,7 +302,7 @@ impl Inbox {
     /// Polls for a close request or a notification, without dequeuing stanzas.
     pub fn poll_signals(&self, cx: &mut Context<'_>) -> Poll<InboxEvent> {
         let mut state = self.state.lock();
-        if let Some(reason) = state.close.take() {
+        if let Some(reason) = state.close_reason.take() {
             return Poll::Ready(InboxEvent::Close(reason));
         }
         if std::mem::take(&mut state.is_notified) {
@@ -349,7 +349,7 @@ impl State {
 
     /// Returns the effective stanza limit: `capacity`, or 0 while the inbox is at its byte limit.
     fn stanza_limit(&self, capacity: usize) -> usize {
-        if self.bytes() < self.bytes_max() { capacity } else { 0 }
+        if self.bytes() < self.max_bytes() { capacity } else { 0 }
     }
 
     fn enqueue(&mut self, delivery: Delivery) {
@@ -375,12 +375,12 @@ impl State {
     }
 
     /// Appends an entry to the queue if it has space and nothing has overflowed, or to the overflow otherwise.
-    fn append(&mut self, waiting: InboxEntry, capacity: usize) {
-        match waiting {
+    fn append(&mut self, entry: InboxEntry, capacity: usize) {
+        match entry {
             InboxEntry::Stanza(delivery) if self.overflow.is_empty() && self.queue.len() < capacity => {
                 self.enqueue(delivery);
             }
-            waiting => self.overflow.push(waiting),
+            entry => self.overflow.push(entry),
         }
     }
 
@@ -403,7 +403,7 @@ impl State {
             return None;
         }
         self.is_closed = true;
-        self.close = Some(reason);
+        self.close_reason = Some(reason);
         self.waker.take()
     }
 }

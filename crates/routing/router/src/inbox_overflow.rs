@@ -30,10 +30,10 @@ impl Router {
                 return router.replayer.replay_next(&router, &session).await;
             }
 
-            let mut wanted = session.inbox.next_rows(OVERFLOW_BATCH);
+            let mut row_ids = session.inbox.next_rows(OVERFLOW_BATCH);
             let mut seen = HashSet::new();
-            wanted.retain(|row| seen.insert(*row));
-            let rows = router.replayer.read_rows(&session.account, &wanted).await;
+            row_ids.retain(|row| seen.insert(*row));
+            let rows = router.replayer.read_rows(&session.account, &row_ids).await;
             let Some((rows, missing)) = rows.unwrap_or_else(|error| {
                 tracing::warn!(target: "router", %error, "failed to read messages for slow client; retrying in 1 s");
                 None
@@ -41,19 +41,20 @@ impl Router {
                 return retry_later(session);
             };
             base::metrics::INBOX_ROWS_READ.add(rows.len() as u64);
-            let read = rows.iter().filter_map(|row| {
+            let messages = rows.iter().filter_map(|row| {
                 let message = message_store::read_stored(&session.account, row, router.storage().clock())?;
-                Some((row.id, carbons::for_session(&session, message)))
+                Some((row.id, carbons::wrap_for_session(&session, message)))
             });
-            let read: HashMap<_, _> = read.collect();
+            let messages: HashMap<_, _> = messages.collect();
 
             // A row can be missing because another client acknowledged it first. That normally closes the session,
             // which would otherwise have a gap in its messages. Rows from strangers (non-contacts) are skipped instead,
             // so that a stranger cannot force a disconnect, and so are rows that the blocklist may have removed.
-            let can_skip = |row: &LogId| router.blocklist.may_be_removed(*row) || session.inbox.is_from_stranger(*row);
+            let can_skip =
+                |row: &LogId| router.blocklist.may_have_deleted(*row) || session.inbox.is_from_stranger(*row);
             let (removed, lost): (Vec<_>, Vec<_>) = missing.into_iter().partition(can_skip);
-            let has_gap = !lost.is_empty() || read.len() < rows.len();
-            session.inbox.refill_without(read, &removed);
+            let has_gap = !lost.is_empty() || messages.len() < rows.len();
+            session.inbox.refill_skipping(messages, &removed);
             removed.into_iter().for_each(|row| session.release_message(row));
             if has_gap {
                 session.inbox.close_after_gap();
@@ -70,11 +71,11 @@ impl Replayer {
     async fn read_rows(
         &self,
         account: &Account,
-        wanted: &[LogId],
+        row_ids: &[LogId],
     ) -> Result<Option<(Vec<StoredMessage>, Vec<LogId>)>, StorageError> {
         let read = async || {
-            let (rows, rest) = self.storage.log().get_page(account.id.into(), wanted).await?;
-            let mut missing = wanted[..wanted.len() - rest.len()].to_vec();
+            let (rows, rest) = self.storage.log().get_page(account.id.into(), row_ids).await?;
+            let mut missing = row_ids[..row_ids.len() - rest.len()].to_vec();
             missing.retain(|id| rows.iter().all(|row| row.id != *id));
             Ok::<_, StorageError>((rows, missing))
         };

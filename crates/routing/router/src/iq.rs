@@ -29,7 +29,7 @@ pub(crate) async fn route(router: &Arc<Router>, flow: &mut Flow<'_>) -> Result<(
                 return Ok(());
             }
             if let Some(account) = &account
-                && !router.filter_received(flow, account).await?
+                && !router.run_recipient_stages(flow, account).await?
             {
                 return Ok(());
             }
@@ -65,7 +65,7 @@ async fn route_to_client(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid) ->
         }
     };
     if let Some(account) = &account
-        && !router.filter_received(flow, account).await?
+        && !router.run_recipient_stages(flow, account).await?
     {
         return Ok(());
     }
@@ -106,8 +106,8 @@ fn is_stranger_request(router: &Router, flow: &Flow<'_>, account: Option<&Accoun
     }
 
     let settings = router.trust_policy.settings();
-    let mut open = settings.iq_recipients.iter().map(Jid::as_str);
-    if open.any(|open| open == to.bare_str() || open == to.domain()) {
+    let mut exempt = settings.iq_recipients.iter().map(Jid::as_str);
+    if exempt.any(|exempt| exempt == to.bare_str() || exempt == to.domain()) {
         return false;
     }
     match settings.iq_senders {
@@ -151,7 +151,7 @@ fn forward(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid, is_stranger: boo
             FilterResult::Reject(error) => return Err(error),
         }
         let delivery = Delivery::new(flow.take_stanza());
-        match router.queue_watched(&session, delivery, |delivery| session.inbox.push(delivery)) {
+        match router.enqueue_with_hooks(&session, delivery, |delivery| session.inbox.push(delivery)) {
             Ok(()) => return Ok(true),
             // The session may have just moved to another node.
             Err(rejected) => flow.stanza = *rejected.into_delivery().stanza,
@@ -171,7 +171,7 @@ fn forward(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid, is_stranger: boo
 /// Forwards a stranger's request to the client's node, which decides whether to deliver it. Only that node knows whom
 /// the client has written to.
 fn send_stranger_request(router: &Router, flow: &Flow<'_>, entry: &SessionEntry) -> bool {
-    let stanza = frame::bytes(&flow.stanza);
+    let stanza = frame::encode_stanza(&flow.stanza);
     let to = Target {
         jid: entry.jid.as_str(),
         generation: entry.generation,
@@ -233,11 +233,11 @@ async fn dispatch_to_feature(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Add
         account,
         payload: child.to_element(),
         stanza: flow.stanza.clone(),
-        effects: Arc::default(),
+        follow_ups: Arc::default(),
         locks: Arc::default(),
         is_response_sent: Arc::default(),
     };
-    let effects = request.effects.clone();
+    let follow_ups = request.follow_ups.clone();
     let locks = request.locks.clone();
     let payload = feature.handle_iq(&request).await?;
     if request.is_response_sent.load(Ordering::Acquire) {
@@ -249,7 +249,7 @@ async fn dispatch_to_feature(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Add
         Some(session) => router.forwarder.send_to_session(session, response),
         None => flow.send(response),
     }
-    flow.effects.append(&mut effects.lock());
+    flow.follow_ups.append(&mut follow_ups.lock());
     flow.locks.append(&mut locks.lock());
     Ok(())
 }
@@ -277,17 +277,17 @@ impl Router {
             account: Some(account.clone()),
             stanza: stanza.id("operator").child(&payload),
             payload,
-            effects: Arc::default(),
+            follow_ups: Arc::default(),
             locks: Arc::default(),
             is_response_sent: Arc::default(),
         };
-        let effects = request.effects.clone();
+        let follow_ups = request.follow_ups.clone();
         let response = feature.handle_iq(&request).await;
-        let effects = std::mem::take(&mut *effects.lock());
-        for stanza in effects {
+        let follow_ups = std::mem::take(&mut *follow_ups.lock());
+        for stanza in follow_ups {
             self.route(stanza).await;
         }
-        self.abuse_control.review_held(self, account).await;
+        self.abuse_control.review_withheld_messages(self, account).await;
         response
     }
 }

@@ -95,23 +95,23 @@ use carbons::Carbons;
 use correspondents::CorrespondentLog;
 use deliver::MessageDelivery;
 use peers::Inbound;
-use pending_requests::OwnRequests;
+use pending_requests::RequestTracker;
 use protocol::Jid;
 use stage::Pipeline;
 use storage::Storage;
 
 pub use abuse::{AbuseControl, Blocklist};
 pub use access::AccessControl;
-pub use account::{Account, Blocked, Contacts, NewAccountLimits, Profile, PushLock, RegisteredRooms};
+pub use account::{Account, BlockedJids, Contacts, NewAccountLimits, Profile, PushLock, RegisteredRooms};
 pub use accounts::Accounts;
 pub use admission::{Admission, removed_from_room};
 pub use async_trait::async_trait;
 pub use attention::{is_history, needs_attention};
-pub use available::{ReplayEnd, Replayer};
+pub use available::{ReplayOutcome, Replayer};
 pub use bind::ConflictPolicy;
 pub use context::Context;
 pub use core_components::Core;
-pub use database_timeout::{unavailable, within_timeout};
+pub use database_timeout::{unavailable, with_database_timeout};
 pub use delay::add_delay;
 pub use devices::{DeliveryObserver, DeviceHooks, DeviceState};
 pub use directory::{Directory, Sessions};
@@ -123,45 +123,49 @@ pub use flow::{Flow, Request, UndeliveredMessage};
 pub use hibernation::{HibernatedSession, HibernatedStream, Hibernation, HibernationEvent, LostStream};
 pub use hosts::Hosts;
 pub use inbox::{
-    Delivery, EnqueueError, INBOX_BYTES_MAX, INBOX_BYTES_OWN, INBOX_BYTES_SHARED, Inbox, InboxEntry, InboxEvent,
-    InboxPermit, slow_reader,
+    Delivery, EnqueueError, GUARANTEED_INBOX_BYTES, Inbox, InboxEntry, InboxEvent, InboxPermit, MAX_INBOX_BYTES,
+    SHARED_INBOX_BYTES, slow_reader,
 };
 pub use iq::{UNGUESSABLE_RESOURCE, is_foreign_stranger};
-pub use message_events::{MessageEvents, content_of, warrants_event};
+pub use message_events::{MessageEvents, extract_content, warrants_event};
 pub use message_rules::{
     has_readable_content, is_archive_result, is_transient, should_archive, should_copy, should_store,
 };
 pub use message_store::{MessageLog, read_stored, stored_bytes};
-pub use on_behalf::Sent;
+pub use on_behalf::SentStanza;
 pub use panics::catch_panic;
 pub use peers::{
-    ActivityGate, ClusterState, DetachResult, DetachedStream, FlushStatus, Forwarder, LockError, LogCursor, Membership,
-    Peers, PublishError, Replay, SERVICE_MESSAGE_MAX, SessionEntry, SessionSnapshot, Standalone, Streams,
+    ActivityGate, ClusterState, DetachResult, DetachedStream, FlushStatus, Forwarder, LockError, LogCursor,
+    MAX_SERVICE_MESSAGE, Membership, Peers, PublishError, Replay, SessionEntry, SessionSnapshot, Standalone, Streams,
     TransferError, TransferredSession, Transfers, WorkGuard,
 };
 pub use pending_acks::{AckGuard, PendingAcks};
 pub use pending_requests::RequestError;
 pub use policy::Policy;
-pub use ports::{Alert, Archive, Expanded, MessageStore, Multicast, Ports, PresenceHandler, Push, Subscriptions};
+pub use ports::{
+    Alert, Archive, MessageStore, Multicast, MulticastCopies, Ports, PresenceHandler, Push, Subscriptions,
+};
 pub use protocol::xep::Xep;
 pub use recent_recipients::RecentRecipients;
 pub use recipients::RecipientProvisioner;
-pub use resync::{Holder, Resync, Stale};
+pub use resync::{Resync, ResyncHandler, StaleSet};
 pub use sender_queues::SenderQueues;
 pub use service::{DomainTaken, Registration, ResponsePermit, Service, Services};
 pub use session::{ClientInfo, ClientTls, JoinState, JoinedRoom, Session};
-pub use session_stats::{Acks, SessionStats, Traffic};
+pub use session_stats::{AckMode, SessionStats, Traffic};
 pub use session_table::SessionTable;
 pub use settings::{DOMAINS, IqSenders, Settings, TrustSettings};
-pub use sharing::{Affected, SHARED_CONTACTS_MAX, SharedSubscription, Sharing, SharingChange, SharingIndex, View};
+pub use sharing::{
+    AffectedContacts, MAX_SHARED_CONTACTS, SharedRoster, SharedSubscription, Sharing, SharingChange, SharingIndex,
+};
 pub use solicited::is_solicited;
 pub use stage::{Point, Stage, Verdict};
 pub use stanza_capture::{
-    CAPTURED_BYTES_MAX, CAPTURED_STANZAS_MAX, CaptureBatch, CapturedStanza, Direction, StanzaCapture,
+    CaptureBatch, CapturedStanza, Direction, MAX_CAPTURED_BYTES, MAX_CAPTURED_STANZAS, StanzaCapture,
 };
 pub use trace::{
-    FoundMessage, FoundStep, FoundTraces, GapCause, Step, Trace, TraceGap, TraceQuery, TraceSearch, TraceSettings,
-    Tracer,
+    FoundMessage, FoundStep, GapCause, Step, Trace, TraceGap, TraceQuery, TraceSearch, TraceSearchResult,
+    TraceSettings, Tracer,
 };
 pub use trust::{Sender, Trust, TrustPolicy, inviters};
 pub use undeliverable::{
@@ -173,23 +177,23 @@ pub use view::{Content, ContentBarrier, StanzaView, replace_body, rewrite_texts,
 pub mod frame {
     pub use base::rpc::encode;
 
-    pub use crate::peers::frame::bytes;
+    pub use crate::peers::frame::encode_stanza;
 }
 
 /// Limits that this crate enforces.
 pub const LIMITS: &[&base::limits::Limit] = &[
-    &sender_queues::HOOK_BACKLOG,
-    &published::AWAITING_HOOKS,
+    &sender_queues::HOOK_BACKLOG_LIMIT,
+    &published::HOOK_QUEUE_LIMIT,
     &admission::INBOX,
-    &correspondents::REMEMBERED,
-    &correspondents::UNWRITTEN,
-    &trace::QUOTAS,
-    &trace::UNWRITTEN,
+    &correspondents::CORRESPONDENT_LIMIT,
+    &correspondents::WRITE_QUEUE_LIMIT,
+    &trace::HOURLY_QUOTA_LIMIT,
+    &trace::WRITE_BUFFER_LIMIT,
 ];
 
 /// Maximum size of a list in a response to a remote server. Longer lists are truncated, because some servers close the
 /// stream if a stanza exceeds 128 KiB.
-pub const REMOTE_RESPONSE_BYTES: usize = 120 * 1024;
+pub const MAX_REMOTE_RESPONSE_BYTES: usize = 120 * 1024;
 
 /// XEPs that the router itself implements.
 pub const XEPS: &[Xep] = &[Xep(334, "1.0.0")];
@@ -218,7 +222,7 @@ pub struct Router {
     delivery: Arc<MessageDelivery>,
     transfers: Arc<Transfers>,
     inbound: Arc<Inbound>,
-    own_requests: Arc<OwnRequests>,
+    own_requests: Arc<RequestTracker>,
     membership: Arc<Membership>,
     trace_search: Arc<TraceSearch>,
     features: Arc<Features>,
@@ -270,7 +274,7 @@ impl Router {
             &extensions.device_hooks,
             &transfers,
         ));
-        let own_requests = Arc::new(OwnRequests::new(&core));
+        let own_requests = Arc::new(RequestTracker::new(&core));
         let membership = Arc::new(Membership::new(&core, &extensions.device_hooks));
 
         let router = Arc::new(Self {
@@ -443,7 +447,7 @@ impl Router {
     }
 
     /// Notifies all features that their settings may have changed.
-    pub async fn announce_settings(self: &Arc<Self>) {
+    pub async fn notify_settings_changed(self: &Arc<Self>) {
         let cx = self.context();
         for feature in self.features.iter() {
             feature.settings_changed(&cx).await;

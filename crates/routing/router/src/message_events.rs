@@ -42,7 +42,7 @@ pub(crate) fn text_in_all_languages(message: &Stanza, name: &str) -> Option<Stri
 
 /// Extracts a message's content in the form used by events and hooks.
 #[must_use]
-pub fn content_of(message: &Stanza) -> Content {
+pub fn extract_content(message: &Stanza) -> Content {
     let text = |name| text_in_all_languages(message, name);
     Content {
         body: text("body"),
@@ -72,10 +72,10 @@ impl MessageEvents {
     /// Returns the host that a JID belongs to: its own domain, or the parent host of its local service. Returns an
     /// empty string if there is none.
     #[must_use]
-    pub fn host_of<'a>(&self, jid: &'a Jid) -> &'a str {
+    pub fn owning_host<'a>(&self, jid: &'a Jid) -> &'a str {
         match jid.domain() {
             domain if self.hosts.contains(domain) => domain,
-            domain if self.services.is_local(domain) => self.hosts.parent_of(domain).unwrap_or_default(),
+            domain if self.services.is_local(domain) => self.hosts.parent_host(domain).unwrap_or_default(),
             _ => "",
         }
     }
@@ -93,14 +93,14 @@ impl MessageEvents {
     /// Builds a `message.sent` event. `id` identifies the message, and `stanza_id` is its row in a local recipient's
     /// log.
     pub(crate) fn sent_event(&self, message: &Stanza, id: LogId, stanza_id: Option<LogId>) -> Option<NewEvent> {
-        let is_wanted = self.storage.events().has_subscribers(EventType::MessageSent);
-        is_wanted.then(|| self.message_event(EventData::MessageSent, message, id, stanza_id))?
+        let has_subscribers = self.storage.events().has_subscribers(EventType::MessageSent);
+        has_subscribers.then(|| self.message_event(EventData::MessageSent, message, id, stanza_id))?
     }
 
     /// Builds a `message.offline` event for the message stored as `row`.
     pub(crate) fn offline_event(&self, message: &Stanza, row: LogId) -> Option<NewEvent> {
-        let is_wanted = self.storage.events().has_subscribers(EventType::MessageOffline);
-        let id = is_wanted.then(|| self.storage.log().next_id())?;
+        let has_subscribers = self.storage.events().has_subscribers(EventType::MessageOffline);
+        let id = has_subscribers.then(|| self.storage.log().next_id())?;
         self.message_event(EventData::MessageOffline, message, id, Some(row))
     }
 
@@ -124,26 +124,26 @@ impl MessageEvents {
             id: message.id.as_deref().map(str::to_owned),
             stanza_id: stanza_id.map(|id| id.to_string()),
         });
-        let hosts = [from, to.unwrap_or(from)].map(|jid| self.host_of(jid));
+        let hosts = [from, to.unwrap_or(from)].map(|jid| self.owning_host(jid));
         let events = self.storage.events();
-        events.create_for_message(id, hosts, &data, || Some(content_of(message)))
+        events.create_for_message(id, hosts, &data, || Some(extract_content(message)))
     }
 
     /// Publishes the event for a message that has no row. The sender's ack is withheld until the event is committed.
     ///
     /// # Errors
     /// Fails if the message log cannot queue the event.
-    pub(crate) fn publish_for(&self, flow: &Flow<'_>, event: Option<NewEvent>) -> Result<(), StanzaError> {
+    pub(crate) fn publish_unstored(&self, flow: &Flow<'_>, event: Option<NewEvent>) -> Result<(), StanzaError> {
         let Some(event) = event else { return Ok(()) };
         let on_commit = message_store::settle_on_commit(flow.ack_guard());
-        let queued = self.storage.log().publish_then(event, on_commit);
+        let queued = self.storage.log().publish_with_callback(event, on_commit);
         queued.map_err(|error| message_store::queue_error(&error))?;
-        flow.keep_commit();
+        flow.keep_commit_on_bounce();
         Ok(())
     }
 
     /// Publishes `message.offline` for the new messages that are still undelivered when an account's last session ends.
-    pub(crate) fn publish_left_behind<'a>(&self, session: &Session, waiting: impl IntoIterator<Item = &'a InboxEntry>) {
+    pub(crate) fn publish_undelivered<'a>(&self, session: &Session, waiting: impl IntoIterator<Item = &'a InboxEntry>) {
         for waiting in waiting {
             if let InboxEntry::Stanza(delivery) = waiting
                 && let Some(row) = delivery.log_id
@@ -158,9 +158,9 @@ impl MessageEvents {
 }
 
 impl Context {
-    /// Returns the host that a JID belongs to. See [`MessageEvents::host_of`].
+    /// Returns the host that a JID belongs to. See [`MessageEvents::owning_host`].
     #[must_use]
-    pub fn host_of<'a>(&self, jid: &'a Jid) -> &'a str {
-        self.router.message_events.host_of(jid)
+    pub fn owning_host<'a>(&self, jid: &'a Jid) -> &'a str {
+        self.router.message_events.owning_host(jid)
     }
 }

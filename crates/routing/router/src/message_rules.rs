@@ -9,7 +9,7 @@ use protocol::{
 };
 
 /// Elements that carry encrypted content, in the current and legacy forms of OMEMO and OpenPGP.
-const ENCRYPTED: [(&str, &str); 4] = [
+const ENCRYPTED_ELEMENTS: [(&str, &str); 4] = [
     ("encrypted", "eu.siacs.conversations.axolotl"),
     ("encrypted", "urn:xmpp:omemo:2"),
     ("openpgp", "urn:xmpp:openpgp:0"),
@@ -94,7 +94,9 @@ pub(crate) fn is_readable(child: &Child) -> bool {
         "x" if child.is_in(ns::CONFERENCE) => true,
         // An OMEMO message without a payload is only a key exchange.
         "encrypted" if !child.to_element().elements().any(|part| part.name == "payload") => false,
-        name => ENCRYPTED.iter().any(|(known, ns)| *known == name && child.is_in(ns)),
+        name => ENCRYPTED_ELEMENTS
+            .iter()
+            .any(|(element, ns)| *element == name && child.is_in(ns)),
     }
 }
 
@@ -165,7 +167,7 @@ mod tests {
     /// received.
     #[test]
     fn messages_are_stored_archived_and_copied_by_kind() {
-        for (kind, inside, expected) in [
+        for (kind, children, expected) in [
             ("chat", BODY.to_owned(), "wasr"),
             ("normal", BODY.to_owned(), "wasr"),
             ("headline", BODY.to_owned(), ""),
@@ -247,7 +249,7 @@ mod tests {
             ),
             ("chat", format!("{BODY}{OFFLINE_RESULT}"), ""),
         ] {
-            let xml = format!("<message type='{kind}' from='a@b/c'>{inside}</message>");
+            let xml = format!("<message type='{kind}' from='a@b/c'>{children}</message>");
             let stanza = Stanza::parse(xml.as_bytes()).unwrap();
             let found: String = [
                 ('w', should_store(&stanza)),
@@ -264,13 +266,13 @@ mod tests {
 
     #[test]
     fn chat_states_and_their_carbons_are_transient() {
-        let copy = |inside: &str| {
+        let copy = |children: &str| {
             format!(
                 "<sent xmlns='urn:xmpp:carbons:2'><forwarded xmlns='urn:xmpp:forward:0'>\
-                 <message xmlns='jabber:client' type='chat'>{inside}</message></forwarded></sent>"
+                 <message xmlns='jabber:client' type='chat'>{children}</message></forwarded></sent>"
             )
         };
-        for (kind, inside, expected) in [
+        for (kind, children, expected) in [
             ("chat", TYPING.to_owned(), true),
             ("chat", BODY.to_owned(), false),
             ("chat", format!("{BODY}{}", hint("no-store")), false),
@@ -284,8 +286,8 @@ mod tests {
                 false,
             ),
         ] {
-            let stanza = Stanza::parse(format!("<message type='{kind}'>{inside}</message>").as_bytes()).unwrap();
-            assert_eq!(is_transient(&stanza), expected, "{kind} {inside}");
+            let stanza = Stanza::parse(format!("<message type='{kind}'>{children}</message>").as_bytes()).unwrap();
+            assert_eq!(is_transient(&stanza), expected, "{kind} {children}");
         }
     }
 }

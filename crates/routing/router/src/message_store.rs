@@ -50,11 +50,11 @@ impl MessageLog {
         (events, ack_guard): (Vec<NewEvent>, Option<AckGuard>),
     ) -> Result<(), StanzaError> {
         let peer = stanza.from.as_ref().map_or("", AsRef::as_ref);
-        let sender = is_archived.then(|| self.trust_policy.sender_of(account, stanza));
+        let sender = is_archived.then(|| self.trust_policy.effective_sender(account, stanza));
         let stranger = sender.filter(|sender| sender.trust.is_stranger());
         let row = StoredMessage {
             is_archived,
-            stranger: stranger
+            stranger_origin: stranger
                 .as_ref()
                 .map(|sender| self.trust_policy.origin(&sender.jid).to_owned()),
             ..StoredMessage::received(account.id, id, peer, stored_bytes(stanza))
@@ -106,7 +106,10 @@ impl MessageLog {
         events: Vec<NewEvent>,
         ack_guard: Option<AckGuard>,
     ) -> Result<(), StanzaError> {
-        let queued = self.storage.log().append_then(row, events, settle_on_commit(ack_guard));
+        let queued = self
+            .storage
+            .log()
+            .append_with_callback(row, events, settle_on_commit(ack_guard));
         queued.map_err(|error| queue_error(&error))
     }
 
@@ -223,7 +226,7 @@ pub fn read_stored(account: &Account, row: &StoredMessage, clock: &ServerClock) 
     add_delay(
         &mut stanza,
         account.jid.to_domain(),
-        clock.time_of(row.id),
+        clock.id_to_time(row.id),
         Some("Offline Storage"),
     );
     Some(stanza)

@@ -35,16 +35,16 @@ fn is_for_server(router: &Router, stanza: &Stanza) -> bool {
 /// Sends one copy, subject to the same filters, rate limit costs and errors as a stanza sent directly.
 async fn send_one(router: &Arc<Router>, copy: Stanza, original: &Flow<'_>) {
     let mut flow = Flow::new(copy, original.sender);
-    flow.number = original.number;
+    flow.seq = original.seq;
     flow.initiator.clone_from(&original.initiator);
-    flow.is_copy = true;
+    flow.is_multicast_copy = true;
     router.tracer.begin_trace(&mut flow);
     let outcome = match original.sender {
         Some(sender) => {
             sender.add_cost(flow.stanza.size());
-            router.send_for_client(&mut flow).await
+            router.route_from_client(&mut flow).await
         }
-        None => router.send_for_server(&mut flow).await,
+        None => router.route_from_server(&mut flow).await,
     };
     router.finish(flow, outcome).await;
 }

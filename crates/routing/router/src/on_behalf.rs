@@ -20,10 +20,10 @@ use crate::{
 };
 
 /// The [mechanism](ClientInfo::mechanism) reported by these temporary sessions.
-pub(crate) const NO_LOGIN: &str = "none";
+pub(crate) const NO_LOGIN_MECHANISM: &str = "none";
 
 /// A handle for awaiting the outcome of a message or request that was sent on behalf of an account.
-pub struct Sent {
+pub struct SentStanza {
     session: Arc<Session>,
     pending: PendingRequest,
     /// The ID that the response will carry, or `None` for a message.
@@ -35,7 +35,11 @@ impl Router {
     ///
     /// # Errors
     /// Fails without sending the stanza if this node is cut off from its cluster or has too many pending requests.
-    pub async fn send_as(self: &Arc<Self>, account: &Arc<Account>, mut stanza: Stanza) -> Result<Sent, StanzaError> {
+    pub async fn send_as(
+        self: &Arc<Self>,
+        account: &Arc<Account>,
+        mut stanza: Stanza,
+    ) -> Result<SentStanza, StanzaError> {
         let busy = |text| StanzaError::with_text(Condition::InternalServerError, text).with_type(ErrorType::Wait);
         if !self.is_active() {
             return Err(busy("this node is fenced; try another node"));
@@ -53,24 +57,24 @@ impl Router {
         let pending = self.own_requests.pending.add(key, &stanza);
         let pending = pending.map_err(|_| busy("too many pending requests"))?;
 
-        let session = self.session_for(account);
+        let session = self.temporary_session(account);
         // Treat the stanza as the first on a stream with acks, so that the caller can wait until it is committed.
-        let number = session.pending_acks.number(1);
-        Box::pin(self.clone().handle(session.clone(), stanza, Some(number))).await;
-        Ok(Sent {
+        let seq = session.pending_acks.tag_number(1);
+        Box::pin(self.clone().handle_client_stanza(session.clone(), stanza, Some(seq))).await;
+        Ok(SentStanza {
             session,
             pending,
             request_id,
         })
     }
 
-    fn session_for(&self, account: &Arc<Account>) -> Arc<Session> {
+    fn temporary_session(&self, account: &Arc<Account>) -> Arc<Session> {
         let client = ClientInfo {
             address: SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
             is_encrypted: true,
             tls: None,
             page_origin: None,
-            mechanism: NO_LOGIN,
+            mechanism: NO_LOGIN_MECHANISM,
             id: Box::default(),
             software: None,
             device: None,
@@ -83,7 +87,7 @@ impl Router {
     }
 }
 
-impl Sent {
+impl SentStanza {
     /// Waits for the response to a request, or until a message reaches the point at which a client would get an ack
     /// (XEP-0198).
     ///

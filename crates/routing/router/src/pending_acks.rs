@@ -38,7 +38,7 @@ struct State {
     bounces: Vec<Bounce>,
     /// Incremented when resumption reuses stanza numbers, so that a late commit cannot settle a new stanza with the
     /// same number.
-    era: u32,
+    epoch: u32,
     /// Whether the last `<a/>` covered fewer stanzas than the client had sent, so that another must follow.
     is_ack_due: bool,
 }
@@ -47,14 +47,14 @@ struct State {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct StanzaNumber {
     number: u32,
-    era: u32,
+    epoch: u32,
 }
 
 #[derive(Debug)]
 struct PendingStanza {
     number: u32,
     /// Number of commits that the stanza is still waiting for.
-    commits_due: u32,
+    pending_commits: u32,
 }
 
 #[derive(Debug)]
@@ -101,7 +101,7 @@ impl PendingAcks {
     /// Prepares the bounce for the stanza just received as `number`. The caller must queue the returned delivery.
     #[must_use]
     pub fn bounce_latest(&self, number: Option<u32>, error: Stanza) -> Delivery {
-        self.bounce(number.map(|number| self.number(number)), error)
+        self.bounce(number.map(|number| self.tag_number(number)), error)
     }
 
     /// Prepares the bounce for a stanza. A bounced message does not count as handled until the client has the error.
@@ -109,7 +109,7 @@ impl PendingAcks {
         let mut delivery = Delivery::new(error);
         let mut state = self.state.lock();
         if let Some(message) = number
-            && message.era == state.era
+            && message.epoch == state.epoch
             && matches!(delivery.stanza.kind, Kind::Message(_))
         {
             state.bounces.push(Bounce {
@@ -118,14 +118,14 @@ impl PendingAcks {
                 is_temporary: StanzaError::from_stanza(&delivery.stanza)
                     .is_some_and(|error| error.kind == ErrorType::Wait),
             });
-            delivery.bounced = Some(message);
+            delivery.bounced_seq = Some(message);
         }
         delivery
     }
 
     /// Records that a stanza was written to the connection, so that any later `<a/>` arrives after it.
     pub fn mark_written(&self, delivery: &Delivery) {
-        let Some(message) = delivery.bounced else { return };
+        let Some(message) = delivery.bounced_seq else { return };
         let mut state = self.state.lock();
         // A multicast message can bounce once per recipient.
         let mut bounces = state.bounces.iter_mut();
@@ -136,7 +136,7 @@ impl PendingAcks {
 
     /// Records that the client has acknowledged a stanza.
     pub(crate) fn confirm(&self, delivery: &Delivery) {
-        let Some(message) = delivery.bounced else { return };
+        let Some(message) = delivery.bounced_seq else { return };
         let mut state = self.state.lock();
         if let Some(index) = state.bounces.iter().position(|bounce| bounce.message == message) {
             state.bounces.remove(index);
@@ -145,7 +145,7 @@ impl PendingAcks {
 
     /// Returns the number of pending stanzas.
     #[must_use]
-    pub fn waiting(&self) -> usize {
+    pub fn pending_count(&self) -> usize {
         self.state.lock().queue.len()
     }
 
@@ -156,7 +156,7 @@ impl PendingAcks {
         let count = state.count_before_bounces(received, |bounce| bounce.is_temporary);
         state.queue.clear();
         state.bounces.clear();
-        state.era = state.era.wrapping_add(1);
+        state.epoch = state.epoch.wrapping_add(1);
         count
     }
 
@@ -166,7 +166,7 @@ impl PendingAcks {
             let settled = self.settled.notified();
             tokio::pin!(settled);
             settled.as_mut().enable();
-            if self.waiting() == 0 {
+            if self.pending_count() == 0 {
                 return;
             }
             settled.await;
@@ -174,14 +174,14 @@ impl PendingAcks {
     }
 
     /// Tags the sequence number of a newly received stanza with the current epoch.
-    pub(crate) fn number(&self, number: u32) -> StanzaNumber {
-        let era = self.state.lock().era;
-        StanzaNumber { number, era }
+    pub(crate) fn tag_number(&self, number: u32) -> StanzaNumber {
+        let epoch = self.state.lock().epoch;
+        StanzaNumber { number, epoch }
     }
 
     /// Returns `false` if the client has resumed its stream since sending the stanza, and will therefore retransmit it.
     pub(crate) fn is_current(&self, number: StanzaNumber) -> bool {
-        self.state.lock().era == number.era
+        self.state.lock().epoch == number.epoch
     }
 
     /// Cancels `commits` of a bounced stanza's pending commits. Returns `true` if the count advanced and the client is
@@ -191,15 +191,18 @@ impl PendingAcks {
     }
 
     /// Adds a pending commit to a stanza. A slow stanza may add commits after later stanzas have added theirs.
-    fn hold(&self, StanzaNumber { number, era }: StanzaNumber) {
+    fn hold(&self, StanzaNumber { number, epoch }: StanzaNumber) {
         let mut state = self.state.lock();
-        if state.era != era {
+        if state.epoch != epoch {
             return;
         }
         let pending = state.queue.iter_mut().rev().find(|entry| entry.number == number);
         match pending {
-            Some(pending) => pending.commits_due += 1,
-            None => state.queue.push_back(PendingStanza { number, commits_due: 1 }),
+            Some(pending) => pending.pending_commits += 1,
+            None => state.queue.push_back(PendingStanza {
+                number,
+                pending_commits: 1,
+            }),
         }
     }
 
@@ -209,17 +212,17 @@ impl PendingAcks {
     }
 
     /// Reduces a stanza's pending commits, then pops all fully settled stanzas from the front of the queue.
-    fn subtract(&self, StanzaNumber { number, era }: StanzaNumber, commits: u32) -> bool {
+    fn subtract(&self, StanzaNumber { number, epoch }: StanzaNumber, commits: u32) -> bool {
         let mut state = self.state.lock();
-        if state.era != era {
+        if state.epoch != epoch {
             return false;
         }
         let queue = &mut state.queue;
         if let Some(entry) = queue.iter_mut().find(|entry| entry.number == number) {
-            entry.commits_due = entry.commits_due.saturating_sub(commits);
+            entry.pending_commits = entry.pending_commits.saturating_sub(commits);
         }
         let before = queue.len();
-        while queue.front().is_some_and(|first| first.commits_due == 0) {
+        while queue.front().is_some_and(|first| first.pending_commits == 0) {
             queue.pop_front();
         }
 
@@ -269,10 +272,10 @@ impl AckGuard {
     /// Creates a guard for the stanza with this 1-based sequence number on the session's stream.
     #[must_use]
     pub fn new(session: &Arc<Session>, number: u32) -> Self {
-        Self::numbered(session, session.pending_acks.number(number))
+        Self::for_stanza(session, session.pending_acks.tag_number(number))
     }
 
-    pub(crate) fn numbered(session: &Arc<Session>, number: StanzaNumber) -> Self {
+    pub(crate) fn for_stanza(session: &Arc<Session>, number: StanzaNumber) -> Self {
         session.pending_acks.hold(number);
         Self {
             session: session.clone(),
@@ -318,7 +321,7 @@ mod tests {
 
     /// Adds a pending commit to the stanza with this number.
     fn hold(pending_acks: &PendingAcks, number: u32) -> StanzaNumber {
-        let number = pending_acks.number(number);
+        let number = pending_acks.tag_number(number);
         pending_acks.hold(number);
         number
     }

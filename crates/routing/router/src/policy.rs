@@ -69,7 +69,7 @@ pub fn apply_policy<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verd
     let verdict = policy.apply_rules(router, &StanzaView::new(&flow.stanza));
     let outcome = enforce(verdict, &mut flow.stanza);
     if outcome.is_err() || !router.may_wait_for_hooks(&flow.stanza) {
-        return conclude(router, flow, outcome).into();
+        return resolve_outcome(router, flow, outcome).into();
     }
 
     if let Some(client) = flow.sender {
@@ -79,12 +79,12 @@ pub fn apply_policy<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verd
         let verdict = consult_hooks(router, policy, flow).await;
         let outcome = enforce(verdict, &mut flow.stanza);
         // If the client resumed its stream in the meantime, it will retransmit the stanza.
-        if let (Some(client), Some(number)) = (flow.sender, flow.number)
+        if let (Some(client), Some(number)) = (flow.sender, flow.seq)
             && !client.pending_acks.is_current(number)
         {
             return Ok(false);
         }
-        conclude(router, flow, outcome)
+        resolve_outcome(router, flow, outcome)
     })
 }
 
@@ -117,7 +117,7 @@ async fn consult_hooks(
 }
 
 /// Returns whether the stanza proceeds, converting rejections that must not bounce into silent drops.
-fn conclude(router: &Router, flow: &Flow<'_>, outcome: Result<(), StanzaError>) -> Result<bool, StanzaError> {
+fn resolve_outcome(router: &Router, flow: &Flow<'_>, outcome: Result<(), StanzaError>) -> Result<bool, StanzaError> {
     match outcome {
         Err(error) if is_rejected_silently(router, flow) => {
             router.tracer.trace_rejection(&flow.stanza, &error);
@@ -176,7 +176,7 @@ impl Context {
     /// Fails if a rule rejects the stanza.
     pub fn check_relayed(&self, stanza: &Stanza, to: &Jid) -> Result<(), StanzaError> {
         let policy = self.router.policy();
-        let view = StanzaView::new(stanza).relayed_to(to);
+        let view = StanzaView::new(stanza).with_recipient(to);
         policy.map_or(Ok(()), |policy| policy.check_relayed(&self.router, &view))
     }
 

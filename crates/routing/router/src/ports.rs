@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use protocol::{Jid, PresenceType, Stanza, StanzaError};
 use storage::{HostId, LogDirection, LogId, PushService};
 
-use crate::{Account, Context, FilterResult, Flow, Policy, ReplayEnd, Session, Trust, UndeliveredMessage};
+use crate::{Account, Context, FilterResult, Flow, Policy, ReplayOutcome, Session, Trust, UndeliveredMessage};
 
 /// The features that implement each port. If several claim the same port, the last one wins.
 #[derive(Default)]
@@ -65,7 +65,7 @@ pub trait MessageStore: Send + Sync {
     ) -> FilterResult;
 
     /// Replays the page of stored messages that follows row `after`, or the first page if `after` is `None`.
-    async fn replay_messages(&self, cx: &Context, session: &Arc<Session>, after: Option<LogId>) -> ReplayEnd;
+    async fn replay_messages(&self, cx: &Context, session: &Arc<Session>, after: Option<LogId>) -> ReplayOutcome;
 }
 
 /// Account archives (XEP-0313).
@@ -110,11 +110,11 @@ pub trait Subscriptions: PresenceHandler {
 /// Expands stanzas that are sent to a host with a list of recipients (XEP-0033).
 pub trait Multicast: Send + Sync {
     /// Creates a copy of the message or presence for each listed recipient. Returns `None` if it lists no recipients.
-    fn expand(&self, cx: &Context, flow: &Flow<'_>) -> Option<Result<Expanded, StanzaError>>;
+    fn expand(&self, cx: &Context, flow: &Flow<'_>) -> Option<Result<MulticastCopies, StanzaError>>;
 }
 
 /// The per-recipient copies of a multicast stanza.
-pub type Expanded = Box<dyn Iterator<Item = Stanza> + Send>;
+pub type MulticastCopies = Box<dyn Iterator<Item = Stanza> + Send>;
 
 /// Push notifications (XEP-0357).
 pub trait Push: Send + Sync {
@@ -129,7 +129,7 @@ pub struct Alert {
     pub count: u32,
     /// The stanza's `from` JID.
     pub from: Option<Jid>,
-    /// The actual author. See [`TrustPolicy::sender_of`](crate::TrustPolicy::sender_of).
+    /// The actual author. See [`TrustPolicy::effective_sender`](crate::TrustPolicy::effective_sender).
     pub author: Jid,
     /// The author's trust level for the account.
     pub trust: Trust,

@@ -7,7 +7,7 @@ use protocol::{Jid, Kind, PresenceType, StanzaError};
 use crate::{Flow, Point, Router};
 
 /// Routes presence to its recipient's sessions, or to the feature that handles its type.
-pub(crate) async fn received(router: &Arc<Router>, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+pub(crate) async fn route_inbound(router: &Arc<Router>, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
     let (Some(to), Kind::Presence(kind)) = (flow.stanza.to.clone(), flow.stanza.kind) else {
         return Ok(());
     };
@@ -36,7 +36,7 @@ async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid
     let Some(account) = sessions.first().map(|session| session.account.clone()) else {
         return Ok(());
     };
-    if !router.filter_received(flow, &account).await? {
+    if !router.run_recipient_stages(flow, &account).await? {
         return Ok(());
     }
     if !router.run_stages(Point::Presence, flow).await? {
@@ -69,7 +69,7 @@ async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid
 /// Returns the peers with sessions that match `to`. Each peer determines for itself which of them are available.
 fn nodes_for(router: &Router, to: &Jid) -> Vec<u64> {
     match to.is_bare() {
-        true => router.cluster_state().nodes_of(to),
+        true => router.cluster_state().nodes_with_sessions(to),
         false => router
             .cluster_state()
             .remote_sessions
@@ -96,7 +96,7 @@ async fn handle_for_account(
         return Ok(());
     }
     if let Some(account) = &account
-        && !router.filter_received(flow, account).await?
+        && !router.run_recipient_stages(flow, account).await?
     {
         return Ok(());
     }

@@ -14,28 +14,28 @@ use protocol::{Jid, Stanza};
 
 use crate::{Content, Context, Flow, StanzaView, catch_panic};
 
-const BYTES_MAX: usize = 64 * 1024 * 1024;
+const MAX_BYTES: usize = 64 * 1024 * 1024;
 /// Limit for the queued notifications of one account or remote domain.
-const ORIGIN_BYTES_MAX: usize = BYTES_MAX / 4;
+const MAX_ORIGIN_BYTES: usize = MAX_BYTES / 4;
 
-pub(crate) const AWAITING_HOOKS: Limit = Limit {
+pub(crate) const HOOK_QUEUE_LIMIT: Limit = Limit {
     name: "hook_notifications",
     subject: "PubSub notifications waiting for a hook",
     unit: Unit::Bytes,
     bounds: &[
-        ("server", Bound::Fixed(BYTES_MAX)),
-        ("account or remote domain", Bound::Fixed(ORIGIN_BYTES_MAX)),
+        ("server", Bound::Fixed(MAX_BYTES)),
+        ("account or remote domain", Bound::Fixed(MAX_ORIGIN_BYTES)),
     ],
     when_exceeded: "The notification is dropped. The item stays published.",
 };
 
 /// Notifications waiting for hooks, by the publisher's bare JID.
 pub(crate) struct HookQueues {
-    queues: Mutex<HashMap<Jid, VecDeque<Queued>>>,
+    queues: Mutex<HashMap<Jid, VecDeque<QueuedNotification>>>,
     bytes: Budget<String>,
 }
 
-struct Queued {
+struct QueuedNotification {
     message: Stanza,
     initiator: Option<Jid>,
     _permit: Permit<String>,
@@ -43,21 +43,22 @@ struct Queued {
 
 impl Context {
     /// Sends a PubSub notification caused by `publisher`, unless a rule or hook rejects it. Never waits for a hook.
-    pub async fn send_published(&self, publisher: &Jid, message: Stanza) {
-        if let Some(message) = self.screen_published(publisher, message) {
-            self.route_published(publisher, message, self.initiator.clone()).await;
+    pub async fn send_notification(&self, publisher: &Jid, message: Stanza) {
+        if let Some(message) = self.screen_notification(publisher, message) {
+            self.route_notification(publisher, message, self.initiator.clone())
+                .await;
         }
     }
 
     /// Returns the notification to send now, or `None` if it was rejected or queued.
-    fn screen_published(&self, publisher: &Jid, message: Stanza) -> Option<Stanza> {
+    fn screen_notification(&self, publisher: &Jid, message: Stanza) -> Option<Stanza> {
         let router = &self.router;
         let is_administrator = router.hosts().contains(publisher.as_str());
         let (Some(policy), false) = (router.policy(), is_administrator) else {
             return Some(message);
         };
 
-        let view = StanzaView::new(&message).written_by(publisher);
+        let view = StanzaView::new(&message).with_author(publisher);
         let rewritten = match policy.apply_rules(router, &view) {
             Ok(rewritten) => rewritten,
             // Deliver metadata such as OMEMO keys anyway. A rule that stops the publisher from writing to the
@@ -66,7 +67,7 @@ impl Context {
             Err(_) => return None,
         };
         let message = rewritten.unwrap_or(message);
-        let has_hooks = policy.has_hooks(router, &StanzaView::new(&message).written_by(publisher));
+        let has_hooks = policy.has_hooks(router, &StanzaView::new(&message).with_author(publisher));
 
         let mut queues = router.hook_queues.queues.lock();
         let is_draining = queues.contains_key(publisher.bare_str());
@@ -74,26 +75,29 @@ impl Context {
             return Some(message);
         }
         let origin = router.trust_policy.origin(publisher).to_owned();
-        let permit = router.hook_queues.bytes.try_take(origin, message.size()).ok()?;
-        queues.entry(publisher.to_bare()).or_default().push_back(Queued {
-            message,
-            initiator: self.initiator.clone(),
-            _permit: permit,
-        });
+        let permit = router.hook_queues.bytes.try_acquire(origin, message.size()).ok()?;
+        queues
+            .entry(publisher.to_bare())
+            .or_default()
+            .push_back(QueuedNotification {
+                message,
+                initiator: self.initiator.clone(),
+                _permit: permit,
+            });
         if !is_draining {
-            self.spawn(self.clone().drain_published(publisher.to_bare()));
+            self.spawn(self.clone().drain_notifications(publisher.to_bare()));
         }
         None
     }
 
-    async fn drain_published(self, publisher: Jid) {
+    async fn drain_notifications(self, publisher: Jid) {
         let Some(policy) = self.router.policy() else { return };
         while let Some(queued) = self.router.hook_queues.pop(&publisher) {
             let work = async {
-                let view = StanzaView::new(&queued.message).written_by(&publisher);
+                let view = StanzaView::new(&queued.message).with_author(&publisher);
                 let rewritten = policy.call_hooks(&self.router, &view, &[], None).await?;
                 let message = rewritten.unwrap_or_else(|| queued.message.clone());
-                self.route_published(&publisher, message, queued.initiator.clone())
+                self.route_notification(&publisher, message, queued.initiator.clone())
                     .await;
                 Ok(())
             };
@@ -103,7 +107,7 @@ impl Context {
         }
     }
 
-    async fn route_published(&self, publisher: &Jid, message: Stanza, initiator: Option<Jid>) {
+    async fn route_notification(&self, publisher: &Jid, message: Stanza, initiator: Option<Jid>) {
         let mut flow = Flow::new(message, None);
         flow.initiator = initiator;
         flow.publisher = Some(publisher.to_bare());
@@ -113,7 +117,7 @@ impl Context {
 }
 
 impl HookQueues {
-    fn pop(&self, publisher: &Jid) -> Option<Queued> {
+    fn pop(&self, publisher: &Jid) -> Option<QueuedNotification> {
         let mut queues = self.queues.lock();
         let next = queues.get_mut(publisher)?.pop_front();
         if next.is_none() {
@@ -127,7 +131,7 @@ impl Default for HookQueues {
     fn default() -> Self {
         Self {
             queues: Mutex::default(),
-            bytes: Budget::new(&AWAITING_HOOKS, BYTES_MAX, ORIGIN_BYTES_MAX),
+            bytes: Budget::new(&HOOK_QUEUE_LIMIT, MAX_BYTES, MAX_ORIGIN_BYTES),
         }
     }
 }

@@ -5,9 +5,9 @@ use std::collections::HashSet;
 use protocol::Jid;
 
 /// Capacity of each of the two sets. A session tracks at least this many recipients, and at most twice as many.
-const SET_MAX: usize = 500;
+const SET_CAPACITY: usize = 500;
 /// Maximum total size in bytes of the JIDs in one set. Only unusually long JIDs reach it.
-const SET_BYTES_MAX: usize = 64 * 1024;
+const MAX_SET_BYTES: usize = 64 * 1024;
 
 /// The bare JIDs that a client has written to. When `recent` fills up, it replaces `older`.
 #[derive(Debug, Default)]
@@ -24,7 +24,7 @@ impl RecentRecipients {
         if self.recent.contains(to.bare_str()) {
             return;
         }
-        if self.recent.len() >= SET_MAX || self.recent_bytes >= SET_BYTES_MAX {
+        if self.recent.len() >= SET_CAPACITY || self.recent_bytes >= MAX_SET_BYTES {
             self.older = std::mem::take(&mut self.recent);
             self.recent_bytes = 0;
         }
@@ -64,17 +64,17 @@ mod tests {
     #[test]
     fn oldest_recipients_are_evicted() {
         let mut recipients = RecentRecipients::default();
-        for number in 0..10 * SET_MAX {
+        for number in 0..10 * SET_CAPACITY {
             recipients.add(&jid(number));
             assert!(recipients.contains(&jid(number)));
             assert!(
-                recipients.contains(&jid(number.saturating_sub(SET_MAX - 1))),
+                recipients.contains(&jid(number.saturating_sub(SET_CAPACITY - 1))),
                 "{number}"
             );
-            assert!(recipients.iter().count() <= 2 * SET_MAX);
+            assert!(recipients.iter().count() <= 2 * SET_CAPACITY);
         }
         assert!(!recipients.contains(&jid(0)));
-        let last = jid(10 * SET_MAX - 1);
+        let last = jid(10 * SET_CAPACITY - 1);
         recipients.remove(&last);
         assert!(!recipients.contains(&last));
     }
@@ -82,7 +82,7 @@ mod tests {
     #[test]
     fn long_jids_reduce_capacity() {
         let mut recipients = RecentRecipients::default();
-        for number in 0..2 * SET_MAX {
+        for number in 0..2 * SET_CAPACITY {
             recipients.add(&format!("{number:01000}@localhost").parse().unwrap());
         }
         assert!((64..=130).contains(&recipients.iter().count()));

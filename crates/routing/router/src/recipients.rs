@@ -27,25 +27,25 @@ impl Accounts {
 
     /// Looks up the recipient's account, falling back to the authentication backends for stanzas that initiate contact.
     pub(crate) async fn find_recipient(&self, flow: &Flow<'_>, to: &Jid) -> Result<Option<Arc<Account>>, StanzaError> {
-        let failed = |error| unavailable("looking up an account", &error);
-        let found = self.find(to).await.map_err(failed)?;
+        let lookup_error = |error| unavailable("looking up an account", &error);
+        let found = self.find(to).await.map_err(lookup_error)?;
         let (None, Some(backends), Some(from)) = (&found, self.backends.get(), &flow.stanza.from) else {
             return Ok(found);
         };
-        let is_request = matches!(
+        let initiates_contact = matches!(
             flow.stanza.kind,
             Kind::Message(MessageType::Chat | MessageType::Normal)
                 | Kind::Presence(PresenceType::Subscribe)
                 | Kind::Iq(IqType::Get)
         );
-        if !is_request {
+        if !initiates_contact {
             return Ok(None);
         }
 
         let is_user = flow.sender.is_some_and(|sender| !sender.account.is_anonymous);
         let payer = if is_user { from.bare_str() } else { from.domain() };
         match backends.create(&to.to_bare(), payer).await {
-            Some(true) => self.find(to).await.map_err(failed),
+            Some(true) => self.find(to).await.map_err(lookup_error),
             None if is_user => {
                 let text = "the server cannot look up this recipient right now; try again later";
                 Err(StanzaError::with_text(Condition::InternalServerError, text).with_type(ErrorType::Wait))

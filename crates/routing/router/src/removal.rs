@@ -22,7 +22,7 @@ impl Router {
             tracing::warn!(target: "router", %error, "failed to notify all contacts of deleted account");
         }
         let reason = StreamError::with_text(StreamCondition::NotAuthorized, "the account was removed");
-        self.access.send_close(&account.jid, &reason, true);
+        self.access.broadcast_close(&account.jid, &reason, true);
         self.access.close_local(&account.jid, &reason, None);
         self.accounts().invalidate_local(&account.jid);
     }
@@ -52,7 +52,7 @@ impl Router {
         let mut after = AccountId::new(0);
         loop {
             let roster = self.storage().roster();
-            let owners = roster.owners_of_contact(contact.as_str(), except, after).await?;
+            let owners = roster.accounts_with_contact(contact.as_str(), except, after).await?;
             let Some((last, _)) = owners.last() else { return Ok(()) };
             after = *last;
             for (id, jid) in &owners {

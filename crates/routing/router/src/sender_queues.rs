@@ -25,22 +25,22 @@ use tokio::{
 use crate::{BoxFuture, Router, catch_panic};
 
 /// Number of queues per stream, which are processed concurrently.
-const QUEUES: usize = 8;
+const QUEUE_COUNT: usize = 8;
 /// Maximum total size in bytes of the queued stanzas. At this limit, reading from the stream pauses.
-const BYTES_MAX: usize = 4 << 20;
+const MAX_BYTES: usize = 4 << 20;
 /// Minimum size charged per stanza, which also bounds the number of queued stanzas.
-const STANZA_BYTES_MIN: usize = 1 << 10;
+const MIN_STANZA_BYTES: usize = 1 << 10;
 
 /// Processing time after which a stanza counts as slow. No hook has a shorter timeout.
-const SLOW: Duration = Duration::from_millis(100);
+const SLOW_THRESHOLD: Duration = Duration::from_millis(100);
 /// Number of stanzas in a sender's backlog that are exempt from load shedding.
-const BACKLOG_MIN: usize = 1;
+const MIN_BACKLOG: usize = 1;
 
-pub(crate) const HOOK_BACKLOG: Limit = Limit {
+pub(crate) const HOOK_BACKLOG_LIMIT: Limit = Limit {
     name: "hook_lines",
     subject: "Stanzas from a remote server or component that are delayed by slow hooks; each counts as at least 1 KiB",
     unit: Unit::Bytes,
-    bounds: &[("stream", Bound::Fixed(BYTES_MAX / 2))],
+    bounds: &[("stream", Bound::Fixed(MAX_BYTES / 2))],
     when_exceeded: "The newest stanzas are rejected.",
 };
 
@@ -77,14 +77,14 @@ impl SenderQueues {
     /// Creates the queues, calling `spawn` to start a task for each. The tasks exit once this value is dropped and
     /// their queues are drained.
     pub fn new(router: &Arc<Router>, mut spawn: impl FnMut(BoxFuture<()>)) -> Self {
-        let free_bytes = Arc::new(Semaphore::new(BYTES_MAX));
+        let free_bytes = Arc::new(Semaphore::new(MAX_BYTES));
         let start = |_| {
-            let (queue, waiting) = unbounded_channel();
-            spawn(Box::pin(run_queue(router.clone(), waiting, free_bytes.clone())));
+            let (queue, receiver) = unbounded_channel();
+            spawn(Box::pin(run_queue(router.clone(), receiver, free_bytes.clone())));
             queue
         };
         Self {
-            queues: (0..QUEUES).map(start).collect(),
+            queues: (0..QUEUE_COUNT).map(start).collect(),
             router: router.clone(),
             free_bytes,
             hasher: RandomState::new(),
@@ -115,12 +115,14 @@ impl SenderQueues {
     }
 
     async fn add(&self, sender: u64, bytes: usize, work: Work) -> Result<(), StreamError> {
-        let permits = u32::try_from(bytes.clamp(STANZA_BYTES_MIN, BYTES_MAX)).unwrap_or(u32::MAX);
-        let failed = || StreamError::new(StreamCondition::InternalServerError);
+        let permits = u32::try_from(bytes.clamp(MIN_STANZA_BYTES, MAX_BYTES)).unwrap_or(u32::MAX);
+        let internal_error = || StreamError::new(StreamCondition::InternalServerError);
         let permit = self.free_bytes.clone().acquire_many_owned(permits).await;
-        let _permit = permit.map_err(|_| failed())?;
-        let queue = &self.queues[usize::try_from(sender % QUEUES as u64).unwrap_or_default()];
-        queue.send(QueuedWork { sender, work, _permit }).map_err(|_| failed())
+        let _permit = permit.map_err(|_| internal_error())?;
+        let queue = &self.queues[usize::try_from(sender % QUEUE_COUNT as u64).unwrap_or_default()];
+        queue
+            .send(QueuedWork { sender, work, _permit })
+            .map_err(|_| internal_error())
     }
 }
 
@@ -132,7 +134,7 @@ fn is_response_to_server(stanza: &Stanza) -> bool {
 
 /// Processes one queue. Work that may block for long runs in a separate task, and its sender's later stanzas wait in a
 /// backlog until it finishes.
-async fn run_queue(router: Arc<Router>, mut waiting: UnboundedReceiver<QueuedWork>, free_bytes: Arc<Semaphore>) {
+async fn run_queue(router: Arc<Router>, mut receiver: UnboundedReceiver<QueuedWork>, free_bytes: Arc<Semaphore>) {
     let mut backlogs = HashMap::<u64, SenderBacklog>::new();
     let mut tasks = JoinSet::new();
     let mut last_check = Instant::now();
@@ -142,7 +144,7 @@ async fn run_queue(router: Arc<Router>, mut waiting: UnboundedReceiver<QueuedWor
                 Some(next) => _ = tasks.spawn(next.run(router.clone())),
                 None => _ = backlogs.remove(&sender),
             },
-            Some(next) = waiting.recv() => match backlogs.get_mut(&next.sender) {
+            Some(next) = receiver.recv() => match backlogs.get_mut(&next.sender) {
                 Some(backlog) => backlog.waiting.push_back(next),
                 None if next.may_wait(&router) => {
                     backlogs.insert(next.sender, SenderBacklog::new(&next));
@@ -151,7 +153,7 @@ async fn run_queue(router: Arc<Router>, mut waiting: UnboundedReceiver<QueuedWor
                 None => _ = next.run(router.clone()).await,
             },
             // The async block avoids creating the timer unless there are backlogs.
-            () = async { sleep_until(last_check + SLOW).await }, if !backlogs.is_empty() => {
+            () = async { sleep_until(last_check + SLOW_THRESHOLD).await }, if !backlogs.is_empty() => {
                 for backlog in backlogs.values_mut().filter(|backlog| backlog.is_slow()) {
                     Box::pin(backlog.shed_load(&router, &free_bytes)).await;
                 }
@@ -200,13 +202,18 @@ impl SenderBacklog {
 
     fn pop(&mut self) -> Option<QueuedWork> {
         let next = self.waiting.pop_front()?;
-        self.was_slow = self.routing_since.is_some_and(|since| since.elapsed() >= SLOW);
+        self.was_slow = self
+            .routing_since
+            .is_some_and(|since| since.elapsed() >= SLOW_THRESHOLD);
         self.routing_since = matches!(next.work, Work::Route(_)).then(Instant::now);
         Some(next)
     }
 
     fn is_slow(&self) -> bool {
-        self.was_slow || self.routing_since.is_some_and(|since| since.elapsed() >= SLOW)
+        self.was_slow
+            || self
+                .routing_since
+                .is_some_and(|since| since.elapsed() >= SLOW_THRESHOLD)
     }
 
     /// Bounces the newest stanzas while the stream's queues are over half full. Otherwise a single sender stuck on a
@@ -214,14 +221,14 @@ impl SenderBacklog {
     async fn shed_load(&mut self, router: &Arc<Router>, free_bytes: &Semaphore) {
         let text = "too many stanzas from this sender are awaiting a policy decision; try again later";
         let error = StanzaError::with_text(Condition::ResourceConstraint, text);
-        while self.waiting.len() > BACKLOG_MIN
-            && free_bytes.available_permits() < BYTES_MAX / 2
+        while self.waiting.len() > MIN_BACKLOG
+            && free_bytes.available_permits() < MAX_BYTES / 2
             && let Some(QueuedWork {
                 work: Work::Route(stanza),
                 ..
             }) = self.waiting.pop_back_if(|last| matches!(last.work, Work::Route(_)))
         {
-            HOOK_BACKLOG.count_rejection();
+            HOOK_BACKLOG_LIMIT.count_rejection();
             router.return_to_sender(&stanza, &error).await;
         }
     }

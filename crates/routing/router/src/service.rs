@@ -111,7 +111,7 @@ impl Service for HostService {
         }
         match flow.stanza.kind {
             Kind::Message(_) => cx.router.delivery.deliver_message(&cx.router, flow).await,
-            Kind::Presence(_) => presence::received(&cx.router, flow).await,
+            Kind::Presence(_) => presence::route_inbound(&cx.router, flow).await,
             Kind::Iq(_) => iq::route(&cx.router, flow).await,
         }
     }
@@ -120,7 +120,7 @@ impl Service for HostService {
 /// The registry of services, keyed by domain.
 pub struct Services {
     hosts: Arc<Hosts>,
-    accounts: Arc<dyn Service>,
+    host_service: Arc<dyn Service>,
     registry: Arc<Registry>,
     /// The service that handles stanzas for remote domains.
     remote: OnceLock<Arc<dyn Service>>,
@@ -153,7 +153,7 @@ impl Services {
     pub(crate) fn new(hosts: Arc<Hosts>) -> Self {
         Self {
             hosts,
-            accounts: Arc::new(HostService),
+            host_service: Arc::new(HostService),
             registry: Arc::default(),
             remote: OnceLock::new(),
             connected: RwLock::default(),
@@ -239,7 +239,7 @@ impl Services {
     /// Returns the service for `domain`, falling back to the one for remote domains.
     pub(crate) fn find(&self, domain: &str) -> Option<Arc<dyn Service>> {
         if self.hosts.contains(domain) {
-            return Some(self.accounts.clone());
+            return Some(self.host_service.clone());
         }
         let services = self.registry.by_domain.load();
         services.get(domain).or_else(|| self.remote.get()).cloned()
@@ -284,7 +284,7 @@ impl Router {
         }
         let service = match (&flow.stanza.to, flow.sender) {
             (Some(to), _) => self.services().find(to.domain()),
-            (None, Some(_)) => Some(self.services().accounts.clone()),
+            (None, Some(_)) => Some(self.services().host_service.clone()),
             (None, None) => return Ok(()),
         };
         match service {

@@ -60,7 +60,7 @@ pub struct Session {
     /// Records the session's stanzas while an administrator is inspecting it.
     pub capture: StanzaCapture,
     /// Account data that was read at bind time.
-    start: Mutex<Option<start::Prefetched>>,
+    prefetched: Mutex<Option<start::PrefetchedData>>,
     credentials_version: AtomicI64,
     credentials_lock: tokio::sync::Mutex<()>,
     /// The login that last resumed the stream on this node.
@@ -72,9 +72,9 @@ pub struct Session {
     /// Entities to which the client has revealed its full JID.
     recipients: Mutex<RecentRecipients>,
     /// Recipients of the client's IQ requests.
-    queried: Mutex<RecentRecipients>,
+    iq_recipients: Mutex<RecentRecipients>,
     /// Messages from the client that were carbon-copied to the account's other clients.
-    pub(crate) copied: Mutex<CopiedMessages>,
+    pub(crate) copied_messages: Mutex<CopiedMessages>,
     /// Stored messages that the client has already received from the archive or as carbons.
     pub(crate) archive_reads: Mutex<ArchiveReads>,
     /// Flags set by features.
@@ -146,7 +146,7 @@ impl ClientInfo {
     /// (XEP-0493 §3).
     #[must_use]
     pub fn is_delegated(&self) -> bool {
-        matches!(self.mechanism, "OAUTHBEARER" | crate::on_behalf::NO_LOGIN)
+        matches!(self.mechanism, "OAUTHBEARER" | crate::on_behalf::NO_LOGIN_MECHANISM)
             || self.id.starts_with(storage::DevicePassword::CLIENT_PREFIX)
     }
 }
@@ -166,7 +166,7 @@ impl Session {
             generation,
             jid,
             account,
-            start: Mutex::default(),
+            prefetched: Mutex::default(),
             credentials_version: AtomicI64::new(client.credentials_version),
             credentials_lock: tokio::sync::Mutex::default(),
             resumed_by: Mutex::default(),
@@ -183,8 +183,8 @@ impl Session {
             presence: Mutex::default(),
             directed: Mutex::default(),
             recipients: Mutex::default(),
-            queried: Mutex::default(),
-            copied: Mutex::default(),
+            iq_recipients: Mutex::default(),
+            copied_messages: Mutex::default(),
             archive_reads: Mutex::default(),
             flags: Mutex::default(),
             has_been_available: AtomicBool::new(false),
@@ -310,7 +310,7 @@ impl Session {
     /// Captures the session's presence and flags for handover to another node.
     pub fn snapshot(&self) -> SessionSnapshot {
         SessionSnapshot {
-            presence: self.presence().map(|presence| frame::bytes(&presence)),
+            presence: self.presence().map(|presence| frame::encode_stanza(&presence)),
             directed: self
                 .directed
                 .lock()
@@ -329,7 +329,9 @@ impl Session {
         self.is_interested.store(entry.is_interested, Ordering::Release);
         self.has_carbons.store(entry.has_carbons, Ordering::Release);
 
-        let presence = snapshot.presence.and_then(|bytes| frame::stanza(entry.node, &bytes));
+        let presence = snapshot
+            .presence
+            .and_then(|bytes| frame::decode_stanza(entry.node, &bytes));
         if let (Some(presence), Some(priority)) = (presence, entry.priority) {
             *self.presence.lock() = Some(Arc::new(presence));
             self.priority.store(i16::from(priority), Ordering::Release);
@@ -339,9 +341,9 @@ impl Session {
         self.directed.lock().extend(directed);
 
         let recipients: Vec<Jid> = snapshot.recipients.iter().filter_map(|to| to.parse().ok()).collect();
-        let mut known = self.recipients.lock();
-        recipients.iter().for_each(|to| known.add(to));
-        drop(known);
+        let mut current = self.recipients.lock();
+        recipients.iter().for_each(|to| current.add(to));
+        drop(current);
         self.flags.lock().extend(snapshot.flags.into_iter().map(Cow::Owned));
     }
 

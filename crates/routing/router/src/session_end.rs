@@ -10,10 +10,10 @@ use protocol::{Condition, Kind, Stanza};
 
 use crate::{
     Delivery, InboxEntry, Router, Session,
-    inbox::{self, Remaining},
+    inbox::{self, RemainingMessages},
     message_rules::should_store,
     peers::frame::MessageOutcome,
-    resync::REVOKED,
+    resync::REVOKED_FLAG,
 };
 
 /// Number of undelivered stanzas to reroute before yielding to other tasks.
@@ -33,7 +33,7 @@ impl Router {
             self.forwarder
                 .notify_released(account, &origins, row, MessageOutcome::Disconnected);
         }
-        if matches!(session.inbox.remaining(), Remaining::Rows(_)) {
+        if matches!(session.inbox.remaining(), RemainingMessages::Rows(_)) {
             self.replayer.spawn_replay(self, account.clone());
         }
     }
@@ -41,7 +41,7 @@ impl Router {
     /// Ends a session: notifies features and peers, releases the resource, and gives undelivered messages back to the
     /// log. Called once, by the session's own task.
     pub async fn end(self: &Arc<Self>, session: &Arc<Session>, undelivered: VecDeque<Delivery>) {
-        if !self.is_active() && (session.has_flag(REVOKED) || self.cluster_state().is_resyncing()) {
+        if !self.is_active() && (session.has_flag(REVOKED_FLAG) || self.cluster_state().is_resyncing()) {
             // Wait for this node to rejoin its cluster. Other local sessions stay open during a rejoin and need this
             // session's unavailable presence, which the node cannot send while it is inactive.
             let _ = Box::pin(tokio::time::timeout(REJOIN_TIMEOUT, self.until_active())).await;
@@ -58,15 +58,15 @@ impl Router {
         if !self.is_active() {
             // A fenced node only cleans up locally. Its peers have already announced the session's end and are
             // responsible for its undelivered messages.
-            account.in_flight().end(session.generation);
+            account.in_flight().end_session(session.generation);
             self.directory().remove(session);
             session.set_ended();
             return;
         }
 
         // Make sure that other sessions receive the undelivered messages before newer ones.
-        let is_replay_due = session.inbox.remaining() != Remaining::Nothing;
-        let held = (is_replay_due || !waiting.is_empty()).then(|| self.replayer.hold_for_other_sessions(session));
+        let is_replay_due = session.inbox.remaining() != RemainingMessages::Nothing;
+        let hold_guard = (is_replay_due || !waiting.is_empty()).then(|| self.replayer.hold_for_other_sessions(session));
         for entry in &mut waiting {
             if let InboxEntry::Stanza(delivery) = entry {
                 self.tracer
@@ -80,7 +80,7 @@ impl Router {
         let cx = self.context_for(Some(session.account.jid.clone()));
         let continues_elsewhere = self.device_hooks.session_ending(self, session);
         if !continues_elsewhere {
-            self.message_events.publish_left_behind(session, &waiting);
+            self.message_events.publish_undelivered(session, &waiting);
             for feature in self.features().iter() {
                 feature.session_ended(&cx, session).await;
             }
@@ -92,7 +92,7 @@ impl Router {
             let peers = self.cluster_state().peers();
             peers.withdraw(session.jid.clone(), session.generation).await;
         }
-        for (row, origins) in account.in_flight().end(session.generation) {
+        for (row, origins) in account.in_flight().end_session(session.generation) {
             account.mark_waiting(row);
             self.forwarder
                 .notify_released(account, &origins, row, MessageOutcome::GivenBack);
@@ -101,9 +101,9 @@ impl Router {
         // From here on, the client can bind the resource again and receive its messages from the log.
         session.set_ended();
         if is_replay_due || !rows.is_empty() {
-            self.replayer.replay_again(self, account).await;
+            self.replayer.trigger_replay(self, account).await;
         }
-        drop(held);
+        drop(hold_guard);
         self.redirect_all(session, others).await;
     }
 

@@ -30,7 +30,7 @@ const CONNECTED: u64 = u64::MAX;
 
 /// A stream's stream management mode (XEP-0198).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Acks {
+pub enum AckMode {
     /// Not enabled.
     #[default]
     Off,
@@ -77,17 +77,17 @@ fn add(count: &AtomicU64, amount: u64) {
 
 impl SessionStats {
     /// Counts a stanza from the client.
-    pub fn stanza_in(&self) {
+    pub fn record_stanza_in(&self) {
         add(&self.stanzas_in, 1);
     }
 
     /// Counts a stanza to the client.
-    pub fn stanza_out(&self) {
+    pub fn record_stanza_out(&self) {
         add(&self.stanzas_out, 1);
     }
 
     /// Counts bytes received from the client at time `at`.
-    pub fn read(&self, bytes: usize, at: Instant) {
+    pub fn record_bytes_in(&self, bytes: usize, at: Instant) {
         add(&self.bytes_in, bytes as u64);
         let millis = at.saturating_duration_since(self.started_at).as_millis();
         self.last_read_millis
@@ -95,7 +95,7 @@ impl SessionStats {
     }
 
     /// Counts bytes to the client.
-    pub fn wrote(&self, bytes: usize) {
+    pub fn record_bytes_out(&self, bytes: usize) {
         add(&self.bytes_out, bytes as u64);
     }
 
@@ -105,7 +105,7 @@ impl SessionStats {
     }
 
     /// Sets the stream management mode.
-    pub fn set_acks(&self, acks: Acks) {
+    pub fn set_acks(&self, acks: AckMode) {
         self.acks.store(acks as u8, Relaxed);
     }
 
@@ -143,11 +143,11 @@ impl SessionStats {
 
     /// Returns the stream management mode.
     #[must_use]
-    pub fn acks(&self) -> Acks {
+    pub fn acks(&self) -> AckMode {
         match self.acks.load(Relaxed) {
-            1 => Acks::On,
-            2 => Acks::Resumable,
-            _ => Acks::Off,
+            1 => AckMode::On,
+            2 => AckMode::Resumable,
+            _ => AckMode::Off,
         }
     }
 
@@ -194,11 +194,11 @@ mod tests {
     #[test]
     fn traffic_and_mode_are_returned_as_recorded() {
         let stats = SessionStats::default();
-        stats.stanza_in();
-        stats.stanza_in();
-        stats.stanza_out();
-        stats.read(10, Instant::now());
-        stats.wrote(7);
+        stats.record_stanza_in();
+        stats.record_stanza_in();
+        stats.record_stanza_out();
+        stats.record_bytes_in(10, Instant::now());
+        stats.record_bytes_out(7);
         let mut traffic = stats.traffic();
         traffic += stats.traffic();
         let twice = Traffic {
@@ -208,7 +208,7 @@ mod tests {
             bytes_out: 14,
         };
         assert_eq!(traffic, twice);
-        for acks in [Acks::On, Acks::Resumable, Acks::Off] {
+        for acks in [AckMode::On, AckMode::Resumable, AckMode::Off] {
             stats.set_acks(acks);
             assert_eq!(stats.acks(), acks);
         }

@@ -13,7 +13,7 @@ use smallvec::SmallVec;
 
 use crate::{
     Account, ClientInfo, Directory, Flow, Inbox, Session,
-    peers::{ClusterState, Entries, SessionEntry, frame::HOPS_MAX},
+    peers::{ClusterState, Entries, SessionEntry, frame::MAX_HOPS},
 };
 
 /// The cluster-wide session table. Publishes local sessions to peers and resolves resource conflicts.
@@ -94,7 +94,7 @@ impl SessionTable {
     /// Returns whether an account has a session on any node.
     #[must_use]
     pub fn has_sessions(&self, account: &Jid) -> bool {
-        self.directory.has(account.bare_str())
+        self.directory.contains(account.bare_str())
             || !self
                 .cluster_state
                 .remote_sessions
@@ -199,7 +199,7 @@ impl SessionTable {
 
     /// Returns the account's sessions on peers, or nothing if the stanza has reached its hop limit.
     pub(crate) fn reachable_sessions(&self, flow: &Flow<'_>, bare: &str) -> Entries {
-        if flow.hops < HOPS_MAX {
+        if flow.hops < MAX_HOPS {
             self.cluster_state.remote_sessions.sessions(bare)
         } else {
             Entries::new()

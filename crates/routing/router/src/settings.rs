@@ -41,7 +41,7 @@ impl Router {
         self.trust_policy.set_settings(settings.trust);
         self.tracer.set_settings(settings.trace);
         self.blocklist()
-            .set_configured(settings.blocked_domains.iter().map(ToString::to_string).collect());
+            .set_configured_domains(settings.blocked_domains.iter().map(ToString::to_string).collect());
     }
 }
 

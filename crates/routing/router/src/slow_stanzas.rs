@@ -26,11 +26,11 @@ use crate::{AckGuard, BoxFuture, Router, Session, pending_acks::StanzaNumber};
 
 /// Time for which a stanza may block later ones, provided that none is in the background yet. A healthy database
 /// responds sooner, so clients usually receive their responses in order.
-const GRACE: Duration = Duration::from_millis(500);
+const GRACE_PERIOD: Duration = Duration::from_millis(500);
 /// Maximum number of background stanzas per client. Above it, no further stanzas are accepted.
-const STANZAS_MAX: usize = 100;
+const MAX_STANZAS: usize = 100;
 /// Maximum total size in bytes of a client's background stanzas.
-const BYTES_MAX: usize = 1024 * 1024;
+const MAX_BYTES: usize = 1024 * 1024;
 /// Memory use at which a request counts as large. One with thousands of tags can need megabytes, so each account's
 /// large requests are serialized.
 const LARGE_REQUEST_BYTES: usize = 512 * 1024;
@@ -50,7 +50,7 @@ struct State {
     /// The background stanzas, each with its sequence number.
     waiting: Vec<(u64, QueuedStanza)>,
     /// The most recently assigned sequence number.
-    last: u64,
+    last_number: u64,
 }
 
 /// The properties of a background stanza that determine its ordering and memory cost.
@@ -63,7 +63,7 @@ struct QueuedStanza {
 }
 
 /// Guard for a background stanza, which marks it as finished on drop.
-struct Entry {
+struct BackgroundGuard {
     session: Arc<Session>,
     number: u64,
 }
@@ -93,7 +93,7 @@ impl QueuedStanza {
 /// Estimates the memory in bytes needed to handle a stanza, including the parsed tree of an IQ payload.
 fn memory_cost(stanza: &Stanza) -> usize {
     match (stanza.kind, stanza.children.first()) {
-        (Kind::Iq(_), Some(payload)) => stanza.size() + tree::overhead(payload.bytes()),
+        (Kind::Iq(_), Some(payload)) => stanza.size() + tree::memory_overhead(payload.bytes()),
         _ => stanza.size(),
     }
 }
@@ -106,7 +106,7 @@ impl State {
 
     fn is_full(&self) -> bool {
         let bytes = self.waiting.iter().map(|(_, queued)| queued.bytes);
-        self.waiting.len() > STANZAS_MAX || bytes.sum::<usize>() > BYTES_MAX
+        self.waiting.len() > MAX_STANZAS || bytes.sum::<usize>() > MAX_BYTES
     }
 }
 
@@ -122,15 +122,15 @@ impl SlowStanzas {
 
     fn add(&self, queued: QueuedStanza) -> u64 {
         let mut state = self.state.lock();
-        state.last += 1;
-        let number = state.last;
+        state.last_number += 1;
+        let number = state.last_number;
         state.waiting.push((number, queued));
         number
     }
 
-    /// Drives `work` for at most [`GRACE`], and returns whether it finished.
+    /// Drives `work` for at most [`GRACE_PERIOD`], and returns whether it finished.
     async fn run_for_grace_period(&self, work: &mut BoxFuture<()>) -> bool {
-        let mut grace = pin!(sleep(GRACE));
+        let mut grace = pin!(sleep(GRACE_PERIOD));
         let poll = poll_fn(|cx| match work.as_mut().poll(cx) {
             Poll::Ready(()) => Poll::Ready(true),
             Poll::Pending if self.is_grace_over.load(Ordering::Relaxed) => Poll::Ready(false),
@@ -170,7 +170,7 @@ impl Session {
     }
 }
 
-impl Entry {
+impl BackgroundGuard {
     /// Waits until all earlier stanzas that this one must follow have finished.
     async fn wait_for_turn(&self, queued: &QueuedStanza) {
         let is_next = |state: &State| !state.must_wait(queued, self.number);
@@ -178,7 +178,7 @@ impl Entry {
     }
 }
 
-impl Drop for Entry {
+impl Drop for BackgroundGuard {
     fn drop(&mut self) {
         let slow_stanzas = &self.session.slow_stanzas;
         let has_room_again = {
@@ -209,13 +209,13 @@ impl Router {
         number: Option<u32>,
     ) -> impl Future<Output = ()> + Send + use<> {
         let queued = QueuedStanza::new(&stanza, &sender.account.jid);
-        let number = number.map(|number| sender.pending_acks.number(number));
+        let number = number.map(|number| sender.pending_acks.tag_number(number));
         // Box the future so that idle sessions, which are the vast majority, do not pay for its size.
-        let mut work: BoxFuture<()> = Box::pin(self.clone().handle(sender.clone(), stanza, number));
+        let mut work: BoxFuture<()> = Box::pin(self.clone().handle_client_stanza(sender.clone(), stanza, number));
         if queued.bytes >= LARGE_REQUEST_BYTES {
             let account = sender.account.clone();
             work = Box::pin(async move {
-                let _lock = account.large_request.lock().await;
+                let _lock = account.large_request_lock.lock().await;
                 work.await;
             });
         }
@@ -253,11 +253,11 @@ impl Router {
         }
 
         base::metrics::STANZAS_SLOW.increment();
-        let entry = Entry {
+        let entry = BackgroundGuard {
             number: slow_stanzas.add(queued),
             session: sender.clone(),
         };
-        let ack_guard = number.map(|number| AckGuard::numbered(&sender, number));
+        let ack_guard = number.map(|number| AckGuard::for_stanza(&sender, number));
         self.cluster_state().spawn(async move {
             if must_wait {
                 entry.wait_for_turn(&queued).await;
@@ -338,10 +338,10 @@ mod tests {
     fn number_and_size_of_waiting_stanzas_are_limited() {
         let small = queued("<message to='juliet@localhost'/>");
         let large = QueuedStanza {
-            bytes: BYTES_MAX,
+            bytes: MAX_BYTES,
             ..small
         };
-        for (queued, max) in [(small, STANZAS_MAX), (large, 1)] {
+        for (queued, max) in [(small, MAX_STANZAS), (large, 1)] {
             let slow_stanzas = SlowStanzas::default();
             for _ in 0..max {
                 assert!(!slow_stanzas.state.lock().is_full());

@@ -15,7 +15,7 @@ use crate::{Account, StanzaView, view::is_key_or_avatar};
 
 /// Returns the key to record for a MAM query (XEP-0313 §4) or a PubSub subscription request (XEP-0060 §6.1), or `None`
 /// for any other stanza.
-pub(crate) fn requested_by(request: &Stanza) -> Option<Jid> {
+pub(crate) fn key_for_request(request: &Stanza) -> Option<Jid> {
     let (Kind::Iq(IqType::Set), Some(to), Some(payload)) = (request.kind, &request.to, request.children.first()) else {
         return None;
     };
@@ -38,14 +38,14 @@ pub fn is_solicited(account: &Account, view: &StanzaView<'_>) -> bool {
     let Some(from) = view.author().filter(|from| from.is_bare()) else {
         return false;
     };
-    let is_known = |key: Option<Jid>| key.is_some_and(|key| account.correspondents.contains(key.as_str()));
+    let is_recorded = |key: Option<Jid>| key.is_some_and(|key| account.correspondents.contains(key.as_str()));
     let is_requested = |wrapper: &Child| {
         if !wrapper.is_in(ns::PUBSUB_EVENT) {
-            return is_known(archive_key(from));
+            return is_recorded(archive_key(from));
         }
         let event = wrapper.to_element();
         let mut nodes = event.elements().map(|change| change.get("node")).peekable();
-        nodes.peek().is_some() && nodes.all(|node| is_known(node.and_then(|node| node_key(from, node))))
+        nodes.peek().is_some() && nodes.all(|node| is_recorded(node.and_then(|node| node_key(from, node))))
     };
     view.is_notification() && view.wrappers().all(is_requested)
 }

@@ -48,7 +48,7 @@ pub enum Point {
     Routed,
 }
 
-const POINTS: usize = Point::Routed as usize + 1;
+const POINT_COUNT: usize = Point::Routed as usize + 1;
 
 /// A stage's decision about a stanza.
 #[must_use]
@@ -78,7 +78,7 @@ impl Stage {
 
     /// Creates a stage that calls a method on `component`.
     #[must_use]
-    pub fn of<T, F>(point: Point, component: &Arc<T>, method: F) -> Self
+    pub fn from_method<T, F>(point: Point, component: &Arc<T>, method: F) -> Self
     where
         T: Send + Sync + 'static,
         F: for<'a, 'f> Fn(&'a T, &'a Arc<Router>, &'a mut Flow<'f>) -> Verdict<'a> + Send + Sync + 'static,
@@ -138,11 +138,11 @@ impl From<FilterResult> for Verdict<'_> {
 }
 
 /// The list of stages, indexed by point.
-pub(crate) struct Pipeline([Vec<Stage>; POINTS]);
+pub(crate) struct Pipeline([Vec<Stage>; POINT_COUNT]);
 
 impl Pipeline {
     pub(crate) fn new(stages: Vec<Stage>) -> Self {
-        let mut by_point: [Vec<Stage>; POINTS] = Default::default();
+        let mut by_point: [Vec<Stage>; POINT_COUNT] = Default::default();
         for stage in stages {
             let index = stage.point as usize;
             by_point[index].push(stage);
@@ -173,7 +173,7 @@ impl Router {
     /// # Errors
     ///
     /// Fails if the database is unavailable or a stage rejects the stanza.
-    pub async fn filter_received(
+    pub async fn run_recipient_stages(
         self: &Arc<Self>,
         flow: &mut Flow<'_>,
         account: &Arc<Account>,

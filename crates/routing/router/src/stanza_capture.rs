@@ -16,9 +16,9 @@ use storage::{Clock, SystemClock};
 use tokio::time::Instant;
 
 /// Maximum number of captured stanzas. The oldest are evicted first.
-pub const CAPTURED_STANZAS_MAX: usize = 256;
+pub const MAX_CAPTURED_STANZAS: usize = 256;
 /// Maximum total size of the captured stanzas, in bytes.
-pub const CAPTURED_BYTES_MAX: usize = 512 * 1024;
+pub const MAX_CAPTURED_BYTES: usize = 512 * 1024;
 
 /// Captures a session's stanzas on demand.
 #[derive(Debug, Default)]
@@ -57,13 +57,13 @@ pub struct CaptureBatch {
     /// Time until the capture expires.
     pub remaining: Duration,
     /// Whether message bodies may be displayed.
-    pub shows_text: bool,
+    pub shows_bodies: bool,
 }
 
 #[derive(Debug)]
 struct Recording {
-    until: Instant,
-    shows_text: bool,
+    expires_at: Instant,
+    shows_bodies: bool,
     count: u64,
     bytes: usize,
     stanzas: VecDeque<CapturedStanza>,
@@ -75,12 +75,12 @@ impl StanzaCapture {
         self.is_open.load(Relaxed)
     }
 
-    /// Starts a capture for the given duration, discarding any previous one. `shows_text` controls whether message
+    /// Starts a capture for the given duration, discarding any previous one. `shows_bodies` controls whether message
     /// bodies may be displayed.
-    pub fn open(&self, duration: Duration, shows_text: bool) {
+    pub fn open(&self, duration: Duration, shows_bodies: bool) {
         *self.recording.lock() = Some(Recording {
-            until: Instant::now() + duration,
-            shows_text,
+            expires_at: Instant::now() + duration,
+            shows_bodies,
             count: 0,
             bytes: 0,
             stanzas: VecDeque::new(),
@@ -119,18 +119,18 @@ impl StanzaCapture {
         let recording = self.recording.lock();
         let recording = recording.as_ref()?;
         let stanzas = recording.stanzas.iter().filter(|stanza| stanza.number > after);
-        let remaining = recording.until.saturating_duration_since(Instant::now());
+        let remaining = recording.expires_at.saturating_duration_since(Instant::now());
         Some(CaptureBatch {
             stanzas: stanzas.cloned().collect(),
             remaining,
-            shows_text: recording.shows_text,
+            shows_bodies: recording.shows_bodies,
         })
     }
 }
 
 impl Recording {
     fn is_expired(&self) -> bool {
-        Instant::now() >= self.until
+        Instant::now() >= self.expires_at
     }
 
     fn push(&mut self, direction: Direction, stanza: &Stanza) {
@@ -142,7 +142,7 @@ impl Recording {
             direction,
             stanza: stanza.clone(),
         });
-        while self.stanzas.len() > CAPTURED_STANZAS_MAX || self.bytes > CAPTURED_BYTES_MAX {
+        while self.stanzas.len() > MAX_CAPTURED_STANZAS || self.bytes > MAX_CAPTURED_BYTES {
             let Some(oldest) = self.stanzas.pop_front() else { break };
             self.bytes = self.bytes.saturating_sub(oldest.stanza.size());
         }
@@ -157,7 +157,7 @@ mod tests {
 
     use super::*;
 
-    const LONG: Duration = Duration::from_secs(600);
+    const LONG_DURATION: Duration = Duration::from_secs(600);
 
     fn record(capture: &StanzaCapture, id: usize) {
         let stanza = Stanza::message(MessageType::Chat).id(&id.to_string());
@@ -169,7 +169,7 @@ mod tests {
         let capture = StanzaCapture::default();
         record(&capture, 1);
         assert!(!capture.is_open() && capture.read(0).is_none());
-        capture.open(LONG, false);
+        capture.open(LONG_DURATION, false);
         assert!(capture.is_open());
         record(&capture, 2);
         assert_eq!(capture.read(0).unwrap().stanzas.len(), 1);
@@ -188,8 +188,8 @@ mod tests {
     #[test]
     fn full_capture_keeps_newest_stanzas() {
         let capture = StanzaCapture::default();
-        capture.open(LONG, false);
-        for id in 1..=CAPTURED_STANZAS_MAX + 10 {
+        capture.open(LONG_DURATION, false);
+        for id in 1..=MAX_CAPTURED_STANZAS + 10 {
             record(&capture, id);
         }
         let CaptureBatch {
@@ -197,8 +197,8 @@ mod tests {
             remaining,
             ..
         } = capture.read(0).unwrap();
-        assert_eq!((all.len(), all[0].number), (CAPTURED_STANZAS_MAX, 11));
-        assert!(remaining > LONG / 2);
+        assert_eq!((all.len(), all[0].number), (MAX_CAPTURED_STANZAS, 11));
+        assert!(remaining > LONG_DURATION / 2);
         let last = all.last().unwrap().number;
         assert_eq!(capture.read(last - 1).unwrap().stanzas.len(), 1);
         assert!(capture.read(last).unwrap().stanzas.is_empty());

@@ -7,7 +7,7 @@ use protocol::Jid;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::{Session, SessionEntry, SessionTable, bind::Holder, peers::frame::LongestSuspended};
+use crate::{Session, SessionEntry, SessionTable, bind::BlockingSession, peers::frame::LongestSuspended};
 
 /// Time allowed for peers to respond. The login is blocked in the meantime.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
@@ -23,12 +23,12 @@ pub(crate) struct SuspendedSession {
 
 impl SessionTable {
     /// Finds the account's longest-suspended session on any node, or `None` if all are connected.
-    pub(crate) async fn longest_suspended(&self, account: &Jid) -> Option<Holder> {
+    pub(crate) async fn longest_suspended(&self, account: &Jid) -> Option<BlockingSession> {
         let remote = self.longest_suspended_remote(account).await;
         let local = self.longest_suspended_local(account.bare_str());
-        let local = local.map(|(since, session)| (micros_since(since), Holder::Local(session)));
+        let local = local.map(|(since, session)| (micros_since(since), BlockingSession::Local(session)));
         let longest = remote.into_iter().chain(local).max_by_key(|(micros, _)| *micros);
-        longest.map(|(_, holder)| holder)
+        longest.map(|(_, candidate)| candidate)
     }
 
     /// Handles a peer's query for the account's longest-suspended session on this node.
@@ -48,7 +48,7 @@ impl SessionTable {
 
     /// Returns each peer's longest-suspended session for the account, with its suspension time in microseconds. Peers
     /// that do not respond in time are skipped.
-    async fn longest_suspended_remote(&self, account: &Jid) -> Vec<(u64, Holder)> {
+    async fn longest_suspended_remote(&self, account: &Jid) -> Vec<(u64, BlockingSession)> {
         let entries = self.cluster_state.remote_sessions.sessions(account.bare_str());
         if entries.is_empty() {
             return Vec::new();
@@ -56,14 +56,14 @@ impl SessionTable {
         let request = LongestSuspended {
             account: account.bare_str().to_owned(),
         };
-        let nodes = self.cluster_state.nodes_of(account);
+        let nodes = self.cluster_state.nodes_with_sessions(account);
         let responses = self.cluster_state.peers().call(nodes, &request, REQUEST_TIMEOUT).await;
         let candidates = responses.into_iter().filter_map(|(node, response)| {
             let SuspendedSession { generation, micros } = response.ok()??;
             let entry = entries
                 .iter()
                 .find(|entry| (entry.node, entry.generation) == (node, generation))?;
-            Some((micros, Holder::Remote(Box::new(SessionEntry::clone(entry)))))
+            Some((micros, BlockingSession::Remote(Box::new(SessionEntry::clone(entry)))))
         });
         candidates.collect()
     }

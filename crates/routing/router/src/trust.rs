@@ -2,7 +2,7 @@
 //! divided by trust level, so that strangers cannot crowd out contacts.
 //!
 //! Rooms and PubSub services are [relays](crate::Service::is_relay): they deliver content written by others, so being
-//! local does not make them trusted. [`TrustPolicy::sender_of`] identifies the original author where possible.
+//! local does not make them trusted. [`TrustPolicy::effective_sender`] identifies the original author where possible.
 
 use std::{borrow::Cow, sync::Arc};
 
@@ -70,14 +70,14 @@ impl TrustPolicy {
     }
 
     /// Returns a JID's trust level for an account. The account's roster must be loaded, as it always is while filters
-    /// run. To classify a stanza, use [`Self::sender_of`].
+    /// run. To classify a stanza, use [`Self::effective_sender`].
     #[must_use]
     pub fn trust(&self, account: &Account, sender: &Jid) -> Trust {
         let is_relay = self.is_relay(sender);
         let is_own = sender.bare_str() == account.jid.as_str();
         if is_own || self.is_allowlisted(sender) || !is_relay && self.is_server(sender) {
             Trust::Trusted
-        } else if account.knows(sender.bare_str()) {
+        } else if account.has_contact(sender.bare_str()) {
             Trust::Contact
         } else if is_relay {
             Trust::LocalStranger
@@ -104,7 +104,7 @@ impl TrustPolicy {
     /// | private message or request from an occupant of a local room | a stranger, until the user writes to them |
     /// | presence, groupchat message or response from a local room | a contact |
     #[must_use]
-    pub fn sender_of<'a>(&self, account: &Account, stanza: &'a Stanza) -> Sender<'a> {
+    pub fn effective_sender<'a>(&self, account: &Account, stanza: &'a Stanza) -> Sender<'a> {
         let Some(jid) = self.author(stanza) else {
             let jid = Cow::Owned(account.jid.clone());
             let trust = Trust::Trusted;
@@ -113,7 +113,7 @@ impl TrustPolicy {
         if *jid == account.jid
             && let Some((Carbon::Received, message)) = carbons::unwrap_carbon(stanza)
         {
-            let Sender { jid, trust } = self.sender_of(account, &message);
+            let Sender { jid, trust } = self.effective_sender(account, &message);
             let jid = Cow::Owned(jid.into_owned());
             return Sender { jid, trust };
         }
@@ -208,8 +208,8 @@ pub fn inviters(message: &Stanza) -> Vec<Jid> {
         let x = x.to_element();
         let invitations = x
             .elements()
-            .filter(|it| matches!(it.name.as_str(), "invite" | "decline"));
-        inviters.extend(invitations.filter_map(|it| it.get("from")?.parse::<Jid>().ok()));
+            .filter(|element| matches!(element.name.as_str(), "invite" | "decline"));
+        inviters.extend(invitations.filter_map(|element| element.get("from")?.parse::<Jid>().ok()));
     }
     inviters
 }

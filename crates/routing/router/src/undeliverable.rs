@@ -12,9 +12,9 @@ use protocol::{Condition, Element, Jid, Kind, MessageType, PresenceType, Stanza,
 use crate::Router;
 
 /// The application-specific condition used by [`in_doubt`], as `(name, namespace)`.
-const IN_DOUBT: (&str, &str) = ("unconfirmed", "urn:hearth:errors");
+const IN_DOUBT_CONDITION: (&str, &str) = ("unconfirmed", "urn:hearth:errors");
 /// The application-specific condition used by [`over_quota`], as `(name, namespace)`.
-const OVER_QUOTA: (&str, &str) = ("over-quota", "urn:hearth:errors");
+const OVER_QUOTA_CONDITION: (&str, &str) = ("over-quota", "urn:hearth:errors");
 /// Time for which a room's stanzas stay queued for an unreachable occupant. Long enough to outlast a server restart.
 pub const ROOM_RETRY_TIME: Duration = Duration::from_secs(5 * 60);
 /// Time for which the presence announcing an occupant's removal from a room stays queued.
@@ -55,7 +55,7 @@ impl Router {
             if let Some(response) = stanza.bounce(error)
                 && reported.insert((stanza.from.as_ref().map(Jid::to_bare), stanza.to))
             {
-                base::metrics::STANZAS_RETURNED
+                base::metrics::STANZAS_BOUNCED
                     .with(error.condition.as_str())
                     .increment();
                 self.route_bounce(response).await;
@@ -79,7 +79,7 @@ impl Router {
         if expects_response(stanza)
             && let Some(response) = stanza.bounce(error)
         {
-            base::metrics::STANZAS_RETURNED
+            base::metrics::STANZAS_BOUNCED
                 .with(error.condition.as_str())
                 .increment();
             self.route_bounce(response).await;
@@ -97,9 +97,9 @@ pub fn drop_stale_removal<T: Borrow<Stanza>>(queue: &mut VecDeque<T>, room: &Jid
     let is_removal = |stanza: &Stanza| {
         stanza.kind == Kind::Presence(PresenceType::Unavailable) && is_for_occupant(stanza) && is_self_presence(stanza)
     };
-    if let Some(last) = queue.iter().rposition(|it| is_removal(it.borrow())) {
+    if let Some(last) = queue.iter().rposition(|entry| is_removal(entry.borrow())) {
         let mut later = queue.split_off(last + 1);
-        queue.retain(|it| !is_for_occupant(it.borrow()));
+        queue.retain(|entry| !is_for_occupant(entry.borrow()));
         queue.append(&mut later);
     }
 }
@@ -115,14 +115,15 @@ fn is_self_presence(presence: &Stanza) -> bool {
 #[must_use]
 pub fn in_doubt() -> StanzaError {
     let text = "the connection to the remote server was lost before it acknowledged this stanza";
-    StanzaError::with_text(Condition::RemoteServerTimeout, text).with_application(Element::new(IN_DOUBT.0, IN_DOUBT.1))
+    StanzaError::with_text(Condition::RemoteServerTimeout, text)
+        .with_application(Element::new(IN_DOUBT_CONDITION.0, IN_DOUBT_CONDITION.1))
 }
 
 /// Returns whether this is an [`in_doubt`] error. Such an error does not mean that the recipient is gone, because the
 /// stream is shared and another sender's stanza may have broken it.
 #[must_use]
 pub fn is_in_doubt(error: &StanzaError) -> bool {
-    (error.application.as_ref()).is_some_and(|condition| condition.is(IN_DOUBT.0, IN_DOUBT.1))
+    (error.application.as_ref()).is_some_and(|condition| condition.is(IN_DOUBT_CONDITION.0, IN_DOUBT_CONDITION.1))
 }
 
 /// Returns the error for a private room message that exceeds the recipient's quota. Unlike errors for broadcast
@@ -131,13 +132,13 @@ pub fn is_in_doubt(error: &StanzaError) -> bool {
 pub fn over_quota() -> StanzaError {
     let text = "too many messages are queued for this occupant; try again later";
     StanzaError::with_text(Condition::ResourceConstraint, text)
-        .with_application(Element::new(OVER_QUOTA.0, OVER_QUOTA.1))
+        .with_application(Element::new(OVER_QUOTA_CONDITION.0, OVER_QUOTA_CONDITION.1))
 }
 
 /// Returns whether this is an [`over_quota`] error.
 #[must_use]
 pub fn is_over_quota(error: &StanzaError) -> bool {
-    (error.application.as_ref()).is_some_and(|condition| condition.is(OVER_QUOTA.0, OVER_QUOTA.1))
+    (error.application.as_ref()).is_some_and(|condition| condition.is(OVER_QUOTA_CONDITION.0, OVER_QUOTA_CONDITION.1))
 }
 
 /// Returns whether the sender should be notified if the stanza cannot be delivered.

@@ -48,7 +48,7 @@ impl Dialer {
         loop {
             tokio::select! {
                 biased;
-                Some((address, connected)) = self.attempts.next() => match connected {
+                Some((address, result)) = self.attempts.next() => match result {
                     Ok(socket) => return Some((address, socket)),
                     Err(error) => self.error = Some(format!("{}: {error}", address.socket)),
                 },

@@ -61,7 +61,7 @@ impl Failure {
     }
 
     /// Returns the error used to bounce queued stanzas. It omits the details, which may reveal private IP addresses.
-    pub(crate) fn error(&self) -> StanzaError {
+    pub(crate) fn to_stanza_error(&self) -> StanzaError {
         let text = match self.condition {
             Condition::NotAllowed => NOT_ALLOWED,
             Condition::RemoteServerNotFound => "no server found for this domain",

@@ -36,7 +36,7 @@ use serde::{Deserialize, Serialize};
 use stream::SocketConnection;
 use tokio::time::timeout;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
-use transport::{Accepted, Certificates, Io, Listener, TlsClient, TlsServer, TrustAnchors};
+use transport::{AcceptedConnection, Certificates, Io, Listener, TlsClient, TlsServer, TrustAnchors};
 
 pub use connection_test::ConnectionTestError;
 pub use report::{ConnectionState, Direction, RemoteConnection, RemoteConnections, StreamCounts};
@@ -47,25 +47,25 @@ use dns::Resolver;
 use incoming::{IncomingLimits, RemotePeers, StreamBudget};
 use links::Links;
 use service::RemoteService;
-use verification::CheckLimits;
+use verification::VerificationLimits;
 
 /// Limits that this crate enforces.
 pub const LIMITS: &[&base::limits::Limit] = &[
-    &incoming::budget::BYTES,
-    &incoming::budget::STREAMS,
-    &incoming::budget::NETWORK_UNAUTHENTICATED,
-    &incoming::budget::ADDRESS_UNAUTHENTICATED,
+    &incoming::budget::BYTE_RATE_LIMIT,
+    &incoming::budget::STREAM_LIMIT,
+    &incoming::budget::UNAUTHENTICATED_STREAMS_PER_NETWORK,
+    &incoming::budget::UNAUTHENTICATED_STREAMS_PER_IP,
     &verification::CLAIMS,
-    &verification::CHECKS,
-    &verification::ADDRESS_CHECKS,
-    &verification::STREAM_CHECKS,
-    &verification::DOMAIN_CHECKS,
+    &verification::VERIFICATIONS,
+    &verification::VERIFICATIONS_PER_IP,
+    &verification::VERIFICATIONS_PER_STREAM,
+    &verification::VERIFICATIONS_PER_DOMAIN,
     &quotas::LINKS,
     &quotas::ACCOUNT_LINKS,
     &quotas::DOMAIN_LINKS,
     &quotas::ACCOUNT_BYTES,
     &quotas::DOMAIN_BYTES,
-    &links::QUEUE,
+    &links::QUEUE_LIMIT,
 ];
 
 /// XEPs that this crate implements.
@@ -117,9 +117,9 @@ pub struct Server {
     resolver: Resolver,
     secret: SecretSource,
     links: Links,
-    peers: RemotePeers,
-    incoming: IncomingLimits,
-    checks: CheckLimits,
+    incoming_streams: RemotePeers,
+    incoming_limits: IncomingLimits,
+    verification_limits: VerificationLimits,
     tasks: TaskTracker,
     stopping: CancellationToken,
 }
@@ -145,9 +145,9 @@ impl Server {
             resolver: Resolver::from_system(),
             secret,
             links: Links::default(),
-            peers: RemotePeers::default(),
-            incoming: IncomingLimits::default(),
-            checks: CheckLimits::default(),
+            incoming_streams: RemotePeers::default(),
+            incoming_limits: IncomingLimits::default(),
+            verification_limits: VerificationLimits::default(),
             tasks: TaskTracker::new(),
             stopping: CancellationToken::new(),
         });
@@ -163,7 +163,7 @@ impl Server {
     pub async fn serve(self: &Arc<Self>, listener: Listener, is_direct_tls: bool) {
         let server = self.clone();
         let accept = move |accepted| {
-            let Accepted {
+            let AcceptedConnection {
                 socket, peer, permit, ..
             } = accepted;
             // If the connection is already dead, the first read will report it.
@@ -185,11 +185,11 @@ impl Server {
         listener.serve(self.stopping.clone(), accept).await;
     }
 
-    /// Closes all streams, allowing up to `limit` for queued stanzas to be sent first.
-    pub async fn stop(&self, limit: Duration) {
+    /// Closes all streams, allowing up to `grace_period` for queued stanzas to be sent first.
+    pub async fn stop(&self, grace_period: Duration) {
         self.stopping.cancel();
         self.tasks.close();
-        if timeout(limit, self.tasks.wait()).await.is_err() {
+        if timeout(grace_period, self.tasks.wait()).await.is_err() {
             let streams = self.tasks.len();
             tracing::warn!(target: "s2s", streams, "timed out waiting for s2s streams to close");
         }

@@ -7,58 +7,58 @@
 //!
 //! Local accounts and remote domains have separate budgets, so remote servers cannot starve local users.
 
-use base::limits::{Bound, Budget, Full, Limit, Permit, UNLIMITED, Unit};
+use base::limits::{Bound, Budget, BudgetExceeded, Limit, Permit, UNLIMITED, Unit};
 use protocol::Jid;
 use router::{Router, Trust};
 
 use crate::Settings;
 
 /// Maximum number of links in memory. Users can address any number of domains, and each open stream uses 16 KB.
-pub(crate) const LINKS_MAX: usize = 5_000;
+pub(crate) const MAX_LINKS: usize = 5_000;
 /// Maximum number of links caused by remote domains, in total and per domain.
-const REMOTE_LINKS_MAX: usize = 2_000;
-pub(crate) const DOMAIN_LINKS_MAX: usize = 100;
+const MAX_REMOTE_LINKS: usize = 2_000;
+pub(crate) const MAX_DOMAIN_LINKS: usize = 100;
 /// Size of each memory pool, one for accounts and one for remote domains. It scales up if large quotas are configured.
 const TOTAL_BYTES: usize = 32 << 20;
 /// A party may use a quarter of the memory that other parties leave free, so the heaviest users are rejected first.
 const FREE_DIVISOR: usize = 4;
 /// Memory guaranteed to every party, so that short messages get through even when the pool is exhausted.
-const PARTY_BYTES_MIN: usize = 16 << 10;
+const MIN_PARTY_BYTES: usize = 16 << 10;
 /// Size up to which a stanza counts as short.
-const SHORT_BYTES: usize = 4 << 10;
+const SHORT_STANZA_BYTES: usize = 4 << 10;
 /// The last sixth of each quota is a reserve. Only short stanzas may use the reserve of a memory quota. When a party
 /// starts using the reserve of its link quota, its least recently used link is closed.
 const RESERVE_DIVISOR: usize = 6;
 /// Stanzas charged to remote domains may fill only half of a link's queue, which leaves the rest for local users.
 pub(crate) const QUEUE_DIVISOR: usize = 2;
 
-const LINKS_EXCESS: &str =
+const WHEN_LINKS_EXCEEDED: &str =
     "Near the limit, the least recently used connection is closed. At the limit, the stanza is rejected.";
-const BYTES_EXCESS: &str = "The stanza is rejected. Quotas shrink when little memory is free.";
+const WHEN_BYTES_EXCEEDED: &str = "The stanza is rejected. Quotas shrink when little memory is free.";
 
 pub(crate) const LINKS: Limit = Limit {
     name: "s2s_links",
     subject: "Outgoing s2s connections",
     unit: Unit::Count,
-    bounds: &[("server", Bound::Fixed(LINKS_MAX))],
-    when_exceeded: LINKS_EXCESS,
+    bounds: &[("server", Bound::Fixed(MAX_LINKS))],
+    when_exceeded: WHEN_LINKS_EXCEEDED,
 };
 pub(crate) const ACCOUNT_LINKS: Limit = Limit {
     name: "s2s_account_links",
     subject: "Outgoing s2s connections initiated by local users",
     unit: Unit::Count,
     bounds: &[("account", Bound::Property("s2s.user_max_connections"))],
-    when_exceeded: LINKS_EXCESS,
+    when_exceeded: WHEN_LINKS_EXCEEDED,
 };
 pub(crate) const DOMAIN_LINKS: Limit = Limit {
     name: "s2s_domain_links",
     subject: "Outgoing s2s connections caused by remote domains, such as for responses and invitations",
     unit: Unit::Count,
     bounds: &[
-        ("server", Bound::Fixed(REMOTE_LINKS_MAX)),
-        ("remote domain", Bound::Fixed(DOMAIN_LINKS_MAX)),
+        ("server", Bound::Fixed(MAX_REMOTE_LINKS)),
+        ("remote domain", Bound::Fixed(MAX_DOMAIN_LINKS)),
     ],
-    when_exceeded: LINKS_EXCESS,
+    when_exceeded: WHEN_LINKS_EXCEEDED,
 };
 pub(crate) const ACCOUNT_BYTES: Limit = Limit {
     name: "s2s_account_bytes",
@@ -68,7 +68,7 @@ pub(crate) const ACCOUNT_BYTES: Limit = Limit {
         ("server", Bound::Fixed(TOTAL_BYTES)),
         ("account", Bound::Property("s2s.user_max_queued_bytes")),
     ],
-    when_exceeded: BYTES_EXCESS,
+    when_exceeded: WHEN_BYTES_EXCEEDED,
 };
 pub(crate) const DOMAIN_BYTES: Limit = Limit {
     name: "s2s_domain_bytes",
@@ -81,7 +81,7 @@ pub(crate) const DOMAIN_BYTES: Limit = Limit {
             Bound::FractionOf("s2s.max_queued_bytes", QUEUE_DIVISOR),
         ),
     ],
-    when_exceeded: BYTES_EXCESS,
+    when_exceeded: WHEN_BYTES_EXCEEDED,
 };
 
 /// The account or remote domain that a stanza is charged to.
@@ -131,7 +131,7 @@ impl Default for Quotas {
     fn default() -> Self {
         Self {
             account_links: Budget::new(&ACCOUNT_LINKS, UNLIMITED, UNLIMITED),
-            domain_links: Budget::new(&DOMAIN_LINKS, REMOTE_LINKS_MAX, DOMAIN_LINKS_MAX),
+            domain_links: Budget::new(&DOMAIN_LINKS, MAX_REMOTE_LINKS, MAX_DOMAIN_LINKS),
             account_bytes: Budget::new(&ACCOUNT_BYTES, UNLIMITED, UNLIMITED),
             domain_bytes: Budget::new(&DOMAIN_BYTES, UNLIMITED, UNLIMITED),
         }
@@ -151,15 +151,15 @@ impl Quotas {
             true => (&self.domain_links, &DOMAIN_LINKS),
             false => (&self.account_links, &ACCOUNT_LINKS),
         };
-        let permit = budget.try_take(origin.to_owned(), 1);
-        let permit = permit.map_err(|full| (full == Full::Quota).then_some(limit))?;
+        let permit = budget.try_acquire(origin.to_owned(), 1);
+        let permit = permit.map_err(|full| (full == BudgetExceeded::Quota).then_some(limit))?;
         Ok(LinkPermit { permit, is_remote })
     }
 
     /// Returns whether the party that holds `link` is close to its link quota.
     pub(crate) fn is_party_near_limit(&self, link: &LinkPermit, settings: &Settings) -> bool {
         let (budget, max) = match link.is_remote {
-            true => (&self.domain_links, DOMAIN_LINKS_MAX),
+            true => (&self.domain_links, MAX_DOMAIN_LINKS),
             false => (&self.account_links, settings.account_links),
         };
         budget.used_by(link.permit.key()) > without_reserve(max)
@@ -167,7 +167,7 @@ impl Quotas {
 
     /// Returns whether remote domains are collectively close to their link quota.
     pub(crate) fn are_domains_near_limit(&self) -> bool {
-        self.domain_links.used() > without_reserve(REMOTE_LINKS_MAX)
+        self.domain_links.used() > without_reserve(MAX_REMOTE_LINKS)
     }
 
     /// Charges `bytes` to `party`. The error contains the limit only if the party's own quota is exhausted.
@@ -183,17 +183,17 @@ impl Quotas {
         };
         let total = TOTAL_BYTES.max(quota.saturating_mul(FREE_DIVISOR));
         let origin = party.origin.to_owned();
-        let own = budget.used_by(&origin);
-        let available = total.saturating_sub(budget.used().saturating_sub(own));
-        let quota = match bytes > SHORT_BYTES {
+        let used_by_party = budget.used_by(&origin);
+        let available = total.saturating_sub(budget.used().saturating_sub(used_by_party));
+        let quota = match bytes > SHORT_STANZA_BYTES {
             true => without_reserve(quota),
             false => quota,
         };
-        if own + bytes > quota.min(available / FREE_DIVISOR).max(PARTY_BYTES_MIN) {
+        if used_by_party + bytes > quota.min(available / FREE_DIVISOR).max(MIN_PARTY_BYTES) {
             limit.count_rejection();
-            return Err((own + bytes > quota).then_some(limit));
+            return Err((used_by_party + bytes > quota).then_some(limit));
         }
-        Ok(budget.force(origin, bytes))
+        Ok(budget.force_acquire(origin, bytes))
     }
 }
 
@@ -216,11 +216,11 @@ mod tests {
     fn party_at_quota_can_send_short_stanzas_and_others_are_unaffected() {
         for is_remote in [false, true] {
             let quotas = Quotas::default();
-            let long = fill(&quotas, "mallory", is_remote, 100_000);
-            assert_eq!(long.len(), 34);
-            assert!(!fill(&quotas, "mallory", is_remote, SHORT_BYTES).is_empty());
+            let permits = fill(&quotas, "mallory", is_remote, 100_000);
+            assert_eq!(permits.len(), 34);
+            assert!(!fill(&quotas, "mallory", is_remote, SHORT_STANZA_BYTES).is_empty());
             assert_eq!(fill(&quotas, "romeo", is_remote, 100_000).len(), 34);
-            drop(long);
+            drop(permits);
             assert_eq!(fill(&quotas, "mallory", is_remote, 100_000).len(), 34);
         }
     }
@@ -232,7 +232,7 @@ mod tests {
         let mut held: Vec<_> = (0..12).map(flood).collect();
         assert!(!fill(&quotas, "honest.example", true, 200_000).is_empty());
         held.extend((12..100).map(flood));
-        assert!(quotas.domain_bytes.used() <= TOTAL_BYTES + held.len() * PARTY_BYTES_MIN);
+        assert!(quotas.domain_bytes.used() <= TOTAL_BYTES + held.len() * MIN_PARTY_BYTES);
         assert!(fill(&quotas, "honest.example", true, 200_000).is_empty());
         assert!(!fill(&quotas, "honest.example", true, 1_000).is_empty());
         assert_eq!(fill(&quotas, "romeo@localhost", false, 100_000).len(), 34);

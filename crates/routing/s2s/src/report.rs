@@ -11,7 +11,7 @@ use crate::{AuthMethod, DomainName, Server};
 /// Timeout for requests to peers.
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of connections that a node lists.
-const LISTED_MAX: usize = 1000;
+const MAX_LISTED_CONNECTIONS: usize = 1000;
 
 /// A snapshot of one s2s connection.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,7 +101,7 @@ impl Server {
         let mut connections = self.local_connections();
         connections.extend(responses.into_iter().flatten());
         connections.sort_by(|one, other| {
-            let key = |it: &RemoteConnection| (it.direction, it.node, it.since);
+            let key = |connection: &RemoteConnection| (connection.direction, connection.node, connection.since);
             (&one.remote, &one.local, key(one)).cmp(&(&other.remote, &other.local, key(other)))
         });
         RemoteConnections {
@@ -115,7 +115,7 @@ impl Server {
     pub fn stream_counts(&self) -> StreamCounts {
         let links = self.links.all();
         StreamCounts {
-            incoming: self.peers.report().len(),
+            incoming: self.incoming_streams.report().len(),
             outgoing: links.iter().filter(|link| link.report().stream.is_some()).count(),
             queued: links.iter().map(|link| link.queue.len()).sum(),
         }
@@ -160,8 +160,9 @@ impl Server {
             }
         });
         // Omit idle links unless they have a failure to report.
-        let outgoing = outgoing.filter(|it| it.state != ConnectionState::Closed || it.failure.is_some());
-        let incoming = self.peers.report().into_iter().flat_map(|peer| {
+        let outgoing =
+            outgoing.filter(|connection| connection.state != ConnectionState::Closed || connection.failure.is_some());
+        let incoming = self.incoming_streams.report().into_iter().flat_map(|peer| {
             let address = peer.address;
             let is_encrypted = peer.is_encrypted;
             let since = peer.since;
@@ -179,7 +180,7 @@ impl Server {
                 failure: None,
             })
         });
-        outgoing.chain(incoming).take(LISTED_MAX).collect()
+        outgoing.chain(incoming).take(MAX_LISTED_CONNECTIONS).collect()
     }
 
     fn close_local(&self, domain: &DomainName) -> usize {
@@ -187,6 +188,6 @@ impl Server {
         let outgoing = links
             .iter()
             .filter(|link| domain.covers(&link.pair.remote) && link.close());
-        outgoing.count() + self.peers.close(domain)
+        outgoing.count() + self.incoming_streams.close(domain)
     }
 }

@@ -16,16 +16,22 @@ pub type SecretSource = Box<dyn Fn() -> BoxFuture<Option<[u8; 32]>> + Send + Syn
 impl Server {
     /// Generates the key that authenticates `local` to `remote` on a stream. Returns `None` if the secret is
     /// unavailable.
-    pub(crate) async fn dialback_key(&self, remote: &str, local: &str, stream: &str) -> Option<String> {
+    pub(crate) async fn dialback_key(&self, remote: &str, local: &str, stream_id: &str) -> Option<String> {
         let secret = (self.secret)().await?;
-        Some(dialback::key(&secret, remote, local, stream))
+        Some(dialback::key(&secret, remote, local, stream_id))
     }
 
     /// Returns whether any node in this cluster generated `key`, or `None` if the secret is unavailable.
     ///
     /// `domains.from` is the server requesting verification, and `domains.to` is our domain.
-    pub(crate) async fn check_key(&self, key: &str, domains: &Domains, stream: &str) -> Option<bool> {
+    pub(crate) async fn check_key(&self, key: &str, domains: &Domains, stream_id: &str) -> Option<bool> {
         let secret = (self.secret)().await?;
-        Some(dialback::verify_key(key, &secret, &domains.from, &domains.to, stream))
+        Some(dialback::verify_key(
+            key,
+            &secret,
+            &domains.from,
+            &domains.to,
+            stream_id,
+        ))
     }
 }

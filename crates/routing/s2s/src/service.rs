@@ -34,15 +34,15 @@ pub(crate) struct RemoteService(pub(crate) Weak<Server>);
 impl Service for RemoteService {
     async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
         let is_from_guest = cx.is_caused_by_guest(flow).await;
-        let sent = match self.0.upgrade() {
+        let result = match self.0.upgrade() {
             Some(server) if is_from_guest && !server.settings.load().allows_guests => {
                 let text = "guests cannot send messages to other servers; log in with an account";
                 Err(StanzaError::with_text(Condition::NotAllowed, text))
             }
             Some(server) => server.send(&flow.stanza, flow.initiator()),
-            None => Err(disabled()),
+            None => Err(federation_disabled_error()),
         };
-        match sent {
+        match result {
             Err(error) if expects_response(&flow.stanza) => Err(error),
             _ => Ok(()),
         }
@@ -82,7 +82,7 @@ impl Service for RemoteService {
 
 impl Server {
     /// Retries the links to `remote` immediately on all nodes, because its server is back online.
-    pub(crate) fn retry_everywhere(&self, remote: &str) {
+    pub(crate) fn retry_on_all_nodes(&self, remote: &str) {
         self.links.retry(remote);
         for node in self.router.context().nodes() {
             // A node that misses this message still retries after its backoff.
@@ -100,10 +100,10 @@ impl Server {
         };
         let settings = self.settings.load();
         if !settings.is_enabled {
-            return Err(disabled());
+            return Err(federation_disabled_error());
         }
         if !self.allows(to.domain()) {
-            return Err(Failure::not_allowed().error());
+            return Err(Failure::not_allowed().to_stanza_error());
         }
         if !self.router.services().is_local(from.domain()) {
             // Never act as a relay. The remote server would reject the stanza anyway.
@@ -116,30 +116,34 @@ impl Server {
         self.router
             .tracer()
             .trace_outgoing(stanza, router::Step::QueuedForServer);
-        let cause = initiator.unwrap_or(to);
+        let charged_jid = initiator.unwrap_or(to);
         let retry_time = self.router.retry_time(stanza);
         let push = || {
             let mut queued = QueuedStanza::new(stanza.clone(), retry_time);
             queued.has_initiator = initiator.is_some();
-            self.links
-                .push(pair.clone(), queued, Party::for_jid(&self.router, cause), &settings)
+            self.links.push(
+                pair.clone(),
+                queued,
+                Party::for_jid(&self.router, charged_jid),
+                &settings,
+            )
         };
-        let pushed = match push() {
+        let result = match push() {
             Err(rejection) if initiator.is_none() && !retry_time.is_zero() => {
                 self.evict_and_retry(&pair, stanza, rejection, push)
             }
-            pushed => pushed,
+            result => result,
         };
-        let started = pushed.map_err(|rejection| {
+        let link_to_serve = result.map_err(|rejection| {
             // Do not penalize a domain for presence and messages that pile up because its server is slow.
             if let Some(limit) = rejection.limit
                 && (initiator.is_some() || matches!(stanza.kind, Kind::Iq(_)))
             {
-                self.router.record_limit_hit(cause, limit);
+                self.router.record_limit_hit(charged_jid, limit);
             }
             rejection.error
         })?;
-        if let Some(link) = started {
+        if let Some(link) = link_to_serve {
             self.tasks.spawn(outgoing::run(self.clone(), link));
         }
         Ok(())
@@ -156,24 +160,24 @@ impl Server {
     ) -> Result<Option<Arc<Link>>, Rejection> {
         // Evict user-initiated stanzas first. Otherwise, one user could fill the queue with private messages and
         // thereby get all of the remote domain's occupants removed from their rooms.
-        let initiated = self.links.take_initiated(pair);
-        if !initiated.is_empty() {
+        let user_stanzas = self.links.take_user_initiated(pair);
+        if !user_stanzas.is_empty() {
             let router = self.router.clone();
             let error = rejection.error.clone();
             self.tasks.spawn(async move {
-                for stanza in initiated {
+                for stanza in user_stanzas {
                     router.return_to_sender(&stanza, &error).await;
                 }
             });
-            if let Ok(started) = push() {
-                return Ok(started);
+            if let Ok(link_to_serve) = push() {
+                return Ok(link_to_serve);
             }
         }
         // The occupants have fallen too far behind. Bouncing the backlog makes their rooms remove them, and frees space
         // for the removal notices.
         let (mut bounced, error) = self.links.take_overflow(pair).ok_or(rejection)?;
         // Only removal notices have a longer retry time than ordinary room stanzas.
-        let pushed = if self.router.retry_time(stanza) > ROOM_RETRY_TIME {
+        let result = if self.router.retry_time(stanza) > ROOM_RETRY_TIME {
             push()
         } else {
             bounced.push(stanza.clone());
@@ -182,11 +186,11 @@ impl Server {
         let router = self.router.clone();
         self.tasks
             .spawn(async move { router.bounce_all(bounced, &error).await });
-        pushed
+        result
     }
 }
 
-fn disabled() -> StanzaError {
+fn federation_disabled_error() -> StanzaError {
     let text = "federation is disabled on this server";
     StanzaError::with_text(Condition::RemoteServerNotFound, text)
 }

@@ -11,7 +11,7 @@ use stream::QueueLimits;
 use transport::Network;
 
 /// Maximum number of bytes to skip in an oversized stanza. The sender receives an error, and the stream stays open.
-const SKIPPED_BYTES: usize = 16 << 20;
+const MAX_SKIPPED_BYTES: usize = 16 << 20;
 
 /// Settings that can change at runtime. Domain policy takes effect immediately, and everything else applies to new
 /// streams.
@@ -34,28 +34,28 @@ pub struct Settings {
     pub allowed: Vec<DomainName>,
     /// Rejects remote servers that do not use TLS.
     #[property("s2s.tls_required", "Require TLS for federation")]
-    #[effects(RevealsContent, LastingAccess)]
+    #[effects(RevealsContent, PersistentAccess)]
     #[default(true)]
     pub is_tls_required: bool,
     /// Without a valid certificate, a remote server is identified only through DNS, and a man-in-the-middle attacker
     /// could read all messages.
     #[property("s2s.certificates_required", "Require valid certificates from remote servers")]
-    #[effects(RevealsContent, LastingAccess)]
+    #[effects(RevealsContent, PersistentAccess)]
     #[default(true)]
     pub needs_certificates: bool,
     /// These domains and their subdomains may federate without a valid certificate.
     #[property("s2s.certificate_exceptions", "Domains exempt from certificate validation", list = router::DOMAINS)]
-    #[effects(RevealsContent, LastingAccess)]
+    #[effects(RevealsContent, PersistentAccess)]
     pub certificate_exceptions: Vec<DomainName>,
     /// Overrides DNS for specific remote domains, for example to reach a server on the local network. A domain can have
     /// several routes.
     #[property("s2s.routes", "Static routes", list = ROUTES)]
-    #[effects(RevealsContent, LastingAccess, Outbound)]
+    #[effects(RevealsContent, PersistentAccess, Outbound)]
     pub routes: Vec<Route>,
     /// Remote domains may resolve to IP addresses in these networks. If empty, this server connects only to public IP
     /// addresses of other machines and to the targets in s2s.routes.
     #[property("s2s.private_networks", "Private networks allowed for federation", list = Network::CHECK)]
-    #[effects(LastingAccess, Outbound)]
+    #[effects(PersistentAccess, Outbound)]
     pub private_networks: Vec<Network>,
     /// Guests do not need an account, so enabling this lets anyone send spam from this server's domains.
     #[property("s2s.guests_allowed", "Allow guests to contact remote servers")]
@@ -142,7 +142,7 @@ impl Settings {
     pub(crate) fn limits(&self) -> Limits {
         Limits {
             stanza_bytes: self.stanza_bytes,
-            skipped_bytes: SKIPPED_BYTES,
+            skipped_bytes: MAX_SKIPPED_BYTES,
             ..Limits::server()
         }
     }

@@ -28,19 +28,19 @@ impl SourceBudget {
 
     /// Acquires a permit if one is available.
     pub(crate) fn try_take(&self, source: IpAddr) -> Option<SourcePermit> {
-        let ip_permit = self.addresses.try_take(client_network(source), 1).ok()?;
-        Some([ip_permit, self.networks.try_take(network_of(source), 1).ok()?])
+        let ip_permit = self.addresses.try_acquire(client_network(source), 1).ok()?;
+        Some([ip_permit, self.networks.try_acquire(enclosing_network(source), 1).ok()?])
     }
 
     /// Waits for a permit.
     pub(crate) async fn take(&self, source: IpAddr) -> SourcePermit {
-        let ip_permit = self.addresses.take(client_network(source), 1).await;
-        [ip_permit, self.networks.take(network_of(source), 1).await]
+        let ip_permit = self.addresses.acquire(client_network(source), 1).await;
+        [ip_permit, self.networks.acquire(enclosing_network(source), 1).await]
     }
 }
 
 /// Returns the enclosing /24 for IPv4, or /48 for IPv6.
-fn network_of(address: IpAddr) -> IpAddr {
+fn enclosing_network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V4(address) => Ipv4Addr::from_bits(address.to_bits() & (u32::MAX << 8)).into(),
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & (u128::MAX << 80)).into(),
@@ -51,7 +51,7 @@ fn network_of(address: IpAddr) -> IpAddr {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::verification::{ADDRESS_CHECKS, CHECKS};
+    use crate::verification::{VERIFICATIONS, VERIFICATIONS_PER_IP};
 
     #[test]
     fn quotas_apply_per_ip_and_per_network() {
@@ -59,7 +59,7 @@ mod tests {
             ["192.0.2.1", "::ffff:192.0.2.1", "192.0.2.2", "192.0.2.3", "192.0.3.1"],
             ["3fff::1", "3fff::2", "3fff:0:0:1::", "3fff:0:0:2::", "3fff:0:1::"],
         ] {
-            let budget = SourceBudget::new([&ADDRESS_CHECKS, &CHECKS], 1, 2, UNLIMITED);
+            let budget = SourceBudget::new([&VERIFICATIONS_PER_IP, &VERIFICATIONS], 1, 2, UNLIMITED);
             let permits = [first, same, neighbor, third, other].map(|source| budget.try_take(source.parse().unwrap()));
             assert_eq!(
                 permits.each_ref().map(Option::is_some),

@@ -32,48 +32,48 @@ use crate::{
 };
 
 /// Maximum number of concurrent verifications: in total, and per network, IP address and stream.
-const CHECKS_MAX: usize = 500;
-const NETWORK_CHECKS_MAX: usize = 16;
-const ADDRESS_CHECKS_MAX: usize = 8;
-const STREAM_CHECKS_MAX: usize = 4;
+const MAX_VERIFICATIONS: usize = 500;
+const MAX_VERIFICATIONS_PER_NETWORK: usize = 16;
+const MAX_VERIFICATIONS_PER_IP: usize = 8;
+const MAX_VERIFICATIONS_PER_STREAM: usize = 4;
 /// Maximum number of concurrent verifications per claimed domain, high enough that spoofers on one network cannot
 /// exhaust it.
-const DOMAIN_CHECKS_MAX: usize = 4 * NETWORK_CHECKS_MAX;
+const MAX_VERIFICATIONS_PER_DOMAIN: usize = 4 * MAX_VERIFICATIONS_PER_NETWORK;
 /// Rate limit on dialback requests per IP address. Closing a stream cancels its verifications, so without this limit an
 /// attacker could evade the concurrency limits by reconnecting repeatedly.
 const CLAIM_RATE: Rate = Rate::per_second(2, 300);
 
-const CHECKS_EXCESS: &str = "The verification waits, and fails if it times out.";
+const WHEN_EXCEEDED: &str = "The verification waits, and fails if it times out.";
 
-pub(crate) const CHECKS: Limit = Limit {
+pub(crate) const VERIFICATIONS: Limit = Limit {
     name: "s2s_dialback_checks",
     subject: "Concurrent dialback verifications",
     unit: Unit::Count,
     bounds: &[
-        ("server", Bound::Fixed(CHECKS_MAX)),
-        ("network", Bound::Fixed(NETWORK_CHECKS_MAX)),
+        ("server", Bound::Fixed(MAX_VERIFICATIONS)),
+        ("network", Bound::Fixed(MAX_VERIFICATIONS_PER_NETWORK)),
     ],
-    when_exceeded: CHECKS_EXCESS,
+    when_exceeded: WHEN_EXCEEDED,
 };
-pub(crate) const ADDRESS_CHECKS: Limit = Limit {
+pub(crate) const VERIFICATIONS_PER_IP: Limit = Limit {
     name: "s2s_dialback_address_checks",
     subject: "Concurrent dialback verifications per IP address",
     unit: Unit::Count,
-    bounds: &[("address", Bound::Fixed(ADDRESS_CHECKS_MAX))],
-    when_exceeded: CHECKS_EXCESS,
+    bounds: &[("address", Bound::Fixed(MAX_VERIFICATIONS_PER_IP))],
+    when_exceeded: WHEN_EXCEEDED,
 };
-pub(crate) const STREAM_CHECKS: Limit = Limit {
+pub(crate) const VERIFICATIONS_PER_STREAM: Limit = Limit {
     name: "s2s_dialback_stream_checks",
     subject: "Concurrent dialback verifications per connection",
     unit: Unit::Count,
-    bounds: &[("connection", Bound::Fixed(STREAM_CHECKS_MAX))],
-    when_exceeded: CHECKS_EXCESS,
+    bounds: &[("connection", Bound::Fixed(MAX_VERIFICATIONS_PER_STREAM))],
+    when_exceeded: WHEN_EXCEEDED,
 };
-pub(crate) const DOMAIN_CHECKS: Limit = Limit {
+pub(crate) const VERIFICATIONS_PER_DOMAIN: Limit = Limit {
     name: "s2s_dialback_domain_checks",
     subject: "Concurrent dialback verifications per domain, requested from IP addresses not in its DNS records",
     unit: Unit::Count,
-    bounds: &[("remote domain", Bound::Fixed(DOMAIN_CHECKS_MAX))],
+    bounds: &[("remote domain", Bound::Fixed(MAX_VERIFICATIONS_PER_DOMAIN))],
     when_exceeded: "The dialback request is rejected.",
 };
 pub(crate) const CLAIMS: Limit = Limit {
@@ -85,63 +85,74 @@ pub(crate) const CLAIMS: Limit = Limit {
 };
 
 /// A remote server's claim to a domain, with the dialback key to verify.
-pub(crate) struct Assertion {
+pub(crate) struct DialbackClaim {
     /// The claimed domain (`from`) and the local domain that received the claim (`to`).
     pub(crate) domains: Domains,
     /// ID of the stream on which the claim arrived.
-    pub(crate) stream: String,
+    pub(crate) stream_id: String,
     pub(crate) key: String,
     /// IP address of the claiming server.
     pub(crate) source: IpAddr,
 }
 
 /// Verification limits shared by all streams on this node.
-pub(crate) struct CheckLimits {
-    assertions: KeyedRate<IpAddr>,
+pub(crate) struct VerificationLimits {
+    claims: KeyedRate<IpAddr>,
     sources: SourceBudget,
     domains: Budget<String>,
 }
 
-impl Default for CheckLimits {
+impl Default for VerificationLimits {
     fn default() -> Self {
-        let limits = [&ADDRESS_CHECKS, &CHECKS];
+        let limits = [&VERIFICATIONS_PER_IP, &VERIFICATIONS];
         Self {
-            assertions: KeyedRate::new(&CLAIMS),
-            sources: SourceBudget::new(limits, ADDRESS_CHECKS_MAX, NETWORK_CHECKS_MAX, CHECKS_MAX),
-            domains: Budget::new(&DOMAIN_CHECKS, UNLIMITED, DOMAIN_CHECKS_MAX),
+            claims: KeyedRate::new(&CLAIMS),
+            sources: SourceBudget::new(
+                limits,
+                MAX_VERIFICATIONS_PER_IP,
+                MAX_VERIFICATIONS_PER_NETWORK,
+                MAX_VERIFICATIONS,
+            ),
+            domains: Budget::new(&VERIFICATIONS_PER_DOMAIN, UNLIMITED, MAX_VERIFICATIONS_PER_DOMAIN),
         }
     }
 }
 
 /// Creates the verification budget for one stream.
 pub(crate) fn stream_budget() -> Budget<()> {
-    Budget::new(&STREAM_CHECKS, STREAM_CHECKS_MAX, UNLIMITED)
+    Budget::new(&VERIFICATIONS_PER_STREAM, MAX_VERIFICATIONS_PER_STREAM, UNLIMITED)
 }
 
 /// Verifies a claim with the authoritative server. The budget is the claiming stream's [`stream_budget`].
-pub(crate) async fn check(server: &Arc<Server>, assertion: &Assertion, budget: &Budget<()>) -> Outcome {
-    let source = client_network(assertion.source);
+pub(crate) async fn verify(server: &Arc<Server>, claim: &DialbackClaim, budget: &Budget<()>) -> Outcome {
+    let source = client_network(claim.source);
     let now = Instant::now().into_std();
     let settings = server.settings.load_full();
-    let is_limited = !settings.is_trusted(assertion.source);
-    if is_limited && server.checks.assertions.try_spend(&source, CLAIM_RATE, now, 1).is_err() {
-        return too_many();
+    let is_limited = !settings.is_trusted(claim.source);
+    if is_limited
+        && server
+            .verification_limits
+            .claims
+            .try_spend(&source, CLAIM_RATE, now, 1)
+            .is_err()
+    {
+        return too_many_requests();
     }
 
     let limit = Duration::from_secs(settings.timeout_secs);
     let mut failure = Failure::unreachable("timed out waiting for the authoritative server or for other verifications");
-    let checking = async {
-        let _stream_permit = budget.take((), 1).await;
+    let verification = async {
+        let _stream_permit = budget.acquire((), 1).await;
         let _source_permit = match is_limited {
-            true => Some(server.checks.sources.take(assertion.source).await),
+            true => Some(server.verification_limits.sources.take(claim.source).await),
             false => None,
         };
-        let found = server.resolver.resolve(&assertion.domains.from, &settings).await;
+        let found = server.resolver.resolve(&claim.domains.from, &settings).await;
         let addresses = found.map_err(|error| failure = error).ok()?;
-        let Ok(_domain_permit) = take_for_domain(server, assertion, &addresses) else {
-            return Some(too_many());
+        let Ok(_domain_permit) = acquire_domain_permit(server, claim, &addresses) else {
+            return Some(too_many_requests());
         };
-        match query_authoritative(server, assertion, addresses).await {
+        match query_authoritative(server, claim, addresses).await {
             Ok(outcome) => Some(outcome),
             Err(error) => {
                 failure = error;
@@ -152,10 +163,10 @@ pub(crate) async fn check(server: &Arc<Server>, assertion: &Assertion, budget: &
         }
     };
 
-    let outcome = timeout(limit, checking).await.ok().flatten();
+    let outcome = timeout(limit, verification).await.ok().flatten();
     outcome.unwrap_or_else(|| {
         tracing::info!(
-            target: "s2s", local = assertion.domains.to, remote = assertion.domains.from, address = %assertion.source, %failure,
+            target: "s2s", local = claim.domains.to, remote = claim.domains.from, address = %claim.source, %failure,
             "dialback verification failed"
         );
         let text = "the authoritative server for your domain did not confirm the key";
@@ -167,38 +178,38 @@ pub(crate) async fn check(server: &Arc<Server>, assertion: &Assertion, budget: &
 ///
 /// Trusted domains and requests from the domain's own IP addresses are exempt, so spoofers cannot lock out the real
 /// server.
-fn take_for_domain(
+fn acquire_domain_permit(
     server: &Server,
-    assertion: &Assertion,
+    claim: &DialbackClaim,
     addresses: &[Address],
-) -> Result<Option<Permit<String>>, base::limits::Full> {
-    let is_source = |address: &Address| client_network(address.socket.ip()) == client_network(assertion.source);
+) -> Result<Option<Permit<String>>, base::limits::BudgetExceeded> {
+    let is_source = |address: &Address| client_network(address.socket.ip()) == client_network(claim.source);
     let is_trusted = |domain: Jid| server.router.trust_policy().trust_for_server(&domain) == Trust::Trusted;
-    if addresses.iter().any(is_source) || assertion.domains.from.parse().is_ok_and(is_trusted) {
+    if addresses.iter().any(is_source) || claim.domains.from.parse().is_ok_and(is_trusted) {
         return Ok(None);
     }
-    let domain = registrable_domain(&assertion.domains.from).to_owned();
-    server.checks.domains.try_take(domain, 1).map(Some)
+    let domain = registrable_domain(&claim.domains.from).to_owned();
+    server.verification_limits.domains.try_acquire(domain, 1).map(Some)
 }
 
-fn too_many() -> Outcome {
+fn too_many_requests() -> Outcome {
     let text = "too many dialback requests from your IP address or for this domain; try again later";
     Outcome::Error(StanzaError::with_text(Condition::ResourceConstraint, text))
 }
 
 async fn query_authoritative(
     server: &Arc<Server>,
-    assertion: &Assertion,
+    claim: &DialbackClaim,
     addresses: Vec<Address>,
 ) -> Result<Outcome, Failure> {
     let pair = DomainPair {
-        local: assertion.domains.to.clone(),
-        remote: assertion.domains.from.clone(),
+        local: claim.domains.to.clone(),
+        remote: claim.domains.from.clone(),
     };
     let request = Dialback::Verify {
-        domains: assertion.domains.clone().reversed(),
-        id: assertion.stream.clone(),
-        key: assertion.key.clone(),
+        domains: claim.domains.clone().reversed(),
+        id: claim.stream_id.clone(),
+        key: claim.key.clone(),
     };
 
     let mut dialer = Dialer::new(addresses);
@@ -222,8 +233,8 @@ async fn query_authoritative(
                 ));
             };
             if let Some(Dialback::VerifyResponse { domains, id, outcome }) = Dialback::parse(&element)
-                && domains == assertion.domains
-                && id == assertion.stream
+                && domains == claim.domains
+                && id == claim.stream_id
             {
                 server.tasks.spawn(stream.connection.close());
                 return Ok(outcome);

@@ -19,9 +19,9 @@ use crate::BoxFuture;
 /// Maximum number of bytes read and parsed per `poll_read` call.
 pub(crate) const SESSION_READ_BYTES: usize = 64 * 1024;
 /// Maximum number of buffered frames. A parsed frame can be a hundred times larger than its XML.
-pub(crate) const FRAMES_MAX: usize = 1000;
+pub(crate) const MAX_FRAMES: usize = 1000;
 /// High-water mark for buffered output, at which the stream stops reading input and draining its inbox.
-pub(crate) const OUTPUT_BYTES_HIGH: usize = 64 * 1024;
+pub(crate) const OUTPUT_HIGH_WATER_MARK: usize = 64 * 1024;
 /// Time to wait for the peer's closing tag after sending ours (RFC 6120 §4.4).
 pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of bytes read and discarded while closing a stream.
@@ -124,7 +124,7 @@ pub trait Connection: Send + 'static {
 
     /// Returns whether the output buffer has reached its high-water mark, so that the caller should stop writing.
     fn is_congested(&self) -> bool {
-        self.unsent_bytes() >= OUTPUT_BYTES_HIGH
+        self.unsent_bytes() >= OUTPUT_HIGH_WATER_MARK
     }
 
     /// Flushes the output. Completes once the kernel has accepted all of it.

@@ -60,7 +60,7 @@ impl Pipe {
         }
     }
 
-    fn poll_take(&self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
+    fn poll_pop(&self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
         let mut state = self.state.lock();
         if let Some(message) = state.messages.pop_front() {
             state.bytes -= message.len();
@@ -76,7 +76,7 @@ impl Pipe {
     }
 
     /// Moves the first message in `output` into the queue, once there is capacity.
-    fn poll_put(&self, cx: &mut Context<'_>, output: &mut VecDeque<Bytes>) -> Poll<io::Result<()>> {
+    fn poll_push(&self, cx: &mut Context<'_>, output: &mut VecDeque<Bytes>) -> Poll<io::Result<()>> {
         let mut state = self.state.lock();
         if state.is_closed {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
@@ -158,7 +158,7 @@ impl MessageTransport for MemoryTransport {
     }
 
     fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<Bytes>>> {
-        let message = ready!(self.incoming.poll_take(cx));
+        let message = ready!(self.incoming.poll_pop(cx));
         if message
             .as_ref()
             .is_some_and(|message| message.len() > self.message_limit)
@@ -185,7 +185,7 @@ impl MessageTransport for MemoryTransport {
 
     fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.output.is_empty() {
-            ready!(self.outgoing.poll_put(cx, &mut self.output))?;
+            ready!(self.outgoing.poll_push(cx, &mut self.output))?;
         }
         mem::take(&mut self.output);
         if self.waits_for_receiver {

@@ -19,18 +19,18 @@ use transport::Io;
 
 use crate::{
     BoxFuture, Connection, ConnectionError, MessageTransport,
-    connection::{CLOSE_DRAIN_BYTES, CLOSE_TIMEOUT, FRAMES_MAX, SESSION_READ_BYTES},
+    connection::{CLOSE_DRAIN_BYTES, CLOSE_TIMEOUT, MAX_FRAMES, SESSION_READ_BYTES},
 };
 
 /// Maximum amount by which a message may exceed the stanza limit and be bounced without closing the stream.
 ///
 /// Unlike on a socket, the excess must be buffered until the message is complete.
-const SKIPPED_BYTES_MAX: usize = 512 * 1024;
+const MAX_SKIPPED_BYTES: usize = 512 * 1024;
 
 /// Returns the maximum message size that a transport must accept under `limits`.
 #[must_use]
 pub fn max_message_bytes(limits: &Limits) -> usize {
-    limits.stanza_bytes + limits.skipped_bytes.min(SKIPPED_BYTES_MAX)
+    limits.stanza_bytes + limits.skipped_bytes.min(MAX_SKIPPED_BYTES)
 }
 
 /// A `jabber:client` stream over a message transport.
@@ -146,7 +146,7 @@ impl<T: MessageTransport> Connection for MessageConnection<T> {
         let bytes_before = self.bytes_read;
         while self.error.is_none()
             && self.bytes_read - bytes_before < SESSION_READ_BYTES
-            && self.frames.len() < FRAMES_MAX
+            && self.frames.len() < MAX_FRAMES
         {
             match self.poll_frame(cx)? {
                 Poll::Ready(Some(Ok(frame))) => self.frames.push_back(frame),

@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// Number of sent stanzas that triggers an immediate ack request. Smaller batches wait for a timer.
-const REQUEST_EVERY: usize = 16;
+const STANZAS_PER_ACK_REQUEST: usize = 16;
 
 /// The queue of unacked stanzas, oldest first, and the stanza counters for both directions.
 ///
@@ -28,7 +28,7 @@ pub struct Outbox<T> {
     /// Number of stanzas sent since the last `<r/>`.
     since_request: usize,
     /// Whether an `<r/>` that we sent is still outstanding.
-    is_requested: bool,
+    is_request_pending: bool,
     /// The count in our last ack, if it did not cover every stanza received.
     incomplete_ack: Option<u32>,
 }
@@ -58,7 +58,7 @@ impl<T> Outbox<T> {
             acked,
             received,
             since_request: 0,
-            is_requested: false,
+            is_request_pending: false,
             incomplete_ack: None,
         }
     }
@@ -85,7 +85,7 @@ impl<T> Outbox<T> {
     /// later stanzas.
     pub fn resume(&mut self, handled: u32) {
         self.received = handled;
-        self.is_requested = false;
+        self.is_request_pending = false;
         self.incomplete_ack = None;
     }
 
@@ -124,19 +124,19 @@ impl<T> Outbox<T> {
 
     /// Returns whether there are unacked stanzas and no `<r/>` is outstanding.
     #[must_use]
-    pub fn needs_request(&self) -> bool {
-        !self.is_requested && !self.is_empty()
+    pub fn can_request_ack(&self) -> bool {
+        !self.is_request_pending && !self.is_empty()
     }
 
     /// Returns whether enough stanzas have been sent to warrant an immediate ack request.
     #[must_use]
-    pub fn should_request(&self) -> bool {
-        !self.is_requested && self.since_request >= REQUEST_EVERY
+    pub fn should_request_ack(&self) -> bool {
+        !self.is_request_pending && self.since_request >= STANZAS_PER_ACK_REQUEST
     }
 
     /// Writes `<r/>` and marks the request as outstanding.
     pub fn request_ack(&mut self, connection: &mut dyn Connection) {
-        self.is_requested = true;
+        self.is_request_pending = true;
         self.since_request = 0;
         write_request(connection);
     }
@@ -174,7 +174,7 @@ impl<T: AsRef<Stanza>> Outbox<T> {
     /// Returns a stream error if `h` is invalid or too high.
     pub fn receive_ack(&mut self, ack: &Element) -> Result<impl Iterator<Item = T>, StreamError> {
         let h = handled_count(ack)?;
-        self.is_requested = false;
+        self.is_request_pending = false;
         Ok(self.acknowledge(h)?)
     }
 

@@ -4,12 +4,12 @@
 use std::collections::VecDeque;
 
 /// Capacity below which a queue is never shrunk.
-const CAPACITY_MIN: usize = 8;
+const MIN_CAPACITY: usize = 8;
 
 /// Shrinks a queue that is using less than a quarter of its capacity.
 pub fn shrink_if_sparse<T>(queue: &mut VecDeque<T>) {
-    if queue.capacity() > CAPACITY_MIN && queue.len() < queue.capacity() / 4 {
-        queue.shrink_to(CAPACITY_MIN.max(2 * queue.len()));
+    if queue.capacity() > MIN_CAPACITY && queue.len() < queue.capacity() / 4 {
+        queue.shrink_to(MIN_CAPACITY.max(2 * queue.len()));
     }
 }
 
@@ -22,7 +22,7 @@ mod tests {
         let mut queue: VecDeque<u32> = (0..1000).collect();
         while queue.pop_front().is_some() {
             shrink_if_sparse(&mut queue);
-            assert!(queue.capacity() <= CAPACITY_MIN.max(4 * queue.len() + 3));
+            assert!(queue.capacity() <= MIN_CAPACITY.max(4 * queue.len() + 3));
         }
     }
 }

@@ -19,19 +19,19 @@ use transport::Io;
 
 use crate::{
     BoxFuture, Connection, ConnectionError,
-    connection::{CLOSE_DRAIN_BYTES, CLOSE_TIMEOUT, FRAMES_MAX, SESSION_READ_BYTES},
+    connection::{CLOSE_DRAIN_BYTES, CLOSE_TIMEOUT, MAX_FRAMES, SESSION_READ_BYTES},
 };
 
 /// Maximum size of a single read during negotiation.
 const NEGOTIATION_READ_BYTES: usize = 8 * 1024;
 /// Pending socket data up to this size, typically a TLS session ticket, is coalesced with the next write.
-const TICKET_BYTES_MAX: usize = 1024;
+const MAX_TICKET_BYTES: usize = 1024;
 
 /// An XMPP stream over a socket. It holds no buffers while idle.
 pub struct SocketConnection {
     io: Io,
     tokenizer: Tokenizer,
-    /// Input that has not been parsed yet. Parsing stops after one frame during negotiation, and after [`FRAMES_MAX`]
+    /// Input that has not been parsed yet. Parsing stops after one frame during negotiation, and after [`MAX_FRAMES`]
     /// frames later on.
     unread: BytesMut,
     /// Frames that have been parsed but not yet consumed.
@@ -143,7 +143,7 @@ impl Connection for SocketConnection {
             ..
         } = self;
         let parse = |mut bytes: &[u8]| {
-            while unread.is_empty() && error.is_none() && frames.len() < FRAMES_MAX {
+            while unread.is_empty() && error.is_none() && frames.len() < MAX_FRAMES {
                 match tokenizer.next(&mut bytes) {
                     Ok(Some(frame)) => frames.push_back(frame),
                     Ok(None) => break,
@@ -244,7 +244,7 @@ impl Connection for SocketConnection {
     }
 
     fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if self.output.is_empty() || self.io.pending() > TICKET_BYTES_MAX {
+        if self.output.is_empty() || self.io.pending() > MAX_TICKET_BYTES {
             ready!(self.io.poll_drain(cx))?;
         }
         if self.output.is_empty() {

@@ -30,7 +30,7 @@ pub struct QueueFull;
 pub struct StanzaQueue<T = Stanza> {
     state: Mutex<State<T>>,
     /// Notified when stanzas leave the queue.
-    taken: Notify,
+    dequeued: Notify,
 }
 
 struct State<T> {
@@ -48,7 +48,7 @@ impl<T> Default for StanzaQueue<T> {
                 bytes: 0,
                 reader: None,
             }),
-            taken: Notify::new(),
+            dequeued: Notify::new(),
         }
     }
 }
@@ -82,7 +82,7 @@ impl<T: Borrow<Stanza>> StanzaQueue<T> {
                 state.bytes -= stanza.borrow().size();
                 shrink_if_sparse(&mut state.stanzas);
                 drop(state);
-                self.taken.notify_waiters();
+                self.dequeued.notify_waiters();
                 Poll::Ready(stanza)
             }
             None => {
@@ -109,14 +109,14 @@ impl<T: Borrow<Stanza>> StanzaQueue<T> {
         state.bytes = 0;
         let stanzas = mem::take(&mut state.stanzas);
         drop(state);
-        self.taken.notify_waiters();
+        self.dequeued.notify_waiters();
         stanzas
     }
 
     /// Waits until the queue is at most half full, which leaves room for a large response.
     pub async fn until_half_empty(&self, limits: QueueLimits) {
         loop {
-            let taken = self.taken.notified();
+            let taken = self.dequeued.notified();
             tokio::pin!(taken);
             taken.as_mut().enable();
             let is_half_empty = {

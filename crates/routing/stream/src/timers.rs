@@ -175,17 +175,17 @@ impl StreamTimers {
             self.unacked_since = None;
         }
         loop {
-            let (at, event) = self.next_deadline(connection);
+            let (deadline, event) = self.next_deadline(connection);
             // Resetting a timer costs more than a spurious wakeup, so reset it eagerly only if the deadline moved
             // earlier.
-            if at < self.timer.deadline() {
-                self.timer.as_mut().reset(at);
+            if deadline < self.timer.deadline() {
+                self.timer.as_mut().reset(deadline);
             }
             if self.timer.as_mut().poll(cx).is_pending() {
                 return Poll::Pending;
             }
-            if Instant::now() < at {
-                self.timer.as_mut().reset(at);
+            if Instant::now() < deadline {
+                self.timer.as_mut().reset(deadline);
                 continue;
             }
             self.record_event(event);

@@ -4,14 +4,14 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 /// A set of background tasks and their cancellation token.
 #[derive(Clone, Default)]
-pub struct Background {
+pub struct BackgroundTasks {
     /// Cancelled after the node has left the cluster.
     pub stop: CancellationToken,
     /// Awaited before the database is closed.
     pub tasks: TaskTracker,
 }
 
-impl Background {
+impl BackgroundTasks {
     /// Spawns a task that is responsible for shutting itself down when the token is cancelled.
     pub fn spawn<F>(&self, task: impl FnOnce(CancellationToken) -> F)
     where

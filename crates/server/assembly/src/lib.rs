@@ -2,7 +2,7 @@
 //!
 //! 1. A [`Platform`] supplies the clock, randomness, network and runtime. It opens the database and creates the
 //!    authenticator.
-//! 2. [`Server::assemble`] wires the router, the features and the optional subsystems of its [`Parts`].
+//! 2. [`Server::assemble`] wires the router, the features and the optional subsystems of its [`ServerParts`].
 //! 3. [`PendingNode`] connects the server to the cluster, and lets the caller add RPC handlers.
 //! 4. A [`Node`] accepts connections on the caller's listeners, runs the background tasks, and shuts down gracefully.
 //!
@@ -22,7 +22,7 @@ mod server;
 // function's body again.
 use async_recursion::async_recursion as boxed;
 
-pub use background::Background;
-pub use node::{ClusterHost, FailedLogins, ForgetFailures, Node, PendingNode};
+pub use background::BackgroundTasks;
+pub use node::{ClearLoginFailures, ClusterEventHandler, FailedLogins, Node, PendingNode};
 pub use platform::{Platform, PlatformGuard};
-pub use server::{Clients, Federation, Parts, Server};
+pub use server::{C2sConfig, S2sConfig, Server, ServerParts};

@@ -137,7 +137,7 @@ mod tests {
 
     use std::net::Ipv4Addr;
 
-    use base::settings::Current;
+    use base::settings::CurrentProperties;
     use cluster::link::LinkSettings;
     use jiff::Timestamp;
     use protocol::{ns, xep::datetime};
@@ -145,19 +145,19 @@ mod tests {
     use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
     use super::*;
-    use crate::{Parts, PendingNode, Server};
+    use crate::{PendingNode, Server, ServerParts};
 
     const NOW: Timestamp = Timestamp::constant(1_800_000_000, 0);
 
-    struct Fixed;
+    struct FixedSource;
 
-    impl Clock for Fixed {
+    impl Clock for FixedSource {
         fn now(&self) -> Timestamp {
             NOW
         }
     }
 
-    impl Random for Fixed {
+    impl Random for FixedSource {
         fn fill(&self, buffer: &mut [u8]) {
             buffer.fill(7);
         }
@@ -166,8 +166,8 @@ mod tests {
     #[tokio::test]
     async fn node_starts_and_stops_on_substituted_platform() {
         let platform = Platform {
-            clock: Arc::new(Fixed),
-            random: Arc::new(Fixed),
+            clock: Arc::new(FixedSource),
+            random: Arc::new(FixedSource),
             network: None,
             cluster_runtime: Some(Handle::current()),
         };
@@ -177,7 +177,7 @@ mod tests {
             .authenticator(&storage, auth::Settings::default(), None)
             .await
             .unwrap();
-        let server = Server::assemble(storage.clone(), hosts, authenticator, Parts::default())
+        let server = Server::assemble(storage.clone(), hosts, authenticator, ServerParts::default())
             .await
             .unwrap();
         let options = cluster::Options {
@@ -189,7 +189,7 @@ mod tests {
             advertise: None,
             secret: None,
         };
-        let pending = PendingNode::new(&server, &Current::default());
+        let pending = PendingNode::new(&server, &CurrentProperties::default());
         let node = pending.start(&platform, options).await.unwrap();
         node.spawn_routing_tasks();
 
@@ -207,7 +207,7 @@ mod tests {
         let server = testkit::server::Server::start().await;
         let mut romeo = server.user("romeo").await;
         let platform = Platform {
-            clock: Arc::new(Fixed),
+            clock: Arc::new(FixedSource),
             ..Platform::system()
         };
         let guard = platform.install_on_this_thread();
@@ -230,7 +230,7 @@ mod tests {
     async fn stream_ids_use_installed_randomness() {
         let server = testkit::server::Server::start().await;
         let platform = Platform {
-            random: Arc::new(Fixed),
+            random: Arc::new(FixedSource),
             ..Platform::system()
         };
         let guard = platform.install_on_this_thread();

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use antispam::Antispam;
 use anyhow::Context as _;
 use auth::Authenticator;
-use base::settings::{Current, Live};
+use base::settings::{CurrentProperties, Live};
 use cluster::ClusteredCache;
 use im::RoomArchives;
-use muc::{ClusterOwnership, RoomAccounts, Rooms};
+use muc::{ClusterOwnership, Rooms, RoomsFeature};
 use router::{Feature, Router};
 use storage::{Host, Storage};
 use transport::{Certificates, TlsServer};
@@ -35,7 +35,7 @@ pub struct Server {
 /// The default is a router with the built-in features. The binary sets every field, while tests omit the subsystems
 /// they fake or do not need.
 #[derive(Default)]
-pub struct Parts {
+pub struct ServerParts {
     /// Initial router settings.
     pub router: router::Settings,
     /// Live settings for the built-in features.
@@ -47,17 +47,17 @@ pub struct Parts {
     /// Chat rooms.
     pub rooms: Option<muc::LiveSettings>,
     /// Client streams.
-    pub clients: Option<Clients>,
+    pub clients: Option<C2sConfig>,
     /// Server-to-server streams.
-    pub federation: Option<Federation>,
+    pub federation: Option<S2sConfig>,
     /// External components.
     pub components: Option<component::LiveSettings>,
     /// If set, property changes reconfigure the router and update the room and component domains.
-    pub properties: Option<Current>,
+    pub properties: Option<CurrentProperties>,
 }
 
 /// Configuration for the c2s subsystem.
-pub struct Clients {
+pub struct C2sConfig {
     /// TLS configuration for both STARTTLS and direct TLS.
     pub tls: TlsServer,
     /// Stream settings. Changes apply to new connections.
@@ -65,7 +65,7 @@ pub struct Clients {
 }
 
 /// Configuration for the s2s subsystem.
-pub struct Federation {
+pub struct S2sConfig {
     /// TLS configuration for incoming and outgoing streams.
     pub tls: s2s::Tls,
     /// Certificates for the virtual hosts.
@@ -86,7 +86,7 @@ impl Server {
         storage: Storage,
         hosts: Vec<Host>,
         authenticator: Authenticator,
-        parts: Parts,
+        parts: ServerParts,
     ) -> anyhow::Result<Self> {
         let cache = ClusteredCache::new();
         let rooms = match parts.rooms {
@@ -102,7 +102,7 @@ impl Server {
         features.extend(parts.extra_features);
         if let Some(rooms) = &rooms {
             rooms.set_archive(Arc::new(RoomArchives::new(&parts.features)));
-            features.push(Arc::new(RoomAccounts::new(rooms)));
+            features.push(Arc::new(RoomsFeature::new(rooms)));
         }
         features.extend(parts.integrations);
         if let Some(settings) = &parts.components {
@@ -115,7 +115,7 @@ impl Server {
             let router = Arc::clone(&router);
             properties.subscribe(move |values| router.configure(values.read()));
         }
-        let blocklist = &Antispam::of(&router).blocklist;
+        let blocklist = &Antispam::from_router(&router).blocklist;
         blocklist
             .refresh(&router)
             .await
@@ -131,12 +131,12 @@ impl Server {
         if let Some(properties) = &parts.properties
             && let Some(components) = components.clone()
         {
-            properties.subscribe(move |_| components.register());
+            properties.subscribe(move |_| components.register_domains());
         }
         // Features register their services last, so rooms and components take precedence if a domain conflicts.
-        router.announce_settings().await;
+        router.notify_settings_changed().await;
 
-        let clients = parts.clients.map(|Clients { tls, settings }| {
+        let clients = parts.clients.map(|C2sConfig { tls, settings }| {
             c2s::Server::new(Arc::clone(&router), authenticator.clone(), tls, settings)
         });
         Ok(Self {
@@ -154,7 +154,7 @@ impl Server {
     /// Returns the room (MUC) service.
     ///
     /// # Panics
-    /// If [`Parts::rooms`] was `None`.
+    /// If [`ServerParts::rooms`] was `None`.
     #[must_use]
     pub fn rooms(&self) -> &Rooms {
         self.rooms.as_ref().expect("the server was assembled with rooms")
@@ -163,7 +163,7 @@ impl Server {
     /// Returns the c2s server.
     ///
     /// # Panics
-    /// If [`Parts::clients`] was `None`.
+    /// If [`ServerParts::clients`] was `None`.
     #[must_use]
     pub fn clients(&self) -> &Arc<c2s::Server> {
         self.clients.as_ref().expect("the server was assembled with clients")
@@ -172,7 +172,7 @@ impl Server {
     /// Returns the s2s server.
     ///
     /// # Panics
-    /// If [`Parts::federation`] was `None`.
+    /// If [`ServerParts::federation`] was `None`.
     #[must_use]
     pub fn remote_servers(&self) -> &Arc<s2s::Server> {
         self.remote_servers
@@ -183,7 +183,7 @@ impl Server {
     /// Returns the external component server.
     ///
     /// # Panics
-    /// If [`Parts::components`] was `None`.
+    /// If [`ServerParts::components`] was `None`.
     #[must_use]
     pub fn components(&self) -> &Arc<component::Server> {
         self.components
@@ -192,7 +192,7 @@ impl Server {
     }
 }
 
-fn serve_rooms(rooms: &Rooms, router: &Arc<Router>, properties: Option<&Current>) {
+fn serve_rooms(rooms: &Rooms, router: &Arc<Router>, properties: Option<&CurrentProperties>) {
     router.services().connect(Arc::new(rooms.clone()));
     match properties {
         Some(properties) => {
@@ -204,7 +204,7 @@ fn serve_rooms(rooms: &Rooms, router: &Arc<Router>, properties: Option<&Current>
     }
 }
 
-impl Federation {
+impl S2sConfig {
     fn start(self, router: &Arc<Router>) -> Arc<s2s::Server> {
         s2s::Server::new(router, self.tls, self.certificates, self.settings, self.dialback_secret)
     }

@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use http_server::Readiness;
 use i18n::StaticText;
 use jiff::Timestamp;
-use ops::server::{HealthWarnings, Listener, NotReady, SelfTestStep, Server, ServerLive};
+use ops::server::{HealthWarnings, Listener, NotReady, SelfTestStep, Server, ServerControl};
 use rustls::ServerConfig;
 use transport::{Certificates, TlsSettings, tls_server_config};
 
@@ -22,7 +22,7 @@ pub(crate) fn tls(certificates: &Arc<Certificates>, settings: &TlsSettings) -> a
     Ok(tls_server_config(certificates, &settings, None)?)
 }
 
-/// Implements `ServerLive` for the running node.
+/// Implements `ServerControl` for the running node.
 pub(crate) struct LocalServer {
     pub(crate) node: String,
     pub(crate) started_at: Timestamp,
@@ -55,13 +55,13 @@ impl LocalServer {
     }
 }
 
-impl ServerLive for LocalServer {
+impl ServerControl for LocalServer {
     fn health_warnings(&self) -> HealthWarnings {
         self.health.warnings()
     }
 
-    fn check_again(&self) {
-        self.health.check_again();
+    fn rerun_checks(&self) {
+        self.health.recheck_all_nodes();
     }
 
     fn test_host<'a>(&'a self, domain: &'a str) -> Option<BoxFuture<'a, Vec<SelfTestStep>>> {

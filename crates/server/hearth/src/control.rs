@@ -21,7 +21,7 @@ pub(crate) struct ControlServer {
 }
 
 /// Maximum number of concurrent connections. Further commands wait to be accepted.
-const CONNECTIONS_MAX: usize = 16;
+const MAX_CONNECTIONS: usize = 16;
 
 /// Idle timeout between requests. It is generous because an import can take this long to prepare a batch.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
@@ -41,7 +41,7 @@ impl ControlServer {
 
     /// Serves commands until `stop` is cancelled, then waits for in-flight requests.
     pub(crate) async fn serve(self, api: LocalApi, stop: CancellationToken) {
-        let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+        let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
         let connections = TaskTracker::new();
         while let Some(Ok(permit)) = stop.run_until_cancelled(Arc::clone(&permits).acquire_owned()).await {
             let stream = match stop.run_until_cancelled(self.listener.accept()).await {
@@ -73,7 +73,9 @@ pub(crate) async fn serve_connection(
     api: LocalApi,
     stop: &CancellationToken,
 ) -> Result<(), hyper::Error> {
-    let Some(actor) = actor(&stream) else { return Ok(()) };
+    let Some(actor) = authenticate(&stream) else {
+        return Ok(());
+    };
     let api = service_fn(move |request: Request<Incoming>| {
         let api = api.clone();
         let actor = actor.clone();
@@ -92,7 +94,7 @@ pub(crate) async fn serve_connection(
 }
 
 /// Authenticates the caller by UID. Only root and the user running the server are accepted.
-fn actor(stream: &UnixStream) -> Option<Actor> {
+fn authenticate(stream: &UnixStream) -> Option<Actor> {
     let uid = Uid::from_raw(stream.peer_cred().ok()?.uid());
     if !uid.is_root() && uid != Uid::effective() {
         tracing::warn!(%uid, "rejected a control connection from another user");

@@ -16,10 +16,10 @@ pub(crate) fn describe(configuration: &Configuration) -> Deployment {
         listeners: listeners(config),
         database: database(config),
         links: config.link_settings(),
-        certificates: configuration.certificate_origins(),
+        certificates: configuration.certificate_sources(),
         key: config.key_file(),
-        catalogue: Arc::clone(&configuration.catalogue),
-        pins: configuration.pinned(),
+        catalog: Arc::clone(&configuration.catalog),
+        pins: configuration.pins_by_name(),
     }
 }
 

@@ -11,7 +11,7 @@ pub(crate) struct HostServices {
     prefix: &'static str,
     service: Arc<dyn Service>,
     router: Arc<Router>,
-    served: Mutex<HashMap<String, Registration>>,
+    registrations: Mutex<HashMap<String, Registration>>,
 }
 
 impl HostServices {
@@ -20,13 +20,13 @@ impl HostServices {
             prefix,
             service,
             router: Arc::clone(router),
-            served: Mutex::default(),
+            registrations: Mutex::default(),
         }
     }
 
     /// Registers the service for `hosts` and unregisters it for all others.
-    pub(crate) fn serve(&self, hosts: &[String]) {
-        let mut served = self.served.lock();
+    pub(crate) fn set_hosts(&self, hosts: &[String]) {
+        let mut served = self.registrations.lock();
         served.retain(|host, _| hosts.contains(host));
         for host in hosts {
             if served.contains_key(host) {

@@ -4,9 +4,9 @@
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use ops::cluster::History;
+use ops::cluster::HistoryRecorder;
 use parking_lot::Mutex;
-use storage::{Clock, SlowCause, Slowness, Storage, SystemClock};
+use storage::{Clock, Slowdown, SlowdownCause, Storage, SystemClock};
 use tokio::time::{Instant, interval, sleep, timeout};
 
 /// Interval between CPU latency probes. Container CPU quotas have a 100 ms period, so probing every 100 ms would always
@@ -28,7 +28,7 @@ const DATABASE_THRESHOLD_MICROS: u64 = 200_000;
 #[derive(Default)]
 pub(crate) struct LatencyMonitor {
     totals: Mutex<LatencyTotals>,
-    slowness: Mutex<Option<Slowness>>,
+    slowness: Mutex<Option<Slowdown>>,
 }
 
 /// Cumulative probe results since startup.
@@ -56,12 +56,12 @@ impl LatencyMonitor {
     }
 
     /// Returns why and since when this node has been slow, or `None` if it is not.
-    pub(crate) fn slowness(&self) -> Option<Slowness> {
+    pub(crate) fn slowness(&self) -> Option<Slowdown> {
         *self.slowness.lock()
     }
 
     /// Runs the probes, evaluates them and publishes the result to peers. Never returns.
-    pub(crate) async fn run(self: Arc<Self>, storage: Storage, history: History) {
+    pub(crate) async fn run(self: Arc<Self>, storage: Storage, history: HistoryRecorder) {
         tokio::join!(
             self.probe_cpu(),
             self.probe_database(&storage),
@@ -118,7 +118,7 @@ impl LatencyMonitor {
             if cause != previous {
                 log_change(cause, cpu_median, database_median);
                 let since = SystemClock.now();
-                *self.slowness.lock() = cause.map(|cause| Slowness { cause, since });
+                *self.slowness.lock() = cause.map(|cause| Slowdown { cause, since });
             }
         }
     }
@@ -127,15 +127,15 @@ impl LatencyMonitor {
     ///
     /// The write is repeated for as long as the node is slow, because a node that rejoins the cluster gets a new row in
     /// the node list, which would lack this state.
-    async fn publish(&self, history: &History) {
-        let mut may_be_stored = false;
+    async fn publish(&self, history: &HistoryRecorder) {
+        let mut needs_write = false;
         loop {
             sleep(SAMPLE_INTERVAL).await;
             let slowness = self.slowness();
-            may_be_stored |= slowness.is_some();
-            if may_be_stored {
+            needs_write |= slowness.is_some();
+            if needs_write {
                 match history.set_slowness(slowness).await {
-                    Ok(()) => may_be_stored = slowness.is_some(),
+                    Ok(()) => needs_write = slowness.is_some(),
                     Err(error) => {
                         tracing::debug!(%error, "failed to store this node's slow state; retrying in 2 s");
                     }
@@ -174,10 +174,10 @@ impl Samples {
 ///
 /// To prevent flapping, the current cause only clears below half of its threshold. CPU takes precedence, because CPU
 /// starvation also slows down every query.
-fn slow_cause(cpu: u64, database: u64, previous: Option<SlowCause>) -> Option<SlowCause> {
+fn slow_cause(cpu: u64, database: u64, previous: Option<SlowdownCause>) -> Option<SlowdownCause> {
     let latencies = [
-        (SlowCause::Cpu, cpu, CPU_THRESHOLD_MICROS),
-        (SlowCause::Database, database, DATABASE_THRESHOLD_MICROS),
+        (SlowdownCause::Cpu, cpu, CPU_THRESHOLD_MICROS),
+        (SlowdownCause::Database, database, DATABASE_THRESHOLD_MICROS),
     ];
     latencies.into_iter().find_map(|(cause, wait, limit)| {
         let limit = if previous == Some(cause) { limit / 2 } else { limit };
@@ -185,13 +185,13 @@ fn slow_cause(cpu: u64, database: u64, previous: Option<SlowCause>) -> Option<Sl
     })
 }
 
-fn log_change(cause: Option<SlowCause>, cpu_micros: u64, database_micros: u64) {
+fn log_change(cause: Option<SlowdownCause>, cpu_micros: u64, database_micros: u64) {
     match cause {
-        Some(SlowCause::Cpu) => tracing::warn!(
+        Some(SlowdownCause::Cpu) => tracing::warn!(
             millis = cpu_micros / 1000,
             "this node is slow: high CPU scheduling latency"
         ),
-        Some(SlowCause::Database) => tracing::warn!(
+        Some(SlowdownCause::Database) => tracing::warn!(
             millis = database_micros / 1000,
             "this node is slow: high database latency"
         ),
@@ -201,7 +201,7 @@ fn log_change(cause: Option<SlowCause>, cpu_micros: u64, database_micros: u64) {
 
 #[cfg(test)]
 mod tests {
-    use SlowCause::{Cpu, Database};
+    use SlowdownCause::{Cpu, Database};
 
     use super::*;
 

@@ -91,7 +91,7 @@ fn run(invocation: &Invocation, options: &RunOptions) -> Result<(), Failure> {
     // hung thread from keeping the process alive.
     runtime.shutdown_timeout(THREADS_TIMEOUT);
     logs.flush();
-    match outcome.map_err(commands::failure)? {
+    match outcome.map_err(commands::to_failure)? {
         ServerExit::Stopped => Ok(()),
         ServerExit::Restart(token) => Err(process::restart(&token).into()),
     }
@@ -116,7 +116,7 @@ async fn serve(
     let database = deployment::database(&configuration.config);
     tokio::select! {
         () = diagnostics::wait_for_database(&database) => {}
-        () = signals.stop() => return Ok(ServerExit::Stopped),
+        () = signals.wait_for_stop() => return Ok(ServerExit::Stopped),
     }
     let mut server = Server::start(&Platform::system(), configuration, sources, logs, metrics).await?;
     if server.wait_until_active(&mut signals).await {

@@ -26,27 +26,27 @@ impl Server {
         }
         tokio::select! {
             () = fence.opened() => true,
-            () = signals.stop() => false,
+            () = signals.wait_for_stop() => false,
         }
     }
 
     /// Announces readiness in the log, the ready file and the terminal, and notifies systemd.
     pub(crate) async fn announce_ready(&self, options: &RunOptions) -> anyhow::Result<()> {
         let addresses = &self.addresses;
-        let configuration = &self.reload.running;
+        let configuration = &self.reloader.configuration;
         let has_accounts = self.has_accounts().await?;
         tracing::info!(listeners = ?addresses.all(), "ready");
         if let Some(path) = &options.ready_file {
             addresses.write(path)?;
         }
         let setup_token = self.setup.is_open().await?.then(|| self.setup.token());
-        let has_chat_client = self.chat_page.package().await.is_some();
+        let has_web_client = self.web_client.find_package().await.is_some();
         StartupMessage {
             configuration,
             setup_token,
-            domains: &self.reload.domains.load(),
-            web_client: &self.chat_page,
-            has_chat_client,
+            domains: &self.reloader.domains.load(),
+            web_client: &self.web_client,
+            has_web_client,
             addresses,
             has_accounts,
         }
@@ -58,7 +58,7 @@ impl Server {
     /// Reloads the configuration on SIGHUP or when a watched file changes. Returns when the node is asked to stop or
     /// restart.
     pub(crate) async fn run_until_stopped(&mut self, signals: &mut Signals) {
-        let mut known_states = self.reload.file_states();
+        let mut previous_states = self.reloader.file_states();
         loop {
             let command = tokio::select! {
                 command = timeout(reload::POLL_INTERVAL, signals.next()) => command,
@@ -68,7 +68,7 @@ impl Server {
                 }
             };
             // Snapshot the files before reloading, so that a change during the reload triggers another one.
-            let file_states = self.reload.file_states();
+            let file_states = self.reloader.file_states();
             match command {
                 Ok(Command::Stop) => return,
                 Ok(Command::Restart) => {
@@ -76,12 +76,12 @@ impl Server {
                     continue;
                 }
                 Ok(Command::Reload) => {}
-                Err(_) if file_states == known_states => continue,
+                Err(_) if file_states == previous_states => continue,
                 Err(_) => tracing::info!("a watched file changed"),
             }
-            known_states = file_states;
+            previous_states = file_states;
             systemd::reloading();
-            self.reload.reload();
+            self.reloader.reload();
             systemd::ready();
         }
     }
@@ -98,7 +98,7 @@ impl Server {
         }
         self.readiness.set_not_ready("server", "shutting down");
         let second_signal = async {
-            signals.stop().await;
+            signals.wait_for_stop().await;
             tracing::warn!("received a second stop signal; closing the remaining streams immediately");
         };
         self.node.stop(second_signal).await?;

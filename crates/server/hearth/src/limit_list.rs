@@ -38,7 +38,7 @@ mod tests {
     use testkit::snapshot;
 
     use super::*;
-    use crate::properties::catalogue;
+    use crate::properties::catalog;
 
     const INTRODUCTION: &str = "\
 # Limits
@@ -58,12 +58,12 @@ Each limit's name appears in the log, in the admin console, and in the [metrics]
         page += "| Limit | Default | When exceeded |\n|---|---|---|\n";
         for limit in all() {
             let bounds = limit.bounds.iter();
-            let sizes = bounds.map(|(holder, bound)| format!("{holder}: {}", size(*bound, limit.unit)));
+            let sizes = bounds.map(|(holder, bound)| format!("{holder}: {}", format_bound(*bound, limit.unit)));
             let sizes = sizes.collect::<Vec<_>>().join("<br>");
             let name = limit.name;
             let subject = limit.subject;
-            let excess = limit.when_exceeded;
-            writeln!(page, "| {subject}<br>`{name}` | {sizes} | {excess} |").unwrap();
+            let when_exceeded = limit.when_exceeded;
+            writeln!(page, "| {subject}<br>`{name}` | {sizes} | {when_exceeded} |").unwrap();
         }
         snapshot::check("web/manual/src/reference/limits.md", &page);
     }
@@ -92,13 +92,17 @@ Each limit's name appears in the log, in the admin console, and in the [metrics]
         names.extend(declarations.map(|rest| rest.split('"').nth(1).unwrap().to_owned()));
     }
 
-    fn size(bound: Bound, unit: Unit) -> String {
+    fn format_bound(bound: Bound, unit: Unit) -> String {
         match bound {
-            Bound::Fixed(size) => amount(size, unit),
-            Bound::Rate(rate) => rate_text(rate, unit),
+            Bound::Fixed(size) => format_amount(size, unit),
+            Bound::Rate(rate) => format_rate(rate, unit),
             Bound::Property(name) => format!("{} ({})", default_fraction(name, 1, unit), link(name)),
-            Bound::FractionOf(name, parts) => {
-                format!("{} (1/{parts} of {})", default_fraction(name, parts, unit), link(name))
+            Bound::FractionOf(name, divisor) => {
+                format!(
+                    "{} (1/{divisor} of {})",
+                    default_fraction(name, divisor, unit),
+                    link(name)
+                )
             }
         }
     }
@@ -107,16 +111,16 @@ Each limit's name appears in the log, in the admin console, and in the [metrics]
         format!("[`{property}`](properties.md#{})", property.replace('.', ""))
     }
 
-    fn default_fraction(property: &str, parts: usize, unit: Unit) -> String {
-        let default = catalogue().find(property).and_then(|found| found.default.as_int());
+    fn default_fraction(property: &str, divisor: usize, unit: Unit) -> String {
+        let default = catalog().find(property).and_then(|found| found.default.as_int());
         let default = default.unwrap_or_else(|| panic!("{property} is not an integer property"));
         match usize::try_from(default).unwrap() {
             0 => "none".to_owned(),
-            default => amount(default.div_ceil(parts), unit),
+            default => format_amount(default.div_ceil(divisor), unit),
         }
     }
 
-    fn rate_text(rate: Rate, unit: Unit) -> String {
+    fn format_rate(rate: Rate, unit: Unit) -> String {
         let period = match rate.period_secs {
             1 => "second".to_owned(),
             60 => "minute".to_owned(),
@@ -124,14 +128,14 @@ Each limit's name appears in the log, in the admin console, and in the [metrics]
             86_400 => "day".to_owned(),
             secs => format!("{secs} seconds"),
         };
-        let [steady, burst] = [rate.amount, rate.burst].map(|size| amount(size as usize, unit));
+        let [steady, burst] = [rate.amount, rate.burst].map(|size| format_amount(size as usize, unit));
         match rate.amount == rate.burst {
             true => format!("{steady} per {period}"),
             false => format!("{steady} per {period}, burst of {burst}"),
         }
     }
 
-    fn amount(size: usize, unit: Unit) -> String {
+    fn format_amount(size: usize, unit: Unit) -> String {
         if unit == Unit::Count {
             return with_thousands_separators(size);
         }

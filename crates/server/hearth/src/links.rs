@@ -8,23 +8,23 @@ use std::{
     sync::Arc,
 };
 
-use cluster::secrets::Sealing;
+use cluster::secrets::SecretCipher;
 use ops::web_client::{WebClient, WebClientParts};
 use storage::Storage;
 use transport::{PublicUrl, mail::Mailer};
 use uploads::{Files, KeyFuture, SigningKey};
 
-use base::settings::Current;
+use base::settings::CurrentProperties;
 use certificates::CertificateManager;
 
 use crate::config::Config;
 
 /// The services that generate or send public URLs.
 #[derive(Clone)]
-pub(crate) struct Links {
+pub(crate) struct UrlServices {
     pub(crate) files: Files,
     pub(crate) public_url: Arc<PublicUrl>,
-    pub(crate) chat_page: WebClient,
+    pub(crate) web_client: WebClient,
     pub(crate) mailer: Mailer,
 }
 
@@ -37,33 +37,33 @@ pub(crate) struct WebAddresses<'a> {
 }
 
 /// Signing key for upload URLs. It is derived from the encryption key, so it is the same on every node.
-struct UploadKey(Sealing);
+struct UploadKey(SecretCipher);
 
 /// Key derivation label. Changing it invalidates all upload URLs.
 const PURPOSE: &str = "uploads";
 
-impl Links {
+impl UrlServices {
     /// Creates the services and subscribes them to property changes.
     pub(crate) fn new(
         config: &Config,
         addresses: &WebAddresses<'_>,
         storage: &Storage,
-        sealing: &Sealing,
+        cipher: &SecretCipher,
         certificates: &CertificateManager,
-        settings: &Current,
+        settings: &CurrentProperties,
     ) -> Self {
         let public_url = Arc::new(addresses.public_url());
         let certificates = certificates.clone();
         let ca_source = certificates.clone();
         let mailer = Mailer::new(Arc::new(move || ca_source.ca_files()));
         let url = Arc::clone(&public_url);
-        let configured = mailer.clone();
+        let shared_mailer = mailer.clone();
         settings.subscribe(move |values| {
             url.set(&values.read::<http_server::HttpSettings>().public_url);
-            configured.configure(&values.read());
+            shared_mailer.configure(&values.read());
         });
         Self {
-            chat_page: WebClient::new(WebClientParts {
+            web_client: WebClient::new(WebClientParts {
                 directories: web_client_directories(config),
                 domains: Arc::clone(&certificates.domains),
                 settings: settings.live(),
@@ -72,7 +72,7 @@ impl Links {
             files: Files::new(uploads::Parts {
                 storage: storage.clone(),
                 settings: settings.live(),
-                signing_key: Arc::new(UploadKey(sealing.clone())),
+                signing_key: Arc::new(UploadKey(cipher.clone())),
                 public_url: Arc::clone(&public_url),
                 directory: config.data_dir.join("files"),
                 tls: Arc::new(move || certificates.client_tls().map_err(|error| error.to_string())),
@@ -103,12 +103,12 @@ fn web_client_directories(config: &Config) -> Vec<PathBuf> {
     if let Some(configured) = &config.http.web_client_directory {
         return vec![configured.clone()];
     }
-    vec![config.data_dir.join(NAME), installed_files().join(NAME)]
+    vec![config.data_dir.join(NAME), share_directory().join(NAME)]
 }
 
 /// Returns the directory of files shipped with the binary: `/usr/share/hearth` for `/usr/bin/hearth`, or
 /// `target/share/hearth` for `target/debug/hearth`.
-pub(crate) fn installed_files() -> PathBuf {
+pub(crate) fn share_directory() -> PathBuf {
     let executable = env::current_exe().unwrap_or_default();
     let prefix = executable.ancestors().nth(2).unwrap_or(Path::new("/usr"));
     prefix.join("share/hearth")
@@ -117,7 +117,7 @@ pub(crate) fn installed_files() -> PathBuf {
 impl SigningKey for UploadKey {
     fn get(&self) -> KeyFuture<'_> {
         Box::pin(async move {
-            match self.0.find_or_create().await {
+            match self.0.find_or_create_key().await {
                 Ok(key) => Some(key.derive(PURPOSE)),
                 Err(error) => {
                     tracing::warn!(target: "files", %error, "file uploads are unavailable: the encryption key is missing");

@@ -55,29 +55,29 @@ impl Listeners {
             has_ipv6: UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).is_ok(),
             errors: Vec::new(),
         };
-        let c2s = binder.limited("c2s.listen", &config.c2s.listen);
-        let c2s_tls = binder.limited("c2s.tls_listen", &config.c2s.tls_listen);
-        let s2s = binder.limited("s2s.listen", &config.s2s.listen);
-        let s2s_tls = binder.limited("s2s.tls_listen", &config.s2s.tls_listen);
-        let components = binder.limited("components.listen", &config.components.listen);
-        let proxy65 = binder.limited("proxy65.listen", &config.proxy65.listen);
-        let http = binder.limited("http.listen", &config.http.listen);
-        let http_tls = binder.limited("http.tls_listen", &config.http.tls_listen);
-        let admin = binder.unlimited("admin.listen", &config.admin.listen);
-        let admin_tls = binder.unlimited("admin.tls_listen", &config.admin.tls_listen);
-        let acme = binder.unlimited("acme.listen", &config.acme.listen);
+        let c2s = binder.bind_with_limits("c2s.listen", &config.c2s.listen);
+        let c2s_tls = binder.bind_with_limits("c2s.tls_listen", &config.c2s.tls_listen);
+        let s2s = binder.bind_with_limits("s2s.listen", &config.s2s.listen);
+        let s2s_tls = binder.bind_with_limits("s2s.tls_listen", &config.s2s.tls_listen);
+        let components = binder.bind_with_limits("components.listen", &config.components.listen);
+        let proxy65 = binder.bind_with_limits("proxy65.listen", &config.proxy65.listen);
+        let http = binder.bind_with_limits("http.listen", &config.http.listen);
+        let http_tls = binder.bind_with_limits("http.tls_listen", &config.http.tls_listen);
+        let admin = binder.bind_without_limits("admin.listen", &config.admin.listen);
+        let admin_tls = binder.bind_without_limits("admin.tls_listen", &config.admin.tls_listen);
+        let acme = binder.bind_without_limits("acme.listen", &config.acme.listen);
         anyhow::ensure!(binder.errors.is_empty(), "{}", binder.errors.join("\n"));
 
-        let addresses_of = |listeners: &[Listener]| listeners.iter().map(Listener::local_addr).collect();
+        let bound_addresses = |listeners: &[Listener]| listeners.iter().map(Listener::local_addr).collect();
         let addresses = Addresses {
-            c2s: addresses_of(&c2s),
-            c2s_tls: addresses_of(&c2s_tls),
-            s2s: addresses_of(&s2s),
-            s2s_tls: addresses_of(&s2s_tls),
-            components: addresses_of(&components),
-            proxy65: addresses_of(&proxy65),
-            http: addresses_of(&http),
-            http_tls: addresses_of(&http_tls),
+            c2s: bound_addresses(&c2s),
+            c2s_tls: bound_addresses(&c2s_tls),
+            s2s: bound_addresses(&s2s),
+            s2s_tls: bound_addresses(&s2s_tls),
+            components: bound_addresses(&components),
+            proxy65: bound_addresses(&proxy65),
+            http: bound_addresses(&http),
+            http_tls: bound_addresses(&http_tls),
             admin: local_addresses(&admin)?,
             admin_tls: local_addresses(&admin_tls)?,
             acme: local_addresses(&acme)?,
@@ -122,14 +122,14 @@ struct Binder<'a> {
 
 impl Binder<'_> {
     /// Binds listeners that are subject to the connection limits.
-    fn limited(&mut self, key: &str, addresses: &[SocketAddr]) -> Vec<Listener> {
+    fn bind_with_limits(&mut self, key: &str, addresses: &[SocketAddr]) -> Vec<Listener> {
         let limiter = self.limiter;
         self.bind(key, addresses, |address| {
             Listener::bind(address, ListenerSettings::default(), Arc::clone(limiter))
         })
     }
 
-    fn unlimited(&mut self, key: &str, addresses: &[SocketAddr]) -> Vec<TcpListener> {
+    fn bind_without_limits(&mut self, key: &str, addresses: &[SocketAddr]) -> Vec<TcpListener> {
         self.bind(key, addresses, bind_unlimited)
     }
 
@@ -140,7 +140,7 @@ impl Binder<'_> {
         bind: impl Fn(SocketAddr) -> Result<T, BindError>,
     ) -> Vec<T> {
         let mut bound = Vec::new();
-        for address in usable(addresses, self.has_ipv6) {
+        for address in usable_addresses(addresses, self.has_ipv6) {
             match bind(address) {
                 Ok(listener) => bound.push(listener),
                 Err(error) => self.errors.push(format!("{key}: {error}")),
@@ -152,10 +152,10 @@ impl Binder<'_> {
 
 /// Skips `[::]` on kernels without IPv6, provided that the list also has an IPv4 address. This lets the container image
 /// use one "all interfaces" list on every machine.
-fn usable(addresses: &[SocketAddr], has_ipv6: bool) -> impl Iterator<Item = SocketAddr> {
+fn usable_addresses(addresses: &[SocketAddr], has_ipv6: bool) -> impl Iterator<Item = SocketAddr> {
     let keeps_all = has_ipv6 || !addresses.iter().any(SocketAddr::is_ipv4);
-    let is_kept = move |address: &SocketAddr| keeps_all || address.ip() != Ipv6Addr::UNSPECIFIED;
-    addresses.iter().copied().filter(is_kept)
+    let is_usable = move |address: &SocketAddr| keeps_all || address.ip() != Ipv6Addr::UNSPECIFIED;
+    addresses.iter().copied().filter(is_usable)
 }
 
 fn local_addresses(listeners: &[TcpListener]) -> std::io::Result<Vec<SocketAddr>> {
@@ -206,7 +206,9 @@ mod tests {
             ("[::]:80", false, "[::]:80"),
         ] {
             let addresses: Vec<SocketAddr> = listed.split(' ').flat_map(str::parse).collect();
-            let usable: Vec<String> = usable(&addresses, has_ipv6).map(|it| it.to_string()).collect();
+            let usable: Vec<String> = usable_addresses(&addresses, has_ipv6)
+                .map(|address| address.to_string())
+                .collect();
             assert_eq!(usable.join(" "), expected);
         }
     }

@@ -9,14 +9,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use assembly::ClusterHost;
+use assembly::ClusterEventHandler;
 use cluster::{NodeId, link::PeerStats};
 use jiff::Timestamp;
 use nix::sys::{
     resource::{UsageWho, getrusage},
     time::TimeValLike as _,
 };
-use ops::cluster::{History, LinkInfo, NodeReport, RECENT_MAX};
+use ops::cluster::{HistoryRecorder, LinkInfo, MAX_RECENT_SAMPLES, NodeReport};
 use parking_lot::Mutex;
 use router::{Router, Traffic};
 use tokio_util::sync::CancellationToken;
@@ -32,30 +32,30 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
 /// Interval between records written to the database.
 const RECORD_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum number of records buffered during a database outage (one day's worth).
-const UNSAVED_MAX: usize = 24 * 60;
+const MAX_UNSAVED_RECORDS: usize = 24 * 60;
 
 /// Collects this node's metrics and keeps the recent samples in memory.
 pub(crate) struct MetricsCollector {
     router: Weak<Router>,
-    host: Arc<ClusterHost>,
+    cluster_handler: Arc<ClusterEventHandler>,
     limiter: Arc<ConnectionLimiter>,
     latency: Arc<LatencyMonitor>,
     started_at: Timestamp,
-    at_start: Counters,
+    initial_counters: Counters,
     samples: Mutex<Samples>,
 }
 
 #[derive(Default)]
 struct Samples {
     recent: VecDeque<ops::cluster::NodeMetrics>,
-    links: HashMap<NodeId, Rate>,
+    links: HashMap<NodeId, LinkThroughput>,
 }
 
 /// The cumulative `(in, out)` byte counts of a link to a peer, and its throughput since the previous sample.
 #[derive(Clone, Copy)]
-struct Rate {
+struct LinkThroughput {
     bytes: (u64, u64),
-    per_sec: Option<u64>,
+    bytes_per_sec: Option<u64>,
 }
 
 /// A timestamped snapshot of monotonic counters.
@@ -71,26 +71,26 @@ impl MetricsCollector {
     /// Creates the collector, recording the current time as the start time.
     pub(crate) fn new(
         router: &Arc<Router>,
-        host: &Arc<ClusterHost>,
+        host: &Arc<ClusterEventHandler>,
         limiter: &Arc<ConnectionLimiter>,
         latency: &Arc<LatencyMonitor>,
     ) -> Arc<Self> {
         Arc::new(Self {
             router: Arc::downgrade(router),
-            host: Arc::clone(host),
+            cluster_handler: Arc::clone(host),
             limiter: Arc::clone(limiter),
             latency: Arc::clone(latency),
             started_at: Timestamp::now(),
-            at_start: Counters::now(router, latency),
+            initial_counters: Counters::now(router, latency),
             samples: Mutex::default(),
         })
     }
 
     /// Samples and stores metrics until `stop` is cancelled.
-    pub(crate) async fn run(self: Arc<Self>, history: History, stop: CancellationToken) {
+    pub(crate) async fn run(self: Arc<Self>, history: HistoryRecorder, stop: CancellationToken) {
         let mut ticks = tokio::time::interval_at(tokio::time::Instant::now() + SAMPLE_INTERVAL, SAMPLE_INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut previous = self.at_start;
+        let mut previous = self.initial_counters;
         let mut last_record = previous;
         let mut unsaved = VecDeque::new();
         while stop.run_until_cancelled(ticks.tick()).await.is_some() {
@@ -104,7 +104,7 @@ impl MetricsCollector {
 
             unsaved.push_back(self.node_metrics(&last_record, &now));
             last_record = now;
-            if unsaved.len() > UNSAVED_MAX {
+            if unsaved.len() > MAX_UNSAVED_RECORDS {
                 unsaved.pop_front();
             }
             save(&history, &mut unsaved).await;
@@ -113,14 +113,14 @@ impl MetricsCollector {
 
     /// Builds this node's report for the admin console and for peers, optionally with the recent samples.
     pub(crate) fn report(&self, include_recent: bool) -> NodeReport {
-        let membership = self.host.membership();
+        let membership = self.cluster_handler.membership();
         let stats = membership.map(|membership| membership.stats());
         let samples = self.samples.lock();
         let now = samples.recent.back().copied();
         let links = stats.iter().flat_map(|stats| &stats.links);
         NodeReport {
             started_at: self.started_at,
-            now: now.unwrap_or_else(|| self.node_metrics(&self.at_start, &self.counters())),
+            now: now.unwrap_or_else(|| self.node_metrics(&self.initial_counters, &self.counters())),
             max_descriptors: process::file_limit().0,
             cores: std::thread::available_parallelism().map_or(1, |cores| u32::try_from(cores.get()).unwrap_or(1)),
             term: stats.as_ref().map(|stats| stats.term),
@@ -138,7 +138,7 @@ impl MetricsCollector {
     fn counters(&self) -> Counters {
         self.router
             .upgrade()
-            .map_or(self.at_start, |router| Counters::now(&router, &self.latency))
+            .map_or(self.initial_counters, |router| Counters::now(&router, &self.latency))
     }
 
     fn node_metrics(&self, before: &Counters, now: &Counters) -> ops::cluster::NodeMetrics {
@@ -166,17 +166,17 @@ impl MetricsCollector {
     }
 
     fn add_sample(&self, node_metrics: ops::cluster::NodeMetrics, span: Duration) {
-        let membership = self.host.membership();
+        let membership = self.cluster_handler.membership();
         let links = membership.map(|membership| membership.stats().links);
         let mut samples = self.samples.lock();
         samples.recent.push_back(node_metrics);
-        if samples.recent.len() > RECENT_MAX {
+        if samples.recent.len() > MAX_RECENT_SAMPLES {
             samples.recent.pop_front();
         }
         let links = links.unwrap_or_default();
         let rates = links.iter().map(|link| {
             let before = samples.links.get(&link.node).copied();
-            (link.node, Rate::measure(link, before, span))
+            (link.node, LinkThroughput::measure(link, before, span))
         });
         samples.links = rates.collect();
     }
@@ -193,11 +193,11 @@ impl Counters {
     }
 }
 
-impl Rate {
+impl LinkThroughput {
     fn measure(link: &PeerStats, before: Option<Self>, span: Duration) -> Self {
         let bytes = (link.bytes_in, link.bytes_out);
         let millis = u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
-        let per_sec = before.and_then(|before| {
+        let bytes_per_sec = before.and_then(|before| {
             let delta_in = bytes.0.saturating_sub(before.bytes.0);
             let delta_out = bytes.1.saturating_sub(before.bytes.1);
             delta_in
@@ -205,7 +205,7 @@ impl Rate {
                 .saturating_mul(1000)
                 .checked_div(millis)
         });
-        Self { bytes, per_sec }
+        Self { bytes, bytes_per_sec }
     }
 }
 
@@ -217,16 +217,16 @@ impl Samples {
             is_up: link.control_is_up && link.data_is_up,
             round_trip_micros: link.round_trip.map(micros),
             silent_millis: link.last_heard.map(|heard| micros(heard.elapsed()) / 1000),
-            per_sec: self.links.get(&link.node).and_then(|rate| rate.per_sec),
+            per_sec: self.links.get(&link.node).and_then(|rate| rate.bytes_per_sec),
             bytes_in: link.bytes_in,
             bytes_out: link.bytes_out,
-            unhandled: link.unhandled_messages as u64,
+            unhandled: link.unacked_messages as u64,
         }
     }
 }
 
 /// Writes the buffered records oldest first, stopping at the first error.
-async fn save(history: &History, unsaved: &mut VecDeque<ops::cluster::NodeMetrics>) {
+async fn save(history: &HistoryRecorder, unsaved: &mut VecDeque<ops::cluster::NodeMetrics>) {
     while let Some(node_metrics) = unsaved.front() {
         if let Err(error) = history.add(node_metrics).await {
             tracing::debug!(%error, "failed to store node metrics; retrying in 1 min");

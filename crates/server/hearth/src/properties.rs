@@ -6,10 +6,10 @@ use std::{sync::Arc, time::Duration};
 
 use antispam::Antispam;
 use auth::Authenticator;
-use base::settings::{Catalogue, Current, Live};
+use base::settings::{Catalogue, CurrentProperties, Live};
 use ops::properties::Properties;
 use router::Router;
-use storage::Changes;
+use storage::ChangeSubscription;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -20,7 +20,7 @@ use crate::wiring;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Returns all property definitions, in the order in which forms display them.
-pub(crate) fn catalogue() -> Catalogue {
+pub(crate) fn catalog() -> Catalogue {
     Catalogue::default()
         .with::<c2s::Settings>()
         .with::<ops::invitations::InvitationSettings>()
@@ -53,11 +53,11 @@ pub(crate) fn catalogue() -> Catalogue {
 }
 
 /// Watches for property and host changes made on any node.
-pub(crate) struct PropertyWatch {
-    pub(crate) changes: Changes,
+pub(crate) struct PropertyWatcher {
+    pub(crate) changes: ChangeSubscription,
     pub(crate) properties: Properties,
     /// Publishes new values to subscribers.
-    pub(crate) settings: Current,
+    pub(crate) settings: CurrentProperties,
     /// The property version that `settings` currently reflects.
     pub(crate) version: i64,
     /// Signals a change to the properties pinned in the configuration file. Such a change does not bump the version in
@@ -69,19 +69,19 @@ pub(crate) struct PropertyWatch {
     pub(crate) router: Arc<Router>,
 }
 
-impl PropertyWatch {
+impl PropertyWatcher {
     /// Applies changes until `stop` is cancelled.
     pub(crate) async fn run(mut self, tasks: TaskTracker, stop: CancellationToken) {
-        let mut newest = self.version;
+        let mut latest_version = self.version;
         let mut have_pins_changed = false;
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = self.pins_changed.notified() => have_pins_changed = true,
-                Some(versions) = self.changes.changed() => newest = versions.properties,
-                () = tokio::time::sleep(RETRY_DELAY), if newest != self.version || have_pins_changed => {}
+                Some(versions) = self.changes.changed() => latest_version = versions.properties,
+                () = tokio::time::sleep(RETRY_DELAY), if latest_version != self.version || have_pins_changed => {}
             }
-            if newest == self.version && !have_pins_changed {
+            if latest_version == self.version && !have_pins_changed {
                 continue;
             }
 
@@ -92,7 +92,7 @@ impl PropertyWatch {
                 continue;
             };
             // The values may be newer than this version, in which case the next notification simply rereads them.
-            (self.version, have_pins_changed) = (newest, false);
+            (self.version, have_pins_changed) = (latest_version, false);
 
             // A new host gets its certificate the next time the certificate files are polled.
             self.domains.store(Arc::new(wiring::enabled_domains(&hosts)));
@@ -103,8 +103,11 @@ impl PropertyWatch {
             // Update settings last, because services react by registering their domains for the current hosts.
             self.settings.replace(values);
             tasks.spawn(stop.clone().run_until_cancelled_owned(async move {
-                router.announce_settings().await;
-                Antispam::of(&router).blocklist.apply(&router).await;
+                router.notify_settings_changed().await;
+                Antispam::from_router(&router)
+                    .blocklist
+                    .refresh_with_retry(&router)
+                    .await;
             }));
         }
     }
@@ -120,7 +123,7 @@ mod tests {
     fn defaults_are_valid_and_names_and_labels_are_unique() {
         let mut names = HashSet::new();
         let mut labels = HashSet::new();
-        for property in catalogue().iter() {
+        for property in catalog().iter() {
             let name = property.name;
             let default = &property.default;
             assert!(names.insert(name), "{name} is declared twice");
@@ -164,9 +167,13 @@ mod tests {
                 &["Pubsub", "a..b", "-a", "a b"],
             ),
         ];
-        let catalogue = catalogue();
+        let definitions = catalog();
         for (name, allowed, rejected) in table {
-            let allows = |text: &&str| catalogue.find(name).is_some_and(|it| it.kind.parse(text).is_ok());
+            let allows = |text: &&str| {
+                definitions
+                    .find(name)
+                    .is_some_and(|property| property.kind.parse(text).is_ok())
+            };
             assert_eq!(allowed.iter().find(|text| !allows(text)), None, "{name}");
             assert_eq!(rejected.iter().find(|text| allows(text)), None, "{name}");
         }

@@ -15,7 +15,7 @@ use uploads::Files;
 /// The format uses decimal megabytes.
 const MEGABYTE: u64 = 1_000_000;
 /// The format's value for a limit below one megabyte or one day. It is also used when the feature is disabled.
-const NOTHING: i64 = -1;
+const BELOW_MINIMUM: i64 = -1;
 
 /// Generates provider files from the current settings.
 pub(crate) struct HostProviderFiles {
@@ -47,11 +47,11 @@ fn document(details: &str, files: &uploads::Settings, archive_days: Option<u32>)
     }
     // There is no total quota per account. The effective maximum is the daily quota times the retention period.
     let bytes = files
-        .day_bytes
-        .saturating_mul(files.keep_days.into())
+        .bytes_per_day
+        .saturating_mul(files.retention_days.into())
         .min(files.total_bytes);
     let megabytes = Some(bytes / MEGABYTE).filter(|megabytes| files.is_enabled && *megabytes > 0);
-    let file_days = files.is_enabled.then_some(files.keep_days);
+    let file_days = files.is_enabled.then_some(files.retention_days);
     for (key, value) in [
         ("maximumHttpFileUploadTotalSize", megabytes),
         ("maximumHttpFileUploadStorageTime", file_days.map(u64::from)),
@@ -60,7 +60,7 @@ fn document(details: &str, files: &uploads::Settings, archive_days: Option<u32>)
             archive_days.map(u64::from),
         ),
     ] {
-        document[key] = value.map_or(NOTHING.into(), Value::from);
+        document[key] = value.map_or(BELOW_MINIMUM.into(), Value::from);
     }
     document
 }

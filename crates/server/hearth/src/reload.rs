@@ -11,7 +11,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use ops::properties::Pins;
+use ops::properties::PinnedValues;
 use tokio::sync::Notify;
 use transport::{Certificates, TlsServer};
 
@@ -30,18 +30,18 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(2);
 pub(crate) struct Reloader {
     pub(crate) sources: ConfigSources,
     /// The most recently loaded configuration.
-    pub(crate) running: Configuration,
+    pub(crate) configuration: Configuration,
     /// Domains of all enabled hosts, updated at runtime when hosts change.
     pub(crate) domains: Arc<ArcSwap<Vec<String>>>,
     pub(crate) certificates: Arc<Certificates>,
     /// The files and directories that certificates are loaded from.
-    pub(crate) certificate_origins: Arc<ArcSwap<CertificateSources>>,
+    pub(crate) certificate_sources: Arc<ArcSwap<CertificateSources>>,
     /// TLS configuration for c2s connections.
     pub(crate) tls: TlsServer,
     /// TLS configuration for s2s connections.
     pub(crate) remote_tls: s2s::Tls,
     pub(crate) logs: Arc<Logs>,
-    pub(crate) pinned_properties: Arc<ArcSwap<Pins>>,
+    pub(crate) pinned_properties: Arc<ArcSwap<PinnedValues>>,
     /// Wakes the property watcher after the pinned properties have been replaced.
     pub(crate) pins_changed: Arc<Notify>,
 }
@@ -52,13 +52,13 @@ type FileState = (PathBuf, Option<(SystemTime, u64, u64)>);
 impl Reloader {
     /// Returns the current state of every watched file.
     pub(crate) fn file_states(&self) -> Vec<FileState> {
-        let config = &self.running.config;
+        let config = &self.configuration.config;
         let pairs = self
-            .certificate_origins
+            .certificate_sources
             .load()
             .files(&self.domains.load())
             .unwrap_or_default();
-        let file = self.running.file.as_deref().unwrap_or(Path::new(DEFAULT_FILE));
+        let file = self.configuration.file.as_deref().unwrap_or(Path::new(DEFAULT_FILE));
         std::iter::once(file.to_owned())
             .chain(certificates::watched_files(&pairs, &config.tls))
             .map(file_state)
@@ -67,7 +67,7 @@ impl Reloader {
 
     /// Reloads the configuration. If it is invalid, logs the errors and changes nothing.
     pub(crate) fn reload(&mut self) {
-        match self.sources.load(&properties::catalogue()) {
+        match self.sources.load(&properties::catalog()) {
             Ok(configuration) => self.apply(configuration),
             Err(problems) => {
                 for problem in problems.0 {
@@ -82,19 +82,19 @@ impl Reloader {
             tracing::warn!("{warning}");
         }
         self.logs.set_level(&new.config.log.level);
-        self.pinned_properties.store(Arc::new(new.pinned()));
+        self.pinned_properties.store(Arc::new(new.pins_by_name()));
         self.pins_changed.notify_one();
-        self.certificate_origins.store(Arc::new(new.certificate_origins()));
+        self.certificate_sources.store(Arc::new(new.certificate_sources()));
         self.apply_certificates(&new.config);
-        if settings_needing_restart(&self.running.config) != settings_needing_restart(&new.config) {
+        if settings_needing_restart(&self.configuration.config) != settings_needing_restart(&new.config) {
             tracing::warn!("some configuration changes take effect only after a restart");
         }
-        self.running = new;
+        self.configuration = new;
         tracing::info!("reloaded");
     }
 
     fn apply_certificates(&self, config: &Config) {
-        let files = self.certificate_origins.load().files(&self.domains.load());
+        let files = self.certificate_sources.load().files(&self.domains.load());
         if let Err(error) = files.and_then(|files| self.certificates.reload(&files)) {
             tracing::error!(%error, "certificate reload failed; the previous certificates stay active");
         }

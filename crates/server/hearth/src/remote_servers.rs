@@ -13,18 +13,18 @@ use ops::{
 use s2s::{AuthMethod, ConnectionTestError, Direction};
 
 /// Implements `RemoteServerControl` on top of this node's s2s server.
-pub(crate) struct LocalRemoteServers(pub(crate) Arc<s2s::Server>);
+pub(crate) struct LocalFederation(pub(crate) Arc<s2s::Server>);
 
 /// Implements `ComponentControl` on top of this node's component server.
 pub(crate) struct LocalComponents(pub(crate) Arc<component::Server>);
 
 impl ComponentControl for LocalComponents {
-    fn node_of(&self, domain: &str) -> Option<u64> {
-        self.0.node_of(domain)
+    fn connected_node(&self, domain: &str) -> Option<u64> {
+        self.0.connected_node(domain)
     }
 }
 
-impl RemoteServerControl for LocalRemoteServers {
+impl RemoteServerControl for LocalFederation {
     fn connections(&self) -> RemoteServerFuture<'_, RemoteConnectionList> {
         Box::pin(async move {
             let found = self.0.connections().await;
@@ -57,7 +57,7 @@ impl RemoteServerControl for LocalRemoteServers {
 fn explain(domain: &str, reason: ConnectionTestError) -> Text {
     match reason {
         ConnectionTestError::Local => text!("{domain} is a local domain"),
-        ConnectionTestError::Unreachable(why) => text!("failed to connect to {domain}: {why}"),
+        ConnectionTestError::Unreachable(cause) => text!("failed to connect to {domain}: {cause}"),
         ConnectionTestError::NoResponse => text!(
             "{domain} is reachable but did not respond, probably because it cannot connect back to this server. \
              Run `hearth check` to verify this server's DNS records, port and certificate"

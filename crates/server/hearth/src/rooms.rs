@@ -20,14 +20,14 @@ pub(crate) struct LocalRooms {
 
 impl RoomControl for LocalRooms {
     fn domain(&self, host: &str) -> Option<String> {
-        self.settings.load().domain_of(host)
+        self.settings.load().service_domain(host)
     }
 
     fn request<'a>(&'a self, room: &'a Jid, kind: IqType, payload: Element) -> RoomResponse<'a, Option<Element>> {
         Box::pin(async move {
             let response = self
                 .rooms
-                .administer(&self.router.context(), room, kind, &payload)
+                .send_admin_request(&self.router.context(), room, kind, &payload)
                 .await;
             response.map_err(OpsError::from)
         })
@@ -60,7 +60,7 @@ impl RoomControl for LocalRooms {
     }
 
     fn busiest(&self, max: usize) -> RoomFuture<'_, Occupancy> {
-        Box::pin(async move { occupancy(self.rooms.fullest(&self.router.context(), max).await) })
+        Box::pin(async move { occupancy(self.rooms.largest_rooms(&self.router.context(), max).await) })
     }
 }
 

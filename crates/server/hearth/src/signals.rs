@@ -41,7 +41,7 @@ impl Signals {
     }
 
     /// Waits for a stop signal, ignoring all other signals.
-    pub(crate) async fn stop(&mut self) {
+    pub(crate) async fn wait_for_stop(&mut self) {
         while self.next().await != Command::Stop {}
     }
 }

@@ -21,7 +21,7 @@ pub(crate) struct StartupMessage<'a> {
     pub(crate) addresses: &'a Addresses,
     pub(crate) web_client: &'a WebClient,
     /// Whether the web client's files are installed.
-    pub(crate) has_chat_client: bool,
+    pub(crate) has_web_client: bool,
     pub(crate) has_accounts: bool,
     /// Token for the setup wizard, or `None` if an administrator already exists.
     pub(crate) setup_token: Option<&'a str>,
@@ -109,18 +109,18 @@ impl StartupMessage<'_> {
             format_addresses(&self.addresses.http_tls, "https://", ""),
         ];
         [
-            ("clients", or_off(&clients.concat())),
-            ("HTTP", or_off(&web_clients.concat())),
+            ("clients", join_or_off(&clients.concat())),
+            ("HTTP", join_or_off(&web_clients.concat())),
             ("web client", self.web_client_status()),
             (
                 "monitoring",
-                or_off(&format_addresses(
+                join_or_off(&format_addresses(
                     &self.addresses.admin,
                     "http://",
                     "/healthz, /readyz, /metrics",
                 )),
             ),
-            ("console", or_off(&self.console_urls())),
+            ("console", join_or_off(&self.console_urls())),
             ("data", config.data_dir.display().to_string()),
             ("database", mask_url(&config.database.url)),
             (
@@ -140,7 +140,7 @@ impl StartupMessage<'_> {
         if !has_listener || !self.web_client.is_enabled() {
             return "off".to_owned();
         }
-        if !self.has_chat_client {
+        if !self.has_web_client {
             return "not installed: run `cargo xtask web-client` in the source tree".to_owned();
         }
         let domain = self.domains.first().map_or("localhost", String::as_str);
@@ -149,9 +149,9 @@ impl StartupMessage<'_> {
 
     /// Describes the certificates in the data directory, which are used when `tls.certificate` is unset.
     fn stored_certificates(&self) -> String {
-        let origins = self.configuration.certificate_origins();
-        let directory = origins.directory();
-        let path = origins.directory.display();
+        let sources = self.configuration.certificate_sources();
+        let directory = sources.directory();
+        let path = sources.directory.display();
         let mut domains = self.domains.iter();
         if domains.any(|domain| directory.installed(domain).is_none()) {
             format!("self-signed, in {path}: clients will ask whether to trust it")
@@ -162,7 +162,7 @@ impl StartupMessage<'_> {
 
     /// Returns a `hearth` invocation that reaches this server from any working directory.
     fn command(&self) -> String {
-        let path = |path: &Path| quoted(&absolute(path).display().to_string());
+        let path = |path: &Path| shell_quote(&absolute(path).display().to_string());
         let file = self.configuration.file.as_deref();
         let mut words = vec![executable()];
         if file == Some(Path::new(SYSTEM_FILE)) && words == ["hearth"] {
@@ -185,7 +185,7 @@ fn format_addresses(addresses: &[std::net::SocketAddr], prefix: &str, suffix: &s
         .collect()
 }
 
-fn or_off(addresses: &[String]) -> String {
+fn join_or_off(addresses: &[String]) -> String {
     if addresses.is_empty() {
         "off".to_owned()
     } else {
@@ -202,11 +202,11 @@ fn executable() -> String {
     if env::var_os("PATH").is_some_and(|paths| env::split_paths(&paths).any(is_in)) {
         return "hearth".to_owned();
     }
-    quoted(&path.display().to_string())
+    shell_quote(&path.display().to_string())
 }
 
 /// Quotes text for a shell.
-fn quoted(text: &str) -> String {
+fn shell_quote(text: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-:=@".contains(&byte);
     if text.bytes().all(is_plain) {
         text.to_owned()

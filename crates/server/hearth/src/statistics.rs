@@ -11,10 +11,10 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use base::jobs::{Done, Job, MINUTE, Outcome};
+use base::jobs::{Job, JobSuccess, MINUTE, Outcome};
 use i18n::StaticText;
 use jiff::Timestamp;
-use ops::{cluster::Clustering, hosts::STATISTICS_DAYS_MAX};
+use ops::{cluster::Clustering, hosts::MAX_STATISTICS_DAYS};
 use protocol::{Kind, ns};
 use router::{Feature, FilterResult, Flow, Phase, Router, Side, async_trait};
 use storage::{HostId, StorageError};
@@ -32,7 +32,7 @@ pub(crate) struct Statistics {
     router: Arc<Router>,
     clustering: Clustering,
     /// The start of the current unflushed period, and each host's peak session count within it.
-    unwritten: Mutex<(Timestamp, BTreeMap<String, u64>)>,
+    current_period: Mutex<(Timestamp, BTreeMap<String, u64>)>,
 }
 
 impl MessageCounts {
@@ -91,16 +91,19 @@ impl Statistics {
             messages: Arc::clone(messages),
             router: Arc::clone(router),
             clustering: clustering.clone(),
-            unwritten: Mutex::new((router.storage().now(), BTreeMap::new())),
+            current_period: Mutex::new((router.storage().now(), BTreeMap::new())),
         })
     }
 
     /// Returns the job that samples session counts every minute and flushes the statistics every hour.
     pub(crate) fn job(self: &Arc<Self>) -> Job {
-        let job = Job::new(StaticText("Record host statistics"), MINUTE, Arc::clone(self), |it| {
-            it.sample(false)
-        });
-        job.on_every_node().never_cancelled()
+        let job = Job::new(
+            StaticText("Record host statistics"),
+            MINUTE,
+            Arc::clone(self),
+            |statistics| statistics.sample(false),
+        );
+        job.on_every_node().non_cancellable()
     }
 
     /// Waits for shutdown, then flushes the remaining statistics.
@@ -111,21 +114,21 @@ impl Statistics {
         }
     }
 
-    /// Updates each host's peak session count, then flushes the statistics if a new hour has begun or `is_last` is set.
-    async fn sample(self: Arc<Self>, is_last: bool) -> Outcome {
-        let (since, peaks) = &mut *self.unwritten.lock().await;
+    /// Updates each host's peak session count, then flushes the statistics if a new hour has begun or `force_flush` is set.
+    async fn sample(self: Arc<Self>, force_flush: bool) -> Outcome {
+        let (since, peaks) = &mut *self.current_period.lock().await;
         for (host, sessions) in self.router.session_table().sessions_by_host() {
             let peak = peaks.entry(host).or_insert(0);
             *peak = sessions.max(*peak);
         }
 
         let now = self.router.storage().now();
-        if !is_last && now.as_duration().as_hours() == since.as_duration().as_hours() {
-            return Ok(Done::skipped());
+        if !force_flush && now.as_duration().as_hours() == since.as_duration().as_hours() {
+            return Ok(JobSuccess::skipped());
         }
         self.write(std::mem::replace(since, now), peaks).await?;
         peaks.clear();
-        Ok(Done::quietly())
+        Ok(JobSuccess::without_summary())
     }
 
     /// Updates the statistics for the day containing `at`. `sessions` holds each host's peak session count.
@@ -147,7 +150,7 @@ impl Statistics {
             let sessions = sessions.get(&host).copied().unwrap_or(0);
             statistics.record(id, at, sessions).await?;
         }
-        let cutoff = self.router.storage().cutoff_days(STATISTICS_DAYS_MAX);
+        let cutoff = self.router.storage().cutoff_days(MAX_STATISTICS_DAYS);
         statistics.prune(cutoff).await.map(|_| ())
     }
 

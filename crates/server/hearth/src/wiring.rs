@@ -6,27 +6,27 @@ use assembly::Platform;
 use auth::{Authenticator, TokenPepper, admission::AllowedNetworks};
 use auth_backends::BackendRegistry;
 use backup::{BackupManager, BackupManagerDeps, ServerFiles};
-use base::settings::Current;
-use certificates::{Acme, AcmeLocal, CertificateManager, LocalCertificates};
-use cluster::secrets::Sealing;
+use base::settings::CurrentProperties;
+use certificates::{Acme, CertificateManager, LocalCertificates, NodeAcme};
+use cluster::secrets::SecretCipher;
 use integrations::Integrations;
 use logins::Logins;
 use ops::{
     Services, Subsystems,
     audit::Audit,
-    cluster::{ClusterLive, Clustering},
+    cluster::{ClusterControl, Clustering},
     federation::{ComponentControl, RemoteServerControl},
     invitations::Invitations,
     properties::Properties,
     rooms::RoomControl,
-    server::{ServerLive, ThisNode},
+    server::{LocalNodeHandle, ServerControl},
     sessions::SessionControl,
 };
 use storage::{Host, Storage, StorageError};
 
 use crate::{
     config::{Config, Configuration, mask_url},
-    links::Links,
+    links::UrlServices,
 };
 
 /// Creates the authenticator and subscribes it to property changes. Login tokens are disabled if `token_pepper` is
@@ -34,16 +34,16 @@ use crate::{
 pub(crate) async fn authenticator(
     platform: &Platform,
     storage: &Storage,
-    settings: &Current,
+    settings: &CurrentProperties,
     token_pepper: Option<Arc<dyn TokenPepper>>,
 ) -> Result<Authenticator, StorageError> {
     let authenticator = platform.authenticator(storage, settings.read(), token_pepper).await?;
-    let configured = authenticator.clone();
+    let subscriber = authenticator.clone();
     settings.subscribe(move |values| {
-        configured.set_settings(values.read());
-        configured.set_password_rules(values.read());
-        configured.set_allowed_networks(AllowedNetworks {
-            users: values.read::<c2s::Settings>().allowed,
+        subscriber.set_settings(values.read());
+        subscriber.set_password_rules(values.read());
+        subscriber.set_allowed_networks(AllowedNetworks {
+            users: values.read::<c2s::Settings>().allowed_networks,
             administrators: values.read::<ops::access::ConsoleSettings>().allowed,
             openfire_api: values.read::<ops::openfire_api::OpenfireApiSettings>().allowed,
         });
@@ -55,22 +55,22 @@ pub(crate) async fn authenticator(
 pub(crate) fn authentication_backends(
     config: &Config,
     storage: &Storage,
-    sealing: &Sealing,
+    cipher: &SecretCipher,
     authenticator: &Authenticator,
     certificates: &CertificateManager,
-    settings: &Current,
+    settings: &CurrentProperties,
 ) -> Arc<BackendRegistry> {
     let backends = BackendRegistry::new(
         storage.clone(),
-        sealing.clone(),
+        cipher.clone(),
         client_tls(certificates),
         config.node_name.clone(),
     );
     backends.allow_sqlite_files(&config.database.backend_files);
-    let configured = Arc::clone(&backends);
+    let subscriber = Arc::clone(&backends);
     settings.subscribe(move |values| {
-        configured.set_name_rules(values.read());
-        configured.configure(&values.read());
+        subscriber.set_name_rules(values.read());
+        subscriber.configure(&values.read());
     });
     authenticator.set_backends(backends.clone());
     backends
@@ -81,19 +81,13 @@ pub(crate) fn authentication_backends(
 pub(crate) async fn integrations(
     config: &Config,
     storage: &Storage,
-    sealing: &Sealing,
+    cipher: &SecretCipher,
     authenticator: &Authenticator,
     certificates: &CertificateManager,
-    settings: &Current,
+    settings: &CurrentProperties,
 ) -> Result<Arc<Integrations>, StorageError> {
     let tls = client_tls(certificates);
-    let integrations = Integrations::new(
-        storage.clone(),
-        sealing.clone(),
-        tls,
-        settings.live(),
-        &config.node_name,
-    );
+    let integrations = Integrations::new(storage.clone(), cipher.clone(), tls, settings.live(), &config.node_name);
     integrations.load().await?;
     authenticator.set_screening(integrations.clone());
     Ok(integrations)
@@ -115,20 +109,20 @@ pub(crate) struct ServiceParts<'a> {
     pub(crate) integrations: &'a Arc<Integrations>,
     /// `None` when a command runs without a server.
     pub(crate) router: Option<Arc<router::Router>>,
-    pub(crate) live: Arc<dyn SessionControl>,
-    pub(crate) cluster: Arc<dyn ClusterLive>,
+    pub(crate) sessions: Arc<dyn SessionControl>,
+    pub(crate) cluster: Arc<dyn ClusterControl>,
     pub(crate) components: Arc<dyn ComponentControl>,
     pub(crate) remote_servers: Arc<dyn RemoteServerControl>,
     pub(crate) rooms: Arc<dyn RoomControl>,
-    pub(crate) server: Arc<dyn ServerLive>,
+    pub(crate) server: Arc<dyn ServerControl>,
     pub(crate) certificates: &'a CertificateManager,
     /// Whether this node listens for ACME challenges.
     pub(crate) has_acme_listener: bool,
-    pub(crate) sealing: &'a Sealing,
-    pub(crate) links: &'a Links,
+    pub(crate) cipher: &'a SecretCipher,
+    pub(crate) links: &'a UrlServices,
     /// Node-local files to include in backups.
     pub(crate) server_files: Arc<dyn ServerFiles>,
-    pub(crate) settings: &'a Current,
+    pub(crate) settings: &'a CurrentProperties,
     pub(crate) config: &'a Config,
 }
 
@@ -141,7 +135,7 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
         auth_backends,
         integrations,
         router,
-        live,
+        sessions: live,
         cluster,
         components,
         remote_servers,
@@ -149,14 +143,14 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
         server,
         certificates,
         has_acme_listener,
-        sealing,
+        cipher,
         links,
         server_files,
         settings,
         config,
     } = parts;
     let audit = Audit::new(storage.clone(), config.node_name.clone());
-    let acme = AcmeLocal {
+    let acme = NodeAcme {
         certificates: certificates.clone(),
         is_listening: has_acme_listener,
     };
@@ -168,7 +162,7 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
                 authenticator.clone(),
                 audit.clone(),
                 settings.live(),
-                sealing.clone(),
+                cipher.clone(),
             )))
             .with::<dyn ServerFiles>(server_files)
             .with(Arc::new(BackupManager::new(BackupManagerDeps {
@@ -181,7 +175,7 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
             .with::<dyn LocalCertificates>(Arc::new(certificates.clone()))
             .with(Arc::new(Acme::new(storage.clone(), properties.clone(), Arc::new(acme)))),
         authenticator: authenticator.clone(),
-        web_client: links.chat_page.clone(),
+        web_client: links.web_client.clone(),
         clustering: Clustering::new(storage.clone(), properties.clone(), cluster),
         components,
         database_url: mask_url(&config.database.url),
@@ -200,8 +194,8 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
         properties: properties.clone(),
         rooms,
         router,
-        sealing: sealing.clone(),
-        server: ThisNode::new(storage.clone(), server, settings.live()),
+        sealing: cipher.clone(),
+        server: LocalNodeHandle::new(storage.clone(), server, settings.live()),
         sessions: live,
         backends: Arc::clone(auth_backends),
         storage: storage.clone(),
@@ -212,8 +206,8 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
 /// Warns about configured domains that are not in the database, since the `domains` key only takes effect on first
 /// start.
 pub(crate) fn warn_of_missing_hosts(configuration: &Configuration, hosts: &[Host]) {
-    let known: Vec<String> = hosts.iter().map(|host| host.domain.clone()).collect();
-    for domain in configuration.missing_hosts(&known) {
+    let stored_domains: Vec<String> = hosts.iter().map(|host| host.domain.clone()).collect();
+    for domain in configuration.missing_hosts(&stored_domains) {
         tracing::warn!(
             domain,
             "configured host is not in the database and is not served: add it with `hearth host add`"

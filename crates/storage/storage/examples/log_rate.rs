@@ -96,7 +96,7 @@ async fn run(
         let key = (*account, id);
         let sender = sender.clone();
         let acknowledge_when_written = matches!(when, Acknowledged::AfterCommit);
-        storage.log().append_then(row, Vec::new(), move |result| {
+        storage.log().append_with_callback(row, Vec::new(), move |result| {
             if acknowledge_when_written && result.is_ok() {
                 let _ = sender.send(key);
             }

@@ -8,11 +8,11 @@ use std::collections::HashMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::db::{ROWS_PER_STATEMENT, Transaction, Value, args, many, padded};
-use crate::{AccountId, Accounts, Changed, Device, HostId, Lock, StorageError};
+use crate::db::{ROWS_PER_STATEMENT, Transaction, Value, args, many, padded_params};
+use crate::{AccountId, Accounts, Device, HostId, Invalidation, Lock, StorageError};
 
 /// Number of device revocations kept per account; several times the number of devices it can have.
-const REVOCATIONS_MAX: i64 = 256;
+const MAX_REVOCATIONS: i64 = 256;
 
 /// An account's version counters at the time of a login.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,12 +48,12 @@ struct DeviceRevocation {
 impl AccountAccess {
     /// Returns a copy with only the newest device revocations, small enough to send to peers.
     #[must_use]
-    pub fn abridged(&self) -> Self {
-        const NEWEST: usize = 8;
+    pub fn truncated(&self) -> Self {
+        const MAX_ENTRIES: usize = 8;
         let mut copy = self.clone();
         copy.revocations
             .sort_by_key(|revoked| std::cmp::Reverse(revoked.version));
-        copy.revocations.truncate(NEWEST);
+        copy.revocations.truncate(MAX_ENTRIES);
         copy
     }
 
@@ -85,14 +85,14 @@ impl Accounts {
         let ids: Vec<_> = accounts.iter().map(|account| [Value::from(*account)]).collect();
         let mut found = HashMap::new();
         for chunk in ids.chunks(ROWS_PER_STATEMENT) {
-            for row in self.db.rows(READ, &padded(chunk)).await? {
+            for row in self.db.rows(READ, &padded_params(chunk)).await? {
                 let lock = Lock {
                     reason: None,
                     until: row.maybe_time(4)?,
                 };
                 let access = found.entry(row.account(0)?).or_insert(AccountAccess {
                     localpart: row.text(1)?,
-                    is_locked: row.flag(3)? && lock.is_in_force(self.clock.now()),
+                    is_locked: row.flag(3)? && lock.is_active(self.clock.now()),
                     has_left: row.maybe_int(8)?.is_some(),
                     credentials_version: row.int(2)?,
                     revocations: Vec::new(),
@@ -128,7 +128,7 @@ impl Transaction {
         let resource = device.map_or("", |device| device.resource.as_str());
         self.execute(ADD, args![account, version, client, resource]).await?;
 
-        if let Some(surplus) = self.row(NTH_NEWEST, args![account, REVOCATIONS_MAX]).await? {
+        if let Some(surplus) = self.row(NTH_NEWEST, args![account, MAX_REVOCATIONS]).await? {
             self.execute(TRIM, args![account, surplus.int(0)?]).await?;
         }
         Ok(())
@@ -141,6 +141,6 @@ impl Transaction {
              FROM accounts a LEFT JOIN device_revocations r ON r.account_id = a.id WHERE a.host_id = ? GROUP BY a.id";
         let floor = self.version_floor();
         self.execute(ADD, args![floor, floor, host.get()]).await?;
-        self.journal(Changed::Everything).await
+        self.journal(Invalidation::Everything).await
     }
 }

@@ -71,8 +71,8 @@ impl NewAccount<'_> {
         [
             id.into(),
             self.source.as_str().into(),
-            self.registration.and_then(|it| it.invited_by).into(),
-            self.registration.and_then(|it| it.young_until).into(),
+            self.registration.and_then(|details| details.invited_by).into(),
+            self.registration.and_then(|details| details.new_until).into(),
         ]
     }
 }

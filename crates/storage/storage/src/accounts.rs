@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    BackendLink, Changed, HostId, Log, QueryPeers, RevocationEvent, ServerClock, StorageError, audit_erasure,
+    BackendLink, HostId, Invalidation, Log, QueryPeers, RevocationEvent, ServerClock, StorageError, audit_erasure,
     db::{Db, Row, Sql, Transaction, args},
     deleted_accounts,
     events::EventData,
@@ -67,7 +67,7 @@ impl Account {
     /// Returns `true` if the account is locked at `now`.
     #[must_use]
     pub fn is_locked(&self, now: Timestamp) -> bool {
-        self.lock.as_ref().is_some_and(|lock| lock.is_in_force(now))
+        self.lock.as_ref().is_some_and(|lock| lock.is_active(now))
     }
 }
 
@@ -83,7 +83,7 @@ pub struct Lock {
 impl Lock {
     /// Returns `true` if the lock has not expired by `now`.
     #[must_use]
-    pub fn is_in_force(&self, now: Timestamp) -> bool {
+    pub fn is_active(&self, now: Timestamp) -> bool {
         self.until.is_none_or(|until| now < until)
     }
 }
@@ -155,7 +155,7 @@ impl Accounts {
             self.log.events.write_account_event(&mut tx, account, event).await?;
             match lock {
                 Some(_) => tx.revoke(account, RevocationEvent::Locked).await?,
-                None => tx.journal(Changed::Access(account)).await?,
+                None => tx.journal(Invalidation::Access(account)).await?,
             }
             tx.commit().await.map(|()| true)
         };
@@ -182,8 +182,8 @@ impl Accounts {
         // remainder.
         self.log.delete_archived(account.into(), None).await?;
         let deletion = self.delete_row(account, &jid);
-        let (left_groups, deleted) = self.logins.with_invalidation(Some(account), deletion).await?;
-        if left_groups {
+        let (groups_changed, deleted) = self.logins.with_invalidation(Some(account), deletion).await?;
+        if groups_changed {
             self.db.notify().await;
         }
         // Drop queued log rows for this account.
@@ -195,10 +195,10 @@ impl Accounts {
     async fn delete_row(&self, account: AccountId, jid: &str) -> Result<(bool, u64), StorageError> {
         let row = self.get(account).await?;
         let mut tx = self.db.begin().await?;
-        let left_groups = mark_groups_changed(&mut tx, account).await?;
+        let groups_changed = mark_groups_changed(&mut tx, account).await?;
         rooms::purge_account(&mut tx, jid).await?;
         tx.delete_log(account).await?;
-        pubsub::leave_nodes(&mut tx, account).await?;
+        pubsub::purge_account_references(&mut tx, account).await?;
         self.log
             .events
             .write_account_event(&mut tx, account, EventData::AccountDeleted)
@@ -212,7 +212,7 @@ impl Accounts {
             Box::pin(deleted_accounts::reserve_name(&mut tx, &row, self.clock.now())).await?;
         }
         tx.commit().await?;
-        Ok((left_groups, deleted))
+        Ok((groups_changed, deleted))
     }
 
     /// Queues an update of the last login time. Updates are written in call order with the next message log batch.
@@ -228,7 +228,7 @@ impl Accounts {
 }
 
 /// Number of columns that [`Account::read`] reads.
-pub(crate) const COLUMNS: usize = 17;
+pub(crate) const COLUMN_COUNT: usize = 17;
 
 macro_rules! select {
     () => {
@@ -311,7 +311,7 @@ impl Transaction {
         const LOCK: Sql = Sql::for_update("SELECT id FROM accounts WHERE id = ?");
         match self.row(LOCK, args![account]).await? {
             Some(_) => Ok(()),
-            None => Err(StorageError::gone("the account has been deleted")),
+            None => Err(StorageError::missing_reference("the account has been deleted")),
         }
     }
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use jiff::Timestamp;
 
 use crate::db::{Db, Row, Transaction, args};
-use crate::grants::{Extent, Holders};
-use crate::{AccountId, Clock, HostId, Parent, RevocationEvent, StorageError};
+use crate::grants::{GrantHolders, RevocationScope};
+use crate::{AccountId, Clock, GrantParent, HostId, RevocationEvent, StorageError};
 
 /// An administrator's level of access.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,9 +60,9 @@ pub struct Administrators {
 
 impl Administrators {
     /// Cap on the list length, far above any realistic number of administrators.
-    const LIST_MAX: i64 = 1_000;
+    const MAX_LIST: i64 = 1_000;
     /// Prefix of [`Administrator::granted_by`] for roles derived from an identity provider's claims.
-    pub const BY_BACKEND: &str = "source ";
+    pub const GRANTED_BY_BACKEND_PREFIX: &str = "source ";
 
     pub(crate) fn new(db: Db, clock: Arc<dyn Clock>) -> Self {
         Self { db, clock }
@@ -76,7 +76,7 @@ impl Administrators {
                             f.confirmed_at FROM administrators d CROSS JOIN accounts a CROSS JOIN hosts h \
                             LEFT JOIN second_factors f ON f.account_id = d.account_id \
                             WHERE a.id = d.account_id AND h.id = a.host_id ORDER BY h.domain, a.localpart LIMIT ?";
-        let rows = self.db.rows(LIST, args![Self::LIST_MAX]).await?;
+        let rows = self.db.rows(LIST, args![Self::MAX_LIST]).await?;
         rows.iter().map(Administrator::read).collect()
     }
 
@@ -93,7 +93,7 @@ impl Administrators {
     /// Reads an account's role, or `None` if it is not an administrator.
     #[crate::boxed]
     pub async fn role(&self, account: AccountId) -> Result<Option<Role>, StorageError> {
-        let row = self.db.row(ROLE_OF, args![account]).await?;
+        let row = self.db.row(SELECT_ROLE, args![account]).await?;
         row.map(|row| Role::read(&row, 0)).transpose()
     }
 
@@ -103,14 +103,14 @@ impl Administrators {
     /// because a third party may know one of the account's passwords.
     #[crate::boxed]
     pub async fn requires_sso(&self, account: AccountId) -> Result<bool, StorageError> {
-        const BY: &str = "SELECT granted_by FROM administrators WHERE account_id = ?";
-        let by = self
+        const GRANTED_BY: &str = "SELECT granted_by FROM administrators WHERE account_id = ?";
+        let granted_by = self
             .db
-            .row(BY, args![account])
+            .row(GRANTED_BY, args![account])
             .await?
             .map(|row| row.text(0))
             .transpose()?;
-        Ok(by.is_some_and(|by| by.starts_with(Self::BY_BACKEND)))
+        Ok(granted_by.is_some_and(|granted_by| granted_by.starts_with(Self::GRANTED_BY_BACKEND_PREFIX)))
     }
 
     /// Returns `true` if this account is the only owner.
@@ -123,24 +123,24 @@ impl Administrators {
     /// Grants a role, replacing any previous one. Triggers [`RevocationEvent::RoleGranted`] or
     /// [`RevocationEvent::RoleReduced`].
     #[crate::boxed]
-    pub async fn grant(&self, account: AccountId, role: Role, by: &str) -> Result<RoleChange, StorageError> {
+    pub async fn grant(&self, account: AccountId, role: Role, granted_by: &str) -> Result<RoleChange, StorageError> {
         let mut tx = self.begin().await?;
         if role != Role::Owner && is_sole_owner(&tx.rows(OWNERS, args![account]).await?, account)? {
             return Ok(RoleChange::LastOwner);
         }
-        self.put(tx, account, role, by).await
+        self.put(tx, account, role, granted_by).await
     }
 
     /// Makes an account the first owner, or returns [`RoleChange::NotFirst`] if an administrator already exists. If
     /// calls race, only one succeeds.
     #[crate::boxed]
-    pub async fn grant_first(&self, account: AccountId, by: &str) -> Result<RoleChange, StorageError> {
+    pub async fn grant_first(&self, account: AccountId, granted_by: &str) -> Result<RoleChange, StorageError> {
         let mut tx = self.begin().await?;
         let any = tx.row("SELECT account_id FROM administrators LIMIT 1", args![]).await?;
         if any.is_some() {
             return Ok(RoleChange::NotFirst);
         }
-        self.put(tx, account, Role::Owner, by).await
+        self.put(tx, account, Role::Owner, granted_by).await
     }
 
     /// Revokes an account's role, triggering [`RevocationEvent::RoleRevoked`].
@@ -164,12 +164,12 @@ impl Administrators {
         if is_sole_owner(&tx.rows(OWNERS, args![account]).await?, account)? {
             return Ok(RoleChange::LastOwner);
         }
-        if tx.role_of(account).await?.is_none() {
+        if tx.read_role(account).await?.is_none() {
             return Ok(RoleChange::NotAdministrator);
         }
 
         if let Some(successor) = successor {
-            let parent = Parent {
+            let parent = GrantParent {
                 account: Some(successor),
                 role: Some(Role::Owner),
                 token: None,
@@ -189,9 +189,9 @@ impl Administrators {
     pub async fn revoke_all_but_role(&self, account: AccountId) -> Result<(), StorageError> {
         let mut tx = self.begin().await?;
         tx.revoke_within(
-            Holders::Account(account),
+            GrantHolders::Account(account),
             RevocationEvent::RoleRevoked,
-            Extent::ExceptRole,
+            RevocationScope::ExceptRole,
         )
         .await?;
         tx.commit().await
@@ -213,28 +213,28 @@ impl Administrators {
         mut tx: Transaction,
         account: AccountId,
         role: Role,
-        by: &str,
+        granted_by: &str,
     ) -> Result<RoleChange, StorageError> {
         const ADD: &str =
             "INSERT INTO administrators (account_id, role, host_id, granted_at, granted_by) VALUES (?, ?, ?, ?, ?)";
-        let is_change = tx.role_of(account).await?.is_some_and(|before| before != role);
+        let is_change = tx.read_role(account).await?.is_some_and(|before| before != role);
         let (event, extent) = match role {
-            Role::Host(host) if is_change => (RevocationEvent::RoleReduced, Extent::BeyondHost(host)),
-            Role::ReadOnly if is_change => (RevocationEvent::RoleReduced, Extent::All),
-            Role::Owner | Role::Host(_) | Role::ReadOnly => (RevocationEvent::RoleGranted, Extent::All),
+            Role::Host(host) if is_change => (RevocationEvent::RoleReduced, RevocationScope::ExceptWithinHost(host)),
+            Role::ReadOnly if is_change => (RevocationEvent::RoleReduced, RevocationScope::All),
+            Role::Owner | Role::Host(_) | Role::ReadOnly => (RevocationEvent::RoleGranted, RevocationScope::All),
         };
-        tx.revoke_within(Holders::Account(account), event, extent).await?;
+        tx.revoke_within(GrantHolders::Account(account), event, extent).await?;
 
         tx.execute("DELETE FROM administrators WHERE account_id = ?", args![account])
             .await?;
-        let values = args![account, role.as_str(), role.host(), self.clock.now(), by];
+        let values = args![account, role.as_str(), role.host(), self.clock.now(), granted_by];
         tx.execute(ADD, values).await?;
         tx.commit().await?;
         Ok(RoleChange::Done)
     }
 }
 
-pub(crate) const ROLE_OF: &str = "SELECT role, host_id FROM administrators WHERE account_id = ?";
+pub(crate) const SELECT_ROLE: &str = "SELECT role, host_id FROM administrators WHERE account_id = ?";
 /// Selects up to two owners, which is enough to tell whether the given account is the only one. Any other owner whom an
 /// authentication backend has removed is ignored, because that user may never be able to log in again.
 const OWNERS: &str = "SELECT d.account_id FROM administrators d JOIN accounts a ON a.id = d.account_id \

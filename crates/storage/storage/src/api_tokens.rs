@@ -6,9 +6,9 @@ use std::time::Duration;
 use i18n::StaticText;
 use jiff::Timestamp;
 
-use crate::db::{Db, Row, args, key};
-use crate::grants::{Extent, Holders};
-use crate::{AccountId, Clock, Parent, RevocationEvent, Role, StorageError};
+use crate::db::{Db, Row, args, checked_key};
+use crate::grants::{GrantHolders, RevocationScope};
+use crate::{AccountId, Clock, GrantParent, RevocationEvent, Role, StorageError};
 
 /// Parameters for creating an API token.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub struct NewApiToken {
     pub account: AccountId,
     /// The administrator or API token that creates this token. A token that was created using another token is revoked
     /// along with it.
-    pub parent: Parent,
+    pub parent: GrantParent,
     /// The token's role. Effective permissions never exceed the owning account's.
     pub role: Role,
     /// Expiry time; `None` for no expiry.
@@ -61,7 +61,7 @@ pub struct ApiToken {
 
 /// Result of adding a token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ApiTokenAdded {
+pub enum AddApiTokenOutcome {
     /// The token was added.
     Done,
     /// The name is already taken.
@@ -94,11 +94,11 @@ impl ApiTokens {
     /// # Errors
     /// [`StorageError::TooLarge`] if the name is too long.
     #[crate::boxed]
-    pub async fn add(&self, token_hash: &[u8], token: &NewApiToken) -> Result<ApiTokenAdded, StorageError> {
+    pub async fn add(&self, token_hash: &[u8], token: &NewApiToken) -> Result<AddApiTokenOutcome, StorageError> {
         const ADD: &str = "INSERT INTO api_tokens (name, token_hash, account_id, role, host_id, created_at, expires_at, \
                            parent_token) VALUES (?, ?, ?, ?, ?, ?, ?, ?)";
         const SCOPES: &str = "INSERT INTO api_token_scopes (token_name, scopes) VALUES (?, ?)";
-        let name = key(
+        let name = checked_key(
             StaticText("the token name, in bytes,"),
             &token.name,
             Self::MAX_NAME_BYTES,
@@ -111,7 +111,7 @@ impl ApiTokens {
             )
             .await?;
         if last.is_some() {
-            return Ok(ApiTokenAdded::TooMany);
+            return Ok(AddApiTokenOutcome::TooMany);
         }
 
         let role = token.role.as_str();
@@ -138,8 +138,8 @@ impl ApiTokens {
             tx.commit().await
         };
         match add.await {
-            Ok(()) => Ok(ApiTokenAdded::Done),
-            Err(StorageError::Conflict(_)) if self.by_name(name).await?.is_some() => Ok(ApiTokenAdded::Exists),
+            Ok(()) => Ok(AddApiTokenOutcome::Done),
+            Err(StorageError::Conflict(_)) if self.by_name(name).await?.is_some() => Ok(AddApiTokenOutcome::Exists),
             Err(error) => Err(error),
         }
     }
@@ -202,9 +202,9 @@ impl ApiTokens {
         let mut pending = vec![name.to_owned()];
         while let Some(name) = pending.pop() {
             tx.revoke_within(
-                Holders::Account(account),
+                GrantHolders::Account(account),
                 RevocationEvent::TokenRevoked,
-                Extent::Token(&name),
+                RevocationScope::Token(&name),
             )
             .await?;
             for child in tx.rows(CHILDREN, args![account, name.as_str()]).await? {

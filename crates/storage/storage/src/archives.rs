@@ -6,8 +6,8 @@ use base::settings::Choice;
 use i18n::StaticText;
 use serde::{Deserialize, Serialize};
 
-use crate::db::{Db, MAX_JID_BYTES, Row, Sql, args, key};
-use crate::{AccountId, Changed, HostId, StorageError};
+use crate::db::{Db, MAX_JID_BYTES, Row, Sql, args, checked_key};
+use crate::{AccountId, HostId, Invalidation, StorageError};
 
 /// Storage handle for archiving preferences and retention limits.
 #[derive(Clone)]
@@ -89,7 +89,7 @@ impl ArchivePreferences {
     /// Returns whether to archive a JID's messages, or `None` if it is on neither list. The full JID takes precedence
     /// over the bare JID (XEP-0441 §2.3).
     #[must_use]
-    pub fn listed(&self, full: &str, bare: &str) -> Option<bool> {
+    pub fn explicit_preference(&self, full: &str, bare: &str) -> Option<bool> {
         let lookup = |jid: &str| match (self.never.contains(jid), self.always.contains(jid)) {
             (true, _) => Some(false),
             (false, true) => Some(true),
@@ -136,10 +136,10 @@ impl Archives {
         let always = always.map(|jid| (jid, ArchiveRule::Always));
         let never = preferences.never.iter().map(|jid| (jid, ArchiveRule::Never));
         for (jid, rule) in always.chain(never) {
-            let jid = key(StaticText("a JID, in bytes,"), jid, MAX_JID_BYTES)?;
+            let jid = checked_key(StaticText("a JID, in bytes,"), jid, MAX_JID_BYTES)?;
             tx.execute(ADD, args![account, jid, rule.as_str()]).await?;
         }
-        tx.journal(Changed::Profile(account)).await?;
+        tx.journal(Invalidation::Profile(account)).await?;
         tx.commit().await
     }
 
@@ -245,7 +245,7 @@ mod tests {
             ("nurse@localhost/x", "nurse@localhost", Some(false)),
             ("paris@localhost/x", "paris@localhost", None),
         ] {
-            assert_eq!(preferences.listed(full, bare), expected, "{full}");
+            assert_eq!(preferences.explicit_preference(full, bare), expected, "{full}");
         }
     }
 }

@@ -73,7 +73,7 @@ pub struct AuditFilter {
 }
 
 /// Maximum clock skew between nodes. The timestamp in an entry's ID may be this far ahead of its `done_at`.
-const CLOCK_SKEW_MAX: Duration = Duration::from_hours(24);
+const MAX_CLOCK_SKEW: Duration = Duration::from_hours(24);
 
 /// Storage handle for the audit log.
 #[derive(Clone)]
@@ -88,7 +88,7 @@ impl AuditLog {
     /// Maximum length of a text field, in bytes. Longer values are truncated.
     pub const MAX_TEXT_BYTES: usize = 4 * 1024;
     /// Provisional outcome of an unfinished action that has already written to the database.
-    pub const CHANGED: &str = audit_scope::CHANGED;
+    pub const CHANGED: &str = audit_scope::PROVISIONAL_OUTCOME;
     /// Maximum number of entries that one call deletes.
     pub const DELETE_BATCH_SIZE: u64 = 500;
     /// Maximum length of an action's name, in bytes.
@@ -116,7 +116,7 @@ impl AuditLog {
             entry.after.as_deref().map(|text| truncate(text, Self::MAX_TEXT_BYTES)),
         ];
         // Actions can nest, and inserting an inner action's entry must not count as a write by the outer action.
-        audit_scope::outside(async {
+        audit_scope::without_entry(async {
             let mut tx = self.db.begin().await?;
             tx.execute(ADD, values).await?;
             if self.events.has_subscribers(EventType::OperationStarted) {
@@ -132,8 +132,8 @@ impl AuditLog {
     /// transaction.
     ///
     /// Writes by other tasks, such as the message log writer, are not tracked.
-    pub async fn during<T>(&self, id: i64, work: Pin<Box<dyn Future<Output = T> + Send + '_>>) -> T {
-        audit_scope::during(id, work).await
+    pub async fn in_scope<T>(&self, id: i64, work: Pin<Box<dyn Future<Output = T> + Send + '_>>) -> T {
+        audit_scope::with_entry(id, work).await
     }
 
     /// Stores the outcome of an action.
@@ -142,7 +142,7 @@ impl AuditLog {
         const END: &str = "UPDATE audit_log SET outcome = ? WHERE id = ? AND (outcome IS NULL OR outcome = ?)";
         let outcome = truncate(outcome, Self::MAX_TEXT_BYTES);
         let values = args![outcome, id, Self::CHANGED];
-        audit_scope::outside(async {
+        audit_scope::without_entry(async {
             if !self.events.has_subscribers(EventType::OperationFinished) {
                 return self.db.execute(END, values).await.map(drop);
             }
@@ -194,7 +194,7 @@ impl AuditLog {
             "DELETE FROM audit_log WHERE id IN (SELECT id FROM audit_log WHERE id < ? AND done_at < ? ORDER BY id LIMIT ?)",
             "DELETE FROM audit_log WHERE id < ? AND done_at < ? ORDER BY id LIMIT ?",
         );
-        let before = self.clock.end_id_at(crate::later(time.time(), CLOCK_SKEW_MAX));
+        let before = self.clock.end_id_at(crate::later(time.time(), MAX_CLOCK_SKEW));
         let limit = i64::try_from(Self::DELETE_BATCH_SIZE).unwrap_or(i64::MAX);
         self.db.execute(DELETE, args![before, time, limit]).await
     }

@@ -66,7 +66,7 @@ async fn erase_details(db: &Db, jid: &str) -> Result<(), StorageError> {
     // Compare-and-swap, because the action may still be running and store its outcome concurrently.
     const OUTCOME: &str = "UPDATE audit_log SET outcome = ? WHERE id = ? AND outcome = ?";
     // Edits to the audit log must not mark the current action's entry as changed.
-    audit_scope::outside(async {
+    audit_scope::without_entry(async {
         let mut after = i64::MIN;
         loop {
             let values = args![after, jid, jid, jid, BATCH_SIZE];
@@ -76,12 +76,12 @@ async fn erase_details(db: &Db, jid: &str) -> Result<(), StorageError> {
             for row in &rows {
                 let id = row.int(0)?;
                 let values = [row.maybe_text(1)?, row.maybe_text(2)?];
-                let [before, value] = values.map(|text| text.map(|text| redact_jid(&text, jid)));
-                db.execute(VALUES, args![before.as_deref(), value.as_deref(), id])
+                let [old_value, new_value] = values.map(|text| text.map(|text| redact_jid(&text, jid)));
+                db.execute(VALUES, args![old_value.as_deref(), new_value.as_deref(), id])
                     .await?;
                 if let Some(outcome) = row.maybe_text(3)? {
-                    let changed = redact_jid(&outcome, jid);
-                    db.execute(OUTCOME, args![changed.as_str(), id, outcome.as_str()])
+                    let redacted = redact_jid(&outcome, jid);
+                    db.execute(OUTCOME, args![redacted.as_str(), id, outcome.as_str()])
                         .await?;
                 }
             }

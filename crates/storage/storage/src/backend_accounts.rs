@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 use crate::{
     Account, AccountId, Accounts, HostId, Lock, NewAccountData, RevocationEvent, RosterItem, StorageError,
     Subscription,
-    accounts::{COLUMNS, mark_groups_changed, select},
+    accounts::{COLUMN_COUNT, mark_groups_changed, select},
     db::{Row, Sql, Transaction, args},
     events::EventData,
-    grants::{Extent, Holders},
+    grants::{GrantHolders, RevocationScope},
     roster_row::columns,
 };
 
@@ -53,7 +53,12 @@ impl BackendLink {
 impl Accounts {
     /// Returns a page of a host's accounts in localpart order, starting after `after`.
     #[crate::boxed]
-    pub async fn for_sync(&self, host: HostId, after: &str, limit: u32) -> Result<Vec<BackendAccount>, StorageError> {
+    pub async fn list_for_sync(
+        &self,
+        host: HostId,
+        after: &str,
+        limit: u32,
+    ) -> Result<Vec<BackendAccount>, StorageError> {
         const PAGE: &str = select!(
             ", edited",
             "LEFT JOIN vcards ON account_id = id WHERE host_id = ? AND localpart > ? ORDER BY localpart LIMIT ?"
@@ -61,7 +66,7 @@ impl Accounts {
         let read = |row: &Row| {
             Ok(BackendAccount {
                 account: Account::read(row)?,
-                has_profile: row.maybe_int(COLUMNS)? == Some(0),
+                has_profile: row.maybe_int(COLUMN_COUNT)? == Some(0),
             })
         };
         let rows = self.db.rows(PAGE, args![host.get(), after, i64::from(limit)]).await?;
@@ -81,7 +86,8 @@ impl Accounts {
         to: &BackendLink,
         extra_event: Option<RevocationEvent>,
     ) -> Result<bool, StorageError> {
-        self.replace_link(account, from, to, extra_event, Extent::All).await
+        self.replace_link(account, from, to, extra_event, RevocationScope::All)
+            .await
     }
 
     /// Like [`Self::relink`], but an account that loses access keeps its role. Everything derived from the role is
@@ -93,17 +99,18 @@ impl Accounts {
         from: &BackendLink,
         to: &BackendLink,
     ) -> Result<bool, StorageError> {
-        self.replace_link(account, from, to, None, Extent::ExceptRole).await
+        self.replace_link(account, from, to, None, RevocationScope::ExceptRole)
+            .await
     }
 
-    /// Implements relinking. `departure` determines how much is revoked if the account loses access.
+    /// Implements relinking. `revocation_extent` determines how much is revoked if the account loses access.
     async fn replace_link(
         &self,
         account: AccountId,
         from: &BackendLink,
         to: &BackendLink,
         extra_event: Option<RevocationEvent>,
-        departure: Extent<'_>,
+        revocation_extent: RevocationScope<'_>,
     ) -> Result<bool, StorageError> {
         const LOCK: Sql = Sql::for_update(select!("", "WHERE id = ?"));
         const SET: &str = "UPDATE accounts SET in_directory = ?, source_name = ?, source_data = ?, left_source_at = ?, \
@@ -131,8 +138,12 @@ impl Accounts {
             .await?;
 
             if from.left_at.is_none() && to.left_at.is_some() {
-                tx.revoke_within(Holders::Account(account), RevocationEvent::DroppedByBackend, departure)
-                    .await?;
+                tx.revoke_within(
+                    GrantHolders::Account(account),
+                    RevocationEvent::DroppedByBackend,
+                    revocation_extent,
+                )
+                .await?;
             } else if from.source != to.source {
                 tx.revoke(account, RevocationEvent::BackendChanged).await?;
             }
@@ -168,9 +179,9 @@ impl Accounts {
         let change = async {
             let mut tx = self.db.begin().await?;
             tx.revoke_within(
-                Holders::Backend(host, backend),
+                GrantHolders::Backend(host, backend),
                 RevocationEvent::BackendRemoved,
-                Extent::All,
+                RevocationScope::All,
             )
             .await?;
             let rows = tx.rows(ACCOUNTS, args![host.get(), backend]).await?;
@@ -205,12 +216,13 @@ impl Accounts {
                 return Ok(false);
             }
 
-            if data.card.is_some() {
+            if data.vcard.is_some() {
                 tx.execute("DELETE FROM vcards WHERE account_id = ?", args![account])
                     .await?;
             }
             let contacts = &tx.take_requests(account, data.contacts).await?;
-            tx.add_data(&[(account, &NewAccountData { contacts, ..*data })]).await?;
+            tx.add_initial_data(&[(account, &NewAccountData { contacts, ..*data })])
+                .await?;
             tx.execute("UPDATE vcards SET edited = 1 WHERE account_id = ?", args![account])
                 .await?;
             tx.revoke(account, RevocationEvent::Locked).await?;
@@ -235,19 +247,19 @@ impl Transaction {
             " FROM roster_items i WHERE i.account_id = ? AND i.removed = 0"
         );
         self.row(LOCK, args![account]).await?;
-        let mut all = contacts.to_vec();
+        let mut merged = contacts.to_vec();
         for row in self.rows(REQUESTS, args![account]).await? {
             let request = RosterItem::read(&row, 0)?;
-            match all.iter_mut().find(|contact| contact.jid == request.jid) {
+            match merged.iter_mut().find(|contact| contact.jid == request.jid) {
                 Some(contact) if matches!(contact.subscription, Subscription::From | Subscription::Both) => {}
                 Some(contact) => contact.pending_in = request.pending_in,
-                None => all.push(request),
+                None => merged.push(request),
             }
         }
         self.execute("DELETE FROM roster_items WHERE account_id = ?", args![account])
             .await?;
         self.execute("DELETE FROM rosters WHERE account_id = ?", args![account])
             .await?;
-        Ok(all)
+        Ok(merged)
     }
 }

@@ -2,11 +2,11 @@
 
 use i18n::StaticText;
 
-use crate::db::{Db, MAX_JID_BYTES, Sql, Value, args, key};
-use crate::{AccountId, Changed, HostId, ListQuota, StorageError};
+use crate::db::{Db, MAX_JID_BYTES, Sql, Value, args, checked_key};
+use crate::{AccountId, HostId, Invalidation, ListQuota, StorageError};
 
 /// Names of the blocklist's item and byte quotas, as they appear in the error "… is too large: the limit is …".
-pub(crate) const QUOTA: [StaticText; 2] = [
+pub(crate) const QUOTA_LABELS: [StaticText; 2] = [
     StaticText("the blocklist, in JIDs,"),
     StaticText("the blocklist, in bytes,"),
 ];
@@ -81,7 +81,7 @@ impl Blocking {
         let quota = quota.into();
         if jids.len() > quota.items {
             return Err(StorageError::TooLarge {
-                what: QUOTA[0],
+                what: QUOTA_LABELS[0],
                 limit: quota.items,
             });
         }
@@ -93,13 +93,13 @@ impl Blocking {
                 ADD,
                 args![
                     account,
-                    key(StaticText("the blocked JID, in bytes,"), jid.as_ref(), MAX_JID_BYTES)?
+                    checked_key(StaticText("the blocked JID, in bytes,"), jid.as_ref(), MAX_JID_BYTES)?
                 ],
             )
             .await?;
         }
-        quota.check(tx.row(SIZE, args![account]).await?.as_ref(), QUOTA)?;
-        tx.journal(Changed::Profile(account)).await?;
+        quota.check(tx.row(SIZE, args![account]).await?.as_ref(), QUOTA_LABELS)?;
+        tx.journal(Invalidation::Profile(account)).await?;
         tx.commit().await
     }
 
@@ -113,7 +113,7 @@ impl Blocking {
             )
             .await?;
         }
-        tx.journal(Changed::Profile(account)).await?;
+        tx.journal(Invalidation::Profile(account)).await?;
         tx.commit().await
     }
 
@@ -122,7 +122,7 @@ impl Blocking {
     pub async fn clear(&self, account: AccountId) -> Result<(), StorageError> {
         self.db
             .execute_journaled(
-                Changed::Profile(account),
+                Invalidation::Profile(account),
                 "DELETE FROM blocked WHERE account_id = ?",
                 args![account],
             )

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use i18n::StaticText;
 use jiff::Timestamp;
 
-use crate::db::{Db, MAX_JID_BYTES, Row, Sql, Transaction, args, key};
+use crate::db::{Db, MAX_JID_BYTES, Row, Sql, Transaction, args, checked_key};
 use crate::{Clock, StorageError};
 
 /// Storage handle for the server-wide blocklist and the shared lists that the server subscribes to.
@@ -62,10 +62,13 @@ impl Blocklist {
             "UPDATE blocklist SET is_exempt = ?, reason = ?, added_by = ?, added_at = ? WHERE jid = ?";
         const ADD: &str =
             "INSERT INTO blocklist (is_exempt, reason, added_by, added_at, jid, hits) VALUES (?, ?, ?, ?, ?, 0)";
-        const OTHERS: &str = "SELECT COUNT(*) FROM blocklist WHERE jid <> ?";
-        let jid = key(StaticText("the blocked JID, in bytes,"), jid, MAX_JID_BYTES)?;
+        const COUNT_OTHERS: &str = "SELECT COUNT(*) FROM blocklist WHERE jid <> ?";
+        let jid = checked_key(StaticText("the blocked JID, in bytes,"), jid, MAX_JID_BYTES)?;
         let (mut tx, version) = self.begin_change().await?;
-        let others = tx.row(OTHERS, args![jid]).await?.map_or(Ok(0), |row| row.int(0))?;
+        let others = tx
+            .row(COUNT_OTHERS, args![jid])
+            .await?
+            .map_or(Ok(0), |row| row.int(0))?;
         if others >= i64::from(max_entries) {
             return Ok(None);
         }

@@ -19,7 +19,7 @@ pub struct StoredCertificate {
     /// The private key, encrypted.
     pub sealed_key: Vec<u8>,
     /// Whether the certificate was obtained through ACME or imported.
-    pub source: CertificateOrigin,
+    pub origin: CertificateOrigin,
     /// When the certificate was stored.
     pub stored_at: Timestamp,
 }
@@ -60,11 +60,11 @@ impl StoredCertificates {
         host: HostId,
         chain: &str,
         sealed_key: &[u8],
-        source: CertificateOrigin,
+        origin: CertificateOrigin,
     ) -> Result<(), StorageError> {
         let mut tx = self.db.begin().await?;
         announce_change(&mut tx).await?;
-        put(&mut tx, host, chain, sealed_key, source, self.clock.now()).await?;
+        put(&mut tx, host, chain, sealed_key, origin, self.clock.now()).await?;
         tx.commit().await?;
         self.db.notify().await;
         Ok(())
@@ -96,7 +96,7 @@ pub(crate) async fn put(
     host: HostId,
     chain: &str,
     sealed_key: &[u8],
-    source: CertificateOrigin,
+    origin: CertificateOrigin,
     now: Timestamp,
 ) -> Result<(), StorageError> {
     const PUT: Sql = Sql::with_mysql(
@@ -107,8 +107,8 @@ pub(crate) async fn put(
          ON DUPLICATE KEY UPDATE chain = VALUES(chain), sealed_key = VALUES(sealed_key), source = VALUES(source), \
          stored_at = VALUES(stored_at)",
     );
-    let source = source.as_str();
-    tx.execute(PUT, args![host.get(), chain, sealed_key, source, now])
+    let origin = origin.as_str();
+    tx.execute(PUT, args![host.get(), chain, sealed_key, origin, now])
         .await
         .map(|_| ())
 }
@@ -128,7 +128,7 @@ fn read(row: &Row) -> Result<StoredCertificate, StorageError> {
         domain: row.text(1)?,
         chain: row.text(2)?,
         sealed_key: row.bytes(3)?,
-        source: match row.text(4)?.as_str() {
+        origin: match row.text(4)?.as_str() {
             "acme" => CertificateOrigin::Acme,
             _ => CertificateOrigin::Import,
         },

@@ -9,15 +9,15 @@
 use i18n::StaticText;
 use jiff::Timestamp;
 
-use crate::db::{MAX_JID_BYTES, Row, Sql, args, key};
+use crate::db::{MAX_JID_BYTES, Row, Sql, args, checked_key};
 use crate::{AccountId, HostId, Hosts, LogDirection, LogId, LogOwner, RoomService, StorageError, StoredMessage};
 
 /// Number of log rows scanned per call to [`Hosts::messages_to_copy`].
-const COPY_ROWS: i64 = 500;
+const BACKFILL_BATCH_SIZE: i64 = 500;
 
 /// A host's compliance archive settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Compliance {
+pub struct ComplianceSettings {
     /// When the archive was enabled, or `None` while it is disabled.
     pub since: Option<Timestamp>,
     /// Retention period in days, or 0 to keep messages forever.
@@ -25,7 +25,7 @@ pub struct Compliance {
     /// Notice that informs users about the archive. If empty, the default text is used.
     pub notice: String,
     /// Whether a backfill from other archives is still in progress.
-    pub is_copying: bool,
+    pub is_backfilling: bool,
 }
 
 /// Exempts a JID's messages from compliance archive retention.
@@ -51,14 +51,14 @@ pub struct ComplianceCopy {
     pub room: Option<(String, String)>,
 }
 
-impl Compliance {
+impl ComplianceSettings {
     /// Decodes the five columns starting at `first`. They are NULL if the host has never had a compliance archive.
     pub(crate) fn read(row: &Row, first: usize) -> Result<Self, StorageError> {
         Ok(Self {
             since: row.maybe_time(first)?,
             keep_days: u32::try_from(row.maybe_int(first + 1)?.unwrap_or(0)).unwrap_or(0),
             notice: row.maybe_text(first + 2)?.unwrap_or_default(),
-            is_copying: row.maybe_int(first + 3)? < row.maybe_int(first + 4)?,
+            is_backfilling: row.maybe_int(first + 3)? < row.maybe_int(first + 4)?,
         })
     }
 }
@@ -96,7 +96,7 @@ impl Hosts {
         self.db.execute(ADD, args![host.get(), LogId::MIN, LogId::MIN]).await?;
         let copy_before = if backfill { self.log.next_id() } else { LogId::MIN };
         let values = args![i64::from(keep_days), notice, copy_before, self.clock.now(), host.get()];
-        self.db.change_host(SET.into(), values).await.map(drop)
+        self.db.execute_config_change(SET.into(), values).await.map(drop)
     }
 
     /// Disables a host's compliance archive and notifies all nodes. Existing messages and legal holds are kept.
@@ -106,7 +106,7 @@ impl Hosts {
                             copy_after = CASE WHEN copy_after < copy_before THEN copy_after ELSE ? END \
                             WHERE host_id = ? AND since IS NOT NULL";
         let values = args![self.log.next_id(), host.get()];
-        self.db.change_host(STOP.into(), values).await.map(drop)
+        self.db.execute_config_change(STOP.into(), values).await.map(drop)
     }
 
     /// Reads the next batch to backfill. The backfill covers the messages that the host's users sent, those that they
@@ -129,7 +129,13 @@ impl Hosts {
         let Some(range) = self.db.row(RANGE, args![host.get()]).await? else {
             return Ok(None);
         };
-        let values = args![host.get(), host.get(), range.int(0)?, range.int(1)?, COPY_ROWS];
+        let values = args![
+            host.get(),
+            host.get(),
+            range.int(0)?,
+            range.int(1)?,
+            BACKFILL_BATCH_SIZE
+        ];
         let rows = self.db.rows(NEXT, values).await?;
         let mut copies = Vec::new();
         for row in &rows {
@@ -209,10 +215,10 @@ impl Hosts {
             "INSERT INTO legal_holds (host_id, address, reason, created_by, created_at) VALUES (?, ?, ?, ?, ?) \
              ON DUPLICATE KEY UPDATE reason = VALUES(reason)",
         );
-        let address = key(StaticText("the JID, in bytes,"), &hold.address, MAX_JID_BYTES)?;
+        let address = checked_key(StaticText("the JID, in bytes,"), &hold.address, MAX_JID_BYTES)?;
         let reason = hold.reason.as_str();
-        let by = hold.created_by.as_str();
-        let values = args![host.get(), address, reason, by, hold.created_at];
+        let created_by = hold.created_by.as_str();
+        let values = args![host.get(), address, reason, created_by, hold.created_at];
         self.db.execute(SET, values).await.map(drop)
     }
 

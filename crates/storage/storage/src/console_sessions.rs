@@ -113,9 +113,9 @@ impl ConsoleSessions {
             return Ok(false);
         }
 
-        let used = self.clock.cutoff(limits.idle);
-        let created = self.clock.cutoff(limits.absolute);
-        tx.execute(EXPIRED, args![used, created]).await?;
+        let idle_cutoff = self.clock.cutoff(limits.idle);
+        let absolute_cutoff = self.clock.cutoff(limits.absolute);
+        tx.execute(EXPIRED, args![idle_cutoff, absolute_cutoff]).await?;
         let surplus = tx.row(SURPLUS, args![account, Self::MAX_PER_ACCOUNT - 1]).await?;
         if let Some(newest) = surplus.map(|row| row.int(0)).transpose()? {
             tx.execute(
@@ -218,11 +218,14 @@ impl ConsoleSessions {
         const LIST: &str = "SELECT token_hash, address, created_at, used_at FROM console_sessions \
                             WHERE account_id = ? AND used_at >= ? AND created_at >= ? ORDER BY created_at DESC LIMIT ?";
         let now = self.clock.now();
-        let used = now - limits.idle;
-        let created = now - limits.absolute;
+        let idle_cutoff = now - limits.idle;
+        let absolute_cutoff = now - limits.absolute;
         let rows = self
             .db
-            .rows(LIST, args![account, used, created, Self::MAX_PER_ACCOUNT])
+            .rows(
+                LIST,
+                args![account, idle_cutoff, absolute_cutoff, Self::MAX_PER_ACCOUNT],
+            )
             .await?;
         rows.iter()
             .map(|row| {
@@ -254,9 +257,12 @@ impl ConsoleSessions {
                             LEFT JOIN second_factors f ON f.account_id = s.account_id \
                             WHERE s.token_hash = ? AND s.used_at >= ? AND s.created_at >= ?";
         let now = self.clock.now();
-        let used = now - limits.idle;
-        let created = now - limits.absolute;
-        let row = self.db.row(FIND, args![token_hash, used, created]).await?;
+        let idle_cutoff = now - limits.idle;
+        let absolute_cutoff = now - limits.absolute;
+        let row = self
+            .db
+            .row(FIND, args![token_hash, idle_cutoff, absolute_cutoff])
+            .await?;
         row.map(|row| ConsoleSession::read(&row, now)).transpose()
     }
 

@@ -29,13 +29,13 @@ impl RosterEdit {
 impl Roster {
     /// Reads a page of accounts whose rosters have a subscription, pending request or pre-approval for the given JID.
     ///
-    /// Returns each account's ID and bare JID in ID order, starting after the ID `after`. Accounts on `except` are
+    /// Returns each account's ID and bare JID in ID order, starting after the ID `after`. Accounts on `excluded_host` are
     /// skipped. An empty page marks the end.
     #[crate::boxed]
-    pub async fn owners_of_contact(
+    pub async fn accounts_with_contact(
         &self,
         jid: &str,
-        except: Option<HostId>,
+        excluded_host: Option<HostId>,
         after: AccountId,
     ) -> Result<Vec<(AccountId, String)>, StorageError> {
         const OWNERS: &str = "SELECT i.account_id, a.localpart, h.domain FROM roster_items i \
@@ -44,23 +44,26 @@ impl Roster {
                               (i.subscription <> 0 OR i.ask <> 0 OR i.approved <> 0 OR i.pending_in IS NOT NULL) \
                               ORDER BY i.account_id LIMIT ?";
         // No host has ID 0.
-        let except = except.map_or(0, HostId::get);
-        let rows = self.db.rows(OWNERS, args![jid, after, except, BATCH_SIZE]).await?;
+        let excluded_host = excluded_host.map_or(0, HostId::get);
+        let rows = self
+            .db
+            .rows(OWNERS, args![jid, after, excluded_host, BATCH_SIZE])
+            .await?;
         rows.iter()
             .map(|row| Ok((row.account(0)?, format!("{}@{}", row.text(1)?, row.text(2)?))))
             .collect()
     }
 
     /// Cancels every subscription, pending request and pre-approval for an account that is about to be deleted. Rosters
-    /// on `except` are skipped.
+    /// on `excluded_host` are skipped.
     ///
     /// This only updates the database. When a running server deletes an account, it has already canceled the
     /// subscriptions and notified the affected users by this point.
     #[crate::boxed]
-    pub async fn cancel_subscriptions(&self, jid: &str, except: Option<HostId>) -> Result<(), StorageError> {
+    pub async fn cancel_subscriptions(&self, jid: &str, excluded_host: Option<HostId>) -> Result<(), StorageError> {
         let mut after = AccountId::new(0);
         loop {
-            let owners = self.owners_of_contact(jid, except, after).await?;
+            let owners = self.accounts_with_contact(jid, excluded_host, after).await?;
             let Some((last, _)) = owners.last() else { return Ok(()) };
             after = *last;
             for (owner, _) in owners {

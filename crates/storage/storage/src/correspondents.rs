@@ -56,7 +56,7 @@ impl Correspondents {
         const SURPLUS: &str = "SELECT written FROM correspondents WHERE account_id = ? \
                                ORDER BY written DESC LIMIT 1 OFFSET ?";
         const TRIM: &str = "DELETE FROM correspondents WHERE account_id = ? AND written <= ?";
-        let kept = i64::try_from(Self::MAX_PER_ACCOUNT).unwrap_or(i64::MAX);
+        let max_per_account = i64::try_from(Self::MAX_PER_ACCOUNT).unwrap_or(i64::MAX);
         // Lock accounts in ID order on every node to avoid deadlocks.
         let accounts: BTreeSet<AccountId> = correspondents.iter().map(|new| new.account).collect();
         let mut tx = self.db.begin().await?;
@@ -69,7 +69,7 @@ impl Correspondents {
                     tx.execute(ADD, args![account, new.jid.as_str(), new.id.raw()]).await?;
                 }
             }
-            let surplus = tx.row(SURPLUS, args![account, kept]).await?;
+            let surplus = tx.row(SURPLUS, args![account, max_per_account]).await?;
             if let Some(newest) = surplus.map(|row| row.int(0)).transpose()? {
                 tx.execute(TRIM, args![account, newest]).await?;
             }

@@ -8,7 +8,7 @@ use crate::{
     AccountId, Accounts, PushDevice, RevocationEvent, StorageError,
     db::{Row, Sql, Transaction, Value, args},
     events::EventData,
-    grants::{Extent, Holders},
+    grants::{GrantHolders, RevocationScope},
 };
 
 /// The SCRAM keys of an account, one set per hash function.
@@ -152,21 +152,23 @@ impl Accounts {
     ) -> Result<Option<i64>, StorageError> {
         // `left_source_at` disables an account whose user has disappeared from its authentication backend. Clearing it
         // lets the account log in with the new password once that backend has been removed.
-        const READMIT: &str = "UPDATE accounts SET left_source_at = NULL WHERE id = ?";
+        const REENABLE: &str = "UPDATE accounts SET left_source_at = NULL WHERE id = ?";
         let mut tx = self.db.begin().await?;
         let Some(current) = tx.lock_credentials(account).await? else {
             return Ok(None);
         };
-        let (is_met, extent) = match condition {
-            None => (true, Extent::All),
-            Some(Precondition::Version(version, device)) => (version == current, Extent::ExceptPushOf(device)),
+        let (is_met, scope) = match condition {
+            None => (true, RevocationScope::All),
+            Some(Precondition::Version(version, device)) => {
+                (version == current, RevocationScope::ExceptDevicePush(device))
+            }
             Some(Precondition::Link(token_hash)) => {
-                let extent = if tx.is_recovery_link(account, token_hash).await? {
-                    Extent::ExceptRecoveryAddress
+                let scope = if tx.is_recovery_link(account, token_hash).await? {
+                    RevocationScope::ExceptRecoveryAddress
                 } else {
-                    Extent::All
+                    RevocationScope::All
                 };
-                (tx.use_password_link(account, token_hash).await?, extent)
+                (tx.use_password_link(account, token_hash).await?, scope)
             }
         };
         if !is_met {
@@ -177,16 +179,16 @@ impl Accounts {
             tx.execute(UNMARK_WEAK, args![account]).await?;
         }
         put_credentials(&mut tx, account, to).await?;
-        tx.execute(READMIT, args![account]).await?;
-        tx.revoke_within(Holders::Account(account), RevocationEvent::PasswordChanged, extent)
+        tx.execute(REENABLE, args![account]).await?;
+        tx.revoke_within(GrantHolders::Account(account), RevocationEvent::PasswordChanged, scope)
             .await?;
         self.log
             .events
             .write_account_event(&mut tx, account, EventData::PasswordChanged)
             .await?;
-        let next = tx.lock_credentials(account).await?;
+        let new_version = tx.lock_credentials(account).await?;
         tx.commit().await?;
-        Ok(next)
+        Ok(new_version)
     }
 
     /// Replaces credentials with stronger ones for the same password. Returns `false` without making changes if they no
@@ -210,7 +212,7 @@ impl Accounts {
         to: &Credentials,
     ) -> Result<bool, StorageError> {
         let mut tx = self.db.begin().await?;
-        let row = tx.row(Sql::for_update(CREDENTIALS_OF), args![account]).await?;
+        let row = tx.row(Sql::for_update(SELECT_CREDENTIALS), args![account]).await?;
         let current = row.map(|row| Credentials::read(&row, 0)).transpose()?;
         if current.as_ref() != Some(from) || !put_credentials(&mut tx, account, to).await? {
             return Ok(false);
@@ -243,7 +245,7 @@ impl Accounts {
     /// Reads an account's credentials, or `None` if the account does not exist.
     #[crate::boxed]
     pub async fn credentials(&self, account: AccountId) -> Result<Option<Credentials>, StorageError> {
-        let row = self.db.row(CREDENTIALS_OF, args![account]).await?;
+        let row = self.db.row(SELECT_CREDENTIALS, args![account]).await?;
         row.map(|row| Credentials::read(&row, 0)).transpose()
     }
 }
@@ -260,7 +262,7 @@ impl Transaction {
 
 const UNMARK_WEAK: &str = "DELETE FROM weak_passwords WHERE account_id = ?";
 
-const CREDENTIALS_OF: &str = "SELECT sha1_salt, sha1_iterations, sha1_stored_key, sha1_server_key, \
+const SELECT_CREDENTIALS: &str = "SELECT sha1_salt, sha1_iterations, sha1_stored_key, sha1_server_key, \
      sha256_salt, sha256_iterations, sha256_stored_key, sha256_server_key FROM accounts WHERE id = ?";
 
 /// Stores credentials. Returns `false` if the account does not exist.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::db::{Reader, Transaction, args};
-use crate::{Account, Accounts, Cutoff, HostId, Lock, Lookalikes, NewAccount, StorageError, skeleton};
+use crate::{Account, Accounts, Cutoff, HostId, Lock, LookalikePolicy, NewAccount, StorageError, skeleton};
 
 /// Minimum time between deleting an account and reusing its name, if several nodes can share the database.
 ///
@@ -20,7 +20,7 @@ impl Accounts {
     /// Lists the localparts and deletion times of a host's accounts that were deleted after `since`, skipping names
     /// that are in use again. Results are sorted by localpart, and `after` is an exclusive cursor.
     #[crate::boxed]
-    pub async fn deleted(
+    pub async fn list_deleted(
         &self,
         host: HostId,
         since: Timestamp,
@@ -42,7 +42,7 @@ impl Accounts {
         &self,
         host: HostId,
         localpart: &str,
-        lookalikes: Lookalikes,
+        lookalikes: LookalikePolicy,
         since: Timestamp,
     ) -> Result<Option<String>, StorageError> {
         find(&mut Reader::Pool(&self.db), host, localpart, lookalikes, since).await
@@ -110,7 +110,7 @@ async fn find(
     reader: &mut Reader<'_>,
     host: HostId,
     localpart: &str,
-    lookalikes: Lookalikes,
+    lookalikes: LookalikePolicy,
     since: Timestamp,
 ) -> Result<Option<String>, StorageError> {
     const EXACT: &str = "SELECT localpart FROM deleted_accounts WHERE host_id = ? AND localpart = ? AND deleted_at > ?";
@@ -119,7 +119,7 @@ async fn find(
     // Confusable names share a skeleton (Unicode TS #39). Try an exact match first, because a Unicode update can change
     // a name's skeleton.
     let mut row = reader.row(EXACT, args![host.get(), localpart, since]).await?;
-    if row.is_none() && lookalikes == Lookalikes::Rejected {
+    if row.is_none() && lookalikes == LookalikePolicy::Rejected {
         let name_skeleton = skeleton(localpart);
         row = reader
             .row(LOOKALIKE, args![host.get(), name_skeleton.as_str(), since])

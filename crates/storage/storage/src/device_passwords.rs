@@ -23,7 +23,7 @@ pub struct DevicePassword {
 
 impl Devices {
     /// Maximum number of device passwords per account.
-    pub const PASSWORDS_MAX: usize = 40;
+    pub const MAX_PASSWORDS: usize = 40;
 
     /// Adds a device and its password.
     ///
@@ -31,7 +31,7 @@ impl Devices {
     /// `false` and stores nothing if they have changed since.
     ///
     /// # Errors
-    /// [`StorageError::TooLarge`] if the account already has [`Self::PASSWORDS_MAX`] device passwords.
+    /// [`StorageError::TooLarge`] if the account already has [`Self::MAX_PASSWORDS`] device passwords.
     #[crate::boxed]
     pub async fn add_password(
         &self,
@@ -46,10 +46,10 @@ impl Devices {
         if tx.lock_credentials(account).await? != Some(credentials_version) {
             return Ok(false);
         }
-        if tx.rows(VALID, args![account, now]).await?.len() >= Self::PASSWORDS_MAX {
+        if tx.rows(SELECT_UNEXPIRED, args![account, now]).await?.len() >= Self::MAX_PASSWORDS {
             return Err(StorageError::TooLarge {
                 what: StaticText("the number of device passwords"),
-                limit: Self::PASSWORDS_MAX,
+                limit: Self::MAX_PASSWORDS,
             });
         }
         let keys = serde_json::to_string(&password.credentials).expect("SCRAM keys always serialize");
@@ -77,7 +77,7 @@ impl Devices {
     /// Lists an account's unexpired device passwords, oldest first.
     #[crate::boxed]
     pub async fn passwords(&self, account: AccountId) -> Result<Vec<DevicePassword>, StorageError> {
-        let rows = self.db.rows(VALID, args![account, self.clock.now()]).await?;
+        let rows = self.db.rows(SELECT_UNEXPIRED, args![account, self.clock.now()]).await?;
         rows.iter().map(DevicePassword::read).collect()
     }
 
@@ -89,7 +89,7 @@ impl Devices {
     }
 }
 
-const VALID: &str = "SELECT client, password_hash, password_keys, password_source, password_expires_at FROM devices \
+const SELECT_UNEXPIRED: &str = "SELECT client, password_hash, password_keys, password_source, password_expires_at FROM devices \
                      WHERE account_id = ? AND password_hash IS NOT NULL \
                      AND (password_expires_at IS NULL OR password_expires_at > ?) ORDER BY id";
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use i18n::StaticText;
 use jiff::Timestamp;
 
-use crate::db::{Db, MAX_PART_BYTES, ROWS_PER_STATEMENT, Row, Sql, Value, args, key, many, padded};
-use crate::grants::{Extent, Holders};
+use crate::db::{Db, MAX_PART_BYTES, ROWS_PER_STATEMENT, Row, Sql, Value, args, checked_key, many, padded_params};
+use crate::grants::{GrantHolders, RevocationScope};
 use crate::login_cache::LoginCache;
 use crate::{AccountId, Cutoff, RevocationEvent, ServerClock, StorageError};
 
@@ -93,18 +93,18 @@ impl Devices {
         // Merge updates per device, sorted so that all nodes lock rows in the same order.
         let mut latest: BTreeMap<(AccountId, &str), [Value<'_>; 7]> = BTreeMap::new();
         for (account, activity) in activities {
-            let client = key(StaticText("the client ID, in bytes,"), &activity.client, MAX_PART_BYTES)?;
+            let client = checked_key(StaticText("the client ID, in bytes,"), &activity.client, MAX_PART_BYTES)?;
             let values = activity.values(*account);
-            let known = latest.entry((*account, client)).or_insert(values);
-            for (before, value) in known.iter_mut().zip(values).filter(|(_, value)| !value.is_null()) {
-                *before = value;
+            let merged_row = latest.entry((*account, client)).or_insert(values);
+            for (column, value) in merged_row.iter_mut().zip(values).filter(|(_, value)| !value.is_null()) {
+                *column = value;
             }
         }
 
         let rows: Vec<_> = latest.into_values().collect();
         let mut result = Ok(());
         for rows in rows.chunks(ROWS_PER_STATEMENT) {
-            let values = padded(rows);
+            let values = padded_params(rows);
             let recording = async {
                 match self.db.execute(RECORD, &values).await {
                     // Retry once: an account was deleted mid-statement, or a peer is updating the same rows.
@@ -125,7 +125,7 @@ impl Devices {
     /// Evicts each account's devices in excess of [`Self::MAX_PER_ACCOUNT`]. Devices with a login token or a device
     /// password are exempt.
     async fn delete_surplus(&self, accounts: &[[Value<'_>; 1]]) -> Result<(), StorageError> {
-        const FULL: &str = concat!(
+        const ACCOUNTS_OVER_LIMIT: &str = concat!(
             "SELECT account_id FROM devices WHERE account_id IN (",
             many!("?"),
             ") GROUP BY account_id HAVING COUNT(*) > ?"
@@ -133,12 +133,12 @@ impl Devices {
         const SURPLUS: &str = "SELECT id FROM devices WHERE account_id = ? AND password_hash IS NULL \
                                AND client NOT IN (SELECT t.client FROM tokens t WHERE t.account_id = devices.account_id) \
                                ORDER BY last_seen DESC, id DESC LIMIT 100 OFFSET ?";
-        let mut values = padded(accounts);
+        let mut values = padded_params(accounts);
         values.push(Self::MAX_PER_ACCOUNT.into());
-        for full in self.db.rows(FULL, &values).await? {
+        for account_row in self.db.rows(ACCOUNTS_OVER_LIMIT, &values).await? {
             for row in self
                 .db
-                .rows(SURPLUS, args![full.account(0)?, Self::MAX_PER_ACCOUNT])
+                .rows(SURPLUS, args![account_row.account(0)?, Self::MAX_PER_ACCOUNT])
                 .await?
             {
                 self.db.execute(DELETE, args![row.int(0)?]).await?;
@@ -209,9 +209,9 @@ impl Devices {
             return Ok(None);
         };
         tx.revoke_within(
-            Holders::Account(account),
+            GrantHolders::Account(account),
             RevocationEvent::DeviceLoggedOut,
-            Extent::Device(&device),
+            RevocationScope::Device(&device),
         )
         .await?;
         if !device.knows_password {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use i18n::StaticText;
 
-use crate::db::{Db, args, key};
+use crate::db::{Db, args, checked_key};
 use crate::{AccountId, Clock, StorageError};
 
 /// Storage handle for dismissed warnings.
@@ -44,7 +44,7 @@ impl DismissedWarnings {
         const ADD: &str = "INSERT INTO dismissed_warnings (account_id, warning, dismissed_at) VALUES (?, ?, ?)";
         const SURPLUS: &str = "SELECT dismissed_at FROM dismissed_warnings WHERE account_id = ? \
                                ORDER BY dismissed_at DESC LIMIT 1 OFFSET ?";
-        let warning = key(StaticText("the warning hash, in bytes,"), warning, MAX_HASH_BYTES)?;
+        let warning = checked_key(StaticText("the warning hash, in bytes,"), warning, MAX_HASH_BYTES)?;
         let mut tx = self.db.begin().await?;
         tx.lock_account(account).await?;
         tx.execute(REMOVE, args![account, warning]).await?;

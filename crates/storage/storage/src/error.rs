@@ -121,7 +121,7 @@ impl StorageError {
 
     /// Returns `true` if the statement failed because of another transaction. The connection itself is healthy.
     pub(crate) fn is_contention(&self) -> bool {
-        self.is_collision() || self.is_lock_timeout()
+        self.is_transaction_conflict() || self.is_lock_timeout()
     }
 
     /// Returns `true` if the database server rejected the statement because it is a standby or is disconnected from its
@@ -138,7 +138,7 @@ impl StorageError {
 
     /// Returns `true` if the database rolled back the transaction because of a concurrent one (deadlock or
     /// serialization failure). An immediate retry usually succeeds.
-    pub(crate) fn is_collision(&self) -> bool {
+    pub(crate) fn is_transaction_conflict(&self) -> bool {
         // These SQLSTATEs apply to MySQL and MariaDB as well.
         self.transient_cause()
             .is_some_and(|error| matches!(error.code().as_deref(), Some("40001" | "40P01")))
@@ -168,24 +168,26 @@ impl StorageError {
     }
 
     /// Creates the error for invalid stored data.
-    pub(crate) fn corrupt(what: impl Into<String>) -> Self {
-        Self::Corrupt(Arc::from(Box::<dyn std::error::Error + Send + Sync>::from(what.into())))
+    pub(crate) fn corrupt(message: impl Into<String>) -> Self {
+        Self::Corrupt(Arc::from(Box::<dyn std::error::Error + Send + Sync>::from(
+            message.into(),
+        )))
     }
 
     /// Creates the error for a write that references a deleted row.
-    pub(crate) fn gone(what: &'static str) -> Self {
-        Self::Conflict(Arc::from(Box::<dyn std::error::Error + Send + Sync>::from(what)))
+    pub(crate) fn missing_reference(message: &'static str) -> Self {
+        Self::Conflict(Arc::from(Box::<dyn std::error::Error + Send + Sync>::from(message)))
     }
 
     /// Creates the error for a temporarily unusable database.
-    pub(crate) fn unavailable(why: String) -> Self {
-        Self::Unavailable(Arc::from(Box::<dyn std::error::Error + Send + Sync>::from(why)))
+    pub(crate) fn unavailable(message: String) -> Self {
+        Self::Unavailable(Arc::from(Box::<dyn std::error::Error + Send + Sync>::from(message)))
     }
 
     /// Creates the error for a database that did not respond in time.
     #[must_use]
-    pub fn timed_out(what: &'static str) -> Self {
-        Self::unavailable(what.to_owned())
+    pub fn timed_out(message: &'static str) -> Self {
+        Self::unavailable(message.to_owned())
     }
 }
 

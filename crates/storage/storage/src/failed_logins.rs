@@ -8,14 +8,14 @@ use std::time::Duration;
 use i18n::{Text, Translatable, text};
 use jiff::Timestamp;
 
-use crate::clock::Slots;
+use crate::clock::TimeSlots;
 use crate::db::{Db, Row, Sql, args};
 use crate::{AccountId, HostId, StorageError};
 
 /// The time slots into which failures are aggregated.
-const SLOTS: Slots = Slots(Duration::from_mins(10));
+const SLOTS: TimeSlots = TimeSlots(Duration::from_mins(10));
 /// Number of slots that make up the last hour, including the current one.
-const LAST_HOUR: i64 = 6;
+const SLOTS_PER_HOUR: i64 = 6;
 
 /// A failed login attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,7 +47,7 @@ pub enum LoginFailure {
     /// The password was correct, but an administrator has not approved the registration yet.
     NotApproved,
     /// The client used a mechanism that was not offered.
-    Mechanism,
+    UnsupportedMechanism,
     /// There were too many failed logins from the client's IP address.
     Blocked,
     /// The account no longer exists in its authentication backend.
@@ -101,7 +101,7 @@ impl FailedLogins {
         ];
         self.db.execute(ADD, values).await?;
         let prune = "DELETE FROM failed_logins WHERE account_id = ? AND slot <= ?";
-        self.db.execute(prune, args![account, slot - LAST_HOUR]).await?;
+        self.db.execute(prune, args![account, slot - SLOTS_PER_HOUR]).await?;
         Ok(())
     }
 
@@ -111,11 +111,11 @@ impl FailedLogins {
     pub async fn last(&self, account: AccountId, now: Timestamp) -> Result<Option<(FailedLogin, u64)>, StorageError> {
         const LAST: &str = "SELECT failed_at, reason, address, client, slot, failures FROM failed_logins \
                             WHERE account_id = ? ORDER BY slot DESC LIMIT ?";
-        let rows = self.db.rows(LAST, args![account, LAST_HOUR]).await?;
+        let rows = self.db.rows(LAST, args![account, SLOTS_PER_HOUR]).await?;
         let Some(last) = rows.first() else { return Ok(None) };
         let mut count = 0;
         for row in &rows {
-            if row.int(4)? > SLOTS.number_at(now) - LAST_HOUR {
+            if row.int(4)? > SLOTS.number_at(now) - SLOTS_PER_HOUR {
                 count += row.int(5)?;
             }
         }
@@ -138,7 +138,7 @@ impl FailedLogins {
             "SELECT CAST(COALESCE(SUM(f.failures), 0) AS SIGNED) FROM failed_logins f \
              JOIN accounts a ON a.id = f.account_id WHERE f.slot > ? AND a.host_id + 0 = ?",
         );
-        let since = SLOTS.number_at(now) - LAST_HOUR;
+        let since = SLOTS.number_at(now) - SLOTS_PER_HOUR;
         let row = match host {
             Some(host) => self.db.row(ONE_HOST, args![since, host.get()]).await?,
             None => self.db.row(ALL_HOSTS, args![since]).await?,
@@ -167,7 +167,7 @@ impl LoginFailure {
         (Self::NoPassword, "no-password"),
         (Self::Locked, "locked"),
         (Self::NotApproved, "not-approved"),
-        (Self::Mechanism, "mechanism"),
+        (Self::UnsupportedMechanism, "mechanism"),
         (Self::Blocked, "blocked"),
         (Self::NotInBackend, "not-in-directory"),
         (Self::DisabledInBackend, "disabled-in-directory"),
@@ -182,7 +182,7 @@ impl LoginFailure {
     }
 
     fn parse(name: &str) -> Self {
-        let found = Self::NAMES.iter().find(|(_, known)| *known == name);
+        let found = Self::NAMES.iter().find(|(_, stored_name)| *stored_name == name);
         found.map_or(Self::Unknown, |(reason, _)| *reason)
     }
 }
@@ -196,7 +196,7 @@ impl Translatable for LoginFailure {
             Self::NoPassword => text!("the account has no password"),
             Self::Locked => text!("the account is locked"),
             Self::NotApproved => text!("the account is waiting for approval"),
-            Self::Mechanism => text!("the client used a login mechanism that this server does not offer"),
+            Self::UnsupportedMechanism => text!("the client used a login mechanism that this server does not offer"),
             Self::Blocked => text!("too many failed logins from this IP address"),
             Self::NotInBackend => {
                 text!(

@@ -22,9 +22,9 @@ use crate::db::{Endpoint, encryption};
 use crate::options::Target;
 
 /// Maximum number of idle connections kept open.
-const IDLE_MAX: usize = 4;
+const MAX_IDLE_CONNECTIONS: usize = 4;
 /// Maximum size of a value in bytes.
-const VALUE_BYTES_MAX: usize = 4096;
+const MAX_VALUE_BYTES: usize = 4096;
 /// Connect timeout per endpoint.
 const CONNECT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
 
@@ -137,7 +137,7 @@ impl ForeignDatabase {
         };
         let mut idle = self.idle.lock();
         // If the row limit was reached, the connection may have unread rows and cannot be reused.
-        if rows.len() < max && idle.len() < IDLE_MAX {
+        if rows.len() < max && idle.len() < MAX_IDLE_CONNECTIONS {
             idle.push(connection);
         }
         Ok(rows)
@@ -152,7 +152,7 @@ impl ForeignDatabase {
                 for endpoint in endpoints {
                     failure = match tokio::time::timeout(CONNECT_TIMEOUT, connect_to(endpoint)).await {
                         Ok(Ok(connection)) => return Ok(connection),
-                        Ok(Err(error)) => encryption::explain(&self.url, endpoint.host(), error).text(),
+                        Ok(Err(error)) => encryption::explain_connect_error(&self.url, endpoint.host(), error).text(),
                         Err(_) => text!("{server} is not responding", server = endpoint.address()),
                     };
                 }
@@ -234,7 +234,7 @@ async fn collect<R: AnyRow>(
             let name = column.name();
             let value = row
                 .text(column.ordinal())
-                .filter(|value| value.len() <= VALUE_BYTES_MAX);
+                .filter(|value| value.len() <= MAX_VALUE_BYTES);
             let value = value.ok_or_else(|| text!("column {name} must be a short string or a number"))?;
             Ok((name.to_lowercase(), value))
         };

@@ -7,44 +7,44 @@ use std::time::Duration;
 
 use i18n::StaticText;
 
-use crate::db::{Counts, Db, FailoverRisk, Pool, Primary, SlowStatement, Sql, args, timed};
+use crate::db::{Db, FailoverRisk, Pool, PoolCounts, Primary, SlowStatement, Sql, args, timed};
 use crate::log::{Log, QueueUsage};
-use crate::migrate::{self, Applied};
+use crate::migrate::{self, AppliedMigration};
 use crate::tables::TABLES;
 use crate::{Clock, DatabaseKind, Options, StorageError, SystemClock};
 
 /// Timeout for each query.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Cap on the rows counted per table when the database provides no estimate.
-pub const COUNTED_ROWS_MAX: u64 = 100_000;
+pub const MAX_COUNTED_ROWS: u64 = 100_000;
 
 /// A database health report. Values that could not be read hold an error message instead.
 #[derive(Debug, Clone)]
 pub struct Health {
     /// Version of the database server.
-    pub version: Probed<String>,
+    pub version: ProbeResult<String>,
     /// This node's connection pools.
     pub pools: Vec<PoolUsage>,
     /// The message log's write queue.
     pub queue: QueueUsage,
     /// Size of the database, in bytes.
-    pub bytes: Probed<u64>,
+    pub bytes: ProbeResult<u64>,
     /// SQLite's file path, file size and WAL size, in bytes. `None` if there is no database file.
-    pub files: Option<(PathBuf, Probed<u64>, Probed<u64>)>,
+    pub files: Option<(PathBuf, ProbeResult<u64>, ProbeResult<u64>)>,
     /// Tables, sorted by name.
-    pub tables: Probed<Vec<TableUsage>>,
+    pub tables: ProbeResult<Vec<TableUsage>>,
     /// Applied migrations.
-    pub migrations: Probed<Vec<Applied>>,
+    pub migrations: ProbeResult<Vec<AppliedMigration>>,
     /// Threshold at which a statement counts as slow.
     pub slow_millis: u64,
     /// Slow statements since this node started, slowest first.
-    pub slow: Vec<SlowStatement>,
+    pub slow_statements: Vec<SlowStatement>,
     /// Status of the database server, or `None` for SQLite.
     pub shared: Option<DatabaseServerStatus>,
 }
 
 /// A measured value, or the error message if it could not be read.
-pub type Probed<T> = Result<T, String>;
+pub type ProbeResult<T> = Result<T, String>;
 
 /// Usage of a connection pool.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,7 +66,7 @@ pub struct PoolUsage {
 pub struct TableUsage {
     /// The table's name.
     pub name: String,
-    /// Number of rows: the database's estimate, or a count up to [`COUNTED_ROWS_MAX`] + 1.
+    /// Number of rows: the database's estimate, or a count up to [`MAX_COUNTED_ROWS`] + 1.
     pub rows: u64,
     /// Size in bytes, including indexes. `None` if the database does not report it.
     pub bytes: Option<u64>,
@@ -78,15 +78,15 @@ pub struct DatabaseServerStatus {
     /// The active endpoint as `host:port`, if the URL lists more than one.
     pub primary: Option<String>,
     /// Maximum number of connections that the database accepts from all clients.
-    pub connections_max: Probed<u64>,
+    pub connections_max: ProbeResult<u64>,
     /// Open connections that are visible to Hearth's database user.
-    pub connections: Probed<u64>,
+    pub connections: ProbeResult<u64>,
     /// This node's connection limit.
-    pub connections_ours: u64,
+    pub node_max_connections: u64,
     /// `true` if the database is read-only, for example a standby.
-    pub is_read_only: Probed<bool>,
+    pub is_read_only: ProbeResult<bool>,
     /// Database clock minus this node's clock, in milliseconds.
-    pub clock_ahead_millis: Probed<i64>,
+    pub clock_ahead_millis: ProbeResult<i64>,
 }
 
 /// Storage handle for database health checks.
@@ -105,7 +105,7 @@ impl Diagnostics {
             db,
             cluster_db,
             log,
-            max_connections: options.max_connections.max(Options::CONNECTIONS_MIN),
+            max_connections: options.max_connections.max(Options::MIN_CONNECTIONS),
             file: options.file(),
         }
     }
@@ -119,12 +119,12 @@ impl Diagnostics {
     #[crate::boxed]
     pub async fn run(&self) -> Health {
         // Capture the list first. On a slow database, this report's own queries would evict all other entries.
-        let slow = self.db.stats.slow();
+        let slow_statements = self.db.stats.slow_statements();
         let (version, bytes, tables, migrations, shared) = tokio::join!(
             with_timeout(self.version()),
             with_timeout(self.bytes()),
             with_timeout(self.tables()),
-            with_timeout(migrate::applied(&self.db)),
+            with_timeout(migrate::applied_migrations(&self.db)),
             self.server_status(),
         );
         Health {
@@ -136,7 +136,7 @@ impl Diagnostics {
             tables,
             migrations,
             slow_millis: self.db.stats.slow_millis(),
-            slow,
+            slow_statements,
             shared,
         }
     }
@@ -152,14 +152,14 @@ impl Diagnostics {
     #[must_use]
     pub fn pools(&self) -> Vec<PoolUsage> {
         let usage = |purpose, db: &Db| {
-            let counts: Vec<Counts> = db.readers.iter().chain([&db.pool]).map(Pool::counts).collect();
-            let sum = |count: fn(&Counts) -> usize| counts.iter().map(count).sum::<usize>() as u64;
+            let counts: Vec<PoolCounts> = db.readers.iter().chain([&db.pool]).map(Pool::counts).collect();
+            let sum = |count: fn(&PoolCounts) -> usize| counts.iter().map(count).sum::<usize>() as u64;
             PoolUsage {
                 purpose,
-                open: sum(|it| it.open),
-                idle: sum(|it| it.idle),
-                waiting: sum(|it| it.waiting),
-                max: sum(|it| it.max),
+                open: sum(|pool| pool.open),
+                idle: sum(|pool| pool.idle),
+                waiting: sum(|pool| pool.waiting),
+                max: sum(|pool| pool.max),
             }
         };
         match self.db.kind() {
@@ -287,7 +287,7 @@ impl Diagnostics {
             primary: primary.active_endpoint(),
             connections_max: max.map(non_negative),
             connections: open.map(non_negative),
-            connections_ours: self.max_connections.into(),
+            node_max_connections: self.max_connections.into(),
             is_read_only: read_only.map(|flag| flag != 0),
             clock_ahead_millis: clock.map(|millis| millis - SystemClock.now().as_millisecond()),
         })
@@ -295,7 +295,7 @@ impl Diagnostics {
 }
 
 /// Runs a query with a timeout, converting any error to its message.
-async fn with_timeout<T>(work: impl Future<Output = Result<T, StorageError>>) -> Probed<T> {
+async fn with_timeout<T>(work: impl Future<Output = Result<T, StorageError>>) -> ProbeResult<T> {
     match tokio::time::timeout(TIMEOUT, work).await {
         Ok(result) => result.map_err(|error| error.to_string()),
         Err(_) => Err(format!("no response within {} seconds", TIMEOUT.as_secs())),
@@ -307,7 +307,7 @@ fn non_negative(number: i64) -> u64 {
 }
 
 /// Returns the SQLite file's path and size, and the size of its WAL.
-fn file_sizes(file: &Path) -> (PathBuf, Probed<u64>, Probed<u64>) {
+fn file_sizes(file: &Path) -> (PathBuf, ProbeResult<u64>, ProbeResult<u64>) {
     let size = |path: &Path| match std::fs::metadata(path) {
         Ok(metadata) => Ok(metadata.len()),
         Err(error) => Err(error.to_string()),

@@ -9,11 +9,11 @@ use std::time::Duration;
 use i18n::StaticText;
 use jiff::Timestamp;
 
-use crate::db::{Db, MAX_JID_BYTES, Row, Sql, args, key};
+use crate::db::{Db, MAX_JID_BYTES, Row, Sql, args, checked_key};
 use crate::{AccountId, LogId, ServerClock, StorageError};
 
 /// Retention period for held messages, in days.
-pub const HELD_DAYS: u32 = 30;
+pub const HELD_RETENTION_DAYS: u32 = 30;
 /// How long messages stay locked for a release. After that, the node that was delivering them is assumed to have
 /// failed.
 const LOCK_TTL: Duration = Duration::from_mins(5);
@@ -36,7 +36,7 @@ pub struct HeldMessage {
 
 /// A message's sender, as needed for quota accounting.
 #[derive(Debug, Clone, Copy)]
-pub struct HeldFrom<'a> {
+pub struct HeldMessageSource<'a> {
     /// The sender's bare JID.
     pub peer: &'a str,
     /// The party that is accountable for the sender: a local account, or the registrable domain of a remote server.
@@ -78,7 +78,7 @@ impl HeldMessages {
     /// Returns the cost in bytes of an account's held messages in four nested scopes: this sender, its origin, its
     /// class (local or remote), and all senders.
     #[crate::boxed]
-    pub async fn usage(&self, account: AccountId, from: &HeldFrom<'_>) -> Result<[u64; 4], StorageError> {
+    pub async fn usage(&self, account: AccountId, from: &HeldMessageSource<'_>) -> Result<[u64; 4], StorageError> {
         const USAGE: Sql = Sql::with_mysql(usage!("bigint"), usage!("SIGNED"));
         let values = args![from.peer, from.origin, from.is_remote, account];
         let mut usage = [0; 4];
@@ -100,7 +100,7 @@ impl HeldMessages {
     pub async fn add(
         &self,
         account: AccountId,
-        from: &HeldFrom<'_>,
+        from: &HeldMessageSource<'_>,
         message: &HeldMessage,
         cost: u64,
     ) -> Result<(), StorageError> {
@@ -110,7 +110,7 @@ impl HeldMessages {
             "INSERT INTO held_messages (id, account_id, peer, origin, is_remote, cost, claim, noticed_at, stanza) \
              VALUES (?, ?, ?, ?, ?, ?, 0, ?, ?) ON DUPLICATE KEY UPDATE id = id",
         );
-        let peer = key(StaticText("the JID, in bytes,"), from.peer, MAX_JID_BYTES)?;
+        let peer = checked_key(StaticText("the JID, in bytes,"), from.peer, MAX_JID_BYTES)?;
         let cost = i64::try_from(cost).unwrap_or(i64::MAX);
         let stanza = message.stanza.as_slice();
         // Copy the last notification time into the new row, so that it is still known after the older rows are deleted.
@@ -138,7 +138,7 @@ impl HeldMessages {
             Ok(HeldSender {
                 peer: row.text(0)?,
                 messages: row.int(1)?.unsigned_abs(),
-                last_at: self.clock.time_of(row.log_id(2)?),
+                last_at: self.clock.id_to_time(row.log_id(2)?),
             })
         };
         self.db.rows(SENDERS, args![account]).await?.iter().map(read).collect()
@@ -154,41 +154,46 @@ impl HeldMessages {
 
     /// Locks the messages from `peer` (or from all senders) for release, and returns them oldest first.
     ///
-    /// `release` identifies this release and must be a fresh log ID. No other release can claim the messages until
+    /// `release_id` identifies this release and must be a fresh log ID. No other release can claim the messages until
     /// [`HeldMessages::finish_release`] is called or the lock expires.
     #[crate::boxed]
     pub async fn lock(
         &self,
         account: AccountId,
         peer: Option<&str>,
-        release: LogId,
+        release_id: LogId,
     ) -> Result<Vec<HeldMessage>, StorageError> {
         const LOCK: &str =
             "UPDATE held_messages SET claim = ? WHERE account_id = ? AND (? = 1 OR peer = ?) AND claim < ?";
         const READ: &str = "SELECT id, stanza FROM held_messages WHERE account_id = ? AND claim = ? ORDER BY id";
-        let expired_before = LogId::first_at(release.timestamp() - LOCK_TTL);
+        let expired_before = LogId::first_at(release_id.timestamp() - LOCK_TTL);
         let values = args![
-            release,
+            release_id,
             account,
             peer.is_none(),
             peer.unwrap_or_default(),
             expired_before
         ];
         self.db.execute(LOCK, values).await?;
-        let rows = self.db.rows(READ, args![account, release]).await?;
+        let rows = self.db.rows(READ, args![account, release_id]).await?;
         rows.iter().map(HeldMessage::read).collect()
     }
 
-    /// Completes a release by deleting its messages, except those in `kept`, which are unlocked and stay held.
+    /// Completes a release by deleting its messages, except those in `undelivered_ids`, which are unlocked and stay held.
     #[crate::boxed]
-    pub async fn finish_release(&self, account: AccountId, release: LogId, kept: &[LogId]) -> Result<(), StorageError> {
+    pub async fn finish_release(
+        &self,
+        account: AccountId,
+        release_id: LogId,
+        undelivered_ids: &[LogId],
+    ) -> Result<(), StorageError> {
         const KEEP: &str = "UPDATE held_messages SET claim = 0 WHERE id = ? AND claim = ?";
         const DELETE: &str = "DELETE FROM held_messages WHERE account_id = ? AND claim = ?";
         let mut tx = self.db.begin().await?;
-        for id in kept {
-            tx.execute(KEEP, args![*id, release]).await?;
+        for id in undelivered_ids {
+            tx.execute(KEEP, args![*id, release_id]).await?;
         }
-        tx.execute(DELETE, args![account, release]).await?;
+        tx.execute(DELETE, args![account, release_id]).await?;
         tx.commit().await
     }
 
@@ -225,16 +230,18 @@ impl HeldMessages {
         let Some(times) = self.db.row(TIMES, args![account]).await? else {
             return Ok((false, 0));
         };
-        let least = times.maybe_int(0)?;
-        let most = times.maybe_int(1)?;
-        let last_at = most.max(least.map(i64::saturating_neg)).unwrap_or_default();
-        Ok((least.is_some_and(|least| least <= 0), last_at))
+        let lowest = times.maybe_int(0)?;
+        let highest = times.maybe_int(1)?;
+        let last_at = highest.max(lowest.map(i64::saturating_neg)).unwrap_or_default();
+        Ok((lowest.is_some_and(|lowest| lowest <= 0), last_at))
     }
 
-    /// Deletes messages older than [`HELD_DAYS`], and returns how many were deleted.
+    /// Deletes messages older than [`HELD_RETENTION_DAYS`], and returns how many were deleted.
     #[crate::boxed]
     pub async fn delete_expired(&self) -> Result<u64, StorageError> {
-        let first = self.clock.first_id_at(self.clock.cutoff(crate::days(HELD_DAYS)).time());
+        let first = self
+            .clock
+            .first_id_at(self.clock.cutoff(crate::days(HELD_RETENTION_DAYS)).time());
         self.db
             .execute("DELETE FROM held_messages WHERE id < ?", args![first])
             .await

@@ -22,7 +22,7 @@ pub struct PersistedSession {
     /// Full JID.
     pub jid: String,
     /// The stream resumption ID (XEP-0198 §5).
-    pub stream: String,
+    pub stream_id: String,
 }
 
 /// An update to the stored hibernation state.
@@ -33,7 +33,7 @@ pub enum HibernationChange {
     /// Deletes a session record, unless a newer stream has replaced it.
     Delete(PersistedSession),
     /// Buffers a message for a device. Holds the account, the device's resource, a fresh log ID and the stanza.
-    Keep(AccountId, String, LogId, Vec<u8>),
+    Buffer(AccountId, String, LogId, Vec<u8>),
     /// Deletes buffered messages.
     Discard(AccountId, Vec<LogId>),
     /// Stores the node's wake-up progress.
@@ -60,7 +60,7 @@ pub struct HibernationStore {
 
 impl HibernationStore {
     /// Maximum number of buffered messages returned per query.
-    pub const BUFFERED_MAX: u16 = 2048;
+    pub const MAX_BUFFERED_PER_QUERY: u16 = 2048;
 
     pub(crate) fn new(db: Db, clock: Arc<ServerClock>) -> Self {
         Self { db, clock }
@@ -108,7 +108,7 @@ impl HibernationStore {
                 account: row.account(0)?,
                 resource: row.text(1)?,
                 jid: row.text(2)?,
-                stream: row.text(3)?,
+                stream_id: row.text(3)?,
             })
         });
         sessions.collect()
@@ -130,9 +130,9 @@ impl HibernationStore {
 
     /// Looks up a session record by account and stream ID.
     #[crate::boxed]
-    pub async fn record(&self, account: AccountId, stream: &str) -> Result<Option<Vec<u8>>, StorageError> {
+    pub async fn find_record(&self, account: AccountId, stream_id: &str) -> Result<Option<Vec<u8>>, StorageError> {
         const READ: &str = "SELECT record FROM sleeping_sessions WHERE account_id = ? AND stream_id = ?";
-        let row = self.db.row(READ, args![account, stream]).await?;
+        let row = self.db.row(READ, args![account, stream_id]).await?;
         row.map(|row| row.bytes(0)).transpose()
     }
 
@@ -141,7 +141,7 @@ impl HibernationStore {
     pub async fn transfer(&self, session: &PersistedSession, from: &str, to: &str) -> Result<bool, StorageError> {
         const TRANSFER: &str = "UPDATE sleeping_sessions SET server_key = ? \
                              WHERE account_id = ? AND stream_id = ? AND server_key = ?";
-        let values = args![to, session.account, session.stream.as_str(), from];
+        let values = args![to, session.account, session.stream_id.as_str(), from];
         Ok(self.db.execute(TRANSFER, values).await? > 0)
     }
 
@@ -149,7 +149,7 @@ impl HibernationStore {
     #[crate::boxed]
     pub async fn delete(&self, session: &PersistedSession, node: &str) -> Result<(), StorageError> {
         const DELETE: &str = "DELETE FROM sleeping_sessions WHERE account_id = ? AND stream_id = ? AND server_key = ?";
-        let values = args![session.account, session.stream.as_str(), node];
+        let values = args![session.account, session.stream_id.as_str(), node];
         self.db.execute(DELETE, values).await.map(|_| ())
     }
 
@@ -158,11 +158,15 @@ impl HibernationStore {
     /// Includes messages for resources that no longer have a push registration, since the device may have changed its
     /// resource.
     #[crate::boxed]
-    pub async fn buffered(&self, account: AccountId, resource: &str) -> Result<Vec<(LogId, Vec<u8>)>, StorageError> {
+    pub async fn buffered_messages(
+        &self,
+        account: AccountId,
+        resource: &str,
+    ) -> Result<Vec<(LogId, Vec<u8>)>, StorageError> {
         const BUFFERED: &str = "SELECT id, stanza FROM sleeping_messages WHERE account_id = ? AND (resource = ? \
                             OR resource NOT IN (SELECT resource FROM push_services WHERE account_id = ?)) \
                             ORDER BY id LIMIT ?";
-        let values = args![account, resource, account, i64::from(Self::BUFFERED_MAX)];
+        let values = args![account, resource, account, i64::from(Self::MAX_BUFFERED_PER_QUERY)];
         let rows = self.db.rows(BUFFERED, values).await?;
         rows.iter().map(|row| Ok((row.log_id(0)?, row.bytes(1)?))).collect()
     }
@@ -185,13 +189,13 @@ impl HibernationStore {
 
     /// Deletes buffered messages and progress records older than the cutoff.
     #[crate::boxed]
-    pub async fn delete_older(&self, time: Cutoff) -> Result<(), StorageError> {
+    pub async fn delete_older(&self, cutoff: Cutoff) -> Result<(), StorageError> {
         const MESSAGES: &str = "DELETE FROM sleeping_messages WHERE id < ?";
         const PROGRESS: &str = "DELETE FROM sleeping_progress WHERE woken_until < ?";
         self.db
-            .execute(MESSAGES, args![self.clock.first_id_at(time.time())])
+            .execute(MESSAGES, args![self.clock.first_id_at(cutoff.time())])
             .await?;
-        self.db.execute(PROGRESS, args![time]).await.map(|_| ())
+        self.db.execute(PROGRESS, args![cutoff]).await.map(|_| ())
     }
 }
 
@@ -199,7 +203,7 @@ impl HibernationChange {
     fn account(&self) -> Option<AccountId> {
         match self {
             Self::Save(session, _) | Self::Delete(session) => Some(session.account),
-            Self::Keep(account, ..) | Self::Discard(account, _) => Some(*account),
+            Self::Buffer(account, ..) | Self::Discard(account, _) => Some(*account),
             Self::Progress(_) => None,
         }
     }
@@ -214,7 +218,7 @@ impl HibernationChange {
              VALUES (?, ?, ?, ?, ?, ?) ON DUPLICATE KEY UPDATE \
              stream_id = VALUES(stream_id), server_key = VALUES(server_key), record = VALUES(record)",
         );
-        const KEEP: Sql = Sql::with_mysql(
+        const BUFFER: Sql = Sql::with_mysql(
             "INSERT INTO sleeping_messages (account_id, resource, id, stanza) VALUES (?, ?, ?, ?) \
              ON CONFLICT (account_id, id) DO NOTHING",
             "INSERT INTO sleeping_messages (account_id, resource, id, stanza) VALUES (?, ?, ?, ?) \
@@ -232,14 +236,14 @@ impl HibernationChange {
             Self::Save(session, record) => {
                 let resource = &*session.resource;
                 let jid = &*session.jid;
-                let stream = &*session.stream;
+                let stream = &*session.stream_id;
                 let values = args![session.account, resource, jid, stream, node, record.as_slice()];
                 tx.execute(SAVE, values).await?;
             }
-            Self::Delete(session) => _ = tx.execute(DELETE, args![session.account, &*session.stream]).await?,
-            Self::Keep(account, resource, id, stanza) => {
+            Self::Delete(session) => _ = tx.execute(DELETE, args![session.account, &*session.stream_id]).await?,
+            Self::Buffer(account, resource, id, stanza) => {
                 let values = args![*account, resource.as_str(), *id, stanza.as_slice()];
-                tx.execute(KEEP, values).await?;
+                tx.execute(BUFFER, values).await?;
             }
             Self::Discard(account, ids) => {
                 for id in ids {

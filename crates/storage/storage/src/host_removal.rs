@@ -4,17 +4,17 @@ use crate::{
     AccountId, HostId, Hosts, LogOwner, RevocationEvent, Roster, StorageError, audit_erasure,
     db::{Transaction, args},
     events::EventData,
-    grants::{Extent, Holders},
+    grants::{GrantHolders, RevocationScope},
     pubsub, rooms,
 };
 
 /// Result of a change to a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum HostChange<T> {
+pub enum HostChangeOutcome<T> {
     /// The change was applied.
     Done(T),
     /// No host has this domain.
-    NoHost,
+    NotFound,
     /// Rejected because this is the last enabled host.
     LastHost,
     /// Rejected because every owner (administrator with full access) has their account on this host.
@@ -23,7 +23,7 @@ pub enum HostChange<T> {
 
 /// Counts of the records deleted with a host.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct HostDeleted {
+pub struct HostDeletionCounts {
     /// Number of accounts.
     pub accounts: u64,
     /// Number of groups.
@@ -36,21 +36,21 @@ const BATCH_SIZE: u32 = 500;
 impl Hosts {
     /// Disables or enables a host, keeping its data, and notifies all nodes.
     #[crate::boxed]
-    pub async fn set_disabled(&self, domain: &str, is_disabled: bool) -> Result<HostChange<()>, StorageError> {
+    pub async fn set_disabled(&self, domain: &str, is_disabled: bool) -> Result<HostChangeOutcome<()>, StorageError> {
         self.logins
             .with_invalidation(None, self.store_disabled(domain, is_disabled))
             .await
     }
 
-    async fn store_disabled(&self, domain: &str, is_disabled: bool) -> Result<HostChange<()>, StorageError> {
+    async fn store_disabled(&self, domain: &str, is_disabled: bool) -> Result<HostChangeOutcome<()>, StorageError> {
         const DISABLED: &str = "SELECT id FROM hosts WHERE id = ? AND disabled_at IS NOT NULL";
         const SET: &str = "UPDATE hosts SET disabled_at = ? WHERE id = ?";
         let mut tx = self.begin().await?;
         let Some(host) = find(&mut tx, domain).await? else {
-            return Ok(HostChange::NoHost);
+            return Ok(HostChangeOutcome::NotFound);
         };
         if is_disabled && !has_other_enabled_host(&mut tx, host).await? {
-            return Ok(HostChange::LastHost);
+            return Ok(HostChangeOutcome::LastHost);
         }
         // When a host is re-enabled, revoke the sessions from before it was disabled. A node that was suspended the
         // whole time would otherwise keep them open. We don't do this when disabling the host, so that running nodes
@@ -61,12 +61,16 @@ impl Hosts {
         let at = is_disabled.then(|| self.clock.now());
         tx.execute(SET, args![at, host.get()]).await?;
         if is_disabled {
-            tx.revoke_within(Holders::Host(host), RevocationEvent::HostDisabled, Extent::All)
-                .await?;
+            tx.revoke_within(
+                GrantHolders::Host(host),
+                RevocationEvent::HostDisabled,
+                RevocationScope::All,
+            )
+            .await?;
         }
         tx.commit().await?;
         self.db.notify().await;
-        Ok(HostChange::Done(()))
+        Ok(HostChangeOutcome::Done(()))
     }
 
     /// Deletes a host along with its rooms, groups, accounts, account data and administrator roles.
@@ -77,15 +81,15 @@ impl Hosts {
     /// The host is disabled first and its accounts are then deleted in batches. If interrupted, call this again to
     /// resume.
     #[crate::boxed]
-    pub async fn delete(&self, domain: &str) -> Result<HostChange<HostDeleted>, StorageError> {
+    pub async fn delete(&self, domain: &str) -> Result<HostChangeOutcome<HostDeletionCounts>, StorageError> {
         let host = match self.begin_deletion(domain).await? {
-            HostChange::Done(host) => host,
-            HostChange::NoHost => return Ok(HostChange::NoHost),
-            HostChange::LastHost => return Ok(HostChange::LastHost),
-            HostChange::LastOwner => return Ok(HostChange::LastOwner),
+            HostChangeOutcome::Done(host) => host,
+            HostChangeOutcome::NotFound => return Ok(HostChangeOutcome::NotFound),
+            HostChangeOutcome::LastHost => return Ok(HostChangeOutcome::LastHost),
+            HostChangeOutcome::LastOwner => return Ok(HostChangeOutcome::LastOwner),
         };
         Box::pin(audit_erasure::erase(&self.db, &format!("@{domain}"))).await?;
-        let mut deleted = HostDeleted {
+        let mut deleted = HostDeletionCounts {
             groups: Box::pin(self.delete_groups(host)).await?,
             accounts: 0,
         };
@@ -104,7 +108,7 @@ impl Hosts {
         Box::pin(self.delete_rooms(host)).await?;
         Box::pin(self.delete_pubsub_nodes(host)).await?;
         Box::pin(self.delete_row(host, domain)).await?;
-        Ok(HostChange::Done(deleted))
+        Ok(HostChangeOutcome::Done(deleted))
     }
 
     /// Deletes the host's PubSub nodes in batches.
@@ -131,7 +135,7 @@ impl Hosts {
     /// Disables a host and revokes every administrator role that is scoped to it or held by its accounts. The accounts
     /// remain until [`Hosts::delete`], so that their contacts can be notified.
     #[crate::boxed]
-    pub async fn begin_deletion(&self, domain: &str) -> Result<HostChange<HostId>, StorageError> {
+    pub async fn begin_deletion(&self, domain: &str) -> Result<HostChangeOutcome<HostId>, StorageError> {
         const LOCK_ROLES: &str = "UPDATE counters SET value = value + 1 WHERE name = 'administrators'";
         const OWNER_ELSEWHERE: &str = "SELECT a.account_id FROM administrators a JOIN accounts c ON c.id = a.account_id \
                              WHERE a.role = 'owner' AND c.host_id <> ? AND c.left_source_at IS NULL LIMIT 1";
@@ -142,14 +146,14 @@ impl Hosts {
         let mut tx = self.begin().await?;
         tx.execute(LOCK_ROLES, args![]).await?;
         let Some(host) = find(&mut tx, domain).await? else {
-            return Ok(HostChange::NoHost);
+            return Ok(HostChangeOutcome::NotFound);
         };
         if !has_other_enabled_host(&mut tx, host).await? {
-            return Ok(HostChange::LastHost);
+            return Ok(HostChangeOutcome::LastHost);
         }
         let has_owner = tx.row(OWNER_ON_HOST, args![host.get()]).await?.is_some();
         if has_owner && tx.row(OWNER_ELSEWHERE, args![host.get()]).await?.is_none() {
-            return Ok(HostChange::LastOwner);
+            return Ok(HostChangeOutcome::LastOwner);
         }
 
         tx.execute(TOKENS, args![host.get()]).await?;
@@ -158,14 +162,15 @@ impl Hosts {
             tx.revoke(account, RevocationEvent::RoleRevoked).await?;
         }
         for event in [RevocationEvent::RoleRevoked, RevocationEvent::HostDisabled] {
-            tx.revoke_within(Holders::Host(host), event, Extent::All).await?;
+            tx.revoke_within(GrantHolders::Host(host), event, RevocationScope::All)
+                .await?;
         }
         let at = self.clock.now();
         tx.execute("UPDATE hosts SET disabled_at = ? WHERE id = ?", args![at, host.get()])
             .await?;
         tx.commit().await?;
         self.db.notify().await;
-        Ok(HostChange::Done(host))
+        Ok(HostChangeOutcome::Done(host))
     }
 
     async fn delete_groups(&self, host: HostId) -> Result<u64, StorageError> {
@@ -229,7 +234,7 @@ impl Hosts {
             .await?;
         for id in &ids {
             tx.delete_log(*id).await?;
-            pubsub::leave_nodes(&mut tx, *id).await?;
+            pubsub::purge_account_references(&mut tx, *id).await?;
             self.log
                 .events
                 .write_account_event(&mut tx, *id, EventData::AccountDeleted)

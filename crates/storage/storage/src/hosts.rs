@@ -5,9 +5,9 @@ use std::sync::Arc;
 use i18n::StaticText;
 use jiff::Timestamp;
 
-use crate::db::{Db, MAX_PART_BYTES, Sql, Value, args, key};
+use crate::db::{Db, MAX_PART_BYTES, Sql, Value, args, checked_key};
 use crate::login_cache::LoginCache;
-use crate::{Clock, Compliance, Log, RoomServiceConfig, StorageError, StrangerPolicy};
+use crate::{Clock, ComplianceSettings, Log, RoomServiceConfig, StorageError, StrangerPolicy};
 
 /// Primary key of a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -41,7 +41,7 @@ pub struct Host {
     /// MUC services in addition to the main one, sorted by subdomain.
     pub room_services: Vec<RoomServiceConfig>,
     /// Compliance archive settings.
-    pub compliance: Compliance,
+    pub compliance: ComplianceSettings,
 }
 
 /// Storage handle for virtual hosts.
@@ -83,7 +83,7 @@ impl Hosts {
             .execute(
                 ADD,
                 args![
-                    key(StaticText("the domain, in bytes,"), domain, MAX_PART_BYTES)?,
+                    checked_key(StaticText("the domain, in bytes,"), domain, MAX_PART_BYTES)?,
                     self.clock.now()
                 ],
             )
@@ -111,7 +111,7 @@ impl Hosts {
     #[crate::boxed]
     pub async fn add_and_notify(&self, domain: &str) -> Result<bool, StorageError> {
         const ADD: &str = "INSERT INTO hosts (domain, created_at) VALUES (?, ?)";
-        let domain = key(StaticText("the domain, in bytes,"), domain, MAX_PART_BYTES)?;
+        let domain = checked_key(StaticText("the domain, in bytes,"), domain, MAX_PART_BYTES)?;
         let mut tx = self.db.begin().await?;
         // Bump the counter first, because its row lock serializes changes across all nodes.
         tx.execute(
@@ -166,7 +166,7 @@ impl Hosts {
                         .map(StrangerPolicy::from_stored)
                         .unwrap_or_default(),
                     room_services: service.into_iter().collect(),
-                    compliance: Compliance::read(&row, 8)?,
+                    compliance: ComplianceSettings::read(&row, 8)?,
                 }),
             }
         }
@@ -177,7 +177,7 @@ impl Hosts {
 impl Db {
     /// Runs a statement that changes host or integration settings, and increments the `properties` counter so that all
     /// nodes reload them. Returns the number of affected rows.
-    pub(crate) async fn change_host(&self, sql: Sql, values: &[Value<'_>]) -> Result<u64, StorageError> {
+    pub(crate) async fn execute_config_change(&self, sql: Sql, values: &[Value<'_>]) -> Result<u64, StorageError> {
         const BUMP_VERSION: &str = "UPDATE counters SET value = value + 1 WHERE name = 'properties'";
         let mut tx = self.begin().await?;
         tx.execute(BUMP_VERSION, args![]).await?;

@@ -132,8 +132,8 @@ impl IdempotencyKeys {
 
     /// Deletes keys last claimed before the cutoff, and returns how many were deleted.
     #[crate::boxed]
-    pub async fn delete_before(&self, time: Cutoff) -> Result<u64, StorageError> {
+    pub async fn delete_before(&self, cutoff: Cutoff) -> Result<u64, StorageError> {
         const DELETE: &str = "DELETE FROM idempotency_keys WHERE claimed_at < ?";
-        self.db.execute(DELETE, args![time]).await
+        self.db.execute(DELETE, args![cutoff]).await
     }
 }

@@ -7,13 +7,13 @@ use std::collections::HashMap;
 use jiff::Timestamp;
 
 use crate::accounts::prefix_bounds;
-use crate::db::{Sql, Value, args, many, padded};
+use crate::db::{Sql, Value, args, many, padded_params};
 use crate::{AccountId, HostId, Hosts, StorageError};
 
 impl Hosts {
     /// Reads the named import records, omitting any that do not exist.
     #[crate::boxed]
-    pub async fn imported(&self, host: HostId, names: &[&str]) -> Result<HashMap<String, Vec<u8>>, StorageError> {
+    pub async fn import_records(&self, host: HostId, names: &[&str]) -> Result<HashMap<String, Vec<u8>>, StorageError> {
         const BY_NAMES: &str = concat!(
             "SELECT name, items FROM imported_records WHERE host_id = ? AND name IN (",
             many!("?"),
@@ -24,7 +24,7 @@ impl Hosts {
         for chunk in names.chunks(crate::db::ROWS_PER_STATEMENT) {
             for row in self
                 .db
-                .rows(BY_NAMES, &[&args![host.get()][..], &padded(chunk)].concat())
+                .rows(BY_NAMES, &[&args![host.get()][..], &padded_params(chunk)].concat())
                 .await?
             {
                 found.insert(row.text(0)?, row.bytes(1)?);
@@ -35,7 +35,7 @@ impl Hosts {
 
     /// Lists the import record names that start with `prefix`.
     #[crate::boxed]
-    pub async fn imported_names(&self, host: HostId, prefix: &str) -> Result<Vec<String>, StorageError> {
+    pub async fn import_record_names(&self, host: HostId, prefix: &str) -> Result<Vec<String>, StorageError> {
         const NAMES: &str = "SELECT name FROM imported_records WHERE host_id = ? AND name >= ? AND name < ?";
         let (first, end) = prefix_bounds(prefix);
         let rows = self
@@ -47,7 +47,7 @@ impl Hosts {
 
     /// Upserts `(name, contents)` import records in one transaction.
     #[crate::boxed]
-    pub async fn set_imported(&self, host: HostId, records: &[(String, Vec<u8>)]) -> Result<(), StorageError> {
+    pub async fn put_import_records(&self, host: HostId, records: &[(String, Vec<u8>)]) -> Result<(), StorageError> {
         const SET: Sql = Sql::with_mysql(
             "INSERT INTO imported_records (host_id, name, items) VALUES (?, ?, ?) \
              ON CONFLICT (host_id, name) DO UPDATE SET items = excluded.items",

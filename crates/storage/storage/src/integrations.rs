@@ -5,7 +5,7 @@ use std::sync::Arc;
 use jiff::Timestamp;
 
 use crate::db::{Db, Row, args};
-use crate::{Clock, HostId, Parent, StorageError};
+use crate::{Clock, GrantParent, HostId, StorageError};
 
 /// The type of an integration. Names are unique per kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -37,7 +37,7 @@ pub struct NewIntegration<'a> {
     pub secret: Option<&'a [u8]>,
     /// The administrator on whose access the integration depends from now on. Setting this also re-enables a disabled
     /// integration. `None` keeps the current one.
-    pub parent: Option<&'a Parent>,
+    pub parent: Option<&'a GrantParent>,
 }
 
 /// A stored integration.
@@ -140,8 +140,8 @@ impl Integrations {
         const CHANGE: &str = "UPDATE integrations SET host_id = ?, is_of_owner = ?, settings = ?, secret = ?, \
                               version = (SELECT value FROM counters WHERE name = 'properties') \
                               WHERE kind = ? AND name = ? AND version = ?";
-        const BUMP_VERSION: &str = "UPDATE counters SET value = value + 1 WHERE name = 'properties'";
-        const ADOPT: &str =
+        const ADD_COUNTS: &str = "UPDATE counters SET value = value + 1 WHERE name = 'properties'";
+        const SET_PARENT: &str =
             "UPDATE integrations SET parent_account = ?, parent_token = ?, is_disabled = 0 WHERE kind = ? AND name = ?";
         let host = new.host.map(HostId::get);
         let kind = new.kind.as_str();
@@ -153,7 +153,7 @@ impl Integrations {
         if let Some(parent) = new.parent {
             tx.lock_parent(parent, self.clock.now()).await?;
         }
-        tx.execute(BUMP_VERSION, args![]).await?;
+        tx.execute(ADD_COUNTS, args![]).await?;
         let sql = if expected_version.is_some() { CHANGE } else { ADD };
         match tx.execute(sql, &values).await {
             Ok(0) | Err(StorageError::Conflict(_)) => return Ok(false),
@@ -161,7 +161,7 @@ impl Integrations {
         };
         if let Some(parent) = new.parent {
             tx.execute(
-                ADOPT,
+                SET_PARENT,
                 args![parent.account_column(), parent.token.as_deref(), kind, new.name],
             )
             .await?;
@@ -180,7 +180,7 @@ impl Integrations {
             integration.name.as_str(),
             integration.version
         ];
-        Ok(self.db.change_host(REMOVE.into(), values).await? > 0)
+        Ok(self.db.execute_config_change(REMOVE.into(), values).await? > 0)
     }
 
     /// Makes a webhook resume immediately after `position`, clears `lost_at` and notifies all nodes. Returns `false` if
@@ -196,7 +196,7 @@ impl Integrations {
             integration.name.as_str(),
             integration.version
         ];
-        Ok(self.db.change_host(RESTART.into(), values).await? > 0)
+        Ok(self.db.execute_config_change(RESTART.into(), values).await? > 0)
     }
 
     /// Records that events up to `position` were delivered. Does nothing if the integration has changed since it was
@@ -233,17 +233,17 @@ impl Integrations {
         (hits, failures): (u32, u32),
         last_failure: Option<&(Timestamp, String)>,
     ) -> Result<(), StorageError> {
-        const BUMP_VERSION: &str = "UPDATE integrations SET hits = hits + ?, failures = failures + ?, \
+        const ADD_COUNTS: &str = "UPDATE integrations SET hits = hits + ?, failures = failures + ?, \
                              failed_at = COALESCE(?, failed_at), failure = COALESCE(?, failure) \
                              WHERE kind = ? AND name = ?";
-        let (at, why) = last_failure.map(|(at, why)| (*at, why.as_str())).unzip();
-        let values = args![i64::from(hits), i64::from(failures), at, why, kind.as_str(), name];
-        self.db.execute_once(BUMP_VERSION, values).await.map(drop)
+        let (at, message) = last_failure.map(|(at, message)| (*at, message.as_str())).unzip();
+        let values = args![i64::from(hits), i64::from(failures), at, message, kind.as_str(), name];
+        self.db.execute_once(ADD_COUNTS, values).await.map(drop)
     }
 
     /// Returns the bare JIDs of a group's members.
     #[crate::boxed]
-    pub async fn members(&self, host: &str, group: &str) -> Result<Vec<String>, StorageError> {
+    pub async fn group_members(&self, host: &str, group: &str) -> Result<Vec<String>, StorageError> {
         const MEMBERS: &str = "SELECT a.localpart, o.domain FROM roster_groups g JOIN hosts h ON h.id = g.host_id \
                                JOIN roster_group_members m ON m.group_id = g.id JOIN accounts a ON a.id = m.account_id \
                                JOIN hosts o ON o.id = a.host_id WHERE h.domain = ? AND g.name = ?";

@@ -9,8 +9,8 @@ use std::time::Duration;
 use i18n::StaticText;
 use jiff::Timestamp;
 
-use crate::db::{Db, MAX_PART_BYTES, Row, Sql, Transaction, args, key, many};
-use crate::{AccountId, GroupNumber, HostId, NewAccount, Parent, ServerClock, StorageError, VcardNames};
+use crate::db::{Db, MAX_PART_BYTES, Row, Sql, Transaction, args, checked_key, many};
+use crate::{AccountId, GrantParent, GroupNumber, HostId, NewAccount, ServerClock, StorageError, VcardNames};
 
 /// The action that an invitation authorizes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub struct NewInvitation {
     pub created_by: String,
     /// The account, role and API token that authorized the invitation. Revoking any of them also revokes the
     /// invitation.
-    pub parent: Parent,
+    pub parent: GrantParent,
     /// The action that the invitation authorizes.
     pub purpose: InvitationPurpose,
     /// Localpart for the new account, or `None` to let the invitee choose.
@@ -48,12 +48,12 @@ pub struct NewInvitation {
     /// Expiry time.
     pub expires_at: Timestamp,
     /// Initial vCard for the new account.
-    pub card: Option<NewCard>,
+    pub vcard: Option<InitialVcard>,
 }
 
 /// An account's initial vCard.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NewCard {
+pub struct InitialVcard {
     /// The vCard, as XML.
     pub xml: Vec<u8>,
     /// The vCard's full name. May be empty.
@@ -62,7 +62,7 @@ pub struct NewCard {
     pub email: String,
 }
 
-impl NewCard {
+impl InitialVcard {
     /// Returns the fields to index for user search.
     #[must_use]
     pub fn names(&self) -> VcardNames {
@@ -99,9 +99,9 @@ pub struct Invitation {
 
 /// Result of adding an invitation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum InvitationAdded {
+pub enum AddInvitationOutcome {
     /// The invitation was added with this ID.
-    Done(i64),
+    Added(i64),
     /// The localpart belongs to an existing account or is reserved by another invitation.
     NameTaken,
     /// The [`Invitations::MAX_PER_HOST`] or [`Invitations::MAX_PER_ACCOUNT`] limit has been reached.
@@ -136,7 +136,7 @@ impl Invitations {
     /// # Errors
     /// [`StorageError::TooLarge`] if the localpart is too long.
     #[crate::boxed]
-    pub async fn add(&self, new: &NewInvitation) -> Result<InvitationAdded, StorageError> {
+    pub async fn add(&self, new: &NewInvitation) -> Result<AddInvitationOutcome, StorageError> {
         const LOCK_HOST: Sql = Sql::for_update("SELECT id FROM hosts WHERE id = ?");
         const ACCOUNT: &str = "SELECT id FROM accounts WHERE host_id = ? AND localpart = ?";
         const ADD: &str = "INSERT INTO invitations (token_hash, host_id, made_by, purpose, localpart, account_id, \
@@ -144,7 +144,7 @@ impl Invitations {
                            VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)";
         const ADD_GROUP: &str = "INSERT INTO invitation_groups (invitation_id, group_id) VALUES (?, ?)";
         let localpart = new.localpart.as_deref();
-        key(
+        checked_key(
             StaticText("the localpart, in bytes,"),
             localpart.unwrap_or_default(),
             MAX_PART_BYTES,
@@ -156,13 +156,13 @@ impl Invitations {
         tx.row(LOCK_HOST, args![new.host.get()]).await?;
         tx.lock_parent(&new.parent, now).await?;
         if is_at_limit(&mut tx, new, now).await? {
-            return Ok(InvitationAdded::TooMany);
+            return Ok(AddInvitationOutcome::TooMany);
         }
         if let Some(name) = localpart
             && (tx.row(ACCOUNT, args![new.host.get(), name]).await?.is_some()
                 || is_reserved(&mut tx, new.host, name, None, now).await?)
         {
-            return Ok(InvitationAdded::NameTaken);
+            return Ok(AddInvitationOutcome::NameTaken);
         }
 
         let hash = new.token_hash.as_slice();
@@ -176,9 +176,9 @@ impl Invitations {
             i64::from(new.uses),
             now,
             new.expires_at,
-            new.card.as_ref().map(|card| card.xml.as_slice()),
-            new.card.as_ref().map(|card| card.full_name.as_str()),
-            new.card.as_ref().map(|card| card.email.as_str()),
+            new.vcard.as_ref().map(|card| card.xml.as_slice()),
+            new.vcard.as_ref().map(|card| card.full_name.as_str()),
+            new.vcard.as_ref().map(|card| card.email.as_str()),
             new.parent.account_column(),
             new.parent.token.as_deref(),
         ];
@@ -192,7 +192,7 @@ impl Invitations {
             tx.execute(ADD_GROUP, args![id, group.get()]).await?;
         }
         tx.commit().await?;
-        Ok(InvitationAdded::Done(id))
+        Ok(AddInvitationOutcome::Added(id))
     }
 
     /// Returns whether the account has an unused password reset link created after `since`.
@@ -316,11 +316,11 @@ impl Transaction {
 }
 
 /// Result of checking a new account against the invitations.
-pub(crate) enum Admission {
+pub(crate) enum InvitationCheck {
     /// The account may be created, with these initial groups and vCard.
-    Admitted(Vec<GroupNumber>, Option<NewCard>),
+    Allowed(Vec<GroupNumber>, Option<InitialVcard>),
     /// Another invitation reserves the name.
-    Reserved,
+    NameReserved,
     /// The presented invitation no longer exists or is for a different account.
     NotInvited,
 }
@@ -328,11 +328,11 @@ pub(crate) enum Admission {
 /// Checks that no other invitation reserves the new account's name, and consumes the account's own invitation, if any.
 ///
 /// Expiry is not rechecked, because it was checked when the client presented the token (XEP-0445 §5).
-pub(crate) async fn admit(
+pub(crate) async fn check_and_redeem(
     tx: &mut Transaction,
     new: &NewAccount<'_>,
     now: Timestamp,
-) -> Result<Admission, StorageError> {
+) -> Result<InvitationCheck, StorageError> {
     const FIND: Sql = Sql::for_update(
         "SELECT id, localpart, card, full_name, email FROM invitations WHERE token_hash = ? AND host_id = ? \
          AND uses > 0 AND purpose = 'account'",
@@ -340,16 +340,16 @@ pub(crate) async fn admit(
     const USE: &str = "UPDATE invitations SET uses = uses - 1 WHERE id = ?";
     const GROUPS: &str = "SELECT group_id FROM invitation_groups WHERE invitation_id = ? ORDER BY group_id";
     if is_reserved(tx, new.host, new.localpart, new.invitation, now).await? {
-        return Ok(Admission::Reserved);
+        return Ok(InvitationCheck::NameReserved);
     }
     let Some(token_hash) = new.invitation else {
-        return Ok(Admission::Admitted(Vec::new(), None));
+        return Ok(InvitationCheck::Allowed(Vec::new(), None));
     };
     let Some(row) = tx.row(FIND, args![token_hash, new.host.get()]).await? else {
-        return Ok(Admission::NotInvited);
+        return Ok(InvitationCheck::NotInvited);
     };
     if row.maybe_text(1)?.is_some_and(|name| name != new.localpart) {
-        return Ok(Admission::NotInvited);
+        return Ok(InvitationCheck::NotInvited);
     }
 
     let id = row.int(0)?;
@@ -358,8 +358,8 @@ pub(crate) async fn admit(
     let groups = groups.iter().map(|row| row.int(0).map(GroupNumber::new));
     let full_name = row.maybe_text(3)?.unwrap_or_default();
     let email = row.maybe_text(4)?.unwrap_or_default();
-    let card = row.maybe_bytes(2)?.map(|xml| NewCard { xml, full_name, email });
-    Ok(Admission::Admitted(groups.collect::<Result<_, _>>()?, card))
+    let card = row.maybe_bytes(2)?.map(|xml| InitialVcard { xml, full_name, email });
+    Ok(InvitationCheck::Allowed(groups.collect::<Result<_, _>>()?, card))
 }
 
 macro_rules! select {

@@ -1,7 +1,7 @@
 //! The change journal, which nodes poll to invalidate their caches.
 //!
 //! **Invariant:** a read returns every change that became visible since the cursor's previous read, or
-//! [`Changed::Everything`].
+//! [`Invalidation::Everything`].
 //!
 //! 1. The transaction that makes a change inserts a row without a timestamp (an *unstamped* row). The row commits if
 //!    and only if the change does, even if the writer never learns the outcome. Writers share no lock.
@@ -14,8 +14,8 @@
 use std::collections::HashSet;
 use std::time::Instant;
 
-use crate::db::{Db, ROWS_PER_STATEMENT, Sql, Transaction, Value, args, many, padded, timed};
-use crate::{AccountId, RoomNumber, StorageError};
+use crate::db::{Db, ROWS_PER_STATEMENT, Sql, Transaction, Value, args, many, padded_params, timed};
+use crate::{AccountId, RoomId, StorageError};
 
 /// The `seen_at` value of an unstamped row. It is greater than any real time, so one range scan finds both unstamped
 /// and recently stamped rows.
@@ -25,11 +25,11 @@ const OVERLAP_MILLIS: i64 = 5_000;
 /// Minimum time for which stamped rows are kept.
 const RETENTION_MILLIS: i64 = 3_600_000;
 /// Maximum number of rows per query.
-const ROWS_MAX: u32 = 100_000;
+const MAX_ROWS: u32 = 100_000;
 
 /// Identifies data whose cached copies are stale.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Changed {
+pub enum Invalidation {
     /// Anything may have changed.
     Everything,
     /// An account's existence, lock, credentials or devices.
@@ -39,7 +39,7 @@ pub enum Changed {
     /// An account's vCard, which includes its avatar.
     Vcard(AccountId),
     /// A room's existence, configuration, affiliations or hats.
-    Room(RoomNumber),
+    Room(RoomId),
 }
 
 /// Storage handle for the change journal.
@@ -53,14 +53,14 @@ pub struct JournalCursor {
     read_at: Instant,
     /// The database's time at the previous read, in milliseconds.
     database_time: Option<i64>,
-    /// [`Times::epoch`] at the previous read.
+    /// [`JournalTimes::epoch`] at the previous read.
     epoch: Option<i64>,
     /// IDs of the rows found by the previous read, for deduplication.
     seen: HashSet<i64>,
 }
 
 /// The database's time and the range of `seen_at`, in milliseconds.
-struct Times {
+struct JournalTimes {
     now: i64,
     oldest: Option<i64>,
     newest: Option<i64>,
@@ -79,14 +79,14 @@ impl Journal {
     /// # Errors
     /// Fails if a database query fails. The cursor does not advance on error or cancellation.
     #[crate::boxed]
-    pub async fn read(&self, cursor: &mut JournalCursor) -> Result<HashSet<Changed>, StorageError> {
+    pub async fn read(&self, cursor: &mut JournalCursor) -> Result<HashSet<Invalidation>, StorageError> {
         const SINCE: &str = "SELECT id, kind, subject FROM change_journal WHERE seen_at >= ? LIMIT ?";
         let read_at = Instant::now();
         let times = self.times().await?;
         let since = cursor.previous_read(times.now) - OVERLAP_MILLIS;
         let mut rows = Vec::new();
         if times.newest >= Some(since) {
-            rows = self.db.rows(SINCE, args![since, i64::from(ROWS_MAX)]).await?;
+            rows = self.db.rows(SINCE, args![since, i64::from(MAX_ROWS)]).await?;
         }
 
         let mut changes = HashSet::new();
@@ -94,15 +94,15 @@ impl Journal {
         // therefore invalidate everything after any failover or restart. The same applies if the cursor is so old that
         // rows may have expired, or if the result was truncated.
         let may_have_lost_commits = cursor.epoch.is_some() && cursor.epoch != times.epoch;
-        if may_have_lost_commits || times.now - since > RETENTION_MILLIS / 2 || rows.len() >= ROWS_MAX as usize {
-            changes.insert(Changed::Everything);
+        if may_have_lost_commits || times.now - since > RETENTION_MILLIS / 2 || rows.len() >= MAX_ROWS as usize {
+            changes.insert(Invalidation::Everything);
         }
         let mut seen = HashSet::new();
         for row in &rows {
             let id = row.int(0)?;
             seen.insert(id);
             if !cursor.seen.contains(&id) {
-                changes.insert(Changed::from_columns(row.int(1)?, row.int(2)?));
+                changes.insert(Invalidation::from_columns(row.int(1)?, row.int(2)?));
             }
         }
 
@@ -124,7 +124,7 @@ impl Journal {
         const NEW: &str = "SELECT id FROM change_journal WHERE seen_at = ? ORDER BY id LIMIT ?";
         const STAMP: &str = concat!("UPDATE change_journal SET seen_at = ? WHERE id IN (", many!("?"), ")");
         const EXPIRE: &str = "DELETE FROM change_journal WHERE seen_at < ?";
-        let rows = self.db.rows(NEW, args![UNSTAMPED, i64::from(ROWS_MAX)]).await?;
+        let rows = self.db.rows(NEW, args![UNSTAMPED, i64::from(MAX_ROWS)]).await?;
         let mut ids = Vec::new();
         for row in &rows {
             ids.push([Value::from(row.int(0)?)]);
@@ -137,7 +137,7 @@ impl Journal {
         let times = self.times().await?;
         for chunk in ids.chunks(ROWS_PER_STATEMENT) {
             let mut values = vec![Value::from(times.now)];
-            values.extend(padded(chunk));
+            values.extend(padded_params(chunk));
             self.db.execute(STAMP, &values).await?;
         }
 
@@ -148,13 +148,13 @@ impl Journal {
         Ok(())
     }
 
-    async fn times(&self) -> Result<Times, StorageError> {
+    async fn times(&self) -> Result<JournalTimes, StorageError> {
         const TIMES: Sql = timed!("SELECT " now ", (SELECT MIN(seen_at) FROM change_journal), \
                                    (SELECT MAX(seen_at) FROM change_journal), \
                                    (SELECT version_floor FROM database_epoch WHERE id = 1)");
         let row = self.db.row(TIMES, args![]).await?;
         let row = row.ok_or_else(|| StorageError::corrupt("the database did not return its time"))?;
-        Ok(Times {
+        Ok(JournalTimes {
             now: row.int(0)?,
             oldest: row.maybe_int(1)?,
             newest: row.maybe_int(2)?,
@@ -183,7 +183,7 @@ impl Default for JournalCursor {
     }
 }
 
-impl Changed {
+impl Invalidation {
     fn columns(self) -> (i64, i64) {
         match self {
             Self::Everything => (0, 0),
@@ -199,7 +199,7 @@ impl Changed {
             1 => Self::Access(AccountId::new(subject)),
             2 => Self::Profile(AccountId::new(subject)),
             3 => Self::Vcard(AccountId::new(subject)),
-            4 => Self::Room(RoomNumber::new(subject)),
+            4 => Self::Room(RoomId::new(subject)),
             _ => Self::Everything,
         }
     }
@@ -207,10 +207,10 @@ impl Changed {
 
 impl Transaction {
     /// Records in the journal that this transaction changes cached data.
-    pub(crate) async fn journal(&mut self, changed: Changed) -> Result<(), StorageError> {
+    pub(crate) async fn journal(&mut self, invalidation: Invalidation) -> Result<(), StorageError> {
         const ADD: &str = "INSERT INTO change_journal (id, kind, subject, seen_at) VALUES (?, ?, ?, ?)";
         let id = i64::from_be_bytes(base::random::bytes());
-        let (kind, subject) = changed.columns();
+        let (kind, subject) = invalidation.columns();
         self.execute(ADD, args![id, kind, subject, UNSTAMPED]).await.map(drop)
     }
 }
@@ -219,14 +219,14 @@ impl Db {
     /// Runs a statement that changes cached data and journals it atomically. Returns the number of affected rows.
     pub(crate) async fn execute_journaled(
         &self,
-        changed: Changed,
+        invalidation: Invalidation,
         sql: impl Into<Sql>,
         values: &[Value<'_>],
     ) -> Result<u64, StorageError> {
         let mut tx = self.begin().await?;
         let affected = tx.execute(sql, values).await?;
         if affected > 0 {
-            tx.journal(changed).await?;
+            tx.journal(invalidation).await?;
             tx.commit().await?;
         }
         Ok(affected)

@@ -29,7 +29,7 @@ pub struct KeyShapeCount {
 }
 
 /// Maximum number of combinations read across all hosts. A host typically has one or two.
-const SHAPES_MAX: i64 = 10_000;
+const MAX_SHAPES: i64 = 10_000;
 
 macro_rules! count {
     ($integer:literal) => {
@@ -52,7 +52,7 @@ impl Accounts {
     #[crate::boxed]
     pub async fn count_key_shapes(&self) -> Result<Vec<KeyShapeCount>, StorageError> {
         const COUNT: Sql = Sql::with_mysql(count!("bigint"), count!("SIGNED"));
-        let rows = self.db.rows(COUNT, args![SHAPES_MAX]).await?;
+        let rows = self.db.rows(COUNT, args![MAX_SHAPES]).await?;
         rows.iter().map(KeyShapeCount::read).collect()
     }
 }

@@ -125,7 +125,7 @@ pub use account_origins::{AccountOrigin, OriginKind};
 pub use accounts::{Account, AccountId, Accounts, Lock};
 pub use acme::{Acme, AcmeAccount, AcmeFailure, AcmeOrder};
 pub use administrators::{Administrator, Administrators, Role, RoleChange};
-pub use api_tokens::{ApiToken, ApiTokenAdded, ApiTokens, NewApiToken};
+pub use api_tokens::{AddApiTokenOutcome, ApiToken, ApiTokens, NewApiToken};
 pub use archives::{ArchiveLimitOverrides, ArchiveLimits, ArchivePreferences, ArchiveRule, Archives};
 pub use audit::{AuditEntry, AuditFilter, AuditLog, NewAuditEntry};
 pub use backend_accounts::{BackendAccount, BackendLink};
@@ -141,10 +141,10 @@ pub use clock::{
     Clock, ClockChecks, ClockStatus, Cutoff, ServerClock, SystemClock, days, earlier, later, substitute_clock, time,
 };
 pub use cluster::{
-    Changes, Cluster, ClusterRow, GroupId, HeartbeatState, ListedMember, NodeRegistration, NodeStatus, RegisteredNode,
-    SlowCause, Slowness, Takeover, TakeoverReason, Versions, node_name,
+    ChangeSubscription, Cluster, ClusterRow, GroupId, HeartbeatState, ListedMember, NodeRegistration, NodeStatus,
+    RegisteredNode, Slowdown, SlowdownCause, Takeover, TakeoverReason, Versions, node_name,
 };
-pub use compliance::{Compliance, ComplianceCopy, LegalHold};
+pub use compliance::{ComplianceCopy, ComplianceSettings, LegalHold};
 pub use console_sessions::{ConsoleLogin, ConsoleSession, ConsoleSessions, PendingConsoleLogin, SessionLimits};
 pub use correspondents::{Correspondent, Correspondents};
 pub use credentials::{Credentials, ScramKeys};
@@ -160,52 +160,52 @@ pub use files::{
     NewFile, StoredFile,
 };
 pub use foreign::{ForeignDatabase, ForeignRow, TableReader};
-pub use grants::{ChildGrant, GrantKind, GrantOutcome, Parent, RevocationEvent};
+pub use grants::{ChildGrant, GrantKind, GrantOutcome, GrantParent, RevocationEvent};
 pub use groups::{Group, GroupConfig, GroupNumber, Groups, Member, Membership, SharedGroup, SharedGroups, ShownTo};
-pub use health::{COUNTED_ROWS_MAX, DatabaseServerStatus, Diagnostics, Health, PoolUsage, Probed, TableUsage};
-pub use held::{HELD_DAYS, HeldFrom, HeldMessage, HeldMessages, HeldSender};
+pub use health::{DatabaseServerStatus, Diagnostics, Health, MAX_COUNTED_ROWS, PoolUsage, ProbeResult, TableUsage};
+pub use held::{HELD_RETENTION_DAYS, HeldMessage, HeldMessageSource, HeldMessages, HeldSender};
 pub use hibernation::{HibernationChange, HibernationStore, PersistedSession, WakeProgress};
-pub use host_removal::{HostChange, HostDeleted};
+pub use host_removal::{HostChangeOutcome, HostDeletionCounts};
 pub use hosts::{Host, HostId, Hosts};
 pub use idempotency::{IdempotencyKeys, SendAttempt};
 pub use integrations::{Integration, IntegrationKind, Integrations, NewIntegration};
-pub use invitations::{Invitation, InvitationAdded, InvitationPurpose, Invitations, NewCard, NewInvitation};
-pub use journal::{Changed, Journal, JournalCursor};
+pub use invitations::{AddInvitationOutcome, InitialVcard, Invitation, InvitationPurpose, Invitations, NewInvitation};
+pub use journal::{Invalidation, Journal, JournalCursor};
 pub use key_shapes::{KeyShape, KeyShapeCount};
 pub use list_quota::ListQuota;
 pub use log::{
-    Appended, ArchiveEnds, ArchiveFilter, Conversation, LOG_PAGE_BYTES, Log, LogDirection, LogOwner, LogPage, LogUsage,
-    PageEnd, QueueUsage, SearchTerms, StoredMessage, TextExtractor,
+    AppendFuture, ArchiveEnds, ArchiveFilter, Conversation, LOG_PAGE_BYTES, Log, LogDirection, LogOwner, LogPage,
+    LogUsage, PageEnd, QueueUsage, SearchTerms, StoredMessage, TextExtractor,
 };
 pub use log_id::{LogClock, LogId, ParseLogIdError};
-pub use login_timeout::within_login_timeout;
+pub use login_timeout::with_login_timeout;
 pub use logins::{Login, LoginQuery, LoginResponse, LoginWithTokens, QueryPeers};
 pub use lookalikes::skeleton;
-pub use migrate::{Applied, Inspection, SchemaError};
-pub use new_account::{Creation, Lookalikes, NewAccount};
+pub use migrate::{AppliedMigration, SchemaError, SchemaStatus};
+pub use new_account::{CreateAccountOutcome, LookalikePolicy, NewAccount};
 pub use new_account_data::NewAccountData;
 pub use new_account_quotas::NewAccountCharge;
 pub use node_history::{NodeHistory, NodeSample};
 pub use node_outages::{NodeOutage, OutageCause};
 pub use options::{DatabaseKind, Options};
 pub use private::PrivateXml;
-pub use properties::{Audit, NewValue, Properties, Property, PropertyChange, Scope};
+pub use properties::{NewValue, Properties, Property, PropertyChange, Redaction, Scope};
 pub use pubsub::{
     ItemStart, LastItem, LastItemOwners, LastItemsQuery, NewPubsubItem, NodeOwner, NodeOwnerId, NodeRelation, Pubsub,
-    PubsubAffiliation, PubsubChange, PubsubItem, PubsubNode, PubsubSubscription, PubsubUsage,
+    PubsubAffiliation, PubsubItem, PubsubNode, PubsubSubscription, PubsubTransaction, PubsubUsage,
 };
 pub use push_services::{PushDevice, PushService, PushServiceId, PushServices, PushState};
 pub use recovery_addresses::{RecoveryAddress, RecoveryChange, RecoveryConfirmation, RecoveryOutcome};
 pub use registrations::{NewRegistration, Registration, RegistrationFilter, RegistrationLimit, RegistrationQuota};
 pub use reported_warnings::ReportedWarnings;
-pub use reports::{Report, Reports, SentReport};
+pub use reports::{Report, Reports, SubmittedReport};
 pub use rooms::{
-    DestroyedRoom, FoundRoom, GroupAffiliations, GroupBookmark, GroupRoom, ListedRoom, OccupantsChange, PastRoom,
-    RoomAffiliation, RoomConfig, RoomFilter, RoomGroup, RoomHat, RoomList, RoomListUsage, RoomNumber, RoomOccupant,
-    RoomOrder, RoomService, RoomServiceConfig, RoomVisit, RoomVisitor, RoomVisitors, Rooms, StoredRoom,
-    StoredRoomWebhook, VisitFilter, VisitorsChange, WebhookRoom,
+    DestroyedRoom, GroupAffiliations, GroupBookmark, GroupRoom, ListedRoom, OccupancyChange, OccupancyEvent,
+    OccupantsChange, PastRoom, RoomAffiliation, RoomConfig, RoomFilter, RoomGroup, RoomHat, RoomId, RoomList,
+    RoomListUsage, RoomOccupant, RoomOrder, RoomSearchResult, RoomService, RoomServiceConfig, RoomVisit, RoomVisitor,
+    Rooms, StoredRoom, StoredRoomWebhook, VisitFilter, WebhookRoom,
 };
-pub use roster::{Roster, RosterChange, RosterEdit, RosterEdited, RosterItem, RosterSince, Subscription};
+pub use roster::{Roster, RosterChange, RosterDelta, RosterEdit, RosterEditOutcome, RosterItem, Subscription};
 pub use second_factors::{SecondFactor, SecondFactors};
 pub use secrets::Secrets;
 pub use self_tests::{SelfTests, StoredSelfTest};
@@ -220,9 +220,9 @@ pub use tokens::{NewToken, Token, TokenId, Tokens};
 pub use traces::{TraceBlock, TraceNote, TraceNoteKind, Traces, trace_hash};
 pub use user_sessions::UserSession;
 pub use values::ValueOwner;
-pub use vcard_search::{FoundUser, UserSearchQuery, VcardNames, WithoutVcard};
+pub use vcard_search::{UserSearchQuery, UserSearchResult, VcardNames, WithoutVcard};
 pub use vcards::Vcards;
-pub use waiting::{PendingDeliveries, Removal};
+pub use waiting::{PendingDeliveries, PurgeContext};
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&base::limits::Limit] = &[&log::QUEUE, &db::CLIENT_QUOTA];
+pub const LIMITS: &[&base::limits::Limit] = &[&log::QUEUE_LIMIT, &db::CLIENT_QUOTA];

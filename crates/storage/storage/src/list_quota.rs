@@ -15,13 +15,13 @@ pub struct ListQuota {
 }
 
 impl ListQuota {
-    /// Checks an `(item count, bytes)` result row against the quota. `what` labels the two limits in the error.
-    pub(crate) fn check(self, size: Option<&Row>, what: [StaticText; 2]) -> Result<(), StorageError> {
+    /// Checks an `(item count, bytes)` result row against the quota. `labels` labels the two limits in the error.
+    pub(crate) fn check(self, size: Option<&Row>, labels: [StaticText; 2]) -> Result<(), StorageError> {
         let read = |column| -> Result<usize, StorageError> {
             let size = size.map_or(Ok(0), |row| row.int(column))?;
             Ok(usize::try_from(size).unwrap_or(usize::MAX))
         };
-        self.check_size([read(0)?, read(1)?], what)
+        self.check_size([read(0)?, read(1)?], labels)
     }
 
     /// Checks `[item count, bytes]` against the quota.

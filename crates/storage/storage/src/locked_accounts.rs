@@ -6,7 +6,7 @@ use crate::{Accounts, HostId, StorageError};
 impl Accounts {
     /// Reads the localparts of a host's locked accounts, sorted.
     #[crate::boxed]
-    pub async fn locked(&self, host: HostId, limit: u32) -> Result<Vec<String>, StorageError> {
+    pub async fn list_locked(&self, host: HostId, limit: u32) -> Result<Vec<String>, StorageError> {
         const LOCKED: &str = "SELECT localpart FROM accounts WHERE host_id = ? AND locked = 1 AND \
                               (locked_until IS NULL OR locked_until > ?) ORDER BY localpart LIMIT ?";
         let values = args![host.get(), self.clock.now(), i64::from(limit)];

@@ -65,7 +65,7 @@ impl LogId {
     }
 
     /// Returns the uncorrected time embedded in the ID, which is only comparable with that of other IDs. For the real
-    /// time, use [`crate::ServerClock::time_of`].
+    /// time, use [`crate::ServerClock::id_to_time`].
     #[must_use]
     pub fn timestamp(self) -> Timestamp {
         crate::time(self.tick())

@@ -23,11 +23,11 @@ use crate::db::{Db, Sql, args, audit_scope};
 use crate::{AccountId, HostId, Login, StorageError, Token};
 
 /// Maximum number of cached accounts, about half a kilobyte each.
-const ENTRIES_MAX: usize = 50_000;
+const MAX_ENTRIES: usize = 50_000;
 /// Maximum number of clients per account whose tokens are cached.
-const CLIENTS_MAX: usize = 4;
+const MAX_CLIENTS: usize = 4;
 /// How long into a database outage cached accounts can still log in.
-const OUTAGE_MAX: Duration = Duration::from_secs(600);
+const MAX_OUTAGE: Duration = Duration::from_secs(600);
 /// How soon after its announcement a change is expected to commit. Other processes keep evicting the account for this
 /// long.
 const CHANGE_WINDOW: Duration = Duration::from_secs(10);
@@ -40,31 +40,31 @@ pub(crate) struct LoginCache {
     /// `None` if the cache is disabled.
     state: Option<Arc<Mutex<State>>>,
     /// The database, if other processes can also modify accounts.
-    shared: Option<Db>,
+    shared_db: Option<Db>,
 }
 
 #[derive(Default)]
 struct State {
-    ids: HashMap<Name, AccountId>,
+    ids: HashMap<AccountName, AccountId>,
     entries: HashMap<AccountId, Entry>,
     /// Incremented at the start and end of every change.
     generation: u64,
     /// Number of changes in progress.
-    changing: usize,
+    changes_in_progress: usize,
     /// Generation at which a change was canceled or failed, leaving its outcome unknown.
-    unfinished_at: Option<u64>,
+    unfinished_generation: Option<u64>,
     /// When the cache last caught up with other processes' changes, by the local clock and by the database clock (in
     /// milliseconds).
     synced_at: Option<(Instant, i64)>,
     /// When a change notification may last have been missed.
-    gap_at: Option<Instant>,
+    marked_stale_at: Option<Instant>,
 }
 
 /// An account's host and localpart.
-type Name = (HostId, Arc<str>);
+type AccountName = (HostId, Arc<str>);
 
 struct Entry {
-    name: Name,
+    name: AccountName,
     login: Arc<Login>,
     /// When the entry was last read from the database.
     read_at: Instant,
@@ -81,7 +81,7 @@ impl LoginCache {
     pub(crate) fn new(is_enabled: bool) -> Self {
         Self {
             state: is_enabled.then(Arc::default),
-            shared: None,
+            shared_db: None,
         }
     }
 
@@ -89,12 +89,12 @@ impl LoginCache {
     pub(crate) fn for_outages(db: Db) -> Self {
         Self {
             state: Some(Arc::default()),
-            shared: Some(db),
+            shared_db: Some(db),
         }
     }
 
     pub(crate) fn is_for_outages(&self) -> bool {
-        self.shared.is_some()
+        self.shared_db.is_some()
     }
 
     /// Returns a cached login that can be used in place of a query. Always `None` for an outage cache.
@@ -135,7 +135,7 @@ impl LoginCache {
     /// Caches a login, unless any account has changed since it was read. `since` is the generation from before the
     /// read.
     pub(crate) fn insert(&self, since: Generation, host: HostId, localpart: &str, login: &Arc<Login>) {
-        let Some(mut state) = self.unchanged_since(since) else {
+        let Some(mut state) = self.lock_if_unchanged_since(since) else {
             return;
         };
         if let Some(entry) = state
@@ -147,7 +147,7 @@ impl LoginCache {
             return;
         }
 
-        if state.entries.len() >= ENTRIES_MAX {
+        if state.entries.len() >= MAX_ENTRIES {
             state.evict_oldest_half();
         }
         state.remove(Some(login.account));
@@ -171,7 +171,7 @@ impl LoginCache {
         if !self.is_for_outages() {
             return;
         }
-        let Some(mut state) = self.unchanged_since(since) else {
+        let Some(mut state) = self.lock_if_unchanged_since(since) else {
             return;
         };
         let Some(entry) = state.entries.get_mut(&account) else {
@@ -179,14 +179,15 @@ impl LoginCache {
         };
         entry.tokens.retain(|(id, _)| **id != *client);
         if !tokens.is_empty() {
-            entry.tokens.drain(..entry.tokens.len().saturating_sub(CLIENTS_MAX - 1));
+            entry.tokens.drain(..entry.tokens.len().saturating_sub(MAX_CLIENTS - 1));
             entry.tokens.push((client.into(), tokens.to_vec()));
         }
     }
 
-    fn unchanged_since(&self, since: Generation) -> Option<parking_lot::MutexGuard<'_, State>> {
+    fn lock_if_unchanged_since(&self, since: Generation) -> Option<parking_lot::MutexGuard<'_, State>> {
         let state = self.state.as_ref()?.lock();
-        (state.generation == since.0 && state.changing == 0 && state.unfinished_at.is_none()).then_some(state)
+        (state.generation == since.0 && state.changes_in_progress == 0 && state.unfinished_generation.is_none())
+            .then_some(state)
     }
 
     /// Evicts an account that another process may have changed.
@@ -220,7 +221,7 @@ impl LoginCache {
     /// database.
     pub(crate) fn mark_stale(&self) {
         if let Some(state) = &self.state {
-            state.lock().gap_at = Some(Instant::now());
+            state.lock().marked_stale_at = Some(Instant::now());
         }
     }
 
@@ -243,11 +244,11 @@ impl LoginCache {
             return Ok(());
         };
 
-        let synced_at = state.lock().synced_at.filter(|(at, _)| at.elapsed() < OUTAGE_MAX);
+        let synced_at = state.lock().synced_at.filter(|(at, _)| at.elapsed() < MAX_OUTAGE);
         let change_millis = i64::try_from(CHANGE_WINDOW.as_millis()).unwrap_or(i64::MAX);
         // Look back from the previous sync, or from `now` if that is earlier, because the new primary's clock may be
         // behind after a failover.
-        match synced_at.map(|(_, known)| known.min(now) - change_millis) {
+        match synced_at.map(|(_, synced_millis)| synced_millis.min(now) - change_millis) {
             None => self.clear(),
             Some(since) if last_change >= Some(since) => {
                 let rows = db.rows(CHANGED, args![since]).await?;
@@ -272,14 +273,14 @@ impl LoginCache {
         let Some(state) = &self.state else { return work.await };
         // During an outage, logins depend on the cache. Check that the database is back first, so that a change that is
         // bound to fail does not evict anything.
-        if let Some(db) = &self.shared
+        if let Some(db) = &self.shared_db
             && db.is_unavailable()
         {
             db.row("SELECT 1", args![]).await?;
         }
 
         let mut change = ChangeGuard::begin(state, account);
-        if let Some(db) = &self.shared {
+        if let Some(db) = &self.shared_db {
             // There is no need to suspend caching if this change is canceled. Should it still commit, the change
             // watcher evicts the account, as it does for changes from other processes.
             change.is_complete = true;
@@ -289,7 +290,7 @@ impl LoginCache {
         change.complete();
         // Announce again, in case the change took longer than `CHANGE_WINDOW`. Because this row is written after the
         // change, finding it after a failover also proves that the change survived.
-        if let Some(db) = &self.shared
+        if let Some(db) = &self.shared_db
             && let Err(error) = announce(db, account).await
         {
             tracing::warn!(%error, "failed to announce a completed account change");
@@ -328,7 +329,7 @@ async fn announce(db: &Db, account: Option<AccountId>) -> Result<(), StorageErro
         }
         Ok::<_, StorageError>(())
     };
-    audit_scope::outside(announcing).await?;
+    audit_scope::without_entry(announcing).await?;
     db.notify().await;
     Ok(())
 }
@@ -336,7 +337,7 @@ async fn announce(db: &Db, account: Option<AccountId>) -> Result<(), StorageErro
 impl State {
     fn is_trusted(&self) -> bool {
         self.synced_at
-            .is_some_and(|(at, _)| at.elapsed() < OUTAGE_MAX && self.gap_at < Some(at))
+            .is_some_and(|(at, _)| at.elapsed() < MAX_OUTAGE && self.marked_stale_at < Some(at))
     }
 
     fn entry(&self, host: HostId, localpart: &str) -> Option<&Entry> {
@@ -371,22 +372,22 @@ struct ChangeGuard<'a> {
     state: &'a Mutex<State>,
     account: Option<AccountId>,
     /// Generation at which the change began.
-    started_at: u64,
+    start_generation: u64,
     is_complete: bool,
 }
 
 impl<'a> ChangeGuard<'a> {
     fn begin(state: &'a Mutex<State>, account: Option<AccountId>) -> Self {
         let mut locked = state.lock();
-        locked.changing += 1;
+        locked.changes_in_progress += 1;
         locked.generation += 1;
         locked.remove(account);
-        let started_at = locked.generation;
+        let start_generation = locked.generation;
         drop(locked);
         Self {
             state,
             account,
-            started_at,
+            start_generation,
             is_complete: false,
         }
     }
@@ -400,16 +401,16 @@ impl<'a> ChangeGuard<'a> {
 impl Drop for ChangeGuard<'_> {
     fn drop(&mut self) {
         let mut state = self.state.lock();
-        state.changing -= 1;
+        state.changes_in_progress -= 1;
         state.generation += 1;
         state.remove(self.account);
         if !self.is_complete {
-            state.unfinished_at = Some(state.generation);
+            state.unfinished_generation = Some(state.generation);
         } else if state
-            .unfinished_at
-            .is_some_and(|unfinished| unfinished < self.started_at)
+            .unfinished_generation
+            .is_some_and(|unfinished| unfinished < self.start_generation)
         {
-            state.unfinished_at = None;
+            state.unfinished_generation = None;
         }
     }
 }

@@ -15,7 +15,7 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// # Errors
 /// Returns the operation's error, or [`StorageError::Unavailable`] after five seconds. A write may still take effect
 /// after the timeout.
-pub async fn within_login_timeout<T>(
+pub async fn with_login_timeout<T>(
     operation: impl Future<Output = Result<T, StorageError>>,
 ) -> Result<T, StorageError> {
     match timeout(LOGIN_TIMEOUT, operation).await {
@@ -34,9 +34,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn unresponsive_database_times_out_as_unavailable() {
-        assert_eq!(within_login_timeout(ready(Ok(7))).await.ok(), Some(7));
+        assert_eq!(with_login_timeout(ready(Ok(7))).await.ok(), Some(7));
         let start = Instant::now();
-        let result = within_login_timeout(pending::<Result<(), _>>()).await;
+        let result = with_login_timeout(pending::<Result<(), _>>()).await;
         assert!(matches!(result, Err(StorageError::Unavailable(_))), "{result:?}");
         assert_eq!(start.elapsed().as_secs(), LOGIN_TIMEOUT.as_secs());
     }

@@ -12,7 +12,7 @@ use futures_util::future::BoxFuture;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::accounts::{COLUMNS, select};
+use crate::accounts::{COLUMN_COUNT, select};
 use crate::db::args;
 use crate::{
     Account, AccountId, AccountOrigin, Accounts, BackendLink, Credentials, HostId, Lock, OriginKind, StorageError,
@@ -35,16 +35,16 @@ pub struct Login {
     /// The account's link to its authentication backend. See [`Account::link`].
     pub link: BackendLink,
     /// Until when the restrictions on new accounts apply. See [`AccountOrigin::new_until`].
-    pub young_until: Option<Timestamp>,
+    pub new_until: Option<Timestamp>,
     /// Creation time, if the account came from an import or a directory and has never logged in to this server.
-    pub moving_in_since: Option<Timestamp>,
+    pub imported_at: Option<Timestamp>,
 }
 
 impl Login {
     /// Returns `true` if the account is locked at `now`.
     #[must_use]
     pub fn is_locked(&self, now: Timestamp) -> bool {
-        self.lock.as_ref().is_some_and(|lock| lock.is_in_force(now))
+        self.lock.as_ref().is_some_and(|lock| lock.is_active(now))
     }
 }
 
@@ -77,7 +77,7 @@ impl Accounts {
     /// With `use_cache`, the result may come from the cache, which creates a timing side channel that can reveal that
     /// the account exists. During a database server outage, the cache is used regardless.
     #[crate::boxed]
-    pub async fn for_login(
+    pub async fn login_data(
         &self,
         host: HostId,
         localpart: &str,
@@ -89,9 +89,9 @@ impl Accounts {
         Ok(self.find_login(host, localpart, None).await?.map(|(login, _)| login))
     }
 
-    /// Like [`Accounts::for_login`], but also returns the client's tokens (XEP-0484).
+    /// Like [`Accounts::login_data`], but also returns the client's tokens (XEP-0484).
     #[crate::boxed]
-    pub async fn for_token_login(
+    pub async fn login_data_with_tokens(
         &self,
         host: HostId,
         localpart: &str,
@@ -103,14 +103,14 @@ impl Accounts {
     /// Revalidates an earlier login. Returns the account if it still exists, is not locked and has the same password,
     /// according to the `credentials_version` from the original [`Login`].
     #[crate::boxed]
-    pub async fn valid_login(
+    pub async fn revalidate_login(
         &self,
         host: HostId,
         localpart: &str,
         account: AccountId,
         credentials_version: i64,
     ) -> Result<Option<Arc<Login>>, StorageError> {
-        let login = self.for_login(host, localpart, true).await?;
+        let login = self.login_data(host, localpart, true).await?;
         let now = self.clock.now();
         Ok(login.filter(|login| {
             login.account == account && login.credentials_version == credentials_version && !login.is_locked(now)
@@ -128,7 +128,7 @@ impl Accounts {
         let host = HostId::new(query.host);
         let localpart = query.localpart.as_str();
         let client = query.client.as_deref();
-        let read = self.unless_unavailable(self.read_login(host, localpart, client)).await;
+        let read = self.cancel_on_outage(self.read_login(host, localpart, client)).await;
         let is_from_database = read.is_ok();
         let found = read.unwrap_or_else(|_| self.cached_login(host, localpart, client));
         LoginResponse {
@@ -158,7 +158,7 @@ impl Accounts {
 
     /// Records that this node may have missed notifications from peers. During a database outage, this disables cached
     /// logins until the database is reachable again.
-    pub fn distrust_logins(&self) {
+    pub fn mark_login_cache_stale(&self) {
         self.logins.mark_stale();
     }
 
@@ -168,7 +168,7 @@ impl Accounts {
         localpart: &str,
         client: Option<&str>,
     ) -> Result<Option<LoginWithTokens>, StorageError> {
-        let error = match self.unless_unavailable(self.read_login(host, localpart, client)).await {
+        let error = match self.cancel_on_outage(self.read_login(host, localpart, client)).await {
             Err(error) if error.is_transient() && self.db.is_unavailable() => error,
             result => return result,
         };
@@ -196,7 +196,7 @@ impl Accounts {
 
     /// Runs a query, failing as soon as the database server is known to be unreachable. During a known outage, the
     /// query gets a short grace period to detect recovery.
-    pub(crate) async fn unless_unavailable<T>(
+    pub(crate) async fn cancel_on_outage<T>(
         &self,
         query: impl Future<Output = Result<T, StorageError>>,
     ) -> Result<T, StorageError> {
@@ -242,7 +242,7 @@ impl Accounts {
              created_at AS issued_at, client FROM tokens) t ON owner = id AND client = ? AND expires_at > ? "
         );
         /// Index of the first column for the credentials, origin, revocations version and token, respectively.
-        const OFFSETS: [usize; 4] = [COLUMNS, COLUMNS + 8, COLUMNS + 11, COLUMNS + 12];
+        const OFFSETS: [usize; 4] = [COLUMN_COUNT, COLUMN_COUNT + 8, COLUMN_COUNT + 11, COLUMN_COUNT + 12];
 
         let generation = self.logins.generation();
         let rows = match client {
@@ -315,7 +315,7 @@ fn build_login(
         credentials_version: account.credentials_version,
         revocations_version,
         link: account.link,
-        young_until: origin.and_then(|origin| origin.new_until),
-        moving_in_since: (is_imported && account.last_login.is_none()).then_some(account.created_at),
+        new_until: origin.and_then(|origin| origin.new_until),
+        imported_at: (is_imported && account.last_login.is_none()).then_some(account.created_at),
     }
 }

@@ -4,11 +4,11 @@ use i18n::StaticText;
 use jiff::Timestamp;
 
 use crate::{
-    AccountId, Accounts, BackendLink, Credentials, HostId, Lock, NewAccountData, NewCard, NewRegistration, OriginKind,
-    RegistrationLimit, StorageError, account_origins,
-    db::{InsertRows, MAX_PART_BYTES, Reader, Sql, Transaction, Value, args, insert_rows, key},
+    AccountId, Accounts, BackendLink, Credentials, HostId, InitialVcard, Lock, NewAccountData, NewRegistration,
+    OriginKind, RegistrationLimit, StorageError, account_origins,
+    db::{InsertRows, MAX_PART_BYTES, Reader, Sql, Transaction, Value, args, checked_key, insert_rows},
     events::EventData,
-    invitations::{Admission, admit},
+    invitations::{InvitationCheck, check_and_redeem},
     lookalikes::{add_missing_skeletons, find_lookalike, skeleton},
     registrations,
 };
@@ -25,7 +25,7 @@ pub struct NewAccount<'a> {
     /// If set, the account is created locked.
     pub lock: Option<&'a Lock>,
     /// Policy for names that are confusable with an existing one on the same host.
-    pub lookalikes: Lookalikes,
+    pub lookalikes: LookalikePolicy,
     /// SHA-256 hash of the [`Invitation`](crate::Invitation) token to redeem.
     pub invitation: Option<&'a [u8]>,
     /// The account's link to an authentication backend.
@@ -33,7 +33,7 @@ pub struct NewAccount<'a> {
     /// Initial roster, blocklist and vCard.
     pub data: Option<&'a NewAccountData<'a>>,
     /// Initial vCard, for use when `data` has none. Only [`Accounts::add`] stores it.
-    pub card: Option<&'a NewCard>,
+    pub vcard: Option<&'a InitialVcard>,
     /// How the account is being created.
     pub source: OriginKind,
     /// Set for self-registration.
@@ -42,7 +42,7 @@ pub struct NewAccount<'a> {
 
 /// Policy for names that are confusable with an existing one (UTS #39).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Lookalikes {
+pub enum LookalikePolicy {
     /// Confusable names are allowed.
     #[default]
     Allowed,
@@ -52,22 +52,22 @@ pub enum Lookalikes {
 
 /// Result of creating an account.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Creation {
+pub enum CreateAccountOutcome {
     /// The account was created.
     Created(AccountId),
     /// An account with this name already exists on the host.
-    Taken,
+    NameTaken,
     /// The name is confusable with this existing localpart on the host.
-    LooksLike(String),
+    ConfusableWith(String),
     /// The name is reserved by another user's invitation, or belonged to a deleted account.
-    Reserved,
+    NameReserved,
     /// The invitation was revoked or used up in the meantime, or is for another name.
     NotInvited,
     /// A registration limit has been reached.
-    TooMany(RegistrationLimit),
+    LimitReached(RegistrationLimit),
 }
 
-impl Creation {
+impl CreateAccountOutcome {
     fn id(&self) -> Option<AccountId> {
         match self {
             Self::Created(id) => Some(*id),
@@ -79,17 +79,17 @@ impl Creation {
 impl<'a> NewAccount<'a> {
     /// Describes an unlocked account created by an administrator, with lookalike names allowed.
     #[must_use]
-    pub const fn open(host: HostId, localpart: &'a str, credentials: &'a Credentials) -> Self {
+    pub const fn new(host: HostId, localpart: &'a str, credentials: &'a Credentials) -> Self {
         Self {
             host,
             localpart,
             credentials,
             lock: None,
-            lookalikes: Lookalikes::Allowed,
+            lookalikes: LookalikePolicy::Allowed,
             invitation: None,
             link: None,
             data: None,
-            card: None,
+            vcard: None,
             source: OriginKind::Administrator,
             registration: None,
         }
@@ -97,7 +97,7 @@ impl<'a> NewAccount<'a> {
 
     /// Returns the localpart, or an error if it is too long.
     pub(crate) fn checked_localpart(&self) -> Result<&'a str, StorageError> {
-        key(StaticText("the localpart, in bytes,"), self.localpart, MAX_PART_BYTES)
+        checked_key(StaticText("the localpart, in bytes,"), self.localpart, MAX_PART_BYTES)
     }
 
     /// Returns the bind parameters for [`INSERT`].
@@ -145,12 +145,12 @@ impl Accounts {
         localpart: &str,
         credentials: &Credentials,
     ) -> Result<Option<AccountId>, StorageError> {
-        Ok(self.add(&NewAccount::open(host, localpart, credentials)).await?.id())
+        Ok(self.add(&NewAccount::new(host, localpart, credentials)).await?.id())
     }
 
     /// Creates an account and its initial data atomically. If there is an invitation, redeems it and adds the account
     /// to the invitation's groups.
-    pub async fn add(&self, new: &NewAccount<'_>) -> Result<Creation, StorageError> {
+    pub async fn add(&self, new: &NewAccount<'_>) -> Result<CreateAccountOutcome, StorageError> {
         let localpart = new.checked_localpart()?;
         Box::pin(self.wait_for_quarantine(new.host, &[localpart])).await?;
         let name_skeleton = skeleton(localpart);
@@ -160,10 +160,10 @@ impl Accounts {
         if new.registration.is_some() {
             registrations::lock_registrations(&mut tx).await?;
         }
-        let (groups, card) = match Box::pin(admit(&mut tx, new, now)).await? {
-            Admission::Admitted(groups, card) => (groups, card),
-            Admission::Reserved => return Ok(Creation::Reserved),
-            Admission::NotInvited => return Ok(Creation::NotInvited),
+        let (groups, card) = match Box::pin(check_and_redeem(&mut tx, new, now)).await? {
+            InvitationCheck::Allowed(groups, card) => (groups, card),
+            InvitationCheck::NameReserved => return Ok(CreateAccountOutcome::NameReserved),
+            InvitationCheck::NotInvited => return Ok(CreateAccountOutcome::NotInvited),
         };
         // Lock the groups before the account. Adding a group member uses the same order, which prevents deadlocks.
         let groups_version = if groups.is_empty() {
@@ -171,13 +171,13 @@ impl Accounts {
         } else {
             Some(tx.next_groups_version().await?)
         };
-        if new.lookalikes == Lookalikes::Rejected {
+        if new.lookalikes == LookalikePolicy::Rejected {
             lock_names(&mut tx, new.host).await?;
             if let Some(other) = find_lookalike(&mut tx, new.host, localpart, &name_skeleton).await? {
                 return Ok(if other == localpart {
-                    Creation::Taken
+                    CreateAccountOutcome::NameTaken
                 } else {
-                    Creation::LooksLike(other)
+                    CreateAccountOutcome::ConfusableWith(other)
                 });
             }
         }
@@ -187,7 +187,11 @@ impl Accounts {
             drop(tx);
             let is_taken =
                 matches!(error, StorageError::Conflict(_)) && self.find(new.host, localpart).await?.is_some();
-            return if is_taken { Ok(Creation::Taken) } else { Err(error) };
+            return if is_taken {
+                Ok(CreateAccountOutcome::NameTaken)
+            } else {
+                Err(error)
+            };
         }
         let row = tx
             .row(
@@ -209,11 +213,11 @@ impl Accounts {
         if let Some(version) = groups_version {
             tx.join_groups(&groups, id, version).await?;
         }
-        if let Some(card) = new.card.or(card.as_ref()) {
-            Box::pin(tx.add_card(id, &card.xml, Some(&card.names()))).await?;
+        if let Some(card) = new.vcard.or(card.as_ref()) {
+            Box::pin(tx.add_vcard(id, &card.xml, Some(&card.names()))).await?;
         }
         if let Some(data) = new.data {
-            Box::pin(tx.add_data(&[(id, data)])).await?;
+            Box::pin(tx.add_initial_data(&[(id, data)])).await?;
         }
         self.log
             .events
@@ -223,7 +227,7 @@ impl Accounts {
         if groups_version.is_some() {
             self.db.notify().await;
         }
-        Ok(Creation::Created(id))
+        Ok(CreateAccountOutcome::Created(id))
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use i18n::StaticText;
 
-use crate::db::{InsertRows, MAX_JID_BYTES, Transaction, Value, insert_rows, key};
+use crate::db::{InsertRows, MAX_JID_BYTES, Transaction, Value, checked_key, insert_rows};
 use crate::roster::first_version;
 use crate::{AccountId, ListQuota, RosterItem, StorageError, VcardNames, blocking, roster, roster_row};
 
@@ -20,31 +20,34 @@ pub struct NewAccountData<'a> {
     /// Size limits for `blocked`.
     pub blocked_quota: ListQuota,
     /// The serialized vCard.
-    pub card: Option<&'a [u8]>,
+    pub vcard: Option<&'a [u8]>,
     /// Names extracted from the vCard, for user search.
     pub names: Option<&'a VcardNames>,
 }
 
-const ROSTERS: InsertRows = insert_rows!(
+const INSERT_ROSTERS: InsertRows = insert_rows!(
     "INSERT INTO rosters (account_id, version, floor_version) VALUES ",
     "(?, ?, ?)"
 );
-const CONTACTS: InsertRows = insert_rows!(roster_row::insert!(), roster_row::row!());
-const BLOCKED: InsertRows = insert_rows!("INSERT INTO blocked (account_id, jid) VALUES ", "(?, ?)");
+const INSERT_CONTACTS: InsertRows = insert_rows!(roster_row::insert!(), roster_row::row!());
+const INSERT_BLOCKED: InsertRows = insert_rows!("INSERT INTO blocked (account_id, jid) VALUES ", "(?, ?)");
 
 impl Transaction {
     /// Stores the initial data for accounts created in this transaction.
-    pub(crate) async fn add_data(&mut self, accounts: &[(AccountId, &NewAccountData<'_>)]) -> Result<(), StorageError> {
+    pub(crate) async fn add_initial_data(
+        &mut self,
+        accounts: &[(AccountId, &NewAccountData<'_>)],
+    ) -> Result<(), StorageError> {
         self.add_rosters(accounts).await?;
         let mut blocked: Vec<[Value<'_>; 2]> = Vec::new();
         for (account, data) in accounts {
             let jids = data.unique_blocked()?;
             blocked.extend(jids.into_iter().map(|jid| [Value::from(*account), Value::from(jid)]));
         }
-        self.insert_rows(BLOCKED, &blocked).await?;
+        self.insert_rows(INSERT_BLOCKED, &blocked).await?;
         for (account, data) in accounts {
-            if let Some(card) = data.card {
-                self.add_card(*account, card, data.names).await?;
+            if let Some(card) = data.vcard {
+                self.add_vcard(*account, card, data.names).await?;
             }
         }
         Ok(())
@@ -69,18 +72,18 @@ impl Transaction {
             .iter()
             .map(|(account, item, groups, version)| item.values(*account, groups, *version))
             .collect();
-        self.insert_rows(ROSTERS, &rosters).await?;
-        self.insert_rows(CONTACTS, &contacts).await
+        self.insert_rows(INSERT_ROSTERS, &rosters).await?;
+        self.insert_rows(INSERT_CONTACTS, &contacts).await
     }
 
-    pub(crate) async fn add_card(
+    pub(crate) async fn add_vcard(
         &mut self,
         account: AccountId,
-        card: &[u8],
+        vcard: &[u8],
         names: Option<&VcardNames>,
     ) -> Result<(), StorageError> {
         const ADD: &str = "INSERT INTO vcards (account_id, xml) VALUES (?, ?)";
-        self.execute(ADD, &[Value::from(account), Value::from(card)]).await?;
+        self.execute(ADD, &[Value::from(account), Value::from(vcard)]).await?;
         match names {
             Some(names) => self.add_names(account, names).await,
             None => Ok(()),
@@ -91,21 +94,23 @@ impl Transaction {
 impl<'a> NewAccountData<'a> {
     fn unique_contacts(&self) -> Result<Vec<&'a RosterItem>, StorageError> {
         for item in self.contacts {
-            key(StaticText("the contact JID, in bytes,"), &item.jid, MAX_JID_BYTES)?;
+            checked_key(StaticText("the contact JID, in bytes,"), &item.jid, MAX_JID_BYTES)?;
         }
         let unique: BTreeMap<&str, &RosterItem> = self.contacts.iter().map(|item| (item.jid.as_str(), item)).collect();
         let bytes: usize = unique.values().map(|item| item.size()).sum();
-        self.contacts_quota.check_size([unique.len(), bytes], roster::QUOTA)?;
+        self.contacts_quota
+            .check_size([unique.len(), bytes], roster::QUOTA_LABELS)?;
         Ok(unique.into_values().collect())
     }
 
     fn unique_blocked(&self) -> Result<BTreeSet<&'a str>, StorageError> {
         for jid in self.blocked {
-            key(StaticText("the blocked JID, in bytes,"), jid, MAX_JID_BYTES)?;
+            checked_key(StaticText("the blocked JID, in bytes,"), jid, MAX_JID_BYTES)?;
         }
         let unique: BTreeSet<&str> = self.blocked.iter().map(String::as_str).collect();
         let bytes: usize = unique.iter().map(|jid| jid.len()).sum();
-        self.blocked_quota.check_size([unique.len(), bytes], blocking::QUOTA)?;
+        self.blocked_quota
+            .check_size([unique.len(), bytes], blocking::QUOTA_LABELS)?;
         Ok(unique)
     }
 }

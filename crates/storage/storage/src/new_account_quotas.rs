@@ -34,7 +34,7 @@ impl Accounts {
     /// would exceed the quota.
     #[crate::boxed]
     pub async fn charge_new_account_quota(&self, charge: &NewAccountCharge<'_>) -> Result<bool, StorageError> {
-        const KNOWN: &str = "SELECT amount FROM young_uses WHERE quota = ? AND target = ?";
+        const FIND_CHARGE: &str = "SELECT amount FROM young_uses WHERE quota = ? AND target = ?";
         const ADD: Sql = Sql::with_mysql(
             "INSERT INTO young_uses (quota, target, amount, used_at) VALUES (?, ?, ?, ?) ON CONFLICT DO NOTHING",
             "INSERT IGNORE INTO young_uses (quota, target, amount, used_at) VALUES (?, ?, ?, ?)",
@@ -44,7 +44,7 @@ impl Accounts {
         let target = Sha256::digest(charge.target);
         let quota: &[u8] = &quota;
         let target: &[u8] = &target;
-        if self.db.row(KNOWN, args![quota, target]).await?.is_some() {
+        if self.db.row(FIND_CHARGE, args![quota, target]).await?.is_some() {
             return Ok(true);
         }
 

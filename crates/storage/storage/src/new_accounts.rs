@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use jiff::Timestamp;
 
 use crate::{
-    AccountId, Accounts, HostId, Lookalikes, NewAccount, NewAccountData, StorageError, account_origins,
+    AccountId, Accounts, HostId, LookalikePolicy, NewAccount, NewAccountData, StorageError, account_origins,
     db::{Transaction, args, many},
     events::EventData,
     invitations::reserved_names,
@@ -21,7 +21,7 @@ impl Accounts {
     pub async fn add_many(&self, new: &[NewAccount<'_>]) -> Result<Vec<Option<AccountId>>, StorageError> {
         match Box::pin(self.try_add_many(new)).await {
             // The database rejected one of the accounts, or the transaction conflicted with another.
-            Err(error) if error.is_collision() || !error.is_transient() => Ok(vec![None; new.len()]),
+            Err(error) if error.is_transaction_conflict() || !error.is_transient() => Ok(vec![None; new.len()]),
             result => result,
         }
     }
@@ -36,13 +36,13 @@ impl Accounts {
         let name_skeletons: Vec<String> = new.iter().map(|new| skeleton(new.localpart)).collect();
 
         let mut tx = self.db.begin().await?;
-        let is_free = check_names(&mut tx, host, new, &name_skeletons, now).await?;
-        let free = new
+        let is_available = check_names(&mut tx, host, new, &name_skeletons, now).await?;
+        let available_accounts = new
             .iter()
             .zip(&name_skeletons)
-            .zip(&is_free)
-            .filter(|(_, is_free)| **is_free);
-        let rows: Vec<_> = free
+            .zip(&is_available)
+            .filter(|(_, is_available)| **is_available);
+        let rows: Vec<_> = available_accounts
             .map(|((new, name_skeleton), _)| new.values(name_skeleton, now))
             .collect();
         if rows.is_empty() {
@@ -51,14 +51,14 @@ impl Accounts {
 
         tx.insert_rows(INSERT, &rows).await?;
         let ids = find_ids(&mut tx, host, new).await?;
-        let id = |(new, is_free): (&NewAccount<'_>, &bool)| {
-            if *is_free {
+        let id = |(new, is_available): (&NewAccount<'_>, &bool)| {
+            if *is_available {
                 ids.get(new.localpart).copied()
             } else {
                 None
             }
         };
-        let ids: Vec<Option<AccountId>> = new.iter().zip(&is_free).map(id).collect();
+        let ids: Vec<Option<AccountId>> = new.iter().zip(&is_available).map(id).collect();
 
         let origins = new
             .iter()
@@ -71,7 +71,7 @@ impl Accounts {
             .zip(&ids)
             .filter_map(|(new, id)| (*id).zip(new.data))
             .collect();
-        tx.add_data(&data).await?;
+        tx.add_initial_data(&data).await?;
 
         for id in ids.iter().flatten() {
             self.log
@@ -100,7 +100,7 @@ async fn check_names(
         many!("?"),
         ")"
     );
-    if new.iter().any(|new| new.lookalikes == Lookalikes::Rejected) {
+    if new.iter().any(|new| new.lookalikes == LookalikePolicy::Rejected) {
         lock_names(tx, host).await?;
     }
     let localparts = new.iter().map(NewAccount::checked_localpart);
@@ -109,25 +109,25 @@ async fn check_names(
     let skeletons: Vec<&str> = name_skeletons.iter().map(String::as_str).collect();
     // Existing names, grouped by skeleton (the form that confusable names share). Accepted names are added below, to
     // catch conflicts within the batch.
-    let mut taken: HashMap<String, Vec<String>> = HashMap::new();
+    let mut names_by_skeleton: HashMap<String, Vec<String>> = HashMap::new();
     for row in tx.rows_by_names(LOOKALIKES, args![host.get()], &skeletons).await? {
-        taken.entry(row.text(0)?).or_default().push(row.text(1)?);
+        names_by_skeleton.entry(row.text(0)?).or_default().push(row.text(1)?);
     }
 
-    let mut is_free = Vec::with_capacity(new.len());
+    let mut is_available = Vec::with_capacity(new.len());
     for (new, name_skeleton) in new.iter().zip(name_skeletons) {
-        let alike = taken.entry(name_skeleton.clone()).or_default();
-        let is_taken = |name: &String| new.lookalikes == Lookalikes::Rejected || name == new.localpart;
+        let similar_names = names_by_skeleton.entry(name_skeleton.clone()).or_default();
+        let is_taken = |name: &String| new.lookalikes == LookalikePolicy::Rejected || name == new.localpart;
         let can_be_created = new.invitation.is_none()
             && new.registration.is_none()
             && !reserved.contains(new.localpart)
-            && !alike.iter().any(is_taken);
+            && !similar_names.iter().any(is_taken);
         if can_be_created {
-            alike.push(new.localpart.to_owned());
+            similar_names.push(new.localpart.to_owned());
         }
-        is_free.push(can_be_created);
+        is_available.push(can_be_created);
     }
-    Ok(is_free)
+    Ok(is_available)
 }
 
 /// Returns a map from localpart to account ID.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use crate::clock::Slots;
+use crate::clock::TimeSlots;
 use crate::db::{Db, Row, Sql, args};
 use crate::{Cutoff, StorageError};
 
@@ -33,15 +33,15 @@ pub struct NodeSample {
     /// Stanzas sent to clients since the previous sample.
     pub stanzas_out: i64,
     /// Average time that tasks spent waiting for a CPU.
-    pub processor_wait_micros: i64,
+    pub cpu_wait_micros: i64,
     /// Average time spent waiting for the database.
     pub database_wait_micros: i64,
 }
 
 /// Maximum number of samples per query (two days' worth).
-const SAMPLES_MAX: i64 = 2_880;
+const MAX_SAMPLES: i64 = 2_880;
 /// Maximum number of averages per query, enough to chart 250 nodes.
-const AVERAGES_MAX: i64 = 50_000;
+const MAX_AVERAGES: i64 = 50_000;
 
 // Selects averages per node and time slot: the columns expected by `NodeSample::read`, followed by the node key.
 macro_rules! averages {
@@ -94,7 +94,7 @@ impl NodeHistory {
             sample.sessions,
             sample.stanzas_in,
             sample.stanzas_out,
-            sample.processor_wait_micros,
+            sample.cpu_wait_micros,
             sample.database_wait_micros,
         ];
         self.db.execute(ADD, values).await.map(|_| ())
@@ -102,11 +102,11 @@ impl NodeHistory {
 
     /// Returns a node's samples since `from`, oldest first. If there are too many, only the most recent are returned.
     #[crate::boxed]
-    pub async fn since(&self, server_key: &str, from: Timestamp) -> Result<Vec<NodeSample>, StorageError> {
+    pub async fn samples_since(&self, server_key: &str, from: Timestamp) -> Result<Vec<NodeSample>, StorageError> {
         const SINCE: &str = "SELECT at, memory_bytes, cpu_permille, tasks, threads, descriptors, connections, sessions, \
                              stanzas_in, stanzas_out, processor_wait_micros, database_wait_micros \
                              FROM node_history WHERE server_key = ? AND at >= ? ORDER BY at DESC LIMIT ?";
-        let rows = self.db.rows(SINCE, args![server_key, from, SAMPLES_MAX]).await?;
+        let rows = self.db.rows(SINCE, args![server_key, from, MAX_SAMPLES]).await?;
         rows.iter().rev().map(NodeSample::read).collect()
     }
 
@@ -122,13 +122,13 @@ impl NodeHistory {
         step: Duration,
     ) -> Result<Vec<(String, NodeSample)>, StorageError> {
         const AVERAGES: Sql = Sql::with_mysql(averages!("/", "bigint"), averages!("DIV", "SIGNED"));
-        let slots = Slots(step);
+        let slots = TimeSlots(step);
         let rows = self
             .db
-            .rows(AVERAGES, args![slots.micros(), from, until, AVERAGES_MAX])
+            .rows(AVERAGES, args![slots.micros(), from, until, MAX_AVERAGES])
             .await?;
         let read = |row: &Row| {
-            let at = slots.start_of(row.int(0)?);
+            let at = slots.start_time(row.int(0)?);
             Ok((
                 row.text(12)?,
                 NodeSample {
@@ -142,7 +142,7 @@ impl NodeHistory {
 
     /// Returns the time of the earliest sample from any node at or after `from`.
     #[crate::boxed]
-    pub async fn first_since(&self, from: Timestamp) -> Result<Option<Timestamp>, StorageError> {
+    pub async fn first_sample_time(&self, from: Timestamp) -> Result<Option<Timestamp>, StorageError> {
         let first = "SELECT at FROM node_history WHERE at >= ? ORDER BY at LIMIT 1";
         self.db
             .row(first, args![from])
@@ -174,7 +174,7 @@ impl NodeSample {
             sessions: row.int(7)?,
             stanzas_in: row.int(8)?,
             stanzas_out: row.int(9)?,
-            processor_wait_micros: row.int(10)?,
+            cpu_wait_micros: row.int(10)?,
             database_wait_micros: row.int(11)?,
         })
     }

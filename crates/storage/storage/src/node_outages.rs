@@ -32,11 +32,11 @@ pub enum OutageCause {
     /// The node stopped sending heartbeats without shutting down cleanly.
     Failed = 1,
     /// The node was running but partitioned from the cluster.
-    CutOff = 2,
+    Partitioned = 2,
 }
 
 /// Maximum number of outages per query.
-const OUTAGES_MAX: i64 = 200;
+const MAX_OUTAGES: i64 = 200;
 
 impl NodeHistory {
     /// Opens an outage for each registry ID in `failed`, and closes the outages of all nodes that are not partitioned
@@ -60,7 +60,7 @@ impl NodeHistory {
     pub async fn outages(&self, from: Timestamp) -> Result<Vec<NodeOutage>, StorageError> {
         const LIST: &str = "SELECT server_key, name, cause, began_at, ended_at FROM cluster_outages \
                             WHERE ended_at IS NULL OR ended_at >= ? ORDER BY began_at DESC LIMIT ?";
-        let rows = self.db.rows(LIST, args![from.as_millisecond(), OUTAGES_MAX]).await?;
+        let rows = self.db.rows(LIST, args![from.as_millisecond(), MAX_OUTAGES]).await?;
         rows.iter().map(NodeOutage::read).collect()
     }
 }
@@ -99,7 +99,7 @@ impl NodeOutage {
             name: row.text(1)?,
             cause: match row.int(2)? {
                 0 => OutageCause::Stopped,
-                2 => OutageCause::CutOff,
+                2 => OutageCause::Partitioned,
                 _ => OutageCause::Failed,
             },
             began_at: time(row.int(3)?),

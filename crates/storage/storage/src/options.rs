@@ -22,7 +22,7 @@ pub struct Options {
     /// overrides this. The URL may list several comma-separated hosts, in which case the one that accepts writes is
     /// used.
     pub url: String,
-    /// Maximum total number of connections to PostgreSQL or MySQL; at least [`Options::CONNECTIONS_MIN`]. SQLite always
+    /// Maximum total number of connections to PostgreSQL or MySQL; at least [`Options::MIN_CONNECTIONS`]. SQLite always
     /// uses one writer and [`Options::SQLITE_READERS`] readers.
     pub max_connections: u32,
     /// Capacity of the message log's write queue, in messages. New messages are rejected while it is full.
@@ -44,7 +44,7 @@ impl Options {
 
     /// Minimum number of connections to a database server: two for clustering, one for the message log and two for
     /// everything else.
-    pub const CONNECTIONS_MIN: u32 = 5;
+    pub const MIN_CONNECTIONS: u32 = 5;
     /// Default number of connections. Twelve nodes fit within PostgreSQL's default limit of 100.
     pub const DEFAULT_CONNECTIONS: u32 = 8;
 
@@ -148,15 +148,15 @@ impl FromStr for Target {
             .split_once(':')
             .ok_or_else(|| invalid_url(&text!("missing scheme")))?;
         match DatabaseKind::from_url(url) {
-            Some(DatabaseKind::Sqlite) => sqlite(rest),
+            Some(DatabaseKind::Sqlite) => parse_sqlite_path(rest),
             Some(kind) => {
                 require_database_name(rest)?;
-                let endpoint = if kind == DatabaseKind::Postgres {
-                    postgres
+                let parse_endpoint = if kind == DatabaseKind::Postgres {
+                    parse_postgres_url
                 } else {
-                    mysql
+                    parse_mysql_url
                 };
-                let endpoints = split_hosts(url)?.into_iter().map(|url| endpoint(&url));
+                let endpoints = split_hosts(url)?.into_iter().map(|url| parse_endpoint(&url));
                 endpoints.collect::<Result<_, _>>().map(Self::Servers)
             }
             None => Err(invalid_url(&text!(
@@ -177,7 +177,7 @@ fn split_hosts(url: &str) -> Result<Vec<String>, StorageError> {
     let has_second_user = url[begin..end].split(',').filter(|part| part.contains('@')).count() > 1;
     let has_list_as_parameter = parameters
         .split('&')
-        .any(|it| it.starts_with("host=") && it.contains(','));
+        .any(|parameter| parameter.starts_with("host=") && parameter.contains(','));
     if path.contains('@') || path.contains("://") || has_second_user || has_list_as_parameter {
         return Err(invalid_url(&text!(
             "specify multiple hosts as user:password@host1,host2/database, and encode /, @ and # in a password as \
@@ -196,7 +196,7 @@ fn split_hosts(url: &str) -> Result<Vec<String>, StorageError> {
         .collect())
 }
 
-fn postgres(url: &str) -> Result<Endpoint, StorageError> {
+fn parse_postgres_url(url: &str) -> Result<Endpoint, StorageError> {
     let (address, parameters) = url.split_once('?').unwrap_or((url, ""));
     // Strip the parameters that the driver does not support. We handle `pooling` ourselves, and ignore
     // `target_session_attrs` because we always select the host that accepts writes.
@@ -220,27 +220,33 @@ fn postgres(url: &str) -> Result<Endpoint, StorageError> {
                 .iter()
                 .any(|word| name.to_lowercase().contains(word))
     };
-    let others: Vec<&str> = others.into_iter().filter(|parameter| !is_unknown_secret(parameter)).collect();
+    let others: Vec<&str> = others
+        .into_iter()
+        .filter(|parameter| !is_unknown_secret(parameter))
+        .collect();
 
     let url = format!("{address}?{}", others.join("&"));
     let options: PgConnectOptions = url.parse().map_err(|error| invalid_url(&Text::untranslated(error)))?;
     // PgBouncer rejects clients that set `extra_float_digits`, and the schema has no floating-point columns anyway.
     let options = options.application_name("hearth").extra_float_digits(None);
     Ok(Endpoint::Postgres {
-        options: Box::new(encryption::postgres(&url, options.disable_statement_logging())),
+        options: Box::new(encryption::apply_postgres_defaults(
+            &url,
+            options.disable_statement_logging(),
+        )),
         keeps_session: ours.contains(&"pooling=session"),
     })
 }
 
-fn mysql(url: &str) -> Result<Endpoint, StorageError> {
+fn parse_mysql_url(url: &str) -> Result<Endpoint, StorageError> {
     let options: MySqlConnectOptions = url.parse().map_err(|error| invalid_url(&Text::untranslated(error)))?;
-    Ok(Endpoint::Mysql(Box::new(encryption::mysql(
+    Ok(Endpoint::Mysql(Box::new(encryption::apply_mysql_defaults(
         url,
         options.disable_statement_logging(),
     ))))
 }
 
-fn sqlite(rest: &str) -> Result<Target, StorageError> {
+fn parse_sqlite_path(rest: &str) -> Result<Target, StorageError> {
     let path = rest.strip_prefix("//").unwrap_or(rest);
     match path {
         ":memory:" => Ok(Target::SqliteMemory),
@@ -263,9 +269,9 @@ fn require_database_name(rest: &str) -> Result<(), StorageError> {
 }
 
 /// Builds an error for an invalid URL. The message omits the URL itself, which may contain a password.
-fn invalid_url(why: &Text) -> StorageError {
+fn invalid_url(reason: &Text) -> StorageError {
     StorageError::Url(text!(
-        "invalid database URL: {why}; use sqlite:<file>, sqlite::memory:, \
+        "invalid database URL: {reason}; use sqlite:<file>, sqlite::memory:, \
          postgres://<user>:<password>@<host>:<port>/<database> or \
          mysql://<user>:<password>@<host>:<port>/<database>"
     ))

@@ -2,7 +2,7 @@
 
 use i18n::StaticText;
 
-use crate::db::{Db, MAX_PART_BYTES, Sql, args, key};
+use crate::db::{Db, MAX_PART_BYTES, Sql, args, checked_key};
 use crate::{AccountId, StorageError};
 
 /// Store for accounts' private XML.
@@ -71,8 +71,8 @@ impl PrivateXml {
         let mut tx = self.db.begin().await?;
         tx.lock_account(account).await?;
         for (name, namespace, xml) in elements {
-            let name = key(StaticText("the element name, in bytes,"), name, MAX_PART_BYTES)?;
-            let namespace = key(
+            let name = checked_key(StaticText("the element name, in bytes,"), name, MAX_PART_BYTES)?;
+            let namespace = checked_key(
                 StaticText("the element namespace, in bytes,"),
                 namespace,
                 MAX_PART_BYTES,

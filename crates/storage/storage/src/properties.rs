@@ -69,11 +69,11 @@ pub struct PropertyChange {
 
 /// Controls how a value is recorded in the change history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Audit {
+pub enum Redaction {
     /// Recorded verbatim.
-    Plain,
+    Verbatim,
     /// Redacted, because the value is a password or key.
-    Masked,
+    Redacted,
 }
 
 /// A change to a property.
@@ -86,7 +86,7 @@ pub struct NewValue<'a> {
     /// Whether the value is encrypted. Encrypted values are always redacted in the history.
     pub is_sealed: bool,
     /// Whether to redact the value in the history.
-    pub audit: Audit,
+    pub redaction: Redaction,
 }
 
 /// Store for properties and their change history.
@@ -144,11 +144,11 @@ impl Properties {
 
     /// Redacts all historical values of a property that has become secret.
     #[crate::boxed]
-    pub async fn mask_history(&self, name: &str) -> Result<(), StorageError> {
+    pub async fn redact_history(&self, name: &str) -> Result<(), StorageError> {
         const MASK: &str = "UPDATE property_changes SET \
                             value_before = CASE WHEN value_before IS NULL THEN NULL ELSE ? END, \
                             value_after = CASE WHEN value_after IS NULL THEN NULL ELSE ? END WHERE name = ?";
-        let values = args![Audit::MASK, Audit::MASK, stored_name(name)];
+        let values = args![Redaction::MASK, Redaction::MASK, stored_name(name)];
         self.db.execute(MASK, values).await.map(|_| ())
     }
 
@@ -167,15 +167,21 @@ impl Properties {
         name: &str,
         value: &str,
         actor: &str,
-        audit: Audit,
+        redaction: Redaction,
     ) -> Result<(), StorageError> {
-        self.change(scope, name, Some(value), actor, audit).await
+        self.change(scope, name, Some(value), actor, redaction).await
     }
 
     /// Removes a value, reverting to the default or, in node scope, to the cluster-wide value.
     #[crate::boxed]
-    pub async fn unset(&self, scope: &Scope, name: &str, actor: &str, audit: Audit) -> Result<(), StorageError> {
-        self.change(scope, name, None, actor, audit).await
+    pub async fn unset(
+        &self,
+        scope: &Scope,
+        name: &str,
+        actor: &str,
+        redaction: Redaction,
+    ) -> Result<(), StorageError> {
+        self.change(scope, name, None, actor, redaction).await
     }
 
     /// Returns a page of the change history for one property (or all, if `name` is `None`), newest first. `before` is
@@ -213,11 +219,11 @@ impl Properties {
         row.as_ref().map(PropertyChange::read).transpose()
     }
 
-    /// Deletes history entries older than `time` and returns the number deleted.
+    /// Deletes history entries older than `cutoff` and returns the number deleted.
     #[crate::boxed]
-    pub async fn prune_history(&self, time: Cutoff) -> Result<u64, StorageError> {
+    pub async fn prune_history(&self, cutoff: Cutoff) -> Result<u64, StorageError> {
         const PRUNE: &str = "DELETE FROM property_changes WHERE changed_at < ?";
-        self.db.execute(PRUNE, args![time]).await
+        self.db.execute(PRUNE, args![cutoff]).await
     }
 
     async fn change(
@@ -226,13 +232,13 @@ impl Properties {
         name: &str,
         value: Option<&str>,
         actor: &str,
-        audit: Audit,
+        redaction: Redaction,
     ) -> Result<(), StorageError> {
         let change = NewValue {
             name,
             value,
             is_sealed: false,
-            audit,
+            redaction,
         };
         self.set_all(scope, &[change], actor).await
     }
@@ -304,7 +310,7 @@ impl Properties {
             name,
             value,
             is_sealed,
-            audit,
+            redaction,
         } = *change;
         let before = tx
             .row(GET, args![scope.text(), stored_name(name)])
@@ -325,9 +331,12 @@ impl Properties {
         };
 
         let was_sealed = before.as_ref().is_some_and(|(_, was_sealed)| *was_sealed);
-        let audit_of = |is_sealed: bool| if is_sealed { Audit::Masked } else { audit };
-        let shown = [audit_of(was_sealed).show(before_text), audit_of(is_sealed).show(value)];
-        self.record(tx, scope, name, shown, actor).await?;
+        let redaction_for = |is_sealed: bool| if is_sealed { Redaction::Redacted } else { redaction };
+        let history_values = [
+            redaction_for(was_sealed).apply(before_text),
+            redaction_for(is_sealed).apply(value),
+        ];
+        self.record(tx, scope, name, history_values, actor).await?;
         Ok(true)
     }
 
@@ -389,14 +398,14 @@ fn check_lengths(scope: &Scope, name: &str, value: Option<&str>) -> Result<(), S
     }
 }
 
-impl Audit {
+impl Redaction {
     /// Placeholder for redacted values in the history.
     pub const MASK: &str = "••••••";
 
-    fn show(self, value: Option<&str>) -> Option<&str> {
+    fn apply(self, value: Option<&str>) -> Option<&str> {
         match self {
-            Self::Plain => value,
-            Self::Masked => value.map(|_| Self::MASK),
+            Self::Verbatim => value,
+            Self::Redacted => value.map(|_| Self::MASK),
         }
     }
 }

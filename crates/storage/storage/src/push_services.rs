@@ -8,8 +8,8 @@ use i18n::StaticText;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::db::{Db, MAX_JID_BYTES, MAX_PART_BYTES, Row, args, key};
-use crate::{AccountId, Changed, LoginVersions, ServerClock, StorageError};
+use crate::db::{Db, MAX_JID_BYTES, MAX_PART_BYTES, Row, args, checked_key};
+use crate::{AccountId, Invalidation, LoginVersions, ServerClock, StorageError};
 
 /// ID of a push registration. Re-registering assigns a new ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -82,9 +82,9 @@ impl PushServices {
     /// Maximum size of the options in bytes.
     pub const OPTIONS_MAX_BYTES: usize = 4096;
     /// Number of consecutive failures after which a registration is deleted; see [`PushServices::record_failure`].
-    pub const FAILURES_MAX: i64 = 16;
+    pub const MAX_FAILURES: i64 = 16;
     /// How long a service may be down before its registrations are deleted.
-    pub const FAILING_MAX: Duration = Duration::from_hours(7 * 24);
+    pub const MAX_OUTAGE: Duration = Duration::from_hours(7 * 24);
 
     pub(crate) fn new(db: Db, clock: Arc<ServerClock>) -> Self {
         Self { db, clock }
@@ -131,9 +131,10 @@ impl PushServices {
              AND a.credentials_version <= ? AND (a.locked = 0 OR a.locked_until <= ?) \
              AND NOT EXISTS (SELECT 1 FROM device_revocations r WHERE r.account_id = a.id AND r.version > ? \
              AND (r.resource = ? OR (r.client = ? AND r.client <> '') OR (r.client = '' AND r.resource = '')))";
-        const SURPLUS: &str = "SELECT id FROM push_services WHERE account_id = ? ORDER BY id DESC LIMIT 1 OFFSET ?";
-        let service = key(StaticText("the push service JID, in bytes,"), service, MAX_JID_BYTES)?;
-        let node = key(StaticText("the push service node, in bytes,"), node, MAX_PART_BYTES)?;
+        const NEWEST_EXCESS: &str =
+            "SELECT id FROM push_services WHERE account_id = ? ORDER BY id DESC LIMIT 1 OFFSET ?";
+        let service = checked_key(StaticText("the push service JID, in bytes,"), service, MAX_JID_BYTES)?;
+        let node = checked_key(StaticText("the push service node, in bytes,"), node, MAX_PART_BYTES)?;
         if options.is_some_and(|options| options.len() > Self::OPTIONS_MAX_BYTES) {
             return Err(StorageError::TooLarge {
                 what: StaticText("the push options form, in bytes,"),
@@ -162,15 +163,15 @@ impl PushServices {
             client
         ];
         if tx.execute(ADD, values).await? == 0 {
-            return Err(StorageError::gone("the login has been revoked"));
+            return Err(StorageError::missing_reference("the login has been revoked"));
         }
 
-        let surplus = tx.row(SURPLUS, args![account, Self::MAX_PER_ACCOUNT]).await?;
-        if let Some(newest) = surplus.map(|row| row.int(0)).transpose()? {
+        let excess = tx.row(NEWEST_EXCESS, args![account, Self::MAX_PER_ACCOUNT]).await?;
+        if let Some(newest) = excess.map(|row| row.int(0)).transpose()? {
             let delete = "DELETE FROM push_services WHERE account_id = ? AND id <= ?";
             tx.execute(delete, args![account, newest]).await?;
         }
-        tx.journal(Changed::Profile(account)).await?;
+        tx.journal(Invalidation::Profile(account)).await?;
         tx.commit().await
     }
 
@@ -181,12 +182,16 @@ impl PushServices {
         let disabled = match node {
             Some(node) => {
                 self.db
-                    .execute_journaled(Changed::Profile(account), DISABLE_NODE, args![account, service, node])
+                    .execute_journaled(
+                        Invalidation::Profile(account),
+                        DISABLE_NODE,
+                        args![account, service, node],
+                    )
                     .await
             }
             None => {
                 self.db
-                    .execute_journaled(Changed::Profile(account), DISABLE_SERVICE, args![account, service])
+                    .execute_journaled(Invalidation::Profile(account), DISABLE_SERVICE, args![account, service])
                     .await
             }
         };
@@ -240,8 +245,8 @@ impl PushServices {
 
     /// Records a failed notification. `is_rejection` distinguishes an explicit rejection from a possible outage.
     ///
-    /// Deletes the registration after [`PushServices::FAILURES_MAX`] rejections, or after that many failures of any
-    /// kind if they began at least [`PushServices::FAILING_MAX`] ago.
+    /// Deletes the registration after [`PushServices::MAX_FAILURES`] rejections, or after that many failures of any
+    /// kind if they began at least [`PushServices::MAX_OUTAGE`] ago.
     #[crate::boxed]
     pub async fn record_failure(&self, id: PushServiceId, is_rejection: bool, error: &str) -> Result<(), StorageError> {
         const COUNT: &str = "UPDATE push_services SET failing_since = COALESCE(failing_since, ?), \
@@ -250,11 +255,11 @@ impl PushServices {
         const DELETE: &str = "DELETE FROM push_services \
                               WHERE id = ? AND (refusals >= ? OR (failures >= ? AND failing_since <= ?))";
         let now = self.clock.now();
-        let max = Self::FAILURES_MAX;
+        let max = Self::MAX_FAILURES;
         self.db
             .execute(COUNT, args![now, i64::from(is_rejection), now, error, id.0])
             .await?;
-        let values = args![id.0, max, max, self.clock.cutoff(Self::FAILING_MAX)];
+        let values = args![id.0, max, max, self.clock.cutoff(Self::MAX_OUTAGE)];
         self.db.execute(DELETE, values).await.map(|_| ())
     }
 }

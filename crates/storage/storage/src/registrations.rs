@@ -16,7 +16,8 @@ use std::{
 use jiff::Timestamp;
 
 use crate::{
-    AccountId, AccountOrigin, Accounts, Creation, Cutoff, HostId, Lock, NewAccount, OriginKind, StorageError,
+    AccountId, AccountOrigin, Accounts, CreateAccountOutcome, Cutoff, HostId, Lock, NewAccount, OriginKind,
+    StorageError,
     db::{Reader, Row, Sql, Transaction, args},
     deleted_accounts::is_name_reserved,
     events::EventData,
@@ -65,7 +66,7 @@ pub struct NewRegistration<'a> {
     /// The actor that created the invitation, if any.
     pub invited_by: Option<&'a str>,
     /// See [`AccountOrigin::new_until`].
-    pub young_until: Option<Timestamp>,
+    pub new_until: Option<Timestamp>,
     /// The limits to enforce. With `None`, the registration is neither limited nor counted.
     pub quota: Option<RegistrationQuota>,
     /// Names of accounts deleted after this time are still reserved.
@@ -92,8 +93,8 @@ pub enum RegistrationLimit {
     Network,
     /// [`RegistrationQuota::per_server`].
     Server,
-    /// [`Accounts::PENDING_MAX`] or [`Accounts::PENDING_PER_NETWORK`].
-    Waiting,
+    /// [`Accounts::MAX_PENDING`] or [`Accounts::MAX_PENDING_PER_NETWORK`].
+    Pending,
 }
 
 /// The registration record of an existing account.
@@ -108,7 +109,7 @@ pub struct Registration {
     /// When the account was created.
     pub registered_at: Timestamp,
     /// Whether the account is pending approval.
-    pub is_waiting: bool,
+    pub is_pending: bool,
     /// How the account was created.
     pub origin: AccountOrigin,
 }
@@ -121,7 +122,7 @@ pub struct RegistrationFilter {
     /// Only registrations from this IP address range.
     pub addresses: Option<RangeInclusive<IpAddr>>,
     /// Only accounts pending approval.
-    pub is_waiting: bool,
+    pub pending_only: bool,
     /// Pagination cursor: only accounts older than this one.
     pub before: Option<AccountId>,
 }
@@ -146,13 +147,13 @@ impl Lock {
 impl Accounts {
     /// Maximum number of accounts pending approval across all hosts. The last quarter is reserved for invited users and
     /// for registrations that are exempt from the [`RegistrationQuota`].
-    pub const PENDING_MAX: u32 = 2_000;
+    pub const MAX_PENDING: u32 = 2_000;
     /// Maximum number of pending accounts per network, for registrations that are subject to a [`RegistrationQuota`].
-    pub const PENDING_PER_NETWORK: u32 = 20;
+    pub const MAX_PENDING_PER_NETWORK: u32 = 20;
 
     /// Runs the registration checks of [`add`](Self::add) without writing anything, and returns the rejection, if any.
     /// The account's credentials may be empty.
-    pub async fn check_registration(&self, new: &NewAccount<'_>) -> Result<Option<Creation>, StorageError> {
+    pub async fn check_registration(&self, new: &NewAccount<'_>) -> Result<Option<CreateAccountOutcome>, StorageError> {
         Box::pin(check(&mut Reader::Pool(&self.db), new, self.clock.now())).await
     }
 
@@ -171,11 +172,11 @@ impl Accounts {
             };
         }
         const ALL: &str = concat!(select!(), " WHERE ", page!());
-        const WAITING: &str = waiting!(select!(), concat!("AND ", page!()));
+        const PENDING: &str = waiting!(select!(), concat!("AND ", page!()));
         let hosts = filter.host.map_or([0, i64::MAX], |host| [host.get(); 2]);
         let addresses = filter.addresses.as_ref();
-        let [first, last] = addresses.map_or([[0; 16], [u8::MAX; 16]], |it| {
-            [encode_ip(*it.start()), encode_ip(*it.end())]
+        let [first, last] = addresses.map_or([[0; 16], [u8::MAX; 16]], |range| {
+            [encode_ip(*range.start()), encode_ip(*range.end())]
         });
         let before = filter.before.map_or(i64::MAX, AccountId::get);
         let values = args![
@@ -186,7 +187,7 @@ impl Accounts {
             before,
             i64::from(limit)
         ];
-        let sql = if filter.is_waiting { WAITING } else { ALL };
+        let sql = if filter.pending_only { PENDING } else { ALL };
         let rows = self.db.rows(sql, values).await?;
         rows.iter().map(Registration::read).collect()
     }
@@ -206,14 +207,14 @@ impl Accounts {
         const UNLOCK: &str = "UPDATE accounts SET locked = 0, lock_reason = NULL WHERE id = ? AND lock_reason = ?";
         const SET_NEW_UNTIL: &str =
             "UPDATE account_origins SET young_until = ? WHERE account_id = ? AND young_until IS NOT NULL";
-        const APPROVED: &str = "UPDATE registrations SET waiting = 0 WHERE account_id = ?";
+        const MARK_APPROVED: &str = "UPDATE registrations SET waiting = 0 WHERE account_id = ?";
         let approval = async {
             let mut tx = self.db.begin().await?;
             if tx.execute(UNLOCK, args![account, reason!()]).await? == 0 {
                 return Ok(false);
             }
             tx.execute(SET_NEW_UNTIL, args![new_until, account]).await?;
-            tx.execute(APPROVED, args![account]).await?;
+            tx.execute(MARK_APPROVED, args![account]).await?;
             self.log
                 .events
                 .write_account_event(&mut tx, account, EventData::AccountUnlocked)
@@ -227,10 +228,10 @@ impl Accounts {
     #[crate::boxed]
     pub async fn take_newly_pending(&self) -> Result<Vec<Registration>, StorageError> {
         const NEW: &str = waiting!(select!(), "AND r.waiting = 1 ORDER BY r.account_id");
-        const TAKEN: &str = "UPDATE registrations SET waiting = 2 WHERE waiting = 1 AND account_id <= ?";
+        const MARK_TAKEN: &str = "UPDATE registrations SET waiting = 2 WHERE waiting = 1 AND account_id <= ?";
         let rows = self.db.rows(NEW, args![]).await?;
         if let Some(last) = rows.last() {
-            self.db.execute(TAKEN, args![last.int(0)?]).await?;
+            self.db.execute(MARK_TAKEN, args![last.int(0)?]).await?;
         }
         rows.iter().map(Registration::read).collect()
     }
@@ -270,10 +271,10 @@ pub(crate) async fn check(
     reader: &mut Reader<'_>,
     new: &NewAccount<'_>,
     now: Timestamp,
-) -> Result<Option<Creation>, StorageError> {
+) -> Result<Option<CreateAccountOutcome>, StorageError> {
     const RECENT: &str =
         "SELECT COUNT(*) FROM registrations WHERE counted = 1 AND registered_at > ? AND address BETWEEN ? AND ?";
-    const WAITING: &str = waiting!(
+    const PENDING: &str = waiting!(
         "SELECT COUNT(*) FROM registrations r JOIN accounts a ON a.id = r.account_id",
         "AND r.registered_at > ? AND r.address BETWEEN ? AND ?"
     );
@@ -286,27 +287,27 @@ pub(crate) async fn check(
     // Bots can exhaust open registration, so reserve the last quarter for invited users and trusted networks.
     let is_open = new.source == OriginKind::OpenRegistration && quota.is_some();
     let usable = |total: u32| if is_open { total - total / 4 } else { total };
-    let waiting = new.is_waiting().then(|| usable(Accounts::PENDING_MAX));
-    let waiting_per_network = waiting.and(quota).map(|_| Accounts::PENDING_PER_NETWORK);
+    let max_pending = new.is_pending().then(|| usable(Accounts::MAX_PENDING));
+    let max_pending_per_network = max_pending.and(quota).map(|_| Accounts::MAX_PENDING_PER_NETWORK);
     #[rustfmt::skip]
     let checks = [
         (RegistrationLimit::Address, RECENT, window_start, ADDRESS_PREFIXES, quota.map(|it| it.per_address)),
         (RegistrationLimit::Network, RECENT, window_start, NETWORK_PREFIXES, quota.map(|it| it.per_network)),
         (RegistrationLimit::Server, RECENT, window_start, (0, 0), quota.map(|it| usable(it.per_server))),
-        (RegistrationLimit::Waiting, WAITING, Timestamp::UNIX_EPOCH, NETWORK_PREFIXES, waiting_per_network),
-        (RegistrationLimit::Waiting, WAITING, Timestamp::UNIX_EPOCH, (0, 0), waiting),
+        (RegistrationLimit::Pending, PENDING, Timestamp::UNIX_EPOCH, NETWORK_PREFIXES, max_pending_per_network),
+        (RegistrationLimit::Pending, PENDING, Timestamp::UNIX_EPOCH, (0, 0), max_pending),
     ];
     for (limit, sql, since, prefixes, max) in checks {
         let Some(max) = max else { continue };
         let [first, last] = network_bounds(registration.address, prefixes);
         let count = reader.row(sql, args![since, first.as_slice(), last.as_slice()]).await?;
         if count.map_or(Ok(0), |row| row.int(0))? >= i64::from(max) {
-            return Ok(Some(Creation::TooMany(limit)));
+            return Ok(Some(CreateAccountOutcome::LimitReached(limit)));
         }
     }
 
     let is_reserved = is_name_reserved(reader, new, registration.reserved_since).await?;
-    Ok(is_reserved.then_some(Creation::Reserved))
+    Ok(is_reserved.then_some(CreateAccountOutcome::NameReserved))
 }
 
 /// Records a new account's registration, if it was self-registered.
@@ -323,12 +324,12 @@ pub(crate) async fn record(
     };
     let address = encode_ip(registration.address);
     let is_counted = registration.quota.is_some();
-    let values = args![id, address.as_slice(), now, is_counted, new.is_waiting()];
+    let values = args![id, address.as_slice(), now, is_counted, new.is_pending()];
     tx.execute(ADD, values).await.map(|_| ())
 }
 
 impl NewAccount<'_> {
-    fn is_waiting(&self) -> bool {
+    fn is_pending(&self) -> bool {
         self.lock.is_some_and(Lock::is_pending_approval)
     }
 }
@@ -343,7 +344,7 @@ impl Registration {
             jid: format!("{}@{}", row.text(1)?, row.text(2)?),
             address: Ipv6Addr::from(address).to_canonical(),
             registered_at: row.time(4)?,
-            is_waiting: row.flag(5)? && row.maybe_text(6)?.as_deref() == Some(reason!()),
+            is_pending: row.flag(5)? && row.maybe_text(6)?.as_deref() == Some(reason!()),
             origin: origin.ok_or_else(|| StorageError::corrupt("unknown account origin"))?,
         })
     }

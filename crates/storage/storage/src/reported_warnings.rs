@@ -6,7 +6,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use i18n::StaticText;
 
-use crate::db::{Db, args, key};
+use crate::db::{Db, args, checked_key};
 use crate::{Clock, StorageError};
 
 /// Cluster-wide store of reported warnings.
@@ -55,7 +55,7 @@ impl ReportedWarnings {
         let mut tx = self.db.begin().await?;
         tx.execute(PRUNE, args![now - DEDUP_WINDOW]).await?;
         for warning in &stale {
-            let warning = key(StaticText("the warning hash, in bytes,"), warning, MAX_HASH_BYTES)?;
+            let warning = checked_key(StaticText("the warning hash, in bytes,"), warning, MAX_HASH_BYTES)?;
             tx.execute(REMOVE, args![warning]).await?;
             tx.execute(ADD, args![warning, now]).await?;
         }

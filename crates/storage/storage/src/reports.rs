@@ -29,7 +29,7 @@ pub struct Report {
 
 /// A report with its reporter.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SentReport {
+pub struct SubmittedReport {
     /// The report's contents.
     pub report: Report,
     /// Localpart of the reporter.
@@ -59,7 +59,7 @@ impl Reports {
     #[crate::boxed]
     pub async fn add(&self, account: AccountId, reports: &[Report], max_reports: u32) -> Result<(), StorageError> {
         const ADD: &str = "INSERT INTO reports (id, account_id, jid, reason, report_text) VALUES (?, ?, ?, ?, ?)";
-        const SURPLUS: &str = "SELECT id FROM reports WHERE account_id = ? ORDER BY id DESC LIMIT 1 OFFSET ?";
+        const NEWEST_EXCESS: &str = "SELECT id FROM reports WHERE account_id = ? ORDER BY id DESC LIMIT 1 OFFSET ?";
         let mut tx = self.db.begin().await?;
         tx.lock_account(account).await?;
         for report in reports {
@@ -74,7 +74,7 @@ impl Reports {
             tx.execute(ADD, args![report.id, account, jid, reason, text]).await?;
         }
 
-        if let Some(newest) = tx.row(SURPLUS, args![account, i64::from(max_reports)]).await? {
+        if let Some(newest) = tx.row(NEWEST_EXCESS, args![account, i64::from(max_reports)]).await? {
             tx.execute(
                 "DELETE FROM reports WHERE account_id = ? AND id <= ?",
                 args![account, newest.int(0)?],
@@ -83,7 +83,7 @@ impl Reports {
         }
 
         if self.events.has_subscribers(EventType::ReportCreated)
-            && let Some((reporter, host)) = tx.jid_of(account).await?
+            && let Some((reporter, host)) = tx.account_jid_and_host(account).await?
         {
             let event = |report: &Report| {
                 let data = ReportData {
@@ -103,19 +103,24 @@ impl Reports {
     /// Lists reports from users on `domain` (all hosts if empty), newest first. `before` is the last ID of the previous
     /// page.
     #[crate::boxed]
-    pub async fn list(&self, domain: &str, before: Option<LogId>, limit: u32) -> Result<Vec<SentReport>, StorageError> {
+    pub async fn list(
+        &self,
+        domain: &str,
+        before: Option<LogId>,
+        limit: u32,
+    ) -> Result<Vec<SubmittedReport>, StorageError> {
         const LIST: &str = select!("r.id < ? AND (? = '' OR h.domain = ?) ORDER BY r.id DESC LIMIT ?");
         let before = before.map_or(i64::MAX, LogId::raw);
         let values = args![before, domain, domain, i64::from(limit)];
         let rows = self.db.rows(LIST, values).await?;
-        rows.iter().map(SentReport::read).collect()
+        rows.iter().map(SubmittedReport::read).collect()
     }
 
     /// Looks up a report by ID.
     #[crate::boxed]
-    pub async fn get(&self, id: LogId) -> Result<Option<SentReport>, StorageError> {
+    pub async fn get(&self, id: LogId) -> Result<Option<SubmittedReport>, StorageError> {
         let row = self.db.row(select!("r.id = ?"), args![id]).await?;
-        row.as_ref().map(SentReport::read).transpose()
+        row.as_ref().map(SubmittedReport::read).transpose()
     }
 
     /// Deletes a report. Returns `false` if it does not exist.
@@ -126,7 +131,7 @@ impl Reports {
     }
 }
 
-impl SentReport {
+impl SubmittedReport {
     fn read(row: &Row) -> Result<Self, StorageError> {
         Ok(Self {
             report: Report {

@@ -9,9 +9,9 @@
 use i18n::StaticText;
 use serde::{Deserialize, Serialize};
 
-use crate::db::{Db, MAX_JID_BYTES, Sql, Transaction, args, key};
+use crate::db::{Db, MAX_JID_BYTES, Sql, Transaction, args, checked_key};
 use crate::roster_row::{columns, insert, row};
-use crate::{AccountId, Changed, ListQuota, StorageError};
+use crate::{AccountId, Invalidation, ListQuota, StorageError};
 
 /// Subscription state of a contact (RFC 6121 §2.1.2.5).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -75,7 +75,7 @@ pub enum RosterEdit {
 
 /// Result of a change to a roster item.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RosterEdited {
+pub struct RosterEditOutcome {
     /// The item before the change.
     pub before: Option<RosterItem>,
     /// The item after the change.
@@ -97,7 +97,7 @@ pub enum RosterChange {
 
 /// Changes since a client's version (XEP-0237).
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum RosterSince {
+pub enum RosterDelta {
     /// The changes in order, each with its resulting version.
     Changes(Vec<(i64, RosterChange)>),
     /// The changes are no longer available, so the client needs the full roster.
@@ -112,7 +112,7 @@ pub struct Roster {
 
 impl Roster {
     /// Maximum number of tombstones per account. A client that has missed more removals receives the full roster.
-    pub const MAX_REMOVED: i64 = 100;
+    pub const MAX_TOMBSTONES: i64 = 100;
 
     pub(crate) fn new(db: Db) -> Self {
         Self { db }
@@ -148,7 +148,7 @@ impl Roster {
 
     /// Reads the changes since a client's version.
     #[crate::boxed]
-    pub async fn since(&self, account: AccountId, version: i64) -> Result<RosterSince, StorageError> {
+    pub async fn changes_since(&self, account: AccountId, version: i64) -> Result<RosterDelta, StorageError> {
         const STATE: &str = "SELECT version, floor_version FROM rosters WHERE account_id = ?";
         const CHANGES: &str = concat!(
             "SELECT i.version, i.removed, ",
@@ -161,10 +161,10 @@ impl Roster {
             None => (first_version(account), first_version(account)),
         };
         if version < floor || version > current {
-            return Ok(RosterSince::Full);
+            return Ok(RosterDelta::Full);
         }
         if version == current {
-            return Ok(RosterSince::Changes(Vec::new()));
+            return Ok(RosterDelta::Changes(Vec::new()));
         }
 
         let mut changes = Vec::new();
@@ -180,7 +180,7 @@ impl Roster {
                 },
             ));
         }
-        Ok(RosterSince::Changes(changes))
+        Ok(RosterDelta::Changes(changes))
     }
 
     /// Adds or replaces an item and returns the new version. The roster can have at most `max_items` items.
@@ -196,8 +196,8 @@ impl Roster {
     /// Removes an item. Returns the new version, or `None` if the item did not exist.
     #[crate::boxed]
     pub async fn remove(&self, account: AccountId, jid: &str) -> Result<Option<i64>, StorageError> {
-        let edited = self.edit(account, jid, usize::MAX, |_| RosterEdit::Remove).await?;
-        Ok(edited.before.map(|_| edited.version))
+        let outcome = self.edit(account, jid, usize::MAX, |_| RosterEdit::Remove).await?;
+        Ok(outcome.before.map(|_| outcome.version))
     }
 
     /// Atomically reads an item, passes it to `decide` and applies the result, holding a cluster-wide lock on the
@@ -211,9 +211,9 @@ impl Roster {
         jid: &str,
         quota: impl Into<ListQuota>,
         decide: impl FnOnce(Option<&RosterItem>) -> RosterEdit + Send,
-    ) -> Result<RosterEdited, StorageError> {
+    ) -> Result<RosterEditOutcome, StorageError> {
         let quota = quota.into();
-        let jid = key(StaticText("the contact JID, in bytes,"), jid, MAX_JID_BYTES)?;
+        let jid = checked_key(StaticText("the contact JID, in bytes,"), jid, MAX_JID_BYTES)?;
         let mut tx = self.db.begin().await?;
         let previous_version = lock(&mut tx, account).await?;
         let before = tx
@@ -239,7 +239,7 @@ impl Roster {
             if is_write {
                 tx.commit_unchanged().await?;
             }
-            return Ok(RosterEdited {
+            return Ok(RosterEditOutcome {
                 before,
                 after,
                 previous_version,
@@ -272,9 +272,9 @@ impl Roster {
             args![version, account],
         )
         .await?;
-        tx.journal(Changed::Profile(account)).await?;
+        tx.journal(Invalidation::Profile(account)).await?;
         tx.commit().await?;
-        Ok(RosterEdited {
+        Ok(RosterEditOutcome {
             before,
             after,
             previous_version,
@@ -308,7 +308,7 @@ const PUT: Sql = Sql::with_mysql(
 );
 
 /// Error message labels for the roster's item and byte quotas.
-pub(crate) const QUOTA: [StaticText; 2] = [
+pub(crate) const QUOTA_LABELS: [StaticText; 2] = [
     StaticText("the number of contacts in the roster"),
     StaticText("the roster, in bytes,"),
 ];
@@ -358,12 +358,12 @@ pub(crate) fn first_version(account: AccountId) -> i64 {
 async fn mark_removed(tx: &mut Transaction, account: AccountId, jid: &str, version: i64) -> Result<(), StorageError> {
     const MARK: &str = "UPDATE roster_items SET name = '', subscription = 0, ask = 0, pending_in = NULL, approved = 0, \
                         groups_text = '', listed = 0, version = ?, removed = 1 WHERE account_id = ? AND jid = ?";
-    const SURPLUS: &str = "SELECT version FROM roster_items WHERE account_id = ? AND removed = 1 \
+    const NEWEST_EXCESS: &str = "SELECT version FROM roster_items WHERE account_id = ? AND removed = 1 \
                            ORDER BY version DESC LIMIT 1 OFFSET ?";
     const TRIM: &str = "DELETE FROM roster_items WHERE account_id = ? AND removed = 1 AND version <= ?";
     tx.execute(MARK, args![version, account, jid]).await?;
-    let surplus = tx.row(SURPLUS, args![account, Roster::MAX_REMOVED]).await?;
-    if let Some(floor) = surplus.map(|row| row.int(0)).transpose()? {
+    let excess = tx.row(NEWEST_EXCESS, args![account, Roster::MAX_TOMBSTONES]).await?;
+    if let Some(floor) = excess.map(|row| row.int(0)).transpose()? {
         tx.execute(TRIM, args![account, floor]).await?;
         tx.execute(RAISE_FLOOR, args![floor, account, floor]).await?;
     }
@@ -373,7 +373,7 @@ async fn mark_removed(tx: &mut Transaction, account: AccountId, jid: &str, versi
 async fn check_size(tx: &mut Transaction, account: AccountId, quota: ListQuota) -> Result<(), StorageError> {
     const SIZE: Sql = Sql::with_mysql(size!("bigint"), size!("SIGNED"));
     let size = tx.row(SIZE, args![account]).await?;
-    quota.check(size.as_ref(), QUOTA)
+    quota.check(size.as_ref(), QUOTA_LABELS)
 }
 
 /// Selects the item count and the total [`RosterItem::size`]. The factor 64 is `EXTRA_GROUP_BYTES`, charged once per

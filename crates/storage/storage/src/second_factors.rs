@@ -75,7 +75,7 @@ impl SecondFactors {
     /// Begins enrollment with a new secret, replacing any unconfirmed one. Returns `false` if the account already has a
     /// confirmed secret.
     #[crate::boxed]
-    pub async fn begin(&self, account: AccountId, secret: &[u8]) -> Result<bool, StorageError> {
+    pub async fn begin_enrollment(&self, account: AccountId, secret: &[u8]) -> Result<bool, StorageError> {
         const ADD: &str = "INSERT INTO second_factors (account_id, secret, made_at, last_step, attempts, retry_at) \
                            VALUES (?, ?, ?, 0, 0, 0)";
         let mut tx = self.db.begin().await?;
@@ -107,7 +107,7 @@ impl SecondFactors {
         account: AccountId,
         secret: &[u8],
         step: i64,
-        recovery: &[[u8; 32]],
+        code_hashes: &[[u8; 32]],
     ) -> Result<bool, StorageError> {
         const CONFIRM: &str = "UPDATE second_factors SET confirmed_at = ?, last_step = ?, attempts = 0, retry_at = 0 \
                                WHERE account_id = ? AND secret = ? AND confirmed_at IS NULL";
@@ -117,7 +117,7 @@ impl SecondFactors {
         if tx.execute(CONFIRM, args![now, step, account, secret]).await? == 0 {
             return Ok(false);
         }
-        put_recovery(&mut tx, account, recovery).await?;
+        put_recovery_codes(&mut tx, account, code_hashes).await?;
         tx.commit().await?;
         Ok(true)
     }
@@ -125,7 +125,7 @@ impl SecondFactors {
     /// Records an attempt, or returns `false` during a lockout. Call this before verifying the code, so that concurrent
     /// attempts cannot exceed the limit.
     #[crate::boxed]
-    pub async fn attempt(&self, account: AccountId) -> Result<bool, StorageError> {
+    pub async fn record_attempt(&self, account: AccountId) -> Result<bool, StorageError> {
         const ATTEMPT: &str = "UPDATE second_factors SET retry_at = CASE WHEN attempts >= ? THEN ? ELSE 0 END, \
                                attempts = attempts + 1 WHERE account_id = ? AND retry_at <= ?";
         let now = self.clock.now();
@@ -143,7 +143,7 @@ impl SecondFactors {
 
     /// Consumes a single-use recovery code. Returns `false` if no code matches `hash`.
     #[crate::boxed]
-    pub async fn use_recovery(&self, account: AccountId, hash: &[u8]) -> Result<bool, StorageError> {
+    pub async fn use_recovery_code(&self, account: AccountId, hash: &[u8]) -> Result<bool, StorageError> {
         const USE: &str = "DELETE FROM recovery_codes WHERE account_id = ? AND code_hash = ?";
         const RESET_ATTEMPTS: &str = "UPDATE second_factors SET attempts = 0, retry_at = 0 WHERE account_id = ?";
         let mut tx = self.db.begin().await?;
@@ -157,7 +157,11 @@ impl SecondFactors {
 
     /// Replaces the recovery codes. Returns `false` if there is no confirmed second factor.
     #[crate::boxed]
-    pub async fn replace_recovery(&self, account: AccountId, recovery: &[[u8; 32]]) -> Result<bool, StorageError> {
+    pub async fn replace_recovery_codes(
+        &self,
+        account: AccountId,
+        code_hashes: &[[u8; 32]],
+    ) -> Result<bool, StorageError> {
         const CONFIRMED: &str =
             "SELECT account_id FROM second_factors WHERE account_id = ? AND confirmed_at IS NOT NULL";
         let mut tx = self.db.begin().await?;
@@ -165,7 +169,7 @@ impl SecondFactors {
         if tx.row(CONFIRMED, args![account]).await?.is_none() {
             return Ok(false);
         }
-        put_recovery(&mut tx, account, recovery).await?;
+        put_recovery_codes(&mut tx, account, code_hashes).await?;
         tx.commit().await?;
         Ok(true)
     }
@@ -184,10 +188,14 @@ impl SecondFactors {
     }
 }
 
-async fn put_recovery(tx: &mut Transaction, account: AccountId, recovery: &[[u8; 32]]) -> Result<(), StorageError> {
+async fn put_recovery_codes(
+    tx: &mut Transaction,
+    account: AccountId,
+    code_hashes: &[[u8; 32]],
+) -> Result<(), StorageError> {
     tx.execute("DELETE FROM recovery_codes WHERE account_id = ?", args![account])
         .await?;
-    for hash in recovery {
+    for hash in code_hashes {
         tx.execute(
             "INSERT INTO recovery_codes (account_id, code_hash) VALUES (?, ?)",
             args![account, hash.as_slice()],

@@ -3,7 +3,7 @@
 use i18n::StaticText;
 
 use crate::StorageError;
-use crate::db::{Db, MAX_PART_BYTES, Sql, args, key};
+use crate::db::{Db, MAX_PART_BYTES, Sql, args, checked_key};
 
 /// Store for named secrets, such as the key used to derive fake salts for unknown users.
 #[derive(Clone)]
@@ -34,7 +34,7 @@ impl Secrets {
             .execute(
                 ADD,
                 args![
-                    key(StaticText("the secret name, in bytes,"), name, MAX_PART_BYTES)?,
+                    checked_key(StaticText("the secret name, in bytes,"), name, MAX_PART_BYTES)?,
                     secret.as_slice()
                 ],
             )

@@ -43,14 +43,14 @@ pub struct SessionData {
     /// Whether the account may have unacknowledged messages in the log.
     pub may_have_messages: bool,
     /// Identifies the last message of the day (MOTD) that was sent to the account; see [`Accounts::mark_motd_sent`].
-    pub greeting: i64,
+    pub last_motd: i64,
     /// Whether the account is still eligible for the welcome message; see [`Accounts::mark_welcome_sent`].
     pub is_new: bool,
     /// Whether the account has or had rooms through its groups; see
     /// [`Rooms::group_bookmarks`](crate::Rooms::group_bookmarks).
     pub has_group_rooms: bool,
     /// Whether the account has bookmarks in private XML (XEP-0049) but no PEP bookmarks node (XEP-0402).
-    pub has_only_old_bookmarks: bool,
+    pub has_only_legacy_bookmarks: bool,
     /// Whether the account has a PEP vCard node (XEP-0292).
     pub has_vcard_node: bool,
     /// The XEP-0054 vCard as XML, loaded only if the PEP vCard node or avatar node is missing.
@@ -111,7 +111,7 @@ macro_rules! select {
 }
 
 impl Accounts {
-    /// Revalidates an earlier login, like [`Accounts::valid_login`], and loads the data for its session.
+    /// Revalidates an earlier login, like [`Accounts::revalidate_login`], and loads the data for its session.
     ///
     /// `jid` is the account's bare JID. [`SessionData::archive`] is loaded only if `with_archive` is set.
     #[crate::boxed]
@@ -130,17 +130,19 @@ impl Accounts {
 
         let is_flushed = matches!(timeout(FLUSH_TIMEOUT, self.log.flush_messages()).await, Ok(Ok(())));
         let now = self.clock.now();
-        let (sql, more) = match with_archive {
+        let (sql, archive_values) = match with_archive {
             true => (WITH_ARCHIVE, self.log.ends_values(account.into()).to_vec()),
             false => (select!().into(), Vec::new()),
         };
-        let values = [&args![now][..], &more, args![jid, jid, jid, account]].concat();
-        let row = match self.unless_unavailable(self.db.row(sql, &values)).await {
+        let values = [&args![now][..], &archive_values, args![jid, jid, jid, account]].concat();
+        let row = match self.cancel_on_outage(self.db.row(sql, &values)).await {
             Ok(Some(row)) => row,
             Ok(None) => return Ok(SessionStart::Rejected),
             Err(error) if error.is_transient() && self.db.is_unavailable() => {
                 let localpart = jid.split('@').next().unwrap_or_default();
-                let login = self.valid_login(host, localpart, account, credentials_version).await?;
+                let login = self
+                    .revalidate_login(host, localpart, account, credentials_version)
+                    .await?;
                 return Ok(
                     login.map_or(SessionStart::Rejected, |login| SessionStart::WithoutDatabase {
                         revocations_version: login.revocations_version,
@@ -154,7 +156,7 @@ impl Accounts {
             reason: None,
             until: row.maybe_time(2)?,
         };
-        if row.int(0)? != credentials_version || row.flag(1)? && lock.is_in_force(now) {
+        if row.int(0)? != credentials_version || row.flag(1)? && lock.is_active(now) {
             return Ok(SessionStart::Rejected);
         }
 
@@ -168,10 +170,10 @@ impl Accounts {
             revocations_version: row.maybe_int(14)?.unwrap_or(0),
             roster_version: row.maybe_int(3)?.unwrap_or(first_version(account)),
             may_have_messages: has(4)? || !is_flushed,
-            greeting: row.int(5)?,
+            last_motd: row.int(5)?,
             is_new: !row.flag(6)? && !has(7)?,
             has_group_rooms: has(8)?,
-            has_only_old_bookmarks: has(9)?,
+            has_only_legacy_bookmarks: has(9)?,
             has_vcard_node: has(10)?,
             unconverted_vcard: row.maybe_bytes(11)?,
             avatar_config: row.maybe_text(12)?,

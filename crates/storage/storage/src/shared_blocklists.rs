@@ -7,7 +7,7 @@ use jiff::Timestamp;
 
 use serde::{Deserialize, Serialize};
 
-use crate::db::{MAX_JID_BYTES, MAX_PART_BYTES, Row, Sql, args, key};
+use crate::db::{MAX_JID_BYTES, MAX_PART_BYTES, Row, Sql, args, checked_key};
 use crate::{Blocklist, StorageError};
 
 /// Number of entries added or removed per transaction.
@@ -96,12 +96,18 @@ impl Blocklist {
     /// # Errors
     /// Returns [`StorageError::TooLarge`] if the service JID or list name is too long.
     #[crate::boxed]
-    pub async fn follow(&self, service: &str, node: &str, host: &str, max_lists: u32) -> Result<bool, StorageError> {
+    pub async fn add_shared_list(
+        &self,
+        service: &str,
+        node: &str,
+        host: &str,
+        max_lists: u32,
+    ) -> Result<bool, StorageError> {
         const UPDATE: &str = "UPDATE shared_blocklists SET host = ?, due_at = 0 WHERE service = ? AND node = ?";
         const ADD: &str = "INSERT INTO shared_blocklists (id, version, service, node, host, entries, hits, state, \
                            detail, due_at) VALUES (?, ?, ?, ?, ?, 0, 0, 'new', '', 0)";
-        let service = key(StaticText("the list service JID, in bytes,"), service, MAX_JID_BYTES)?;
-        let node = key(StaticText("the list name, in bytes,"), node, MAX_PART_BYTES)?;
+        let service = checked_key(StaticText("the list service JID, in bytes,"), service, MAX_JID_BYTES)?;
+        let node = checked_key(StaticText("the list name, in bytes,"), node, MAX_PART_BYTES)?;
         let (mut tx, version) = self.begin_change().await?;
         if tx.execute(UPDATE, args![host, service, node]).await? == 0 {
             let lists = tx.row("SELECT COUNT(*) FROM shared_blocklists", args![]).await?;
@@ -118,7 +124,7 @@ impl Blocklist {
 
     /// Deletes a shared list and its entries.
     #[crate::boxed]
-    pub async fn unfollow(&self, id: i64) -> Result<(), StorageError> {
+    pub async fn remove_shared_list(&self, id: i64) -> Result<(), StorageError> {
         let (mut tx, _) = self.begin_change().await?;
         tx.execute("DELETE FROM shared_blocklists WHERE id = ?", args![id])
             .await?;
@@ -148,7 +154,7 @@ impl Blocklist {
     /// Removes and adds list entries in small batches. Returns `false` if some were skipped because the list reached
     /// `max_entries`.
     #[crate::boxed]
-    pub async fn change_shared(
+    pub async fn update_shared_entries(
         &self,
         id: i64,
         removed: &[JidHash],
@@ -179,7 +185,7 @@ impl Blocklist {
             "INSERT INTO shared_blocklist_entries (list_id, hash) VALUES (?, ?) ON CONFLICT DO NOTHING",
             "INSERT IGNORE INTO shared_blocklist_entries (list_id, hash) VALUES (?, ?)",
         );
-        const CHANGED: &str = "UPDATE shared_blocklists SET entries = ?, version = ? WHERE id = ?";
+        const UPDATE_LIST: &str = "UPDATE shared_blocklists SET entries = ?, version = ? WHERE id = ?";
         let (mut tx, version) = self.begin_change().await?;
         // An administrator may have removed the list in the meantime.
         let Some(row) = tx.row(ENTRIES, args![id]).await? else {
@@ -201,7 +207,7 @@ impl Blocklist {
         }
 
         if entries != before {
-            tx.execute(CHANGED, args![entries, version, id]).await?;
+            tx.execute(UPDATE_LIST, args![entries, version, id]).await?;
             self.commit_change(tx).await?;
         }
         Ok(has_room)
@@ -227,7 +233,9 @@ impl Blocklist {
 impl SharedBlocklist {
     fn read(row: &Row) -> Result<Self, StorageError> {
         let state = row.text(7)?;
-        let state = SharedListState::ALL.into_iter().find(|known| known.as_str() == state);
+        let state = SharedListState::ALL
+            .into_iter()
+            .find(|candidate| candidate.as_str() == state);
         Ok(Self {
             id: row.int(0)?,
             service: row.text(1)?,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::db::{Row, Sql, args};
-use crate::grants::{Extent, Holders};
+use crate::grants::{GrantHolders, RevocationScope};
 use crate::{AccountId, Accounts, HostId, RevocationEvent, StorageError};
 
 /// How long used codes are retained to detect replays. RFC 6749 §4.1.2 recommends a maximum code lifetime of ten
@@ -87,9 +87,9 @@ impl Accounts {
         let change = async {
             let mut tx = self.db.begin().await?;
             tx.revoke_within(
-                Holders::Account(account),
+                GrantHolders::Account(account),
                 RevocationEvent::SignOnEnded,
-                Extent::Provider(provider),
+                RevocationScope::Provider(provider),
             )
             .await?;
             tx.execute(DELETE, args![account, provider]).await?;

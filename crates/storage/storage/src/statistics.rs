@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use crate::clock::Slots;
+use crate::clock::TimeSlots;
 use crate::db::{Db, Row, Sql, args};
 use crate::{Cutoff, HostId, StorageError};
 
@@ -22,7 +22,7 @@ pub struct DayStatistics {
 }
 
 /// Converts between timestamps and the day numbers stored in the `day` column.
-const DAYS: Slots = Slots(crate::days(1));
+const DAYS: TimeSlots = TimeSlots(crate::days(1));
 
 /// Store for daily per-host statistics.
 #[derive(Clone)]
@@ -82,7 +82,7 @@ impl Statistics {
         let day = DAYS.number_at(at);
         let mut counts = [0, 0];
         for (count, sql) in counts.iter_mut().zip([ACTIVE, NEW.into()]) {
-            let row = self.db.row(sql, args![host.get(), DAYS.start_of(day)]).await?;
+            let row = self.db.row(sql, args![host.get(), DAYS.start_time(day)]).await?;
             *count = row.map_or(Ok(0), |row| row.int(0))?;
         }
         let [active, new] = counts;
@@ -113,7 +113,7 @@ impl DayStatistics {
     fn read(row: &Row) -> Result<Self, StorageError> {
         let count = |column| Ok::<_, StorageError>(u64::try_from(row.int(column)?).unwrap_or(0));
         Ok(Self {
-            at: DAYS.start_of(row.int(0)?),
+            at: DAYS.start_time(row.int(0)?),
             active_accounts: count(1)?,
             new_accounts: count(2)?,
             messages: count(3)?,

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use std::sync::Arc;
 
 use crate::db::{Db, args, requirements};
-use crate::migrate::Inspection;
+use crate::migrate::SchemaStatus;
 use crate::{
     Accounts, Acme, Administrators, ApiTokens, Archives, AuditLog, Backups, Blocking, Blocklist, ClockChecks, Cluster,
     ConsoleSessions, Cutoff, DatabaseKind, Devices, Diagnostics, DismissedWarnings, FailedLogins, Files, Groups,
@@ -73,7 +73,7 @@ impl Storage {
     /// Connects and checks the schema version against this binary. Changes nothing, except that a missing SQLite file
     /// is created.
     #[crate::boxed]
-    pub async fn inspect(options: &Options) -> Result<Inspection, StorageError> {
+    pub async fn inspect(options: &Options) -> Result<SchemaStatus, StorageError> {
         let db = Db::connect(options).await?;
         let inspection = migrate::inspect(&db).await;
         db.close().await;
@@ -118,7 +118,7 @@ impl Storage {
         let ids = Arc::new(LogClock::new(clock.clone(), options.node));
         let clock_checks = ClockChecks::open(db.clone(), clock.clone(), Arc::clone(&ids)).await?;
         let log = log::start(db.clone(), Arc::clone(&ids), clock.clone(), options);
-        let reserved = db.for_cluster();
+        let cluster_db = db.for_cluster();
         let logins = match db.kind().is_shared() {
             true => LoginCache::for_outages(db.clone()),
             false => LoginCache::new(options.cache_logins),
@@ -168,8 +168,8 @@ impl Storage {
             secrets: Secrets::new(db.clone()),
             node_history: NodeHistory::new(db.clone()),
             statistics: Statistics::new(db.clone()),
-            diagnostics: Diagnostics::new(db.clone(), reserved.clone(), log.clone(), options),
-            cluster: Cluster::new(reserved, logins),
+            diagnostics: Diagnostics::new(db.clone(), cluster_db.clone(), log.clone(), options),
+            cluster: Cluster::new(cluster_db, logins),
             log,
             db,
         };
@@ -408,7 +408,7 @@ impl Storage {
 
     /// Returns the store for private XML (XEP-0049).
     #[must_use]
-    pub fn private(&self) -> &PrivateXml {
+    pub fn private_xml(&self) -> &PrivateXml {
         &self.inner.private
     }
 
@@ -462,7 +462,7 @@ impl Storage {
 
     /// Returns the store for messages from strangers (non-contacts) that are being withheld from their recipients.
     #[must_use]
-    pub fn held(&self) -> &HeldMessages {
+    pub fn held_messages(&self) -> &HeldMessages {
         &self.inner.held
     }
 

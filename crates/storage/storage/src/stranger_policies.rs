@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::db::{Db, Sql, args};
-use crate::{AccountId, Changed, HostId, StorageError};
+use crate::{AccountId, HostId, Invalidation, StorageError};
 
 /// Policy for messages from strangers, meaning senders who are not among the recipient's contacts. A held message is
 /// stored instead of being delivered.
@@ -97,12 +97,12 @@ impl StrangerPolicies {
         match policy {
             Some(policy) => {
                 self.db
-                    .execute_journaled(Changed::Profile(account), SET, args![account, policy.as_str()])
+                    .execute_journaled(Invalidation::Profile(account), SET, args![account, policy.as_str()])
                     .await?
             }
             None => {
                 self.db
-                    .execute_journaled(Changed::Profile(account), REMOVE, args![account])
+                    .execute_journaled(Invalidation::Profile(account), REMOVE, args![account])
                     .await?
             }
         };
@@ -119,7 +119,7 @@ impl StrangerPolicies {
              ON DUPLICATE KEY UPDATE policy = VALUES(policy)",
         );
         self.db
-            .change_host(SET, args![host.get(), policy.as_str()])
+            .execute_config_change(SET, args![host.get(), policy.as_str()])
             .await
             .map(drop)
     }

@@ -6,7 +6,7 @@ pub(crate) struct Table {
     pub(crate) name: &'static str,
     /// Determines whether backups include the table.
     pub(crate) content: Content,
-    /// Query that counts rows, stopping at [`crate::COUNTED_ROWS_MAX`] + 1 so that callers can detect a larger table.
+    /// Query that counts rows, stopping at [`crate::MAX_COUNTED_ROWS`] + 1 so that callers can detect a larger table.
     pub(crate) count: &'static str,
 }
 
@@ -151,14 +151,14 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use crate::{COUNTED_ROWS_MAX, db::args, migrate};
+    use crate::{MAX_COUNTED_ROWS, db::args, migrate};
 
     #[tokio::test]
     async fn every_table_is_listed() {
         // SQLite has several tables for the full-text index.
         const ALL: &str = "SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT LIKE 'sqlite_%' \
                            AND name NOT LIKE 'message_words_%' ORDER BY name";
-        let db = migrate::empty(migrate::newest_version()).await.unwrap();
+        let db = migrate::reference_database(migrate::newest_version()).await.unwrap();
         let rows = db.rows(ALL, args![]).await.unwrap();
         let names: Vec<String> = rows.iter().map(|row| row.text(0).unwrap()).collect();
         let mut listed: Vec<&str> = TABLES.iter().map(|table| table.name).collect();
@@ -169,7 +169,7 @@ mod tests {
     #[tokio::test]
     async fn tables_are_listed_in_dependency_order() {
         const REFERENCES: &str = "SELECT \"table\" FROM pragma_foreign_key_list(?)";
-        let db = migrate::empty(migrate::newest_version()).await.unwrap();
+        let db = migrate::reference_database(migrate::newest_version()).await.unwrap();
         for (position, table) in TABLES.iter().enumerate() {
             for row in db.rows(REFERENCES, args![table.name]).await.unwrap() {
                 let target = row.text(0).unwrap();
@@ -189,7 +189,7 @@ mod tests {
 
     #[test]
     fn count_queries_stop_at_limit() {
-        let end = format!(" LIMIT {})", COUNTED_ROWS_MAX + 1);
+        let end = format!(" LIMIT {})", MAX_COUNTED_ROWS + 1);
         assert!(TABLES.iter().all(|table| table.count.ends_with(&end)));
     }
 }

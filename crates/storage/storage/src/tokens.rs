@@ -12,7 +12,7 @@ use i18n::StaticText;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::db::{Db, MAX_PART_BYTES, Row, args, key};
+use crate::db::{Db, MAX_PART_BYTES, Row, args, checked_key};
 use crate::login_cache::LoginCache;
 use crate::{AccountId, ServerClock, StorageError};
 
@@ -106,13 +106,13 @@ impl Tokens {
         const ADD: &str = "INSERT INTO tokens (account_id, client, mechanism, secret, expires_at, counter, created_at) \
                            SELECT a.id, ?, ?, ?, ?, 0, ? FROM accounts a WHERE a.id = ? AND NOT EXISTS (SELECT 1 FROM \
                            device_revocations r WHERE r.account_id = a.id AND r.client = ? AND r.version > ?)";
-        let client = key(StaticText("the client ID, in bytes,"), client, MAX_PART_BYTES)?;
+        let client = checked_key(StaticText("the client ID, in bytes,"), client, MAX_PART_BYTES)?;
         let secret = token.secret.as_slice();
         let now = self.clock.now();
 
         let mut tx = self.db.begin().await?;
         let version = tx.lock_credentials(account).await?;
-        let version = version.ok_or_else(|| StorageError::gone("the account has been deleted"))?;
+        let version = version.ok_or_else(|| StorageError::missing_reference("the account has been deleted"))?;
         if version != token.credentials_version {
             return Ok(false);
         }
@@ -133,8 +133,8 @@ impl Tokens {
             return Ok(false);
         }
 
-        let surplus = tx.row(SURPLUS, args![account, Self::MAX_PER_ACCOUNT]).await?;
-        if let Some(newest) = surplus.map(|row| row.int(0)).transpose()? {
+        let excess = tx.row(NEWEST_EXCESS, args![account, Self::MAX_PER_ACCOUNT]).await?;
+        if let Some(newest) = excess.map(|row| row.int(0)).transpose()? {
             tx.execute(
                 "DELETE FROM tokens WHERE account_id = ? AND id <= ?",
                 args![account, newest],
@@ -176,7 +176,12 @@ impl Tokens {
     /// Advances a token's replay counter (XEP-0484 §3.4). Returns `false` unless `counter` exceeds all previous values.
     /// If two nodes race with the same value, only one succeeds.
     #[crate::boxed]
-    pub async fn advance(&self, account: AccountId, token: TokenId, counter: i64) -> Result<bool, StorageError> {
+    pub async fn advance_counter(
+        &self,
+        account: AccountId,
+        token: TokenId,
+        counter: i64,
+    ) -> Result<bool, StorageError> {
         const ADVANCE: &str = "UPDATE tokens SET counter = ? WHERE id = ? AND account_id = ? AND counter < ?";
         Ok(self
             .db
@@ -209,7 +214,7 @@ impl Tokens {
 }
 
 const DELETE_OTHERS: &str = "DELETE FROM tokens WHERE account_id = ? AND client = ? AND id <> ?";
-const SURPLUS: &str = "SELECT id FROM tokens WHERE account_id = ? ORDER BY id DESC LIMIT 1 OFFSET ?";
+const NEWEST_EXCESS: &str = "SELECT id FROM tokens WHERE account_id = ? ORDER BY id DESC LIMIT 1 OFFSET ?";
 
 impl Token {
     /// Reads the token whose columns start at `first`; `None` if they are NULL.

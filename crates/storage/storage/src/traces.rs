@@ -32,7 +32,7 @@ pub struct TraceBlock {
     /// A newly generated log ID, whose time is no earlier than any of the steps.
     pub id: LogId,
     /// The quota partition that the block counts against.
-    pub part: i64,
+    pub partition: i64,
     /// The bucket of conversations that the steps belong to.
     pub bucket: i64,
     /// The encoded steps.
@@ -99,7 +99,13 @@ impl Traces {
         );
         let mut tx = self.db.begin().await?;
         for block in blocks {
-            let values = args![block.id, block.part, block.bucket, cost(block), block.steps.as_slice()];
+            let values = args![
+                block.id,
+                block.partition,
+                block.bucket,
+                cost(block),
+                block.steps.as_slice()
+            ];
             tx.execute(ADD, values).await?;
         }
         for note in notes {
@@ -116,7 +122,7 @@ impl Traces {
         let block = |row: &Row| {
             Ok(TraceBlock {
                 id: row.log_id(0)?,
-                part: row.int(1)?,
+                partition: row.int(1)?,
                 bucket,
                 steps: row.bytes(2)?,
             })
@@ -156,23 +162,23 @@ impl Traces {
         self.db.execute(DELETE, args![kind as i64, before]).await.map(|_| ())
     }
 
-    /// Deletes a partition's blocks that predate the cutoff, then evicts the oldest until at most `bytes_max` remain.
+    /// Deletes a partition's blocks that predate the cutoff, then evicts the oldest until at most `max_bytes` remain.
     /// Evictions are recorded as [`TraceNoteKind::Evicted`].
     #[crate::boxed]
-    pub async fn trim(&self, part: i64, before: Cutoff, bytes_max: i64) -> Result<(), StorageError> {
+    pub async fn trim(&self, partition: i64, before: Cutoff, max_bytes: i64) -> Result<(), StorageError> {
         const USED: Sql = Sql::with_mysql(
             "SELECT CAST(COALESCE(SUM(bytes), 0) AS bigint) FROM trace_blocks WHERE part = ?",
             "SELECT CAST(COALESCE(SUM(bytes), 0) AS SIGNED) FROM trace_blocks WHERE part = ?",
         );
         const OLDEST: &str = "SELECT id, bytes FROM trace_blocks WHERE part = ? ORDER BY id LIMIT ?";
         const DELETE: &str = "DELETE FROM trace_blocks WHERE part = ? AND id <= ?";
-        let used = self.db.row(USED, args![part]).await?;
+        let used = self.db.row(USED, args![partition]).await?;
         let mut used = used.map_or(Ok(0), |row| row.int(0))?;
         loop {
             let mut last = None;
-            for row in self.db.rows(OLDEST, args![part, PAGE_BLOCKS]).await? {
+            for row in self.db.rows(OLDEST, args![partition, PAGE_BLOCKS]).await? {
                 let id = row.log_id(0)?;
-                if self.clock.time_of(id) >= before.time() && used <= bytes_max {
+                if self.clock.id_to_time(id) >= before.time() && used <= max_bytes {
                     break;
                 }
                 (last, used) = (Some(id), used - row.int(1)?);
@@ -180,9 +186,9 @@ impl Traces {
             let Some(last) = last else { return Ok(()) };
 
             let mut tx = self.db.begin().await?;
-            tx.execute(DELETE, args![part, last]).await?;
-            if self.clock.time_of(last) >= before.time() {
-                let note = TraceNote::until(TraceNoteKind::Evicted, part, self.clock.time_of(last));
+            tx.execute(DELETE, args![partition, last]).await?;
+            if self.clock.id_to_time(last) >= before.time() {
+                let note = TraceNote::until(TraceNoteKind::Evicted, partition, self.clock.id_to_time(last));
                 tx.add_trace_note(&note).await?;
             }
             tx.commit().await?;

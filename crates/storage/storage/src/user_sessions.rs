@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use crate::accounts::{COLUMNS, select};
+use crate::accounts::{COLUMN_COUNT, select};
 use crate::db::args;
 use crate::{Account, AccountId, Accounts, StorageError};
 
@@ -18,7 +18,7 @@ pub struct UserSession {
     pub domain: String,
     /// The SSO provider used to log in. `None` for a password login, and
     /// [`DevicePassword::NO_BACKEND`](crate::DevicePassword::NO_BACKEND) for a session handed over from another page.
-    pub source: Option<String>,
+    pub provider: Option<String>,
     /// When the session expires.
     pub expires_at: Timestamp,
 }
@@ -36,13 +36,13 @@ impl Accounts {
     ) -> Result<bool, StorageError> {
         const ADD: &str =
             "INSERT INTO user_sessions (token_hash, account_id, source_name, expires_at) VALUES (?, ?, ?, ?)";
-        const SURPLUS: &str =
+        const NEXT_TO_EVICT: &str =
             "SELECT token_hash FROM user_sessions WHERE account_id = ? ORDER BY expires_at DESC LIMIT 1 OFFSET ?";
         let mut tx = self.db.begin().await?;
         if tx.lock_credentials(account).await? != Some(credentials_version) {
             return Ok(false);
         }
-        if let Some(row) = tx.row(SURPLUS, args![account, MAX_PER_ACCOUNT - 1]).await? {
+        if let Some(row) = tx.row(NEXT_TO_EVICT, args![account, MAX_PER_ACCOUNT - 1]).await? {
             tx.execute(REMOVE, args![row.bytes(0)?.as_slice()]).await?;
         }
         tx.execute(ADD, args![token_hash, account, provider, expires_at])
@@ -63,16 +63,16 @@ impl Accounts {
             return Ok(None);
         };
         let account = Account::read(&row)?;
-        let source = row.maybe_text(COLUMNS + 1)?;
-        let expires_at = row.time(COLUMNS + 2)?;
-        let domain = row.maybe_text(COLUMNS)?;
+        let provider = row.maybe_text(COLUMN_COUNT + 1)?;
+        let expires_at = row.time(COLUMN_COUNT + 2)?;
+        let domain = row.maybe_text(COLUMN_COUNT)?;
         if account.is_locked(now) {
             return Ok(None);
         }
         Ok(domain.map(|domain| UserSession {
             account,
             domain,
-            source,
+            provider,
             expires_at,
         }))
     }

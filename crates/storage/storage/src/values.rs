@@ -2,13 +2,13 @@
 
 use i18n::StaticText;
 
-use crate::db::{MAX_PART_BYTES, Sql, args, key};
+use crate::db::{MAX_PART_BYTES, Sql, args, checked_key};
 use crate::{AccountId, HostId, Hosts, StorageError};
 
 /// Maximum number of values per owner.
-const VALUES_MAX: usize = 1_000;
+const MAX_VALUES: usize = 1_000;
 /// Maximum size of a value in bytes.
-const VALUE_BYTES_MAX: usize = 16 * 1024;
+const MAX_VALUE_BYTES: usize = 16 * 1024;
 
 /// The account or host that a set of values belongs to.
 #[derive(Debug, Clone, Copy)]
@@ -93,17 +93,17 @@ impl Hosts {
         let (owner, [list, set, delete]) = owner.statements();
         let mut tx = self.db.begin().await?;
         for (name, value) in changes {
-            let name = key(StaticText("the name, in bytes,"), name, MAX_PART_BYTES)?;
-            let value = value.map(|value| key(StaticText("the value, in bytes,"), value, VALUE_BYTES_MAX));
+            let name = checked_key(StaticText("the name, in bytes,"), name, MAX_PART_BYTES)?;
+            let value = value.map(|value| checked_key(StaticText("the value, in bytes,"), value, MAX_VALUE_BYTES));
             match value.transpose()? {
                 Some(value) => tx.execute(set, args![owner, name, value]).await?,
                 None => tx.execute(delete, args![owner, name]).await?,
             };
         }
-        if tx.rows(list, args![owner]).await?.len() > VALUES_MAX {
+        if tx.rows(list, args![owner]).await?.len() > MAX_VALUES {
             return Err(StorageError::TooLarge {
                 what: StaticText("the number of values"),
-                limit: VALUES_MAX,
+                limit: MAX_VALUES,
             });
         }
         tx.commit().await

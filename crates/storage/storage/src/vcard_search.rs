@@ -35,7 +35,7 @@ pub enum WithoutVcard {
 
 /// A user search result.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FoundUser {
+pub struct UserSearchResult {
     /// The matching account.
     pub account: AccountId,
     /// The account's localpart.
@@ -45,7 +45,7 @@ pub struct FoundUser {
 }
 
 /// Maximum stored length of a name, in bytes. Longer names are truncated.
-const NAME_BYTES_MAX: usize = 255;
+const MAX_NAME_BYTES: usize = 255;
 
 /// Number of accounts per lookup query, matching one page of an account list.
 const ACCOUNTS_PER_QUERY: usize = 50;
@@ -114,7 +114,7 @@ impl Vcards {
 
     /// Returns the vCard names for `accounts`, omitting those without a vCard.
     #[crate::boxed]
-    pub async fn names_of(&self, accounts: &[Account]) -> Result<HashMap<AccountId, VcardNames>, StorageError> {
+    pub async fn names_by_account(&self, accounts: &[Account]) -> Result<HashMap<AccountId, VcardNames>, StorageError> {
         const NAMES: &str = concat!(
             "SELECT account_id, first_name, last_name, nickname, email FROM vcard_names WHERE account_id IN (",
             many!("?"),
@@ -170,22 +170,22 @@ impl Vcards {
         query: &UserSearchQuery,
         after: Option<AccountId>,
         limit: u32,
-    ) -> Result<Vec<FoundUser>, StorageError> {
+    ) -> Result<Vec<UserSearchResult>, StorageError> {
         const SEARCH: Sql = Sql::with_mysql(
             search!("n.first_name_folded || ' ' || n.last_name_folded"),
             search!("CONCAT(n.first_name_folded, ' ', n.last_name_folded)"),
         );
         let without_vcard = match &query.without_vcard {
             WithoutVcard::Hidden => NO_MATCH.to_owned(),
-            WithoutVcard::Named(localpart) => literal(truncate(localpart)),
-            WithoutVcard::Shown => pattern(""),
+            WithoutVcard::Named(localpart) => like_literal(truncate(localpart)),
+            WithoutVcard::Shown => like_pattern(""),
         };
-        let [first, last, nickname, email] = query.names.each_ref().map(|text| pattern(text));
+        let [first, last, nickname, email] = query.names.each_ref().map(|text| like_pattern(text));
         let has_any = query.any_of.iter().any(Option::is_some);
         let [any_localpart, any_name, any_email] = query.any_of.each_ref().map(|text| match text {
-            Some(text) => pattern(text),
+            Some(text) => like_pattern(text),
             None if has_any => NO_MATCH.to_owned(),
-            None => pattern(""),
+            None => like_pattern(""),
         });
 
         let values = args![
@@ -203,7 +203,7 @@ impl Vcards {
             i64::from(limit)
         ];
         let rows = self.db.rows(SEARCH, values).await?;
-        rows.iter().map(FoundUser::read).collect()
+        rows.iter().map(UserSearchResult::read).collect()
     }
 }
 
@@ -254,22 +254,22 @@ fn fold(names: &VcardNames) -> VcardNames {
 }
 
 /// Builds a `LIKE` pattern that matches the words of `text` in order.
-fn pattern(text: &str) -> String {
+fn like_pattern(text: &str) -> String {
     let words = truncate(text).split(['*', ' ']).filter(|word| !word.is_empty());
-    words.fold("%".to_owned(), |pattern, word| pattern + &literal(word) + "%")
+    words.fold("%".to_owned(), |pattern, word| pattern + &like_literal(word) + "%")
 }
 
 /// Lowercases `text` and escapes its `LIKE` wildcards.
-fn literal(text: &str) -> String {
+fn like_literal(text: &str) -> String {
     let text = text.to_lowercase();
     text.replace('!', "!!").replace('%', "!%").replace('_', "!_")
 }
 
 fn truncate(name: &str) -> &str {
-    &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
+    &name[..name.floor_char_boundary(MAX_NAME_BYTES)]
 }
 
-impl FoundUser {
+impl UserSearchResult {
     fn read(row: &Row) -> Result<Self, StorageError> {
         Ok(Self {
             account: row.account(0)?,

@@ -3,7 +3,7 @@
 use i18n::StaticText;
 
 use crate::db::{Db, Sql, args};
-use crate::{AccountId, Changed, StorageError};
+use crate::{AccountId, Invalidation, StorageError};
 
 /// Inserts or replaces an account's vCard. Parameters: account, XML.
 const SET: Sql = Sql::with_mysql(
@@ -46,7 +46,7 @@ impl Vcards {
             });
         }
         self.db
-            .execute_journaled(Changed::Vcard(account), SET, args![account, xml])
+            .execute_journaled(Invalidation::Vcard(account), SET, args![account, xml])
             .await
             .map(|_| ())
     }

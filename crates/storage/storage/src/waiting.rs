@@ -30,7 +30,7 @@ pub struct PendingDeliveries {
 }
 
 /// Callbacks and running totals for one purge.
-pub struct Removal<'a> {
+pub struct PurgeContext<'a> {
     /// Returns whether to purge a sender, given its bare or full JID.
     pub is_blocked: &'a (dyn Fn(&str) -> bool + Sync),
     /// Called with the bare JID of each account that had subscription requests removed.
@@ -52,25 +52,29 @@ impl PendingDeliveries {
 
     /// Removes one account's pending messages and subscription requests from blocked senders.
     #[crate::boxed]
-    pub async fn remove_for(&self, account: AccountId, removal: &mut Removal<'_>) -> Result<(), StorageError> {
+    pub async fn remove_for_account(
+        &self,
+        account: AccountId,
+        purge: &mut PurgeContext<'_>,
+    ) -> Result<(), StorageError> {
         self.log.flush().await?;
-        self.remove_between(account.get(), account.get(), removal).await
+        self.remove_between(account.get(), account.get(), purge).await
     }
 
     /// Removes blocked senders' pending messages, subscription requests and PubSub subscriptions across all accounts.
     /// Runs in small batches and is safe to cancel.
     #[crate::boxed]
-    pub async fn remove_for_all(&self, removal: &mut Removal<'_>) -> Result<(), StorageError> {
-        const STEP_END: &str =
+    pub async fn remove_for_all(&self, purge: &mut PurgeContext<'_>) -> Result<(), StorageError> {
+        const BATCH_END: &str =
             "SELECT MAX(id) FROM (SELECT id FROM accounts WHERE id >= ? ORDER BY id LIMIT ?) AS step";
         self.log.flush().await?;
         let mut first = 0;
         loop {
-            let end = self.db.row(STEP_END, args![first, ACCOUNTS_PER_BATCH]).await?;
+            let end = self.db.row(BATCH_END, args![first, ACCOUNTS_PER_BATCH]).await?;
             let Some(last) = end.map(|row| row.maybe_int(0)).transpose()?.flatten() else {
-                return self.remove_subscriptions(removal).await;
+                return self.remove_subscriptions(purge).await;
             };
-            self.remove_between(first, last, removal).await?;
+            self.remove_between(first, last, purge).await?;
             first = last + 1;
         }
     }
@@ -93,19 +97,19 @@ impl PendingDeliveries {
     }
 
     /// Purges pending deliveries for account IDs in `first..=last`.
-    async fn remove_between(&self, first: i64, last: i64, removal: &mut Removal<'_>) -> Result<(), StorageError> {
-        self.remove_messages(first, last, removal).await?;
-        self.remove_held(first, last, removal).await?;
-        self.remove_requests(first, last, removal).await
+    async fn remove_between(&self, first: i64, last: i64, purge: &mut PurgeContext<'_>) -> Result<(), StorageError> {
+        self.remove_messages(first, last, purge).await?;
+        self.remove_held(first, last, purge).await?;
+        self.remove_requests(first, last, purge).await
     }
 
-    async fn remove_messages(&self, first: i64, last: i64, removal: &mut Removal<'_>) -> Result<(), StorageError> {
+    async fn remove_messages(&self, first: i64, last: i64, purge: &mut PurgeContext<'_>) -> Result<(), StorageError> {
         // Query one account at a time, so that every database can use an index that skips delivered messages.
         const OWNERS: &str = "SELECT id FROM accounts WHERE id BETWEEN ? AND ? AND EXISTS (SELECT 1 FROM message_log \
                               WHERE owner_kind = 0 AND owner_id = accounts.id AND delivered = 0)";
         const PAGE: &str = "SELECT id, peer, peer_resource FROM message_log WHERE owner_kind = 0 AND owner_id = ? \
                             AND delivered = 0 AND id > ? ORDER BY id LIMIT ?";
-        let mut found = Vec::new();
+        let mut to_delete = Vec::new();
         for owner in self.db.rows(OWNERS, args![first, last]).await? {
             let owner = owner.int(0)?;
             let mut after = LogId::MIN.raw();
@@ -123,51 +127,51 @@ impl PendingDeliveries {
                     } else {
                         format!("{bare}/{resource}")
                     };
-                    if (removal.is_blocked)(&sender) {
-                        found.push(LogId::from_raw(after));
+                    if (purge.is_blocked)(&sender) {
+                        to_delete.push(LogId::from_raw(after));
                     }
                 }
-                if found.len() >= ROWS_PER_BATCH.into() {
-                    removal.messages += self.delete_messages(&std::mem::take(&mut found)).await?;
+                if to_delete.len() >= ROWS_PER_BATCH.into() {
+                    purge.messages += self.delete_messages(&std::mem::take(&mut to_delete)).await?;
                 }
                 if rows.len() < ROWS_PER_BATCH.into() {
                     break;
                 }
             }
         }
-        if !found.is_empty() {
-            removal.messages += self.delete_messages(&found).await?;
+        if !to_delete.is_empty() {
+            purge.messages += self.delete_messages(&to_delete).await?;
         }
         Ok(())
     }
 
-    async fn remove_held(&self, first: i64, last: i64, removal: &mut Removal<'_>) -> Result<(), StorageError> {
+    async fn remove_held(&self, first: i64, last: i64, purge: &mut PurgeContext<'_>) -> Result<(), StorageError> {
         const SENDERS: &str = "SELECT DISTINCT account_id, peer FROM held_messages WHERE account_id BETWEEN ? AND ?";
         const DELETE: &str = "DELETE FROM held_messages WHERE account_id = ? AND peer = ?";
-        let found = self.blocked_senders(SENDERS, first, last, removal).await?;
-        for batch in found.chunks(ROWS_PER_BATCH.into()) {
-            removal.held += self.execute_for_each(DELETE, batch).await?;
+        let senders = self.blocked_senders(SENDERS, first, last, purge).await?;
+        for batch in senders.chunks(ROWS_PER_BATCH.into()) {
+            purge.held += self.execute_for_each(DELETE, batch).await?;
         }
         Ok(())
     }
 
-    async fn remove_requests(&self, first: i64, last: i64, removal: &mut Removal<'_>) -> Result<(), StorageError> {
+    async fn remove_requests(&self, first: i64, last: i64, purge: &mut PurgeContext<'_>) -> Result<(), StorageError> {
         // Requests are not part of the client-visible roster, so its version is unchanged. The row is kept because it
         // may also serve as a removed contact's tombstone.
         const REMOVE: &str = "UPDATE roster_items SET pending_in = NULL, removed = 1 - listed \
                               WHERE account_id = ? AND jid = ? AND pending_in IS NOT NULL";
         const OWNER: &str =
             "SELECT a.localpart, h.domain FROM accounts a JOIN hosts h ON h.id = a.host_id WHERE a.id = ?";
-        let found = self.blocked_senders(REQUESTS, first, last, removal).await?;
-        for batch in found.chunks(ROWS_PER_BATCH.into()) {
+        let senders = self.blocked_senders(REQUESTS, first, last, purge).await?;
+        for batch in senders.chunks(ROWS_PER_BATCH.into()) {
             let mut owners = Vec::new();
             for account in batch.iter().map(|(account, _)| *account).collect::<BTreeSet<_>>() {
                 if let Some(row) = self.db.row(OWNER, args![account]).await? {
                     owners.push(format!("{}@{}", row.text(0)?, row.text(1)?));
                 }
             }
-            removal.requests += self.execute_for_each(REMOVE, batch).await?;
-            owners.iter().for_each(|owner| (removal.roster_changed)(owner));
+            purge.requests += self.execute_for_each(REMOVE, batch).await?;
+            owners.iter().for_each(|owner| (purge.roster_changed)(owner));
         }
         Ok(())
     }
@@ -179,12 +183,12 @@ impl PendingDeliveries {
         query: &'static str,
         first: i64,
         last: i64,
-        removal: &Removal<'_>,
+        purge: &PurgeContext<'_>,
     ) -> Result<Vec<(i64, String)>, StorageError> {
         let rows = self.db.rows(query, args![first, last]).await?;
         let pairs = rows.iter().map(|row| Ok((row.int(0)?, row.text(1)?)));
         let mut pairs = pairs.collect::<Result<Vec<_>, StorageError>>()?;
-        pairs.retain(|(_, sender)| (removal.is_blocked)(sender));
+        pairs.retain(|(_, sender)| (purge.is_blocked)(sender));
         // Sort so that concurrent purges lock rows in the same order.
         pairs.sort_unstable();
         Ok(pairs)
@@ -202,7 +206,7 @@ impl PendingDeliveries {
         Ok(changed)
     }
 
-    async fn remove_subscriptions(&self, removal: &mut Removal<'_>) -> Result<(), StorageError> {
+    async fn remove_subscriptions(&self, purge: &mut PurgeContext<'_>) -> Result<(), StorageError> {
         const SUBSCRIBERS: &str =
             "SELECT DISTINCT subscriber FROM pubsub_subscriptions WHERE subscriber > ? ORDER BY subscriber LIMIT ?";
         const DELETE: &str = "DELETE FROM pubsub_subscriptions WHERE subscriber = ?";
@@ -213,7 +217,7 @@ impl PendingDeliveries {
             let mut subscribers = rows.iter().map(|row| row.text(0)).collect::<Result<Vec<_>, _>>()?;
             let Some(last) = subscribers.last() else { return Ok(()) };
             after.clone_from(last);
-            subscribers.retain(|subscriber| (removal.is_blocked)(subscriber));
+            subscribers.retain(|subscriber| (purge.is_blocked)(subscriber));
             if subscribers.is_empty() {
                 continue;
             }
@@ -224,7 +228,7 @@ impl PendingDeliveries {
                 deleted += tx.execute(DELETE, args![subscriber.as_str()]).await?;
             }
             tx.commit().await?;
-            removal.subscriptions += deleted;
+            purge.subscriptions += deleted;
             tokio::time::sleep(PAUSE).await;
         }
     }
@@ -236,13 +240,15 @@ mod tests {
     use futures_util::TryStreamExt as _;
 
     use super::*;
-    use crate::db::{Access, LongTransaction};
+    use crate::db::{AccessMode, LongTransaction};
     use crate::migrate;
 
     #[tokio::test]
     async fn subscription_request_lookup_uses_index() {
-        let db = migrate::empty(migrate::newest_version()).await.unwrap();
-        let mut tx = LongTransaction::on_pool(&db, Access::Read).await.unwrap();
+        let db = migrate::reference_database(migrate::newest_version()).await.unwrap();
+        let mut tx = LongTransaction::begin_with_idle_timeout(&db, AccessMode::Read)
+            .await
+            .unwrap();
         let mut plan = tx.stream(format!("EXPLAIN QUERY PLAN {REQUESTS}"));
         let step = plan.try_next().await.unwrap().unwrap().text(3).unwrap();
         assert!(step.contains("roster_items_requests"), "{step}");

@@ -9,7 +9,7 @@ use storage::{AccountId, FileLocation, StoredFile};
 use crate::{Content, Files, StoreChoice, StoreError, store::Writer};
 
 /// Writer for a file's contents during a restore.
-pub struct RestoredContent {
+pub struct RestoreWriter {
     files: Files,
     id: String,
     location: FileLocation,
@@ -43,9 +43,9 @@ impl Files {
     ///
     /// # Errors
     /// Fails if the store is unavailable.
-    pub fn restore(&self, id: &str) -> Result<RestoredContent, StoreError> {
+    pub fn restore(&self, id: &str) -> Result<RestoreWriter, StoreError> {
         let location = self.inner.stores.location(StoreChoice::Auto);
-        Ok(RestoredContent {
+        Ok(RestoreWriter {
             files: self.clone(),
             id: id.to_owned(),
             location,
@@ -93,7 +93,7 @@ impl Files {
     }
 }
 
-impl RestoredContent {
+impl RestoreWriter {
     /// Returns the ID of the file being restored.
     #[must_use]
     pub fn id(&self) -> &str {

@@ -1,7 +1,7 @@
 //! File deletion: on request by an administrator, and as cleanup after expiry, account deletion or an interrupted
 //! upload.
 
-use base::jobs::{Done, HOUR, Job};
+use base::jobs::{HOUR, Job, JobSuccess};
 use i18n::StaticText;
 use storage::FileLocation;
 
@@ -34,7 +34,7 @@ impl Files {
             StaticText("Delete expired files"),
             HOUR,
             self.clone(),
-            |files| async move { Ok(Done::deleted(files.delete_expired().await?)) },
+            |files| async move { Ok(JobSuccess::deleted(files.delete_expired().await?)) },
         )
     }
 
@@ -47,7 +47,7 @@ impl Files {
         let mut deleted = 0;
         let mut after = String::new();
         loop {
-            let expired = self.inner.storage.files().expired(&after).await?;
+            let expired = self.inner.storage.files().list_expired(&after).await?;
             let Some((last, _)) = expired.last() else {
                 return Ok(deleted);
             };

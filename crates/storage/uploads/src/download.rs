@@ -19,14 +19,14 @@ impl Files {
     #[crate::boxed]
     pub async fn find(&self, id: &str) -> Result<Option<StoredFile>, StorageError> {
         let files = self.inner.storage.files();
-        let found = match is_self_test(id) {
+        let result = match is_self_test(id) {
             true => files.get_for_self_test(id).await,
             false => files.get(id).await,
         };
-        match found {
+        match result {
             // The ID is untrusted input, so an invalid one must not be reported as a database failure.
             Err(StorageError::Nul) => Ok(None),
-            found => found,
+            result => result,
         }
     }
 

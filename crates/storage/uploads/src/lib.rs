@@ -32,9 +32,9 @@ use transport::PublicUrl;
 // generic or borrowed parameters are exempt.
 use async_recursion::async_recursion as boxed;
 
-pub use backup::RestoredContent;
+pub use backup::RestoreWriter;
 pub use download::Content;
-pub use name::percent_encoded;
+pub use name::percent_encode;
 pub use self_test::SELF_TEST_BYTES;
 pub use settings::{S3Settings, Settings, StoreChoice};
 pub use slot::{Slot, SlotError, SlotRequest};
@@ -52,17 +52,17 @@ pub const LIMITS: &[&Limit] = &[&UPLOADS, &store::PARTS];
 pub const PATH: &str = "/upload";
 
 /// Maximum concurrent uploads per node. Each buffers up to 512 KiB.
-const UPLOADS_MAX: usize = 32;
+const MAX_UPLOADS: usize = 32;
 /// Maximum concurrent uploads per account, so that one account's slow uploads cannot starve the others.
-const UPLOADS_PER_ACCOUNT_MAX: usize = 8;
+const MAX_UPLOADS_PER_ACCOUNT: usize = 8;
 
 const UPLOADS: Limit = Limit {
     name: "files_uploads",
     subject: "Concurrent uploads",
     unit: Unit::Count,
     bounds: &[
-        ("server", Bound::Fixed(UPLOADS_MAX)),
-        ("account", Bound::Fixed(UPLOADS_PER_ACCOUNT_MAX)),
+        ("server", Bound::Fixed(MAX_UPLOADS)),
+        ("account", Bound::Fixed(MAX_UPLOADS_PER_ACCOUNT)),
     ],
     when_exceeded: "The upload is queued, and rejected if it waits too long.",
 };
@@ -128,7 +128,7 @@ impl Files {
                 signing_key,
                 public_url,
                 stores,
-                uploads: Budget::new(&UPLOADS, UPLOADS_MAX, UPLOADS_PER_ACCOUNT_MAX),
+                uploads: Budget::new(&UPLOADS, MAX_UPLOADS, MAX_UPLOADS_PER_ACCOUNT),
             }),
         }
     }

@@ -1,9 +1,9 @@
 //! File name sanitization and URL encoding.
 
 /// Maximum name length in bytes. The percent-encoded name must fit in an HTTP request line.
-const NAME_BYTES_MAX: usize = 200;
+const MAX_NAME_BYTES: usize = 200;
 /// Longest extension that is preserved when truncating a name, in bytes.
-const EXTENSION_BYTES_MAX: usize = 16;
+const MAX_EXTENSION_BYTES: usize = 16;
 /// Fallback for unusable names.
 const DEFAULT_NAME: &str = "file";
 
@@ -29,22 +29,22 @@ fn is_invisible(character: char) -> bool {
 
 /// Truncates an overlong name, preserving its extension.
 fn truncate(name: &str) -> String {
-    if name.len() <= NAME_BYTES_MAX {
+    if name.len() <= MAX_NAME_BYTES {
         return name.to_owned();
     }
     let extension = name.rfind('.').map_or("", |dot| &name[dot..]);
-    let extension = if extension.len() <= EXTENSION_BYTES_MAX {
+    let extension = if extension.len() <= MAX_EXTENSION_BYTES {
         extension
     } else {
         ""
     };
-    let end = name.floor_char_boundary(NAME_BYTES_MAX - extension.len());
+    let end = name.floor_char_boundary(MAX_NAME_BYTES - extension.len());
     format!("{}{extension}", &name[..end])
 }
 
 /// Percent-encodes a string as a single URL path segment (RFC 3986 §2.1).
 #[must_use]
-pub fn percent_encoded(text: &str) -> String {
+pub fn percent_encode(text: &str) -> String {
     let mut encoded = String::with_capacity(text.len());
     for byte in text.bytes() {
         if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
@@ -88,14 +88,14 @@ mod tests {
     #[test]
     fn truncation_preserves_extension() {
         let long = sanitize(&format!("{}.jpeg", "ü".repeat(500)));
-        assert!(long.len() <= NAME_BYTES_MAX && long.ends_with("ü.jpeg"), "{long}");
+        assert!(long.len() <= MAX_NAME_BYTES && long.ends_with("ü.jpeg"), "{long}");
         let no_extension = sanitize(&format!("a.{}", "b".repeat(500)));
-        assert_eq!(no_extension.len(), NAME_BYTES_MAX);
+        assert_eq!(no_extension.len(), MAX_NAME_BYTES);
     }
 
     #[test]
     fn percent_encoding_escapes_reserved_and_non_ascii() {
-        assert_eq!(percent_encoded("très cool.jpg"), "tr%C3%A8s%20cool.jpg");
-        assert_eq!(percent_encoded("a+b&c?d#e%/.png"), "a%2Bb%26c%3Fd%23e%25%2F.png");
+        assert_eq!(percent_encode("très cool.jpg"), "tr%C3%A8s%20cool.jpg");
+        assert_eq!(percent_encode("a+b&c?d#e%/.png"), "a%2Bb%26c%3Fd%23e%25%2F.png");
     }
 }

@@ -26,15 +26,15 @@ pub struct Settings {
     /// Retention period, measured from the time of upload. Changes apply only to new files.
     #[property("files.retention_days", "Files are deleted after", range = 1..=36_500)]
     #[default(30)]
-    pub keep_days: u32,
+    pub retention_days: u32,
     /// Maximum number of files that an account can upload in 24 hours.
     #[property("files.per_day", "Daily file limit per account", range = 1..=1_000_000)]
     #[default(1000)]
-    pub day_files: u64,
+    pub files_per_day: u64,
     /// Maximum amount of data that an account can upload in 24 hours.
     #[property("files.bytes_per_day", "Daily upload volume per account", range = 1024..=1_048_576 << 20)]
     #[default(1024 * 1024 * 1024)]
-    pub day_bytes: u64,
+    pub bytes_per_day: u64,
     /// Once the stored files reach this total size, all further uploads are rejected.
     #[property("files.total_bytes", "Total file storage quota", range = 1024..=1_073_741_824 << 20)]
     #[default(100 * 1024 * 1024 * 1024)]
@@ -44,7 +44,7 @@ pub struct Settings {
     /// S3 (s3) works with any S3-compatible service. Automatic (auto) uses the directory with SQLite, and the database
     /// otherwise.
     #[property("files.store", "File storage location")]
-    #[effects(RevealsContent, LastingAccess, Outbound)]
+    #[effects(RevealsContent, PersistentAccess, Outbound)]
     pub store: StoreChoice,
     /// Bucket settings for [`StoreChoice::S3`].
     #[properties]
@@ -77,7 +77,7 @@ impl Choice for StoreChoice {
 
 /// Connection settings for an S3-compatible bucket.
 #[derive(Clone, PartialEq, Eq, Properties)]
-#[effects(RevealsContent, LastingAccess, Outbound)]
+#[effects(RevealsContent, PersistentAccess, Outbound)]
 pub struct S3Settings {
     /// Only used when files are stored in S3. Leave empty for Amazon S3.
     #[property("files.s3_endpoint", "S3 endpoint URL", text = ENDPOINT)]
@@ -100,16 +100,16 @@ pub struct S3Settings {
 impl Settings {
     pub(crate) fn quota(&self) -> FileQuota {
         FileQuota {
-            day_files: self.day_files,
-            day_bytes: self.day_bytes,
+            files_per_day: self.files_per_day,
+            bytes_per_day: self.bytes_per_day,
             total_bytes: self.total_bytes,
         }
     }
 
     /// Returns the effective maximum file size in bytes, taking quotas into account.
     #[must_use]
-    pub fn largest_file(&self) -> u64 {
-        self.max_bytes.min(self.day_bytes).min(self.total_bytes)
+    pub fn effective_max_bytes(&self) -> u64 {
+        self.max_bytes.min(self.bytes_per_day).min(self.total_bytes)
     }
 
     /// Returns whether files of this media type may be uploaded.

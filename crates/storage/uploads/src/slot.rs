@@ -5,12 +5,12 @@ use std::time::Duration;
 use jiff::Timestamp;
 use storage::{AccountId, FileQuotaCheck, StorageError};
 
-use crate::{Files, PATH, name, percent_encoded, token::Permission};
+use crate::{Files, PATH, name, percent_encode, token::Permission};
 
 /// How long a client has to begin its upload (XEP-0363 §8 recommends 300 s).
 pub(crate) const SLOT_TTL: Duration = Duration::from_mins(5);
 /// Maximum length of a media type, in bytes.
-const TYPE_BYTES_MAX: usize = 200;
+const MAX_TYPE_BYTES: usize = 200;
 
 /// A client's request for a slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,13 +55,13 @@ pub enum SlotError {
     Empty,
     /// Files of this type are not allowed.
     #[error("this file type is not allowed")]
-    Type,
+    TypeNotAllowed,
     /// The account has exhausted its daily quota until the given time.
     #[error("you have reached your daily upload limit; try again later")]
-    AccountFull(Timestamp),
+    AccountQuotaExceeded(Timestamp),
     /// The server-wide storage quota is exhausted.
     #[error("this server is out of storage space for files")]
-    Full,
+    StorageFull,
     /// The signing key is unavailable on this node.
     #[error("this server cannot create upload links right now")]
     NoKey,
@@ -75,20 +75,20 @@ impl Files {
     ///
     /// # Errors
     /// Fails if the account is not currently allowed to upload this file.
-    pub async fn slot(&self, request: SlotRequest<'_>) -> Result<Slot, SlotError> {
+    pub async fn create_slot(&self, request: SlotRequest<'_>) -> Result<Slot, SlotError> {
         let settings = self.settings();
-        let media_type = normalize_media_type(request.media_type).ok_or(SlotError::Type)?;
+        let media_type = normalize_media_type(request.media_type).ok_or(SlotError::TypeNotAllowed)?;
         if !settings.is_enabled {
             return Err(SlotError::Disabled);
         }
         if request.bytes == 0 {
             return Err(SlotError::Empty);
         }
-        if request.bytes > settings.largest_file() {
-            return Err(SlotError::TooLarge(settings.largest_file()));
+        if request.bytes > settings.effective_max_bytes() {
+            return Err(SlotError::TooLarge(settings.effective_max_bytes()));
         }
         if !settings.allows(&media_type) {
-            return Err(SlotError::Type);
+            return Err(SlotError::TypeNotAllowed);
         }
         self.sign_slot(&request, &base::random::hex_id(), media_type).await
     }
@@ -109,8 +109,8 @@ impl Files {
             .await?
         {
             FileQuotaCheck::WithinQuota => {}
-            FileQuotaCheck::AccountFull(until) => return Err(SlotError::AccountFull(until)),
-            FileQuotaCheck::Full => return Err(SlotError::Full),
+            FileQuotaCheck::DailyQuotaExceeded(until) => return Err(SlotError::AccountQuotaExceeded(until)),
+            FileQuotaCheck::TotalQuotaExceeded => return Err(SlotError::StorageFull),
         }
 
         let key = self.inner.signing_key.get().await.ok_or(SlotError::NoKey)?;
@@ -125,11 +125,11 @@ impl Files {
         let url = &self.inner.public_url;
         let domain = request.domain;
         let (put, get) = match request.page_origin {
-            Some(page) => (url.for_page(page), url.shared_by_page(page, domain)),
-            None if request.is_encrypted => (url.encrypted(domain), url.encrypted(domain)),
+            Some(page) => (url.for_page(page), url.shareable_for_page(page, domain)),
+            None if request.is_encrypted => (url.https_for_domain(domain), url.https_for_domain(domain)),
             None => (url.for_domain(domain), url.for_domain(domain)),
         };
-        let path = format!("{PATH}/{id}/{}", percent_encoded(&name));
+        let path = format!("{PATH}/{id}/{}", percent_encode(&name));
         Ok(Slot {
             put: format!("{put}{path}?permission={}", permission.sign(&key, id, &name)),
             get: format!("{get}{path}"),
@@ -148,7 +148,7 @@ pub(crate) fn normalize_media_type(media_type: &str) -> Option<String> {
     let is_type = essence
         .split_once('/')
         .is_some_and(|(kind, subtype)| is_token(kind) && is_token(subtype));
-    let is_valid = essence.is_empty() || (is_type && essence.len() <= TYPE_BYTES_MAX);
+    let is_valid = essence.is_empty() || (is_type && essence.len() <= MAX_TYPE_BYTES);
     is_valid.then(|| essence.to_ascii_lowercase())
 }
 

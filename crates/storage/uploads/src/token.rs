@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// Length of the signature in bytes.
 const SIGNATURE_BYTES: usize = 32;
 /// Maximum accepted token length, in characters.
-const TOKEN_CHARS_MAX: usize = 1024;
+const MAX_TOKEN_CHARS: usize = 1024;
 
 /// Permission to upload one file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,7 +34,7 @@ impl Permission {
 
     /// Verifies and decodes a token. Returns `None` if it is invalid or was issued for a different file.
     pub(crate) fn verify(token: &str, key: &[u8; 32], id: &str, name: &str) -> Option<Self> {
-        if token.len() > TOKEN_CHARS_MAX {
+        if token.len() > MAX_TOKEN_CHARS {
             return None;
         }
         let bytes = URL_SAFE_NO_PAD.decode(token).ok()?;

@@ -38,7 +38,7 @@ pub struct UploadRequest<'a> {
 pub enum UploadError {
     /// The upload URL is invalid or has expired.
     #[error("the upload URL is invalid or has expired; request a new slot")]
-    Permission,
+    InvalidPermission,
     /// The URL cannot be verified because the signing key is unavailable.
     #[error("the encryption key is not available on this node")]
     NoKey,
@@ -47,10 +47,10 @@ pub enum UploadError {
     NoLength,
     /// The size differs from the slot's, which is given in bytes.
     #[error("the slot is for a file of {0} bytes")]
-    Size(u64),
+    SizeMismatch(u64),
     /// The media type differs from the slot's.
     #[error("the file type does not match the slot")]
-    Type,
+    TypeMismatch,
     /// The slot has already been used.
     #[error("this file has already been uploaded or is being uploaded")]
     Exists,
@@ -90,7 +90,7 @@ impl Files {
         E: Send,
     {
         let permission = self.check(&request).await?;
-        let queued = timeout(QUEUE_TIMEOUT, self.inner.uploads.take(permission.account, 1)).await;
+        let queued = timeout(QUEUE_TIMEOUT, self.inner.uploads.acquire(permission.account, 1)).await;
         let _permit = queued.map_err(|_| UploadError::Busy)?;
 
         let settings = self.settings();
@@ -115,14 +115,14 @@ impl Files {
         }
 
         match files.begin(&new, &settings.quota()).await {
-            Ok(BeginUploadOutcome::Done) => {}
-            Ok(BeginUploadOutcome::Exists) => return Err(UploadError::Exists),
+            Ok(BeginUploadOutcome::Accepted) => {}
+            Ok(BeginUploadOutcome::AlreadyExists) => return Err(UploadError::Exists),
             Ok(BeginUploadOutcome::OverQuota(_)) => return Err(UploadError::QuotaExceeded),
             Err(StorageError::Conflict(_)) => return Err(UploadError::NoAccount),
             Err(error) => return Err(UploadError::Storage(error)),
         }
 
-        let expires_at = storage::later(now, storage::days(settings.keep_days));
+        let expires_at = storage::later(now, storage::days(settings.retention_days));
         let stored = match self.store(&new, content).await {
             Ok(()) => match files.complete(&new.id, expires_at).await {
                 Ok(true) => Ok(()),
@@ -144,10 +144,10 @@ impl Files {
     async fn check(&self, request: &UploadRequest<'_>) -> Result<Permission, UploadError> {
         let key = self.inner.signing_key.get().await.ok_or(UploadError::NoKey)?;
         let permission = Permission::verify(request.permission, &key, request.id, request.name);
-        let permission = permission.ok_or(UploadError::Permission)?;
+        let permission = permission.ok_or(UploadError::InvalidPermission)?;
         let now = self.inner.storage.now();
         if permission.expires_at <= now {
-            return Err(UploadError::Permission);
+            return Err(UploadError::InvalidPermission);
         }
 
         // The account may have been locked since the slot was issued.
@@ -161,14 +161,14 @@ impl Files {
 
         let bytes = request.bytes.ok_or(UploadError::NoLength)?;
         if bytes != permission.bytes {
-            return Err(UploadError::Size(permission.bytes));
+            return Err(UploadError::SizeMismatch(permission.bytes));
         }
         // XEP-0363 §7: the type should match the one declared in the slot request.
-        let media_type = normalize_media_type(request.media_type).ok_or(UploadError::Type)?;
+        let media_type = normalize_media_type(request.media_type).ok_or(UploadError::TypeMismatch)?;
         let declared = permission.media_type.as_str();
         let sent = media_type.as_str();
         if !declared.is_empty() && !sent.is_empty() && declared != sent {
-            return Err(UploadError::Type);
+            return Err(UploadError::TypeMismatch);
         }
         Ok(permission)
     }
@@ -210,7 +210,7 @@ where
         };
         received += bytes.len() as u64;
         if received > size {
-            return Err(UploadError::Size(size));
+            return Err(UploadError::SizeMismatch(size));
         }
         to.put(&bytes).await?;
     }

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, future::try_join_all, stream};
 use storage::{AccountId, Clock, Credentials, FILE_CHUNK_BYTES, Lock, Options, Storage};
 use tempfile::TempDir;
-use testkit::s3::{PART_BYTES_MIN, S3Server};
+use testkit::s3::{MIN_PART_BYTES, S3Server};
 use transport::PublicUrl;
 use uploads::{
     Files, KeyFuture, Parts, Settings, SigningKey, Slot, SlotError, SlotRequest, StoreChoice, TlsSource, UploadError,
@@ -105,7 +105,7 @@ impl World {
             bytes,
             media_type,
         };
-        self.files.slot(request).await
+        self.files.create_slot(request).await
     }
 
     /// Uploads `pieces` to the slot's upload URL.
@@ -195,7 +195,7 @@ async fn failed_upload_leaves_nothing_behind() {
             let slot = world.slot("a", 5, "").await.unwrap();
             let failed = world.upload(&slot, pieces, 5, "").await.unwrap_err();
             assert!(
-                matches!(failed, UploadError::Interrupted | UploadError::Size(5)),
+                matches!(failed, UploadError::Interrupted | UploadError::SizeMismatch(5)),
                 "{failed}"
             );
             assert_eq!(world.files_on_disk(), 0);
@@ -225,7 +225,7 @@ async fn deleted_file_cannot_be_recreated_with_same_slot() {
     world.time.0.fetch_add(300_000_000, Ordering::SeqCst);
     assert_eq!(world.files.delete_expired().await.unwrap(), 1);
     let late = world.upload(&slot, &[b"abc"], 3, "").await.unwrap_err();
-    assert!(matches!(late, UploadError::Permission), "{late}");
+    assert!(matches!(late, UploadError::InvalidPermission), "{late}");
 }
 
 #[tokio::test]
@@ -251,15 +251,21 @@ async fn upload_must_match_its_slot() {
     };
     let rejected =
         async |slot: &Slot, bytes, media_type| world.upload(slot, &[b"abc"], bytes, media_type).await.unwrap_err();
-    assert!(matches!(rejected(&slot, 4, "image/jpeg").await, UploadError::Size(3)));
-    assert!(matches!(rejected(&slot, 3, "text/html").await, UploadError::Type));
+    assert!(matches!(
+        rejected(&slot, 4, "image/jpeg").await,
+        UploadError::SizeMismatch(3)
+    ));
+    assert!(matches!(
+        rejected(&slot, 3, "text/html").await,
+        UploadError::TypeMismatch
+    ));
     assert!(matches!(
         rejected(&foreign, 3, "image/jpeg").await,
-        UploadError::Permission
+        UploadError::InvalidPermission
     ));
     world.time.0.fetch_add(300_000_000, Ordering::SeqCst);
     assert!(
-        matches!(rejected(&slot, 3, "image/jpeg").await, UploadError::Permission),
+        matches!(rejected(&slot, 3, "image/jpeg").await, UploadError::InvalidPermission),
         "the slot has expired"
     );
 }
@@ -268,7 +274,7 @@ async fn upload_must_match_its_slot() {
 async fn slot_requests_over_limits_are_rejected() {
     let settings = Settings {
         max_bytes: 10,
-        day_bytes: 12,
+        bytes_per_day: 12,
         types: vec!["image/*".to_owned()],
         ..Settings::default()
     };
@@ -278,8 +284,11 @@ async fn slot_requests_over_limits_are_rejected() {
         Err(SlotError::TooLarge(10))
     ));
     assert!(matches!(world.slot("a", 0, "image/png").await, Err(SlotError::Empty)));
-    assert!(matches!(world.slot("a", 1, "text/html").await, Err(SlotError::Type)));
-    assert!(matches!(world.slot("a", 1, "").await, Err(SlotError::Type)));
+    assert!(matches!(
+        world.slot("a", 1, "text/html").await,
+        Err(SlotError::TypeNotAllowed)
+    ));
+    assert!(matches!(world.slot("a", 1, "").await, Err(SlotError::TypeNotAllowed)));
     // Both slots are granted, but only one upload fits in the quota.
     let slots = [
         world.slot("a", 8, "image/png").await.unwrap(),
@@ -293,7 +302,7 @@ async fn slot_requests_over_limits_are_rejected() {
     assert!(matches!(full, UploadError::QuotaExceeded), "{full}");
     let later = world.slot("c", 8, "image/png").await.unwrap_err();
     assert!(
-        matches!(later, SlotError::AccountFull(until) if until == storage::time(101 * DAY_MICROS)),
+        matches!(later, SlotError::AccountQuotaExceeded(until) if until == storage::time(101 * DAY_MICROS)),
         "{later}"
     );
     world.settings.store(Arc::new(Settings {
@@ -344,7 +353,7 @@ async fn endless_upload_is_aborted_at_slot_size() {
         media_type: "",
     };
     let rejected = world.files.receive(request, endless).await.unwrap_err();
-    assert!(matches!(rejected, UploadError::Size(100)), "{rejected}");
+    assert!(matches!(rejected, UploadError::SizeMismatch(100)), "{rejected}");
     assert_eq!(world.files_on_disk(), 0);
 }
 
@@ -381,7 +390,7 @@ async fn slow_uploads_do_not_starve_other_accounts() {
         bytes: 3,
         media_type: "",
     };
-    let slot = world.files.slot(slot).await.unwrap();
+    let slot = world.files.create_slot(slot).await.unwrap();
     world.upload(&slot, &[b"abc"], 3, "").await.unwrap();
 }
 
@@ -405,10 +414,10 @@ async fn s3_round_trips_files_at_part_boundaries() {
     let (world, s3) = World::with_s3().await;
     for bytes in [
         1,
-        PART_BYTES_MIN,
-        PART_BYTES_MIN + 1,
-        2 * PART_BYTES_MIN,
-        2 * PART_BYTES_MIN + 70_000,
+        MIN_PART_BYTES,
+        MIN_PART_BYTES + 1,
+        2 * MIN_PART_BYTES,
+        2 * MIN_PART_BYTES + 70_000,
     ] {
         let content: Vec<u8> = (0..=250).cycle().take(bytes).collect();
         let slot = world.slot("a", bytes as u64, "").await.unwrap();
@@ -427,7 +436,7 @@ async fn s3_round_trips_files_at_part_boundaries() {
 #[tokio::test]
 async fn rejected_or_missing_part_leaves_nothing_in_s3() {
     let (world, s3) = World::with_s3().await;
-    let part = vec![0; PART_BYTES_MIN];
+    let part = vec![0; MIN_PART_BYTES];
     let bytes = 3 * part.len() as u64;
     let slot = world.slot("a", bytes, "").await.unwrap();
     let failed = world.upload(&slot, &[part.as_slice(); 2], bytes, "").await.unwrap_err();

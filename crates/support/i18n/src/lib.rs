@@ -90,7 +90,7 @@ impl Text {
         while let Some((before, tail)) = rest.split_once('{') {
             out.write_str(before)?;
             let (name, after) = tail.split_once('}').unwrap_or((tail, ""));
-            match self.values.iter().find(|(known, _)| known == name) {
+            match self.values.iter().find(|(key, _)| key == name) {
                 Some((_, Value::Plain(value))) => out.write_str(value)?,
                 Some((_, Value::Text(text))) => text.write(out, lookup)?,
                 None => {}

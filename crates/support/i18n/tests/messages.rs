@@ -16,7 +16,7 @@ impl Translatable for SampleError {
     fn text(&self) -> Text {
         match self {
             Self::Empty => text!("it is empty"),
-            Self::Unusable(why) => text!("it cannot be used: {why}"),
+            Self::Unusable(reason) => text!("it cannot be used: {reason}"),
         }
     }
 }

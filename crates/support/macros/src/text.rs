@@ -87,7 +87,7 @@ fn placeholders(template: &str) -> Result<Vec<String>, String> {
         if !is_name {
             return Err(format!("invalid placeholder {{{name}}}"));
         }
-        if !names.iter().any(|known| known == name) {
+        if !names.iter().any(|existing| existing == name) {
             names.push(name.to_owned());
         }
     }

@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use transport::{
-    CertificateDirectory, Certificates, ConnectionLimiter, ConnectionLimits, InvalidCertificate, Io, Listener,
+    CertificateDirectory, Certificates, ConnectionLimiter, ConnectionLimits, InvalidCertificatePolicy, Io, Listener,
     ListenerSettings, Socket, TlsClient, TlsServer, TlsSettings, TlsTarget, TrustAnchors,
 };
 
@@ -61,7 +61,7 @@ async fn serve(uses_tokio_rustls: bool) {
     });
     let listener = Listener::bind("127.0.0.1:0".parse().unwrap(), ListenerSettings::default(), limiter).unwrap();
     println!("{}", listener.local_addr());
-    let echo = move |accepted: transport::Accepted| {
+    let echo = move |accepted: transport::AcceptedConnection| {
         if uses_tokio_rustls {
             tokio::spawn(echo_tokio_rustls(tls.clone(), accepted.socket));
         } else {
@@ -196,5 +196,10 @@ impl Drop for Server {
 
 /// Creates a client that accepts any certificate.
 fn client() -> TlsClient {
-    TlsClient::new(TrustAnchors::default(), InvalidCertificate::Report, HANDSHAKE_TIMEOUT).unwrap()
+    TlsClient::new(
+        TrustAnchors::default(),
+        InvalidCertificatePolicy::Report,
+        HANDSHAKE_TIMEOUT,
+    )
+    .unwrap()
 }

@@ -22,7 +22,7 @@ const RESERVED_DESCRIPTORS: u64 = 64;
 /// one share.
 const ACCEPT_SHARES: u32 = 5;
 /// Minimum burst per IP address, so that low limits do not reject a client that opens several connections.
-const ADDRESS_BURST_MIN: u32 = 20;
+const MIN_ADDRESS_BURST: u32 = 20;
 /// Extra connections granted to an IP address per known user. A web client needs three: one for its BOSH session and
 /// two for HTTP requests.
 const CONNECTIONS_PER_USER: usize = 3;
@@ -34,7 +34,7 @@ const ADDRESS_LOG_RATE: Rate = Rate::per(1, 60, 1);
 /// Rate at which rejections are logged across all IP addresses.
 const LOG_RATE: Rate = Rate::per(1000, 60, 1000);
 
-pub(crate) const OPEN: Limit = Limit {
+pub(crate) const OPEN_CONNECTIONS: Limit = Limit {
     name: "connections_open",
     subject: "Open connections",
     unit: Unit::Count,
@@ -50,7 +50,7 @@ pub(crate) const OPEN_PER_IP: Limit = Limit {
     when_exceeded: "The connection is closed.",
 };
 
-pub(crate) const KNOWN_USERS: Limit = Limit {
+pub(crate) const KNOWN_USER_ALLOWANCE: Limit = Limit {
     name: "connections_known_users",
     subject: "Extra connections allowed from an IP address for each of its sessions, excluding guests and \
          self-registered accounts",
@@ -59,7 +59,7 @@ pub(crate) const KNOWN_USERS: Limit = Limit {
     when_exceeded: "The connection is closed.",
 };
 
-pub(crate) const ACCEPTS: Limit = Limit {
+pub(crate) const ACCEPT_RATE: Limit = Limit {
     name: "connections_accepts",
     subject: "New connections per second",
     unit: Unit::Count,
@@ -92,7 +92,7 @@ pub enum ConnectionRejection {
     Full,
     /// The IP address has reached [`ConnectionLimits::connections_per_address`].
     #[error("too many connections from this IP address")]
-    Address,
+    PerIpLimit,
     /// The IP address has exhausted its quota of [`ConnectionLimits::accepts_per_second`].
     #[error("connection rate limit exceeded for this IP address")]
     Rate,
@@ -111,7 +111,7 @@ impl ConnectionRejection {
     fn label(self) -> &'static str {
         match self {
             Self::Full => "full",
-            Self::Address => "address",
+            Self::PerIpLimit => "address",
             Self::Rate => "rate",
             Self::Blocked => "blocked",
             Self::Proxy => "proxy",
@@ -140,11 +140,11 @@ impl ConnectionLimiter {
     pub fn new(settings: ConnectionLimits) -> Arc<Self> {
         let settings = clamp_to_fd_limit(settings);
         Arc::new(Self {
-            open: Budget::new(&OPEN, settings.connections, UNLIMITED),
+            open: Budget::new(&OPEN_CONNECTIONS, settings.connections, UNLIMITED),
             by_client: Budget::new(&OPEN_PER_IP, UNLIMITED, UNLIMITED),
-            known_users: Budget::new(&KNOWN_USERS, UNLIMITED, UNLIMITED),
+            known_users: Budget::new(&KNOWN_USER_ALLOWANCE, UNLIMITED, UNLIMITED),
             accept_limit: Mutex::new(RateLimit::new(accept_rate(&settings))),
-            client_rates: KeyedRate::new(&ACCEPTS),
+            client_rates: KeyedRate::new(&ACCEPT_RATE),
             log_limit: Mutex::new(RateLimit::new(LOG_RATE)),
             client_log_rates: KeyedRate::new(&LOG_LINES),
             settings: ArcSwap::from_pointee(settings),
@@ -182,7 +182,7 @@ impl ConnectionLimiter {
 
     /// Reserves one of [`ConnectionLimits::connections`] slots.
     pub(crate) fn reserve(self: &Arc<Self>) -> Result<Slot, ConnectionRejection> {
-        let permit = self.open.try_take((), 1).map_err(|_| ConnectionRejection::Full)?;
+        let permit = self.open.try_acquire((), 1).map_err(|_| ConnectionRejection::Full)?;
         base::metrics::CONNECTIONS_OPEN.increment();
         Ok(Slot {
             limiter: Arc::clone(self),
@@ -204,7 +204,7 @@ impl ConnectionLimiter {
     /// administrator already knows about them.
     pub(crate) fn record_rejection(&self, address: IpAddr, rejection: ConnectionRejection, now: Instant) {
         base::metrics::CONNECTIONS_REJECTED.with(rejection.label()).increment();
-        if rejection == ConnectionRejection::Address {
+        if rejection == ConnectionRejection::PerIpLimit {
             *self.last_at_limit.lock() = Some((address, now));
         }
         if rejection != ConnectionRejection::Blocked && self.should_log_rejection(client_network(address), now) {
@@ -245,14 +245,14 @@ impl ConnectionLimiter {
         spent.map_err(|_| ConnectionRejection::Rate)?;
 
         // The quota varies by IP address, so the budget cannot enforce it.
-        let permit = self.by_client.force(client, 1);
+        let permit = self.by_client.force_acquire(client, 1);
         if self.by_client.used_by(&client)
             > settings
                 .connections_per_address
                 .saturating_add(users * CONNECTIONS_PER_USER)
         {
             OPEN_PER_IP.count_rejection();
-            return Err(ConnectionRejection::Address);
+            return Err(ConnectionRejection::PerIpLimit);
         }
         Ok(Some(permit))
     }
@@ -301,7 +301,7 @@ impl ConnectionPermit {
     pub fn count_known_user(&self) {
         if let Some(client) = &self.client {
             self.user
-                .get_or_init(|| self.slot.limiter.known_users.force(*client.key(), 1));
+                .get_or_init(|| self.slot.limiter.known_users.force_acquire(*client.key(), 1));
         }
     }
 
@@ -331,7 +331,7 @@ fn client_rate(settings: &ConnectionLimits, users: usize) -> Rate {
             .accepts_per_second
             .div_ceil(ACCEPT_SHARES)
             .saturating_mul(shares),
-        (settings.accept_burst / ACCEPT_SHARES).max(ADDRESS_BURST_MIN) * shares,
+        (settings.accept_burst / ACCEPT_SHARES).max(MIN_ADDRESS_BURST) * shares,
     )
 }
 
@@ -382,7 +382,7 @@ mod tests {
         ];
         assert_eq!(
             connect(&limiter, "2001:db8:0:0:9::3").unwrap_err(),
-            ConnectionRejection::Address
+            ConnectionRejection::PerIpLimit
         );
         connect(&limiter, "2001:db8:0:1::1").unwrap();
         drop(open);
@@ -410,10 +410,13 @@ mod tests {
         let mut first = connect(&limiter, "192.0.2.1").unwrap();
         let mut second = connect(&limiter, "192.0.2.1").unwrap();
         first.set_client(client).unwrap();
-        assert_eq!(second.set_client(client), Err(ConnectionRejection::Address));
+        assert_eq!(second.set_client(client), Err(ConnectionRejection::PerIpLimit));
         second.set_client(other).unwrap();
         assert_eq!((limiter.open_from(client), limiter.open_from(other)), (1, 1));
-        assert_eq!(limiter.admit_stream(other).unwrap_err(), ConnectionRejection::Address);
+        assert_eq!(
+            limiter.admit_stream(other).unwrap_err(),
+            ConnectionRejection::PerIpLimit
+        );
         drop(second);
         let _stream = limiter.admit_stream(other).unwrap();
         assert_eq!((limiter.open(), limiter.open_from(other)), (2, 1));

@@ -43,7 +43,7 @@ impl From<Socket> for Io {
 }
 
 impl Io {
-    /// Passes the available data to `take` in chunks and returns the number of bytes read, or 0 at EOF.
+    /// Passes the available data to `on_data` in chunks and returns the number of bytes read, or 0 at EOF.
     ///
     /// Stops when the socket would block or `budget` bytes (at least 1) have been read. TLS records are never split, so
     /// a read may exceed the budget.
@@ -51,12 +51,12 @@ impl Io {
         &mut self,
         cx: &mut Context<'_>,
         budget: usize,
-        take: impl FnMut(&[u8]),
+        on_data: impl FnMut(&[u8]),
     ) -> Poll<io::Result<usize>> {
         match self {
-            Self::Plain(plain) => plain.poll_each(cx, budget, take),
-            Self::Tls(tls) => tls.poll_each(cx, budget, take),
-            Self::TlsClient(tls) => tls.poll_each(cx, budget, take),
+            Self::Plain(plain) => plain.poll_each(cx, budget, on_data),
+            Self::Tls(tls) => tls.poll_each(cx, budget, on_data),
+            Self::TlsClient(tls) => tls.poll_each(cx, budget, on_data),
         }
     }
 

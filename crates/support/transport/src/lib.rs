@@ -28,7 +28,7 @@ mod write_buffer;
 
 pub use connection_limiter::{ConnectionLimiter, ConnectionPermit, ConnectionRejection};
 pub use io::Io;
-pub use listener::{Accepted, BindError, Listener, bind_unlimited};
+pub use listener::{AcceptedConnection, BindError, Listener, bind_unlimited};
 pub use network::{Network, NetworkError, client_network};
 pub use plain::PlainStream;
 pub use public_address::is_public;
@@ -37,10 +37,11 @@ pub use settings::{ConnectionLimits, ListenerSettings, TlsSettings, TlsVersion};
 pub use socket::{ListenSocket, Socket};
 pub use tls::{
     CertificateAndKey, CertificateDetails, CertificateDirectory, CertificateError, CertificateFiles, CertificateInfo,
-    CertificateSubject, Certificates, ChainError, ChannelBindings, ClientCertificate, InvalidCertificate, KeyKind,
-    RevocationListDetails, RevocationLists, SUBMITTED_KEY, SigningRequest, TlsClient, TlsClientStream, TlsConnected,
-    TlsError, TlsInfo, TlsServer, TlsStream, TlsTarget, TrustAnchors, TrustStatus, Verdict, check_chain,
-    extract_certificates, extract_key, parse_pair, read_chain, tls_client_config, tls_server_config, trust_status,
+    CertificateSubject, Certificates, ChainError, ChannelBindings, ClientCertificate, InvalidCertificatePolicy,
+    KeyKind, RevocationListDetails, RevocationLists, SUBMITTED_KEY, SigningRequest, TlsClient, TlsClientConnection,
+    TlsClientStream, TlsError, TlsInfo, TlsServer, TlsStream, TlsTarget, TrustAnchors, TrustStatus, Verdict,
+    check_chain, extract_certificates, extract_key, parse_pair, read_chain, tls_client_config, tls_server_config,
+    trust_status,
 };
 pub use unsent_bytes::limit_unsent_bytes;
 pub use virtual_network::{
@@ -49,9 +50,9 @@ pub use virtual_network::{
 
 /// Limits that this crate enforces.
 pub const LIMITS: &[&base::limits::Limit] = &[
-    &connection_limiter::OPEN,
+    &connection_limiter::OPEN_CONNECTIONS,
     &connection_limiter::OPEN_PER_IP,
-    &connection_limiter::KNOWN_USERS,
-    &connection_limiter::ACCEPTS,
+    &connection_limiter::KNOWN_USER_ALLOWANCE,
+    &connection_limiter::ACCEPT_RATE,
     &connection_limiter::LOG_LINES,
 ];

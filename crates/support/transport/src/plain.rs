@@ -43,10 +43,10 @@ impl PlainStream {
         &mut self,
         cx: &mut Context<'_>,
         budget: usize,
-        mut take: impl FnMut(&[u8]),
+        mut on_data: impl FnMut(&[u8]),
     ) -> Poll<io::Result<usize>> {
         let Self { socket, .. } = self;
-        thread_buffers::incoming(|scratch| {
+        thread_buffers::with_read_buffer(|scratch| {
             let mut total = 0;
             while total < budget {
                 let capacity = scratch.len().min(budget - total);
@@ -58,7 +58,7 @@ impl PlainStream {
                     Poll::Ready(Ok(())) => {}
                 }
                 let bytes = buffer.filled();
-                take(bytes);
+                on_data(bytes);
                 total += bytes.len();
                 // A short read means the socket is drained or closed; the next call finds out which.
                 if bytes.len() < capacity {
@@ -81,14 +81,14 @@ impl PlainStream {
     }
 
     pub(crate) fn send(&mut self, render: impl FnOnce(&mut Vec<u8>)) -> io::Result<()> {
-        thread_buffers::outgoing(|buffers| {
+        thread_buffers::with_write_buffers(|buffers| {
             render(&mut buffers.plain);
             self.unsent.send(&self.socket, &buffers.plain)
         })
     }
 
     pub(crate) fn queue(&mut self, render: impl FnOnce(&mut Vec<u8>)) {
-        thread_buffers::outgoing(|buffers| {
+        thread_buffers::with_write_buffers(|buffers| {
             render(&mut buffers.plain);
             self.unsent.push(&buffers.plain);
         });

@@ -63,7 +63,7 @@ impl PublicUrl {
             // Use `localhost`, because the domain's DNS records may be missing or may still point to a different
             // server.
             Some(port) if self.is_local(domain) => format!("http://{LOCALHOST}:{port}"),
-            _ => self.encrypted(domain),
+            _ => self.https_for_domain(domain),
         }
     }
 
@@ -76,7 +76,7 @@ impl PublicUrl {
     /// Like [`PublicUrl::for_domain`], but uses HTTPS even for `localhost`. A chat client on an encrypted stream has already
     /// accepted the certificate and may reject plaintext URLs.
     #[must_use]
-    pub fn encrypted(&self, domain: &str) -> String {
+    pub fn https_for_domain(&self, domain: &str) -> String {
         let configured = self.configured.load();
         if !configured.is_empty() {
             return String::clone(&configured);
@@ -89,24 +89,29 @@ impl PublicUrl {
         }
     }
 
-    /// Returns the base URL for links used by a web page that was loaded from the origin `page`.
+    /// Returns the base URL for links used by a web page that was loaded from the origin `page_origin`.
     ///
     /// This is the configured URL if there is one. Otherwise it is the page's own origin, because the browser might be
     /// unable to reach any other port or might not trust the certificate there.
     #[must_use]
-    pub fn for_page(&self, page: &str) -> String {
+    pub fn for_page(&self, page_origin: &str) -> String {
         let configured = self.configured.load();
-        if configured.is_empty() { page } else { &configured }.to_owned()
+        if configured.is_empty() {
+            page_origin
+        } else {
+            &configured
+        }
+        .to_owned()
     }
 
     /// Like [`PublicUrl::for_page`], but for links shared with other users. If the server is externally reachable, a
     /// loopback origin such as a tunnel endpoint is replaced with the public URL.
     #[must_use]
-    pub fn shared_by_page(&self, page: &str, domain: &str) -> String {
-        if has_loopback_host(page) && !self.is_local(domain) {
-            return self.encrypted(domain);
+    pub fn shareable_for_page(&self, page_origin: &str, domain: &str) -> String {
+        if has_loopback_host(page_origin) && !self.is_local(domain) {
+            return self.https_for_domain(domain);
         }
-        self.for_page(page)
+        self.for_page(page_origin)
     }
 }
 
@@ -167,7 +172,7 @@ mod tests {
         ] {
             let url = PublicUrl::new(Some(7443)).with_loopback(is_loopback);
             url.set(address);
-            let found = [url.for_page(page), url.shared_by_page(page, "example.org")];
+            let found = [url.for_page(page), url.shareable_for_page(page, "example.org")];
             assert_eq!(found, [own, shared], "{is_loopback} {address} {page}");
         }
     }
@@ -193,7 +198,7 @@ mod tests {
                 .with_loopback(is_loopback);
             url.set(address);
             assert_eq!(url.for_domain(domain), expected, "{local_port:?} {address} {domain}");
-            let encrypted = url.encrypted(domain);
+            let encrypted = url.https_for_domain(domain);
             assert!(encrypted.starts_with("https://"), "{encrypted}");
         }
     }

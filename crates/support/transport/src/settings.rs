@@ -53,7 +53,7 @@ pub struct ListenerSettings {
     ///
     /// Connections from unlisted IP addresses are not checked for a header.
     #[property("proxy_protocol.balancers", "PROXY protocol load balancers", list = Network::CHECK, restart)]
-    #[effects(LastingAccess)]
+    #[effects(PersistentAccess)]
     pub balancers: Vec<Network>,
     /// Listen backlog size, from 1 to 65,535. The kernel caps it at `somaxconn`.
     #[default(1024)]

@@ -33,7 +33,7 @@ impl Fixture {
 
     async fn online(&self, account: &str) -> Client {
         let mut client = self.try_log_in(account).await.unwrap();
-        client.available().await;
+        client.send_initial_presence().await;
         client
     }
 

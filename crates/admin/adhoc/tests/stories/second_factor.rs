@@ -17,7 +17,7 @@ impl Fixture {
         let account = client.session.account.id;
         let context = format!("second factor {}", account.get());
         let sealed = self.services.sealing.seal(&context, &SECRET).await.unwrap();
-        assert!(factors.begin(account, &sealed).await.unwrap());
+        assert!(factors.begin_enrollment(account, &sealed).await.unwrap());
         assert!(factors.confirm(account, &sealed, 0, &[]).await.unwrap());
     }
 

@@ -16,13 +16,13 @@ use crate::Problem;
 /// Timestamp fields, encoded as Unix milliseconds in JSON and as ISO 8601 in XML.
 const TIMESTAMP_FIELDS: [&str; 4] = ["creationDate", "modificationDate", "lastActionDate", "joinedTime"];
 
-pub(super) type ApiResult = Result<Reply, Failure>;
+pub(super) type ApiResult = Result<Reply, ApiError>;
 
 /// A successful response, before content negotiation.
 pub(super) enum Reply {
     Empty(StatusCode),
     /// An XML element name and the object to render.
-    One(&'static str, Value),
+    Object(&'static str, Value),
     /// A list of entries. The array holds the names to render it with: the JSON key, the XML root element, and the XML
     /// element for each entry.
     List([&'static str; 3], Vec<Value>),
@@ -31,7 +31,7 @@ pub(super) enum Reply {
 }
 
 /// An error response. Clients distinguish errors by the Openfire exception name.
-pub(super) struct Failure {
+pub(super) struct ApiError {
     pub(super) status: StatusCode,
     pub(super) exception: &'static str,
     pub(super) message: String,
@@ -39,16 +39,16 @@ pub(super) struct Failure {
 }
 
 impl Reply {
-    pub(super) fn response(self, is_json: bool) -> Response {
+    pub(super) fn render(self, is_json: bool) -> Response {
         let root = match self {
             Self::Empty(status) => return status.into_response(),
-            Self::One(_, value) if is_json => return json_response(value),
+            Self::Object(_, value) if is_json => return json_response(value),
             Self::List([key, ..], entries) if is_json => {
                 return json_response(json!({ key: entries }));
             }
-            Self::One(name, value) => json_to_xml(name, &value),
+            Self::Object(name, value) => json_to_xml(name, &value),
             Self::List([_, name, entry], entries) => {
-                Element::new(name, "").children_from(entries.iter().map(|it| json_to_xml(entry, it)))
+                Element::new(name, "").children_from(entries.iter().map(|item| json_to_xml(entry, item)))
             }
             Self::Xml(root) => root,
         };
@@ -62,7 +62,7 @@ impl Reply {
     }
 }
 
-impl Failure {
+impl ApiError {
     pub(super) fn new(status: StatusCode, exception: &'static str, message: &str, resource: &str) -> Self {
         Self {
             status,
@@ -85,30 +85,30 @@ impl Failure {
         )
     }
 
-    pub(super) fn response(self, is_json: bool) -> Response {
+    pub(super) fn render(self, is_json: bool) -> Response {
         let error = json!({ "resource": self.resource, "message": self.message, "exception": self.exception });
-        (self.status, Reply::One("error", error).response(is_json)).into_response()
+        (self.status, Reply::Object("error", error).render(is_json)).into_response()
     }
 }
 
-impl From<OpsError> for Failure {
+impl From<OpsError> for ApiError {
     fn from(error: OpsError) -> Self {
         let (exception, resource) = match &error {
             OpsError::NoAccount(jid) => ("UserNotFoundException", jid.local().unwrap_or_default()),
-            OpsError::Exists(jid) | OpsError::InAuthBackend(jid) | OpsError::Reserved(jid) => {
+            OpsError::AccountExists(jid) | OpsError::InAuthBackend(jid) | OpsError::NameReserved(jid) => {
                 ("UserAlreadyExistsException", jid.local().unwrap_or_default())
             }
             OpsError::NoGroup(name) => ("GroupNotFoundException", name.as_str()),
             OpsError::GroupExists(name) => ("GroupAlreadyExistsException", name.as_str()),
             OpsError::NoRoom(jid) => ("RoomNotFoundException", jid.local().unwrap_or_default()),
-            OpsError::Denied { .. } => ("NotAllowedException", ""),
+            OpsError::PermissionDenied { .. } => ("NotAllowedException", ""),
             _ => ("IllegalArgumentException", ""),
         };
         let resource = resource.to_owned();
         let problem = Problem::from(error);
         let status = StatusCode::from_u16(problem.status)
             .ok()
-            .filter(|it| *it != StatusCode::UNPROCESSABLE_ENTITY);
+            .filter(|code| *code != StatusCode::UNPROCESSABLE_ENTITY);
         Self::new(
             status.unwrap_or(StatusCode::BAD_REQUEST),
             exception,
@@ -118,7 +118,7 @@ impl From<OpsError> for Failure {
     }
 }
 
-impl From<Rejection> for Failure {
+impl From<Rejection> for ApiError {
     fn from(rejection: Rejection) -> Self {
         let (status, exception, message) = match rejection {
             Rejection::Failed(error) => return error.into(),
@@ -154,19 +154,19 @@ impl From<Rejection> for Failure {
 
 /// Parses a body, detecting the format from its content. Some clients send the wrong `Content-Type`, or attach a body
 /// to every request.
-pub(super) fn parse(body: &str) -> Result<Value, Failure> {
+pub(super) fn parse(body: &str) -> Result<Value, ApiError> {
     match body.trim() {
         "" => Ok(Value::Null),
         xml if xml.starts_with('<') => parse_xml(xml)
             .map(|root| xml_to_json(&root))
-            .ok_or_else(|| Failure::invalid("The body is not well-formed XML.")),
+            .ok_or_else(|| ApiError::invalid("The body is not well-formed XML.")),
         json => serde_json::from_str(json)
-            .map_err(|error| Failure::invalid(&format!("The body is not valid JSON: {error}."))),
+            .map_err(|error| ApiError::invalid(&format!("The body is not valid JSON: {error}."))),
     }
 }
 
 /// Reads a string, number or Boolean field as a string. Older clients prefix attribute names with `@`.
-pub(super) fn text(object: &Value, name: &str) -> Option<String> {
+pub(super) fn string_field(object: &Value, name: &str) -> Option<String> {
     match object.get(name).or_else(|| object.get(format!("@{name}")))? {
         Value::String(text) => Some(text.clone()),
         value @ (Value::Bool(_) | Value::Number(_)) => Some(value.to_string()),
@@ -175,17 +175,17 @@ pub(super) fn text(object: &Value, name: &str) -> Option<String> {
 }
 
 /// Reads a field that must be present and non-empty.
-pub(super) fn required(object: &Value, name: &str) -> Result<String, Failure> {
-    let found = text(object, name).filter(|text| !text.is_empty());
-    found.ok_or_else(|| Failure::invalid(&format!("The field {name} is missing.")))
+pub(super) fn required_field(object: &Value, name: &str) -> Result<String, ApiError> {
+    let found = string_field(object, name).filter(|text| !text.is_empty());
+    found.ok_or_else(|| ApiError::invalid(&format!("The field {name} is missing.")))
 }
 
 /// Reads a list field. In XML, and in JSON from older clients, the entries are nested under the singular of `name`.
-pub(super) fn list<'a>(object: &'a Value, name: &str) -> Option<Vec<&'a Value>> {
+pub(super) fn list_field<'a>(object: &'a Value, name: &str) -> Option<Vec<&'a Value>> {
     let singular = singular(name);
     let outer = object
         .get(name)
-        .filter(|it| !it.is_null())
+        .filter(|value| !value.is_null())
         .or_else(|| object.get(singular))?;
     Some(match outer.get(singular).unwrap_or(outer) {
         Value::Array(entries) => entries.iter().collect(),
@@ -195,8 +195,14 @@ pub(super) fn list<'a>(object: &'a Value, name: &str) -> Option<Vec<&'a Value>> 
 }
 
 /// Reads a list field, keeping only its string entries.
-pub(super) fn strings(object: &Value, name: &str) -> Option<Vec<String>> {
-    list(object, name).map(|entries| entries.iter().filter_map(|it| it.as_str()).map(str::to_owned).collect())
+pub(super) fn string_list_field(object: &Value, name: &str) -> Option<Vec<String>> {
+    list_field(object, name).map(|entries| {
+        entries
+            .iter()
+            .filter_map(|entry| entry.as_str())
+            .map(str::to_owned)
+            .collect()
+    })
 }
 
 fn singular(name: &str) -> &str {
@@ -230,21 +236,21 @@ fn xml_to_json(element: &Element) -> Value {
 }
 
 fn json_to_xml(name: &str, value: &Value) -> Element {
-    let new = Element::new(name, "");
+    let element = Element::new(name, "");
     let sanitize = |text: &str| text.replace(|ch: char| ch.is_control() && !matches!(ch, '\n' | '\r' | '\t'), " ");
     match value {
-        Value::Object(_) if name == "property" => ["key", "value"].iter().fold(new, |new, it| {
-            new.maybe_attr(it, text(value, it).as_deref().map(sanitize))
+        Value::Object(_) if name == "property" => ["key", "value"].iter().fold(element, |element, attribute| {
+            element.maybe_attr(attribute, string_field(value, attribute).as_deref().map(sanitize))
         }),
         Value::Object(fields) => {
             let fields = fields.iter().filter(|(_, value)| !value.is_null());
-            new.children_from(fields.map(|(name, value)| json_to_xml(name, value)))
+            element.children_from(fields.map(|(name, value)| json_to_xml(name, value)))
         }
-        Value::Array(entries) => new.children_from(entries.iter().map(|entry| json_to_xml(singular(name), entry))),
-        Value::String(text) => new.text(sanitize(text)),
+        Value::Array(entries) => element.children_from(entries.iter().map(|entry| json_to_xml(singular(name), entry))),
+        Value::String(text) => element.text(sanitize(text)),
         value => match value.as_i64() {
-            Some(millis) if TIMESTAMP_FIELDS.contains(&name) => new.text(ops::time(millis * 1000).to_string()),
-            _ => new.text(value.to_string()),
+            Some(millis) if TIMESTAMP_FIELDS.contains(&name) => element.text(ops::time(millis * 1000).to_string()),
+            _ => element.text(value.to_string()),
         },
     }
 }
@@ -258,8 +264,8 @@ fn without_nulls(value: Value) -> Value {
     match value {
         Value::Object(fields) => fields
             .into_iter()
-            .filter(|(_, it)| !it.is_null())
-            .map(|(name, it)| (name, without_nulls(it)))
+            .filter(|(_, field)| !field.is_null())
+            .map(|(name, field)| (name, without_nulls(field)))
             .collect(),
         Value::Array(entries) => entries.into_iter().map(without_nulls).collect(),
         value => value,
@@ -287,7 +293,7 @@ mod tests {
             ("<?xml version='1.0'?><owners><owner>a</owner></owners>", Some(&["a"])),
             ("<room><owners/></room>", Some(&[])),
         ] {
-            let found = parse(body).ok().and_then(|body| strings(&body, "owners"));
+            let found = parse(body).ok().and_then(|body| string_list_field(&body, "owners"));
             assert_eq!(
                 found,
                 expected.map(|names| names.iter().map(|name| (*name).to_owned()).collect()),

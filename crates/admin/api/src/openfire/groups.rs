@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::{
     Call,
-    format::{ApiResult, Failure, Reply, required, strings, text},
+    format::{ApiError, ApiResult, Reply, required_field, string_field, string_list_field},
     success_reply,
 };
 
@@ -23,11 +23,11 @@ pub(super) async fn handle(call: &Call, method: &str, path: &[&str]) -> ApiResul
         ("GET", []) => {
             return Ok(Reply::List(
                 ["groups", "groups", "group"],
-                fetch_all(call).await?.iter().map(describe).collect(),
+                fetch_all(call).await?.iter().map(group_to_json).collect(),
             ));
         }
         ("GET", [_]) => {
-            let mut group_json = describe(
+            let mut group_json = group_to_json(
                 &call
                     .run(ShowGroup {
                         host,
@@ -39,16 +39,16 @@ pub(super) async fn handle(call: &Call, method: &str, path: &[&str]) -> ApiResul
             for (list, is_admin) in [("admins", true), ("members", false)] {
                 group_json[list] = members
                     .iter()
-                    .filter(|it| it.is_admin == is_admin)
-                    .map(|it| it.jid.as_str())
+                    .filter(|member| member.is_admin == is_admin)
+                    .map(|member| member.jid.as_str())
                     .collect();
             }
-            return Ok(Reply::One("group", group_json));
+            return Ok(Reply::Object("group", group_json));
         }
         ("POST", []) => {
-            let name = required(body, "name")?;
-            let wanted = requested_members(call).await?;
-            let description = text(body, "description").unwrap_or_default();
+            let name = required_field(body, "name")?;
+            let requested = requested_members(call).await?;
+            let description = string_field(body, "description").unwrap_or_default();
             call.run(CreateGroup {
                 host,
                 name: name.clone(),
@@ -56,7 +56,7 @@ pub(super) async fn handle(call: &Call, method: &str, path: &[&str]) -> ApiResul
                 ..CreateGroup::default()
             })
             .await?;
-            replace_members(call, &name, &wanted).await?;
+            replace_members(call, &name, &requested).await?;
         }
         ("PUT", [_]) => {
             let Group {
@@ -70,11 +70,11 @@ pub(super) async fn handle(call: &Call, method: &str, path: &[&str]) -> ApiResul
                     group: group.clone(),
                 })
                 .await?;
-            if text(body, "name").is_some_and(|name| name != group) {
-                return Err(Failure::invalid("The name in the body does not match the path."));
+            if string_field(body, "name").is_some_and(|name| name != group) {
+                return Err(ApiError::invalid("The name in the body does not match the path."));
             }
-            let description = text(body, "description").unwrap_or(description);
-            let wanted = requested_members(call).await?;
+            let description = string_field(body, "description").unwrap_or(description);
+            let requested = requested_members(call).await?;
             call.run(ChangeGroup {
                 host,
                 group: group.clone(),
@@ -84,17 +84,20 @@ pub(super) async fn handle(call: &Call, method: &str, path: &[&str]) -> ApiResul
             })
             .await?;
             // A request with neither list changes only the description.
-            if ["admins", "members"].iter().any(|list| strings(body, list).is_some()) {
-                replace_members(call, &group, &wanted).await?;
+            if ["admins", "members"]
+                .iter()
+                .any(|list| string_list_field(body, list).is_some())
+            {
+                replace_members(call, &group, &requested).await?;
             }
         }
         ("DELETE", [_]) => call.run(DeleteGroup { host, group }).await?,
-        _ => return Err(Failure::unknown_route()),
+        _ => return Err(ApiError::unknown_route()),
     }
     Ok(success_reply(method))
 }
 
-pub(super) async fn fetch_all(call: &Call) -> Result<Vec<Group>, Failure> {
+pub(super) async fn fetch_all(call: &Call) -> Result<Vec<Group>, ApiError> {
     let request = |page| ListGroups {
         host: Some(call.host.clone()),
         text: String::new(),
@@ -103,7 +106,7 @@ pub(super) async fn fetch_all(call: &Call) -> Result<Vec<Group>, Failure> {
     call.collect_pages(request, |page| (page.groups, page.next)).await
 }
 
-pub(super) async fn members(call: &Call, group: &str) -> Result<Vec<Member>, Failure> {
+pub(super) async fn members(call: &Call, group: &str) -> Result<Vec<Member>, ApiError> {
     let request = |page| ListMembers {
         host: call.host.clone(),
         group: group.to_owned(),
@@ -113,38 +116,38 @@ pub(super) async fn members(call: &Call, group: &str) -> Result<Vec<Member>, Fai
     call.collect_pages(request, |page| (page.members, page.next)).await
 }
 
-fn describe(group: &Group) -> Value {
+fn group_to_json(group: &Group) -> Value {
     json!({ "name": group.name, "description": group.description, "shared": group.sharing.shown_to != Shown::Nobody })
 }
 
 /// Returns the `(jid, is_admin)` pairs in the request body. Verifies that each account exists, so that callers can fail
 /// before changing anything.
-async fn requested_members(call: &Call) -> Result<Vec<(String, bool)>, Failure> {
-    let mut wanted: Vec<(String, bool)> = Vec::new();
+async fn requested_members(call: &Call) -> Result<Vec<(String, bool)>, ApiError> {
+    let mut requested: Vec<(String, bool)> = Vec::new();
     for (list, is_admin) in [("admins", true), ("members", false)] {
-        for name in strings(&call.body, list).unwrap_or_default() {
+        for name in string_list_field(&call.body, list).unwrap_or_default() {
             let jid = call
                 .run(ShowAccount {
                     jid: call.to_jid(&name),
                 })
                 .await?
                 .jid;
-            if wanted.iter().all(|(known, _)| *known != jid) {
-                wanted.push((jid, is_admin));
+            if requested.iter().all(|(existing, _)| *existing != jid) {
+                requested.push((jid, is_admin));
             }
         }
     }
-    Ok(wanted)
+    Ok(requested)
 }
 
-async fn replace_members(call: &Call, group: &str, wanted: &[(String, bool)]) -> Result<(), Failure> {
-    let before = members(call, group).await?;
-    let names = || (call.host.clone(), group.to_owned());
-    for member in before
+async fn replace_members(call: &Call, group: &str, requested: &[(String, bool)]) -> Result<(), ApiError> {
+    let current = members(call, group).await?;
+    let host_and_group = || (call.host.clone(), group.to_owned());
+    for member in current
         .iter()
-        .filter(|member| wanted.iter().all(|(jid, _)| *jid != member.jid))
+        .filter(|member| requested.iter().all(|(jid, _)| *jid != member.jid))
     {
-        let (host, group) = names();
+        let (host, group) = host_and_group();
         call.run(RemoveMember {
             host,
             group,
@@ -153,13 +156,16 @@ async fn replace_members(call: &Call, group: &str, wanted: &[(String, bool)]) ->
         .await?;
     }
 
-    for batch in wanted.chunks(500) {
-        add(call, group, batch.iter().map(|(jid, _)| jid.clone()).collect()).await?;
+    for batch in requested.chunks(500) {
+        add_members(call, group, batch.iter().map(|(jid, _)| jid.clone()).collect()).await?;
     }
 
-    for (jid, is_admin) in wanted.iter().cloned() {
-        let (host, group) = names();
-        match (before.iter().any(|it| it.jid == jid && it.is_admin), is_admin) {
+    for (jid, is_admin) in requested.iter().cloned() {
+        let (host, group) = host_and_group();
+        match (
+            current.iter().any(|existing| existing.jid == jid && existing.is_admin),
+            is_admin,
+        ) {
             (false, true) => call.run(GrantGroupAdmin { host, group, jid }).await?,
             (true, false) => call.run(RevokeGroupAdmin { host, group, jid }).await?,
             _ => {}
@@ -168,7 +174,7 @@ async fn replace_members(call: &Call, group: &str, wanted: &[(String, bool)]) ->
     Ok(())
 }
 
-async fn add(call: &Call, group: &str, members: Vec<String>) -> Result<(), Failure> {
+async fn add_members(call: &Call, group: &str, members: Vec<String>) -> Result<(), ApiError> {
     let request = AddMembers {
         host: call.host.clone(),
         group: group.to_owned(),
@@ -176,17 +182,17 @@ async fn add(call: &Call, group: &str, members: Vec<String>) -> Result<(), Failu
         ..AddMembers::default()
     };
     match call.run(request).await?.refused.first() {
-        Some(rejected) => Err(Failure::invalid(&format!("{}: {}", rejected.jid, rejected.reason))),
+        Some(rejected) => Err(ApiError::invalid(&format!("{}: {}", rejected.jid, rejected.reason))),
         None => Ok(()),
     }
 }
 
 /// Adds an account to `groups`, creating any that do not exist.
-pub(super) async fn join(call: &Call, jid: &str, groups: &[String]) -> Result<(), Failure> {
+pub(super) async fn join(call: &Call, jid: &str, groups: &[String]) -> Result<(), ApiError> {
     call.run(ShowAccount { jid: jid.to_owned() }).await?;
-    let known = fetch_all(call).await?;
+    let existing = fetch_all(call).await?;
     for name in groups {
-        if known.iter().all(|group| group.name != *name) {
+        if existing.iter().all(|group| group.name != *name) {
             call.run(CreateGroup {
                 host: call.host.clone(),
                 name: name.clone(),
@@ -194,13 +200,13 @@ pub(super) async fn join(call: &Call, jid: &str, groups: &[String]) -> Result<()
             })
             .await?;
         }
-        add(call, name, vec![jid.to_owned()]).await?;
+        add_members(call, name, vec![jid.to_owned()]).await?;
     }
     Ok(())
 }
 
 /// Removes an account from `groups`. Each group must exist, but the account need not be a member.
-pub(super) async fn leave(call: &Call, jid: &str, groups: &[String]) -> Result<(), Failure> {
+pub(super) async fn leave(call: &Call, jid: &str, groups: &[String]) -> Result<(), ApiError> {
     let memberships = call.run(ListAccountGroups { jid: jid.to_owned() }).await?;
     for name in groups {
         let host = call.host.clone();

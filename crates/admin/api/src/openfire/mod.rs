@@ -30,8 +30,8 @@ use ops::{
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
-use crate::{Api, auth::run_change, middleware};
-use format::{ApiResult, Failure, Reply};
+use crate::{Api, auth::run_mutation, middleware};
+use format::{ApiError, ApiResult, Reply};
 
 /// An authenticated request.
 struct Call {
@@ -47,37 +47,39 @@ struct Call {
 }
 
 pub(crate) async fn handle(State(api): State<Api>, request: Request) -> Response {
-    let accepted = request
+    let accept_header = request
         .headers()
         .get(ACCEPT)
-        .and_then(|it| it.to_str().ok())
+        .and_then(|value| value.to_str().ok())
         .unwrap_or_default();
     // Openfire defaults to XML when the client states no preference.
-    let is_json = accepted
+    let is_json = accept_header
         .find("json")
-        .is_some_and(|json| accepted.find("xml").is_none_or(|xml| json < xml));
+        .is_some_and(|json| accept_header.find("xml").is_none_or(|xml| json < xml));
     let changes = api.changes.clone();
     let respond = async move {
         match Box::pin(process(&api, request)).await {
-            Ok(reply) => reply.response(is_json),
-            Err(failure) => failure.response(is_json),
+            Ok(reply) => reply.render(is_json),
+            Err(failure) => failure.render(is_json),
         }
         .into_response()
     };
-    run_change(&changes, respond).await
+    run_mutation(&changes, respond).await
 }
 
 async fn process(api: &Api, request: Request) -> ApiResult {
-    let from = middleware::client_ip(&request).ok_or(Rejection::Disabled)?;
+    let remote_ip = middleware::client_ip(&request).ok_or(Rejection::Disabled)?;
     let (parts, body) = request.into_parts();
     let segments = parts.uri.path().split('/').filter(|segment| !segment.is_empty());
-    let segments: Vec<_> = segments.map(|segment| percent_decode_str(segment).decode_utf8_lossy()).collect();
+    let segments: Vec<_> = segments
+        .map(|segment| percent_decode_str(segment).decode_utf8_lossy())
+        .collect();
     let path = match &segments.iter().map(AsRef::as_ref).collect::<Vec<&str>>()[..] {
         ["restapi", "v1", path @ ..] | ["restapi" | "userService", path @ ..] => path.to_vec(),
-        _ => return Err(Failure::unknown_route()),
+        _ => return Err(ApiError::unknown_route()),
     };
 
-    let settings = api.services.openfire_api(from).await?;
+    let settings = api.services.openfire_api_settings(remote_ip).await?;
     if let ["system", kind @ ("liveness" | "readiness"), ..] = path[..] {
         return system::health(&api.services, kind).await;
     }
@@ -85,9 +87,9 @@ async fn process(api: &Api, request: Request) -> ApiResult {
         return Err(Rejection::Browser.into());
     }
 
-    let bytes = to_bytes(body, api.scope.body_bytes_max()).await;
+    let bytes = to_bytes(body, api.scope.max_body_bytes()).await;
     let raw =
-        String::from_utf8_lossy(&bytes.map_err(|_| Failure::invalid("The request body is too large."))?).into_owned();
+        String::from_utf8_lossy(&bytes.map_err(|_| ApiError::invalid("The request body is too large."))?).into_owned();
     let is_user_service = path == ["userservice"];
     let forms = [
         parts.uri.query().unwrap_or_default(),
@@ -108,7 +110,7 @@ async fn process(api: &Api, request: Request) -> ApiResult {
                 .unwrap_or_default(),
         ),
     };
-    let actor = logins::openfire_caller(&api.services, &settings, credentials, from).await;
+    let actor = logins::authenticate_openfire_caller(&api.services, &settings, credentials, remote_ip).await;
 
     let call = |actor, body| Call {
         services: Arc::clone(&api.services),
@@ -145,26 +147,26 @@ async fn route(call: &Call, method: &Method, path: &[&str]) -> ApiResult {
 }
 
 impl Call {
-    async fn run<O: Operation>(&self, request: O) -> Result<O::Output, Failure> {
+    async fn run<O: Operation>(&self, request: O) -> Result<O::Output, ApiError> {
         Ok(self.services.call(&self.actor, request).await?)
     }
 
     /// Runs a read-only operation with the server's own privileges, to look up data needed to translate a request. The
     /// caller may not be allowed to see that data, so never pass the result on to the client unfiltered.
-    async fn look_up<O: Operation>(&self, request: O) -> Result<O::Output, Failure> {
+    async fn run_as_server<O: Operation>(&self, request: O) -> Result<O::Output, ApiError> {
         Ok(self.services.call(&Actor::server(), request).await?)
     }
 
-    /// Fetches every page of a paginated list. `entries` splits a page into its items and the next cursor.
+    /// Fetches every page of a paginated list. `split_page` splits a page into its items and the next cursor.
     async fn collect_pages<O: Operation, T>(
         &self,
         request: impl Fn(ops::Page) -> O,
-        entries: impl Fn(O::Output) -> (Vec<T>, Option<String>),
-    ) -> Result<Vec<T>, Failure> {
+        split_page: impl Fn(O::Output) -> (Vec<T>, Option<String>),
+    ) -> Result<Vec<T>, ApiError> {
         let mut all = Vec::new();
         let mut next = Some(String::new());
         while let Some(after) = next {
-            let page = entries(self.run(request(ops::Page::after(&after, ops::PAGE_MAX))).await?);
+            let page = split_page(self.run(request(ops::Page::after(&after, ops::MAX_PAGE_SIZE))).await?);
             all.extend(page.0);
             next = page.1;
         }
@@ -176,17 +178,17 @@ impl Call {
         let found = self
             .query
             .iter()
-            .find(|(known, value)| known.eq_ignore_ascii_case(name) && !value.is_empty());
+            .find(|(key, value)| key.eq_ignore_ascii_case(name) && !value.is_empty());
         found.map(|(_, value)| value.as_str())
     }
 
-    fn is_set(&self, name: &str) -> bool {
+    fn query_flag(&self, name: &str) -> bool {
         self.parameter(name)
             .is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 
     /// Converts a username to a bare JID on this host.
-    fn account(&self, name: &str) -> String {
+    fn account_jid(&self, name: &str) -> String {
         let name = name.strip_suffix(&format!("@{}", self.host)).unwrap_or(name);
         format!("{}@{}", localpart(name), self.host)
     }
@@ -196,7 +198,7 @@ impl Call {
         if name.contains('@') {
             name.to_owned()
         } else {
-            self.account(name)
+            self.account_jid(name)
         }
     }
 }
@@ -211,6 +213,6 @@ fn success_reply(method: &str) -> Reply {
 }
 
 /// Returns the localpart of a JID.
-fn name_of(jid: &str) -> &str {
+fn jid_localpart(jid: &str) -> &str {
     jid.split('@').next().unwrap_or_default()
 }

@@ -15,12 +15,12 @@ use serde_json::{Value, json};
 
 use super::{
     Call, affiliations,
-    format::{ApiResult, Failure, Reply, list, required, strings, text},
-    groups, name_of, success_reply,
+    format::{ApiError, ApiResult, Reply, list_field, required_field, string_field, string_list_field},
+    groups, jid_localpart, success_reply,
 };
 
 /// Maps Openfire's Boolean room settings to configuration form fields (XEP-0045 §16.5.3).
-const FLAGS: [(&str, &str); 10] = [
+const BOOLEAN_FIELDS: [(&str, &str); 10] = [
     ("persistent", "muc#roomconfig_persistentroom"),
     ("publicRoom", "muc#roomconfig_publicroom"),
     ("registrationEnabled", "x-muc#roomconfig_registration"),
@@ -66,13 +66,13 @@ pub(super) async fn handle(call: &Call, method: &str, path: &[&str]) -> ApiResul
         }
         ("POST", ["chatservices"]) => add_service(call).await?,
         ("GET", ["chatrooms"]) => return list_rooms(call).await,
-        ("GET", ["chatrooms", _]) => return Ok(Reply::One("chatRoom", describe(call, &room).await?)),
+        ("GET", ["chatrooms", _]) => return Ok(Reply::Object("chatRoom", room_to_json(call, &room).await?)),
         ("POST", ["chatrooms"]) => save(call, body).await?,
         ("POST", ["chatrooms", "bulk"]) => return Ok(save_all(call).await),
         ("PUT", ["chatrooms", _]) => {
             call.run(ReadRoom { room: room.clone() }).await?;
-            if text(body, "roomName").is_some_and(|name| room_jid(call, &name) != room) {
-                return Err(Failure::invalid("The name in the body does not match the path."));
+            if string_field(body, "roomName").is_some_and(|name| room_jid(call, &name) != room) {
+                return Err(ApiError::invalid("The name in the body does not match the path."));
             }
             update(call, &room, body).await?;
         }
@@ -87,8 +87,8 @@ pub(super) async fn handle(call: &Call, method: &str, path: &[&str]) -> ApiResul
             return occupants(call, room, *kind == "occupants").await;
         }
         ("GET", ["chatrooms", _, "chathistory"]) => {
-            let messages = call.run(ReadHistory { room }).await?.into_iter().map(|it| {
-                json!({ "from": it.occupant, "type": "groupchat", "body": it.body, "delay_stamp": format!("{:.3}", it.at), "delay_from": it.sender })
+            let messages = call.run(ReadHistory { room }).await?.into_iter().map(|message| {
+                json!({ "from": message.occupant, "type": "groupchat", "body": message.body, "delay_stamp": format!("{:.3}", message.at), "delay_from": message.sender })
             });
             return Ok(Reply::List(["message", "messages", "message"], messages.collect()));
         }
@@ -96,7 +96,7 @@ pub(super) async fn handle(call: &Call, method: &str, path: &[&str]) -> ApiResul
             let names = names
                 .iter()
                 .map(|name| (*name).to_owned())
-                .chain(strings(body, "jidsToInvite").unwrap_or_default());
+                .chain(string_list_field(body, "jidsToInvite").unwrap_or_default());
             for name in names.collect::<Vec<_>>() {
                 invite(call, &room, &name).await?;
             }
@@ -105,7 +105,7 @@ pub(super) async fn handle(call: &Call, method: &str, path: &[&str]) -> ApiResul
         (_, ["chatrooms", _, name, rest @ ..]) => {
             return affiliations::handle(call, method, &room, name, rest).await;
         }
-        _ => return Err(Failure::unknown_route()),
+        _ => return Err(ApiError::unknown_route()),
     }
     Ok(success_reply(method))
 }
@@ -119,25 +119,25 @@ fn room_jid(call: &Call, name: &str) -> String {
     )
 }
 
-async fn add_service(call: &Call) -> Result<(), Failure> {
+async fn add_service(call: &Call) -> Result<(), ApiError> {
     let host = call.host.clone();
-    let subdomain = required(&call.body, "serviceName")?.to_lowercase();
+    let subdomain = required_field(&call.body, "serviceName")?.to_lowercase();
     if call
         .run(ListRoomServices { host: host.clone() })
         .await?
         .services
         .iter()
-        .any(|it| it.subdomain == subdomain)
+        .any(|service| service.subdomain == subdomain)
     {
-        return Err(Failure::new(
+        return Err(ApiError::new(
             StatusCode::CONFLICT,
             "AlreadyExistsException",
             "The service already exists.",
             &subdomain,
         ));
     }
-    let title = text(&call.body, "description").unwrap_or_default();
-    let hidden = is_true(&call.body, "hidden") == Some(true);
+    let title = string_field(&call.body, "description").unwrap_or_default();
+    let hidden = bool_field(&call.body, "hidden") == Some(true);
     call.run(SetRoomService {
         host,
         subdomain,
@@ -158,62 +158,64 @@ async fn list_rooms(call: &Call) -> ApiResult {
     };
     let mut entries = Vec::new();
     for room in call.collect_pages(request, |page| (page.rooms, page.next)).await? {
-        if room.jid == room_jid(call, name_of(&room.jid)) && (room.is_public || call.parameter("type") == Some("all")) {
-            entries.push(describe(call, &room.jid).await?);
+        if room.jid == room_jid(call, jid_localpart(&room.jid))
+            && (room.is_public || call.parameter("type") == Some("all"))
+        {
+            entries.push(room_to_json(call, &room.jid).await?);
         }
     }
     Ok(Reply::List(["chatRooms", "chatRooms", "chatRoom"], entries))
 }
 
-async fn describe(call: &Call, room: &str) -> Result<Value, Failure> {
+async fn room_to_json(call: &Call, room: &str) -> Result<Value, ApiError> {
     let details = call.run(ReadRoom { room: room.to_owned() }).await?;
     let value = |field| details.values(field).first().map_or("", String::as_str);
-    let is_on = |field| matches!(value(field), "1" | "true");
+    let is_enabled = |field| matches!(value(field), "1" | "true");
     let created = details.created_at.as_millisecond();
     let mut room_json = json!({
-        "roomName": name_of(room),
+        "roomName": jid_localpart(room),
         "subject": details.subject,
         "creationDate": created,
         "modificationDate": created,
         "canAnyoneDiscoverJID": value(WHOIS) == "anyone",
         "broadcastPresenceRoles": details.values(BROADCAST),
     });
-    for (name, field) in FLAGS {
-        room_json[name] = is_on(field).into();
+    for (name, field) in BOOLEAN_FIELDS {
+        room_json[name] = is_enabled(field).into();
     }
     for (name, field) in TEXT_FIELDS {
         room_json[name] = match name {
             "maxUsers" => value(field).parse().unwrap_or(0).into(),
-            "password" if !is_on(HAS_PASSWORD) => Value::Null,
+            "password" if !is_enabled(HAS_PASSWORD) => Value::Null,
             _ => value(field).into(),
         };
     }
-    affiliations::describe(call, room, &mut room_json).await?;
+    affiliations::add_to_room_json(call, room, &mut room_json).await?;
     Ok(room_json)
 }
 
 /// Creates a room, or updates it if it already exists.
-async fn save(call: &Call, fields: &Value) -> Result<(), Failure> {
-    let jid = room_jid(call, &required(fields, "roomName")?);
+async fn save(call: &Call, fields: &Value) -> Result<(), ApiError> {
+    let jid = room_jid(call, &required_field(fields, "roomName")?);
     match call.run(ReadRoom { room: jid.clone() }).await {
         Err(failure) if failure.status == StatusCode::NOT_FOUND => {}
         found => return update(call, &jid, found.map(|_| fields)?).await,
     }
 
-    let owner = match strings(fields, "owners").unwrap_or_default().first() {
+    let owner = match string_list_field(fields, "owners").unwrap_or_default().first() {
         Some(owner) => call.to_jid(owner),
         None => {
             // Default to an administrator: this host's `admin` account if possible, then any on this host, then any
             // other.
             let all = call
-                .look_up(ListAdministrators {})
+                .run_as_server(ListAdministrators {})
                 .await?
                 .administrators
                 .into_iter()
-                .map(|it| it.jid);
-            let first = all.min_by_key(|jid| (*jid != call.account("admin"), !jid.ends_with(&call.host)));
+                .map(|administrator| administrator.jid);
+            let first = all.min_by_key(|jid| (*jid != call.account_jid("admin"), !jid.ends_with(&call.host)));
             first.ok_or_else(|| {
-                Failure::invalid("The room needs an owner, but none was given and the server has no administrator.")
+                ApiError::invalid("The room needs an owner, but none was given and the server has no administrator.")
             })?
         }
     };
@@ -229,21 +231,20 @@ async fn save(call: &Call, fields: &Value) -> Result<(), Failure> {
 async fn save_all(call: &Call) -> Reply {
     let mut success = Vec::new();
     let mut failure = Vec::new();
-    for room in list(&call.body, "chatRooms").unwrap_or_default() {
-        let result =
-            |kind, message: &str| json!({ "roomName": text(room, "roomName"), "resultType": kind, "message": message });
+    for room in list_field(&call.body, "chatRooms").unwrap_or_default() {
+        let result = |kind, message: &str| json!({ "roomName": string_field(room, "roomName"), "resultType": kind, "message": message });
         match save(call, room).await {
             Ok(()) => success.push(result("Success", "The room was created.")),
             Err(error) => failure.push(result("Failure", &error.message)),
         }
     }
-    Reply::One(
+    Reply::Object(
         "results",
         json!({ "success": success, "failure": failure, "other": [] }),
     )
 }
 
-async fn update(call: &Call, room: &str, fields: &Value) -> Result<(), Failure> {
+async fn update(call: &Call, room: &str, fields: &Value) -> Result<(), ApiError> {
     call.run(ConfigureRoom {
         room: room.to_owned(),
         settings: settings(fields),
@@ -254,31 +255,33 @@ async fn update(call: &Call, room: &str, fields: &Value) -> Result<(), Failure> 
 
 /// Translates the request's fields into room configuration values.
 fn settings(fields: &Value) -> BTreeMap<String, Vec<String>> {
-    let flags = FLAGS
+    let flags = BOOLEAN_FIELDS
         .into_iter()
-        .filter_map(|(name, field)| Some((field, is_true(fields, name)?.to_string())));
+        .filter_map(|(name, field)| Some((field, bool_field(fields, name)?.to_string())));
     let values = TEXT_FIELDS
         .into_iter()
-        .filter_map(|(name, field)| Some((field, text(fields, name)?)));
-    let whois =
-        is_true(fields, "canAnyoneDiscoverJID").map(|is_public| (WHOIS, if is_public { "anyone" } else { "moderators" }.to_owned()));
+        .filter_map(|(name, field)| Some((field, string_field(fields, name)?)));
+    let whois = bool_field(fields, "canAnyoneDiscoverJID")
+        .map(|is_public| (WHOIS, if is_public { "anyone" } else { "moderators" }.to_owned()));
     let has_password = (
         HAS_PASSWORD,
-        text(fields, "password").is_some_and(|it| !it.is_empty()).to_string(),
+        string_field(fields, "password")
+            .is_some_and(|password| !password.is_empty())
+            .to_string(),
     );
     // Force persistence, because an empty temporary room would be destroyed immediately.
-    let is_persistent = (FLAGS[0].1, true.to_string());
+    let is_persistent = (BOOLEAN_FIELDS[0].1, true.to_string());
     let all = flags.chain(values).chain(whois).chain([has_password, is_persistent]);
     let mut settings: BTreeMap<_, _> = all.map(|(field, value)| (field.to_owned(), vec![value])).collect();
-    let roles = strings(fields, "broadcastPresenceRoles").filter(|roles| !roles.is_empty());
+    let roles = string_list_field(fields, "broadcastPresenceRoles").filter(|roles| !roles.is_empty());
     settings.extend(roles.map(|roles| (BROADCAST.to_owned(), roles)));
     settings
 }
 
 /// Applies the subject and affiliation lists, if present in `fields`.
-async fn update_subject_and_affiliations(call: &Call, room: &str, fields: &Value) -> Result<(), Failure> {
-    let before = call.run(ReadRoom { room: room.to_owned() }).await?.subject;
-    if let Some(subject) = text(fields, "subject").filter(|subject| *subject != before) {
+async fn update_subject_and_affiliations(call: &Call, room: &str, fields: &Value) -> Result<(), ApiError> {
+    let current_subject = call.run(ReadRoom { room: room.to_owned() }).await?.subject;
+    if let Some(subject) = string_field(fields, "subject").filter(|subject| *subject != current_subject) {
         call.run(SetSubject {
             room: room.to_owned(),
             subject,
@@ -289,12 +292,17 @@ async fn update_subject_and_affiliations(call: &Call, room: &str, fields: &Value
 }
 
 /// Invites a user or all members of a group. In a members-only room, invitees are also granted membership.
-pub(super) async fn invite(call: &Call, room: &str, name: &str) -> Result<(), Failure> {
+pub(super) async fn invite(call: &Call, room: &str, name: &str) -> Result<(), ApiError> {
     let details = call.run(ReadRoom { room: room.to_owned() }).await?;
     let users = affiliations::fetch_all(call, room).await?;
-    let is_on = |field| details.values(field).iter().any(|value| value == "1" || value == "true");
+    let is_enabled = |field| {
+        details
+            .values(field)
+            .iter()
+            .any(|value| value == "1" || value == "true")
+    };
     let is_group = !name.contains('@') && groups::fetch_all(call).await?.iter().any(|group| group.name == name);
-    let invited = match is_group {
+    let invitees = match is_group {
         true => groups::members(call, name)
             .await?
             .into_iter()
@@ -303,23 +311,23 @@ pub(super) async fn invite(call: &Call, room: &str, name: &str) -> Result<(), Fa
         false => vec![call.to_jid(name)],
     };
 
-    for to in invited {
-        match users.iter().find(|it| it.jid.eq_ignore_ascii_case(&to)) {
+    for to in invitees {
+        match users.iter().find(|user| user.jid.eq_ignore_ascii_case(&to)) {
             Some(Affiliated {
                 affiliation: Affiliation::Outcast,
                 ..
             }) => continue,
-            None if is_on("muc#roomconfig_membersonly") => {
+            None if is_enabled("muc#roomconfig_membersonly") => {
                 affiliations::set_user(call, room, to.clone(), Affiliation::Member).await?;
             }
             _ => {}
         }
-        let password = if is_on(HAS_PASSWORD) {
+        let password = if is_enabled(HAS_PASSWORD) {
             details.values(PASSWORD).concat()
         } else {
             String::new()
         };
-        let reason = text(&call.body, "reason").unwrap_or_default();
+        let reason = string_field(&call.body, "reason").unwrap_or_default();
         call.run(InviteToRoom {
             room: room.to_owned(),
             to,
@@ -331,18 +339,18 @@ pub(super) async fn invite(call: &Call, room: &str, name: &str) -> Result<(), Fa
     Ok(())
 }
 
-/// Lists all occupants with their real JIDs if `is_all` is set, and only the participants otherwise.
-async fn occupants(call: &Call, room: String, is_all: bool) -> ApiResult {
+/// Lists all occupants with their real JIDs if `include_all` is set, and only the participants otherwise.
+async fn occupants(call: &Call, room: String, include_all: bool) -> ApiResult {
     let all = call
         .run(ListOccupants { room: room.clone() })
         .await?
         .occupants
         .into_iter();
-    let entries = all.filter(|it| is_all || it.role == "participant").map(|it| {
-        let jid = format!("{room}/{}", it.nick);
-        json!({ "jid": jid, "userAddress": is_all.then_some(it.jid), "role": it.role, "affiliation": it.affiliation })
+    let entries = all.filter(|occupant| include_all || occupant.role == "participant").map(|occupant| {
+        let jid = format!("{room}/{}", occupant.nick);
+        json!({ "jid": jid, "userAddress": include_all.then_some(occupant.jid), "role": occupant.role, "affiliation": occupant.affiliation })
     });
-    let names = if is_all {
+    let names = if include_all {
         ["occupants", "occupants", "occupant"]
     } else {
         ["participants", "participants", "participant"]
@@ -350,6 +358,6 @@ async fn occupants(call: &Call, room: String, is_all: bool) -> ApiResult {
     Ok(Reply::List(names, entries.collect()))
 }
 
-fn is_true(fields: &Value, name: &str) -> Option<bool> {
-    text(fields, name).map(|value| value.eq_ignore_ascii_case("true") || value == "1")
+fn bool_field(fields: &Value, name: &str) -> Option<bool> {
+    string_field(fields, name).map(|value| value.eq_ignore_ascii_case("true") || value == "1")
 }

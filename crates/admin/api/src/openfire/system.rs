@@ -17,8 +17,8 @@ use serde_json::{Value, json};
 
 use super::{
     Call,
-    format::{ApiResult, Failure, Reply, required, text},
-    name_of, success_reply,
+    format::{ApiError, ApiResult, Reply, required_field, string_field},
+    jid_localpart, success_reply,
 };
 
 /// Number of audit log entries returned when the request has no limit.
@@ -28,15 +28,15 @@ pub(super) async fn handle(call: &Call, method: &str, path: &[&str]) -> ApiResul
     let host = Some(call.host.clone());
     let body = &call.body;
     match (method, path) {
-        ("GET", ["sessions", user @ ..]) if user.len() <= 1 => return sessions(call, user.first().copied()).await,
+        ("GET", ["sessions", user @ ..]) if user.len() <= 1 => return list_sessions(call, user.first().copied()).await,
         ("DELETE", ["sessions", user]) => {
             let jid = call
                 .run(ShowAccount {
-                    jid: call.account(user),
+                    jid: call.account_jid(user),
                 })
                 .await?
                 .jid;
-            if !sessions_of(call, &jid).await?.is_empty() {
+            if !fetch_sessions(call, &jid).await?.is_empty() {
                 call.run(CloseSessions {
                     jid,
                     reason: String::new(),
@@ -54,11 +54,11 @@ pub(super) async fn handle(call: &Call, method: &str, path: &[&str]) -> ApiResul
             };
             let counts =
                 json!({ "localSessions": count(true).await?.total, "clusterSessions": count(false).await?.total });
-            return Ok(Reply::One("sessions", counts));
+            return Ok(Reply::Object("sessions", counts));
         }
         ("POST", ["messages", "users"]) => drop(
             call.run(Announce {
-                text: required(body, "body")?,
+                text: required_field(body, "body")?,
                 host,
                 ..Announce::default()
             })
@@ -72,7 +72,7 @@ pub(super) async fn handle(call: &Call, method: &str, path: &[&str]) -> ApiResul
                 })
                 .await?
                 .total;
-            return Ok(Reply::One("archive", json!({ "jid": jid, "count": count })));
+            return Ok(Reply::Object("archive", json!({ "jid": jid, "count": count })));
         }
         ("GET", ["system", "properties"]) => {
             let all = properties(call)
@@ -82,31 +82,31 @@ pub(super) async fn handle(call: &Call, method: &str, path: &[&str]) -> ApiResul
             return Ok(Reply::List(["property", "properties", "property"], all.collect()));
         }
         ("GET", ["system", "properties", key]) => {
-            return Ok(Reply::One(
+            return Ok(Reply::Object(
                 "property",
-                json!({ "key": key, "value": property(call, key).await? }),
+                json!({ "key": key, "value": get_property(call, key).await? }),
             ));
         }
         ("POST", ["system", "properties"]) => {
             set_property(
                 call,
-                &required(body, "key")?,
-                Some(text(body, "value").unwrap_or_default()),
+                &required_field(body, "key")?,
+                Some(string_field(body, "value").unwrap_or_default()),
             )
             .await?;
         }
         ("PUT" | "DELETE", ["system", "properties", key]) => {
-            property(call, key).await?;
+            get_property(call, key).await?;
             set_property(
                 call,
                 key,
-                (method == "PUT").then(|| text(body, "value").unwrap_or_default()),
+                (method == "PUT").then(|| string_field(body, "value").unwrap_or_default()),
             )
             .await?;
         }
         ("GET", ["clustering", rest @ ..]) => return cluster(call, rest).await,
         ("GET", ["logs", "security"]) => return audit_log(call).await,
-        _ => return Err(Failure::unknown_route()),
+        _ => return Err(ApiError::unknown_route()),
     }
     Ok(success_reply(method))
 }
@@ -117,7 +117,7 @@ pub(super) async fn health(services: &Services, kind: &str) -> ApiResult {
         || services
             .call(&Actor::server(), ShowServer {})
             .await
-            .is_ok_and(|it| it.not_ready.is_empty());
+            .is_ok_and(|status| status.not_ready.is_empty());
     Ok(Reply::Empty(if is_healthy {
         StatusCode::OK
     } else {
@@ -126,7 +126,7 @@ pub(super) async fn health(services: &Services, kind: &str) -> ApiResult {
 }
 
 /// Returns the sessions for a bare JID, or for the whole host if `jid` is empty.
-async fn sessions_of(call: &Call, jid: &str) -> Result<Vec<Session>, Failure> {
+async fn fetch_sessions(call: &Call, jid: &str) -> Result<Vec<Session>, ApiError> {
     let request = |page| ListSessions {
         host: Some(call.host.clone()),
         here: false,
@@ -138,9 +138,13 @@ async fn sessions_of(call: &Call, jid: &str) -> Result<Vec<Session>, Failure> {
     Ok(all)
 }
 
-async fn sessions(call: &Call, user: Option<&str>) -> ApiResult {
-    let all = sessions_of(call, &user.map(|user| call.account(user)).unwrap_or_default()).await?;
-    let local_node = call.look_up(ShowCluster {}).await.ok().and_then(|cluster| cluster.node);
+async fn list_sessions(call: &Call, user: Option<&str>) -> ApiResult {
+    let all = fetch_sessions(call, &user.map(|user| call.account_jid(user)).unwrap_or_default()).await?;
+    let local_node = call
+        .run_as_server(ShowCluster {})
+        .await
+        .ok()
+        .and_then(|cluster| cluster.node);
     let entries = all.into_iter().map(|Session { node, info }| {
         let presence = match (info.priority, info.show.as_deref()) {
             (None, _) => "Offline",
@@ -153,10 +157,10 @@ async fn sessions(call: &Call, user: Option<&str>) -> ApiResult {
         let address = info
             .address
             .parse::<std::net::SocketAddr>()
-            .map_or(info.address.clone(), |it| it.ip().to_string());
+            .map_or(info.address.clone(), |socket_addr| socket_addr.ip().to_string());
         json!({
             "sessionId": info.jid,
-            "username": name_of(&info.jid),
+            "username": jid_localpart(&info.jid),
             "resource": info.jid.split_once('/').map(|(_, resource)| resource),
             "node": if local_node.is_none_or(|local_node| local_node == node) { "Local" } else { "Remote" },
             "sessionStatus": "Authenticated",
@@ -174,7 +178,7 @@ async fn sessions(call: &Call, user: Option<&str>) -> ApiResult {
 }
 
 /// Lists `xmpp.domain`, custom values stored by API clients and, if the caller may read them, Hearth's properties.
-async fn properties(call: &Call) -> Result<Vec<(String, String)>, Failure> {
+async fn properties(call: &Call) -> Result<Vec<(String, String)>, ApiError> {
     let mut all = vec![("xmpp.domain".to_owned(), call.host.clone())];
     all.extend(
         call.run(ListValues {
@@ -182,7 +186,7 @@ async fn properties(call: &Call) -> Result<Vec<(String, String)>, Failure> {
         })
         .await?,
     );
-    if ListProperties::NEEDS.allows(call.actor.role()) {
+    if ListProperties::PERMISSION.allows(call.actor.role()) {
         let native = call.run(ListProperties::default()).await?.properties.into_iter();
         all.extend(native.map(|property| (property.name, property.value.to_string())));
     }
@@ -200,12 +204,15 @@ fn current_name(name: &str) -> &str {
 }
 
 /// Reads a property by its Hearth or Openfire name. For an Openfire name, the value is converted to Openfire's format.
-async fn property(call: &Call, key: &str) -> Result<String, Failure> {
+async fn get_property(call: &Call, key: &str) -> Result<String, ApiError> {
     let counterpart = Counterpart::find(key);
-    let name = counterpart.map_or_else(|| current_name(key), |it| it.name);
-    let found = properties(call).await?.into_iter().find(|(known, _)| known == name);
+    let name = counterpart.map_or_else(|| current_name(key), |mapping| mapping.name);
+    let found = properties(call)
+        .await?
+        .into_iter()
+        .find(|(candidate, _)| candidate == name);
     let missing = || {
-        Failure::new(
+        ApiError::new(
             StatusCode::NOT_FOUND,
             "PropertyNotFoundException",
             "Property not found.",
@@ -213,21 +220,23 @@ async fn property(call: &Call, key: &str) -> Result<String, Failure> {
         )
     };
     let (_, value) = found.ok_or_else(missing)?;
-    Ok(counterpart.map(|it| it.to_openfire(&value)).unwrap_or(value))
+    Ok(counterpart.map(|mapping| mapping.to_openfire(&value)).unwrap_or(value))
 }
 
 /// Sets or unsets a property by its Hearth or Openfire name. Unknown names are stored as custom values with no effect.
-async fn set_property(call: &Call, key: &str, value: Option<String>) -> Result<(), Failure> {
+async fn set_property(call: &Call, key: &str, value: Option<String>) -> Result<(), ApiError> {
     let counterpart = Counterpart::find(key);
-    let name = counterpart.map_or_else(|| current_name(key), |it| it.name).to_owned();
+    let name = counterpart
+        .map_or_else(|| current_name(key), |mapping| mapping.name)
+        .to_owned();
     if key == "xmpp.domain" {
-        return Err(Failure::invalid("The domain cannot be changed."));
+        return Err(ApiError::invalid("The domain cannot be changed."));
     } else if call
-        .look_up(ListProperties::default())
+        .run_as_server(ListProperties::default())
         .await?
         .properties
         .iter()
-        .all(|known| known.name != name)
+        .all(|existing| existing.name != name)
     {
         return call
             .run(SetValues {
@@ -247,8 +256,8 @@ async fn set_property(call: &Call, key: &str, value: Option<String>) -> Result<(
             .await
             .map(drop);
     };
-    let value = counterpart.map_or(Some(value.clone()), |it| it.to_hearth(&value));
-    let value = value.ok_or_else(|| Failure::invalid("This value has no equivalent in Hearth."))?;
+    let value = counterpart.map_or(Some(value.clone()), |mapping| mapping.to_hearth(&value));
+    let value = value.ok_or_else(|| ApiError::invalid("This value has no equivalent in Hearth."))?;
     call.run(SetProperty::new(&name, &value)).await.map(drop)
 }
 
@@ -272,7 +281,7 @@ async fn cluster(call: &Call, path: &[&str]) -> ApiResult {
                 _ if cluster.members <= 1 => "SENIOR AND ONLY MEMBER",
                 _ => "Senior member",
             };
-            Ok(Reply::One("clustering", json!({ "status": status })))
+            Ok(Reply::Object("clustering", json!({ "status": status })))
         }
         ["nodes"] => Ok(Reply::List(
             ["clusterNodes", "clusterNodes", "clusterNode"],
@@ -280,7 +289,7 @@ async fn cluster(call: &Call, path: &[&str]) -> ApiResult {
         )),
         ["nodes", id] => {
             let missing = || {
-                Failure::new(
+                ApiError::new(
                     StatusCode::NOT_FOUND,
                     "ClusterNodeNotFoundException",
                     "Cluster node not found.",
@@ -291,9 +300,9 @@ async fn cluster(call: &Call, path: &[&str]) -> ApiResult {
                 .iter()
                 .find(|node| node.id.to_string() == *id)
                 .ok_or_else(missing)?;
-            Ok(Reply::One("clusterNode", describe(node)))
+            Ok(Reply::Object("clusterNode", describe(node)))
         }
-        _ => Err(Failure::unknown_route()),
+        _ => Err(ApiError::unknown_route()),
     }
 }
 
@@ -319,7 +328,7 @@ async fn audit_log(call: &Call) -> ApiResult {
                 .unwrap_or_default(),
             since: time("startTime"),
             until: time("endTime"),
-            page: ops::Page::after(&after, ops::PAGE_MAX),
+            page: ops::Page::after(&after, ops::MAX_PAGE_SIZE),
             ..ListAuditLog::default()
         };
         let page = call.run(request).await?;
@@ -327,14 +336,14 @@ async fn audit_log(call: &Call) -> ApiResult {
         next = page.next;
     }
 
-    let logs = entries.into_iter().skip(offset).take(limit).map(|it| -> Value {
+    let logs = entries.into_iter().skip(offset).take(limit).map(|entry| -> Value {
         json!({
-            "logId": it.id.parse::<i64>().ok(),
-            "username": it.actor.strip_suffix(&format!("@{}", call.host)).unwrap_or(&it.actor),
-            "timestamp": it.at.as_second(),
-            "summary": format!("{} {}", it.operation, it.target),
-            "node": it.node,
-            "details": it.after,
+            "logId": entry.id.parse::<i64>().ok(),
+            "username": entry.actor.strip_suffix(&format!("@{}", call.host)).unwrap_or(&entry.actor),
+            "timestamp": entry.at.as_second(),
+            "summary": format!("{} {}", entry.operation, entry.target),
+            "node": entry.node,
+            "details": entry.after,
         })
     });
     Ok(Reply::List(["logs", "logs", "log"], logs.collect()))

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::{
     Call,
-    format::{Failure, Reply},
+    format::{ApiError, Reply},
     groups, users,
 };
 
@@ -28,12 +28,16 @@ pub(super) async fn handle(call: Result<Call, Rejection>) -> Reply {
 }
 
 /// Runs the action selected by `type`. Only the listing actions return group names.
-async fn run(call: &Call) -> Result<Option<Vec<String>>, Failure> {
+async fn run(call: &Call) -> Result<Option<Vec<String>>, ApiError> {
     let get = |name| call.parameter(name);
-    let jid = call.account(get("username").unwrap_or_default());
+    let jid = call.account_jid(get("username").unwrap_or_default());
     let contact = get("item_jid").unwrap_or_default();
-    let group_names: Option<Vec<String>> =
-        get("groups").map(|names| names.split(',').map(|it| it.trim().to_owned()).collect());
+    let group_names: Option<Vec<String>> = get("groups").map(|names| {
+        names
+            .split(',')
+            .map(|group_name| group_name.trim().to_owned())
+            .collect()
+    });
     let user = json!({
         "username": get("username"), "password": get("password"), "name": get("name"), "email": get("email"), "keepProperties": true,
     });
@@ -46,11 +50,11 @@ async fn run(call: &Call) -> Result<Option<Vec<String>>, Failure> {
         }
         "update" => {
             users::update(call, &jid, &user).await?;
-            if let Some(wanted) = group_names {
-                let mut others = call.run(ListAccountGroups { jid: jid.clone() }).await?;
-                others.retain(|name| !wanted.contains(name));
-                groups::leave(call, &jid, &others).await?;
-                groups::join(call, &jid, &wanted).await?;
+            if let Some(requested) = group_names {
+                let mut groups_to_leave = call.run(ListAccountGroups { jid: jid.clone() }).await?;
+                groups_to_leave.retain(|name| !requested.contains(name));
+                groups::leave(call, &jid, &groups_to_leave).await?;
+                groups::join(call, &jid, &requested).await?;
             }
         }
         "delete" => _ = call.run(DeleteAccount { jid }).await?,
@@ -76,7 +80,7 @@ async fn run(call: &Call) -> Result<Option<Vec<String>>, Failure> {
             ));
         }
         "usergrouplist" => return call.run(ListAccountGroups { jid }).await.map(Some),
-        _ => return Err(Failure::invalid("Unknown request type.")),
+        _ => return Err(ApiError::invalid("Unknown request type.")),
     }
     Ok(None)
 }

@@ -10,14 +10,14 @@ use ops::{
         SetPassword, ShowAccount, UnlockAccount,
     },
     groups::ListAccountGroups,
-    openfire_api::{ListAccountValues, ListValues, PutContact, ReadVcard, SetNames, SetValues},
+    openfire_api::{ListAccountValues, ListValues, PutContact, ReadVcard, SetNameAndEmail, SetValues},
 };
 use serde_json::{Value, json};
 
 use super::{
     Call,
-    format::{ApiResult, Failure, Reply, list, required, strings, text},
-    groups, name_of, success_reply,
+    format::{ApiError, ApiResult, Reply, list_field, required_field, string_field, string_list_field},
+    groups, jid_localpart, success_reply,
 };
 
 /// Subscription states, indexed by Openfire's numeric `subscriptionType`.
@@ -25,15 +25,15 @@ const SUBSCRIPTIONS: [&str; 4] = ["none", "to", "from", "both"];
 
 pub(super) async fn handle(call: &Call, method: &str, path: &[&str]) -> ApiResult {
     let body = &call.body;
-    let jid = call.account(path.get(1).unwrap_or(&""));
-    let named_groups = || strings(body, "groupnames").unwrap_or_default();
+    let jid = call.account_jid(path.get(1).unwrap_or(&""));
+    let named_groups = || string_list_field(body, "groupnames").unwrap_or_default();
     match (method, path) {
         ("GET", ["users"]) => return list_users(call).await,
         ("GET", ["users", _]) => {
             let account = call.run(ShowAccount { jid: jid.clone() }).await?;
-            return Ok(Reply::One(
+            return Ok(Reply::Object(
                 "user",
-                describe(&account, &call.run(ListValues { owner: jid }).await?),
+                user_to_json(&account, &call.run(ListValues { owner: jid }).await?),
             ));
         }
         ("POST", ["users"]) => create(call, body).await?,
@@ -56,18 +56,18 @@ pub(super) async fn handle(call: &Call, method: &str, path: &[&str]) -> ApiResul
         ("DELETE", ["users", _, "groups"]) => groups::leave(call, &jid, &named_groups()).await?,
         ("DELETE", ["users", _, "groups", group]) => groups::leave(call, &jid, &[(*group).to_owned()]).await?,
         ("GET", ["users", _, "roster"]) => {
-            let items = contacts(call, &jid).await?.into_iter().map(|it| {
+            let items = contacts(call, &jid).await?.into_iter().map(|item| {
                 let subscription = SUBSCRIPTIONS
                     .iter()
-                    .position(|known| *known == it.subscription)
+                    .position(|state| *state == item.subscription)
                     .unwrap_or(0);
-                let nickname = Some(it.name).filter(|name| !name.is_empty());
-                let groups = [it.groups, it.shared_by].concat();
-                json!({ "jid": it.jid, "nickname": nickname, "subscriptionType": subscription, "groups": groups })
+                let nickname = Some(item.name).filter(|name| !name.is_empty());
+                let groups = [item.groups, item.shared_by].concat();
+                json!({ "jid": item.jid, "nickname": nickname, "subscriptionType": subscription, "groups": groups })
             });
             return Ok(Reply::List(["rosterItem", "roster", "rosterItem"], items.collect()));
         }
-        ("POST", ["users", _, "roster"]) => put_contact(call, &jid, &required(body, "jid")?, body, true).await?,
+        ("POST", ["users", _, "roster"]) => put_contact(call, &jid, &required_field(body, "jid")?, body, true).await?,
         ("PUT", ["users", _, "roster", contact]) => put_contact(call, &jid, contact, body, false).await?,
         ("DELETE", ["users", _, "roster", contact]) => remove_contact(call, &jid, contact).await?,
         ("GET", ["users", _, "vcard"]) => {
@@ -80,7 +80,7 @@ pub(super) async fn handle(call: &Call, method: &str, path: &[&str]) -> ApiResul
             let xml = (method == "PUT").then(|| call.raw_body.clone());
             call.run(ReplaceVcard { jid, xml }).await?;
         }
-        _ => return Err(Failure::unknown_route()),
+        _ => return Err(ApiError::unknown_route()),
     }
     Ok(success_reply(method))
 }
@@ -99,29 +99,29 @@ async fn list_users(call: &Call) -> ApiResult {
     }
 
     let search = call.parameter("search").unwrap_or_default().to_lowercase();
-    let is_wanted = |(name, value): &(String, String)| {
+    let matches_property = |(name, value): &(String, String)| {
         call.parameter("propertyKey") == Some(name)
-            && call.parameter("propertyValue").is_none_or(|wanted| wanted == value)
+            && call.parameter("propertyValue").is_none_or(|expected| expected == value)
     };
     let users = accounts.iter().filter_map(|account| {
-        let values = values.remove(name_of(&account.jid)).unwrap_or_default();
-        let has_value = call.parameter("propertyKey").is_none() || values.iter().any(is_wanted);
-        (has_value && name_of(&account.jid).contains(&search)).then(|| describe(account, &values))
+        let values = values.remove(jid_localpart(&account.jid)).unwrap_or_default();
+        let has_value = call.parameter("propertyKey").is_none() || values.iter().any(matches_property);
+        (has_value && jid_localpart(&account.jid).contains(&search)).then(|| user_to_json(account, &values))
     });
     Ok(Reply::List(["users", "users", "user"], users.collect()))
 }
 
-fn describe(account: &Account, values: &[(String, String)]) -> Value {
+fn user_to_json(account: &Account, values: &[(String, String)]) -> Value {
     let properties: Vec<_> = values
         .iter()
         .map(|(key, value)| json!({ "key": key, "value": value }))
         .collect();
-    json!({ "username": name_of(&account.jid), "name": account.name, "email": account.email, "properties": properties })
+    json!({ "username": jid_localpart(&account.jid), "name": account.name, "email": account.email, "properties": properties })
 }
 
-pub(super) async fn create(call: &Call, user: &Value) -> Result<(), Failure> {
-    let jid = call.account(&required(user, "username")?);
-    let password = Password::new(required(user, "password")?);
+pub(super) async fn create(call: &Call, user: &Value) -> Result<(), ApiError> {
+    let jid = call.account_jid(&required_field(user, "username")?);
+    let password = Password::new(required_field(user, "password")?);
     // API clients routinely create lookalike names such as `user1` and `userl`.
     call.run(AddAccount {
         jid: jid.clone(),
@@ -133,14 +133,14 @@ pub(super) async fn create(call: &Call, user: &Value) -> Result<(), Failure> {
     set_details(call, &jid, user).await
 }
 
-pub(super) async fn update(call: &Call, jid: &str, user: &Value) -> Result<(), Failure> {
+pub(super) async fn update(call: &Call, jid: &str, user: &Value) -> Result<(), ApiError> {
     call.run(ShowAccount { jid: jid.to_owned() }).await?;
-    if text(user, "username").is_some_and(|name| !name.is_empty() && call.account(&name) != jid) {
-        return Err(Failure::invalid(
+    if string_field(user, "username").is_some_and(|name| !name.is_empty() && call.account_jid(&name) != jid) {
+        return Err(ApiError::invalid(
             "An account cannot be renamed, because its contacts and clients identify it by JID.",
         ));
     }
-    if let Some(password) = text(user, "password").filter(|password| !password.is_empty()) {
+    if let Some(password) = string_field(user, "password").filter(|password| !password.is_empty()) {
         call.run(SetPassword {
             jid: jid.to_owned(),
             password: Password::new(password),
@@ -152,12 +152,12 @@ pub(super) async fn update(call: &Call, jid: &str, user: &Value) -> Result<(), F
 
 /// Updates the name, email address and properties. An omitted name or email address is left unchanged. As in Openfire,
 /// omitted properties are deleted, unless `keepProperties` is set.
-async fn set_details(call: &Call, jid: &str, user: &Value) -> Result<(), Failure> {
-    let name = text(user, "name");
-    let email = text(user, "email");
+async fn set_details(call: &Call, jid: &str, user: &Value) -> Result<(), ApiError> {
+    let name = string_field(user, "name");
+    let email = string_field(user, "email");
     let owner = jid.to_owned();
     if name.is_some() || email.is_some() {
-        call.run(SetNames {
+        call.run(SetNameAndEmail {
             jid: owner.clone(),
             name,
             email,
@@ -173,9 +173,9 @@ async fn set_details(call: &Call, jid: &str, user: &Value) -> Result<(), Failure
         .await?
         .into_iter()
         .map(|(name, _)| (name, None));
-    let new = list(user, "properties").unwrap_or_default().into_iter();
+    let new = list_field(user, "properties").unwrap_or_default().into_iter();
     let changes: Vec<_> = old
-        .chain(new.filter_map(|it| Some((text(it, "key")?, text(it, "value")))))
+        .chain(new.filter_map(|property| Some((string_field(property, "key")?, string_field(property, "value")))))
         .collect();
     match changes.is_empty() {
         true => Ok(()),
@@ -183,7 +183,7 @@ async fn set_details(call: &Call, jid: &str, user: &Value) -> Result<(), Failure
     }
 }
 
-async fn contacts(call: &Call, jid: &str) -> Result<Vec<Contact>, Failure> {
+async fn contacts(call: &Call, jid: &str) -> Result<Vec<Contact>, ApiError> {
     let request = |page| ListContacts {
         jid: jid.to_owned(),
         text: String::new(),
@@ -206,14 +206,14 @@ pub(super) async fn put_contact(
     contact: &str,
     item: &Value,
     is_new: bool,
-) -> Result<(), Failure> {
-    let before = contacts(call, jid)
+) -> Result<(), ApiError> {
+    let existing = contacts(call, jid)
         .await?
         .into_iter()
-        .find(|it| it.jid.eq_ignore_ascii_case(contact));
-    let (current_name, current_groups) = match (before, is_new) {
+        .find(|entry| entry.jid.eq_ignore_ascii_case(contact));
+    let (current_name, current_groups) = match (existing, is_new) {
         (Some(Contact { is_listed: true, .. }), true) => {
-            return Err(Failure::new(
+            return Err(ApiError::new(
                 StatusCode::CONFLICT,
                 "UserAlreadyExistsException",
                 "The contact is already in the roster.",
@@ -221,26 +221,26 @@ pub(super) async fn put_contact(
             ));
         }
         (None, false) => {
-            return Err(Failure::new(
+            return Err(ApiError::new(
                 StatusCode::NOT_FOUND,
                 "UserNotFoundException",
                 "The contact is not in the roster.",
                 contact,
             ));
         }
-        (before, _) => before.map(|it| (it.name, it.groups)).unwrap_or_default(),
+        (existing, _) => existing.map(|entry| (entry.name, entry.groups)).unwrap_or_default(),
     };
 
-    let subscription = match text(item, "subscriptionType").map(|number| number.parse::<usize>().ok()) {
+    let subscription = match string_field(item, "subscriptionType").map(|number| number.parse::<usize>().ok()) {
         None => None,
         Some(number) => Some(
             *number
                 .and_then(|index| SUBSCRIPTIONS.get(index))
-                .ok_or_else(|| Failure::invalid("subscriptionType must be between 0 and 3."))?,
+                .ok_or_else(|| ApiError::invalid("subscriptionType must be between 0 and 3."))?,
         ),
     };
-    let name = text(item, "nickname").unwrap_or(current_name);
-    let groups = strings(item, "groups").unwrap_or(current_groups);
+    let name = string_field(item, "nickname").unwrap_or(current_name);
+    let groups = string_list_field(item, "groups").unwrap_or(current_groups);
     call.run(PutContact {
         jid: jid.to_owned(),
         contact: contact.to_owned(),
@@ -252,14 +252,14 @@ pub(super) async fn put_contact(
 }
 
 /// Removes a roster item. Succeeds if the contact is already absent.
-pub(super) async fn remove_contact(call: &Call, jid: &str, contact: &str) -> Result<(), Failure> {
+pub(super) async fn remove_contact(call: &Call, jid: &str, contact: &str) -> Result<(), ApiError> {
     match contacts(call, jid)
         .await?
         .into_iter()
-        .find(|it| it.jid.eq_ignore_ascii_case(contact))
+        .find(|entry| entry.jid.eq_ignore_ascii_case(contact))
     {
         None => Ok(()),
-        Some(Contact { is_listed: false, .. }) => Err(Failure::new(
+        Some(Contact { is_listed: false, .. }) => Err(ApiError::new(
             StatusCode::BAD_REQUEST,
             "SharedGroupException",
             "The contact comes from a shared group.",

@@ -5,16 +5,16 @@
 //! cases: it was never deleted, so they were removed on purpose, or its JID was registered again, possibly by a
 //! different user.
 
-use ops::{lookup::find_account, prelude::*, rooms::domains_of};
-use protocol::{Jid, stream::tree, xep::search::names_in_vcard};
+use ops::{lookup::find_account, prelude::*, rooms::host_room_services};
+use protocol::{Jid, stream::tree, xep::search::fields_from_vcard};
 use storage::{
-    Account, AccountId, Creation, FileFilter, HostId, ListQuota, Lock, NewAccount, OriginKind, RestoreReport,
-    RoomService, RosterEdit, RosterItem, Storage, StorageError, StoredFile, Subscription,
+    Account, AccountId, CreateAccountOutcome, FileFilter, HostId, ListQuota, Lock, NewAccount, OriginKind,
+    RestoreReport, RoomService, RosterEdit, RosterItem, Storage, StorageError, StoredFile, Subscription,
 };
 use uploads::StoreError;
 
 use super::{messages, room};
-use crate::Extracted;
+use crate::ExtractedData;
 
 /// Restores bypass quotas, which the data already satisfied when it was first stored.
 const NO_QUOTA: ListQuota = ListQuota {
@@ -56,7 +56,7 @@ fn locked_note() -> Text {
 /// State of an account restore in progress.
 struct AccountRestore<'a> {
     cx: Call<'a>,
-    extracted: &'a Extracted,
+    extracted: &'a ExtractedData,
     jid: &'a Jid,
     /// The account in the backup.
     old: Account,
@@ -71,7 +71,7 @@ struct AccountRestore<'a> {
 /// `host` is its ID in the live database.
 pub(super) async fn restore(
     cx: Call<'_>,
-    extracted: &Extracted,
+    extracted: &ExtractedData,
     jid: &Jid,
     (old_host, host): (HostId, HostId),
 ) -> Result<Option<RestoreReport>, OpsError> {
@@ -118,12 +118,12 @@ async fn create(cx: Call<'_>, backup: &Storage, jid: &Jid, old: &Account, host: 
         lock: Some(&lock),
         link: Some(&old.link),
         source: OriginKind::Import,
-        ..NewAccount::open(host, &old.localpart, &credentials)
+        ..NewAccount::new(host, &old.localpart, &credentials)
     };
     let id = match cx.storage.accounts().add(&new).await? {
-        Creation::Created(id) => id,
-        Creation::Taken => return Err(OpsError::Exists(jid.clone())),
-        _ => return Err(OpsError::Reserved(jid.clone())),
+        CreateAccountOutcome::Created(id) => id,
+        CreateAccountOutcome::NameTaken => return Err(OpsError::AccountExists(jid.clone())),
+        _ => return Err(OpsError::NameReserved(jid.clone())),
     };
     cx.storage
         .backups()
@@ -198,18 +198,18 @@ impl AccountRestore<'_> {
         let Ok(contact) = contact.parse::<Jid>() else {
             return Ok(false);
         };
-        let Some(other) = same_account(&cx.storage, &self.extracted.storage, &contact).await? else {
+        let Some(contact_account) = find_same_account(&cx.storage, &self.extracted.storage, &contact).await? else {
             return Ok(false);
         };
         let is_still_listed = cx
             .storage
             .roster()
-            .get(other.id, self.jid.as_str())
+            .get(contact_account.id, self.jid.as_str())
             .await?
             .is_some_and(|item| item.listed);
         if is_still_listed {
             cx.sessions
-                .make_contacts((self.id, self.jid), (other.id, &contact))
+                .make_contacts((self.id, self.jid), (contact_account.id, &contact))
                 .await;
         }
         Ok(is_still_listed)
@@ -259,7 +259,8 @@ impl AccountRestore<'_> {
         let (subdomain, name) = RoomService::split_key(key);
         let hosts = cx.storage.hosts().list().await?;
         let host = hosts.iter().find(|host| host.domain == domain);
-        let service = host.and_then(|host| domains_of(cx, host).find(|(_, service)| service.subdomain == subdomain));
+        let service =
+            host.and_then(|host| host_room_services(cx, host).find(|(_, service)| service.subdomain == subdomain));
         let Some(((room_domain, service), old_host)) = service.zip(backup.hosts().find(domain).await?) else {
             return Ok(false);
         };
@@ -274,24 +275,21 @@ impl AccountRestore<'_> {
             return Ok(false);
         };
 
-        let is_own = |jid: &str| jid == self.jid.as_str();
+        let is_this_account = |jid: &str| jid == self.jid.as_str();
         if cx
             .storage
             .rooms()
-            .affiliations(current.number)
+            .affiliations(current.id)
             .await?
             .iter()
-            .any(|entry| is_own(&entry.jid))
+            .any(|entry| is_this_account(&entry.jid))
         {
             return Ok(true);
         }
 
-        let mut entries = backup.rooms().affiliations(old.number).await?;
-        entries.retain(|entry| is_own(&entry.jid));
-        cx.storage
-            .rooms()
-            .set_affiliations(current.number, &entries, &[])
-            .await?;
+        let mut entries = backup.rooms().affiliations(old.id).await?;
+        entries.retain(|entry| is_this_account(&entry.jid));
+        cx.storage.rooms().set_affiliations(current.id, &entries, &[]).await?;
         if let Ok(address) = Jid::from_parts(Some(name), &room_domain, None) {
             room::reload(cx, &address).await;
         }
@@ -303,16 +301,16 @@ impl AccountRestore<'_> {
         let cx = self.cx;
         let backup = &self.extracted.storage;
         let vcards = cx.storage.vcards();
-        let private = cx.storage.private();
-        if let Some(card) = backup.vcards().get(self.old.id).await?
+        let private = cx.storage.private_xml();
+        if let Some(vcard) = backup.vcards().get(self.old.id).await?
             && vcards.get(self.id).await?.is_none()
         {
-            vcards.set(self.id, &card, usize::MAX).await?;
-            let names = tree::parse(&card, "").map(|card| names_in_vcard(&card));
+            vcards.set(self.id, &vcard, usize::MAX).await?;
+            let names = tree::parse(&vcard, "").map(|vcard| fields_from_vcard(&vcard));
             vcards.set_names(self.id, &names.unwrap_or_default()).await?;
         }
 
-        for (name, namespace, xml) in backup.private().all(self.old.id).await? {
+        for (name, namespace, xml) in backup.private_xml().all(self.old.id).await? {
             if private.get(self.id, &name, &namespace).await?.is_none() {
                 private.set(self.id, &name, &namespace, &xml, usize::MAX).await?;
             }
@@ -320,7 +318,7 @@ impl AccountRestore<'_> {
 
         match import::xep0227::load_nodes(backup, self.jid.as_str(), &mut 0).await {
             Err(StorageError::TooLarge { .. }) => {
-                self.notes.push(text!("PEP data was skipped because it is too large."))
+                self.notes.push(text!("PEP data was skipped because it is too large."));
             }
             nodes => {
                 for mut node in nodes? {
@@ -385,7 +383,7 @@ impl AccountRestore<'_> {
 
 /// Returns the live account for `jid`, provided that it is the same account as in the backup and not a later
 /// registration.
-pub(super) async fn same_account(
+pub(super) async fn find_same_account(
     storage: &Storage,
     backup: &Storage,
     jid: &Jid,

@@ -12,9 +12,9 @@ use crate::{BackupManager, BackupStream, CHUNK_BYTES};
 /// # Errors
 /// Fails if the file or the database cannot be read.
 #[crate::boxed]
-pub async fn read_local_chunk(part: &BackupPart, storage: &Storage) -> Result<Option<Vec<u8>>, Text> {
-    match storage.backups().get(&part.name).await.map_err(Text::untranslated)? {
-        Some(record) => crate::read_chunk(&record, part.offset, part.bytes).await,
+pub async fn read_local_chunk(request: &BackupPart, storage: &Storage) -> Result<Option<Vec<u8>>, Text> {
+    match storage.backups().get(&request.name).await.map_err(Text::untranslated)? {
+        Some(record) => crate::read_chunk(&record, request.offset, request.bytes).await,
         None => Ok(None),
     }
 }
@@ -30,13 +30,13 @@ fn probe(record: &BackupRecord) -> BackupPart {
 
 /// Streams a backup from this node, falling back to a peer that has the file.
 pub(super) async fn read(services: &Services, record: &BackupRecord) -> Result<BackupStream, Text> {
-    if let Some(parts) = services.subsystem::<BackupManager>().read(record).await? {
-        return Ok(parts);
+    if let Some(chunks) = services.subsystem::<BackupManager>().read(record).await? {
+        return Ok(chunks);
     }
 
-    let live = Arc::clone(&services.clustering.live);
+    let cluster = Arc::clone(&services.clustering.live);
     let probe = probe(record);
-    let mut responses = live.backup_part(None, probe.clone()).await.into_iter();
+    let mut responses = cluster.backup_part(None, probe.clone()).await.into_iter();
     let Some((node, _)) = responses.find(|(_, response)| matches!(response, Ok(Some(_)))) else {
         return Err(text!(
             "no reachable node has the file; {server} wrote it to {place}",
@@ -49,16 +49,16 @@ pub(super) async fn read(services: &Services, record: &BackupRecord) -> Result<B
         bytes: CHUNK_BYTES,
         ..probe
     };
-    let parts = stream::try_unfold((live, first), move |(live, request)| async move {
-        let part = match live.backup_part(Some(node), request.clone()).await.pop() {
-            Some((_, Ok(Some(part)))) => part,
-            Some((_, Err(why))) => return Err(text!("failed to read from the node that has the file: {why}")),
+    let chunks = stream::try_unfold((cluster, first), move |(cluster, request)| async move {
+        let chunk = match cluster.backup_part(Some(node), request.clone()).await.pop() {
+            Some((_, Ok(Some(chunk)))) => chunk,
+            Some((_, Err(reason))) => return Err(text!("failed to read from the node that has the file: {reason}")),
             _ => return Err(text!("the file is missing")),
         };
-        let offset = request.offset + part.len() as u64;
-        Ok((offset > request.offset).then_some((part, (live, BackupPart { offset, ..request }))))
+        let offset = request.offset + chunk.len() as u64;
+        Ok((offset > request.offset).then_some((chunk, (cluster, BackupPart { offset, ..request }))))
     });
-    Ok(parts.boxed())
+    Ok(chunks.boxed())
 }
 
 /// Returns whether any cluster member reports that it cannot see the backup file in its directory.

@@ -10,25 +10,25 @@ const BATCH_SIZE: u32 = 200;
 /// Copies archived and undelivered messages from the backup to the live database, skipping those already present, and
 /// returns how many were added. Each database is paired with the ID that the account or room has in it.
 pub(super) async fn copy(
-    (backup, old): (&Storage, LogOwner),
-    (storage, new): (&Storage, LogOwner),
+    (backup, backup_owner): (&Storage, LogOwner),
+    (storage, live_owner): (&Storage, LogOwner),
 ) -> Result<usize, StorageError> {
     let mut filter = ArchiveFilter::default();
     let mut count = 0;
     loop {
         let page = backup
             .log()
-            .archived_page(old, &filter, PageEnd::Oldest, BATCH_SIZE)
+            .archived_page(backup_owner, &filter, PageEnd::Oldest, BATCH_SIZE)
             .await?;
-        count += add_missing(storage, new, page.rows).await?;
+        count += add_missing(storage, live_owner, page.rows).await?;
         let Some(next) = page.next else { break };
         filter.after = Some(next);
     }
 
     let mut after = None;
     loop {
-        let page = backup.log().undelivered_page(old, after, BATCH_SIZE).await?;
-        count += add_missing(storage, new, page.rows).await?;
+        let page = backup.log().undelivered_page(backup_owner, after, BATCH_SIZE).await?;
+        count += add_missing(storage, live_owner, page.rows).await?;
         let Some(next) = page.next else { return Ok(count) };
         after = Some(next);
     }

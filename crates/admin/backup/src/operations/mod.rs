@@ -20,12 +20,12 @@ use futures_util::{
 use ops::{Subsystem, audit::Audit, prelude::*};
 use tokio::sync::mpsc;
 
-use crate::{BackupManager, BackupSource, BackupStream, Contents, CopyError, ServerFiles};
+use crate::{BackupContents, BackupManager, BackupSource, BackupStream, CopyError, ServerFiles};
 
 pub use self::{content::*, restore::*, stored::*};
 
 /// Adds the operations that have a REST route to `table`.
-pub fn declare(table: &mut impl Table) {
+pub fn declare(table: &mut impl OperationTable) {
     table.add_download::<CreateBackup>("application/gzip");
     table.add_with_command::<ListBackups>();
     table.add_with_command::<ReadLastBackup>();
@@ -54,49 +54,54 @@ pub struct CreateBackup {
 impl Operation for CreateBackup {
     const NAME: &str = "backup.create";
     const ROUTE: Route = Route::get("/backup").local();
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[Effect::RevealsContent, Effect::FullControl];
     type Output = Download;
 
     /// Returns an audit entry only for a denied request. A permitted backup continues in a background task after `run`
     /// returns, and that task writes the audit entry itself.
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
-        (!Self::NEEDS.allows(cx.actor.role())).then(|| self.entry())
+        (!Self::PERMISSION.allows(cx.actor.role())).then(|| self.audit_entry())
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Download, OpsError> {
-        let (sender, mut parts) = mpsc::channel(BUFFERED_CHUNKS);
+        let (sender, mut chunks) = mpsc::channel(BUFFERED_CHUNKS);
         let services = Services::clone(&cx);
         let actor = cx.actor.clone();
         let work = tokio::spawn(async move {
-            let contents = Contents {
+            let contents = BackupContents {
                 storage: &services.storage,
-                sealing: &services.sealing,
+                cipher: &services.sealing,
                 server_files: services.subsystem::<dyn ServerFiles>(),
                 uploads: self.files.unwrap_or(true).then_some(&services.files),
             };
             let work = contents.write(&sender).err_into();
-            services.audit.record_work(&actor, Self::NAME, self.entry(), work).await
+            services
+                .audit
+                .record_work(&actor, Self::NAME, self.audit_entry(), work)
+                .await
         });
 
         // End the stream only after the outcome has been written to the audit log, because the CLI may close the
         // database as soon as the stream ends.
-        let end =
-            work.map(|ended| ended.unwrap_or_else(|_| Err(OpsError::Rejected(text!("the backup was interrupted")))));
-        let failure = end.into_stream().filter_map(|ended| ready(ended.err().map(Err)));
-        let mut parts = stream::poll_fn(move |cx| parts.poll_recv(cx))
+        let completion =
+            work.map(|result| result.unwrap_or_else(|_| Err(OpsError::Rejected(text!("the backup was interrupted")))));
+        let failure = completion
+            .into_stream()
+            .filter_map(|result| ready(result.err().map(Err)));
+        let mut chunks = stream::poll_fn(move |cx| chunks.poll_recv(cx))
             .map(Ok)
             .chain(failure)
             .boxed();
 
         // Wait for the first chunk, so that an early failure yields an error response instead of a truncated file.
-        let first = parts.try_next().await?;
-        Ok(stream::iter(first.map(Ok)).chain(parts).boxed())
+        let first = chunks.try_next().await?;
+        Ok(stream::iter(first.map(Ok)).chain(chunks).boxed())
     }
 }
 
 impl CreateBackup {
-    fn entry(&self) -> Entry {
+    fn audit_entry(&self) -> Entry {
         Entry::new(match self.files {
             Some(false) => "everything but uploaded files",
             _ => "everything",
@@ -115,7 +120,7 @@ impl BackupSource for Services {
 
     fn backup(&self, with_files: bool) -> BoxFuture<'_, Result<BackupStream, Text>> {
         Box::pin(async move {
-            let parts = self
+            let chunks = self
                 .call(
                     &Actor::server(),
                     CreateBackup {
@@ -123,7 +128,7 @@ impl BackupSource for Services {
                     },
                 )
                 .await;
-            Ok(parts
+            Ok(chunks
                 .map_err(|error| error.text())?
                 .map_err(|error| error.text())
                 .boxed())
@@ -150,7 +155,7 @@ impl From<CopyError> for OpsError {
     fn from(error: CopyError) -> Self {
         match error {
             CopyError::Storage(error) => Self::Storage(error),
-            CopyError::Other(why) => Self::Rejected(why),
+            CopyError::Other(reason) => Self::Rejected(reason),
         }
     }
 }

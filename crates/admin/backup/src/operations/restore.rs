@@ -7,7 +7,7 @@ use protocol::Jid;
 use storage::{BackupRecord, ExtractSubject, HostId, RestoreRecord, RestoreReport, RoomService};
 
 use super::{Backup, account, content, room, stored::find_file};
-use crate::{BackupList, BackupManager, Extracted, State, busy_until, while_renewing};
+use crate::{BackupList, BackupManager, ExtractedData, State, lease_expiry, with_lease_renewal};
 
 /// Preview the restore of an account or room without making changes.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -38,7 +38,7 @@ pub struct RestorePlan {
 impl Operation for PlanRestore {
     const NAME: &str = "backup.restore.plan";
     const ROUTE: Route = Route::get("/restore-plan");
-    const NEEDS: Needs = StartRestore::NEEDS;
+    const PERMISSION: Permission = StartRestore::PERMISSION;
     const EFFECTS: &[Effect] = &[];
     type Output = RestorePlan;
 
@@ -103,7 +103,7 @@ pub struct Restore {
 impl Operation for StartRestore {
     const NAME: &str = "backup.restore.start";
     const ROUTE: Route = Route::post("/restores").body("NewRestore").success(Success::Accepted);
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = Restore;
 
@@ -126,7 +126,7 @@ impl Operation for StartRestore {
             backup: backup.name.clone(),
             address: target.jid.to_string(),
             outcome: None,
-            busy_until: busy_until(&cx.storage),
+            busy_until: lease_expiry(&cx.storage),
         };
         cx.storage.backups().add_restore(&record).await?;
 
@@ -134,13 +134,16 @@ impl Operation for StartRestore {
         let actor = cx.actor.clone();
         let started_at = record.started_at;
         tokio::spawn(async move {
-            let list = services.storage.backups();
+            let backups = services.storage.backups();
             let work = restore(&services, &actor, &backup, target, self.merge);
-            let outcome = while_renewing(work, || list.renew_restore(started_at, busy_until(&services.storage))).await;
-            if let Err(why) = &outcome {
-                tracing::warn!(backup = backup.name, "restore failed: {why}");
+            let outcome = with_lease_renewal(work, || {
+                backups.renew_restore(started_at, lease_expiry(&services.storage))
+            })
+            .await;
+            if let Err(reason) = &outcome {
+                tracing::warn!(backup = backup.name, "restore failed: {reason}");
             }
-            if let Err(error) = list.finish_restore(started_at, &outcome).await {
+            if let Err(error) = backups.finish_restore(started_at, &outcome).await {
                 tracing::error!(%error, "failed to save restore outcome");
             }
         });
@@ -162,7 +165,7 @@ pub struct RestoreList {
 impl Operation for ListRestores {
     const NAME: &str = "backup.restore.list";
     const ROUTE: Route = Route::get("/restores");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = RestoreList;
 
@@ -183,7 +186,7 @@ impl Restore {
     fn from_record(record: RestoreRecord, now: Timestamp) -> Self {
         let (summary, notes, failure) = match record.outcome {
             Some(Ok(report)) => (Some(report.summary), report.notes, None),
-            Some(Err(why)) => (None, Vec::new(), Some(why)),
+            Some(Err(error)) => (None, Vec::new(), Some(error)),
             None if now < record.busy_until => (None, Vec::new(), None),
             None => (
                 None,
@@ -228,7 +231,7 @@ enum Kind {
 impl Target {
     async fn find(cx: Call<'_>, address: &str) -> Result<Self, OpsError> {
         let unknown = || {
-            OpsError::Field(text!(
+            OpsError::InvalidInput(text!(
                 "enter the complete JID of an account or room on this server, such as alice@example.org"
             ))
         };
@@ -287,11 +290,11 @@ async fn restore(
     target: Target,
     may_merge: bool,
 ) -> Result<RestoreReport, Text> {
-    let parts = content::read(services, backup).await?;
+    let chunks = content::read(services, backup).await?;
     let request = ApplyRestore {
         extracted: services
             .subsystem::<BackupManager>()
-            .extract(parts, target.subject)
+            .extract(chunks, target.subject)
             .await?,
         address: target.jid.to_string(),
         backup: backup.name.clone(),
@@ -302,7 +305,7 @@ async fn restore(
 
 /// Internal operation that writes an extracted account or room to the live database.
 struct ApplyRestore {
-    extracted: Extracted,
+    extracted: ExtractedData,
     address: String,
     backup: String,
     may_merge: bool,
@@ -310,13 +313,13 @@ struct ApplyRestore {
 
 impl Operation for ApplyRestore {
     const NAME: &str = "backup.restore.apply";
-    const NEEDS: Needs = StartRestore::NEEDS;
+    const PERMISSION: Permission = StartRestore::PERMISSION;
     const EFFECTS: &[Effect] = &[];
     type Output = RestoreReport;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         let entry = Entry::new(&self.address).after(self.backup.clone());
-        Some(entry.logged(|actor, _, address| tracing::info!(%actor, address, "restored from a backup")))
+        Some(entry.with_log(|actor, _, address| tracing::info!(%actor, address, "restored from a backup")))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<RestoreReport, OpsError> {
@@ -335,11 +338,17 @@ impl ApplyRestore {
         let (ExtractSubject::Account { host, .. } | ExtractSubject::Room { host, .. }) = &target.subject;
         let report = match (self.extracted.storage.hosts().find(host).await?, &target.kind) {
             (None, _) => None,
-            (Some(old), Kind::Account(host)) => {
-                Box::pin(account::restore(cx, &self.extracted, &target.jid, (old, *host))).await?
+            (Some(old_host), Kind::Account(host)) => {
+                Box::pin(account::restore(cx, &self.extracted, &target.jid, (old_host, *host))).await?
             }
-            (Some(old), Kind::Room(service)) => {
-                Box::pin(room::restore(cx, &self.extracted.storage, &target.jid, (old, service))).await?
+            (Some(old_host), Kind::Room(service)) => {
+                Box::pin(room::restore(
+                    cx,
+                    &self.extracted.storage,
+                    &target.jid,
+                    (old_host, service),
+                ))
+                .await?
             }
         };
         report.ok_or_else(|| {

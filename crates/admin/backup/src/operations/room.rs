@@ -9,9 +9,9 @@ use protocol::{
     stream::tree,
     xep::data_forms::{Field, FieldKind, Form},
 };
-use storage::{HostId, RestoreReport, RoomConfig, RoomNumber, RoomService, Storage, StorageError, StoredRoom};
+use storage::{HostId, RestoreReport, RoomConfig, RoomId, RoomService, Storage, StorageError, StoredRoom};
 
-use super::{account::same_account, messages};
+use super::{account::find_same_account, messages};
 
 /// Describes the effects of a restore for the confirmation prompt.
 pub(super) fn effects(exists: bool) -> Vec<Text> {
@@ -47,15 +47,15 @@ pub(super) async fn restore(
         return Ok(None);
     };
     let room = match find(&cx.storage, service, name).await? {
-        Some(existing) => existing.number,
+        Some(existing) => existing.id,
         None => create(cx, jid, service, &old, &mut notes).await?,
     };
 
-    let affiliations = restore_affiliations(cx, backup, (old.number, room), &mut notes).await?;
-    restore_group_affiliations(cx, backup, (old_host, old.number), (service.host, room), &mut notes).await?;
+    let affiliations = restore_affiliations(cx, backup, (old.id, room), &mut notes).await?;
+    restore_group_affiliations(cx, backup, (old_host, old.id), (service.host, room), &mut notes).await?;
     // Reload now, so that bans take effect before the messages become readable.
     reload(cx, jid).await;
-    let messages = messages::copy((backup, old.number.into()), (&cx.storage, room.into())).await?;
+    let messages = messages::copy((backup, old.id.into()), (&cx.storage, room.into())).await?;
     reload(cx, jid).await;
     let summary = text!("affiliations: {affiliations}, messages: {messages}");
     Ok(Some(RestoreReport { summary, notes }))
@@ -67,7 +67,7 @@ async fn create(
     service: &RoomService,
     old: &StoredRoom,
     notes: &mut Vec<Text>,
-) -> Result<RoomNumber, OpsError> {
+) -> Result<RoomId, OpsError> {
     let rooms = cx.storage.rooms();
     if !old.config.is_persistent {
         notes.push(text!(
@@ -127,7 +127,7 @@ fn persistent_config(config: &RoomConfig) -> RoomConfig {
 async fn restore_affiliations(
     cx: Call<'_>,
     backup: &Storage,
-    (old, room): (RoomNumber, RoomNumber),
+    (old_room, room): (RoomId, RoomId),
     notes: &mut Vec<Text>,
 ) -> Result<usize, OpsError> {
     let rooms = cx.storage.rooms();
@@ -139,7 +139,7 @@ async fn restore_affiliations(
         .collect();
     let mut added = Vec::new();
     let mut gone = 0;
-    for entry in backup.rooms().affiliations(old).await? {
+    for entry in backup.rooms().affiliations(old_room).await? {
         match existing.contains(&entry.jid) {
             true => {}
             false if is_deleted_account(&cx.storage, backup, &entry.jid).await? => gone += 1,
@@ -149,7 +149,7 @@ async fn restore_affiliations(
     rooms.set_affiliations(room, &added, &[]).await?;
 
     let users: HashSet<&str> = added.iter().map(|entry| entry.jid.as_str()).collect();
-    let mut hats = backup.rooms().hats(old).await?;
+    let mut hats = backup.rooms().hats(old_room).await?;
     hats.retain(|hat| users.contains(hat.jid.as_str()));
     let mut wearers: Vec<String> = hats.iter().map(|hat| hat.jid.clone()).collect();
     wearers.dedup();
@@ -171,20 +171,20 @@ pub(super) async fn is_deleted_account(
     let Some(jid) = address.parse::<Jid>().ok().filter(|jid| jid.local().is_some()) else {
         return Ok(false);
     };
-    Ok(backup.hosts().find(jid.domain()).await?.is_some() && same_account(storage, backup, &jid).await?.is_none())
+    Ok(backup.hosts().find(jid.domain()).await?.is_some() && find_same_account(storage, backup, &jid).await?.is_none())
 }
 
 /// Restores missing group affiliations.
 async fn restore_group_affiliations(
     cx: Call<'_>,
     backup: &Storage,
-    (old_host, old): (HostId, RoomNumber),
-    (host, room): (HostId, RoomNumber),
+    (old_host, old): (HostId, RoomId),
+    (host, room): (HostId, RoomId),
     notes: &mut Vec<Text>,
 ) -> Result<(), OpsError> {
     let existing = cx.storage.rooms().groups(room).await?;
     let mut entries = backup.rooms().groups(old).await?;
-    entries.retain(|entry| existing.iter().all(|known| known.name != entry.name));
+    entries.retain(|entry| existing.iter().all(|current| current.name != entry.name));
     for entry in &entries {
         let old = backup.groups().get(old_host, &entry.name).await?;
         let group = cx.storage.groups().get(host, &entry.name).await?;

@@ -78,7 +78,7 @@ pub struct LastBackup {
 impl Operation for ReadLastBackup {
     const NAME: &str = "backup.status";
     const ROUTE: Route = Route::get("/last-backup");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = LastBackup;
 
@@ -94,7 +94,7 @@ impl Command for ReadLastBackup {
     fn print(&self, last: &LastBackup) -> Printout {
         let next = last
             .next_at
-            .map_or_else(|| "automatic backups are disabled".to_owned(), time_text);
+            .map_or_else(|| "automatic backups are disabled".to_owned(), format_timestamp);
         let lines = [
             (
                 "last good backup",
@@ -131,7 +131,7 @@ pub struct KeptBackups {
 impl Operation for ListBackups {
     const NAME: &str = "backup.list";
     const ROUTE: Route = Route::get("/backups");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = KeptBackups;
 
@@ -188,7 +188,7 @@ pub struct ShowBackup {
 impl Operation for ShowBackup {
     const NAME: &str = "backup.show";
     const ROUTE: Route = Route::get("/backups/{backup}");
-    const NEEDS: Needs = ListBackups::NEEDS;
+    const PERMISSION: Permission = ListBackups::PERMISSION;
     const EFFECTS: &[Effect] = &[];
     type Output = Backup;
 
@@ -204,7 +204,7 @@ pub struct StartBackup {}
 impl Operation for StartBackup {
     const NAME: &str = "backup.start";
     const ROUTE: Route = Route::post("/backups").success(Success::Accepted);
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = Backup;
 
@@ -220,7 +220,7 @@ impl Operation for StartBackup {
             on_finished(
                 &services,
                 services.subsystem::<BackupManager>().create(record, &services).await,
-            )
+            );
         });
         Ok(backup)
     }
@@ -236,7 +236,7 @@ pub struct CheckBackup {
 impl Operation for CheckBackup {
     const NAME: &str = "backup.check";
     const ROUTE: Route = Route::post("/backups/{backup}/check").success(Success::Accepted);
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = Backup;
 
@@ -252,10 +252,10 @@ impl Operation for CheckBackup {
         let backup = Backup::from_record(&record, cx.now());
         let services = Services::clone(&cx);
         tokio::spawn(async move {
-            let parts = content::read(&services, &record).await;
+            let chunks = content::read(&services, &record).await;
             on_finished(
                 &services,
-                services.subsystem::<BackupManager>().check(record, parts).await,
+                services.subsystem::<BackupManager>().check(record, chunks).await,
             );
         });
         Ok(backup)
@@ -275,7 +275,7 @@ pub struct DownloadBackup {
 impl Operation for DownloadBackup {
     const NAME: &str = "backup.download";
     const ROUTE: Route = Route::get("/backups/{backup}/file").local();
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[Effect::RevealsContent, Effect::FullControl];
     type Output = Download;
 
@@ -284,20 +284,22 @@ impl Operation for DownloadBackup {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Download, OpsError> {
-        let parts = content::read(&cx, &find_file(cx, &self.backup).await?).await;
-        Ok(parts.map_err(OpsError::Rejected)?.map_err(OpsError::Rejected).boxed())
+        let chunks = content::read(&cx, &find_file(cx, &self.backup).await?).await;
+        Ok(chunks.map_err(OpsError::Rejected)?.map_err(OpsError::Rejected).boxed())
     }
 }
 
 impl LastBackup {
     fn from_list(list: &BackupList, settings: &BackupSettings) -> Self {
-        let next_at = list.next_at(settings);
+        let next_at = list.next_due_at(settings);
         let is_running = list.newest(&State::Running).is_some();
         Self {
             good: list
                 .newest(&State::Good)
                 .map(|good| Backup::from_record(good, list.now)),
-            failed: list.failure().map(|(failed, _)| Backup::from_record(failed, list.now)),
+            failed: list
+                .latest_failure()
+                .map(|(failed, _)| Backup::from_record(failed, list.now)),
             is_running,
             next_at,
             is_overdue: !is_running && next_at.is_some_and(|next| next + OVERDUE_AFTER < list.now),
@@ -343,20 +345,20 @@ impl Backup {
     }
 
     fn state_text(&self) -> String {
-        let why = or_dash(self.failure.as_ref());
+        let reason = or_dash(self.failure.as_ref());
         match self.state {
             BackupState::Running => "running".to_owned(),
-            BackupState::Good => format!("good, verified {}", or_dash(self.checked_at.map(time_text))),
+            BackupState::Good => format!("good, verified {}", or_dash(self.checked_at.map(format_timestamp))),
             BackupState::Unchecked => "not verified".to_owned(),
-            BackupState::Failed => format!("FAILED: {why}"),
-            BackupState::Damaged => format!("NOT USABLE: {why}"),
+            BackupState::Failed => format!("FAILED: {reason}"),
+            BackupState::Damaged => format!("NOT USABLE: {reason}"),
         }
     }
 }
 
 /// Handles the result of a background backup or verification.
-fn on_finished(services: &Services, stored: Result<BackupRecord, StorageError>) {
-    match stored {
+fn on_finished(services: &Services, result: Result<BackupRecord, StorageError>) {
+    match result {
         Ok(_) => services.subsystem::<BackupManager>().wake_job(),
         Err(error) => tracing::error!(%error, "failed to save backup state"),
     }

@@ -8,7 +8,7 @@ use rustls::ClientConfig;
 use serde::{Deserialize, Serialize};
 
 use super::{Failure, client::Client};
-use crate::binding_key;
+use crate::decode_binding_key;
 
 /// An account registered with the CA, ready to order certificates.
 pub(super) struct Account {
@@ -42,7 +42,7 @@ struct StoredAccount {
 impl ExternalAccountBinding {
     /// Parses the key ID and base64url key issued by the CA. Returns `None` if the key is invalid.
     pub(super) fn parse(id: &str, key: &str) -> Option<Self> {
-        binding_key(key).map(|key| Self { id: id.to_owned(), key })
+        decode_binding_key(key).map(|key| Self { id: id.to_owned(), key })
     }
 }
 
@@ -51,26 +51,26 @@ impl Account {
     ///
     /// # Errors
     /// Fails if the CA rejects the registration.
-    pub(super) async fn create(new: NewAccount<'_>, tls: Arc<ClientConfig>) -> Result<(Self, Vec<u8>), Failure> {
+    pub(super) async fn create(params: NewAccount<'_>, tls: Arc<ClientConfig>) -> Result<(Self, Vec<u8>), Failure> {
         let client = Client::new(tls);
-        let address = mailto_uri(new.contact);
+        let address = mailto_uri(params.contact);
         let contact: Vec<&str> = address.iter().map(String::as_str).collect();
         let request = instant_acme::NewAccount {
             contact: &contact,
             terms_of_service_agreed: true,
             only_return_existing: false,
         };
-        let binding = new
+        let binding = params
             .binding
             .map(|binding| ExternalAccountKey::new(binding.id, &binding.key));
         let builder = instant_acme::Account::builder_with_http(Box::new(client.clone()));
         let created = builder
-            .create(&request, new.directory.to_owned(), binding.as_ref())
+            .create(&request, params.directory.to_owned(), binding.as_ref())
             .await;
         let (account, credentials) = created.map_err(|error| client.failure(error))?;
 
         let stored = StoredAccount {
-            contact: new.contact.to_owned(),
+            contact: params.contact.to_owned(),
             credentials,
         };
         let stored = serde_json::to_vec(&stored).map_err(|error| Failure::new(error.to_string()))?;
@@ -87,10 +87,10 @@ impl Account {
         contact: &str,
         tls: Arc<ClientConfig>,
     ) -> Result<(Self, Option<Vec<u8>>), Failure> {
-        let unreadable = |error: serde_json::Error| {
+        let json_error = |error: serde_json::Error| {
             Failure::translatable(text!("cannot read the account's stored credentials: {error}"))
         };
-        let parsed: StoredAccount = serde_json::from_slice(stored).map_err(unreadable)?;
+        let parsed: StoredAccount = serde_json::from_slice(stored).map_err(json_error)?;
         let client = Client::new(tls);
         let builder = instant_acme::Account::builder_with_http(Box::new(client.clone()));
         let account = builder.from_credentials(parsed.credentials).await;
@@ -102,12 +102,12 @@ impl Account {
             let contacts: Vec<&str> = address.iter().map(String::as_str).collect();
             let result = account.update_contacts(&contacts).await;
             result.map_err(|error| client.failure(error))?;
-            let parsed: StoredAccount = serde_json::from_slice(stored).map_err(unreadable)?;
+            let parsed: StoredAccount = serde_json::from_slice(stored).map_err(json_error)?;
             let stored = StoredAccount {
                 contact: contact.to_owned(),
                 ..parsed
             };
-            updated = Some(serde_json::to_vec(&stored).map_err(unreadable)?);
+            updated = Some(serde_json::to_vec(&stored).map_err(json_error)?);
         }
         Ok((Self { account, client }, updated))
     }

@@ -22,9 +22,9 @@ struct ChallengeState {
 }
 
 /// Limits concurrent lookups so that challenge requests cannot monopolize the database.
-const LOOKUPS_MAX: usize = 4;
+const MAX_LOOKUPS: usize = 4;
 /// Maximum token length. CAs issue 43-character tokens.
-const TOKEN_CHARS_MAX: usize = 128;
+const MAX_TOKEN_CHARS: usize = 128;
 
 /// Limits for the challenge listener, which is publicly reachable.
 pub const CHALLENGE_LIMITS: HttpLimits = HttpLimits {
@@ -37,7 +37,7 @@ pub const CHALLENGE_LIMITS: HttpLimits = HttpLimits {
 
 /// Builds the challenge router. Methods other than GET and HEAD get 405, and other paths get 404.
 pub fn challenge_router(acme: Acme) -> Router {
-    let lookups = Arc::new(Semaphore::new(LOOKUPS_MAX));
+    let lookups = Arc::new(Semaphore::new(MAX_LOOKUPS));
     Router::new()
         .route("/.well-known/acme-challenge/{token}", get(challenge))
         .with_state(ChallengeState { acme, lookups })
@@ -71,7 +71,7 @@ fn respond(key_authorization: Result<Option<String>, OpsError>) -> Response {
 /// Returns whether `text` is base64url (§8.3) of a plausible length.
 fn is_token(text: &str) -> bool {
     let is_base64url = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
-    (1..=TOKEN_CHARS_MAX).contains(&text.len()) && text.bytes().all(is_base64url)
+    (1..=MAX_TOKEN_CHARS).contains(&text.len()) && text.bytes().all(is_base64url)
 }
 
 #[cfg(test)]

@@ -20,11 +20,11 @@ use rustls::ClientConfig;
 /// Request timeout, including DNS resolution.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Response body limit. Certificate chains are only a few KiB.
-const BODY_BYTES_MAX: usize = 512 * 1024;
+const MAX_BODY_BYTES: usize = 512 * 1024;
 /// Product token for the `User-Agent` header.
 const PRODUCT: &str = concat!("hearth/", env!("CARGO_PKG_VERSION"));
 /// Longer `Retry-After` values are clamped to this.
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(8 * 24 * 3600);
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(8 * 24 * 3600);
 
 /// HTTPS client. Clones share the last `Retry-After`.
 #[derive(Clone)]
@@ -34,7 +34,7 @@ pub(super) struct Client {
     retry_after: Arc<Mutex<Option<Duration>>>,
 }
 
-type Outcome<T> = Result<T, Error>;
+type AcmeResult<T> = Result<T, Error>;
 
 impl Client {
     pub(super) fn new(tls: Arc<ClientConfig>) -> Self {
@@ -50,7 +50,7 @@ impl Client {
     }
 
     /// Fetches `url`, treating any non-2xx status as an error.
-    pub(super) async fn get(&self, url: &str) -> Outcome<Bytes> {
+    pub(super) async fn get(&self, url: &str) -> AcmeResult<Bytes> {
         let request = Request::get(url).body(BodyWrapper::<Bytes>::default())?;
         let response = self.send(request).await?;
         if response.status().is_success() {
@@ -62,7 +62,7 @@ impl Client {
         })
     }
 
-    async fn send(&self, mut request: Request<BodyWrapper<Bytes>>) -> Outcome<Response<Bytes>> {
+    async fn send(&self, mut request: Request<BodyWrapper<Bytes>>) -> AcmeResult<Response<Bytes>> {
         let uri = request.uri().clone();
         *self.retry_after.lock() = None;
         if uri.scheme_str() != Some("https") {
@@ -71,7 +71,7 @@ impl Client {
 
         let agent = user_agent(request.headers().get(USER_AGENT));
         request.headers_mut().insert(USER_AGENT, agent);
-        let response = self.http.fetch(request, REQUEST_TIMEOUT, BODY_BYTES_MAX).await;
+        let response = self.http.fetch(request, REQUEST_TIMEOUT, MAX_BODY_BYTES).await;
         let (parts, body) = response.map_err(|error| other_error(error.to_string()))?.into_parts();
 
         let is_error = parts.status.is_client_error() || parts.status.is_server_error();
@@ -92,7 +92,7 @@ impl HttpClient for Client {
     fn request(
         &self,
         request: Request<BodyWrapper<Bytes>>,
-    ) -> Pin<Box<dyn Future<Output = Outcome<BytesResponse>> + Send>> {
+    ) -> Pin<Box<dyn Future<Output = AcmeResult<BytesResponse>> + Send>> {
         let client = self.clone();
         Box::pin(async move { Ok(client.send(request).await?.map(Full::new).into()) })
     }
@@ -115,14 +115,14 @@ fn other_error(message: String) -> Error {
     Error::Other(message.into())
 }
 
-/// Parses `Retry-After`: seconds or a date (RFC 9110 §10.2.3), limited to [`RETRY_AFTER_MAX`].
+/// Parses `Retry-After`: seconds or a date (RFC 9110 §10.2.3), limited to [`MAX_RETRY_AFTER`].
 fn parse_retry_after(value: &HeaderValue, now: SystemTime) -> Option<Duration> {
     let text = value.to_str().ok()?.trim();
     let wait = match text.parse() {
         Ok(seconds) => Duration::from_secs(seconds),
         Err(_) => httpdate::parse_http_date(text).ok()?.duration_since(now).ok()?,
     };
-    Some(wait.min(RETRY_AFTER_MAX))
+    Some(wait.min(MAX_RETRY_AFTER))
 }
 
 #[cfg(test)]

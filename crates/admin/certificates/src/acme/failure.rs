@@ -8,7 +8,7 @@ use instant_acme::{Error, Problem, Subproblem};
 /// A failed ACME request or order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Failure {
-    pub(super) kind: Kind,
+    pub(super) kind: FailureKind,
     /// A sentence fragment that explains the failure, quoting the CA where possible.
     pub(super) reason: Text,
     /// Delay requested by the CA (`Retry-After`, RFC 8555 §6.6).
@@ -19,7 +19,7 @@ pub(super) struct Failure {
 
 /// Distinguishes failures that need special handling.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum FailureKind {
     Other,
     /// The CA no longer recognizes the account.
     NoAccount,
@@ -28,25 +28,25 @@ pub(super) enum Kind {
 /// Prefix of ACME problem types (RFC 8555 §6.7).
 const TYPE_PREFIX: &str = "urn:ietf:params:acme:error:";
 /// Reasons are stored and displayed, so they are truncated to this length.
-const CHARS_MAX: usize = 800;
+const MAX_REASON_CHARS: usize = 800;
 
 impl Failure {
     /// Creates a generic failure from an untranslated sentence fragment.
-    pub(super) fn new(why: impl Into<String>) -> Self {
-        let why: String = why.into();
-        Self::translatable(Text::untranslated(why))
+    pub(super) fn new(message: impl Into<String>) -> Self {
+        let message: String = message.into();
+        Self::translatable(Text::untranslated(message))
     }
 
     /// Like [`Self::new`], but for Hearth's own messages. A message that has to be truncated loses its translation.
-    pub(super) fn translatable(why: Text) -> Self {
-        let english = why.to_string();
-        let shown = sanitize(&english);
+    pub(super) fn translatable(message: Text) -> Self {
+        let english = message.to_string();
+        let sanitized = sanitize(&english);
         Self {
-            kind: Kind::Other,
-            reason: if shown == english {
-                why
+            kind: FailureKind::Other,
+            reason: if sanitized == english {
+                message
             } else {
-                Text::untranslated(shown)
+                Text::untranslated(sanitized)
             },
             retry_after: None,
             names: Vec::new(),
@@ -63,8 +63,8 @@ impl Failure {
             .as_deref()
             .and_then(|kind| kind.strip_prefix(TYPE_PREFIX))
         {
-            Some("accountDoesNotExist") => Kind::NoAccount,
-            _ => Kind::Other,
+            Some("accountDoesNotExist") => FailureKind::NoAccount,
+            _ => FailureKind::Other,
         };
         let names = problem.subproblems.iter().filter_map(|part| part.identifier.as_ref());
         Self {
@@ -96,13 +96,13 @@ impl From<Error> for Failure {
             Error::Timeout(_) => Self::timed_out(),
             Error::Json(error) => Self::translatable(text!("the response is not valid ACME (RFC 8555): {error}")),
             Error::Other(other) => {
-                let mut why = other.to_string();
+                let mut message = other.to_string();
                 let mut cause = other.source();
                 while let Some(error) = cause {
-                    why += &format!(": {error}");
+                    message += &format!(": {error}");
                     cause = error.source();
                 }
-                Self::new(why)
+                Self::new(message)
             }
             other => Self::new(other.to_string()),
         }
@@ -122,10 +122,10 @@ fn describe(problem: &Problem) -> String {
 
 /// Formats a per-identifier subproblem (RFC 8555 §6.7.1).
 fn describe_subproblem(problem: &Subproblem) -> Option<String> {
-    let why = format_reason(problem.r#type.as_deref(), problem.detail.as_deref())?;
+    let reason = format_reason(problem.r#type.as_deref(), problem.detail.as_deref())?;
     Some(match &problem.identifier {
-        Some(identifier) => format!("{}: {why}", identifier.authorized(false)),
-        None => why,
+        Some(identifier) => format!("{}: {reason}", identifier.authorized(false)),
+        None => reason,
     })
 }
 
@@ -146,7 +146,7 @@ fn sanitize(reason: &str) -> String {
     let mut text: String = reason
         .chars()
         .map(|ch| if ch.is_control() { ' ' } else { ch })
-        .take(CHARS_MAX)
+        .take(MAX_REASON_CHARS)
         .collect();
     if text.len() < reason.len() {
         text.push('…');
@@ -158,38 +158,41 @@ fn sanitize(reason: &str) -> String {
 mod tests {
     use super::*;
 
-    fn check(problem: &str, kind: Kind, why: &str) {
+    fn check(problem: &str, kind: FailureKind, expected_reason: &str) {
         let problem: Problem = serde_json::from_str(problem).expect("a problem document");
         let failure = Failure::from_problem(&problem);
-        assert_eq!((failure.kind, failure.reason.to_string().as_str()), (kind, why));
+        assert_eq!(
+            (failure.kind, failure.reason.to_string().as_str()),
+            (kind, expected_reason)
+        );
     }
 
     #[test]
     fn failure_quotes_ca_message() {
         check(
             r#"{"type":"urn:ietf:params:acme:error:dns","detail":"no A record for x.test."}"#,
-            Kind::Other,
+            FailureKind::Other,
             "dns: no A record for x.test",
         );
         check(
             r#"{"type":"urn:ietf:params:acme:error:accountDoesNotExist"}"#,
-            Kind::NoAccount,
+            FailureKind::NoAccount,
             "accountDoesNotExist",
         );
         check(
             r#"{"detail":"bad","subproblems":[{"detail":"one"},{"detail":"two"}]}"#,
-            Kind::Other,
+            FailureKind::Other,
             "bad (one; two)",
         );
         check(
             r#"{"detail":"two names","subproblems":[
                 {"type":"urn:ietf:params:acme:error:caa","identifier":{"type":"dns","value":"a.test"}},
                 {"type":"urn:ietf:params:acme:error:dns","detail":"none.","identifier":{"type":"dns","value":"b.test"}}]}"#,
-            Kind::Other,
+            FailureKind::Other,
             "two names (a.test: caa; b.test: dns: none)",
         );
-        check("{}", Kind::Other, "the CA gave no reason");
+        check("{}", FailureKind::Other, "the CA gave no reason");
         let long = Failure::new("ä\n".repeat(1000)).reason.to_string();
-        assert!(long.chars().count() == CHARS_MAX + 1 && !long.contains('\n'));
+        assert!(long.chars().count() == MAX_REASON_CHARS + 1 && !long.contains('\n'));
     }
 }

@@ -131,14 +131,14 @@ impl OrderedHost {
     }
 }
 
-fn describe_failure(at: &str, why: &Text, next: Option<String>, until: Option<String>) -> Text {
+fn describe_failure(at: &str, reason: &Text, next: Option<String>, until: Option<String>) -> Text {
     match (next, until) {
         (Some(next), Some(until)) => {
-            text!("failed {at}: {why}; next attempt {next}; the previous certificate is valid until {until}")
+            text!("failed {at}: {reason}; next attempt {next}; the previous certificate is valid until {until}")
         }
-        (Some(next), None) => text!("failed {at}: {why}; next attempt {next}"),
-        (None, Some(until)) => text!("failed {at}: {why}; the previous certificate is valid until {until}"),
-        (None, None) => text!("failed {at}: {why}"),
+        (Some(next), None) => text!("failed {at}: {reason}; next attempt {next}"),
+        (None, Some(until)) => text!("failed {at}: {reason}; the previous certificate is valid until {until}"),
+        (None, None) => text!("failed {at}: {reason}"),
     }
 }
 
@@ -153,7 +153,7 @@ impl AcmeOverview {
         }];
         if let Some(consent) = &self.consent {
             let by = &consent.by;
-            let when = time_text(consent.at);
+            let when = format_timestamp(consent.at);
             lines.push(match consent.terms.as_str() {
                 "" => format!("this CA has no terms of service; it was selected by {by} {when}"),
                 terms => format!("{by} agreed to {terms} {when}"),

@@ -6,21 +6,22 @@
 
 use std::{sync::Arc, time::Duration};
 
-use base::jobs::{Done, Job, Outcome};
+use base::jobs::{Job, JobSuccess, Outcome};
 use cluster::Fence;
 use i18n::{StaticText, Translatable, text};
 use jiff::Timestamp;
 use ops::{OpsError, Services};
 use rustls::ClientConfig;
-use storage::{Changes, Host};
+use storage::{ChangeSubscription, Host};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use transport::{check_chain, parse_pair};
 
 use super::{
-    Account, AcmeLocal, ExternalAccountBinding, Failure, Issued, Kind, NewAccount, operations::agree_as_configured,
+    Account, ExternalAccountBinding, Failure, FailureKind, IssuedCertificate, NewAccount, NodeAcme,
+    operations::agree_as_configured,
 };
-use crate::{Acme, AcmeSettings, AcmeWork, DueHost, LocalCertificates as _, OrderFailure, Vault};
+use crate::{Acme, AcmeSettings, DueHost, DueOrders, LocalCertificates as _, OrderFailure, Vault};
 
 /// Dependencies of the certificate ordering job.
 pub struct AcmeJob {
@@ -29,7 +30,7 @@ pub struct AcmeJob {
     /// Stores private keys and account credentials.
     pub vault: Vault,
     /// Provides this node's TLS client configuration and service domains.
-    pub local: AcmeLocal,
+    pub local: NodeAcme,
     /// Closed while this node is cut off from its cluster. No order is started during that time.
     pub fence: Arc<Fence>,
     /// Whether `acme.agree_to_terms` is set in the configuration.
@@ -41,28 +42,28 @@ pub struct AcmeJob {
 /// End-to-end timeout for an order, including account setup. Must be shorter than the claim timeout.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 /// Maximum interval between checks for due orders, so that clock and leadership changes are noticed.
-const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(30);
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// Minimum interval between checks for due orders.
-const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(500);
+const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 impl AcmeJob {
     /// Builds the job, which is also woken by database changes.
     ///
     /// The scheduler never cancels this job. Instead, it watches `stop` and releases its claim on shutdown, so that
     /// another node can place the order immediately.
-    pub fn job(self, changes: Changes) -> Job {
+    pub fn job(self, changes: ChangeSubscription) -> Job {
         let job = Job::new(
             StaticText("Order certificates"),
-            CHECK_INTERVAL_MAX,
+            MAX_CHECK_INTERVAL,
             Arc::new(self),
             Self::order_due,
         );
-        job.never_cancelled().woken_by(changes.into_stream())
+        job.non_cancellable().woken_by(changes.into_stream())
     }
 
     async fn order_due(self: Arc<Self>) -> Outcome {
         if !self.fence.is_open() {
-            return Ok(Done::skipped());
+            return Ok(JobSuccess::skipped());
         }
         if self.agrees_to_terms
             && let Err(error) = agree_as_configured(&self.services).await
@@ -72,7 +73,7 @@ impl AcmeJob {
 
         let work = self.services.subsystem::<Acme>().due_orders().await?;
         if work.due.is_empty() {
-            return Ok(Done::skipped().again_in(next_check(&work)));
+            return Ok(JobSuccess::skipped().with_next_delay(next_check(&work)));
         }
 
         // An issued certificate cannot be stored without the encryption key, so leave the order to a node that has it.
@@ -80,13 +81,13 @@ impl AcmeJob {
         let mut account_failure = None;
         for due_host in &work.due {
             if self.stop.is_cancelled() || !self.fence.is_open() {
-                return Ok(Done::skipped());
+                return Ok(JobSuccess::skipped());
             }
             if let Err(error) = self.order_host(&work.settings, due_host, &mut account_failure).await {
                 tracing::warn!(target: "acme", host = due_host.host.domain, %error, "failed to order certificate");
             }
         }
-        Ok(Done::quietly().again_in(next_check(&work)))
+        Ok(JobSuccess::without_summary().with_next_delay(next_check(&work)))
     }
 
     /// Orders one host's certificate, unless another node has claimed it.
@@ -106,38 +107,40 @@ impl AcmeJob {
         }
 
         let order = timeout(ORDER_TIMEOUT, self.order(settings, host, account_failure));
-        let Some(ordered) = self.stop.run_until_cancelled(order).await else {
+        let Some(result) = self.stop.run_until_cancelled(order).await else {
             return self.services.subsystem::<Acme>().release_claim(host, &claim_id).await;
         };
 
-        let failure = match ordered.unwrap_or_else(|_| Err(Failure::timed_out())) {
-            Ok(Issued { chain, key }) => match self.vault.store_issued(host, &claim_id, &chain, &key).await {
-                Ok(true) => {
-                    tracing::info!(target: "acme", host = host.domain, "certificate issued");
-                    return Ok(());
+        let failure = match result.unwrap_or_else(|_| Err(Failure::timed_out())) {
+            Ok(IssuedCertificate { chain, key }) => {
+                match self.vault.store_issued(host, &claim_id, &chain, &key).await {
+                    Ok(true) => {
+                        tracing::info!(target: "acme", host = host.domain, "certificate issued");
+                        return Ok(());
+                    }
+                    Ok(false) => {
+                        tracing::warn!(
+                            target: "acme",
+                            host = host.domain,
+                            "certificate order took too long: another node has claimed it"
+                        );
+                        return Ok(());
+                    }
+                    Err(error) => Failure::new(error.to_string()),
                 }
-                Ok(false) => {
-                    tracing::warn!(
-                        target: "acme",
-                        host = host.domain,
-                        "certificate order took too long: another node has claimed it"
-                    );
-                    return Ok(());
-                }
-                Err(error) => Failure::new(error.to_string()),
-            },
+            }
             Err(failure) => failure,
         };
 
-        let rejection = OrderFailure {
+        let order_failure = OrderFailure {
             reason: failure.reason.on_node(self.services.node_name()),
             retry_after: failure.retry_after,
         };
         self.services
             .subsystem::<Acme>()
-            .record_failure(due_host, &claim_id, &rejection)
+            .record_failure(due_host, &claim_id, &order_failure)
             .await?;
-        tracing::error!(target: "acme", host = host.domain, why = rejection.reason.to_string(), "certificate order failed");
+        tracing::error!(target: "acme", host = host.domain, why = order_failure.reason.to_string(), "certificate order failed");
         Ok(())
     }
 
@@ -146,7 +149,7 @@ impl AcmeJob {
         settings: &AcmeSettings,
         host: &Host,
         account_failure: &mut Option<Failure>,
-    ) -> Result<Issued, Failure> {
+    ) -> Result<IssuedCertificate, Failure> {
         if let Some(failure) = account_failure {
             return Err(failure.clone());
         }
@@ -158,10 +161,12 @@ impl AcmeJob {
         let name = idna::domain_to_ascii(&host.domain)
             .map_err(|_| Failure::translatable(text!("{name} is not a valid DNS name", name = host.domain)))?;
         tracing::info!(target: "acme", host = host.domain, directory = settings.directory, "ordering a certificate");
-        let services = self.local.certificates.service_domains(&host.domain);
-        let issued = account.order(&name, &services, self.services.subsystem::<Acme>()).await;
+        let service_domains = self.local.certificates.service_domains(&host.domain);
+        let issued = account
+            .order(&name, &service_domains, self.services.subsystem::<Acme>())
+            .await;
         if let Err(failure) = &issued
-            && failure.kind == Kind::NoAccount
+            && failure.kind == FailureKind::NoAccount
         {
             // The next attempt registers a new account.
             let cleared = self.vault.store_account(&settings.directory, None).await;
@@ -170,13 +175,13 @@ impl AcmeJob {
 
         let issued = issued?;
         verify_issued(&host.domain, &issued)
-            .map_err(|why| Failure::translatable(text!("the issued certificate cannot be used: {why}")))?;
+            .map_err(|reason| Failure::translatable(text!("the issued certificate cannot be used: {reason}")))?;
         Ok(issued)
     }
 
     /// Opens the stored ACME account, or registers a new one.
     async fn account(&self, settings: &AcmeSettings) -> Result<Account, Failure> {
-        let failed = |error: OpsError| Failure::translatable(error.text());
+        let to_failure = |error: OpsError| Failure::translatable(error.text());
         let tls: Arc<ClientConfig> = self
             .local
             .certificates
@@ -184,18 +189,18 @@ impl AcmeJob {
             .map_err(|error| Failure::new(error.to_string()))?;
         let directory = &settings.directory;
 
-        if let Some(stored) = self.vault.account(directory).await.map_err(failed)? {
+        if let Some(stored) = self.vault.account(directory).await.map_err(to_failure)? {
             match Account::restore(&stored, &settings.contact, Arc::clone(&tls)).await {
                 Ok((account, updated)) => {
                     if let Some(updated) = updated {
                         self.vault
                             .store_account(directory, Some(&updated))
                             .await
-                            .map_err(failed)?;
+                            .map_err(to_failure)?;
                     }
                     return Ok(account);
                 }
-                Err(failure) if failure.kind == Kind::NoAccount => {}
+                Err(failure) if failure.kind == FailureKind::NoAccount => {}
                 Err(failure) => return Err(failure),
             }
         }
@@ -209,20 +214,20 @@ impl AcmeJob {
         self.vault
             .store_account(directory, Some(&stored))
             .await
-            .map_err(failed)?;
+            .map_err(to_failure)?;
         tracing::info!(target: "acme", directory, "registered ACME account");
         Ok(account)
     }
 }
 
 /// Returns the time until the next order is due, clamped to the check interval bounds.
-fn next_check(work: &AcmeWork) -> Duration {
+fn next_check(work: &DueOrders) -> Duration {
     let until = work
         .next_at
         .map(|at| Timestamp::now().duration_until(at).try_into().unwrap_or_default());
     until
         .unwrap_or(Duration::MAX)
-        .clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX)
+        .clamp(MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL)
 }
 
 fn account_binding(settings: &AcmeSettings) -> Result<Option<ExternalAccountBinding>, Failure> {
@@ -239,7 +244,7 @@ fn account_binding(settings: &AcmeSettings) -> Result<Option<ExternalAccountBind
 }
 
 /// Verifies that the key matches the certificate and that the chain is valid for `host`.
-fn verify_issued(host: &str, issued: &Issued) -> Result<(), String> {
+fn verify_issued(host: &str, issued: &IssuedCertificate) -> Result<(), String> {
     let pair = parse_pair(&issued.chain, &issued.key).map_err(|error| error.to_string())?;
     if !pair.is_for(host) {
         return Err(format!("it is valid for {} only", pair.info().subject_names.join(", ")));

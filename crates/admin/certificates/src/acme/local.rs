@@ -7,22 +7,22 @@ use crate::{AcmeDirectory, CertificateManager, LocalAcme};
 
 /// Implements `LocalAcme` using this node's certificate manager.
 #[derive(Clone)]
-pub struct AcmeLocal {
+pub struct NodeAcme {
     /// Provides the TLS client configuration and the configured certificate.
     pub certificates: CertificateManager,
     /// Whether this node listens for challenges (`acme.listen`).
     pub is_listening: bool,
 }
 
-impl LocalAcme for AcmeLocal {
+impl LocalAcme for NodeAcme {
     fn requirements<'a>(&'a self, directory: &'a str) -> NodeReply<'a, Result<AcmeDirectory, Text>> {
         Box::pin(async move {
-            let found = super::fetch_directory(directory, self.certificates.client_tls()?)
+            let metadata = super::fetch_directory(directory, self.certificates.client_tls()?)
                 .await
                 .map_err(|failure| failure.reason)?;
             Ok(AcmeDirectory {
-                terms: found.terms_of_service.unwrap_or_default(),
-                needs_binding: found.external_account_required,
+                terms: metadata.terms_of_service.unwrap_or_default(),
+                needs_binding: metadata.external_account_required,
             })
         })
     }

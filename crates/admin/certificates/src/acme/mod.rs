@@ -33,13 +33,13 @@ use storage::{AcmeOrder, CertificateOrigin, Host, Storage, StoredCertificate};
 
 use account::{Account, ExternalAccountBinding, NewAccount};
 use directory::fetch_directory;
-use failure::{Failure, Kind};
-use order::Issued;
+use failure::{Failure, FailureKind};
+use order::IssuedCertificate;
 
 pub use self::{info::*, operations::*, settings::*, vault::*, work::*};
 pub use challenge::{CHALLENGE_LIMITS, challenge_router};
 pub use job::AcmeJob;
-pub use local::AcmeLocal;
+pub use local::NodeAcme;
 
 /// Handle to the ACME state shared by all nodes.
 #[derive(Clone)]
@@ -129,13 +129,13 @@ impl Acme {
             severity: Severity::Good,
             description: Text::default(),
             valid_until: current.map(|current| current.until),
-            is_ordered: stored.is_some_and(|stored| stored.source == CertificateOrigin::Acme),
+            is_ordered: stored.is_some_and(|stored| stored.origin == CertificateOrigin::Acme),
             next_at: matches!(state, AcmeState::Failed | AcmeState::Valid).then(|| next_at),
             failed_at,
             why: failed.map(|order| storage::decode_text(order.error.as_deref().unwrap_or_default())),
             failures: failed.map_or(0, |order| order.failures),
         };
-        (host.severity, host.description) = host.describe(&time_text);
+        (host.severity, host.description) = host.describe(&format_timestamp);
         host
     }
 

@@ -12,7 +12,7 @@ pub struct ShowAcme {}
 impl Operation for ShowAcme {
     const NAME: &str = "certificate.acme.status";
     const ROUTE: Route = Route::get("/acme");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = AcmeOverview;
 
@@ -27,7 +27,7 @@ impl Operation for ShowAcme {
                 .collect(),
             enabled: snapshot.settings.is_enabled,
             // Owners need the unredacted URL, because their settings form submits it back.
-            directory_url: match ChangeAcme::NEEDS.allows(cx.actor.role()) {
+            directory_url: match ChangeAcme::PERMISSION.allows(cx.actor.role()) {
                 true => snapshot.settings.directory,
                 false => auth_backends::redact_urls(&snapshot.settings.directory),
             },
@@ -55,13 +55,13 @@ pub struct FetchCaRequirements {
 
 impl Operation for FetchCaRequirements {
     const NAME: &str = "acme.requirements";
-    const NEEDS: Needs = ChangeAcme::NEEDS;
+    const PERMISSION: Permission = ChangeAcme::PERMISSION;
     const EFFECTS: &[Effect] = &[Effect::Outbound];
     type Output = AcmeDirectory;
 
     async fn run(self, cx: Call<'_>) -> Result<AcmeDirectory, OpsError> {
         let reply = cx.subsystem::<Acme>().local.requirements(&self.directory).await;
-        reply.map_err(|why| field_error("directory", why))
+        reply.map_err(|reason| field_error("directory", reason))
     }
 }
 
@@ -89,7 +89,7 @@ pub struct ChangeAcme {
 impl Operation for ChangeAcme {
     const NAME: &str = "acme.turn-on";
     const ROUTE: Route = Route::put("/acme").body("AcmeChange");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[Effect::Outbound];
     type Output = AcmeOverview;
 
@@ -127,17 +127,20 @@ impl ChangeAcme {
             })
             .await?;
         if requirements.needs_binding && self.eab_key_id.as_ref().unwrap_or(&settings.binding_id).is_empty() {
-            let why = text!("this CA requires external account binding (EAB): enter the key it issued to you");
-            return Err(field_error("eab_key_id", why));
+            let reason = text!("this CA requires external account binding (EAB): enter the key it issued to you");
+            return Err(field_error("eab_key_id", reason));
         }
 
         let hosts = cx.domains().await?;
         let is_known = |name: &&String| hosts.iter().any(|host| host.eq_ignore_ascii_case(name));
         if let Some(unknown_host) = self.wanted_hosts.iter().flatten().find(|name| !is_known(name)) {
-            return Err(field_error("hosts", text!("this server has no host {stranger}", stranger = unknown_host)));
+            return Err(field_error(
+                "hosts",
+                text!("this server has no host {stranger}", stranger = unknown_host),
+            ));
         }
 
-        agree(
+        accept_terms(
             &cx,
             cx.actor,
             &directory,
@@ -173,7 +176,7 @@ pub struct OrderCertificate {
 impl Operation for OrderCertificate {
     const NAME: &str = "acme.order";
     const ROUTE: Route = Route::post("/certificates/{host}/order");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[Effect::Outbound];
     type Output = ();
 
@@ -184,24 +187,24 @@ impl Operation for OrderCertificate {
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let snapshot = cx.subsystem::<Acme>().load_snapshot().await?;
         let now = cx.storage.now();
-        let Some(known) = snapshot.hosts.iter().find(|known| known.domain == self.host) else {
+        let Some(target) = snapshot.hosts.iter().find(|target| target.domain == self.host) else {
             return Err(OpsError::no_host(
                 &self.host,
                 snapshot.hosts.iter().map(|host| host.domain.clone()),
             ));
         };
-        let why = match cx.subsystem::<Acme>().host_status(&snapshot, known, now).state {
+        let reason = match cx.subsystem::<Acme>().host_status(&snapshot, target, now).state {
             AcmeState::Off => text!("ACME is disabled for this host: enable it first"),
             AcmeState::Configured => text!("this host's certificate is set in the configuration: change it there"),
             AcmeState::NoConsent => text!("the CA's terms of service have not been accepted"),
             AcmeState::Ordering => text!("a certificate is already being ordered"),
-            _ if snapshot.order(known).is_some_and(|order| order.retry_after > now) => {
+            _ if snapshot.order(target).is_some_and(|order| order.retry_after > now) => {
                 text!("the CA will not accept a new order before the next scheduled attempt")
             }
             // Queue the request in the database, because any node may place the order.
-            _ => return Ok(cx.storage.acme().request_order(known.id).await?),
+            _ => return Ok(cx.storage.acme().request_order(target.id).await?),
         };
-        Err(OpsError::Rejected(why))
+        Err(OpsError::Rejected(reason))
     }
 }
 
@@ -220,25 +223,25 @@ pub(super) async fn agree_as_configured(services: &Services) -> Result<(), OpsEr
     }
     let directory = settings.directory.clone();
     let terms = services.call(actor, FetchCaRequirements { directory }).await?.terms;
-    agree(services, actor, &settings.directory, &terms, Some(&terms)).await
+    accept_terms(services, actor, &settings.directory, &terms, Some(&terms)).await
 }
 
 /// Records that `actor` has accepted the terms of service at the URL `terms`, unless they are already accepted.
-/// `agreed` is the URL that the actor consented to, which must match.
-async fn agree(
+/// `agreed_terms` is the URL that the actor consented to, which must match.
+async fn accept_terms(
     services: &Services,
     actor: &Actor,
     directory: &str,
     terms: &str,
-    agreed: Option<&str>,
+    agreed_terms: Option<&str>,
 ) -> Result<(), OpsError> {
-    let before = services.storage.acme().account(directory).await?;
-    if before.is_some_and(|account| account.terms == terms) {
+    let existing = services.storage.acme().account(directory).await?;
+    if existing.is_some_and(|account| account.terms == terms) {
         return Ok(());
     }
-    if !terms.is_empty() && agreed.map(str::trim) != Some(terms) {
-        let why = text!("read and accept the CA's terms of service at {terms}");
-        return Err(field_error("agreed", why));
+    if !terms.is_empty() && agreed_terms.map(str::trim) != Some(terms) {
+        let reason = text!("read and accept the CA's terms of service at {terms}");
+        return Err(field_error("agreed", reason));
     }
     let entry = Entry::new(directory).after(terms.to_owned());
     let work = async {
@@ -248,13 +251,13 @@ async fn agree(
     services.audit.record_work(actor, "acme.agree", entry, work).await
 }
 
-fn field_error(field: &str, why: Text) -> OpsError {
-    OpsError::Certificate(CertificateRejection::new(field, why))
+fn field_error(field: &str, reason: Text) -> OpsError {
+    OpsError::Certificate(CertificateRejection::new(field, reason))
 }
 
 /// Attributes a property validation error to the corresponding form field.
 fn map_property_error(error: OpsError) -> OpsError {
-    let OpsError::Values(invalid) = &error else {
+    let OpsError::InvalidProperties(invalid) = &error else {
         return error;
     };
     let fields = [
@@ -267,5 +270,5 @@ fn map_property_error(error: OpsError) -> OpsError {
     let found = fields
         .iter()
         .find_map(|(name, field)| Some(field_error(field, invalid.get(*name)?.text())));
-    found.unwrap_or_else(|| error.first())
+    found.unwrap_or_else(|| error.into_first_error())
 }

@@ -12,11 +12,11 @@ use instant_acme::{
 use rcgen::{CertificateParams, DistinguishedName, KeyPair, PKCS_ECDSA_P256_SHA256};
 use tokio::time::sleep;
 
-use super::{Account, Failure, Kind};
+use super::{Account, Failure, FailureKind};
 use crate::Acme;
 
 /// An issued certificate.
-pub(super) struct Issued {
+pub(super) struct IssuedCertificate {
     /// PEM certificate chain, leaf first.
     pub(super) chain: String,
     /// PEM private key.
@@ -38,11 +38,16 @@ impl Account {
     ///
     /// # Errors
     /// Fails if the CA rejects the order, cannot validate `domain`, or times out.
-    pub(super) async fn order(&self, domain: &str, services: &[String], challenges: &Acme) -> Result<Issued, Failure> {
+    pub(super) async fn order(
+        &self,
+        domain: &str,
+        services: &[String],
+        acme: &Acme,
+    ) -> Result<IssuedCertificate, Failure> {
         let mut services = services.to_vec();
         loop {
             let names: Vec<String> = [domain.to_owned()].into_iter().chain(services.clone()).collect();
-            let failure = match self.order_names(&names, challenges).await {
+            let failure = match self.order_names(&names, acme).await {
                 Ok(issued) => return Ok(issued),
                 Err(failure) => failure,
             };
@@ -59,32 +64,32 @@ impl Account {
         }
     }
 
-    async fn order_names(&self, names: &[String], challenges: &Acme) -> Result<Issued, Failure> {
+    async fn order_names(&self, names: &[String], acme: &Acme) -> Result<IssuedCertificate, Failure> {
         let mut tokens = Vec::new();
-        let issued = self.order_validated(names, challenges, &mut tokens).await;
+        let issued = self.run_order(names, acme, &mut tokens).await;
         for token in &tokens {
             // Best effort: a leftover challenge response expires on its own.
-            let _ = challenges.delete_challenge(token).await;
+            let _ = acme.delete_challenge(token).await;
         }
         issued
     }
 
     /// Runs one order to completion. Adds each published challenge token to `tokens`, for the caller to clean up.
-    async fn order_validated(
+    async fn run_order(
         &self,
         names: &[String],
-        challenges: &Acme,
+        acme: &Acme,
         tokens: &mut Vec<String>,
-    ) -> Result<Issued, Failure> {
-        let failed = |error: Error| self.client.failure(error);
+    ) -> Result<IssuedCertificate, Failure> {
+        let to_failure = |error: Error| self.client.failure(error);
         let identifiers: Vec<Identifier> = names.iter().cloned().map(Identifier::Dns).collect();
         let mut order = self
             .account
             .new_order(&NewOrder::new(&identifiers))
             .await
-            .map_err(failed)?;
+            .map_err(to_failure)?;
 
-        self.validate(&mut order, challenges, tokens).await?;
+        self.validate(&mut order, acme, tokens).await?;
         match order.poll_ready(&POLLING).await {
             Ok(OrderStatus::Ready) => {}
             Ok(_) => return Err(self.rejection(&mut order).await),
@@ -92,26 +97,26 @@ impl Account {
             Err(error @ Error::Api(_)) => {
                 let rejection = self.rejection(&mut order).await;
                 return Err(if rejection.names.is_empty() {
-                    failed(error)
+                    to_failure(error)
                 } else {
                     rejection
                 });
             }
-            Err(error) => return Err(failed(error)),
+            Err(error) => return Err(to_failure(error)),
         }
 
         let (request, key) = signing_request(names).map_err(|error| Failure::new(error.to_string()))?;
-        order.finalize_csr(&request).await.map_err(failed)?;
-        let chain = order.poll_certificate(&POLLING).await.map_err(failed)?;
-        Ok(Issued { chain, key })
+        order.finalize_csr(&request).await.map_err(to_failure)?;
+        let chain = order.poll_certificate(&POLLING).await.map_err(to_failure)?;
+        Ok(IssuedCertificate { chain, key })
     }
 
     /// Publishes a challenge response for each pending authorization and requests validation.
-    async fn validate(&self, order: &mut Order, challenges: &Acme, tokens: &mut Vec<String>) -> Result<(), Failure> {
-        let failed = |error: Error| self.client.failure(error);
+    async fn validate(&self, order: &mut Order, acme: &Acme, tokens: &mut Vec<String>) -> Result<(), Failure> {
+        let to_failure = |error: Error| self.client.failure(error);
         let mut authorizations = order.authorizations();
         while let Some(authorization) = authorizations.next().await {
-            let mut authorization = authorization.map_err(failed)?;
+            let mut authorization = authorization.map_err(to_failure)?;
             match authorization.status {
                 AuthorizationStatus::Valid => continue,
                 AuthorizationStatus::Pending => {}
@@ -125,9 +130,9 @@ impl Account {
 
             let response = challenge.key_authorization();
             tokens.push(challenge.token.clone());
-            let stored = challenges.put_challenge(&challenge.token, response.as_str()).await;
-            stored.map_err(|why| Failure::translatable(text!("cannot store the challenge response: {why}")))?;
-            challenge.set_ready().await.map_err(failed)?;
+            let stored = acme.put_challenge(&challenge.token, response.as_str()).await;
+            stored.map_err(|reason| Failure::translatable(text!("cannot store the challenge response: {reason}")))?;
+            challenge.set_ready().await.map_err(to_failure)?;
         }
         Ok(())
     }
@@ -168,7 +173,7 @@ fn accepted_services(domain: &str, services: &[String], failure: &Failure) -> Op
         .cloned()
         .partition(|name| failure.names.contains(name) || failure.reason.to_string().contains(name.as_str()));
     let is_final = services.is_empty()
-        || failure.kind == Kind::NoAccount
+        || failure.kind == FailureKind::NoAccount
         || failure.names.iter().any(|name| name == domain)
         || (rejected.is_empty() && failure.retry_after.is_some());
     if is_final {
@@ -217,9 +222,9 @@ mod tests {
 
     #[test]
     fn ca_rate_limits_are_respected() {
-        let limited = |why: &str| Failure {
+        let limited = |reason: &str| Failure {
             retry_after: Some(Duration::from_secs(3600)),
-            ..Failure::new(why)
+            ..Failure::new(reason)
         };
         check(&limited("rateLimited: too many new orders"), None);
         let per_name = limited("rateLimited: too many failed authorizations for \"conference.x.test\"");

@@ -21,7 +21,7 @@ pub struct AcmeSettings {
     pub is_enabled: bool,
     /// The CA's ACME directory URL. Its TLS certificate must chain to a system root or to a CA in tls.trust.
     #[property("acme.directory_url", "ACME directory URL", text = DIRECTORY)]
-    #[effects(LastingAccess, Outbound)]
+    #[effects(PersistentAccess, Outbound)]
     #[default(LETS_ENCRYPT.to_owned())]
     pub directory: String,
     /// Optional email address that the CA reports problems to.
@@ -56,13 +56,13 @@ impl AcmeSettings {
     /// Returns whether certificates should be ordered for `host`.
     #[must_use]
     pub fn is_enabled_for(&self, host: &str) -> bool {
-        self.is_enabled && (self.hosts.is_empty() || self.hosts.iter().any(|wanted| wanted.eq_ignore_ascii_case(host)))
+        self.is_enabled && (self.hosts.is_empty() || self.hosts.iter().any(|listed| listed.eq_ignore_ascii_case(host)))
     }
 }
 
 const BASE64: Check = Check {
     allowed: StaticText("a base64 key of up to 1000 characters"),
-    is_allowed: |text| text.is_empty() || text.len() <= 1000 && binding_key(text).is_some(),
+    is_allowed: |text| text.is_empty() || text.len() <= 1000 && decode_binding_key(text).is_some(),
 };
 const DIRECTORY: Check = Check {
     allowed: StaticText("an https URL, such as \"https://ca.example.org/directory\""),
@@ -86,7 +86,7 @@ const MAIL: Check = Check {
 
 /// Decodes an external account binding key. Most CAs use base64url, but some use standard base64.
 #[must_use]
-pub fn binding_key(text: &str) -> Option<Vec<u8>> {
+pub fn decode_binding_key(text: &str) -> Option<Vec<u8>> {
     let text = text.trim().trim_end_matches('=').replace('+', "-").replace('/', "_");
     URL_SAFE_NO_PAD.decode(text).ok().filter(|key| !key.is_empty())
 }

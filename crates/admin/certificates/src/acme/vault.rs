@@ -1,6 +1,6 @@
 //! Cluster-wide secrets, stored encrypted in the database: certificate private keys and ACME account credentials.
 
-use cluster::secrets::{SealError, Sealing};
+use cluster::secrets::{SealError, SecretCipher};
 use i18n::text;
 use ops::{OpsError, Services, accounts::Password};
 use storage::{CertificateOrigin, Host, Storage, StoredCertificate};
@@ -9,14 +9,14 @@ use storage::{CertificateOrigin, Host, Storage, StoredCertificate};
 #[derive(Clone)]
 pub struct Vault {
     storage: Storage,
-    sealing: Sealing,
+    cipher: SecretCipher,
 }
 
 impl Vault {
-    /// Creates a vault that encrypts values with `sealing` before writing them to `storage`.
+    /// Creates a vault that encrypts values with `cipher` before writing them to `storage`.
     #[must_use]
-    pub fn new(storage: Storage, sealing: Sealing) -> Self {
-        Self { storage, sealing }
+    pub fn new(storage: Storage, cipher: SecretCipher) -> Self {
+        Self { storage, cipher }
     }
 
     pub(crate) fn from_services(services: &Services) -> Self {
@@ -29,7 +29,7 @@ impl Vault {
     /// Fails with recovery instructions if the key is missing, or on a database error.
     #[crate::boxed]
     pub async fn check_key(&self) -> Result<(), OpsError> {
-        Ok(self.sealing.can_seal().await?)
+        Ok(self.cipher.check_can_seal().await?)
     }
 
     /// Lists the cluster-wide certificates, with their keys still sealed.
@@ -48,12 +48,12 @@ impl Vault {
     #[crate::boxed]
     pub async fn key(&self, stored: &StoredCertificate) -> Result<Password, OpsError> {
         let key = self
-            .sealing
+            .cipher
             .open(&certificate_context(&stored.domain), &stored.sealed_key)
             .await?;
         let text = String::from_utf8(key);
         text.map(Password::new)
-            .map_err(|_| OpsError::Sealed(text!("the decrypted value is not a key")))
+            .map_err(|_| OpsError::Encryption(text!("the decrypted value is not a key")))
     }
 
     /// Stores an imported certificate for all current and future nodes. Returns `false` if the host does not exist.
@@ -65,7 +65,7 @@ impl Vault {
             return Ok(false);
         };
         let sealed = self
-            .sealing
+            .cipher
             .seal(&certificate_context(domain), key.reveal().as_bytes())
             .await?;
         let store = self.storage.stored_certificates();
@@ -80,10 +80,14 @@ impl Vault {
     #[crate::boxed]
     pub async fn store_issued(&self, host: &Host, claim: &str, chain: &str, key: &str) -> Result<bool, OpsError> {
         let sealed = self
-            .sealing
+            .cipher
             .seal(&certificate_context(&host.domain), key.as_bytes())
             .await?;
-        Ok(self.storage.acme().succeed(host.id, claim, chain, &sealed).await?)
+        Ok(self
+            .storage
+            .acme()
+            .record_success(host.id, claim, chain, &sealed)
+            .await?)
     }
 
     /// Returns the ACME account credentials for `directory`, or `None` if no account is registered yet.
@@ -94,7 +98,7 @@ impl Vault {
     pub async fn account(&self, directory: &str) -> Result<Option<Vec<u8>>, OpsError> {
         let account = self.storage.acme().account(directory).await?;
         match account.and_then(|account| account.sealed_credentials) {
-            Some(sealed) => Ok(Some(self.sealing.open(&account_context(directory), &sealed).await?)),
+            Some(sealed) => Ok(Some(self.cipher.open(&account_context(directory), &sealed).await?)),
             None => Ok(None),
         }
     }
@@ -103,7 +107,7 @@ impl Vault {
     pub(crate) async fn delete_unreadable(&self) -> Result<usize, OpsError> {
         let mut count = 0;
         for (directory, sealed) in self.storage.acme().credentials().await? {
-            if let Err(SealError::Key(_)) = self.sealing.open(&account_context(&directory), &sealed).await {
+            if let Err(SealError::Key(_)) = self.cipher.open(&account_context(&directory), &sealed).await {
                 self.storage.acme().set_credentials(&directory, None).await?;
                 count += 1;
             }
@@ -111,7 +115,7 @@ impl Vault {
 
         // Delete certificates last, because that notifies all nodes and triggers new orders.
         for stored in self.certificates().await? {
-            if let Err(OpsError::Sealed(_)) = self.key(&stored).await {
+            if let Err(OpsError::Encryption(_)) = self.key(&stored).await {
                 self.storage.stored_certificates().remove(stored.host).await?;
                 count += 1;
             }
@@ -126,7 +130,7 @@ impl Vault {
     #[crate::boxed]
     pub async fn store_account(&self, directory: &str, credentials: Option<&[u8]>) -> Result<(), OpsError> {
         let sealed = match credentials {
-            Some(credentials) => Some(self.sealing.seal(&account_context(directory), credentials).await?),
+            Some(credentials) => Some(self.cipher.seal(&account_context(directory), credentials).await?),
             None => None,
         };
         let acme = self.storage.acme();

@@ -13,7 +13,7 @@ use storage::{AcmeFailure, Host, StoredCertificate};
 use super::{Acme, plan};
 
 /// The orders to place in one run of the job.
-pub struct AcmeWork {
+pub struct DueOrders {
     /// Settings in effect when the orders were selected.
     pub settings: super::AcmeSettings,
     /// Unclaimed hosts that need a certificate now.
@@ -49,12 +49,12 @@ impl Acme {
     /// # Errors
     /// Fails on a database error.
     #[crate::boxed]
-    pub async fn due_orders(&self) -> Result<AcmeWork, OpsError> {
+    pub async fn due_orders(&self) -> Result<DueOrders, OpsError> {
         let snapshot = Box::pin(self.load_snapshot()).await?;
         let now = self.storage.now();
         let mut due = Vec::new();
         let mut next_at = None::<Timestamp>;
-        let wanted =
+        let uses_acme =
             |host: &&Host| snapshot.settings.is_enabled_for(&host.domain) && !self.local.is_configured(&host.domain);
 
         let hosts: &[Host] = if snapshot.consent.is_some() {
@@ -62,7 +62,7 @@ impl Acme {
         } else {
             &[]
         };
-        for host in hosts.iter().filter(wanted) {
+        for host in hosts.iter().filter(uses_acme) {
             let order = snapshot.order(host);
             let at = plan::next_order_at(snapshot.certificate(host).and_then(parse_validity), order);
             if at > now {
@@ -74,7 +74,7 @@ impl Acme {
             }
         }
 
-        Ok(AcmeWork {
+        Ok(DueOrders {
             settings: snapshot.settings,
             due,
             next_at,
@@ -107,8 +107,8 @@ impl Acme {
     /// # Errors
     /// Fails on a database error.
     #[crate::boxed]
-    pub async fn release_claim(&self, host: &Host, claim: &str) -> Result<(), OpsError> {
-        Ok(self.storage.acme().release_claim(host.id, claim).await?)
+    pub async fn release_claim(&self, host: &Host, claim_id: &str) -> Result<(), OpsError> {
+        Ok(self.storage.acme().release_claim(host.id, claim_id).await?)
     }
 
     /// Records a failed order and returns the time of the next attempt.
@@ -119,11 +119,11 @@ impl Acme {
     pub async fn record_failure(
         &self,
         due_host: &DueHost,
-        claim: &str,
-        rejection: &OrderFailure,
+        claim_id: &str,
+        order_failure: &OrderFailure,
     ) -> Result<Timestamp, OpsError> {
         let now = self.storage.now();
-        let retry_after = rejection.retry_after.and_then(|delay| now.checked_add(delay).ok());
+        let retry_after = order_failure.retry_after.and_then(|delay| now.checked_add(delay).ok());
         let retry_after = retry_after.unwrap_or_default();
         let delay = plan::retry_delay(
             due_host.failures.saturating_add(1),
@@ -131,13 +131,16 @@ impl Acme {
         );
         let next_at = retry_after.max(now + delay);
 
-        let why = storage::encode_text(&rejection.reason);
+        let encoded_reason = storage::encode_text(&order_failure.reason);
         let failure = AcmeFailure {
-            error: &why,
+            error: &encoded_reason,
             next_at,
             retry_after,
         };
-        self.storage.acme().fail(due_host.host.id, claim, &failure).await?;
+        self.storage
+            .acme()
+            .record_failure(due_host.host.id, claim_id, &failure)
+            .await?;
         Ok(next_at)
     }
 

@@ -14,9 +14,9 @@ use super::{incompatible_version, run_on_node};
 use crate::{LocalCertificates, Vault, rejection::is_domain};
 
 /// Maximum size of a PEM chain or key, enough for dozens of certificates.
-pub const PEM_BYTES_MAX: usize = 96 * 1024;
+pub const MAX_PEM_BYTES: usize = 96 * 1024;
 /// Maximum number of names in a CSR.
-const NAMES_MAX: usize = 50;
+const MAX_NAMES: usize = 50;
 
 /// Install a certificate. It applies to new connections immediately.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -64,7 +64,7 @@ pub struct FailedInstallation {
 impl Operation for ImportCertificate {
     const NAME: &str = "certificate.import";
     const ROUTE: Route = Route::post("/certificates").body("NewCertificate").query(&["node"]);
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = InstalledCertificate;
 
@@ -87,8 +87,8 @@ impl Operation for ImportCertificate {
         let request = ImportRequest { host, chain, key };
 
         // Validate a cluster-wide certificate locally first, so that an invalid one is never distributed.
-        let first = if everywhere { None } else { node };
-        let mut installed = install(cx, first, CertificateAction::Import(request.clone())).await?;
+        let first_node = if everywhere { None } else { node };
+        let mut installed = install(cx, first_node, CertificateAction::Import(request.clone())).await?;
         if everywhere {
             installed.failed = send_to_peers(cx, request.clone()).await;
             store(cx, &request, &installed.hosts).await?;
@@ -117,9 +117,9 @@ async fn store(cx: Call<'_>, request: &ImportRequest, hosts: &[String]) -> Resul
         }
         Ok::<(), Text>(())
     };
-    save.await.map_err(|why: Text| {
+    save.await.map_err(|reason: Text| {
         OpsError::Rejected(text!(
-            "the certificate is active, but could not be stored for nodes that join later: {why}"
+            "the certificate is active, but could not be stored for nodes that join later: {reason}"
         ))
     })
 }
@@ -164,7 +164,7 @@ pub struct CreateSelfSigned {
 impl Operation for CreateSelfSigned {
     const NAME: &str = "certificate.self-signed";
     const ROUTE: Route = Route::post("/certificates/{host}/self-signed");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = InstalledCertificate;
 
@@ -282,7 +282,7 @@ impl Operation for RequestCertificate {
     const ROUTE: Route = Route::post("/certificates/{host}/request")
         .body("NewRequest")
         .query(&["node"]);
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = SigningRequest;
 
@@ -342,7 +342,7 @@ pub struct DeletedCertificates {
 impl Operation for ForgetUnreadableCertificates {
     const NAME: &str = "certificate.forget-unreadable";
     const ROUTE: Route = Route::delete("/certificates/unreadable").local();
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = DeletedCertificates;
 
@@ -370,21 +370,21 @@ impl Command for ForgetUnreadableCertificates {
 }
 
 fn check_length(field: &'static str, text: &str) -> Result<(), OpsError> {
-    if text.len() <= PEM_BYTES_MAX {
+    if text.len() <= MAX_PEM_BYTES {
         return Ok(());
     }
-    let max = PEM_BYTES_MAX / 1024;
-    let why = match field {
+    let max = MAX_PEM_BYTES / 1024;
+    let reason = match field {
         "key" => text!("the key is too long: the limit is {max} KiB"),
         _ => text!("the chain is too long: the limit is {max} KiB"),
     };
-    Err(OpsError::Certificate(CertificateRejection::new(field, why)))
+    Err(OpsError::Certificate(CertificateRejection::new(field, reason)))
 }
 
 /// Checks a signing request against the upper bounds of X.520 (RFC 5280 appendix A.1).
 fn check_request(request: &CsrRequest) -> Result<(), OpsError> {
-    let reject = |field: &str, why: Text| Err(OpsError::Certificate(CertificateRejection::new(field, why)));
-    if request.names.len() > NAMES_MAX {
+    let reject = |field: &str, reason: Text| Err(OpsError::Certificate(CertificateRejection::new(field, reason)));
+    if request.names.len() > MAX_NAMES {
         return reject("names", text!("a request can have at most 50 names"));
     }
     for (field, text) in [

@@ -22,7 +22,7 @@ pub struct ReadCertificates {
 
 impl Operation for ReadCertificates {
     const NAME: &str = "certificate.read";
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = Vec<HostCertificate>;
 
@@ -40,14 +40,17 @@ impl Operation for ReadCertificates {
 /// the marks.
 async fn mark_acme_issued(cx: Call<'_>, hosts: &mut [HostCertificate]) {
     let stored = Vault::from_services(&cx).certificates().await.unwrap_or_default();
-    for host in hosts.iter_mut().filter(|host| host.source == CertificateSource::PutIn) {
+    for host in hosts
+        .iter_mut()
+        .filter(|host| host.source == CertificateSource::Imported)
+    {
         let fingerprint = host.chain.first().map(|leaf| leaf.fingerprint.as_str());
         let is_match = |stored: &&StoredCertificate| {
             let chain = transport::read_chain(&stored.chain).unwrap_or_default();
             stored.domain == host.host && chain.first().map(|leaf| leaf.fingerprint.as_str()) == fingerprint
         };
         let stored = stored.iter().find(is_match);
-        if stored.is_some_and(|stored| stored.source == CertificateOrigin::Acme) {
+        if stored.is_some_and(|stored| stored.origin == CertificateOrigin::Acme) {
             host.source = CertificateSource::Acme;
         }
     }
@@ -112,7 +115,7 @@ pub struct CertificateReport {
 impl Operation for ListCertificates {
     const NAME: &str = "certificate.list";
     const ROUTE: Route = Route::get("/certificates");
-    const NEEDS: Needs = ReadCertificates::NEEDS;
+    const PERMISSION: Permission = ReadCertificates::PERMISSION;
     const EFFECTS: &[Effect] = &[];
     type Output = CertificateList;
 
@@ -141,7 +144,7 @@ impl Command for ListCertificates {
                         .first()
                         .map(|text| host.state.label(text))
                         .unwrap_or_default(),
-                    column(|leaf| time_text(leaf.not_after)),
+                    column(|leaf| format_timestamp(leaf.not_after)),
                     column(|leaf| leaf.key.clone()),
                     column(|leaf| leaf.issuer.clone()),
                     column(|leaf| leaf.fingerprint.clone()),
@@ -155,8 +158,8 @@ impl CertificateReport {
     fn new(host: HostCertificate, now: Timestamp) -> Self {
         let advice = host.advice(now);
         let (source, configured_by) = match &host.source {
-            CertificateSource::Made => ("made", None),
-            CertificateSource::PutIn => ("put-in", None),
+            CertificateSource::Generated => ("made", None),
+            CertificateSource::Imported => ("put-in", None),
             CertificateSource::Acme => ("acme", None),
             CertificateSource::Configuration(by) => ("configuration", Some(by.clone())),
         };
@@ -196,7 +199,7 @@ pub struct ListRevocations {
 
 impl Operation for ListRevocations {
     const NAME: &str = "certificate.revocations";
-    const NEEDS: Needs = ReadCertificates::NEEDS;
+    const PERMISSION: Permission = ReadCertificates::PERMISSION;
     const EFFECTS: &[Effect] = &[];
     type Output = Vec<RevocationListInfo>;
 

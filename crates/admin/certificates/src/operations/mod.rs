@@ -18,7 +18,7 @@ use ops::{
 use crate::{ChangeAcme, OrderCertificate, ShowAcme};
 
 /// Adds the operations that have a REST route to `table`.
-pub fn declare(table: &mut impl Table) {
+pub fn declare(table: &mut impl OperationTable) {
     table.add_with_command::<ListCertificates>();
     table.add::<ImportCertificate>();
     table.add_with_command::<RequestCertificate>();
@@ -49,7 +49,7 @@ pub fn expiry_job(services: &Arc<Services>) -> Job {
                     Severity::Good => {}
                 }
             }
-            Ok(Done::quietly())
+            Ok(JobSuccess::without_summary())
         },
     );
     job.on_every_node()
@@ -78,7 +78,7 @@ async fn run_on_node(
     let reply = match node {
         Some(node) if cx.clustering.node() != Some(node) => {
             let reply = cx.clustering.live.certificate_action(node, action).await;
-            reply.map_err(|why| OpsError::node_unreachable(node, why))?
+            reply.map_err(|reason| OpsError::node_unreachable(node, reason))?
         }
         _ => cx.subsystem::<dyn LocalCertificates>().handle(action).await,
     };

@@ -97,7 +97,7 @@ pub(crate) const METRICS: &[Metric<NodeMetrics>] = &[
 ];
 
 /// Daily per-host metrics.
-pub(crate) const DAY_METRICS: &[Metric<HostDay>] = &[
+pub(crate) const DAILY_METRICS: &[Metric<HostDay>] = &[
     Metric {
         label: Label("Active users"),
         unit: Unit::Count,

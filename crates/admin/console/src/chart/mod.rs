@@ -10,7 +10,7 @@ use askama::Template;
 use jiff::{Timestamp, tz::TimeZone};
 use ops::cluster::{ClusterHistory, NodeMetrics, OutageCause};
 
-pub(crate) use self::metrics::{DAY_METRICS, MAIN_METRICS, METRICS, Metric, Sample};
+pub(crate) use self::metrics::{DAILY_METRICS, MAIN_METRICS, METRICS, Metric, Sample};
 use crate::{
     fields::Fields,
     format,
@@ -172,8 +172,8 @@ impl Charts {
 impl TimeAxis {
     /// Returns the x-coordinate of `time` as a percentage of the width, rounded to one decimal place.
     fn position(&self, time: Timestamp) -> f64 {
-        let whole = self.until.duration_since(self.from).as_secs_f64().max(1.0);
-        let permille = time.duration_since(self.from).as_secs_f64() / whole * 1_000.0;
+        let span_secs = self.until.duration_since(self.from).as_secs_f64().max(1.0);
+        let permille = time.duration_since(self.from).as_secs_f64() / span_secs * 1_000.0;
         permille.round().clamp(0.0, 1_000.0) / 10.0
     }
 
@@ -195,7 +195,12 @@ impl TimeAxis {
 
 impl Chart {
     fn new<T: Sample>(metric: &Metric<T>, series: &[(&str, &[T])], axis: &TimeAxis) -> Self {
-        let points = |samples: &[T]| samples.iter().map(|it| (it.at(), (metric.value)(it))).collect();
+        let points = |samples: &[T]| {
+            samples
+                .iter()
+                .map(|sample| (sample.at(), (metric.value)(sample)))
+                .collect()
+        };
         let lines: Vec<Vec<(Timestamp, u64)>> = series.iter().map(|(_, samples)| points(samples)).collect();
         let peak = lines.iter().flatten().map(|(_, value)| *value).max().unwrap_or(0);
         let half = scale::midpoint(peak, metric.unit);
@@ -341,7 +346,7 @@ mod tests {
         let marks = Charts::for_nodes(MAIN_METRICS, &history, None).marks;
         let marks: Vec<_> = marks
             .iter()
-            .map(|it| format!("{} {} {}", it.x, it.width, it.is_failure))
+            .map(|mark| format!("{} {} {}", mark.x, mark.width, mark.is_failure))
             .collect();
         assert_eq!(marks, ["75 25 true", "0 25 false"]);
     }

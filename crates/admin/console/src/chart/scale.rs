@@ -26,7 +26,7 @@ const TICK_SECS: [i64; 17] = [
     91 * DAY_SECS,
 ];
 /// Maximum number of time axis labels that fit on a phone screen.
-const TICKS_MAX: i64 = 5;
+const MAX_TICKS: i64 = 5;
 
 /// Returns the value at the middle of a y-axis that starts at zero and is tall enough for `peak`. The value is rounded
 /// up so that it looks round when displayed in `unit`.
@@ -42,15 +42,15 @@ pub(super) fn midpoint(peak: u64, unit: Unit) -> u64 {
 
     let needed = peak.div_ceil(2).max(minimum);
     // Byte counts are rounded within the binary unit (KiB, MiB, …) in which they will be displayed.
-    let size = if unit == Unit::Bytes {
+    let display_unit = if unit == Unit::Bytes {
         1 << (needed.ilog2() / 10 * 10)
     } else {
         1
     };
-    let power = 10_u64.pow((needed / size).ilog10());
-    let round = [10, 15, 20, 25, 30, 40, 50, 60, 80, 100].into_iter();
-    let mut round = round.map(|tenths| (power.saturating_mul(tenths) / 10).saturating_mul(size));
-    round.find(|half| *half >= needed).unwrap_or(needed)
+    let power = 10_u64.pow((needed / display_unit).ilog10());
+    let candidates = [10, 15, 20, 25, 30, 40, 50, 60, 80, 100].into_iter();
+    let mut candidates = candidates.map(|tenths| (power.saturating_mul(tenths) / 10).saturating_mul(display_unit));
+    candidates.find(|half| *half >= needed).unwrap_or(needed)
 }
 
 /// Returns ticks at round times in the axis's time zone.
@@ -58,13 +58,13 @@ pub(super) fn ticks(axis: &TimeAxis) -> Vec<Tick> {
     let span = axis.until.duration_since(axis.from).as_secs();
     let step = TICK_SECS
         .into_iter()
-        .find(|step| span / step < TICKS_MAX)
+        .find(|step| span / step < MAX_TICKS)
         .unwrap_or(span);
 
     let offset = |time: Timestamp| i64::from(axis.zone.to_offset(time).seconds());
     let local = axis.from.as_second() + offset(axis.from);
     let first = axis.from + SignedDuration::from_secs((-local).rem_euclid(step));
-    let times = (0..TICKS_MAX).map(|index| {
+    let times = (0..MAX_TICKS).map(|index| {
         let time = first + SignedDuration::from_secs(index * step);
         // Keep daily ticks at midnight across DST transitions.
         let shift = if step < DAY_SECS {

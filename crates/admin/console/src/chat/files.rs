@@ -18,17 +18,17 @@ use crate::{
 };
 
 /// An installed copy of Converse.js.
-pub(super) struct Client {
+pub(super) struct InstalledClient {
     /// The package's `dist` directory.
     directory: PathBuf,
     /// Package version, included in URL paths for cache busting.
     pub(super) version: String,
 }
 
-impl Client {
+impl InstalledClient {
     /// Locates the web client. Returns `None` if it is not installed or is disabled.
-    pub(super) async fn find(page: &WebClient) -> Option<Self> {
-        let package = page.package().await?;
+    pub(super) async fn find(web_client: &WebClient) -> Option<Self> {
+        let package = web_client.find_package().await?;
         let manifest = fs::read(package.join("package.json")).await.ok()?;
         let manifest: Value = serde_json::from_slice(&manifest).ok()?;
         let version = manifest["version"]
@@ -43,7 +43,7 @@ impl Client {
 
 /// Serves one of the client's files. Paths are versioned, so browsers can cache them indefinitely.
 pub(super) async fn serve(State(pages): State<ChatPages>, Path((version, path)): Path<(String, String)>) -> Response {
-    let client = Client::find(&pages.page).await;
+    let client = InstalledClient::find(&pages.web_client).await;
     let Some(client) = client.filter(|client| client.version == version) else {
         return StatusCode::NOT_FOUND.into_response();
     };

@@ -30,18 +30,18 @@ use crate::{
     Channel, assets,
     brand::Brand,
     cookies::Cookie,
-    error_page::{self, rendered},
+    error_page::{self, render_html},
     fields::{self, Fields},
     language::{self, filters, t, translate_message},
     request_checks, self_service,
     sign_on::{self, Link},
 };
-use files::Client;
+use files::InstalledClient;
 
 /// State shared by the handlers.
 #[derive(Clone)]
 struct ChatPages {
-    page: WebClient,
+    web_client: WebClient,
     self_service: Arc<SelfService>,
     channel: Channel,
 }
@@ -94,7 +94,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; 
 /// [`invite_pages`]: crate::invite_pages
 pub fn chat_pages(self_service: Arc<SelfService>, channel: Channel) -> Router {
     let state = ChatPages {
-        page: self_service.services().web_client.clone(),
+        web_client: self_service.services().web_client.clone(),
         self_service,
         channel,
     };
@@ -114,7 +114,7 @@ pub(crate) fn path(user: &str, contact: Option<&str>) -> String {
 
 async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
     let ChatPages {
-        page,
+        web_client,
         self_service,
         channel,
     } = &pages;
@@ -122,11 +122,11 @@ async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
     let (Parts { headers, uri, .. }, _) = request.into_parts();
     let query = Fields::parse(uri.query().unwrap_or_default().as_bytes());
 
-    if !page.is_enabled() {
-        return error_page::bare(StatusCode::NOT_FOUND, t("Page not found."));
+    if !web_client.is_enabled() {
+        return error_page::without_layout(StatusCode::NOT_FOUND, t("Page not found."));
     }
-    let Some(client) = Client::find(page).await else {
-        return error_page::bare(
+    let Some(client) = InstalledClient::find(web_client).await else {
+        return error_page::without_layout(
             StatusCode::NOT_FOUND,
             t(
                 "The web client (Converse.js) is not installed. To download it, run this in Hearth’s source \
@@ -138,13 +138,13 @@ async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
     let requested = requested_host(&headers);
     // Several virtual hosts may share one hostname, so prefer the domain of the JID in the link.
     let users_host = query.raw("user").split_once('@').map(|(_, host)| host);
-    let users_host = users_host.filter(|host| page.domain_at(host) == *host);
-    let domain = page.domain_at(
+    let users_host = users_host.filter(|host| web_client.login_domain(host) == *host);
+    let domain = web_client.login_domain(
         users_host
             .or(requested.as_ref().map(Authority::host))
             .unwrap_or_default(),
     );
-    let uploads = page.origin(&domain);
+    let uploads = web_client.origin(&domain);
 
     let has_account_page = self_service.is_enabled() && peer.is_some_and(|peer| self_service.is_ip_allowed(peer));
     let signed_on = match peer {
@@ -154,7 +154,7 @@ async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
     let signed_on = match signed_on {
         Ok(signed_on) => signed_on,
         Err(error) if error.is_unavailable() => None,
-        Err(error) => return error_page::bare(error_page::status(&error), &translate_message(&error)),
+        Err(error) => return error_page::without_layout(error_page::status(&error), &translate_message(&error)),
     };
     let mut providers = sign_on::user_links(
         self_service.services(),
@@ -163,8 +163,8 @@ async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
     );
     providers.retain(|_| has_account_page);
 
-    let html = rendered(&Page {
-        brand: Brand::for_host(page, &domain),
+    let html = render_html(&Page {
+        brand: Brand::for_host(web_client, &domain),
         style: assets::chat_style(),
         script: assets::chat_script(),
         domain: &domain,
@@ -176,24 +176,24 @@ async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
         providers,
         signed_on,
     });
-    let policy = policy(requested.as_ref(), &page.upload_origins(&domain).join(" "));
+    let policy = policy(requested.as_ref(), &web_client.upload_origins(&domain).join(" "));
     ([(CONTENT_SECURITY_POLICY, policy)], html).into_response()
 }
 
 impl ChatPages {
     /// Returns chat credentials for the user who is logged in to the account portal in this browser. Returns `None` if
-    /// there is no such user, or if `wanted` names a different one.
+    /// there is no such user, or if `requested_jid` names a different one.
     async fn auto_login(
         &self,
         headers: &HeaderMap,
-        wanted: &str,
+        requested_jid: &str,
         client: IpAddr,
     ) -> Result<Option<AutoLogin>, OpsError> {
         let user = self_service::user(&self.self_service, self.channel, headers, client).await?;
-        let Some(user) = user.filter(|user| ["", user.jid.as_str()].contains(&wanted)) else {
+        let Some(user) = user.filter(|user| ["", user.jid.as_str()].contains(&requested_jid)) else {
             return Ok(None);
         };
-        let password = self.self_service.chat_password(&user, t("Web client")).await?;
+        let password = self.self_service.web_client_password(&user, t("Web client")).await?;
         Ok(password.map(|password| AutoLogin {
             jid: user.jid.to_string(),
             password,

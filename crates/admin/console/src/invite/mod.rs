@@ -19,7 +19,7 @@ use logins::self_service::SelfService;
 use ops::{
     OpsError,
     accounts::Password,
-    invitations::{Invitation, InvitationFor, OpenInvitation},
+    invitations::{Invitation, InvitationFor, InvitationView},
     web_client::WebClient,
 };
 use tokio_util::task::TaskTracker;
@@ -30,7 +30,7 @@ use crate::{
     chat,
     chat_apps::Platform,
     cookies::{self, Cookie},
-    error_page::{self, rendered},
+    error_page::{self, render_html},
     fields::Fields,
     language::{self, filters, t, t1, translate_message},
     pages,
@@ -115,7 +115,7 @@ struct FormErrors {
 }
 
 /// Maximum body size for forms on end-user pages.
-pub(crate) const FORM_BYTES_MAX: usize = 16 * 1024;
+pub(crate) const MAX_FORM_BYTES: usize = 16 * 1024;
 
 impl FromRef<InvitePages> for Channel {
     fn from_ref(pages: &InvitePages) -> Self {
@@ -146,15 +146,15 @@ pub fn invite_pages(self_service: Arc<SelfService>, channel: Channel, changes: &
 }
 
 async fn logo(State(pages): State<InvitePages>, Path(domain): Path<String>) -> Response {
-    brand::logo(pages.chat_page(), &domain).await
+    brand::logo(pages.web_client(), &domain).await
 }
 
 async fn page(State(pages): State<InvitePages>, Path(token): Path<String>, request: Request) -> Response {
     let Some(client) = request_checks::client_ip(&request) else {
-        return error_page::bare(StatusCode::FORBIDDEN, t("Could not determine your IP address."));
+        return error_page::without_layout(StatusCode::FORBIDDEN, t("Could not determine your IP address."));
     };
     let visitor = Visitor::from_request(&request);
-    match pages.self_service.services().invitations.open(&token, client).await {
+    match pages.self_service.services().invitations.look_up(&token, client).await {
         Ok(invitation) => {
             pages
                 .show(&invitation, &visitor, &Fields::default(), FormErrors::default())
@@ -166,11 +166,11 @@ async fn page(State(pages): State<InvitePages>, Path(token): Path<String>, reque
 
 async fn submit(State(pages): State<InvitePages>, Path(token): Path<String>, request: Request) -> Response {
     let Some(client) = request_checks::client_ip(&request) else {
-        return error_page::bare(StatusCode::FORBIDDEN, t("Could not determine your IP address."));
+        return error_page::without_layout(StatusCode::FORBIDDEN, t("Could not determine your IP address."));
     };
     let visitor = Visitor::from_request(&request);
     // An oversized form is treated as empty.
-    let bytes = to_bytes(request.into_body(), FORM_BYTES_MAX).await;
+    let bytes = to_bytes(request.into_body(), MAX_FORM_BYTES).await;
     let form = Fields::parse(&bytes.unwrap_or_default());
 
     let changes = pages.changes.clone();
@@ -179,18 +179,20 @@ async fn submit(State(pages): State<InvitePages>, Path(token): Path<String>, req
     changes
         .spawn(ops::on_behalf_of(client, change))
         .await
-        .unwrap_or_else(|_| error_page::bare(StatusCode::INTERNAL_SERVER_ERROR, t("The request failed. Try again.")))
+        .unwrap_or_else(|_| {
+            error_page::without_layout(StatusCode::INTERNAL_SERVER_ERROR, t("The request failed. Try again."))
+        })
 }
 
 impl InvitePages {
-    fn chat_page(&self) -> &WebClient {
+    fn web_client(&self) -> &WebClient {
         &self.self_service.services().web_client
     }
 
     /// Redeems the invitation by creating the account or setting the password.
     async fn accept(&self, token: &str, form: &Fields, client: IpAddr, visitor: &Visitor) -> Response {
         let invitations = &self.self_service.services().invitations;
-        let invitation = match invitations.open(token, client).await {
+        let invitation = match invitations.look_up(token, client).await {
             Ok(invitation) => invitation,
             Err(error) => return self.error_response(visitor, &error),
         };
@@ -222,9 +224,9 @@ impl InvitePages {
             }
         };
 
-        let has_chat = !is_waiting && self.chat_page().package().await.is_some();
+        let has_chat = !is_waiting && self.web_client().find_package().await.is_some();
         let page = DonePage {
-            brand: Brand::for_host(self.chat_page(), &invitation.info.host),
+            brand: Brand::for_host(self.web_client(), &invitation.info.host),
             heading: if is_waiting {
                 t("Your account is waiting for approval")
             } else {
@@ -236,34 +238,37 @@ impl InvitePages {
             device: visitor.device,
         };
         let Some(chat) = &page.chat else {
-            return rendered(&page);
+            return render_html(&page);
         };
         // Log the user in, so that the web client does not prompt for the password again.
-        let login = self.self_service.hand_over(&page.address, &password, client).await;
+        let login = self
+            .self_service
+            .start_web_client_login(&page.address, &password, client)
+            .await;
         let login = login.ok().flatten();
         let cookie = login.and_then(|token| Cookie::User.set(&token.reveal(), self.channel));
         if form.is_set("chat") {
-            cookies::with(cookie, Redirect::to(chat))
+            cookies::with_cookie(cookie, Redirect::to(chat))
         } else {
-            cookies::with(cookie, rendered(&page))
+            cookies::with_cookie(cookie, render_html(&page))
         }
     }
 
     /// Renders the page for a valid invitation.
     async fn show(
         &self,
-        invitation: &OpenInvitation,
+        invitation: &InvitationView,
         visitor: &Visitor,
         form: &Fields,
         errors: FormErrors,
     ) -> Response {
         let info = &invitation.info;
         let status = errors.status();
-        let has_chat = self.chat_page().package().await.is_some();
-        let brand = Brand::for_host(self.chat_page(), &info.host);
+        let has_chat = self.web_client().find_package().await.is_some();
+        let brand = Brand::for_host(self.web_client(), &info.host);
         let heading = heading(info, &brand);
         let page = match &invitation.uri {
-            Some(uri) => rendered(&InvitePage {
+            Some(uri) => render_html(&InvitePage {
                 brand,
                 heading,
                 host: &info.host,
@@ -279,7 +284,7 @@ impl InvitePages {
                 password_error: errors.password,
                 error: errors.other,
             }),
-            None => rendered(&PasswordPage {
+            None => render_html(&PasswordPage {
                 brand,
                 heading,
                 password_error: errors.password,
@@ -294,10 +299,10 @@ impl InvitePages {
     fn error_response(&self, visitor: &Visitor, error: &OpsError) -> Response {
         if !matches!(error, OpsError::NoInvitation) {
             let message = t("The server is temporarily unavailable. Try again later.");
-            return error_page::bare(error_page::status(error), message);
+            return error_page::without_layout(error_page::status(error), message);
         }
-        let brand = Brand::for_host(self.chat_page(), &self.chat_page().domain_at(&visitor.host));
-        (StatusCode::NOT_FOUND, rendered(&NoticePage { brand })).into_response()
+        let brand = Brand::for_host(self.web_client(), &self.web_client().login_domain(&visitor.host));
+        (StatusCode::NOT_FOUND, render_html(&NoticePage { brand })).into_response()
     }
 }
 

@@ -26,7 +26,9 @@ use std::{
 };
 
 use i18n::Translatable;
-pub(crate) use request::{Locale, choose, current, return_path, set_language, set_language_for_postback, time_zone};
+pub(crate) use request::{
+    Locale, current, return_path, selection_cookie, set_language, set_language_for_postback, time_zone,
+};
 
 /// A supported UI language.
 pub(crate) struct Language {

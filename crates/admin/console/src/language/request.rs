@@ -118,7 +118,7 @@ impl Locale {
 }
 
 /// Builds the `Set-Cookie` value that selects a language. Returns `None` if `tag` is not supported.
-pub(crate) fn choose(tag: &str, channel: Channel) -> Option<HeaderValue> {
+pub(crate) fn selection_cookie(tag: &str, channel: Channel) -> Option<HeaderValue> {
     let value = format!("{}; Max-Age={COOKIE_MAX_AGE_SECS}", Language::from_tag(tag)?.tag);
     Cookie::Language.set(&value, channel)
 }
@@ -131,7 +131,7 @@ fn preferred(headers: &HeaderMap, channel: Channel) -> &'static Language {
         let supported = |range| {
             LANGUAGES
                 .iter()
-                .find(|it| primary_subtag(it.tag).eq_ignore_ascii_case(primary_subtag(range)))
+                .find(|language| primary_subtag(language.tag).eq_ignore_ascii_case(primary_subtag(range)))
         };
         ranges.split(',').find_map(supported)
     };

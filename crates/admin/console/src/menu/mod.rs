@@ -174,23 +174,23 @@ pub(crate) struct Tab {
 /// Builds the menu and tabs that `role` sees at `path`. Single-page sections have no tabs.
 pub(crate) fn menu(role: &Role, path: &str) -> (Vec<MenuGroup>, Vec<Tab>) {
     let allowed = allowed_paths(role);
-    let here = closest_page(path);
-    let tabs_of = |section: &Section| -> Vec<Tab> {
+    let current_page = closest_page(path);
+    let section_tabs = |section: &Section| -> Vec<Tab> {
         let pages = section.pages.iter().filter(|(path, _)| allowed.contains(path));
         let tab = |&(path, label): &Page| Tab {
             label,
             path,
-            is_here: Some(path) == here,
+            is_here: Some(path) == current_page,
         };
         pages.map(tab).collect()
     };
-    let is_here = |section: &Section| section.pages.iter().any(|(path, _)| Some(*path) == here);
+    let is_current = |section: &Section| section.pages.iter().any(|(path, _)| Some(*path) == current_page);
     let item = |section: &Section| {
         Some(MenuItem {
             label: section.label,
             icon: section.icon,
-            path: tabs_of(section).first()?.path,
-            is_here: is_here(section),
+            path: section_tabs(section).first()?.path,
+            is_here: is_current(section),
         })
     };
     let group = |(heading, sections): (Option<Label>, &[Section])| MenuGroup {
@@ -199,7 +199,7 @@ pub(crate) fn menu(role: &Role, path: &str) -> (Vec<MenuGroup>, Vec<Tab>) {
     };
 
     let groups = GROUPS.into_iter().map(group).filter(|group| !group.items.is_empty());
-    let tabs = sections().find(|section| is_here(section)).map(tabs_of);
+    let tabs = sections().find(|section| is_current(section)).map(section_tabs);
     (groups.collect(), tabs.filter(|tabs| tabs.len() > 1).unwrap_or_default())
 }
 
@@ -245,8 +245,12 @@ mod tests {
             ("/backups/restore", "/backups", None),
         ] {
             let (groups, tabs) = menu(&Role::Owner, path);
-            let marked = groups.iter().flat_map(|group| &group.items).filter(|item| item.is_here);
-            assert_eq!(marked.map(|item| item.path).collect::<Vec<_>>(), [section], "{path}");
+            let highlighted = groups.iter().flat_map(|group| &group.items).filter(|item| item.is_here);
+            assert_eq!(
+                highlighted.map(|item| item.path).collect::<Vec<_>>(),
+                [section],
+                "{path}"
+            );
             assert_eq!(tabs.iter().find(|tab| tab.is_here).map(|tab| tab.path), tab, "{path}");
         }
     }

@@ -198,9 +198,9 @@ fn pages() -> impl Iterator<Item = &'static Page> {
 }
 
 /// Splits a lowercase query into terms. Stop words are dropped unless nothing else remains.
-pub(crate) fn query_terms(text: &str) -> Vec<&str> {
+pub(crate) fn query_terms(query: &str) -> Vec<&str> {
     let stop_words: Vec<&str> = STOP_WORDS.translate().split(' ').collect();
-    let words = text
+    let words = query
         .split_whitespace()
         .map(|word| word.trim_end_matches("'s").trim_end_matches("’s"));
     let (ignored, words): (Vec<&str>, Vec<&str>) = words.partition(|word| stop_words.contains(word));
@@ -208,24 +208,24 @@ pub(crate) fn query_terms(text: &str) -> Vec<&str> {
 }
 
 /// Returns the pages that `role` may open and whose label or keywords contain every query term, ignoring case.
-pub(crate) fn search(role: &Role, text: &str) -> Vec<Page> {
+pub(crate) fn search(role: &Role, query: &str) -> Vec<Page> {
     let allowed = allowed_paths(role);
-    let is_found = |(path, label): &&Page| {
+    let is_match = |(path, label): &&Page| {
         let words = KEYWORDS.iter().find(|(page, _)| page == path);
         let keywords = words.map_or_else(|| label.to_string(), |(_, words)| format!("{label} {words}"));
-        allowed.contains(path) && matches_keywords(text, &keywords)
+        allowed.contains(path) && matches_keywords(query, &keywords)
     };
-    pages().filter(is_found).copied().collect()
+    pages().filter(is_match).copied().collect()
 }
 
 /// Returns whether a query matches a space-separated keyword list.
-pub(crate) fn matches_keywords(text: &str, keywords: &str) -> bool {
-    let text = text.to_lowercase().replace(['?', '？'], "");
+pub(crate) fn matches_keywords(query: &str, keywords: &str) -> bool {
+    let query = query.to_lowercase().replace(['?', '？'], "");
     let keywords = keywords.to_lowercase();
-    let words = query_terms(&text);
+    let words = query_terms(&query);
     // Chinese does not separate words with spaces, so look for the keywords in the query instead.
-    let is_in_text = |word: &str| is_chinese_word(word) && text.contains(word);
-    !words.is_empty() && words.iter().all(|word| keywords.contains(word)) || keywords.split(' ').any(is_in_text)
+    let is_in_query = |word: &str| is_chinese_word(word) && query.contains(word);
+    !words.is_empty() && words.iter().all(|word| keywords.contains(word)) || keywords.split(' ').any(is_in_query)
 }
 
 /// Returns whether `word` has at least two CJK ideographs.

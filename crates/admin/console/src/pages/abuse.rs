@@ -10,21 +10,21 @@ use ops::{
 };
 
 use crate::{
-    error_page::rendered,
-    frame::Frame,
+    error_page::render_html,
+    frame::PageLayout,
     language::{filters, t, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get("/abuse", ListSenders::NEEDS, page)]
+    vec![Route::get("/abuse", ListSenders::PERMISSION, page)]
 }
 
 #[derive(Template)]
 #[template(path = "abuse.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     list: SenderList,
     /// Warning shown when some nodes did not respond.
     incomplete: Option<Text>,
@@ -34,7 +34,7 @@ async fn page(request: PageRequest) -> PageResult {
     let list = request.call(ListSenders {}).await?;
     let frame = request.frame(t("Spam and abuse")).await;
     let incomplete = list.node_names.incomplete_note(&list.unreachable_nodes);
-    Ok(rendered(&Page {
+    Ok(render_html(&Page {
         frame,
         list,
         incomplete,

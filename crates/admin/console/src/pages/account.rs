@@ -18,10 +18,10 @@ use ops::{
 
 use super::{account_nav::AccountNav, blocklist, new_password, person, roles};
 use crate::{
-    error_page::{self, rendered},
-    fields::{Choice, segment, with_query},
+    error_page::{self, render_html},
+    fields::{Choice, encode_segment, with_query},
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t, t1, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -29,20 +29,24 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/accounts/{address}", ShowAccount::NEEDS, page),
-        Route::post("/accounts/{address}/password", SetPassword::NEEDS, set_password).with_reauth(),
-        Route::post("/accounts/{address}/lock", LockAccount::NEEDS, lock),
-        Route::post("/accounts/{address}/unlock", UnlockAccount::NEEDS, unlock),
-        Route::post("/accounts/{address}/devices/revoke", RevokeDevice::NEEDS, revoke_device),
-        Route::get("/accounts/{address}/delete", DeleteAccount::NEEDS, confirm_delete),
-        Route::post("/accounts/{address}/delete", DeleteAccount::NEEDS, delete).with_reauth(),
+        Route::get("/accounts/{address}", ShowAccount::PERMISSION, page),
+        Route::post("/accounts/{address}/password", SetPassword::PERMISSION, set_password).with_reauth(),
+        Route::post("/accounts/{address}/lock", LockAccount::PERMISSION, lock),
+        Route::post("/accounts/{address}/unlock", UnlockAccount::PERMISSION, unlock),
+        Route::post(
+            "/accounts/{address}/devices/revoke",
+            RevokeDevice::PERMISSION,
+            revoke_device,
+        ),
+        Route::get("/accounts/{address}/delete", DeleteAccount::PERMISSION, confirm_delete),
+        Route::post("/accounts/{address}/delete", DeleteAccount::PERMISSION, delete).with_reauth(),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "account.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     account: Account,
     nav: AccountNav,
     /// URL path of this page.
@@ -65,7 +69,7 @@ struct Page {
 #[derive(Template)]
 #[template(path = "account_delete.html")]
 struct DeletePage {
-    frame: Frame,
+    frame: PageLayout,
     account: Account,
     path: String,
     error: Option<String>,
@@ -79,13 +83,13 @@ const LOCK_DURATIONS: [(&str, Option<i64>); 4] = [
     ("week", Some(168)),
 ];
 /// Maximum number of sessions listed.
-const SESSIONS_MAX: u32 = 50;
+const MAX_SESSIONS: u32 = 50;
 /// Lock reasons are truncated to this many bytes.
-const REASON_MAX: usize = 500;
+const MAX_REASON: usize = 500;
 
 /// Returns the path of an account's page.
 pub(crate) fn path(jid: &str) -> String {
-    format!("/accounts/{}", segment(jid))
+    format!("/accounts/{}", encode_segment(jid))
 }
 
 /// A form error. The variant determines where on the page it appears.
@@ -112,7 +116,7 @@ async fn set_password(request: PageRequest) -> PageResult {
             if let Some(reminder) = changed.reminder() {
                 notice = format!("{notice} {}", translate_message(&reminder));
             }
-            new_password::done(&request, jid(&request), &password, &notice).await
+            new_password::success_response(&request, jid(&request), &password, &notice).await
         }
         Err(error @ OpsError::Password(_)) => {
             show(&request, Some(FormError::Password(translate_message(&error)))).await
@@ -128,7 +132,7 @@ async fn lock(request: PageRequest) -> PageResult {
         .find(|(name, _)| *name == duration)
         .and_then(|(_, hours)| *hours);
     let mut reason = request.form.get("reason");
-    reason.truncate(reason.floor_char_boundary(REASON_MAX));
+    reason.truncate(reason.floor_char_boundary(MAX_REASON));
     let lock = LockAccount {
         jid: jid(&request).to_owned(),
         reason: Some(reason).filter(|reason| !reason.is_empty()),
@@ -159,7 +163,7 @@ async fn lock(request: PageRequest) -> PageResult {
         0,
     ];
     sentences.extend(blocklist::describe_removals(counts, removed.is_finished));
-    Ok(request.done_with_message(
+    Ok(request.redirect_with_message(
         blocklist::return_path(&request).unwrap_or("/abuse"),
         &sentences.join(" "),
     ))
@@ -182,7 +186,7 @@ async fn revoke_device(request: PageRequest) -> PageResult {
                 device: id.to_string(),
             })
             .await
-            .map(|it| it.knows_password),
+            .map(|revocation| revocation.knows_password),
         Err(_) => Err(OpsError::NoDevice),
     };
     let notice = match revoked {
@@ -209,7 +213,7 @@ async fn delete(request: PageRequest) -> PageResult {
     match request.call(DeleteAccount { jid: jid.to_owned() }).await {
         Ok(_) => {
             let host = jid.rsplit('@').next().unwrap_or_default();
-            Ok(request.done(
+            Ok(request.redirect_with_notice(
                 &with_query("/accounts", &[("host", host)]),
                 Label("The account was deleted."),
             ))
@@ -224,7 +228,7 @@ fn jid(request: &PageRequest) -> &str {
 
 async fn redirect_or_show(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> PageResult {
     match result {
-        Ok(()) => Ok(request.done(&path(jid(request)), notice)),
+        Ok(()) => Ok(request.redirect_with_notice(&path(jid(request)), notice)),
         Err(error) => show(request, Some(FormError::Failed(error))).await,
     }
 }
@@ -254,13 +258,13 @@ async fn show(request: &PageRequest, failure: Option<FormError>) -> PageResult {
     let mut status = StatusCode::OK;
     match failure {
         None => {}
-        Some(FormError::Password(text)) => {
+        Some(FormError::Password(message)) => {
             status = StatusCode::UNPROCESSABLE_ENTITY;
-            password_error = Some(text);
+            password_error = Some(message);
         }
-        Some(FormError::Failed(failed)) => {
-            status = error_page::status(&failed);
-            error = Some(translate_message(&failed));
+        Some(FormError::Failed(cause)) => {
+            status = error_page::status(&cause);
+            error = Some(translate_message(&cause));
         }
     }
 
@@ -268,16 +272,16 @@ async fn show(request: &PageRequest, failure: Option<FormError>) -> PageResult {
     // account's session if its resource contains that string. Such sessions are removed from the result below.
     let filter = SessionFilter {
         text: format!("{}/", account.jid),
-        limit: SESSIONS_MAX,
+        limit: MAX_SESSIONS,
         ..SessionFilter::default()
     };
-    let mut found = request
+    let mut session_list = request
         .call(FilterSessions {
             node: None,
             filter: filter.clone(),
         })
         .await?;
-    found
+    session_list
         .sessions
         .retain(|session| session.info.jid.starts_with(&filter.text));
 
@@ -290,21 +294,24 @@ async fn show(request: &PageRequest, failure: Option<FormError>) -> PageResult {
         role,
         groups,
         account,
-        incomplete: found.incomplete_note(),
-        sessions: found.sessions,
+        incomplete: session_list.incomplete_note(),
+        sessions: session_list.sessions,
         devices,
         push,
         password_error,
         error,
     };
-    Ok((status, rendered(&page)).into_response())
+    Ok((status, render_html(&page)).into_response())
 }
 
 impl Page {
     /// Returns the name of the device behind a push registration, falling back to its resource.
-    fn device_title<'a>(&'a self, app: &'a PushRegistration) -> &'a str {
-        let device = self.devices.iter().find(|device| device.resource == app.resource);
-        device.map_or(&app.resource, Device::title)
+    fn device_title<'a>(&'a self, registration: &'a PushRegistration) -> &'a str {
+        let device = self
+            .devices
+            .iter()
+            .find(|device| device.resource == registration.resource);
+        device.map_or(&registration.resource, Device::title)
     }
 }
 
@@ -334,7 +341,7 @@ async fn show_delete(request: &PageRequest, error: Option<String>, status: Statu
         account,
         error,
     };
-    Ok((status, rendered(&page)).into_response())
+    Ok((status, render_html(&page)).into_response())
 }
 
 #[cfg(test)]

@@ -7,18 +7,18 @@ use askama::Template;
 use axum::http::StatusCode;
 use i18n::text;
 use ops::{
-    Operation as _, OpsError, PAGE_MAX,
+    MAX_PAGE_SIZE, Operation as _, OpsError,
     accounts::{
-        Account, BULK_ACCOUNTS_MAX, BulkAction, ChangeAccounts, ChangedAccounts, ListGroupNames, LookUpAccounts,
+        Account, BulkAction, ChangeAccounts, ChangedAccounts, ListGroupNames, LookUpAccounts, MAX_BULK_ACCOUNTS,
     },
 };
 
 use super::{accounts::ListQuery, person};
 use crate::{
-    auth::FORM_BYTES_MAX,
-    error_page::rendered_with,
+    auth::MAX_FORM_BYTES,
+    error_page::render_with_status,
     fields::with_query,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, n, t, translate_message},
     page_request::{PageRequest, PageResult, Rejection},
     routes::Route,
@@ -26,8 +26,8 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::post("/accounts/bulk", ChangeAccounts::NEEDS, confirm),
-        Route::post("/accounts/bulk/run", ChangeAccounts::NEEDS, run).with_reauth(),
+        Route::post("/accounts/bulk", ChangeAccounts::PERMISSION, confirm),
+        Route::post("/accounts/bulk/run", ChangeAccounts::PERMISSION, run).with_reauth(),
     ]
 }
 
@@ -41,14 +41,14 @@ pub(super) const ACTIONS: [(BulkAction, Label); 6] = [
     (BulkAction::Delete, Label("Delete")),
 ];
 /// Maximum number of accounts listed on the confirmation page.
-const NAMED_MAX: usize = 10;
+const MAX_PREVIEW_ACCOUNTS: usize = 10;
 /// Maximum size of the encoded JID list, which leaves room for the form's other fields.
-const JIDS_BYTES_MAX: usize = FORM_BYTES_MAX - 16 * 1024;
+const MAX_JID_LIST_BYTES: usize = MAX_FORM_BYTES - 16 * 1024;
 
 #[derive(Template)]
 #[template(path = "account_bulk.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     /// The account list filters to return to.
     params: ListQuery,
     /// The selected action's label.
@@ -69,7 +69,7 @@ async fn confirm(request: PageRequest) -> PageResult {
         false => request.form.all("jid").into_iter().map(str::to_owned).collect(),
     };
     if accounts.is_empty() {
-        let error = OpsError::Field(text!("no accounts selected; select at least one from the list"));
+        let error = OpsError::InvalidInput(text!("no accounts selected; select at least one from the list"));
         return show(&request, read_change(&request, accounts)?, Some(Err(error))).await;
     }
     show(&request, read_change(&request, accounts)?, None).await
@@ -80,14 +80,14 @@ async fn run(request: PageRequest) -> PageResult {
     let change = read_change(&request, accounts.collect())?;
     let count = change.accounts.len();
     if change.action == BulkAction::Delete && request.form.get("confirm") != count.to_string() {
-        let error = OpsError::Field(text!("type {count} to confirm"));
+        let error = OpsError::InvalidInput(text!("type {count} to confirm"));
         return show(&request, change, Some(Err(error))).await;
     }
 
     match request.call(change.clone()).await {
         Ok(result) if result.skipped.is_empty() && result.remaining.is_empty() => {
             let notice = outcome(change.action, result.changed as u64);
-            Ok(request.done_with_message(&ListQuery::from_fields(&request.form).url(&[]), &notice))
+            Ok(request.redirect_with_message(&ListQuery::from_fields(&request.form).url(&[]), &notice))
         }
         Ok(result) => {
             let accounts = result.remaining.clone();
@@ -124,14 +124,16 @@ async fn all_matching(request: &PageRequest) -> Result<Vec<String>, Rejection> {
     let mut jids = Vec::new();
     let mut next = Some(String::new());
     while let Some(after) = next {
-        let found = request.call(params.search(ops::Page::after(&after, PAGE_MAX))).await?;
-        jids.extend(found.accounts.into_iter().map(|account| account.jid));
+        let results = request
+            .call(params.search(ops::Page::after(&after, MAX_PAGE_SIZE)))
+            .await?;
+        jids.extend(results.accounts.into_iter().map(|account| account.jid));
         let bytes = with_query("", &[("accounts", &jids.join(" "))]).len();
-        if found.is_cut || found.total.max(jids.len()) > BULK_ACCOUNTS_MAX || bytes > JIDS_BYTES_MAX {
+        if results.is_cut || results.total.max(jids.len()) > MAX_BULK_ACCOUNTS || bytes > MAX_JID_LIST_BYTES {
             let message = t("Too many accounts for the console. Narrow the filter, or run hearth account bulk.");
             return Err(Rejection::new(StatusCode::UNPROCESSABLE_ENTITY, message));
         }
-        next = found.next;
+        next = results.next;
     }
     Ok(jids)
 }
@@ -158,7 +160,7 @@ async fn show(
     let (result, failure) = result
         .transpose()
         .map_or_else(|error| (None, Some(error)), |result| (result, None));
-    let jids: Vec<String> = change.accounts.iter().take(NAMED_MAX).cloned().collect();
+    let jids: Vec<String> = change.accounts.iter().take(MAX_PREVIEW_ACCOUNTS).cloned().collect();
     let mut users = request.call(LookUpAccounts { jids: jids.clone() }).await?;
     let (_, label) = ACTIONS
         .into_iter()
@@ -176,7 +178,7 @@ async fn show(
         change,
         result,
     };
-    Ok(rendered_with(&page, failure.as_ref()))
+    Ok(render_with_status(&page, failure.as_ref()))
 }
 
 impl Page {

@@ -10,8 +10,8 @@ use ops::{
 
 use super::new_password;
 use crate::{
-    error_page::{self, rendered},
-    frame::Frame,
+    error_page::{self, render_html},
+    frame::PageLayout,
     language::{Label, filters, t, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -19,15 +19,15 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/accounts/new", AddAccount::NEEDS, new),
-        Route::post("/accounts/new", AddAccount::NEEDS, add),
+        Route::get("/accounts/new", AddAccount::PERMISSION, new),
+        Route::post("/accounts/new", AddAccount::PERMISSION, add),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "account_new.html")]
 struct NewPage {
-    frame: Frame,
+    frame: PageLayout,
     hosts: Vec<String>,
     host: String,
     name: String,
@@ -69,7 +69,10 @@ async fn add(request: PageRequest) -> PageResult {
     };
 
     match request.call(account).await {
-        Ok(_) => new_password::done(&request, &jid, &password, Label("The account was created.").translate()).await,
+        Ok(_) => {
+            new_password::success_response(&request, &jid, &password, Label("The account was created.").translate())
+                .await
+        }
         Err(error) => {
             // `AddAccount` stops at an invalid username without checking the password. Check the password separately so
             // that the form can show both errors together.
@@ -89,20 +92,20 @@ struct FormErrors {
 
 impl FormErrors {
     fn new(errors: impl IntoIterator<Item = OpsError>) -> Self {
-        let mut sorted = Self::default();
+        let mut by_field = Self::default();
         for error in errors {
             match error {
-                OpsError::Password(_) => sorted.password = Some(translate_message(&error)),
-                OpsError::Exists(_)
+                OpsError::Password(_) => by_field.password = Some(translate_message(&error)),
+                OpsError::AccountExists(_)
                 | OpsError::InAuthBackend(_)
-                | OpsError::Reserved(_)
-                | OpsError::LooksLike { .. }
+                | OpsError::NameReserved(_)
+                | OpsError::LookalikeName { .. }
                 | OpsError::InvalidAccountJid(_)
-                | OpsError::NoHost { .. } => sorted.name = Some(error),
-                _ => sorted.other = Some(error),
+                | OpsError::NoHost { .. } => by_field.name = Some(error),
+                _ => by_field.other = Some(error),
             }
         }
-        sorted
+        by_field
     }
 
     fn status(&self) -> StatusCode {
@@ -125,11 +128,11 @@ async fn show_new(request: &PageRequest, errors: FormErrors) -> PageResult {
         name: request.form.get("name"),
         full_name: request.form.get("full_name"),
         email: request.form.get("email"),
-        looks_like_another: is_allowed || matches!(errors.name, Some(OpsError::LooksLike { .. })),
+        looks_like_another: is_allowed || matches!(errors.name, Some(OpsError::LookalikeName { .. })),
         is_allowed,
         name_error: errors.name.map(translate_message),
         password_error: errors.password,
         error: errors.other.map(translate_message),
     };
-    Ok((status, rendered(&page)).into_response())
+    Ok((status, render_html(&page)).into_response())
 }

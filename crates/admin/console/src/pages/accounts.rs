@@ -10,10 +10,10 @@ use ops::{
 
 use super::{account_bulk::ACTIONS, person};
 use crate::{
-    error_page::rendered,
+    error_page::render_html,
     fields::{Fields, with_query},
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t},
     menu,
     page_request::{PageRequest, PageResult},
@@ -22,13 +22,13 @@ use crate::{
 };
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get("/accounts", FindAccounts::NEEDS, page)]
+    vec![Route::get("/accounts", FindAccounts::PERMISSION, page)]
 }
 
 #[derive(Template)]
 #[template(path = "accounts.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     hosts: Vec<String>,
     groups: Vec<String>,
     /// Names of the authentication backends that the list can be filtered by.
@@ -103,11 +103,11 @@ const VIEWS: [(&str, Label, Label); 4] = [
 ];
 
 /// Returns the URL and label of each view that matches a search query.
-pub(super) fn matching_views(text: &str) -> Vec<(String, Label)> {
-    let found = VIEWS
+pub(super) fn matching_views(query: &str) -> Vec<(String, Label)> {
+    let matching = VIEWS
         .into_iter()
-        .filter(|(_, label, keywords)| menu::matches_keywords(text, &format!("{label} {keywords}")));
-    found
+        .filter(|(_, label, keywords)| menu::matches_keywords(query, &format!("{label} {keywords}")));
+    matching
         .map(|(only, label, _)| (with_query("/accounts", &[("only", only)]), label))
         .collect()
 }
@@ -119,21 +119,21 @@ async fn page(request: PageRequest) -> PageResult {
     let host = search.host.clone();
     let list = request.call(search).await?;
 
-    let waiting = ListRegistrations {
+    let pending_registrations = ListRegistrations {
         waiting: true,
         page: ops::Page::first(1),
         ..ListRegistrations::default()
     };
-    let waiting = request.call(waiting).await;
+    let pending_registrations = request.call(pending_registrations).await;
     // Ignore errors, because not every role may list authentication backends.
-    let sources = request.call(ListBackends { host: host.clone() }).await;
-    let mut sources: Vec<String> = sources
+    let backends = request.call(ListBackends { host: host.clone() }).await;
+    let mut backends: Vec<String> = backends
         .into_iter()
         .flat_map(|list| list.sources)
-        .map(|it| it.name)
+        .map(|backend| backend.name)
         .collect();
-    sources.sort();
-    sources.dedup();
+    backends.sort();
+    backends.dedup();
 
     let views = [("", Label("All##accounts"))]
         .into_iter()
@@ -149,15 +149,15 @@ async fn page(request: PageRequest) -> PageResult {
         with_query(&params.url(&[("size", "")]), &[("after", after)])
     });
 
-    Ok(rendered(&Page {
+    Ok(render_html(&Page {
         frame: request.frame(t("Accounts")).await,
-        has_waiting: waiting.is_ok_and(|found| !found.registrations.is_empty()),
+        has_waiting: pending_registrations.is_ok_and(|found| !found.registrations.is_empty()),
         groups: request.call(ListGroupNames { host }).await?,
         views: views.map(view).collect(),
         columns: ORDERS.into_iter().map(|column| params.column(column)).collect(),
         paging: paging.with_total(list.accounts.len(), list.total as u64, list.is_cut),
         hosts,
-        sources,
+        sources: backends,
         params,
         list,
     }))
@@ -173,8 +173,8 @@ impl ListQuery {
     }
 
     fn get(&self, name: &str) -> &str {
-        let found = self.0.iter().find(|(known, _)| *known == name);
-        found.map_or("", |(_, value)| value)
+        let entry = self.0.iter().find(|(key, _)| *key == name);
+        entry.map_or("", |(_, value)| value)
     }
 
     /// Returns the non-empty parameters.
@@ -196,11 +196,11 @@ impl ListQuery {
         }
     }
 
-    /// Returns the list's URL, with the parameters in `changed` replacing the current ones.
-    pub(super) fn url(&self, changed: &[(&str, &str)]) -> String {
+    /// Returns the list's URL, with the parameters in `overrides` replacing the current ones.
+    pub(super) fn url(&self, overrides: &[(&str, &str)]) -> String {
         let mut fields = self.fields();
-        fields.retain(|(name, _)| changed.iter().all(|(other, _)| other != name));
-        with_query("/accounts", &[&fields[..], changed].concat())
+        fields.retain(|(name, _)| overrides.iter().all(|(other, _)| other != name));
+        with_query("/accounts", &[&fields[..], overrides].concat())
     }
 
     /// Returns the URL that repeats the search as a substring search. By default, large hosts are only searched by

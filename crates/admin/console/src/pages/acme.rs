@@ -9,9 +9,9 @@ use ops::{Operation as _, OpsError, accounts::Password};
 
 use super::certificates::css_class;
 use crate::{
-    error_page::rendered_with,
+    error_page::render_with_status,
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -19,17 +19,17 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/certificates/acme", ShowAcme::NEEDS, page),
-        Route::post("/certificates/acme/on", ChangeAcme::NEEDS, enable),
-        Route::post("/certificates/acme/off", ChangeAcme::NEEDS, disable),
-        Route::post("/certificates/host/{host}/order", OrderCertificate::NEEDS, order),
+        Route::get("/certificates/acme", ShowAcme::PERMISSION, page),
+        Route::post("/certificates/acme/on", ChangeAcme::PERMISSION, enable),
+        Route::post("/certificates/acme/off", ChangeAcme::PERMISSION, disable),
+        Route::post("/certificates/host/{host}/order", OrderCertificate::PERMISSION, order),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "acme.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     status: AcmeOverview,
     rows: Vec<Row>,
     fields: Vec<Field>,
@@ -86,7 +86,7 @@ async fn enable(request: PageRequest) -> PageResult {
         agreed_terms: form.is_set("agreed").then(|| form.get("terms")),
     };
     match request.call(params).await {
-        Ok(_) => Ok(request.done(
+        Ok(_) => Ok(request.redirect_with_notice(
             PATH,
             Label("Certificates are now ordered automatically. Their status is shown below."),
         )),
@@ -96,7 +96,7 @@ async fn enable(request: PageRequest) -> PageResult {
 
 async fn disable(request: PageRequest) -> PageResult {
     match request.call(ChangeAcme::default()).await {
-        Ok(_) => Ok(request.done(
+        Ok(_) => Ok(request.redirect_with_notice(
             PATH,
             Label("Certificates are no longer ordered automatically. Existing certificates are kept."),
         )),
@@ -111,7 +111,7 @@ async fn order(request: PageRequest) -> PageResult {
         })
         .await
     {
-        Ok(()) => Ok(request.done(
+        Ok(()) => Ok(request.redirect_with_notice(
             PATH,
             Label("The certificate is being ordered. Reload this page to see the progress."),
         )),
@@ -137,12 +137,12 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
             secret.error = Some(t("re-enter this value; secrets are never sent back to the browser").to_owned());
         }
         // Refetch the terms in case the CA has changed them.
-        let found = request
+        let requirements = request
             .call(FetchCaRequirements {
                 directory: request.form.get("directory"),
             })
             .await;
-        terms = found.ok().map(|found| found.terms);
+        terms = requirements.ok().map(|requirements| requirements.terms);
     }
 
     let has_field_error = terms_error.is_some() || fields.iter().any(|field| field.error.is_some());
@@ -166,7 +166,7 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
         production: LETS_ENCRYPT,
         staging: LETS_ENCRYPT_STAGING,
     };
-    Ok(rendered_with(&page, failure.as_ref()))
+    Ok(render_with_status(&page, failure.as_ref()))
 }
 
 fn rows(status: &AcmeOverview) -> Vec<Row> {

@@ -15,9 +15,9 @@ use ops::{
 
 use super::{account::path, roles};
 use crate::{
-    error_page::{self, rendered},
+    error_page::{self, render_html},
     fields::Choice,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t, translate_message},
     page_request::{PageRequest, PageResult, Rejection},
     routes::Route,
@@ -25,12 +25,12 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/administrators", ListAdministrators::NEEDS, page),
-        Route::post("/administrators/grant", GrantRole::NEEDS, grant),
-        Route::post("/administrators/revoke", RevokeRole::NEEDS, revoke),
+        Route::get("/administrators", ListAdministrators::PERMISSION, page),
+        Route::post("/administrators/grant", GrantRole::PERMISSION, grant),
+        Route::post("/administrators/revoke", RevokeRole::PERMISSION, revoke),
         Route::post(
             "/administrators/second-factor",
-            RemoveSecondFactor::NEEDS,
+            RemoveSecondFactor::PERMISSION,
             remove_second_factor,
         )
         .with_reauth(),
@@ -40,7 +40,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "administrators.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     rows: Vec<Administrator>,
     roles: Vec<Choice>,
     /// The JID entered in the form that grants a role.
@@ -54,7 +54,7 @@ struct Page {
 #[derive(Template)]
 #[template(path = "administrator_removal.html")]
 struct RemovalPage {
-    frame: Frame,
+    frame: PageLayout,
     /// The JID of the administrator to remove.
     address: String,
     grants: Vec<GrantInfo>,
@@ -84,7 +84,7 @@ async fn grant(request: PageRequest) -> PageResult {
         })
         .await;
     match granted {
-        Ok(()) => Ok(done(&request, Label("The role was granted."))),
+        Ok(()) => Ok(redirect_back(&request, Label("The role was granted."))),
         Err(error) => show(&request, Some(error)).await,
     }
 }
@@ -109,7 +109,7 @@ async fn revoke(request: PageRequest) -> PageResult {
     }
 
     match request.call(removal).await {
-        Ok(()) => Ok(done(&request, Label("The role was revoked."))),
+        Ok(()) => Ok(redirect_back(&request, Label("The role was revoked."))),
         Err(error) => show(&request, Some(error)).await,
     }
 }
@@ -120,7 +120,7 @@ async fn confirm_removal(request: &PageRequest, address: String, grants: Vec<Gra
         successors = request.call(ListAdministrators {}).await?.administrators;
         successors.retain(|other| other.role == RoleName::Owner && other.jid != address);
     }
-    Ok(rendered(&RemovalPage {
+    Ok(render_html(&RemovalPage {
         frame: request.frame(t("Administrators")).await,
         address,
         grants,
@@ -133,19 +133,19 @@ async fn confirm_removal(request: &PageRequest, address: String, grants: Vec<Gra
 async fn remove_second_factor(request: PageRequest) -> PageResult {
     let jid = request.form.get("address");
     match request.call(RemoveSecondFactor { jid: jid.clone() }).await {
-        Ok(()) => Ok(request.done("/administrators", Label("The second factor was removed."))),
+        Ok(()) => Ok(request.redirect_with_notice("/administrators", Label("The second factor was removed."))),
         Err(error) => show(&request, Some(error)).await,
     }
 }
 
 /// Redirects to the page that the form came from: the account's page or the administrator list.
-fn done(request: &PageRequest, notice: Label) -> Response {
+fn redirect_back(request: &PageRequest, notice: Label) -> Response {
     let target = if request.form.is_set("from-account") {
         path(&request.form.get("address"))
     } else {
         "/administrators".to_owned()
     };
-    request.done(&target, notice)
+    request.redirect_with_notice(&target, notice)
 }
 
 async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
@@ -169,5 +169,5 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
         address_error,
         error,
     };
-    Ok((status, rendered(&page)).into_response())
+    Ok((status, render_html(&page)).into_response())
 }

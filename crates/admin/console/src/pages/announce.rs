@@ -9,13 +9,13 @@ use ops::{
     Operation as _, OpsError, Role,
     cluster::Node,
     hosts::ListDomains,
-    sessions::{ANNOUNCEMENT_CHARS_MAX, Announce},
+    sessions::{Announce, MAX_ANNOUNCEMENT_CHARS},
 };
 
 use crate::{
-    error_page::{self, rendered},
+    error_page::{self, render_html},
     fields::with_query,
-    frame::Frame,
+    frame::PageLayout,
     language::{filters, t, t1, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -23,15 +23,15 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/sessions/announce", Announce::NEEDS, page),
-        Route::post("/sessions/announce", Announce::NEEDS, announce),
+        Route::get("/sessions/announce", Announce::PERMISSION, page),
+        Route::post("/sessions/announce", Announce::PERMISSION, announce),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "announce.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     choices: Vec<Choice>,
     /// The recipients' JIDs, as entered in the form.
     accounts: String,
@@ -67,7 +67,7 @@ async fn page(request: PageRequest) -> PageResult {
 }
 
 async fn announce(request: PageRequest) -> PageResult {
-    let Some(audience) = audience(&request) else {
+    let Some(audience) = parse_recipients(&request) else {
         let message = t("select the recipients").to_owned();
         return show(&request, Some((StatusCode::UNPROCESSABLE_ENTITY, message))).await;
     };
@@ -79,23 +79,26 @@ async fn announce(request: PageRequest) -> PageResult {
     };
 
     match request.call(announcement).await {
-        Ok(reached) => {
-            let sessions = reached.sessions.to_string();
-            let silent = reached.silent.len().to_string();
-            let mut url = with_query("/sessions/announce", &[("reached", &sessions), ("silent", &silent)]);
-            if !reached.silent.is_empty() {
-                let ids: Vec<String> = reached.silent.iter().map(|it| it.node.to_string()).collect();
+        Ok(delivery) => {
+            let sessions = delivery.sessions.to_string();
+            let unreachable_count = delivery.silent.len().to_string();
+            let mut url = with_query(
+                "/sessions/announce",
+                &[("reached", &sessions), ("silent", &unreachable_count)],
+            );
+            if !delivery.silent.is_empty() {
+                let ids: Vec<String> = delivery.silent.iter().map(|peer| peer.node.to_string()).collect();
                 url = format!("{url}&nodes={}", ids.join(","));
             }
             Ok(Redirect::to(&url).into_response())
         }
-        Err(error @ OpsError::Denied { .. }) => Err(error.into()),
+        Err(error @ OpsError::PermissionDenied { .. }) => Err(error.into()),
         Err(error) => show(&request, Some((error_page::status(&error), translate_message(&error)))).await,
     }
 }
 
 /// Parses the selected recipients into an otherwise empty `Announce`. Returns `None` if the selection is invalid.
-fn audience(request: &PageRequest) -> Option<Announce> {
+fn parse_recipients(request: &PageRequest) -> Option<Announce> {
     let to = request.form.raw("to");
     let mut announce = Announce::default();
     match to.split_once(' ').unwrap_or((to, "")) {
@@ -105,7 +108,7 @@ fn audience(request: &PageRequest) -> Option<Announce> {
             announce.accounts = Some(words.filter(|word| !word.is_empty()).map(str::to_owned).collect());
         }
         ("host", domain) if !domain.is_empty() => announce.host = Some(domain.to_owned()),
-        ("server", number) => announce.node = Some(number.parse().ok()?),
+        ("server", node_id) => announce.node = Some(node_id.parse().ok()?),
         _ => return None,
     }
     Some(announce)
@@ -114,7 +117,7 @@ fn audience(request: &PageRequest) -> Option<Announce> {
 async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> PageResult {
     let hosts = request.call(ListDomains).await?;
     let nodes = match request.actor().role() {
-        Role::Owner => super::sessions::node_names(request).await,
+        Role::Owner => super::sessions::list_nodes(request).await,
         _ => Vec::new(),
     };
     let number = |name: &str| request.query.raw(name).parse::<u64>().ok();
@@ -122,10 +125,10 @@ async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> P
         .query
         .raw("nodes")
         .split(',')
-        .filter_map(|id| Some(super::sessions::name(&nodes, id.parse().ok()?)))
+        .filter_map(|id| Some(super::sessions::node_display_name(&nodes, id.parse().ok()?)))
         .collect();
 
-    let (status, error) = failure.map_or((StatusCode::OK, None), |(status, text)| (status, Some(text)));
+    let (status, error) = failure.map_or((StatusCode::OK, None), |(status, message)| (status, Some(message)));
     let page = Page {
         frame: request.frame(t("Announcement")).await,
         choices: choices(request, &hosts, &nodes),
@@ -133,7 +136,7 @@ async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> P
         subject: request.form.get("subject"),
         body: request.form.raw("body").to_owned(),
         is_normal: request.form.raw("kind") == "normal",
-        chars_max: ANNOUNCEMENT_CHARS_MAX,
+        chars_max: MAX_ANNOUNCEMENT_CHARS,
         reached: number("reached").map(|sessions| DeliverySummary {
             sessions,
             silent: number("silent").unwrap_or(0),
@@ -141,7 +144,7 @@ async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> P
         }),
         error,
     };
-    Ok((status, rendered(&page)).into_response())
+    Ok((status, render_html(&page)).into_response())
 }
 
 fn choices(request: &PageRequest, hosts: &[String], nodes: &[Node]) -> Vec<Choice> {
@@ -152,13 +155,13 @@ fn choices(request: &PageRequest, hosts: &[String], nodes: &[Node]) -> Vec<Choic
         label,
     };
     let is_owner = *request.actor().role() == Role::Owner;
-    let everybody = is_owner.then(|| choice("everybody".to_owned(), t("all users").to_owned()));
+    let all_users = is_owner.then(|| choice("everybody".to_owned(), t("all users").to_owned()));
     let hosts = hosts.iter();
     let hosts = hosts.map(|host| choice(format!("host {host}"), t1("all users on {0}", host)));
     let nodes = nodes.iter().filter(|node| node.voter.is_some());
     let nodes = nodes.map(|node| choice(format!("server {}", node.id), t1("all users on node {0}", &node.name)));
     let selected = choice("accounts".to_owned(), t("selected accounts").to_owned());
-    everybody
+    all_users
         .into_iter()
         .chain(hosts)
         .chain(nodes)

@@ -11,9 +11,9 @@ use ops::{
 
 use super::account_nav::AccountNav;
 use crate::{
-    error_page::rendered_with,
+    error_page::render_with_status,
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -21,21 +21,21 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/accounts/{address}/archive", ShowArchive::NEEDS, page),
-        Route::post("/accounts/{address}/archive/search", SearchArchive::NEEDS, search),
+        Route::get("/accounts/{address}/archive", ShowArchive::PERMISSION, page),
+        Route::post("/accounts/{address}/archive/search", SearchArchive::PERMISSION, search),
         Route::post(
             "/accounts/{address}/archive/limits",
-            SetArchiveLimits::NEEDS,
+            SetArchiveLimits::PERMISSION,
             set_limits,
         ),
-        Route::post("/accounts/{address}/archive/delete", DeleteArchive::NEEDS, delete),
+        Route::post("/accounts/{address}/archive/delete", DeleteArchive::PERMISSION, delete),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "archive.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     nav: AccountNav,
     archive: Archive,
     /// Search filter: the other party's JID.
@@ -60,10 +60,10 @@ pub(super) struct LimitFields {
 
 impl LimitFields {
     pub(super) fn new(limits: ArchiveLimits) -> Self {
-        let text = |limit: Option<u32>| limit.map(|limit| limit.to_string()).unwrap_or_default();
+        let format_limit = |limit: Option<u32>| limit.map(|limit| limit.to_string()).unwrap_or_default();
         Self {
-            days: text(limits.keep_days),
-            messages: text(limits.max_messages),
+            days: format_limit(limits.keep_days),
+            messages: format_limit(limits.max_messages),
         }
     }
 }
@@ -75,7 +75,7 @@ pub(super) fn read_limits(request: &PageRequest) -> Result<ArchiveLimits, OpsErr
         text => text
             .parse()
             .map(Some)
-            .map_err(|_| OpsError::Field(text!("enter a whole number as the limit, or leave it empty"))),
+            .map_err(|_| OpsError::InvalidInput(text!("enter a whole number as the limit, or leave it empty"))),
     };
     Ok(ArchiveLimits {
         keep_days: limit("days")?,
@@ -88,7 +88,7 @@ pub(super) fn read_search(request: &PageRequest) -> Result<MessageSearch, OpsErr
     let day = |name: &str, days_later| match request.form.get(name).as_str() {
         "" => Ok(None),
         day => {
-            let invalid_date = || OpsError::Field(text!("enter a date like 2026-11-28"));
+            let invalid_date = || OpsError::InvalidInput(text!("enter a date like 2026-11-28"));
             format::day_start(day, days_later).ok_or_else(invalid_date).map(Some)
         }
     };
@@ -113,14 +113,14 @@ async fn search(request: PageRequest) -> PageResult {
         Ok(search) => search,
         Err(error) => return show(&request, None, Some(error)).await,
     };
-    let found = request
+    let results = request
         .call(SearchArchive {
             jid: request.param("address").to_owned(),
             body: search,
         })
         .await;
-    match found {
-        Ok(found) => show(&request, Some(found), None).await,
+    match results {
+        Ok(results) => show(&request, Some(results), None).await,
         Err(error) => show(&request, None, Some(error)).await,
     }
 }
@@ -157,13 +157,13 @@ async fn redirect_or_show(request: &PageRequest, result: Result<(), OpsError>, n
     match result {
         Ok(()) => {
             let path = super::account::path(request.param("address"));
-            Ok(request.done(&format!("{path}{SUBPAGE}"), notice))
+            Ok(request.redirect_with_notice(&format!("{path}{SUBPAGE}"), notice))
         }
         Err(error) => show(request, None, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, found: Option<ArchivePage>, failure: Option<OpsError>) -> PageResult {
+async fn show(request: &PageRequest, results: Option<ArchivePage>, failure: Option<OpsError>) -> PageResult {
     let nav = AccountNav::find(request, SUBPAGE).await?;
     let archive = request.call(ShowArchive { jid: nav.jid.clone() }).await?;
     let page = Page {
@@ -175,8 +175,8 @@ async fn show(request: &PageRequest, found: Option<ArchivePage>, failure: Option
         limits: LimitFields::new(archive.limits),
         error: failure.as_ref().map(translate_message),
         archive,
-        found,
+        found: results,
         nav,
     };
-    Ok(rendered_with(&page, failure.as_ref()))
+    Ok(render_with_status(&page, failure.as_ref()))
 }

@@ -8,10 +8,10 @@ use ops::{
 };
 
 use crate::{
-    error_page::rendered,
+    error_page::render_html,
     fields::{Fields, with_query},
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{filters, t},
     page_request::{PageRequest, PageResult},
     paging::Paging,
@@ -19,13 +19,13 @@ use crate::{
 };
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get("/audit", ListAuditLog::NEEDS, page)]
+    vec![Route::get("/audit", ListAuditLog::PERMISSION, page)]
 }
 
 #[derive(Template)]
 #[template(path = "audit.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     search: ListAuditLog,
     since: String,
     until: String,
@@ -43,15 +43,15 @@ const PAGE_SIZE: u32 = 50;
 
 /// Parses the search filters. Also returns an error message if a date is invalid.
 pub(super) fn parse_search(query: &Fields) -> (ListAuditLog, Option<&'static str>) {
-    let day = |name: &str, later: i64| match query.get(name) {
+    let parse_day = |name: &str, days_later: i64| match query.get(name) {
         text if text.is_empty() => Ok(None),
-        text => format::day_start(&text, later).map(Some).ok_or(()),
+        text => format::day_start(&text, days_later).map(Some).ok_or(()),
     };
-    let since = day("since", 0);
+    let since = parse_day("since", 0);
     // The end date is inclusive, so the range extends to the start of the following day.
-    let until = day("until", 1);
+    let until = parse_day("until", 1);
     let error = (since.is_err() || until.is_err()).then(|| t("Enter a date like 2026-11-28."));
-    let page = ListAuditLog {
+    let search = ListAuditLog {
         actor: query.get("actor"),
         operation: query.get("act"),
         target: query.get("target"),
@@ -61,7 +61,7 @@ pub(super) fn parse_search(query: &Fields) -> (ListAuditLog, Option<&'static str
         until: until.unwrap_or_default(),
         page: ops::Page::first(PAGE_SIZE),
     };
-    (page, error)
+    (search, error)
 }
 
 async fn page(request: PageRequest) -> PageResult {
@@ -78,9 +78,9 @@ async fn page(request: PageRequest) -> PageResult {
     let names = ["actor", "act", "target", "text", "host", "since", "until"];
     let fields = names.map(|name| (name, request.query.get(name)));
     let url = |path: &str, name: &str, value: &str| {
-        let kept = fields.iter().map(|(name, value)| (*name, value.as_str()));
-        let kept: Vec<_> = kept.chain([(name, value)]).collect();
-        with_query(path, &kept)
+        let params = fields.iter().map(|(name, value)| (*name, value.as_str()));
+        let params: Vec<_> = params.chain([(name, value)]).collect();
+        with_query(path, &params)
     };
 
     let page = Page {
@@ -96,5 +96,5 @@ async fn page(request: PageRequest) -> PageResult {
         search,
     };
     let status = date_error.map_or(StatusCode::OK, |_| StatusCode::BAD_REQUEST);
-    Ok((status, rendered(&page)).into_response())
+    Ok((status, render_html(&page)).into_response())
 }

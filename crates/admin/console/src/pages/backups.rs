@@ -16,11 +16,11 @@ use jiff::Timestamp;
 use ops::{Download, Operation as _, OpsError};
 
 use crate::{
-    error_page::rendered_with,
+    error_page::render_with_status,
     event_stream::{self, Source, SseUpdates},
     fields::Fields,
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -28,21 +28,21 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/backups", ListBackups::NEEDS, page),
-        Route::get("/backups/events", ListBackups::NEEDS, events),
-        Route::post("/backups/start", StartBackup::NEEDS, start),
-        Route::post("/backups/check", CheckBackup::NEEDS, check),
-        Route::post("/backups/download", DownloadBackup::NEEDS, download),
-        Route::post("/backups/download-new", CreateBackup::NEEDS, download_new),
-        Route::get("/backups/restore", PlanRestore::NEEDS, restore_page),
-        Route::post("/backups/restore", StartRestore::NEEDS, restore),
+        Route::get("/backups", ListBackups::PERMISSION, page),
+        Route::get("/backups/events", ListBackups::PERMISSION, events),
+        Route::post("/backups/start", StartBackup::PERMISSION, start),
+        Route::post("/backups/check", CheckBackup::PERMISSION, check),
+        Route::post("/backups/download", DownloadBackup::PERMISSION, download),
+        Route::post("/backups/download-new", CreateBackup::PERMISSION, download_new),
+        Route::get("/backups/restore", PlanRestore::PERMISSION, restore_page),
+        Route::post("/backups/restore", StartRestore::PERMISSION, restore),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "backups.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     list: List,
     error: Option<String>,
 }
@@ -63,7 +63,7 @@ struct List {
 #[derive(Template)]
 #[template(path = "backup_restore.html")]
 struct RestorePage {
-    frame: Frame,
+    frame: PageLayout,
     /// The backups that can be restored from.
     backups: Vec<Backup>,
     /// Name of the selected backup.
@@ -77,7 +77,7 @@ struct RestorePage {
 
 /// Polls the backup list and pushes changes to one browser as server-sent events.
 #[derive(Default)]
-struct Live {
+struct BackupPoller {
     /// Whether a backup, verification or restore was running at the last poll.
     is_busy: bool,
     /// The HTML most recently sent, used to avoid resending an unchanged list.
@@ -95,7 +95,7 @@ async fn page(request: PageRequest) -> PageResult {
 
 async fn start(request: PageRequest) -> PageResult {
     match request.call(StartBackup {}).await {
-        Ok(_) => Ok(request.done(PATH, Label("The backup was started."))),
+        Ok(_) => Ok(request.redirect_with_notice(PATH, Label("The backup was started."))),
         Err(error) => show(&request, Some(error)).await,
     }
 }
@@ -103,7 +103,7 @@ async fn start(request: PageRequest) -> PageResult {
 async fn check(request: PageRequest) -> PageResult {
     let backup = request.form.get("backup");
     match request.call(CheckBackup { backup }).await {
-        Ok(_) => Ok(request.done(PATH, Label("The verification was started."))),
+        Ok(_) => Ok(request.redirect_with_notice(PATH, Label("The verification was started."))),
         Err(error) => show(&request, Some(error)).await,
     }
 }
@@ -140,7 +140,7 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
         frame: request.frame(t("Backups")).await,
         error: failure.as_ref().map(translate_message),
     };
-    Ok(rendered_with(&page, failure.as_ref()))
+    Ok(render_with_status(&page, failure.as_ref()))
 }
 
 /// Prompts for a JID or, once one is given, shows the restore plan for confirmation.
@@ -167,7 +167,7 @@ async fn restore(request: PageRequest) -> PageResult {
         merge: form.is_set("merge"),
     };
     match request.call(start).await {
-        Ok(_) => Ok(request.done(PATH, Label("The restore was started."))),
+        Ok(_) => Ok(request.redirect_with_notice(PATH, Label("The restore was started."))),
         Err(error) => show_restore(&request, form, Err(error)).await,
     }
 }
@@ -194,14 +194,14 @@ async fn show_restore(
         plan,
         error: failure.as_ref().map(translate_message),
     };
-    Ok(rendered_with(&page, failure.as_ref()))
+    Ok(render_with_status(&page, failure.as_ref()))
 }
 
 async fn events(request: PageRequest) -> PageResult {
-    Ok(event_stream::stream(request, Live::default()))
+    Ok(event_stream::stream(request, BackupPoller::default()))
 }
 
-impl Source for Live {
+impl Source for BackupPoller {
     async fn changed(&mut self) -> bool {
         tokio::time::sleep(if self.is_busy { BUSY_INTERVAL } else { IDLE_INTERVAL }).await;
         true
@@ -222,7 +222,7 @@ impl List {
             kept: request.call(ListBackups {}).await?,
             restores: request.call(ListRestores {}).await?.restores,
             now: Timestamp::now(),
-            may_change: request.may::<StartBackup>(),
+            may_change: request.can_call::<StartBackup>(),
             csrf: request.user.token.csrf(),
         })
     }

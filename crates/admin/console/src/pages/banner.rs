@@ -2,7 +2,7 @@
 //!
 //! Pages with live content receive banner updates through their own event stream. All other pages use this one.
 
-use ops::Needs;
+use ops::Permission;
 
 use crate::{
     event_stream::{self, Source, SseUpdates},
@@ -11,7 +11,7 @@ use crate::{
 };
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get("/banner/events", Needs::Login, events)]
+    vec![Route::get("/banner/events", Permission::AnyAdmin, events)]
 }
 
 /// A placeholder for the page's live content. It never changes, so the stream carries only banner updates.

@@ -8,9 +8,9 @@ use ops::{
 
 use super::{account::path, account_nav::AccountNav};
 use crate::{
-    error_page::rendered_with,
+    error_page::render_with_status,
     fields::with_query,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, translate_message},
     page_request::{PageRequest, PageResult},
     paging::Paging,
@@ -19,16 +19,20 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/accounts/{address}/blocked", ListBlocked::NEEDS, page),
-        Route::post("/accounts/{address}/blocked", BlockForAccount::NEEDS, block),
-        Route::post("/accounts/{address}/blocked/remove", UnblockForAccount::NEEDS, unblock),
+        Route::get("/accounts/{address}/blocked", ListBlocked::PERMISSION, page),
+        Route::post("/accounts/{address}/blocked", BlockForAccount::PERMISSION, block),
+        Route::post(
+            "/accounts/{address}/blocked/remove",
+            UnblockForAccount::PERMISSION,
+            unblock,
+        ),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "blocked.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     nav: AccountNav,
     blocked: Vec<String>,
     /// The search filter.
@@ -71,31 +75,31 @@ async fn unblock(request: PageRequest) -> PageResult {
 
 async fn redirect_or_show(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> PageResult {
     match result {
-        Ok(()) => Ok(request.done(&format!("{}{SUBPAGE}", path(request.param("address"))), notice)),
+        Ok(()) => Ok(request.redirect_with_notice(&format!("{}{SUBPAGE}", path(request.param("address"))), notice)),
         Err(error) => show(request, Some(error)).await,
     }
 }
 
 async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let nav = AccountNav::find(request, SUBPAGE).await?;
-    let text = request.query.get("text");
+    let filter = request.query.get("text");
     let BlockedPage { blocked, next } = request
         .call(ListBlocked {
             jid: nav.jid.clone(),
-            text: text.clone(),
+            text: filter.clone(),
             page: request.page("after", PAGE_SIZE),
         })
         .await?;
     let path = nav.url();
-    let url = |after: &str| with_query(&path, &[("text", text.as_str()), ("after", after)]);
+    let url = |after: &str| with_query(&path, &[("text", filter.as_str()), ("after", after)]);
     let page = Page {
         frame: request.frame(&nav.jid).await,
         paging: request.paging("after", PAGE_SIZE, next, url),
         typed: request.form.get("jid"),
         error: failure.as_ref().map(translate_message),
         blocked,
-        text: text.clone(),
+        text: filter.clone(),
         nav,
     };
-    Ok(rendered_with(&page, failure.as_ref()))
+    Ok(render_with_status(&page, failure.as_ref()))
 }

@@ -11,10 +11,10 @@ use ops::{
 };
 
 use crate::{
-    error_page::rendered_with,
+    error_page::render_with_status,
     fields::with_query,
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, n, t, t1, t2, t3, translate_message},
     page_request::{PageRequest, PageResult},
     paging::Paging,
@@ -23,19 +23,19 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get(PATH, ListBlocklist::NEEDS, page),
-        Route::post("/blocklist/add", Block::NEEDS, block),
-        Route::post("/blocklist/exempt", Exempt::NEEDS, exempt),
-        Route::post("/blocklist/remove", RemoveFromBlocklist::NEEDS, remove),
-        Route::post("/blocklist/follow", FollowBlocklist::NEEDS, follow),
-        Route::post("/blocklist/unfollow", UnfollowBlocklist::NEEDS, unfollow),
+        Route::get(PATH, ListBlocklist::PERMISSION, page),
+        Route::post("/blocklist/add", Block::PERMISSION, block),
+        Route::post("/blocklist/exempt", Exempt::PERMISSION, exempt),
+        Route::post("/blocklist/remove", RemoveFromBlocklist::PERMISSION, remove),
+        Route::post("/blocklist/follow", FollowBlocklist::PERMISSION, follow),
+        Route::post("/blocklist/unfollow", UnfollowBlocklist::PERMISSION, unfollow),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "blocklist.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     entries: Vec<BlocklistEntry>,
     paging: Paging,
     lists: Vec<SharedBlocklist>,
@@ -78,7 +78,7 @@ async fn block(request: PageRequest) -> PageResult {
         })
         .await
     {
-        Ok(result) => Ok(request.done_with_message(return_path(&request).unwrap_or(PATH), &summary(&result))),
+        Ok(result) => Ok(request.redirect_with_message(return_path(&request).unwrap_or(PATH), &summary(&result))),
         Err(error) => show(&request, Some(error)).await,
     }
 }
@@ -139,7 +139,7 @@ async fn unfollow(request: PageRequest) -> PageResult {
 
 async fn redirect_or_show(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> PageResult {
     match result {
-        Ok(()) => Ok(request.done(PATH, notice)),
+        Ok(()) => Ok(request.redirect_with_notice(PATH, notice)),
         Err(error) => show(request, Some(error)).await,
     }
 }
@@ -151,10 +151,10 @@ async fn show(request: &PageRequest, mut failure: Option<OpsError>) -> PageResul
     let lists = request.call(ListSharedBlocklists {}).await?.lists;
 
     let check = request.query.get("check");
-    let mut checked = None;
+    let mut explanation = None;
     if !check.is_empty() {
         match request.call(CheckBlocklist { address: check.clone() }).await {
-            Ok(response) => checked = Some(explain(&response)),
+            Ok(response) => explanation = Some(explain(&response)),
             Err(error) => failure = failure.or(Some(error)),
         }
     }
@@ -172,10 +172,10 @@ async fn show(request: &PageRequest, mut failure: Option<OpsError>) -> PageResul
             service: request.form.get("service"),
             node: request.form.raw_opt("node").unwrap_or(DEFAULT_LIST_NODE).to_owned(),
         },
-        checked,
+        checked: explanation,
         error: failure.as_ref().map(translate_message),
     };
-    Ok(rendered_with(&page, failure.as_ref()))
+    Ok(render_with_status(&page, failure.as_ref()))
 }
 
 /// Builds the flash message that summarizes a block's effects.
@@ -201,7 +201,7 @@ fn summary(result: &BlockResult) -> String {
 /// that order. Zero counts are omitted. `is_finished` is false if the cleanup is continuing in the background.
 pub(super) fn describe_removals(counts: [u64; 5], is_finished: bool) -> Vec<String> {
     let [messages, held, requests, subscriptions, occupants] = counts;
-    let texts = [
+    let phrases = [
         n("{0} pending message|{0} pending messages", messages),
         n("{0} held message|{0} held messages", held),
         n("{0} contact request|{0} contact requests", requests),
@@ -210,7 +210,7 @@ pub(super) fn describe_removals(counts: [u64; 5], is_finished: bool) -> Vec<Stri
     ];
     let counts: Vec<String> = counts
         .into_iter()
-        .zip(texts)
+        .zip(phrases)
         .filter(|(count, _)| *count > 0)
         .map(|(_, text)| text)
         .collect();

@@ -10,10 +10,10 @@ use ops::{
 
 use super::{node::CacheRow, server_state};
 use crate::{
-    error_page::{self, rendered},
-    fields::{segment, with_query},
+    error_page::{self, render_html},
+    fields::{encode_segment, with_query},
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t, t1, translate_message},
     page_request::{PageRequest, PageResult, Rejection},
     paging::Paging,
@@ -22,15 +22,23 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/cluster/nodes/{node}/caches/{cache}", ListCacheEntries::NEEDS, page),
-        Route::post("/cluster/nodes/{node}/caches/{cache}/clear", ClearCache::NEEDS, clear),
+        Route::get(
+            "/cluster/nodes/{node}/caches/{cache}",
+            ListCacheEntries::PERMISSION,
+            page,
+        ),
+        Route::post(
+            "/cluster/nodes/{node}/caches/{cache}/clear",
+            ClearCache::PERMISSION,
+            clear,
+        ),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "cache.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     node_name: String,
     /// URL path of the node's page.
     node_path: String,
@@ -70,9 +78,9 @@ async fn clear(request: PageRequest) -> PageResult {
         .await
     {
         Ok(_) => {
-            let node = segment(request.param("node"));
-            let path = format!("/cluster/nodes/{node}/caches/{}", segment(cache));
-            Ok(request.done(&path, Label("The cache was cleared on all nodes.")))
+            let node = encode_segment(request.param("node"));
+            let path = format!("/cluster/nodes/{node}/caches/{}", encode_segment(cache));
+            Ok(request.redirect_with_notice(&path, Label("The cache was cleared on all nodes.")))
         }
         Err(error) => show(&request, Some((error_page::status(&error), translate_message(&error)))).await,
     }
@@ -86,32 +94,32 @@ async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> P
             node: request.param("node").to_owned(),
         })
         .await?;
-    let text = request.query.get("text");
-    let (caches, found, names) = tokio::join!(
+    let filter = request.query.get("text");
+    let (caches, entry_page, nodes) = tokio::join!(
         request.call(ListCaches { node: node.id }),
         request.call(ListCacheEntries {
             node: node.id,
             cache: cache.to_owned(),
-            text: text.clone(),
+            text: filter.clone(),
             page: request.page("after", PAGE_SIZE)
         }),
-        super::sessions::node_names(request),
+        super::sessions::list_nodes(request),
     );
     let row = caches.map(|list| list.caches.into_iter().find(|info| info.name == cache));
-    let (info, found) = match (row, found) {
-        (Ok(Some(info)), Ok(found)) => (info, found),
+    let (info, entry_page) = match (row, entry_page) {
+        (Ok(Some(info)), Ok(entry_page)) => (info, entry_page),
         (Ok(None), _) => return Err(OpsError::NoCache(cache.to_owned()).into()),
         (Err(error), _) | (_, Err(error)) => {
-            let message = server_state::explain(&node, &error);
+            let message = server_state::describe_error(&node, &error);
             return Err(Rejection::new(error_page::status(&error), &message));
         }
     };
 
     let row = CacheRow::new(info, &node);
-    let url = |after: &str| with_query(&row.path, &[("text", &text), ("after", after)]);
-    let paging = request.paging("after", PAGE_SIZE, found.next, url);
-    let name = |node| super::sessions::name(&names, node);
-    let entries = found.entries.into_iter().map(|info| Entry {
+    let url = |after: &str| with_query(&row.path, &[("text", &filter), ("after", after)]);
+    let paging = request.paging("after", PAGE_SIZE, entry_page.next, url);
+    let name = |node| super::sessions::node_display_name(&nodes, node);
+    let entries = entry_page.entries.into_iter().map(|info| Entry {
         owner: info
             .owner
             .map_or_else(|| t("none (shared by all nodes)").to_owned(), name),
@@ -124,11 +132,11 @@ async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> P
         node_path: server_state::path(&node),
         node_name: node.name,
         entries: entries.collect(),
-        total: found.total,
+        total: entry_page.total,
         paging,
-        text,
+        text: filter,
         row,
         error,
     };
-    Ok((status, rendered(&page)).into_response())
+    Ok((status, render_html(&page)).into_response())
 }

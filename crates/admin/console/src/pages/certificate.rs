@@ -11,10 +11,10 @@ use ops::{
 
 use super::certificates::{Row, SelectedNode};
 use crate::{
-    error_page::rendered_with,
-    fields::segment,
+    error_page::render_with_status,
+    fields::encode_segment,
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -22,20 +22,24 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/certificates/host/{host}", ReadCertificates::NEEDS, page),
+        Route::get("/certificates/host/{host}", ReadCertificates::PERMISSION, page),
         Route::post(
             "/certificates/host/{host}/self-signed",
-            CreateSelfSigned::NEEDS,
-            self_signed,
+            CreateSelfSigned::PERMISSION,
+            create_self_signed,
         ),
-        Route::post("/certificates/host/{host}/request", RequestCertificate::NEEDS, request),
+        Route::post(
+            "/certificates/host/{host}/request",
+            RequestCertificate::PERMISSION,
+            create_csr,
+        ),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "certificate.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     server: SelectedNode,
     row: Row,
     /// The configuration key that specifies the certificate file, if any.
@@ -71,8 +75,8 @@ async fn page(request: PageRequest) -> PageResult {
 }
 
 /// Replaces the host's certificate with a new self-signed one.
-async fn self_signed(request: PageRequest) -> PageResult {
-    let server = SelectedNode::find(&request).await?;
+async fn create_self_signed(request: PageRequest) -> PageResult {
+    let selected_node = SelectedNode::find(&request).await?;
     if !request.form.is_set("sure") {
         let message = text!("check the box to confirm that the current certificate should be replaced");
         let error = OpsError::Rejected(message);
@@ -81,12 +85,12 @@ async fn self_signed(request: PageRequest) -> PageResult {
     match request
         .call(CreateSelfSigned {
             host: request.param("host").to_owned(),
-            node: server.node,
+            node: selected_node.node,
         })
         .await
     {
-        Ok(_) => Ok(request.done(
-            &server.link("/certificates"),
+        Ok(_) => Ok(request.redirect_with_notice(
+            &selected_node.link("/certificates"),
             Label("The certificate was installed and applies to new connections."),
         )),
         Err(error) => show(&request, Some(error)).await,
@@ -94,12 +98,12 @@ async fn self_signed(request: PageRequest) -> PageResult {
 }
 
 /// Creates a CSR and redirects to the page that displays it.
-async fn request(request: PageRequest) -> PageResult {
-    let server = SelectedNode::find(&request).await?;
+async fn create_csr(request: PageRequest) -> PageResult {
+    let selected_node = SelectedNode::find(&request).await?;
     let form = &request.form;
     let names = form.raw("names").split([',', ' ', '\r', '\n', '\t']);
     let params = RequestCertificate {
-        node: server.node,
+        node: selected_node.node,
         host: request.param("host").to_owned(),
         names: names.filter(|name| !name.is_empty()).map(str::to_owned).collect(),
         no_services: false,
@@ -115,8 +119,8 @@ async fn request(request: PageRequest) -> PageResult {
         country: form.get("country"),
     };
     match request.call(params).await {
-        Ok(_) => Ok(request.done(
-            &server.link(&path(&request)),
+        Ok(_) => Ok(request.redirect_with_notice(
+            &selected_node.link(&path(&request)),
             Label("The signing request was created and is shown below. Its private key stays on the server."),
         )),
         Err(error) => show(&request, Some(error)).await,
@@ -124,19 +128,23 @@ async fn request(request: PageRequest) -> PageResult {
 }
 
 fn path(request: &PageRequest) -> String {
-    format!("/certificates/host/{}", segment(request.param("host")))
+    format!("/certificates/host/{}", encode_segment(request.param("host")))
 }
 
 async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
-    let server = SelectedNode::find(request).await?;
-    let hosts = request.call(ReadCertificates { node: server.node }).await?;
+    let selected_node = SelectedNode::find(request).await?;
+    let hosts = request
+        .call(ReadCertificates {
+            node: selected_node.node,
+        })
+        .await?;
     let acme = request.call(ShowAcme {}).await?;
     let name = request.param("host");
-    let known: Vec<String> = hosts.iter().map(|info| info.host.clone()).collect();
+    let host_names: Vec<String> = hosts.iter().map(|info| info.host.clone()).collect();
     let Some(info) = hosts.into_iter().find(|info| info.host == name) else {
         let error = OpsError::NoHost {
             domain: name.to_owned(),
-            hosts: known.join(", "),
+            hosts: host_names.join(", "),
         };
         return Err(error.into());
     };
@@ -145,7 +153,7 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
         Some(OpsError::Certificate(rejection)) if rejection.field == field => Some(translate_message(&rejection.why)),
         _ => None,
     };
-    let parts: Vec<SubjectField> = SUBJECT_FIELDS
+    let subject_fields: Vec<SubjectField> = SUBJECT_FIELDS
         .into_iter()
         .map(|(name, label)| SubjectField {
             name,
@@ -155,25 +163,25 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
         })
         .collect();
     let names_error = field_error("names");
-    let has_field_error = names_error.is_some() || parts.iter().any(|part| part.error.is_some());
+    let has_field_error = names_error.is_some() || subject_fields.iter().any(|part| part.error.is_some());
 
     let page = Page {
         frame: request.frame(&info.host).await,
         configured: match &info.source {
-            CertificateSource::Configuration(by) if !info.chain.is_empty() => Some(by.clone()),
+            CertificateSource::Configuration(config_key) if !info.chain.is_empty() => Some(config_key.clone()),
             _ => None,
         },
-        row: Row::new(info, &server, Timestamp::now()).with_acme_status(&acme),
+        row: Row::new(info, &selected_node, Timestamp::now()).with_acme_status(&acme),
         names: request.form.raw("names").to_owned(),
         key: request.form.get("key"),
-        parts,
+        parts: subject_fields,
         names_error,
         error: if has_field_error {
             None
         } else {
             failure.as_ref().map(translate_message)
         },
-        server,
+        server: selected_node,
     };
-    Ok(rendered_with(&page, failure.as_ref()))
+    Ok(render_with_status(&page, failure.as_ref()))
 }

@@ -7,8 +7,8 @@ use ops::{Operation as _, OpsError, accounts::Password, hosts::ListDomains};
 
 use super::certificates::SelectedNode;
 use crate::{
-    error_page::{self, rendered},
-    frame::Frame,
+    error_page::{self, render_html},
+    frame::PageLayout,
     language::{Label, filters, t, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -16,15 +16,15 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/certificates/import", ImportCertificate::NEEDS, page),
-        Route::post("/certificates/import", ImportCertificate::NEEDS, import),
+        Route::get("/certificates/import", ImportCertificate::PERMISSION, page),
+        Route::post("/certificates/import", ImportCertificate::PERMISSION, import),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "certificate_import.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     server: SelectedNode,
     hosts: Vec<String>,
     host: String,
@@ -53,10 +53,10 @@ async fn page(request: PageRequest) -> PageResult {
 }
 
 async fn import(request: PageRequest) -> PageResult {
-    let server = SelectedNode::find(&request).await?;
+    let selected_node = SelectedNode::find(&request).await?;
     let key = text_or_file(&request, "key");
     let params = ImportCertificate {
-        node: server.node,
+        node: selected_node.node,
         everywhere: request.form.is_set("everywhere"),
         host: Some(request.form.get("host")).filter(|host| !host.is_empty()),
         chain: text_or_file(&request, "chain").to_owned(),
@@ -65,8 +65,8 @@ async fn import(request: PageRequest) -> PageResult {
             .map(|key| Password::new(key.to_owned())),
     };
     match request.call(params).await {
-        Ok(installed) if installed.failed.is_empty() => Ok(request.done(
-            &server.link("/certificates"),
+        Ok(installed) if installed.failed.is_empty() => Ok(request.redirect_with_notice(
+            &selected_node.link("/certificates"),
             Label("The certificate was installed and applies to new connections."),
         )),
         Ok(installed) => show(&request, Outcome::Partial(installed)).await,
@@ -83,9 +83,9 @@ fn text_or_file<'a>(request: &'a PageRequest, field: &str) -> &'a str {
 }
 
 async fn show(request: &PageRequest, outcome: Outcome) -> PageResult {
-    let server = SelectedNode::find(request).await?;
+    let selected_node = SelectedNode::find(request).await?;
     let hosts = request.call(ListDomains).await?;
-    let is_ordered = request.call(ShowAcme {}).await?.enabled;
+    let is_acme_enabled = request.call(ShowAcme {}).await?.enabled;
     let is_submitted = request.form.raw_opt("csrf").is_some();
     let host = if is_submitted {
         request.form.get("host")
@@ -95,8 +95,8 @@ async fn show(request: &PageRequest, outcome: Outcome) -> PageResult {
     let mut page = Page {
         frame: request.frame(t("Import a certificate")).await,
         is_everywhere: !is_submitted || request.form.is_set("everywhere"),
-        is_ordered,
-        server,
+        is_ordered: is_acme_enabled,
+        server: selected_node,
         hosts,
         host,
         chain: chain_for_redisplay(text_or_file(request, "chain")).to_owned(),
@@ -116,7 +116,7 @@ async fn show(request: &PageRequest, outcome: Outcome) -> PageResult {
         }
         Outcome::Failed(error) => {
             status = error_page::status(&error);
-            let (field, text) = match &error {
+            let (field, message) = match &error {
                 OpsError::Certificate(rejection) => (rejection.field.as_str(), translate_message(&rejection.why)),
                 error => ("", translate_message(error)),
             };
@@ -126,10 +126,10 @@ async fn show(request: &PageRequest, outcome: Outcome) -> PageResult {
                 "key" => &mut page.key_error,
                 _ => &mut page.error,
             };
-            *slot = Some(text);
+            *slot = Some(message);
         }
     }
-    Ok((status, rendered(&page)).into_response())
+    Ok((status, render_html(&page)).into_response())
 }
 
 /// Returns the submitted chain for redisplay in the form.

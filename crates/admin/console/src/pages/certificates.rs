@@ -10,23 +10,23 @@ use ops::{
 };
 
 use crate::{
-    error_page::rendered,
-    fields::{segment, with_query},
+    error_page::render_html,
+    fields::{encode_segment, with_query},
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{filters, t, t1, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get("/certificates", ReadCertificates::NEEDS, page)]
+    vec![Route::get("/certificates", ReadCertificates::PERMISSION, page)]
 }
 
 #[derive(Template)]
 #[template(path = "certificates.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     server: SelectedNode,
     rows: Vec<Row>,
     /// The ACME directory URL, if ACME is enabled.
@@ -65,50 +65,62 @@ pub(super) struct SelectedNode {
 }
 
 async fn page(request: PageRequest) -> PageResult {
-    let server = SelectedNode::find(&request).await?;
-    let hosts = request.call(ReadCertificates { node: server.node }).await?;
+    let selected_node = SelectedNode::find(&request).await?;
+    let hosts = request
+        .call(ReadCertificates {
+            node: selected_node.node,
+        })
+        .await?;
     let console_names = console_names(&request, &hosts).await?;
     let acme = request.call(ShowAcme {}).await?;
     let now = Timestamp::now();
-    let (revocations, revocations_error) = match request.call(ListRevocations { node: server.node }).await {
+    let (revocations, revocations_error) = match request
+        .call(ListRevocations {
+            node: selected_node.node,
+        })
+        .await
+    {
         Ok(lists) => (flag_outdated(lists, now), None),
         Err(error) => (Vec::new(), Some(translate_message(&error))),
     };
-    let row = |info: HostCertificate| Row::new(info, &server, now).with_acme_status(&acme);
-    Ok(rendered(&Page {
+    let row = |info: HostCertificate| Row::new(info, &selected_node, now).with_acme_status(&acme);
+    Ok(render_html(&Page {
         frame: request.frame(t("Certificates")).await,
         rows: hosts.into_iter().map(row).collect(),
         ordered_at: acme.enabled.then(|| acme.directory_url.clone()),
         console_names,
         revocations,
         revocations_error,
-        server,
+        server: selected_node,
     }))
 }
 
-/// Returns the hostnames in `console.hosts`, each paired with whether a certificate in `served` covers it.
-async fn console_names(request: &PageRequest, served: &[HostCertificate]) -> Result<Vec<(String, bool)>, OpsError> {
+/// Returns the hostnames in `console.hosts`, each paired with whether a certificate in `host_certificates` covers it.
+async fn console_names(
+    request: &PageRequest,
+    host_certificates: &[HostCertificate],
+) -> Result<Vec<(String, bool)>, OpsError> {
     let values = request.services().properties.effective_values().await?;
     let names = values.get("console.hosts").and_then(|names| names.value.as_list());
-    let with_coverage = |name: &String| (name.clone(), served.iter().any(|host| host.covers(name)));
+    let with_coverage = |name: &String| (name.clone(), host_certificates.iter().any(|host| host.covers(name)));
     Ok(names.unwrap_or_default().iter().map(with_coverage).collect())
 }
 
 /// Pairs each CRL with whether its next update time has passed.
 fn flag_outdated(lists: Vec<RevocationListInfo>, now: Timestamp) -> Vec<(bool, RevocationListInfo)> {
-    let is_old = |list: &RevocationListInfo| list.next_at.is_some_and(|next| next < now);
-    lists.into_iter().map(|list| (is_old(&list), list)).collect()
+    let is_outdated = |list: &RevocationListInfo| list.next_at.is_some_and(|next| next < now);
+    lists.into_iter().map(|list| (is_outdated(&list), list)).collect()
 }
 
 impl Row {
-    pub(super) fn new(info: HostCertificate, server: &SelectedNode, now: Timestamp) -> Self {
+    pub(super) fn new(info: HostCertificate, selected_node: &SelectedNode, now: Timestamp) -> Self {
         let advice = info.advice(now).into_iter();
         Self {
-            source: source(&info),
+            source: describe_source(&info),
             advice: advice
                 .map(|(severity, text)| (css_class(severity), translate_message(text)))
                 .collect(),
-            link: server.link(&format!("/certificates/host/{}", segment(&info.host))),
+            link: selected_node.link(&format!("/certificates/host/{}", encode_segment(&info.host))),
             info,
             ordered: None,
         }
@@ -117,8 +129,8 @@ impl Row {
     /// Adds the host's ACME order status.
     pub(super) fn with_acme_status(self, acme: &AcmeOverview) -> Self {
         let host = acme.hosts.iter().find(|host| host.host == self.info.host);
-        let shown = host.filter(|host| host.state != AcmeState::Off);
-        let state = shown.map(|host| host.describe(&|at| format::time(&at)));
+        let acme_host = host.filter(|host| host.state != AcmeState::Off);
+        let state = acme_host.map(|host| host.describe(&|at| format::time(&at)));
         Self {
             ordered: state.map(|(severity, text)| (css_class(severity), translate_message(text))),
             ..self
@@ -130,18 +142,18 @@ impl SelectedNode {
     /// Resolves the `node` parameter from the query string or form, defaulting to the local node.
     pub(super) async fn find(request: &PageRequest) -> Result<Self, OpsError> {
         let local_id = request.call(ShowCluster {}).await?.node;
-        let chosen = match (request.query.raw("node"), request.form.raw("node")) {
+        let selected = match (request.query.raw("node"), request.form.raw("node")) {
             ("", "") => None,
             ("", text) | (text, _) => Some(request.call(FindNode { node: text.to_owned() }).await?),
         };
-        let chosen = chosen.filter(|node| Some(node.id) != local_id);
+        let selected = selected.filter(|node| Some(node.id) != local_id);
 
         let nodes = request.call(ListNodes {}).await?.nodes;
-        let shown = chosen.as_ref().map(|node| node.id).or(local_id);
-        let name = nodes.iter().find(|node| Some(node.id) == shown);
+        let selected_id = selected.as_ref().map(|node| node.id).or(local_id);
+        let name = nodes.iter().find(|node| Some(node.id) == selected_id);
         let others = nodes
             .iter()
-            .filter(|node| node.state == NodeState::Member && Some(node.id) != shown);
+            .filter(|node| node.state == NodeState::Member && Some(node.id) != selected_id);
         let others = others.map(|node| {
             (
                 with_query("/certificates", &[("node", &node.link_name)]),
@@ -152,8 +164,8 @@ impl SelectedNode {
         Ok(Self {
             name: name.map_or_else(|| t("this node").to_owned(), |node| node.name.clone()),
             others: others.collect(),
-            node: chosen.as_ref().map(|node| node.id),
-            link_name: chosen.map(|node| node.link_name).unwrap_or_default(),
+            node: selected.as_ref().map(|node| node.id),
+            link_name: selected.map(|node| node.link_name).unwrap_or_default(),
             nodes,
         })
     }
@@ -170,7 +182,7 @@ impl SelectedNode {
 
     /// Returns the display name for a node ID.
     pub(super) fn name_of(&self, node: &u64) -> String {
-        super::sessions::name(&self.nodes, *node)
+        super::sessions::node_display_name(&self.nodes, *node)
     }
 
     pub(super) fn is_clustered(&self) -> bool {
@@ -186,12 +198,12 @@ pub(super) fn css_class(severity: Severity) -> &'static str {
     }
 }
 
-fn source(info: &HostCertificate) -> String {
+fn describe_source(info: &HostCertificate) -> String {
     match &info.source {
         _ if info.chain.is_empty() => t("none##source").to_owned(),
-        CertificateSource::Made => t("created by the server").to_owned(),
-        CertificateSource::PutIn => t("imported by an administrator").to_owned(),
+        CertificateSource::Generated => t("created by the server").to_owned(),
+        CertificateSource::Imported => t("imported by an administrator").to_owned(),
         CertificateSource::Acme => t("ordered through ACME").to_owned(),
-        CertificateSource::Configuration(by) => t1("file specified by {0}", by),
+        CertificateSource::Configuration(config_key) => t1("file specified by {0}", config_key),
     }
 }

@@ -11,12 +11,12 @@ use ops::{
     cluster::{Cluster, ClusterSnapshot, Node, NodeReport, NodeState, SetClustering, ShowCluster, TakeSnapshot},
 };
 
-use super::server_state::{self, is_silent};
+use super::server_state::{self, is_unresponsive};
 use crate::{
     cluster_diagram::{Diagram, Member},
-    error_page::{self, rendered},
+    error_page::{self, render_html},
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t, t1, t2, translate_message},
     page_request::{PageRequest, PageResult, Rejection},
     routes::Route,
@@ -24,16 +24,16 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/cluster", TakeSnapshot::NEEDS, page),
-        Route::get("/cluster/off", SetClustering::NEEDS, confirm_disable),
-        Route::post("/cluster/switch", SetClustering::NEEDS, switch),
+        Route::get("/cluster", TakeSnapshot::PERMISSION, page),
+        Route::get("/cluster/off", SetClustering::PERMISSION, confirm_disable),
+        Route::post("/cluster/switch", SetClustering::PERMISSION, set_clustering),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "cluster.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     view: View,
     error: Option<String>,
 }
@@ -86,7 +86,7 @@ struct Row {
 #[derive(Template)]
 #[template(path = "cluster_off.html")]
 struct DisablePage {
-    frame: Frame,
+    frame: PageLayout,
     is_enabled: bool,
     members: usize,
 }
@@ -96,11 +96,11 @@ async fn page(request: PageRequest) -> PageResult {
 }
 
 /// Enables or disables clustering for all nodes that share the database.
-async fn switch(request: PageRequest) -> PageResult {
+async fn set_clustering(request: PageRequest) -> PageResult {
     if request.form.raw("to") == "off" && !request.form.is_set("confirm") {
         return confirm_disable(request).await;
     }
-    let (switched, notice) = match request.form.raw("to") {
+    let (result, notice) = match request.form.raw("to") {
         "on" => (
             request.call(SetClustering { enabled: true }).await,
             Label("Clustering was enabled for all nodes that share the database."),
@@ -116,9 +116,9 @@ async fn switch(request: PageRequest) -> PageResult {
             ));
         }
     };
-    match switched {
+    match result {
         // The nodes apply the change asynchronously. The user can follow their progress on the live page.
-        Ok(_) => Ok(request.done("/cluster", notice)),
+        Ok(_) => Ok(request.redirect_with_notice("/cluster", notice)),
         Err(error) => show(&request, Some(error)).await,
     }
 }
@@ -126,7 +126,7 @@ async fn switch(request: PageRequest) -> PageResult {
 /// Explains the consequences of disabling clustering and asks for confirmation.
 async fn confirm_disable(request: PageRequest) -> PageResult {
     let status = request.call(ShowCluster {}).await?;
-    Ok(rendered(&DisablePage {
+    Ok(render_html(&DisablePage {
         frame: request.frame(t("Disable clustering?")).await,
         is_enabled: status.enabled,
         members: status.members,
@@ -141,23 +141,23 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
         view: View::new(&snapshot, request),
         error: failure.map(|error| translate_message(&error)),
     };
-    Ok((status, rendered(&page)).into_response())
+    Ok((status, render_html(&page)).into_response())
 }
 
 impl View {
     /// Builds the view, with only the controls that the user's role permits.
     pub(crate) fn new(snapshot: &ClusterSnapshot, request: &PageRequest) -> Self {
         let status = snapshot.status.clone();
-        let (mut nodes, unknown) = match &snapshot.nodes {
+        let (mut nodes, load_error) = match &snapshot.nodes {
             Ok(nodes) => (nodes.clone(), None),
-            Err(why) => (Vec::new(), Some(translate_message(why))),
+            Err(error) => (Vec::new(), Some(translate_message(error))),
         };
         // List unresponsive nodes first.
-        nodes.sort_by(|a, b| (!is_silent(a), &a.name, a.id).cmp(&(!is_silent(b), &b.name, b.id)));
+        nodes.sort_by(|a, b| (!is_unresponsive(a), &a.name, a.id).cmp(&(!is_unresponsive(b), &b.name, b.id)));
 
-        let total = nodes.iter().filter_map(|node| node.sessions).sum();
+        let total_sessions = nodes.iter().filter_map(|node| node.sessions).sum();
         let mut versions = BTreeMap::<String, Vec<String>>::new();
-        for node in nodes.iter().filter(|node| !is_silent(node)) {
+        for node in nodes.iter().filter(|node| !is_unresponsive(node)) {
             versions
                 .entry(node.version.clone())
                 .or_default()
@@ -166,25 +166,27 @@ impl View {
         let leader = nodes.iter().find(|node| node.senior).map(|node| node.name.clone());
 
         let now = Timestamp::now();
-        let rows = nodes.into_iter().map(|node| Row::new(node, snapshot, total, now));
+        let rows = nodes
+            .into_iter()
+            .map(|node| Row::new(node, snapshot, total_sessions, now));
         let (members, others): (Vec<_>, Vec<_>) = rows.partition(|row| row.info.voter.is_some());
-        let (silent, others): (Vec<_>, Vec<_>) = others.into_iter().partition(|row| is_silent(&row.info));
+        let (silent, others): (Vec<_>, Vec<_>) = others.into_iter().partition(|row| is_unresponsive(&row.info));
         let failed = if members.is_empty() { &[] } else { silent.as_slice() };
-        let mut drawn: Vec<Member<'_>> = members.iter().chain(failed).map(Row::member).collect();
+        let mut diagram_members: Vec<Member<'_>> = members.iter().chain(failed).map(Row::diagram_member).collect();
         // Sort by name so that a node keeps its position in the diagram when it fails.
-        drawn.sort_by_key(|member| (member.name, member.node));
+        diagram_members.sort_by_key(|member| (member.name, member.node));
 
         Self {
             database: format::database(&status.database),
             node_status: node_status(&status),
-            senior: leader.or_else(|| status.senior.map(|number| t1("node {0}", number))),
-            drawing: Diagram::new(&drawn),
+            senior: leader.or_else(|| status.senior.map(|id| t1("node {0}", id))),
+            drawing: Diagram::new(&diagram_members),
             silent,
             members,
             others,
-            unknown,
+            unknown: load_error,
             versions,
-            may_switch: request.may::<SetClustering>(),
+            may_switch: request.can_call::<SetClustering>(),
             csrf: request.user.token.csrf(),
             status,
         }
@@ -200,7 +202,7 @@ impl View {
 }
 
 impl Row {
-    fn new(info: Node, snapshot: &ClusterSnapshot, total: u64, now: Timestamp) -> Self {
+    fn new(info: Node, snapshot: &ClusterSnapshot, total_sessions: u64, now: Timestamp) -> Self {
         let status = &snapshot.status;
         let (severity, state) = server_state::describe(&info, status.enabled, now);
         let report = match snapshot.reports.get(&info.id) {
@@ -216,20 +218,22 @@ impl Row {
                 .as_ref()
                 .ok()
                 .map(|report| format::minutes(format::secs_between(report.started_at, now))),
-            share: info.sessions.and_then(|sessions| format::percentage(sessions, total)),
+            share: info
+                .sessions
+                .and_then(|sessions| format::percentage(sessions, total_sessions)),
             is_dead: info.is_removable(),
             report,
             info,
         }
     }
 
-    fn member(&self) -> Member<'_> {
+    fn diagram_member(&self) -> Member<'_> {
         Member {
             node: self.info.id,
             name: &self.info.name,
             severity: self.severity,
             state: &self.state,
-            is_silent: is_silent(&self.info),
+            is_silent: is_unresponsive(&self.info),
             is_leader: self.info.senior,
             is_local: self.is_here,
             report: self.report.as_ref().ok(),

@@ -10,10 +10,10 @@ use ops::{
 
 use crate::{
     chart::{Charts, METRICS, Metric, RANGES, Range},
-    error_page::rendered,
+    error_page::render_html,
     event_stream::{self, Source, SseUpdates},
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{filters, t, t1, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -21,16 +21,16 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/cluster/charts", ReadHistory::NEEDS, charts_page),
-        Route::get("/cluster/charts/events", ReadHistory::NEEDS, events),
-        Route::get("/cluster/outages", ListOutages::NEEDS, outages_page),
+        Route::get("/cluster/charts", ReadHistory::PERMISSION, charts_page),
+        Route::get("/cluster/charts/events", ReadHistory::PERMISSION, events),
+        Route::get("/cluster/outages", ListOutages::PERMISSION, outages_page),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "cluster_charts.html")]
 struct ChartsPage {
-    frame: Frame,
+    frame: PageLayout,
     ranges: &'static [Range],
     range: Range,
     charts: Charts,
@@ -39,17 +39,17 @@ struct ChartsPage {
 #[derive(Template)]
 #[template(path = "cluster_outages.html")]
 struct OutagesPage {
-    frame: Frame,
+    frame: PageLayout,
     outages: Vec<Outage>,
 }
 
 /// A node that shuts down cleanly and is back within this many seconds is reported as restarted rather than stopped.
-const RESTART_SECS_MAX: u64 = 600;
+const MAX_RESTART_SECS: u64 = 600;
 /// How often the charts refresh. Matches the sampling interval.
 const REFRESH_INTERVAL: Duration = Duration::from_mins(1);
 
 async fn charts_page(request: PageRequest) -> PageResult {
-    Ok(rendered(&ChartsPage {
+    Ok(render_html(&ChartsPage {
         frame: request.frame(t("Charts")).await,
         ranges: RANGES,
         range: range(&request),
@@ -58,7 +58,7 @@ async fn charts_page(request: PageRequest) -> PageResult {
 }
 
 async fn outages_page(request: PageRequest) -> PageResult {
-    Ok(rendered(&OutagesPage {
+    Ok(render_html(&OutagesPage {
         outages: request.call(ListOutages::default()).await?.outages,
         frame: request.frame(t("Outages")).await,
     }))
@@ -69,15 +69,15 @@ pub(super) fn range(request: &PageRequest) -> Range {
     Range::from_query(&request.query).unwrap_or(Range::DAY)
 }
 
-/// Builds the charts for the node named `only`, or for all nodes if it is `None`.
+/// Builds the charts for the node named `node_name`, or for all nodes if it is `None`.
 pub(super) async fn charts(
     request: &PageRequest,
     metrics: &[Metric<NodeMetrics>],
     range: Range,
-    only: Option<&str>,
+    node_name: Option<&str>,
 ) -> Charts {
     match request.call(ReadHistory { span: range.span }).await {
-        Ok(history) => Charts::for_nodes(metrics, &history, only),
+        Ok(history) => Charts::for_nodes(metrics, &history, node_name),
         Err(error) => Charts::unavailable(translate_message(&error)),
     }
 }
@@ -92,7 +92,7 @@ pub(super) fn severity(outage: &OutageTime) -> &'static str {
 
 /// Describes what happened to the node, without a trailing period.
 pub(super) fn headline(outage: &OutageTime) -> String {
-    let is_brief = |end| format::secs_between(outage.began_at, end) <= RESTART_SECS_MAX;
+    let is_brief = |end| format::secs_between(outage.began_at, end) <= MAX_RESTART_SECS;
     match outage.cause {
         OutageCause::Stopped if outage.ended_at.is_some_and(is_brief) => t1("{0} was restarted", &outage.server),
         OutageCause::Stopped => t1("{0} was stopped", &outage.server),
@@ -115,13 +115,13 @@ pub(super) fn ending(outage: &OutageTime) -> String {
 /// Periodically pushes refreshed charts to one browser. Holds the HTML most recently sent, to avoid resending unchanged
 /// charts.
 #[derive(Default)]
-struct Live(String);
+struct ChartPoller(String);
 
 async fn events(request: PageRequest) -> PageResult {
-    Ok(event_stream::stream(request, Live::default()))
+    Ok(event_stream::stream(request, ChartPoller::default()))
 }
 
-impl Source for Live {
+impl Source for ChartPoller {
     async fn changed(&mut self) -> bool {
         tokio::time::sleep(REFRESH_INTERVAL).await;
         true

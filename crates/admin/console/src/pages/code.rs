@@ -12,7 +12,7 @@ use super::login;
 use crate::{
     Console, assets, auth,
     cookies::{self, Cookie},
-    error_page::{PlainError, rendered},
+    error_page::{PlainError, render_html},
     fields::Fields,
     kept_form::PendingForm,
     language::{filters, t, translate_message},
@@ -35,8 +35,8 @@ struct Page<'a> {
 
 /// Shows the code form, or redirects to `/login` if the password step has not been completed.
 pub(crate) async fn page(State(console): State<Console>, request: Request) -> Response {
-    let token = cookies::code(request.headers(), console.channel);
-    let is_waiting = match token {
+    let token = cookies::pending_login_token(request.headers(), console.channel);
+    let is_pending = match token {
         Some(token) => console
             .services
             .subsystem::<Logins>()
@@ -45,7 +45,7 @@ pub(crate) async fn page(State(console): State<Console>, request: Request) -> Re
             .unwrap_or(false),
         None => false,
     };
-    if !is_waiting {
+    if !is_pending {
         return Redirect::to("/login").into_response();
     }
     let query = Fields::parse(request.uri().query().unwrap_or_default().as_bytes());
@@ -67,7 +67,7 @@ pub(crate) async fn verify(State(console): State<Console>, request: Request) -> 
         let message = t("this form has expired, or your browser does not accept cookies; try again").to_owned();
         return show(&console, headers, &form, StatusCode::FORBIDDEN, Some(message));
     }
-    let Some(pending_login) = cookies::code(headers, channel) else {
+    let Some(pending_login) = cookies::pending_login_token(headers, channel) else {
         return Redirect::to("/login").into_response();
     };
 
@@ -112,7 +112,7 @@ pub(super) fn show(
         kept: PendingForm::from_login_form(fields).map_or_else(Vec::new, |form| form.hidden_fields()),
         error,
     };
-    let mut response = (status, rendered(&page)).into_response();
+    let mut response = (status, render_html(&page)).into_response();
     if let Some(cookie) = Cookie::Form.set(&form_token, console.channel) {
         response.headers_mut().append(SET_COOKIE, cookie);
     }

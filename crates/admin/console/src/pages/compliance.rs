@@ -16,10 +16,10 @@ use ops::{
 
 use super::archive::{read_limits, read_search};
 use crate::{
-    error_page::rendered_with,
+    error_page::render_with_status,
     fields::{Fields, with_query},
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -29,16 +29,16 @@ const PATH: &str = "/compliance";
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get(PATH, ShowCompliance::NEEDS, page),
-        Route::post(PATH, EnableCompliance::NEEDS, change),
-        Route::post("/compliance/search", SearchCompliance::NEEDS, search),
+        Route::get(PATH, ShowCompliance::PERMISSION, page),
+        Route::post(PATH, EnableCompliance::PERMISSION, change),
+        Route::post("/compliance/search", SearchCompliance::PERMISSION, search),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "compliance.html")]
 struct Page<'a> {
-    frame: Frame,
+    frame: PageLayout,
     hosts: Vec<String>,
     host: String,
     archive: ComplianceArchive,
@@ -57,7 +57,7 @@ async fn change(request: PageRequest) -> PageResult {
     let (_, host) = request.hosts().await?;
     let path = with_query(PATH, &[("host", &host)]);
     match apply(&request, host).await {
-        Ok(notice) => Ok(request.done(&path, notice)),
+        Ok(notice) => Ok(request.redirect_with_notice(&path, notice)),
         Err(error) => show(&request, Err(error)).await,
     }
 }
@@ -108,8 +108,8 @@ async fn search(request: PageRequest) -> PageResult {
 
     if request.form.raw("act") != "export" {
         let before = search.before;
-        let found = request.call(SearchCompliance { host, filter, before }).await;
-        return show(&request, found.map(Some)).await;
+        let results = request.call(SearchCompliance { host, filter, before }).await;
+        return show(&request, results.map(Some)).await;
     }
 
     let headers = [
@@ -122,17 +122,17 @@ async fn search(request: PageRequest) -> PageResult {
     }
 }
 
-async fn show(request: &PageRequest, found: Result<Option<RecordedMessages>, OpsError>) -> PageResult {
+async fn show(request: &PageRequest, results: Result<Option<RecordedMessages>, OpsError>) -> PageResult {
     let (hosts, host) = request.hosts().await?;
-    let failure = found.as_ref().err().cloned();
+    let failure = results.as_ref().err().cloned();
     let page = Page {
         archive: request.call(ShowCompliance { host: host.clone() }).await?,
         frame: request.frame(t("Compliance archive")).await,
         hosts,
         host,
         form: &request.form,
-        found: found.unwrap_or_default(),
+        found: results.unwrap_or_default(),
         error: failure.as_ref().map(translate_message),
     };
-    Ok(rendered_with(&page, failure.as_ref()))
+    Ok(render_with_status(&page, failure.as_ref()))
 }

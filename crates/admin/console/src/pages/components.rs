@@ -6,10 +6,10 @@ use ops::{
     federation::{AddComponent, Component, ListComponents, RemoveComponent, SetPrivileges},
 };
 
-use super::sessions::{name, node_names};
+use super::sessions::{list_nodes, node_display_name};
 use crate::{
-    error_page::rendered_with,
-    frame::Frame,
+    error_page::render_with_status,
+    frame::PageLayout,
     language::{Label, filters, t, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -17,17 +17,17 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/components", ListComponents::NEEDS, page),
-        Route::post("/components", AddComponent::NEEDS, add),
-        Route::post("/components/privileges", SetPrivileges::NEEDS, set_privileges),
-        Route::post("/components/remove", RemoveComponent::NEEDS, remove),
+        Route::get("/components", ListComponents::PERMISSION, page),
+        Route::post("/components", AddComponent::PERMISSION, add),
+        Route::post("/components/privileges", SetPrivileges::PERMISSION, set_privileges),
+        Route::post("/components/remove", RemoveComponent::PERMISSION, remove),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "components.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     rows: Vec<Row>,
     /// The domain and secret of a newly added component. The secret is shown only once.
     created: Option<(String, String)>,
@@ -53,7 +53,7 @@ async fn add(request: PageRequest) -> PageResult {
     match request
         .call(AddComponent { domain: domain.clone() })
         .await
-        .map(|it| it.secret)
+        .map(|component| component.secret)
     {
         Ok(secret) => show(&request, Some((domain, secret)), None).await,
         Err(error) => show(&request, None, Some(error)).await,
@@ -64,7 +64,7 @@ async fn set_privileges(request: PageRequest) -> PageResult {
     let domain = request.form.get("component");
     let privileges = vec![request.form.get("privileges")];
     match request.call(SetPrivileges { domain, privileges }).await {
-        Ok(()) => Ok(request.done("/components", Label("The privileges were saved."))),
+        Ok(()) => Ok(request.redirect_with_notice("/components", Label("The privileges were saved."))),
         Err(error) => show(&request, None, Some(error)).await,
     }
 }
@@ -72,14 +72,14 @@ async fn set_privileges(request: PageRequest) -> PageResult {
 async fn remove(request: PageRequest) -> PageResult {
     let domain = request.form.get("domain");
     match request.call(RemoveComponent { domain: domain.clone() }).await {
-        Ok(()) => Ok(request.done("/components", Label("The component was removed."))),
+        Ok(()) => Ok(request.redirect_with_notice("/components", Label("The component was removed."))),
         Err(error) => show(&request, None, Some(error)).await,
     }
 }
 
 async fn show(request: &PageRequest, created: Option<(String, String)>, failure: Option<OpsError>) -> PageResult {
     let components = request.call(ListComponents {}).await?.components;
-    let names = node_names(request).await;
+    let nodes = list_nodes(request).await;
     let row = |Component {
                    domain,
                    node,
@@ -87,7 +87,7 @@ async fn show(request: &PageRequest, created: Option<(String, String)>, failure:
                }| Row {
         privileges: privileges.join(" "),
         domain,
-        node: node.map(|node| name(&names, node)),
+        node: node.map(|node| node_display_name(&nodes, node)),
     };
     let page = Page {
         frame: request.frame(t("Components")).await,
@@ -98,5 +98,5 @@ async fn show(request: &PageRequest, created: Option<(String, String)>, failure:
         created,
         error: failure.as_ref().map(translate_message),
     };
-    Ok(rendered_with(&page, failure.as_ref()))
+    Ok(render_with_status(&page, failure.as_ref()))
 }

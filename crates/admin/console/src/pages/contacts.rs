@@ -8,9 +8,9 @@ use ops::{
 
 use super::{account::path, account_nav::AccountNav};
 use crate::{
-    error_page::rendered_with,
+    error_page::render_with_status,
     fields::with_query,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, translate_message},
     page_request::{PageRequest, PageResult},
     paging::Paging,
@@ -19,16 +19,16 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/accounts/{address}/contacts", ListContacts::NEEDS, page),
-        Route::post("/accounts/{address}/contacts", SetContact::NEEDS, put),
-        Route::post("/accounts/{address}/contacts/remove", RemoveContact::NEEDS, remove),
+        Route::get("/accounts/{address}/contacts", ListContacts::PERMISSION, page),
+        Route::post("/accounts/{address}/contacts", SetContact::PERMISSION, save),
+        Route::post("/accounts/{address}/contacts/remove", RemoveContact::PERMISSION, remove),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "contacts.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     nav: AccountNav,
     contacts: Vec<Contact>,
     /// The search filter.
@@ -49,11 +49,11 @@ async fn page(request: PageRequest) -> PageResult {
 }
 
 /// Adds or updates a roster item.
-async fn put(request: PageRequest) -> PageResult {
-    let groups = groups(&request);
+async fn save(request: PageRequest) -> PageResult {
+    let groups = parse_groups(&request);
     let contact = request.form.get("contact");
     let name = request.form.get("name");
-    let put = request.call(SetContact {
+    let saved = request.call(SetContact {
         jid: request.param("address").to_owned(),
         contact: contact.clone(),
         name: name.clone(),
@@ -61,7 +61,7 @@ async fn put(request: PageRequest) -> PageResult {
     });
     redirect_or_show(
         &request,
-        put.await,
+        saved.await,
         Label("The contact was saved, and the user’s clients are being notified."),
     )
     .await
@@ -82,30 +82,30 @@ async fn remove(request: PageRequest) -> PageResult {
 }
 
 /// Parses the roster groups field, which has one group per line.
-fn groups(request: &PageRequest) -> Vec<String> {
+fn parse_groups(request: &PageRequest) -> Vec<String> {
     let lines = request.form.raw("groups").lines().map(str::trim);
     lines.filter(|line| !line.is_empty()).map(str::to_owned).collect()
 }
 
 async fn redirect_or_show(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> PageResult {
     match result {
-        Ok(()) => Ok(request.done(&format!("{}{SUBPAGE}", path(request.param("address"))), notice)),
+        Ok(()) => Ok(request.redirect_with_notice(&format!("{}{SUBPAGE}", path(request.param("address"))), notice)),
         Err(error) => show(request, Some(error)).await,
     }
 }
 
 async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let nav = AccountNav::find(request, SUBPAGE).await?;
-    let text = request.query.get("text");
+    let filter = request.query.get("text");
     let ContactPage { contacts, next } = request
         .call(ListContacts {
             jid: nav.jid.clone(),
-            text: text.clone(),
+            text: filter.clone(),
             page: request.page("after", PAGE_SIZE),
         })
         .await?;
     let path = nav.url();
-    let url = |after: &str| with_query(&path, &[("text", text.as_str()), ("after", after)]);
+    let url = |after: &str| with_query(&path, &[("text", filter.as_str()), ("after", after)]);
     let page = Page {
         frame: request.frame(&nav.jid).await,
         paging: request.paging("after", PAGE_SIZE, next, url),
@@ -114,8 +114,8 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
         groups: request.form.raw("groups").to_owned(),
         error: failure.as_ref().map(translate_message),
         contacts,
-        text: text.clone(),
+        text: filter.clone(),
         nav,
     };
-    Ok(rendered_with(&page, failure.as_ref()))
+    Ok(render_with_status(&page, failure.as_ref()))
 }

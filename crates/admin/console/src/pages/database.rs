@@ -3,32 +3,32 @@
 use askama::Template;
 use jiff::Timestamp;
 use ops::{
-    COUNTED_ROWS_MAX, Operation as _, Probed,
+    MAX_COUNTED_ROWS, Operation as _, ProbeResult,
     server::{DatabaseInfo, ShowDatabase},
 };
 
 use crate::{
-    error_page::rendered,
+    error_page::render_html,
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{filters, t, t1, t2},
     page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get("/database", ShowDatabase::NEEDS, page)]
+    vec![Route::get("/database", ShowDatabase::PERMISSION, page)]
 }
 
 #[derive(Template)]
 #[template(path = "database.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     info: DatabaseInfo,
     /// The database product's name.
     kind: &'static str,
-    tables: Probed<Vec<TableRow>>,
-    slow: Vec<SlowRow>,
+    tables: ProbeResult<Vec<TableRow>>,
+    slow: Vec<SlowStatement>,
     /// The clustering prerequisites, or `None` if the database cannot be shared between nodes.
     needs: Option<Vec<Prerequisite>>,
 }
@@ -40,7 +40,7 @@ struct TableRow {
 }
 
 /// An SQL statement that has run slowly.
-struct SlowRow {
+struct SlowStatement {
     statement: &'static str,
     count: u64,
     /// The longest execution time, formatted for display.
@@ -64,23 +64,23 @@ async fn page(request: PageRequest) -> PageResult {
     let info = request.call(ShowDatabase).await?;
     let health = &info.health;
     // A database that reports table sizes also provides estimated row counts. Otherwise the rows are counted, but only
-    // up to `COUNTED_ROWS_MAX`.
+    // up to `MAX_COUNTED_ROWS`.
     let row = |table: &ops::TableUsage| TableRow {
         name: table.name.clone(),
         rows: match table.bytes {
             Some(_) => t1("about {0}", table.rows),
-            None if table.rows > COUNTED_ROWS_MAX => t1("more than {0}", COUNTED_ROWS_MAX),
+            None if table.rows > MAX_COUNTED_ROWS => t1("more than {0}", MAX_COUNTED_ROWS),
             None => table.rows.to_string(),
         },
         bytes: table.bytes,
     };
-    let slow = health.slow.iter().map(|it| SlowRow {
-        statement: it.statement,
-        count: it.count,
-        worst: format::micros(it.worst_micros),
-        last_at: it.last_at,
+    let slow = health.slow_statements.iter().map(|query| SlowStatement {
+        statement: query.statement,
+        count: query.count,
+        worst: format::micros(query.worst_micros),
+        last_at: query.last_at,
     });
-    Ok(rendered(&Page {
+    Ok(render_html(&Page {
         frame: request.frame(t("Database")).await,
         kind: format::database(&info.kind),
         tables: health.tables.clone().map(|tables| tables.iter().map(row).collect()),
@@ -90,20 +90,20 @@ async fn page(request: PageRequest) -> PageResult {
     }))
 }
 
-fn check_prerequisites(shared: &ops::DatabaseServerStatus) -> Vec<Prerequisite> {
-    let prerequisite = |what, result: Probed<(&'static str, String)>| {
-        let (severity, text) = result.unwrap_or_else(|why| ("warn", t1("unknown: {0}", why)));
+fn check_prerequisites(status: &ops::DatabaseServerStatus) -> Vec<Prerequisite> {
+    let prerequisite = |what, result: ProbeResult<(&'static str, String)>| {
+        let (severity, text) = result.unwrap_or_else(|error| ("warn", t1("unknown: {0}", error)));
         Prerequisite { what, severity, text }
     };
 
-    let writable = shared.is_read_only.clone().map(|is_read_only| {
+    let writable = status.is_read_only.clone().map(|is_read_only| {
         if is_read_only {
             (
                 "bad",
                 t("no, the database is a standby or read-only. Set database.url to the primary").to_owned(),
             )
         } else {
-            let primary = shared.primary.as_ref();
+            let primary = status.primary.as_ref();
             (
                 "good",
                 primary.map_or_else(|| t("yes").to_owned(), |address| t1("yes, the primary is {0}", address)),
@@ -111,26 +111,26 @@ fn check_prerequisites(shared: &ops::DatabaseServerStatus) -> Vec<Prerequisite> 
         }
     });
 
-    let connections = match (&shared.connections_max, &shared.connections) {
+    let connections = match (&status.connections_max, &status.connections) {
         (Ok(max), Ok(open)) => {
-            let ours = shared.connections_ours;
-            let max_nodes = max / ours.max(1);
+            let per_node = status.node_max_connections;
+            let max_nodes = max / per_node.max(1);
             let severity = if max_nodes < 2 { "bad" } else { "good" };
             let text = [
                 t2("{0} of {1} are open, as seen by this node", open, max),
                 t2(
                     "this node opens at most {0}, so there is room for {1} such nodes",
-                    ours,
+                    per_node,
                     max_nodes,
                 ),
             ]
             .join("; ");
             Ok((severity, text))
         }
-        (Err(why), _) | (_, Err(why)) => Err(why.clone()),
+        (Err(error), _) | (_, Err(error)) => Err(error.clone()),
     };
 
-    let clock = shared.clock_ahead_millis.clone().map(|ahead| {
+    let clock = status.clock_ahead_millis.clone().map(|ahead| {
         let skew = ahead.unsigned_abs();
         if skew <= CLOCK_SKEW_MAX_MILLIS {
             (
@@ -167,14 +167,14 @@ fn check_prerequisites(shared: &ops::DatabaseServerStatus) -> Vec<Prerequisite> 
 mod tests {
     use super::*;
 
-    fn check(shared: &ops::DatabaseServerStatus, expected: [(&str, &str); 3]) {
-        for (need, (severity, words)) in check_prerequisites(shared).iter().zip(expected) {
+    fn check(status: &ops::DatabaseServerStatus, expected: [(&str, &str); 3]) {
+        for (prerequisite, (severity, substring)) in check_prerequisites(status).iter().zip(expected) {
             assert!(
-                need.severity == severity && need.text.contains(words),
+                prerequisite.severity == severity && prerequisite.text.contains(substring),
                 "{}: {} {}",
-                need.what,
-                need.severity,
-                need.text
+                prerequisite.what,
+                prerequisite.severity,
+                prerequisite.text
             );
         }
     }
@@ -184,7 +184,7 @@ mod tests {
         let healthy = ops::DatabaseServerStatus {
             connections_max: Ok(100),
             connections: Ok(7),
-            connections_ours: 15,
+            node_max_connections: 15,
             primary: None,
             is_read_only: Ok(false),
             clock_ahead_millis: Ok(-20),

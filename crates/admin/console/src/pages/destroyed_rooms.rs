@@ -7,9 +7,9 @@ use ops::{
 };
 
 use crate::{
-    error_page::rendered_with,
+    error_page::render_with_status,
     fields::with_query,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t, translate_message},
     page_request::{PageRequest, PageResult},
     paging::Paging,
@@ -18,15 +18,15 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/rooms/destroyed", ListDestroyedRooms::NEEDS, page),
-        Route::post("/rooms/destroyed", ReleaseRoom::NEEDS, release),
+        Route::get("/rooms/destroyed", ListDestroyedRooms::PERMISSION, page),
+        Route::post("/rooms/destroyed", ReleaseRoom::PERMISSION, release),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "destroyed_rooms.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     hosts: Vec<String>,
     host: String,
     rooms: Vec<DestroyedRoom>,
@@ -54,7 +54,7 @@ async fn release(request: PageRequest) -> PageResult {
     {
         Ok(()) => {
             let host = request.form.get("host");
-            Ok(request.done(&with_query(PATH, &[("host", &host)]), Label("The JID was released.")))
+            Ok(request.redirect_with_notice(&with_query(PATH, &[("host", &host)]), Label("The JID was released.")))
         }
         Err(error) => show(&request, Some(error)).await,
     }
@@ -69,7 +69,7 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
         })
         .await?;
     let mut past = Vec::new();
-    if request.may::<FindPastRooms>() {
+    if request.can_call::<FindPastRooms>() {
         let host = Some(host.clone());
         let text = String::new();
         past = request
@@ -90,5 +90,5 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
         hosts,
         host,
     };
-    Ok(rendered_with(&page, failure.as_ref()))
+    Ok(render_with_status(&page, failure.as_ref()))
 }

@@ -16,11 +16,11 @@ use crate::{
 };
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get("/cluster/events", WatchCluster::NEEDS, stream)]
+    vec![Route::get("/cluster/events", WatchCluster::PERMISSION, stream)]
 }
 
 /// Pushes the live part of the page to one browser whenever there is a new snapshot.
-struct Live {
+struct ClusterUpdates {
     snapshots: watch::Receiver<Option<Arc<ClusterSnapshot>>>,
     /// The HTML most recently sent, used to avoid resending unchanged content.
     last_sent: String,
@@ -30,14 +30,14 @@ async fn stream(request: PageRequest) -> PageResult {
     let snapshots = request.call(WatchCluster).await?;
     Ok(event_stream::stream(
         request,
-        Live {
+        ClusterUpdates {
             snapshots,
             last_sent: String::new(),
         },
     ))
 }
 
-impl Source for Live {
+impl Source for ClusterUpdates {
     async fn changed(&mut self) -> bool {
         self.snapshots.changed().await.is_ok()
     }

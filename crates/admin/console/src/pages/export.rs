@@ -12,7 +12,7 @@ use axum::{
 };
 use futures_util::stream;
 use ops::{
-    Operation as _, OpsError, PAGE_MAX, Page,
+    MAX_PAGE_SIZE, Operation as _, OpsError, Page,
     audit::{AuditEntry, AuditPage, ListAuditLog},
 };
 
@@ -25,7 +25,7 @@ use crate::{
 };
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get("/audit/export", ListAuditLog::NEEDS, download)]
+    vec![Route::get("/audit/export", ListAuditLog::PERMISSION, download)]
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -62,7 +62,7 @@ async fn download(request: PageRequest) -> PageResult {
         return Err(Rejection::new(StatusCode::BAD_REQUEST, message));
     }
 
-    search.page = Page::first(PAGE_MAX);
+    search.page = Page::first(MAX_PAGE_SIZE);
     // Fetch the first page before starting the response, so that a failure produces an error page rather than a
     // truncated file.
     let first = request.call(search.clone()).await?;
@@ -74,8 +74,8 @@ async fn download(request: PageRequest) -> PageResult {
         has_started: false,
     };
     let chunks = stream::try_unfold(export, |mut export| async move {
-        let part = export.next_chunk().await.map_err(io::Error::other)?;
-        Ok::<_, io::Error>(part.map(|part| (part, export)))
+        let chunk = export.next_chunk().await.map_err(io::Error::other)?;
+        Ok::<_, io::Error>(chunk.map(|chunk| (chunk, export)))
     });
 
     let disposition = format!("attachment; filename=\"{name}\"");
@@ -98,8 +98,8 @@ impl Export {
         self.has_started = true;
         for row in &page.entries {
             match self.format {
-                Format::Csv => text += &csv(row),
-                Format::JsonLines => text += &json(row),
+                Format::Csv => text += &to_csv_line(row),
+                Format::JsonLines => text += &to_json_line(row),
             }
         }
         if let Some(next) = page.next {
@@ -111,28 +111,28 @@ impl Export {
 }
 
 /// Encodes an entry as one JSON line. Unlike in the REST API, `id` and `at` (Unix time in microseconds) are numbers.
-fn json(row: &AuditEntry) -> String {
+fn to_json_line(row: &AuditEntry) -> String {
     let mut entry = serde_json::json!(row);
     entry["id"] = row.id.parse::<i64>().ok().into();
     entry["at"] = row.at.as_microsecond().into();
     format!("{entry}\n")
 }
 
-fn csv(row: &AuditEntry) -> String {
+fn to_csv_line(row: &AuditEntry) -> String {
     let id = row.id.clone();
     let time = format::exact_time(row.at);
-    let text = |value: &Option<String>| value.clone().unwrap_or_default();
+    let or_empty = |value: &Option<String>| value.clone().unwrap_or_default();
     let fields = [
         id,
         time,
         row.actor.clone(),
-        text(&row.address),
+        or_empty(&row.address),
         row.node.clone(),
         row.operation.clone(),
         row.target.clone(),
-        text(&row.before),
-        text(&row.after),
-        text(&row.outcome),
+        or_empty(&row.before),
+        or_empty(&row.after),
+        or_empty(&row.outcome),
     ];
     ops::csv_line(&fields.each_ref().map(String::as_str))
 }

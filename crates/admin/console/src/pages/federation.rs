@@ -8,10 +8,10 @@ use ops::{
     federation::{CloseConnections, ConnectionState, DomainProof, ListConnections, RemoteConnection, TestConnection},
 };
 
-use super::sessions::{name, node_names};
+use super::sessions::{list_nodes, node_display_name};
 use crate::{
-    error_page::rendered_with,
-    frame::Frame,
+    error_page::render_with_status,
+    frame::PageLayout,
     language::{Label, filters, t, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -19,16 +19,16 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/s2s", ListConnections::NEEDS, page),
-        Route::post("/s2s/test", TestConnection::NEEDS, test),
-        Route::post("/s2s/close", CloseConnections::NEEDS, close),
+        Route::get("/s2s", ListConnections::PERMISSION, page),
+        Route::post("/s2s/test", TestConnection::PERMISSION, test),
+        Route::post("/s2s/close", CloseConnections::PERMISSION, close),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "other_domains.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     rows: Vec<Row>,
     /// Number of connections omitted from `rows`.
     more: u64,
@@ -51,7 +51,7 @@ struct Row {
 }
 
 /// Maximum number of connections listed.
-const ROWS_MAX: usize = 500;
+const MAX_ROWS: usize = 500;
 
 async fn page(request: PageRequest) -> PageResult {
     show(&request, None).await
@@ -77,31 +77,31 @@ async fn close(request: PageRequest) -> PageResult {
 
 async fn redirect_or_show(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> PageResult {
     match result {
-        Ok(()) => Ok(request.done("/s2s", notice)),
+        Ok(()) => Ok(request.redirect_with_notice("/s2s", notice)),
         Err(error) => show(request, Some(error)).await,
     }
 }
 
 async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
-    let found = request.call(ListConnections {}).await?;
+    let list = request.call(ListConnections {}).await?;
     let senders = request.call(ListSenders {}).await?;
-    let names = node_names(request).await;
-    let more = found.connections.len().saturating_sub(ROWS_MAX) as u64;
-    let rows = found.connections.into_iter().take(ROWS_MAX).map(|connection| Row {
-        node: name(&names, connection.node),
+    let nodes = list_nodes(request).await;
+    let omitted = list.connections.len().saturating_sub(MAX_ROWS) as u64;
+    let rows = list.connections.into_iter().take(MAX_ROWS).map(|connection| Row {
+        node: node_display_name(&nodes, connection.node),
         counts: senders.domain_totals(&connection.remote),
         connection,
     });
     let page = Page {
         frame: request.frame(t("Federation")).await,
         rows: rows.collect(),
-        more,
-        incomplete: found.node_names.incomplete_note(&found.unreachable_nodes),
-        has_several_servers: names.len() > 1,
+        more: omitted,
+        incomplete: list.node_names.incomplete_note(&list.unreachable_nodes),
+        has_several_servers: nodes.len() > 1,
         tested: request.form.get("tested"),
         error: failure.as_ref().map(translate_message),
     };
-    Ok(rendered_with(&page, failure.as_ref()))
+    Ok(render_with_status(&page, failure.as_ref()))
 }
 
 /// Returns the CSS class for a connection's status dot.

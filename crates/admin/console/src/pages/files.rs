@@ -8,10 +8,10 @@ use ops::{
 };
 
 use crate::{
-    error_page::{self, rendered},
+    error_page::{self, render_html},
     fields::with_query,
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t, translate_message},
     page_request::{PageRequest, PageResult},
     paging::Paging,
@@ -20,15 +20,15 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/files", ListFiles::NEEDS, page),
-        Route::post("/files/delete", DeleteFile::NEEDS, delete),
+        Route::get("/files", ListFiles::PERMISSION, page),
+        Route::post("/files/delete", DeleteFile::PERMISSION, delete),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "files.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     hosts: Vec<String>,
     host: String,
     owner: String,
@@ -52,7 +52,7 @@ async fn delete(request: PageRequest) -> PageResult {
     {
         Ok(()) => {
             let host = request.form.get("host");
-            Ok(request.done(
+            Ok(request.redirect_with_notice(
                 &with_query("/files", &[("host", &host)]),
                 Label("The file was deleted."),
             ))
@@ -84,5 +84,5 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
         hosts,
         list,
     };
-    Ok((status, rendered(&page)).into_response())
+    Ok((status, render_html(&page)).into_response())
 }

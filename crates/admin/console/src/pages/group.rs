@@ -18,10 +18,10 @@ use super::{
     person,
 };
 use crate::{
-    error_page::{self, rendered},
+    error_page::{self, render_html},
     fields::with_query,
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t, t1, t2, translate_message},
     page_request::{PageRequest, PageResult},
     paging::Paging,
@@ -30,24 +30,24 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/groups/{host}/{name}", ShowGroup::NEEDS, page),
-        Route::post("/groups/{host}/{name}", ChangeGroup::NEEDS, change),
-        Route::post("/groups/{host}/{name}/members", AddMembers::NEEDS, add_members),
+        Route::get("/groups/{host}/{name}", ShowGroup::PERMISSION, page),
+        Route::post("/groups/{host}/{name}", ChangeGroup::PERMISSION, change),
+        Route::post("/groups/{host}/{name}/members", AddMembers::PERMISSION, add_members),
         Route::post(
             "/groups/{host}/{name}/members/remove",
-            RemoveMember::NEEDS,
+            RemoveMember::PERMISSION,
             remove_member,
         ),
-        Route::post("/groups/{host}/{name}/admins", GrantGroupAdmin::NEEDS, set_admin),
-        Route::get("/groups/{host}/{name}/delete", DeleteGroup::NEEDS, confirm_delete),
-        Route::post("/groups/{host}/{name}/delete", DeleteGroup::NEEDS, delete),
+        Route::post("/groups/{host}/{name}/admins", GrantGroupAdmin::PERMISSION, set_admin),
+        Route::get("/groups/{host}/{name}/delete", DeleteGroup::PERMISSION, confirm_delete),
+        Route::post("/groups/{host}/{name}/delete", DeleteGroup::PERMISSION, delete),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "group.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     group: Group,
     path: String,
     /// Describes which users see the group in their rosters.
@@ -75,7 +75,7 @@ struct Page {
 #[derive(Template)]
 #[template(path = "group_delete.html")]
 struct DeletePage {
-    frame: Frame,
+    frame: PageLayout,
     group: Group,
     path: String,
     error: Option<String>,
@@ -85,11 +85,11 @@ const PAGE_SIZE: u32 = 50;
 
 /// A form error. The variant determines where on the page it appears.
 enum FormError {
-    Form(OpsError),
-    Members(OpsError),
+    Settings(OpsError),
+    AddMembers(OpsError),
     /// Only some of the accounts were added. Holds a summary message and the rejected accounts.
-    Lines(String, Vec<RefusedMember>),
-    Failed(OpsError),
+    PartiallyAdded(String, Vec<RefusedMember>),
+    Other(OpsError),
 }
 
 fn host(request: &PageRequest) -> &str {
@@ -117,8 +117,10 @@ async fn change(request: PageRequest) -> PageResult {
         .await
         .map(drop)
     {
-        Ok(()) => Ok(request.done(&path(host(&request), name(&request)), Label("The group was updated."))),
-        Err(error) => show(&request, Some(FormError::Form(error))).await,
+        Ok(()) => {
+            Ok(request.redirect_with_notice(&path(host(&request), name(&request)), Label("The group was updated.")))
+        }
+        Err(error) => show(&request, Some(FormError::Settings(error))).await,
     }
 }
 
@@ -130,13 +132,13 @@ async fn add_members(request: PageRequest) -> PageResult {
         .await;
     match added {
         Ok(added) if added.refused.is_empty() => {
-            Ok(request.done(&path(host(&request), name(&request)), Label("The members were added.")))
+            Ok(request.redirect_with_notice(&path(host(&request), name(&request)), Label("The members were added.")))
         }
         Ok(added) => {
-            let text = t2("Added: {0}. Already members: {1}.", added.added, added.already);
-            show(&request, Some(FormError::Lines(text, added.refused))).await
+            let summary = t2("Added: {0}. Already members: {1}.", added.added, added.already);
+            show(&request, Some(FormError::PartiallyAdded(summary, added.refused))).await
         }
-        Err(error) => show(&request, Some(FormError::Members(error))).await,
+        Err(error) => show(&request, Some(FormError::AddMembers(error))).await,
     }
 }
 
@@ -156,11 +158,11 @@ async fn set_admin(request: PageRequest) -> PageResult {
     let host = host(&request).to_owned();
     let group = name(&request).to_owned();
     let jid = request.form.get("member");
-    let set = match request.form.is_set("admin") {
+    let result = match request.form.is_set("admin") {
         true => request.call(GrantGroupAdmin { host, group, jid }).await,
         false => request.call(RevokeGroupAdmin { host, group, jid }).await,
     };
-    redirect_or_show(&request, set, Label("The group was updated.")).await
+    redirect_or_show(&request, result, Label("The group was updated.")).await
 }
 
 async fn confirm_delete(request: PageRequest) -> PageResult {
@@ -182,7 +184,7 @@ async fn delete(request: PageRequest) -> PageResult {
     {
         Ok(()) => {
             let groups = with_query("/groups", &[("host", host(&request))]);
-            Ok(request.done(&groups, Label("The group was deleted.")))
+            Ok(request.redirect_with_notice(&groups, Label("The group was deleted.")))
         }
         Err(error) => show_delete(&request, Some(translate_message(&error)), error_page::status(&error)).await,
     }
@@ -190,8 +192,8 @@ async fn delete(request: PageRequest) -> PageResult {
 
 async fn redirect_or_show(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> PageResult {
     match result {
-        Ok(()) => Ok(request.done(&path(host(request), name(request)), notice)),
-        Err(error) => show(request, Some(FormError::Failed(error))).await,
+        Ok(()) => Ok(request.redirect_with_notice(&path(host(request), name(request)), notice)),
+        Err(error) => show(request, Some(FormError::Other(error))).await,
     }
 }
 
@@ -203,7 +205,7 @@ async fn show(request: &PageRequest, failure: Option<FormError>) -> PageResult {
             group: name(request).to_owned(),
         })
         .await?;
-    let found = request
+    let member_page = request
         .call(ListMembers {
             host: host(request).to_owned(),
             group: name(request).to_owned(),
@@ -211,8 +213,8 @@ async fn show(request: &PageRequest, failure: Option<FormError>) -> PageResult {
             page: request.page("after", PAGE_SIZE),
         })
         .await
-        .map(|it| (it.members, it.next));
-    let (members, next) = found?;
+        .map(|list| (list.members, list.next));
+    let (members, next) = member_page?;
 
     let path = path(host(request), name(request));
     let url = |after: &str| with_query(&path, &[("prefix", prefix.as_str()), ("after", after)]);
@@ -245,18 +247,18 @@ async fn show(request: &PageRequest, failure: Option<FormError>) -> PageResult {
         group,
     };
     let status = failure.map_or(StatusCode::OK, |failure| page.show_error(request, failure));
-    Ok((status, rendered(&page)).into_response())
+    Ok((status, render_html(&page)).into_response())
 }
 
 impl Page {
     /// Attaches an error to the page, preserves the submitted values, and returns the HTTP status.
     fn show_error(&mut self, request: &PageRequest, failure: FormError) -> StatusCode {
         match failure {
-            FormError::Form(error) => {
+            FormError::Settings(error) => {
                 self.form = parse_form(&request.form);
                 self.viewers = request.form.raw("viewers").to_owned();
                 let (slot, status) = match error {
-                    OpsError::Invalid {
+                    OpsError::InvalidField {
                         field: "sharing.viewers",
                         ..
                     } => (&mut self.viewers_error, StatusCode::UNPROCESSABLE_ENTITY),
@@ -265,19 +267,19 @@ impl Page {
                 *slot = Some(translate_message(&error));
                 status
             }
-            FormError::Members(error) => {
+            FormError::AddMembers(error) => {
                 self.lines = request.form.raw("lines").to_owned();
                 self.lines_error = Some(translate_message(&error));
                 error_page::status(&error)
             }
-            FormError::Lines(added, rejected) => {
+            FormError::PartiallyAdded(added, rejected) => {
                 let lines: Vec<&str> = rejected.iter().map(|line| line.jid.as_str()).collect();
                 self.lines = lines.join("\n");
                 self.added = Some(added);
                 self.refused = rejected;
                 StatusCode::UNPROCESSABLE_ENTITY
             }
-            FormError::Failed(error) => {
+            FormError::Other(error) => {
                 self.error = Some(translate_message(&error));
                 error_page::status(&error)
             }
@@ -298,5 +300,5 @@ async fn show_delete(request: &PageRequest, error: Option<String>, status: Statu
         group,
         error,
     };
-    Ok((status, rendered(&page)).into_response())
+    Ok((status, render_html(&page)).into_response())
 }

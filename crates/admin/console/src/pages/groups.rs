@@ -3,15 +3,15 @@
 use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
 use ops::{
-    Operation as _, OpsError, PAGE_MAX,
+    MAX_PAGE_SIZE, Operation as _, OpsError,
     groups::{CreateGroup, Group, GroupPage, ListGroups, Sharing, Shown},
     hosts::ListDomains,
 };
 
 use crate::{
-    error_page::{self, rendered},
-    fields::{Fields, segment, with_query},
-    frame::Frame,
+    error_page::{self, render_html},
+    fields::{Fields, encode_segment, with_query},
+    frame::PageLayout,
     language::{Label, filters, t, t1, translate_message},
     page_request::{PageRequest, PageResult},
     paging::Paging,
@@ -20,16 +20,16 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/groups", ListGroups::NEEDS, page),
-        Route::get("/groups/new", CreateGroup::NEEDS, new),
-        Route::post("/groups/new", CreateGroup::NEEDS, add),
+        Route::get("/groups", ListGroups::PERMISSION, page),
+        Route::get("/groups/new", CreateGroup::PERMISSION, new),
+        Route::post("/groups/new", CreateGroup::PERMISSION, add),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "groups.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     hosts: Vec<String>,
     host: String,
     /// The search filter.
@@ -41,7 +41,7 @@ struct Page {
 #[derive(Template)]
 #[template(path = "group_new.html")]
 struct NewPage {
-    frame: Frame,
+    frame: PageLayout,
     hosts: Vec<String>,
     host: String,
     name: String,
@@ -73,7 +73,7 @@ pub(crate) const SHOWN: [(&str, Shown, Label); 5] = [
 
 /// Returns the path of a group's page.
 pub(crate) fn path(host: &str, name: &str) -> String {
-    format!("/groups/{}/{}", segment(host), segment(name))
+    format!("/groups/{}/{}", encode_segment(host), encode_segment(name))
 }
 
 /// Describes which users see a group in their rosters.
@@ -97,7 +97,7 @@ pub(crate) fn parse_form(fields: &Fields) -> GroupForm {
     let shown_to = shown.map(|(_, shown, _)| *shown).unwrap_or_default();
     // The form hides the list of viewer groups when it does not apply, but the browser still submits it.
     let viewers = if shown_to.has_viewers() {
-        lines(fields.raw("viewers"))
+        non_empty_lines(fields.raw("viewers"))
     } else {
         Vec::new()
     };
@@ -108,7 +108,7 @@ pub(crate) fn parse_form(fields: &Fields) -> GroupForm {
     }
 }
 
-fn lines(text: &str) -> Vec<String> {
+fn non_empty_lines(text: &str) -> Vec<String> {
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
     lines.map(str::to_owned).collect()
 }
@@ -118,7 +118,7 @@ pub(super) async fn names(request: &PageRequest, host: &str) -> Result<Vec<Strin
     let mut list = ListGroups {
         host: Some(host.to_owned()),
         text: String::new(),
-        page: ops::Page::first(PAGE_MAX),
+        page: ops::Page::first(MAX_PAGE_SIZE),
     };
     let mut names = Vec::new();
     loop {
@@ -133,23 +133,23 @@ pub(super) async fn names(request: &PageRequest, host: &str) -> Result<Vec<Strin
 
 async fn page(request: PageRequest) -> PageResult {
     let (hosts, host) = request.hosts().await?;
-    let text = request.query.get("text");
+    let filter = request.query.get("text");
     let list = ListGroups {
         host: Some(host.clone()),
-        text: text.clone(),
+        text: filter.clone(),
         page: request.page("after", PAGE_SIZE),
     };
     let GroupPage { groups, next } = request.call(list).await?;
     let url = |after: &str| {
-        let fields = [("host", host.as_str()), ("text", text.as_str()), ("after", after)];
+        let fields = [("host", host.as_str()), ("text", filter.as_str()), ("after", after)];
         with_query("/groups", &fields)
     };
-    Ok(rendered(&Page {
+    Ok(render_html(&Page {
         frame: request.frame(t("Groups")).await,
         paging: request.paging("after", PAGE_SIZE, next, url),
         groups,
         hosts,
-        text,
+        text: filter,
         host: host.clone(),
     }))
 }
@@ -177,7 +177,7 @@ async fn add(request: PageRequest) -> PageResult {
         .await
         .map(drop)
     {
-        Ok(()) => Ok(request.done(&path(&host, &name), Label("The group was created."))),
+        Ok(()) => Ok(request.redirect_with_notice(&path(&host, &name), Label("The group was created."))),
         Err(error) => show_new(&request, Some(error)).await,
     }
 }
@@ -193,16 +193,16 @@ async fn show_new(request: &PageRequest, failure: Option<OpsError>) -> PageResul
     };
     match failure {
         None => {}
-        Some(failed @ (OpsError::GroupExists(_) | OpsError::BadGroupName | OpsError::NoHost { .. })) => {
-            name_error = Some(translate_message(&failed));
+        Some(cause @ (OpsError::GroupExists(_) | OpsError::BadGroupName | OpsError::NoHost { .. })) => {
+            name_error = Some(translate_message(&cause));
         }
         Some(
-            failed @ OpsError::Invalid {
+            cause @ OpsError::InvalidField {
                 field: "sharing.viewers",
                 ..
             },
-        ) => viewers_error = Some(translate_message(&failed)),
-        Some(failed) => error = Some(translate_message(&failed)),
+        ) => viewers_error = Some(translate_message(&cause)),
+        Some(cause) => error = Some(translate_message(&cause)),
     }
 
     let page = NewPage {
@@ -216,5 +216,5 @@ async fn show_new(request: &PageRequest, failure: Option<OpsError>) -> PageResul
         viewers_error,
         error,
     };
-    Ok((status, rendered(&page)).into_response())
+    Ok((status, render_html(&page)).into_response())
 }

@@ -18,9 +18,9 @@ use super::{
     strangers::{Choice, choices, label},
 };
 use crate::{
-    error_page::rendered_with,
+    error_page::render_with_status,
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -28,18 +28,30 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/accounts/{address}/held", ShowStrangers::NEEDS, page),
-        Route::post("/accounts/{address}/held/policy", SetStrangerPolicy::NEEDS, set_policy),
-        Route::post("/accounts/{address}/held/read", ReadHeldMessages::NEEDS, read),
-        Route::post("/accounts/{address}/held/release", ReleaseHeldMessages::NEEDS, release),
-        Route::post("/accounts/{address}/held/discard", DiscardHeldMessages::NEEDS, discard),
+        Route::get("/accounts/{address}/held", ShowStrangers::PERMISSION, page),
+        Route::post(
+            "/accounts/{address}/held/policy",
+            SetStrangerPolicy::PERMISSION,
+            set_policy,
+        ),
+        Route::post("/accounts/{address}/held/read", ReadHeldMessages::PERMISSION, read),
+        Route::post(
+            "/accounts/{address}/held/release",
+            ReleaseHeldMessages::PERMISSION,
+            release,
+        ),
+        Route::post(
+            "/accounts/{address}/held/discard",
+            DiscardHeldMessages::PERMISSION,
+            discard,
+        ),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "held.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     nav: AccountNav,
     choices: Vec<Choice>,
     /// The label of the host's policy, which applies unless the account has its own.
@@ -79,7 +91,7 @@ async fn read(request: PageRequest) -> PageResult {
             sender: sender.to_owned(),
         })
         .await
-        .map(|it| it.messages)
+        .map(|list| list.messages)
     {
         Ok(messages) => show(&request, messages, None).await,
         Err(error) => show(&request, Vec::new(), Some(error)).await,
@@ -120,12 +132,12 @@ fn sender(request: &PageRequest) -> Option<&str> {
 async fn redirect_or_show(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> PageResult {
     let path = super::account::path(request.param("address"));
     match result {
-        Ok(()) => Ok(request.done(&format!("{path}{SUBPAGE}"), notice)),
+        Ok(()) => Ok(request.redirect_with_notice(&format!("{path}{SUBPAGE}"), notice)),
         Err(error) => show(request, Vec::new(), Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, read: Vec<HeldMessage>, failure: Option<OpsError>) -> PageResult {
+async fn show(request: &PageRequest, messages: Vec<HeldMessage>, failure: Option<OpsError>) -> PageResult {
     let nav = AccountNav::find(request, SUBPAGE).await?;
     let info = request.call(ShowStrangers { jid: nav.jid.clone() }).await?;
     let page = Page {
@@ -133,10 +145,10 @@ async fn show(request: &PageRequest, read: Vec<HeldMessage>, failure: Option<Ops
         choices: choices(info.policy),
         host_policy: label(info.host_policy),
         senders: info.senders,
-        read,
+        read: messages,
         sender: request.form.get("sender"),
         error: failure.as_ref().map(translate_message),
         nav,
     };
-    Ok(rendered_with(&page, failure.as_ref()))
+    Ok(render_with_status(&page, failure.as_ref()))
 }

@@ -9,10 +9,10 @@ use ops::{
 
 use super::setting_loss::require_confirmation;
 use crate::{
-    error_page::rendered,
+    error_page::render_html,
     fields::with_query,
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t},
     page_request::{PageRequest, PageResult},
     paging::Paging,
@@ -21,15 +21,15 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/history", ListPropertyChanges::NEEDS, page),
-        Route::post("/history/undo", UndoPropertyChange::NEEDS, undo),
+        Route::get("/history", ListPropertyChanges::PERMISSION, page),
+        Route::post("/history/undo", UndoPropertyChange::PERMISSION, undo),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "history.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     /// The property that the list is filtered by, or empty to show all changes.
     name: String,
     rows: Vec<PropertyChange>,
@@ -47,7 +47,7 @@ async fn page(request: PageRequest) -> PageResult {
     };
     let ChangePage { changes: rows, next } = request.call(list).await?;
     let url = |before: &str| with_query("/history", &[("name", name.as_str()), ("before", before)]);
-    Ok(rendered(&Page {
+    Ok(render_html(&Page {
         frame: request.frame(t("Change history")).await,
         paging: request.paging("before", PAGE_SIZE, next, url),
         rows,
@@ -66,5 +66,5 @@ async fn undo(request: PageRequest) -> PageResult {
             confirmed: true,
         })
         .await?;
-    Ok(request.done(&format!("/properties/{}", info.name), Label("The change was undone.")))
+    Ok(request.redirect_with_notice(&format!("/properties/{}", info.name), Label("The change was undone.")))
 }

@@ -9,9 +9,9 @@ use ops::{
 
 use super::archive::{LimitFields, read_limits};
 use crate::{
-    error_page::{self, rendered},
-    fields::segment,
-    frame::Frame,
+    error_page::{self, render_html},
+    fields::encode_segment,
+    frame::PageLayout,
     language::{Label, filters, t, t1, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -19,18 +19,22 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/hosts/{host}", DeleteHost::NEEDS, page),
-        Route::post("/hosts/{host}/archive", SetHostArchiveLimits::NEEDS, set_archive_limits),
-        Route::post("/hosts/{host}/disable", DisableHost::NEEDS, disable),
-        Route::post("/hosts/{host}/enable", EnableHost::NEEDS, enable),
-        Route::post("/hosts/{host}/delete", DeleteHost::NEEDS, delete),
+        Route::get("/hosts/{host}", DeleteHost::PERMISSION, page),
+        Route::post(
+            "/hosts/{host}/archive",
+            SetHostArchiveLimits::PERMISSION,
+            set_archive_limits,
+        ),
+        Route::post("/hosts/{host}/disable", DisableHost::PERMISSION, disable),
+        Route::post("/hosts/{host}/enable", EnableHost::PERMISSION, enable),
+        Route::post("/hosts/{host}/delete", DeleteHost::PERMISSION, delete),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "host_remove.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     host: Host,
     path: String,
     limits: LimitFields,
@@ -48,7 +52,7 @@ enum FormError {
 
 /// Returns the path of a host's page.
 pub(crate) fn path(domain: &str) -> String {
-    format!("/hosts/{}", segment(domain))
+    format!("/hosts/{}", encode_segment(domain))
 }
 
 async fn page(request: PageRequest) -> PageResult {
@@ -70,7 +74,7 @@ async fn set_archive_limits(request: PageRequest) -> PageResult {
         Err(error) => Err(error),
     };
     match saved {
-        Ok(()) => Ok(request.done(&path(domain), Label("The limits were saved."))),
+        Ok(()) => Ok(request.redirect_with_notice(&path(domain), Label("The limits were saved."))),
         Err(error) => {
             let failure = FormError::Archive(error_page::status(&error), translate_message(&error));
             show(&request, Some(failure)).await
@@ -94,7 +98,7 @@ async fn disable(request: PageRequest) -> PageResult {
         })
         .await
     {
-        Ok(()) => Ok(request.done(
+        Ok(()) => Ok(request.redirect_with_notice(
             "/hosts",
             Label("The host was disabled. Its sessions will be closed on all nodes within seconds."),
         )),
@@ -117,7 +121,7 @@ async fn enable(request: PageRequest) -> PageResult {
             host: request.param("host").to_owned(),
         })
         .await?;
-    Ok(request.done(
+    Ok(request.redirect_with_notice(
         "/hosts",
         Label("The host was enabled. It will be available on all nodes within seconds."),
     ))
@@ -141,7 +145,7 @@ async fn delete(request: PageRequest) -> PageResult {
         })
         .await
     {
-        Ok(_) => Ok(request.done(
+        Ok(_) => Ok(request.redirect_with_notice(
             "/hosts",
             Label("The host was deleted, along with its accounts and groups."),
         )),
@@ -174,9 +178,9 @@ async fn show(request: &PageRequest, failure: Option<FormError>) -> PageResult {
 
     let (status, archive_error, disable_error, delete_error) = match failure {
         None => (StatusCode::OK, None, None, None),
-        Some(FormError::Archive(status, why)) => (status, Some(why), None, None),
-        Some(FormError::Disable(status, why)) => (status, None, Some(why), None),
-        Some(FormError::Delete(status, why)) => (status, None, None, Some(why)),
+        Some(FormError::Archive(status, message)) => (status, Some(message), None, None),
+        Some(FormError::Disable(status, message)) => (status, None, Some(message), None),
+        Some(FormError::Delete(status, message)) => (status, None, None, Some(message)),
     };
     let page = Page {
         frame: request.frame(&host.domain).await,
@@ -187,5 +191,5 @@ async fn show(request: &PageRequest, failure: Option<FormError>) -> PageResult {
         disable_error,
         delete_error,
     };
-    Ok((status, rendered(&page)).into_response())
+    Ok((status, render_html(&page)).into_response())
 }

@@ -11,9 +11,9 @@ use ops::{
 
 use super::overview::CertificateRow;
 use crate::{
-    error_page::{self, rendered},
+    error_page::{self, render_html},
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -21,15 +21,15 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/hosts", ListHosts::NEEDS, page),
-        Route::post("/hosts/add", AddHost::NEEDS, add),
+        Route::get("/hosts", ListHosts::PERMISSION, page),
+        Route::post("/hosts/add", AddHost::PERMISSION, add),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "hosts.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     rows: Vec<Row>,
     /// The submitted domain, redisplayed after an error.
     domain: String,
@@ -56,7 +56,7 @@ async fn add(request: PageRequest) -> PageResult {
         })
         .await
     {
-        Ok(_) => Ok(request.done(
+        Ok(_) => Ok(request.redirect_with_notice(
             "/hosts",
             Label("The host was added. It will be available on all running nodes within seconds."),
         )),
@@ -78,7 +78,7 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
         domain: request.form.raw("domain").to_owned(),
         error: failure.map(|error| translate_message(&error)),
     };
-    Ok((status, rendered(&page)).into_response())
+    Ok((status, render_html(&page)).into_response())
 }
 
 impl Row {

@@ -6,8 +6,8 @@ use import::server::{ImportState, OpenfireOptions, ShowImport, StartImport, Stop
 use ops::{Operation as _, OpsError};
 
 use crate::{
-    error_page::rendered_with,
-    frame::Frame,
+    error_page::render_with_status,
+    frame::PageLayout,
     language::{filters, t, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -17,16 +17,16 @@ const PATH: &str = "/import";
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get(PATH, ShowImport::NEEDS, page),
+        Route::get(PATH, ShowImport::PERMISSION, page),
         // An import can create administrators, so it requires re-authentication.
-        Route::post(PATH, StartImport::NEEDS, start).with_reauth(),
+        Route::post(PATH, StartImport::PERMISSION, start).with_reauth(),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "import.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     /// The running or most recent import.
     last: Option<ImportState>,
     /// The previous import's options, used to prefill the form.
@@ -53,7 +53,7 @@ async fn start(request: PageRequest) -> PageResult {
         aliases: form
             .get("aliases")
             .split([',', ' '])
-            .filter(|it| !it.is_empty())
+            .filter(|alias| !alias.is_empty())
             .map(str::to_owned)
             .collect(),
         while_running: form.is_set("while_running"),
@@ -64,11 +64,11 @@ async fn start(request: PageRequest) -> PageResult {
 
     let started = match form.raw("act") {
         "stop" => request.call(StopImport).await,
-        act => {
+        action => {
             request
                 .call(StartImport {
                     options,
-                    is_rehearsal: act != "import",
+                    is_rehearsal: action != "import",
                 })
                 .await
         }
@@ -90,5 +90,5 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
         last,
         error: failure.as_ref().map(translate_message),
     };
-    Ok(rendered_with(&page, failure.as_ref()))
+    Ok(render_with_status(&page, failure.as_ref()))
 }

@@ -174,8 +174,8 @@ impl Field {
     }
 
     /// Pairs the field with its entry in `values`.
-    pub(super) fn fill(&self, values: &Value) -> FieldView {
-        let texts: Vec<String> = match &values[self.name] {
+    pub(super) fn to_view(&self, values: &Value) -> FieldView {
+        let entries: Vec<String> = match &values[self.name] {
             Value::Array(list) => list.iter().filter_map(Value::as_str).map(str::to_owned).collect(),
             Value::String(text) => vec![text.clone()],
             Value::Null | Value::Bool(false) => Vec::new(),
@@ -194,23 +194,23 @@ impl Field {
             label: self.label,
             input,
             hint,
-            choices: options.map(|options| choices(options, &texts)).unwrap_or_default(),
-            text: texts.join("\n"),
+            choices: options.map(|options| choices(options, &entries)).unwrap_or_default(),
+            text: entries.join("\n"),
         }
     }
 }
 
 /// Returns the choices to display: all of `options`, followed by any selected values that are not among them. The REST
 /// API accepts values that the form does not offer.
-fn choices(options: Options, chosen: &[String]) -> Vec<Choice> {
+fn choices(options: Options, selected: &[String]) -> Vec<Choice> {
     let offered = options
         .iter()
         .map(|(value, label)| ((*value).to_owned(), label.to_string()));
-    let others = chosen
+    let others = selected
         .iter()
-        .filter(|value| options.iter().all(|(known, _)| known != value));
+        .filter(|value| options.iter().all(|(option, _)| option != value));
     let choice = |(value, label)| Choice {
-        is_selected: chosen.contains(&value),
+        is_selected: selected.contains(&value),
         value,
         label,
     };
@@ -222,7 +222,7 @@ fn choices(options: Options, chosen: &[String]) -> Vec<Choice> {
 }
 
 /// Returns an option's label, falling back to its raw value.
-pub(super) fn label_of(options: Options, value: &str) -> String {
-    let found = options.iter().find(|(known, _)| *known == value);
-    found.map_or_else(|| value.to_owned(), |(_, label)| label.to_string())
+pub(super) fn option_label(options: Options, value: &str) -> String {
+    let option = options.iter().find(|(key, _)| *key == value);
+    option.map_or_else(|| value.to_owned(), |(_, label)| label.to_string())
 }

@@ -4,7 +4,7 @@ use askama::Template;
 use i18n::text;
 use jiff::Timestamp;
 use ops::{
-    Needs, Operation, OpsError,
+    Operation, OpsError, Permission,
     hosts::ListDomains,
     integrations::{
         Conditions, IntegrationState, ListFeeds, ListHooks, ListRules, ListWebhooks, RemoveFeed, RemoveHook,
@@ -17,16 +17,16 @@ use serde_json::{Value, json};
 
 use super::integration_forms::{self as forms, Field, FieldView};
 use crate::{
-    error_page::rendered_with,
+    error_page::render_with_status,
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t, t1, t2, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
 /// Maximum number of list entries shown in a table row.
-const SHOWN_MAX: usize = 5;
+const MAX_LISTED_ENTRIES: usize = 5;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
@@ -39,8 +39,8 @@ enum Kind {
 pub(crate) fn routes() -> Vec<Route> {
     let routes_for = |kind: Kind| {
         [
-            Route::get(kind.path(), Needs::Login, page),
-            Route::post(kind.path(), Needs::Change, change).with_reauth(),
+            Route::get(kind.path(), Permission::AnyAdmin, page),
+            Route::post(kind.path(), Permission::Write, change).with_reauth(),
         ]
     };
     Kind::ALL.into_iter().flat_map(routes_for).collect()
@@ -49,7 +49,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "integrations.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     kind: Kind,
     rows: Vec<Row>,
     /// The name and newly generated signing key of a webhook or hook. The key is shown only once.
@@ -180,7 +180,7 @@ async fn change(request: PageRequest) -> PageResult {
         },
     };
     match outcome {
-        Ok(()) => Ok(request.done(kind.path(), notice)),
+        Ok(()) => Ok(request.redirect_with_notice(kind.path(), notice)),
         Err(error) => show(&request, None, Some(error)).await,
     }
 }
@@ -196,7 +196,7 @@ async fn remove(request: &PageRequest, kind: Kind, name: String) -> Result<(), O
 
 async fn resend(request: &PageRequest, kind: Kind, name: String) -> Result<(), OpsError> {
     let input = request.form.get("since");
-    let invalid_time = || OpsError::Field(text!("enter a time such as 2027-01-31T12:00"));
+    let invalid_time = || OpsError::InvalidInput(text!("enter a time such as 2027-01-31T12:00"));
     let since = (!input.is_empty()).then(|| format::parse_time(&input).ok_or_else(invalid_time));
     let since = since.transpose()?;
     match kind {
@@ -211,21 +211,21 @@ async fn save(request: &PageRequest, kind: Kind) -> Result<SavedIntegration, Ops
         O: Operation<Output = SavedIntegration> + DeserializeOwned,
     {
         let operation: O =
-            serde_json::from_value(values).map_err(|error| OpsError::Field(i18n::Text::untranslated(error)))?;
+            serde_json::from_value(values).map_err(|error| OpsError::InvalidInput(i18n::Text::untranslated(error)))?;
         request.call(operation).await
     }
 
     let values = submitted_values(request, kind);
     if let Some(field) = kind.fields().find_map(|field| field.invalid_number(&values)) {
-        return Err(OpsError::Invalid {
+        return Err(OpsError::InvalidField {
             field,
-            why: text!("Enter a whole number."),
+            reason: text!("Enter a whole number."),
         });
     }
     if !request.form.is_set("is_change") && rows(request, kind).await?.iter().any(|row| values["name"] == row.name) {
-        return Err(OpsError::Invalid {
+        return Err(OpsError::InvalidField {
             field: "name",
-            why: text!("This name is already in use. Choose a different one."),
+            reason: text!("This name is already in use. Choose a different one."),
         });
     }
 
@@ -249,10 +249,10 @@ async fn show(request: &PageRequest, created: Option<(String, String)>, failure:
     let kind = Kind::from_request(request);
     let rows = rows(request, kind).await?;
     let save_failed = failure.is_some() && request.form.raw("act").is_empty();
-    let chosen = rows
+    let edited_row = rows
         .iter()
         .find(|row| row.may_change && row.name == request.query.raw("change"));
-    let values = match chosen {
+    let values = match edited_row {
         _ if save_failed => submitted_values(request, kind),
         Some(row) => row.values.clone(),
         None => json!({ "batch": default_batch(), "timeout_ms": default_timeout(), "order": default_order() }),
@@ -266,20 +266,20 @@ async fn show(request: &PageRequest, created: Option<(String, String)>, failure:
         is_change: if save_failed {
             request.form.is_set("is_change")
         } else {
-            chosen.is_some()
+            edited_row.is_some()
         },
         name: text("name"),
         hosts: request.call(ListDomains).await?,
         host: text("host"),
-        fields: kind.fields().map(|field| field.fill(&values)).collect(),
+        fields: kind.fields().map(|field| field.to_view(&values)).collect(),
         error: failure.as_ref().map(translate_message),
         wrong_field: match failure {
-            Some(OpsError::Invalid { field, .. }) => field,
+            Some(OpsError::InvalidField { field, .. }) => field,
             _ => "",
         },
         rows,
     };
-    Ok(rendered_with(&page, failure.as_ref()))
+    Ok(render_with_status(&page, failure.as_ref()))
 }
 
 async fn rows(request: &PageRequest, kind: Kind) -> Result<Vec<Row>, OpsError> {
@@ -328,7 +328,8 @@ async fn rows(request: &PageRequest, kind: Kind) -> Result<Vec<Row>, OpsError> {
             let mut rules = request.call(ListRules {}).await?.rules;
             rules.sort_by_key(|rule| rule.settings.order);
             rows!(rules, |rule| {
-                let effect = forms::label_of(forms::EFFECTS, json!(rule.settings.effect).as_str().unwrap_or_default());
+                let effect =
+                    forms::option_label(forms::EFFECTS, json!(rule.settings.effect).as_str().unwrap_or_default());
                 let (severity, mode) = if rule.settings.only_count {
                     ("warn", t("count only"))
                 } else {
@@ -348,10 +349,10 @@ async fn rows(request: &PageRequest, kind: Kind) -> Result<Vec<Row>, OpsError> {
     })
 }
 
-/// Joins the first `SHOWN_MAX` entries, with an ellipsis if there are more. Returns `None` for an empty list.
+/// Joins the first `MAX_LISTED_ENTRIES` entries, with an ellipsis if there are more. Returns `None` for an empty list.
 fn abbreviate(list: &[String]) -> Option<String> {
-    let more = if list.len() > SHOWN_MAX { ", …" } else { "" };
-    (!list.is_empty()).then(|| format!("{}{more}", list[..list.len().min(SHOWN_MAX)].join(", ")))
+    let ellipsis = if list.len() > MAX_LISTED_ENTRIES { ", …" } else { "" };
+    (!list.is_empty()).then(|| format!("{}{ellipsis}", list[..list.len().min(MAX_LISTED_ENTRIES)].join(", ")))
 }
 
 fn describe_subscription(subscription: &Subscription) -> Vec<String> {
@@ -367,7 +368,7 @@ fn describe_conditions(conditions: &Conditions) -> Vec<String> {
     let actions: Vec<_> = conditions
         .actions
         .iter()
-        .map(|action| forms::label_of(forms::ACTIONS, &action.name()))
+        .map(|action| forms::option_label(forms::ACTIONS, &action.name()))
         .collect();
     let lines = [
         Some(actions.join(", ")),
@@ -392,7 +393,7 @@ fn delivery_status(state: &IntegrationState, is_paused: bool) -> (&'static str, 
         .waiting_since
         .map(|since| format::secs_between(since, Timestamp::now()));
     let delay = delay.filter(|secs| *secs > 2 || state.failures > 0);
-    let first = match delay {
+    let lag_line = match delay {
         Some(secs) => t2(
             "{0} behind ({1})",
             format::span(secs),
@@ -404,7 +405,7 @@ fn delivery_status(state: &IntegrationState, is_paused: bool) -> (&'static str, 
     let lines = [
         disabled_notice(state),
         is_paused.then(|| t("paused").to_owned()),
-        Some(first),
+        Some(lag_line),
         state
             .has_lost_events
             .then(|| t("Some events expired before they were delivered.").to_owned()),
@@ -448,6 +449,10 @@ fn disabled_notice(state: &IntegrationState) -> Option<String> {
 }
 
 fn last_failure(state: &IntegrationState) -> Option<String> {
-    let (at, why) = state.failed_at.zip(state.failure.as_ref())?;
-    Some(t2("Last failure, {0}: {1}", format::time(&at), translate_message(why)))
+    let (at, reason) = state.failed_at.zip(state.failure.as_ref())?;
+    Some(t2(
+        "Last failure, {0}: {1}",
+        format::time(&at),
+        translate_message(reason),
+    ))
 }

@@ -11,10 +11,10 @@ use ops::{
 };
 
 use crate::{
-    error_page::{self, rendered},
+    error_page::{self, render_html},
     fields::with_query,
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t, t1, translate_message},
     page_request::{PageRequest, PageResult},
     paging::Paging,
@@ -24,12 +24,12 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/invitations", ListInvitations::NEEDS, page),
-        Route::post("/invitations", CreateInvitation::NEEDS, create),
-        Route::post("/invitations/revoke", RevokeInvitation::NEEDS, revoke),
+        Route::get("/invitations", ListInvitations::PERMISSION, page),
+        Route::post("/invitations", CreateInvitation::PERMISSION, create),
+        Route::post("/invitations/revoke", RevokeInvitation::PERMISSION, revoke),
         Route::post(
             "/accounts/{address}/password-link",
-            CreatePasswordLink::NEEDS,
+            CreatePasswordLink::PERMISSION,
             create_password_link,
         )
         .with_reauth(),
@@ -39,7 +39,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "invitations.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     hosts: Vec<String>,
     host: String,
     rows: Vec<Row>,
@@ -55,7 +55,7 @@ struct Page {
 #[derive(Template)]
 #[template(path = "password_link.html")]
 struct PasswordLinkPage {
-    frame: Frame,
+    frame: PageLayout,
     jid: String,
     /// The reset link that was just created.
     made: Option<NewLink>,
@@ -102,7 +102,7 @@ async fn create(request: PageRequest) -> PageResult {
     let (_, host) = request.hosts().await?;
     let form = &request.form;
     let groups = form.raw("groups").lines().map(str::trim);
-    let new = CreateInvitation {
+    let invitation = CreateInvitation {
         host,
         name: form.get("name"),
         full_name: form.get("full_name"),
@@ -113,7 +113,7 @@ async fn create(request: PageRequest) -> PageResult {
         uses: Some(form.get("uses").parse().unwrap_or(0)),
         days: Some(form.get("days").parse().unwrap_or(0)),
     };
-    match request.call(new).await {
+    match request.call(invitation).await {
         Ok(links) => show(&request, Outcome::Created(links)).await,
         Err(error) => show(&request, Outcome::Failed(error)).await,
     }
@@ -128,7 +128,7 @@ async fn revoke(request: PageRequest) -> PageResult {
         Ok(()) => {
             let host = request.form.get("host");
             let path = with_query("/invitations", &[("host", &host)]);
-            Ok(request.done(&path, Label("The invitation was revoked.")))
+            Ok(request.redirect_with_notice(&path, Label("The invitation was revoked.")))
         }
         Err(error) => show(&request, Outcome::Failed(error)).await,
     }
@@ -143,7 +143,7 @@ async fn create_password_link(request: PageRequest) -> PageResult {
             days: Some(PASSWORD_LINK_DAYS),
         })
         .await?;
-    Ok(rendered(&PasswordLinkPage {
+    Ok(render_html(&PasswordLinkPage {
         frame: request.frame(t("Password reset link")).await,
         jid: jid.to_owned(),
         made: Some(links.into()),
@@ -162,21 +162,21 @@ async fn show(request: &PageRequest, outcome: Outcome) -> PageResult {
         })
         .await?;
 
-    let mut made = None;
+    let mut new_link = None;
     let mut error = None;
     let mut form = InvitationForm::from_request(request);
     let mut status = StatusCode::OK;
     match outcome {
         Outcome::NotSubmitted => {}
         Outcome::Created(links) => {
-            made = Some(links.into());
+            new_link = Some(links.into());
             form.name.clear();
             form.full_name.clear();
             form.email.clear();
         }
-        Outcome::Failed(failed) => {
-            status = error_page::status(&failed);
-            error = Some(translate_message(&failed));
+        Outcome::Failed(failure) => {
+            status = error_page::status(&failure);
+            error = Some(translate_message(&failure));
         }
     }
 
@@ -184,23 +184,23 @@ async fn show(request: &PageRequest, outcome: Outcome) -> PageResult {
         frame: request.frame(t("Invitations")).await,
         hosts,
         rows: rows.into_iter().map(Row::from).collect(),
-        made,
+        made: new_link,
         form,
         paging: request.paging("before", PAGE_SIZE, next, |before| {
             with_query("/invitations", &[("host", &host), ("before", before)])
         }),
-        has_chat: request.services().web_client.package().await.is_some(),
+        has_chat: request.services().web_client.find_package().await.is_some(),
         error,
         host,
     };
-    Ok((status, rendered(&page)).into_response())
+    Ok((status, render_html(&page)).into_response())
 }
 
 impl InvitationForm {
     fn from_request(request: &PageRequest) -> Self {
         let value_or = |name: &str, default: &str| {
-            let sent = request.form.raw_opt(name).is_some();
-            if sent {
+            let is_submitted = request.form.raw_opt(name).is_some();
+            if is_submitted {
                 request.form.get(name)
             } else {
                 default.to_owned()

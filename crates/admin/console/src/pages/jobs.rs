@@ -9,9 +9,9 @@ use ops::{
 };
 
 use crate::{
-    error_page::rendered,
+    error_page::render_html,
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -19,15 +19,15 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/jobs", ListJobs::NEEDS, page),
-        Route::post("/jobs/confirm-date", ConfirmClock::NEEDS, confirm_date),
+        Route::get("/jobs", ListJobs::PERMISSION, page),
+        Route::post("/jobs/confirm-date", ConfirmClock::PERMISSION, confirm_date),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "jobs.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     jobs: Vec<JobInfo>,
     node_names: NodeNames,
     /// Warning shown when some nodes did not respond.
@@ -48,7 +48,7 @@ async fn page(request: PageRequest) -> PageResult {
     // List failed jobs first.
     jobs.sort_by_key(|job| !job.last.as_ref().is_some_and(|last| last.has_failed));
     let clock = request.call(ShowClock {}).await?;
-    Ok(rendered(&Page {
+    Ok(render_html(&Page {
         frame: request.frame(t("Scheduled jobs")).await,
         jobs,
         incomplete: list.node_names.incomplete_note(&list.unreachable_nodes),
@@ -62,5 +62,5 @@ async fn page(request: PageRequest) -> PageResult {
 async fn confirm_date(request: PageRequest) -> PageResult {
     let date = request.form.raw("date").to_owned();
     request.call(ConfirmClock { date }).await?;
-    Ok(request.done("/jobs", Label("The date was confirmed.")))
+    Ok(request.redirect_with_notice("/jobs", Label("The date was confirmed.")))
 }

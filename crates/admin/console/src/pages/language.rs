@@ -16,7 +16,7 @@ pub(crate) async fn choose(State(channel): State<Channel>, request: Request) -> 
         Err(response) => return response,
     };
     let mut response = Redirect::to(safe_path(form.raw("next"))).into_response();
-    if let Some(cookie) = language::choose(form.raw("language"), channel) {
+    if let Some(cookie) = language::selection_cookie(form.raw("language"), channel) {
         response.headers_mut().append(SET_COOKIE, cookie);
     }
     response

@@ -8,8 +8,8 @@ use ops::{
 };
 
 use crate::{
-    error_page::{self, rendered},
-    frame::Frame,
+    error_page::{self, render_html},
+    frame::PageLayout,
     language::{Label, filters, t, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -17,15 +17,15 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/lockouts", ListLockouts::NEEDS, page),
-        Route::post("/lockouts/clear", ClearLockout::NEEDS, clear),
+        Route::get("/lockouts", ListLockouts::PERMISSION, page),
+        Route::post("/lockouts/clear", ClearLockout::PERMISSION, clear),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "lockouts.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     rows: Vec<Lockout>,
     /// Number of lockouts omitted from `rows`.
     more: u64,
@@ -45,21 +45,23 @@ async fn clear(request: PageRequest) -> PageResult {
         })
         .await
     {
-        Ok(()) => Ok(request.done("/lockouts", Label("Logins from this IP address are allowed again."))),
+        Ok(()) => {
+            Ok(request.redirect_with_notice("/lockouts", Label("Logins from this IP address are allowed again.")))
+        }
         Err(error) => show(&request, Some(error)).await,
     }
 }
 
 async fn show(request: &PageRequest, error: Option<OpsError>) -> PageResult {
-    let found = request.call(ListLockouts {}).await?;
+    let list = request.call(ListLockouts {}).await?;
     let status = error.as_ref().map_or(StatusCode::OK, error_page::status);
     let page = Page {
         frame: request.frame(t("Blocked logins")).await,
-        more: found.total.saturating_sub(found.lockouts.len()) as u64,
-        rows: found.lockouts,
+        more: list.total.saturating_sub(list.lockouts.len()) as u64,
+        rows: list.lockouts,
         error: error.map(|error| translate_message(&error)),
     };
-    Ok((status, rendered(&page)).into_response())
+    Ok((status, render_html(&page)).into_response())
 }
 
 /// Returns the name of the interface that a lockout applies to.

@@ -24,18 +24,18 @@ use crate::{
 };
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get("/logs/download", ReadLogs::NEEDS, download)]
+    vec![Route::get("/logs/download", ReadLogs::PERMISSION, download)]
 }
 
 /// Once the file reaches this size, older lines are omitted.
-const BYTES_MAX: usize = 8 * 1024 * 1024;
+const MAX_FILE_BYTES: usize = 8 * 1024 * 1024;
 /// Time budget for reading logs. Must be shorter than the request timeout.
-const READING_TIME_MAX: Duration = Duration::from_secs(10);
+const READ_TIME_BUDGET: Duration = Duration::from_secs(10);
 
 async fn download(request: PageRequest) -> PageResult {
     let (search, filter_error) = parse_search(&request.query);
-    if let Some(why) = filter_error {
-        return Err(Rejection::new(StatusCode::BAD_REQUEST, &why));
+    if let Some(message) = filter_error {
+        return Err(Rejection::new(StatusCode::BAD_REQUEST, &message));
     }
     let name = disposition(if search.node.is_empty() { "all" } else { &search.node });
     let headers = [
@@ -52,16 +52,16 @@ async fn read(request: &PageRequest, mut search: ReadLogs) -> Result<String, Rej
     let started_at = Instant::now();
     let mut pages = Vec::new();
     let mut bytes = 0;
-    let mut missing: Vec<String> = Vec::new();
+    let mut notes: Vec<String> = Vec::new();
     loop {
         let log = request.call(search.clone()).await?;
         for note in log.missing().iter().map(translate_message) {
-            if !missing.contains(&note) {
-                missing.push(note);
+            if !notes.contains(&note) {
+                notes.push(note);
             }
         }
-        if pages.is_empty() && !missing.is_empty() && log.responses().next().is_none() {
-            return Err(Rejection::new(StatusCode::UNPROCESSABLE_ENTITY, &missing.join("; ")));
+        if pages.is_empty() && !notes.is_empty() && log.responses().next().is_none() {
+            return Err(Rejection::new(StatusCode::UNPROCESSABLE_ENTITY, &notes.join("; ")));
         }
 
         let text: String = log.lines.iter().map(format_line).collect();
@@ -69,14 +69,14 @@ async fn read(request: &PageRequest, mut search: ReadLogs) -> Result<String, Rej
         pages.push(text);
         let Some(before) = log.older else { break };
         search.before = before;
-        if bytes >= BYTES_MAX || started_at.elapsed() >= READING_TIME_MAX {
+        if bytes >= MAX_FILE_BYTES || started_at.elapsed() >= READ_TIME_BUDGET {
             let size = format::bytes(&(bytes as u64));
             pages.push(t1("Older lines were omitted because this file reached {0}.", size) + "\n");
             break;
         }
     }
 
-    pages.extend(missing.into_iter().map(|note| note + "\n"));
+    pages.extend(notes.into_iter().map(|note| note + "\n"));
     pages.reverse();
     Ok(pages.concat())
 }

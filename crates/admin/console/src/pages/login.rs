@@ -8,13 +8,13 @@ use axum::{
     http::{HeaderMap, StatusCode, header::SET_COOKIE, request::Parts},
     response::{IntoResponse, Redirect, Response},
 };
-use logins::{LOGIN_MAX, LoginError, LoginStep, Logins};
-use ops::{Needs, OpsError, access::Token, accounts::Password};
+use logins::{LoginError, LoginStep, Logins, MAX_LOGIN_LIFETIME};
+use ops::{OpsError, Permission, access::Token, accounts::Password};
 
 use crate::{
     Console, assets, auth,
     cookies::{self, Cookie},
-    error_page::{self, PlainError, rendered},
+    error_page::{self, PlainError, render_html},
     fields::{Fields, with_query},
     kept_form::PendingForm,
     language::{self, filters, t, translate_message},
@@ -25,7 +25,7 @@ use crate::{
 };
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::post("/logout", Needs::Login, log_out)]
+    vec![Route::post("/logout", Permission::AnyAdmin, log_out)]
 }
 
 #[derive(Template)]
@@ -61,11 +61,11 @@ pub(crate) async fn preserve_form(console: &Console, request: Request) -> Respon
         Ok(form) => form,
         Err(response) => return response,
     };
-    let Some(kept) = PendingForm::capture(&parts, &form) else {
+    let Some(pending_form) = PendingForm::capture(&parts, &form) else {
         let message = t("You are no longer logged in. No changes were made.");
         return PlainError(StatusCode::UNAUTHORIZED, message).into_response();
     };
-    let login = Fields::from(kept.hidden_fields());
+    let login = Fields::from(pending_form.hidden_fields());
     show(console, &parts.headers, &login, StatusCode::UNAUTHORIZED, None)
 }
 
@@ -96,25 +96,25 @@ pub(crate) async fn sign_on(State(console): State<Console>, parts: Parts) -> Res
     let max_age = if query.is_set("confirm") {
         Duration::ZERO
     } else {
-        LOGIN_MAX
+        MAX_LOGIN_LIFETIME
     };
     site(&console, &parts).begin(&query, Some(max_age)).await
 }
 
 /// Handles the callback from the identity provider and logs the administrator in.
 pub(crate) async fn sign_on_callback(State(console): State<Console>, parts: Parts) -> Response {
-    let arrival = match site(&console, &parts).finish(&parts).await {
-        Ok(arrival) => arrival,
+    let callback = match site(&console, &parts).finish(&parts).await {
+        Ok(callback) => callback,
         Err(response) => return response,
     };
-    let current_login = cookies::login(&parts.headers, console.channel);
+    let current_login = cookies::login_token(&parts.headers, console.channel);
     let step = console
         .services
         .subsystem::<Logins>()
-        .sign_on(&arrival.identity, current_login, arrival.client)
+        .sign_on(&callback.identity, current_login, callback.client)
         .await;
-    let form = Fields::from(vec![("next".to_owned(), arrival.next)]);
-    cookies::with(
+    let form = Fields::from(vec![("next".to_owned(), callback.next)]);
+    cookies::with_cookie(
         Cookie::SignOn.unset(console.channel),
         continue_login(&console, &parts.headers, step, &form).await,
     )
@@ -149,7 +149,7 @@ async fn continue_login(
                     Redirect::to(&url).into_response()
                 }
             };
-            cookies::with(Cookie::Code.set(&token.reveal(), console.channel), response)
+            cookies::with_cookie(Cookie::Code.set(&token.reveal(), console.channel), response)
         }
         Err(error) => {
             let status = match error {
@@ -164,14 +164,14 @@ async fn continue_login(
 /// Sets the new login cookie, invalidates the previous login, and resumes the page or form that required logging in.
 pub(super) async fn finish_login(console: &Console, headers: &HeaderMap, token: &Token, form: &Fields) -> Response {
     let channel = console.channel;
-    if let Some(before) = cookies::login(headers, channel).filter(|before| before != token)
-        && let Err(error) = console.services.subsystem::<Logins>().discard(&before).await
+    if let Some(previous) = cookies::login_token(headers, channel).filter(|previous| previous != token)
+        && let Err(error) = console.services.subsystem::<Logins>().discard(&previous).await
     {
         tracing::warn!(%error, "failed to invalidate the previous login; it remains valid until it expires");
     }
 
     let mut response = match PendingForm::from_login_form(form) {
-        Some(kept) => kept.prompt(StatusCode::OK, token),
+        Some(pending_form) => pending_form.prompt(StatusCode::OK, token),
         None => Redirect::to(safe_path(form.raw("next"))).into_response(),
     };
     let cookies = [Cookie::Login.set(&token.reveal(), channel), Cookie::Form.unset(channel)];
@@ -183,13 +183,16 @@ pub(super) async fn finish_login(console: &Console, headers: &HeaderMap, token: 
 
 /// Invalidates the login and clears its cookie.
 async fn log_out(request: PageRequest) -> PageResult {
-    let ended: Result<(), OpsError> = request
+    let result: Result<(), OpsError> = request
         .services()
         .subsystem::<Logins>()
         .log_out(request.actor(), &request.user.token)
         .await;
-    if let Err(error) = ended {
-        return Ok(error_page::bare(error_page::status(&error), &translate_message(&error)));
+    if let Err(error) = result {
+        return Ok(error_page::without_layout(
+            error_page::status(&error),
+            &translate_message(&error),
+        ));
     }
     let mut response = Redirect::to("/login").into_response();
     if let Some(cookie) = Cookie::Login.unset(request.console.channel) {
@@ -216,7 +219,7 @@ fn show(
         providers: sign_on::console_links(&console.services, None, safe_path(fields.raw("next"))),
         error,
     };
-    let mut response = (status, rendered(&page)).into_response();
+    let mut response = (status, render_html(&page)).into_response();
     if let Some(cookie) = Cookie::Form.set(&form_token, console.channel) {
         response.headers_mut().append(SET_COOKIE, cookie);
     }
@@ -224,7 +227,7 @@ fn show(
 }
 
 /// Returns a login URL that redirects back to the current page.
-pub(crate) fn path_back() -> String {
+pub(crate) fn url_with_return_path() -> String {
     with_query("/login", &[("next", &language::return_path())])
 }
 

@@ -9,18 +9,18 @@ use ops::{
     Operation as _, OpsError,
     cluster::FindNode,
     server::{
-        LEVEL_MINUTES_MAX, LOG_PAGE_MAX, LOG_TARGETS, LevelOverride, LogFilter, LogLevel, LogPositions, MergedLog,
+        LOG_TARGETS, LevelOverride, LogFilter, LogLevel, LogPositions, MAX_LEVEL_MINUTES, MAX_LOG_PAGE, MergedLog,
         MissingLog, NodeLog, ReadLogs, ServerLine, SetLogLevel,
     },
 };
 
 use super::server_state;
 use crate::{
-    error_page::{self, rendered},
+    error_page::{self, render_html},
     event_stream::{self, Source, SseUpdates},
     fields::{Fields, with_query},
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -28,16 +28,16 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/logs", ReadLogs::NEEDS, page),
-        Route::get("/logs/events", ReadLogs::NEEDS, events),
-        Route::post("/logs/level", SetLogLevel::NEEDS, set_level),
+        Route::get("/logs", ReadLogs::PERMISSION, page),
+        Route::get("/logs/events", ReadLogs::PERMISSION, events),
+        Route::post("/logs/level", SetLogLevel::PERMISSION, set_level),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "logs.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     /// The nodes offered in the selector.
     servers: Vec<NodeLog>,
     /// The selected node's `link_name` (its identifier in URLs), or empty for all nodes.
@@ -50,7 +50,7 @@ struct Page {
     levels: [LogLevel; 5],
     targets: &'static [&'static str],
     lines: Lines,
-    missing: Missing,
+    missing: UnreachableNodes,
     levels_view: Levels,
     /// Maximum number of lines shown.
     shown: u32,
@@ -96,7 +96,7 @@ struct Lines {
 /// The nodes that did not respond.
 #[derive(Template)]
 #[template(path = "log_missing.html")]
-struct Missing {
+struct UnreachableNodes {
     servers: Vec<MissingLog>,
 }
 
@@ -142,17 +142,17 @@ async fn set_level(request: PageRequest) -> PageResult {
             .to_string(),
         name => name.to_owned(),
     };
-    let server = request.call(FindNode { node }).await?;
+    let target_node = request.call(FindNode { node }).await?;
 
     let level = match form.raw("level") {
         "as-configured" => Ok(None),
-        name => name.parse::<LogLevel>().map_err(OpsError::Field).map(Some),
+        name => name.parse::<LogLevel>().map_err(OpsError::InvalidInput).map(Some),
     };
     let result = match level {
         Ok(level) => {
             let change = SetLogLevel {
-                node: server.id,
-                name: server.link_name.clone(),
+                node: target_node.id,
+                name: target_node.link_name.clone(),
                 target: form.raw("target").trim().to_owned(),
                 level,
                 minutes: form.raw("minutes").trim().parse().unwrap_or(0),
@@ -164,13 +164,16 @@ async fn set_level(request: PageRequest) -> PageResult {
 
     match result {
         Ok(()) => {
-            let page = with_query("/logs", &[("node", &server.link_name)]);
-            Ok(request.done(&page, Label("The log level was changed.")))
+            let page = with_query("/logs", &[("node", &target_node.link_name)]);
+            Ok(request.redirect_with_notice(&page, Label("The log level was changed.")))
         }
         Err(error) => {
             show(
                 &request,
-                Some((error_page::status(&error), server_state::explain(&server, &error))),
+                Some((
+                    error_page::status(&error),
+                    server_state::describe_error(&target_node, &error),
+                )),
             )
             .await
         }
@@ -192,66 +195,67 @@ async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> P
 
     let is_live = search.before.is_empty() && !search.filter.is_file;
     let requested = log
-        .servers
+        .nodes
         .iter()
-        .find(|server| server.page.is_some() && !search.node.is_empty());
+        .find(|node_log| node_log.page.is_some() && !search.node.is_empty());
     let local = log
-        .servers
+        .nodes
         .iter()
-        .find(|server| Some(server.node) == request.services().clustering.node());
-    let link_name = |server: Option<&NodeLog>| server.map(|server| server.link_name.clone()).unwrap_or_default();
+        .find(|node_log| Some(node_log.node) == request.services().clustering.node());
+    let link_name =
+        |node_log: Option<&NodeLog>| node_log.map(|node_log| node_log.link_name.clone()).unwrap_or_default();
     let selected = link_name(requested);
-    let switched = link_name(requested.or(local));
+    let level_form_node = link_name(requested.or(local));
 
     let page = Page {
         frame: request.frame(t("Logs")).await,
         levels_view: Levels::new(request, &log),
-        remembers: log.responses().map(|(_, page)| page.remembers).max().unwrap_or(0),
+        remembers: log.responses().map(|(_, page)| page.buffer_capacity).max().unwrap_or(0),
         file_bytes: log
             .responses()
             .filter_map(|(_, page)| page.file_bytes)
             .reduce(u64::saturating_add),
         links: Links::new(&selected, &request.query, &search.filter, &log),
-        missing: Missing { servers: log.missing() },
-        servers: log.servers.clone(),
+        missing: UnreachableNodes { servers: log.missing() },
+        servers: log.nodes.clone(),
         lines: Lines::new(log, !is_live),
         is_live,
         levels: LogLevel::ALL,
         targets: &LOG_TARGETS,
-        shown: LOG_PAGE_MAX,
-        minutes_max: LEVEL_MINUTES_MAX,
+        shown: MAX_LOG_PAGE,
+        minutes_max: MAX_LEVEL_MINUTES,
         part: request.form.raw("target").to_owned(),
         minutes: match request.form.raw("minutes") {
             "" => "15".to_owned(),
             minutes => minutes.to_owned(),
         },
         selected,
-        switched,
+        switched: level_form_node,
         search: search.filter,
         filter_error,
-        error: failure.map(|(_, why)| why),
+        error: failure.map(|(_, message)| message),
     };
-    Ok((status, rendered(&page)).into_response())
+    Ok((status, render_html(&page)).into_response())
 }
 
 impl Links {
     fn new(node: &str, query: &Fields, search: &LogFilter, log: &MergedLog) -> Self {
         let fields = ["level", "target", "text"].map(|name| (name, query.get(name)));
-        let link = |path: &str, more: &[(&str, &str)]| {
-            let mut all = vec![("node", node)];
-            all.extend(fields.iter().map(|(name, value)| (*name, value.as_str())));
-            all.extend(more);
-            with_query(path, &all)
+        let link = |path: &str, extra: &[(&str, &str)]| {
+            let mut params = vec![("node", node)];
+            params.extend(fields.iter().map(|(name, value)| (*name, value.as_str())));
+            params.extend(extra);
+            with_query(path, &params)
         };
-        let source = if search.is_file { "yes" } else { "" };
-        let have_files = log.responses().all(|(_, page)| page.file_bytes.is_some());
+        let file_param = if search.is_file { "yes" } else { "" };
+        let all_have_files = log.responses().all(|(_, page)| page.file_bytes.is_some());
         let older = log.older.as_ref().map(ToString::to_string);
         Self {
             events: link("/logs/events", &[]),
             latest: link("/logs", &[]),
-            older: older.map(|before| link("/logs", &[("file", source), ("before", &before)])),
+            older: older.map(|before| link("/logs", &[("file", file_param), ("before", &before)])),
             file: link("/logs", &[("file", "yes")]),
-            download: link("/logs/download", &[("file", if have_files { "yes" } else { "" })]),
+            download: link("/logs/download", &[("file", if all_have_files { "yes" } else { "" })]),
         }
     }
 }
@@ -260,7 +264,7 @@ impl Links {
 pub(super) fn parse_search(query: &Fields) -> (ReadLogs, Option<String>) {
     let (level, error) = match query.raw("level") {
         "" => (None, None),
-        name => match name.parse::<LogLevel>().map_err(OpsError::Field) {
+        name => match name.parse::<LogLevel>().map_err(OpsError::InvalidInput) {
             Ok(level) => (Some(level), None),
             Err(error) => (None, Some(translate_message(&error))),
         },
@@ -271,7 +275,7 @@ pub(super) fn parse_search(query: &Fields) -> (ReadLogs, Option<String>) {
             level,
             target: query.get("target"),
             text: query.get("text"),
-            limit: LOG_PAGE_MAX,
+            limit: MAX_LOG_PAGE,
             is_file: query.is_set("file"),
             ..LogFilter::default()
         },
@@ -282,25 +286,25 @@ pub(super) fn parse_search(query: &Fields) -> (ReadLogs, Option<String>) {
 }
 
 /// Polls for new log lines and pushes them to one browser.
-struct Live {
+struct LogTail {
     /// The next query to run. Its `after` cursor advances with every poll.
     search: ReadLogs,
-    levels: String,
-    missing: String,
+    last_levels_html: String,
+    last_unreachable_html: String,
 }
 
 async fn events(request: PageRequest) -> PageResult {
     let mut search = parse_search(&request.query).0;
     (search.before, search.filter.is_file) = (LogPositions::default(), false);
-    let source = Live {
+    let source = LogTail {
         search,
-        levels: String::new(),
-        missing: String::new(),
+        last_levels_html: String::new(),
+        last_unreachable_html: String::new(),
     };
     Ok(event_stream::stream(request, source))
 }
 
-impl Source for Live {
+impl Source for LogTail {
     async fn changed(&mut self) -> bool {
         tokio::time::sleep(REFRESH_INTERVAL).await;
         true
@@ -312,12 +316,20 @@ impl Source for Live {
             // The selected node has stopped. Keep polling, because it will reappear under the same name if it restarts.
             Err(error) => {
                 let servers = vec![MissingLog::new(&self.search.node, &error)];
-                return updates.replace("missing", &Missing { servers }, &mut self.missing);
+                return updates.replace(
+                    "missing",
+                    &UnreachableNodes { servers },
+                    &mut self.last_unreachable_html,
+                );
             }
         };
 
-        updates.replace("levels", &Levels::new(request, &log), &mut self.levels);
-        updates.replace("missing", &Missing { servers: log.missing() }, &mut self.missing);
+        updates.replace("levels", &Levels::new(request, &log), &mut self.last_levels_html);
+        updates.replace(
+            "missing",
+            &UnreachableNodes { servers: log.missing() },
+            &mut self.last_unreachable_html,
+        );
         self.search.after = log.last.clone();
         let lines = Lines::new(log, false);
         if !lines.lines.is_empty() || lines.missed > 0 {
@@ -330,7 +342,7 @@ impl Lines {
     fn new(log: MergedLog, has_dates: bool) -> Self {
         Self {
             has_dates,
-            has_servers: log.servers.len() > 1,
+            has_servers: log.nodes.len() > 1,
             missed: log.responses().map(|(_, page)| page.missed).sum(),
             lines: log.lines,
         }
@@ -341,14 +353,14 @@ impl Levels {
     fn new(request: &PageRequest, log: &MergedLog) -> Self {
         let mut configured = Vec::<(String, Vec<String>)>::new();
         let mut switched = Vec::new();
-        for (server, page) in log.responses() {
+        for (node, page) in log.responses() {
             match configured.iter_mut().find(|(filter, _)| *filter == page.configured) {
-                Some((_, servers)) => servers.push(server.name.clone()),
-                None => configured.push((page.configured.clone(), vec![server.name.clone()])),
+                Some((_, names)) => names.push(node.name.clone()),
+                None => configured.push((page.configured.clone(), vec![node.name.clone()])),
             }
-            switched.extend(page.switched.iter().map(|info| LevelRow {
-                server: server.name.clone(),
-                link_name: server.link_name.clone(),
+            switched.extend(page.overrides.iter().map(|info| LevelRow {
+                server: node.name.clone(),
+                link_name: node.link_name.clone(),
                 left: format::minutes(info.left_secs),
                 info: info.clone(),
             }));
@@ -356,8 +368,8 @@ impl Levels {
         Self {
             configured,
             switched,
-            has_servers: log.servers.len() > 1,
-            may_switch: request.may::<SetLogLevel>(),
+            has_servers: log.nodes.len() > 1,
+            may_switch: request.can_call::<SetLogLevel>(),
             csrf: request.user.token.csrf(),
         }
     }

@@ -15,10 +15,10 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::post("/settings/mail/test", TestMail::NEEDS, test),
+        Route::post("/settings/mail/test", TestMail::PERMISSION, test),
         Route::post(
             "/accounts/{address}/password-link/mail",
-            MailPasswordLink::NEEDS,
+            MailPasswordLink::PERMISSION,
             send_password_link,
         )
         .with_reauth(),
@@ -33,7 +33,7 @@ async fn test(request: PageRequest) -> PageResult {
         })
         .await
     {
-        Ok(()) => Ok(request.done("/settings/mail", Label("The mail server accepted the test email."))),
+        Ok(()) => Ok(request.redirect_with_notice("/settings/mail", Label("The mail server accepted the test email."))),
         Err(error) => settings_topic::mail_test_failed(&request, error).await,
     }
 }
@@ -46,5 +46,5 @@ async fn send_password_link(request: PageRequest) -> PageResult {
             days: Some(PASSWORD_LINK_DAYS),
         })
         .await?;
-    Ok(request.done(&account::path(jid), Label("The link was sent by email.")))
+    Ok(request.redirect_with_notice(&account::path(jid), Label("The link was sent by email.")))
 }

@@ -5,9 +5,9 @@ use ops::accounts::Password;
 
 use super::account::path;
 use crate::{
-    error_page::rendered,
+    error_page::render_html,
     fields::Fields,
-    frame::Frame,
+    frame::PageLayout,
     language::filters,
     page_request::{PageRequest, PageResult},
 };
@@ -16,7 +16,7 @@ use crate::{
 #[derive(Template)]
 #[template(path = "generated_password.html")]
 struct Page<'a> {
-    frame: Frame,
+    frame: PageLayout,
     jid: &'a str,
     password: &'a str,
 }
@@ -38,13 +38,18 @@ pub(super) fn read(form: &Fields) -> Password {
 ///
 /// Normally this is a redirect to the account's page. A generated password has to be displayed right away instead,
 /// because it cannot be retrieved later.
-pub(super) async fn done(request: &PageRequest, jid: &str, password: &Password, notice: &str) -> PageResult {
+pub(super) async fn success_response(
+    request: &PageRequest,
+    jid: &str,
+    password: &Password,
+    notice: &str,
+) -> PageResult {
     if !is_generated(&request.form) {
-        return Ok(request.done_with_message(&path(jid), notice));
+        return Ok(request.redirect_with_message(&path(jid), notice));
     }
     let mut frame = request.frame(jid).await;
     frame.notice = Some(notice.to_owned());
-    Ok(rendered(&Page {
+    Ok(render_html(&Page {
         frame,
         jid,
         password: password.reveal(),

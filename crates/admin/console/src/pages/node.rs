@@ -19,11 +19,11 @@ use ops::{
 use super::{cluster_history, server_state};
 use crate::{
     chart::{Charts, METRICS, RANGES, Range, TimeAxis},
-    error_page::{self, rendered},
+    error_page::{self, render_html},
     event_stream::{self, Source, SseUpdates},
-    fields::{segment, with_query},
+    fields::{encode_segment, with_query},
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t, t1, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -31,18 +31,18 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/cluster/nodes/{node}", ReadNodeReport::NEEDS, page),
-        Route::post("/cluster/nodes/{node}/drain", DrainNode::NEEDS, drain),
-        Route::post("/cluster/nodes/{node}/restart", RestartNode::NEEDS, restart),
-        Route::post("/cluster/nodes/{node}/remove", RemoveNode::NEEDS, remove),
-        Route::get("/cluster/nodes/{node}/events", ReadNodeReport::NEEDS, events),
+        Route::get("/cluster/nodes/{node}", ReadNodeReport::PERMISSION, page),
+        Route::post("/cluster/nodes/{node}/drain", DrainNode::PERMISSION, drain),
+        Route::post("/cluster/nodes/{node}/restart", RestartNode::PERMISSION, restart),
+        Route::post("/cluster/nodes/{node}/remove", RemoveNode::PERMISSION, remove),
+        Route::get("/cluster/nodes/{node}/events", ReadNodeReport::PERMISSION, events),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "node.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     path: String,
     facts: Summary,
     actions: Actions,
@@ -98,14 +98,14 @@ pub(super) struct CacheRow {
 
 /// The live-updated parts of the page at one point in time.
 struct Snapshot {
-    facts: Summary,
+    summary: Summary,
     actions: Actions,
     live_charts: Charts,
 }
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 /// Historical charts are redrawn only on every nth refresh, which works out to once a minute.
-const REFRESHES_PER_STORED_CHART: u32 = 30;
+const REFRESHES_PER_HISTORY_CHART: u32 = 30;
 /// The time range served from the node's in-memory samples.
 const LIVE: Range = Range {
     key: "live",
@@ -116,10 +116,10 @@ const LIVE: Range = Range {
 /// Shows the node's page. A URL that contains the node's ID is redirected to one with its name, because only the name
 /// is stable across restarts.
 async fn page(request: PageRequest) -> PageResult {
-    let found = request.call(FindNode {
+    let lookup = request.call(FindNode {
         node: request.param("node").to_owned(),
     });
-    match found.await {
+    match lookup.await {
         Ok(node) if node.link_name != request.param("node") => {
             Ok(Redirect::to(&server_state::path(&node)).into_response())
         }
@@ -140,7 +140,9 @@ async fn drain(request: PageRequest) -> PageResult {
         })
         .await
     {
-        Ok(_) => Ok(request.done("/cluster", Label("The node will hand over its sessions and then stop."))),
+        Ok(_) => {
+            Ok(request.redirect_with_notice("/cluster", Label("The node will hand over its sessions and then stop.")))
+        }
         Err(error) => show(&request, Some((error_page::status(&error), translate_message(&error)))).await,
     }
 }
@@ -157,7 +159,7 @@ async fn restart(request: PageRequest) -> PageResult {
         })
         .await
     {
-        Ok(_) => Ok(request.done(
+        Ok(_) => Ok(request.redirect_with_notice(
             "/cluster",
             Label("The node will hand over its sessions and then restart."),
         )),
@@ -177,7 +179,7 @@ async fn remove(request: PageRequest) -> PageResult {
         })
         .await
     {
-        Ok(()) => Ok(request.done("/cluster", Label("The failed node was removed from the list."))),
+        Ok(()) => Ok(request.redirect_with_notice("/cluster", Label("The failed node was removed from the list."))),
         Err(error) => show(&request, Some((error_page::status(&error), translate_message(&error)))).await,
     }
 }
@@ -193,7 +195,7 @@ async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> P
         request.call(ListCaches { node: node.id })
     );
     let Snapshot {
-        facts,
+        summary,
         actions,
         live_charts,
     } = snapshot?;
@@ -204,25 +206,25 @@ async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> P
     } else {
         cluster_history::charts(request, METRICS, range, Some(&node.name)).await
     };
-    let (caches, unknown) = match caches {
+    let (caches, caches_error) = match caches {
         Ok(list) => (list.caches, None),
-        Err(error) => (Vec::new(), Some(server_state::explain(&node, &error))),
+        Err(error) => (Vec::new(), Some(server_state::describe_error(&node, &error))),
     };
 
-    let (status, error) = failure.map_or((StatusCode::OK, None), |(status, text)| (status, Some(text)));
+    let (status, error) = failure.map_or((StatusCode::OK, None), |(status, message)| (status, Some(message)));
     let page = Page {
         frame: request.frame(&t1("Node {0}", &node.name)).await,
         path: server_state::path(&node),
-        facts,
+        facts: summary,
         actions,
         ranges: [&[LIVE], RANGES].concat(),
         range,
         charts,
         caches: caches.into_iter().map(|info| CacheRow::new(info, &node)).collect(),
-        unknown,
+        unknown: caches_error,
         error,
     };
-    Ok((status, rendered(&page)).into_response())
+    Ok((status, render_html(&page)).into_response())
 }
 
 impl Snapshot {
@@ -235,7 +237,7 @@ impl Snapshot {
         let now = Timestamp::now();
         let charts = match &report {
             Ok(report) => recent_charts(&node.name, report, now),
-            Err(error) => Charts::unavailable(server_state::explain(&node, error)),
+            Err(error) => Charts::unavailable(server_state::describe_error(&node, error)),
         };
 
         let report = report.ok();
@@ -249,12 +251,12 @@ impl Snapshot {
             actions: Actions {
                 name: node.name.clone(),
                 path: server_state::path(&node),
-                may_drain: request.may::<DrainNode>(),
-                is_silent: server_state::is_silent(&node),
+                may_drain: request.can_call::<DrainNode>(),
+                is_silent: server_state::is_unresponsive(&node),
                 is_removable: node.is_removable(),
                 csrf: request.user.token.csrf(),
             },
-            facts: Summary {
+            summary: Summary {
                 is_here: status.node == Some(node.id),
                 state,
                 severity,
@@ -272,7 +274,7 @@ impl Snapshot {
 
 /// Returns the selected time range. Defaults to live metrics, or to the last 24 hours if the node is unresponsive.
 fn range(request: &PageRequest, node: &Node) -> Range {
-    let is_live = request.query.raw("range") == LIVE.key || !server_state::is_silent(node);
+    let is_live = request.query.raw("range") == LIVE.key || !server_state::is_unresponsive(node);
     Range::from_query(&request.query).unwrap_or(if is_live { LIVE } else { Range::DAY })
 }
 
@@ -298,7 +300,7 @@ impl CacheRow {
             .map(|max| format!("{}{}", format::bytes(&max), used(max)));
         let bounds: Vec<String> = entries.into_iter().chain(bytes).collect();
         Self {
-            path: format!("{}/caches/{}", server_state::path(node), segment(&info.name)),
+            path: format!("{}/caches/{}", server_state::path(node), encode_segment(&info.name)),
             bound: if bounds.is_empty() {
                 t("none (entries are never evicted)").to_owned()
             } else {
@@ -313,24 +315,24 @@ impl CacheRow {
 /// Polls a node and pushes changes to one browser. The HTML most recently sent for each part of the page is kept to
 /// avoid resending unchanged parts.
 #[derive(Default)]
-struct Live {
+struct NodePoller {
     /// The node is tracked by name so that the page follows it across a restart.
     name: String,
     refreshes: u32,
-    facts: String,
-    actions: String,
-    charts: String,
+    last_summary_html: String,
+    last_actions_html: String,
+    last_charts_html: String,
 }
 
 async fn events(request: PageRequest) -> PageResult {
-    let found = request.call(FindNode {
+    let lookup = request.call(FindNode {
         node: request.param("node").to_owned(),
     });
-    match found.await {
+    match lookup.await {
         Ok(node) => {
-            let source = Live {
+            let source = NodePoller {
                 name: node.link_name,
-                ..Live::default()
+                ..NodePoller::default()
             };
             Ok(event_stream::stream(request, source))
         }
@@ -338,7 +340,7 @@ async fn events(request: PageRequest) -> PageResult {
     }
 }
 
-impl Source for Live {
+impl Source for NodePoller {
     async fn changed(&mut self) -> bool {
         tokio::time::sleep(REFRESH_INTERVAL).await;
         true
@@ -356,21 +358,21 @@ impl Source for Live {
         };
 
         let range = range(request, &node);
-        if range != LIVE && self.refreshes.is_multiple_of(REFRESHES_PER_STORED_CHART) {
+        if range != LIVE && self.refreshes.is_multiple_of(REFRESHES_PER_HISTORY_CHART) {
             let charts = cluster_history::charts(request, METRICS, range, Some(&node.name)).await;
-            updates.replace("charts", &charts, &mut self.charts);
+            updates.replace("charts", &charts, &mut self.last_charts_html);
         }
         self.refreshes += 1;
         if let Ok(Snapshot {
-            facts,
+            summary,
             actions,
             live_charts,
         }) = Snapshot::load(request, node).await
         {
-            updates.replace("facts", &facts, &mut self.facts);
-            updates.replace("actions", &actions, &mut self.actions);
+            updates.replace("facts", &summary, &mut self.last_summary_html);
+            updates.replace("actions", &actions, &mut self.last_actions_html);
             if range == LIVE {
-                updates.replace("charts", &live_charts, &mut self.charts);
+                updates.replace("charts", &live_charts, &mut self.last_charts_html);
             }
         }
     }

@@ -9,10 +9,10 @@ use ops::{
 
 use super::account_nav::AccountNav;
 use crate::{
-    error_page::rendered_with,
+    error_page::render_with_status,
     fields::with_query,
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, translate_message},
     page_request::{PageRequest, PageResult},
     paging::Paging,
@@ -21,11 +21,11 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/accounts/{address}/offline", ListOfflineMessages::NEEDS, page),
-        Route::post("/accounts/{address}/offline/read", ReadOfflineMessage::NEEDS, read),
+        Route::get("/accounts/{address}/offline", ListOfflineMessages::PERMISSION, page),
+        Route::post("/accounts/{address}/offline/read", ReadOfflineMessage::PERMISSION, read),
         Route::post(
             "/accounts/{address}/offline/delete",
-            DeleteOfflineMessages::NEEDS,
+            DeleteOfflineMessages::PERMISSION,
             delete,
         ),
     ]
@@ -34,7 +34,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "offline.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     nav: AccountNav,
     /// The current page of queued messages.
     waiting: WaitingPage,
@@ -81,15 +81,15 @@ async fn delete(request: PageRequest) -> PageResult {
     {
         Ok(_) => {
             let path = super::account::path(request.param("address"));
-            Ok(request.done(&format!("{path}{SUBPAGE}"), Label("The offline messages were deleted.")))
+            Ok(request.redirect_with_notice(&format!("{path}{SUBPAGE}"), Label("The offline messages were deleted.")))
         }
         Err(error) => show(&request, None, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, read: Option<ReadMessage>, failure: Option<OpsError>) -> PageResult {
+async fn show(request: &PageRequest, opened_message: Option<ReadMessage>, failure: Option<OpsError>) -> PageResult {
     let nav = AccountNav::find(request, SUBPAGE).await?;
-    let waiting = request
+    let queue = request
         .call(ListOfflineMessages {
             jid: nav.jid.clone(),
             page: request.page("after", PAGE_SIZE),
@@ -97,13 +97,13 @@ async fn show(request: &PageRequest, read: Option<ReadMessage>, failure: Option<
         .await?;
     let page = Page {
         frame: request.frame(&nav.jid).await,
-        paging: request.paging("after", PAGE_SIZE, waiting.next.as_ref(), |after| {
+        paging: request.paging("after", PAGE_SIZE, queue.next.as_ref(), |after| {
             with_query(&nav.url(), &[("after", after)])
         }),
         error: failure.as_ref().map(translate_message),
-        waiting,
-        read,
+        waiting: queue,
+        read: opened_message,
         nav,
     };
-    Ok(rendered_with(&page, failure.as_ref()))
+    Ok(render_with_status(&page, failure.as_ref()))
 }

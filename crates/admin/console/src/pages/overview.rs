@@ -17,10 +17,10 @@ use ops::{
 use super::{cluster_history, server_state, warnings::WarningsView};
 use crate::{
     chart::{Charts, MAIN_METRICS, RANGES, Range},
-    error_page::rendered,
+    error_page::render_html,
     event_stream::{self, Source, SseUpdates},
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, n, t, t1, t2},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -28,15 +28,15 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/", ShowServer::NEEDS, page),
-        Route::get("/overview/events", ShowServer::NEEDS, events),
+        Route::get("/", ShowServer::PERMISSION, page),
+        Route::get("/overview/events", ShowServer::PERMISSION, events),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "overview.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     server: Server,
     /// Whether the web client is available.
     has_chat: bool,
@@ -101,16 +101,16 @@ pub(super) struct CertificateRow {
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// Charts are redrawn only on every nth refresh, because metrics are sampled only once a minute.
 const REFRESHES_PER_CHART: u32 = 12;
-const OUTAGES_SHOWN: u32 = 3;
+const MAX_RECENT_OUTAGES: u32 = 3;
 
 async fn page(request: PageRequest) -> PageResult {
     let server = request.call(ShowServer {}).await?;
-    let (now, charts) = tokio::join!(Status::load(&request, &server), charts(&request));
-    Ok(rendered(&Page {
+    let (status, charts) = tokio::join!(Status::load(&request, &server), charts(&request));
+    Ok(render_html(&Page {
         frame: request.frame(t("Overview")).await,
         server,
-        has_chat: request.services().web_client.package().await.is_some(),
-        now,
+        has_chat: request.services().web_client.find_package().await.is_some(),
+        now: status,
         ranges: RANGES,
         range: cluster_history::range(&request),
         charts,
@@ -118,7 +118,7 @@ async fn page(request: PageRequest) -> PageResult {
 }
 
 async fn charts(request: &PageRequest) -> Option<Charts> {
-    if !request.may::<ReadHistory>() {
+    if !request.can_call::<ReadHistory>() {
         return None;
     }
     Some(cluster_history::charts(request, MAIN_METRICS, cluster_history::range(request), None).await)
@@ -126,7 +126,7 @@ async fn charts(request: &PageRequest) -> Option<Charts> {
 
 impl Status {
     async fn load(request: &PageRequest, server: &Server) -> Self {
-        let limit = Some(OUTAGES_SHOWN);
+        let limit = Some(MAX_RECENT_OUTAGES);
         let (snapshot, self_test, backup, outages, warnings, usage) = tokio::join!(
             request.call(TakeSnapshot),
             request.call(ReadSelfTest {}),
@@ -163,20 +163,20 @@ fn nodes_tile(snapshot: &ClusterSnapshot, not_ready: usize) -> Tile {
     let summary = &snapshot.summary;
     // A standalone node is not a cluster member, but still counts as working.
     let working = summary.members.max(1);
-    let known = working + summary.failed.len();
-    let all = snapshot.status.servers.unwrap_or(0).max(known);
+    let in_cluster = working + summary.failed.len();
+    let total = snapshot.status.servers.unwrap_or(0).max(in_cluster);
     let (severity, detail) = if not_ready > 0 && summary.failed.is_empty() {
         (
             "bad",
             n("{0} is not ready|{0} are not ready##number of nodes", not_ready as u64),
         )
     } else {
-        nodes_status(summary.failed.len(), all - known, summary.slow.len(), working)
+        nodes_status(summary.failed.len(), total - in_cluster, summary.slow.len(), working)
     };
     Tile {
         label: Label("Nodes"),
         path: "/cluster",
-        value: t2("{0} of {1} up##nodes", all - summary.failed.len(), all),
+        value: t2("{0} of {1} up##nodes", total - summary.failed.len(), total),
         detail,
         severity: Some(severity),
     }
@@ -221,12 +221,12 @@ fn backup_tile(last: &LastBackup) -> Tile {
         (None, Some(_)) => ("good", t("Succeeded##a backup")),
         (None, None) => ("calm", t("None yet##no backup")),
     };
-    let shown = last.failed.as_ref().or(last.good.as_ref());
+    let latest = last.failed.as_ref().or(last.good.as_ref());
     Tile {
         label: Label("Last backup"),
         path: "/backups",
         value: value.to_owned(),
-        detail: shown.map(|backup| format::ago(&backup.started_at)).unwrap_or_default(),
+        detail: latest.map(|backup| format::ago(&backup.started_at)).unwrap_or_default(),
         severity: Some(severity),
     }
 }
@@ -284,7 +284,7 @@ async fn usage_tiles(request: &PageRequest, server: &Server) -> Vec<Tile> {
         [host] => host.clone(),
         hosts => t1("on {0} hosts", hosts.len()),
     };
-    let lockouts = if request.may::<TakeSnapshot>() {
+    let failed_logins_path = if request.can_call::<TakeSnapshot>() {
         "/lockouts"
     } else {
         "/accounts"
@@ -294,7 +294,7 @@ async fn usage_tiles(request: &PageRequest, server: &Server) -> Vec<Tile> {
         tile(Label("Accounts"), "/accounts", accounts, &hosts),
         tile(
             Label("Failed logins"),
-            lockouts,
+            failed_logins_path,
             failed_logins.ok(),
             t("in the last hour"),
         ),
@@ -346,19 +346,19 @@ impl CertificateRow {
 /// Polls the dashboard's data and pushes changes to one browser. The HTML most recently sent for each part of the page
 /// is kept to avoid resending unchanged parts.
 #[derive(Default)]
-struct Live {
+struct OverviewPoller {
     refreshes: u32,
-    figures: String,
-    warnings: String,
-    servers: String,
-    charts: String,
+    last_tiles_html: String,
+    last_warnings_html: String,
+    last_nodes_html: String,
+    last_charts_html: String,
 }
 
 async fn events(request: PageRequest) -> PageResult {
-    Ok(event_stream::stream(request, Live::default()))
+    Ok(event_stream::stream(request, OverviewPoller::default()))
 }
 
-impl Source for Live {
+impl Source for OverviewPoller {
     async fn changed(&mut self) -> bool {
         tokio::time::sleep(REFRESH_INTERVAL).await;
         true
@@ -368,18 +368,18 @@ impl Source for Live {
         let Ok(server) = request.call(ShowServer {}).await else {
             return;
         };
-        let now = Status::load(request, &server).await;
-        updates.replace("figures", &now.figures, &mut self.figures);
-        if let Some(warnings) = now.warnings {
-            updates.replace("warnings", &warnings, &mut self.warnings);
+        let status = Status::load(request, &server).await;
+        updates.replace("figures", &status.figures, &mut self.last_tiles_html);
+        if let Some(warnings) = status.warnings {
+            updates.replace("warnings", &warnings, &mut self.last_warnings_html);
         }
-        if let Some(servers) = now.servers {
-            updates.replace("servers", &servers, &mut self.servers);
+        if let Some(nodes) = status.servers {
+            updates.replace("servers", &nodes, &mut self.last_nodes_html);
         }
         if self.refreshes.is_multiple_of(REFRESHES_PER_CHART)
             && let Some(charts) = charts(request).await
         {
-            updates.replace("charts", &charts, &mut self.charts);
+            updates.replace("charts", &charts, &mut self.last_charts_html);
         }
         self.refreshes += 1;
     }

@@ -19,7 +19,11 @@ use crate::{
 };
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get("/accounts/{address}/picture", ShowAvatar::NEEDS, avatar)]
+    vec![Route::get(
+        "/accounts/{address}/picture",
+        ShowAvatar::PERMISSION,
+        avatar,
+    )]
 }
 
 /// Avatar URLs include a version, so a new avatar almost always bypasses the browser's cache. If the version happens to
@@ -53,12 +57,12 @@ pub(super) fn initials(account: &Account) -> String {
         .unwrap_or_default();
     let mut chars = name
         .split([' ', '.', '_'])
-        .filter_map(|word| word.chars().find(|it| it.is_alphanumeric()));
+        .filter_map(|word| word.chars().find(|ch| ch.is_alphanumeric()));
     let chars = [chars.next(), chars.next_back()];
     chars.into_iter().flatten().flat_map(char::to_uppercase).collect()
 }
 
 /// Derives a stable background color index from a JID.
-pub(super) fn tone(jid: &str) -> u8 {
+pub(super) fn color_index(jid: &str) -> u8 {
     jid.bytes().fold(0, u8::wrapping_add) % COLOR_COUNT
 }

@@ -14,7 +14,11 @@ use crate::{
 };
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::post("/accounts/{address}/export", ExportAccount::NEEDS, export)]
+    vec![Route::post(
+        "/accounts/{address}/export",
+        ExportAccount::PERMISSION,
+        export,
+    )]
 }
 
 async fn export(request: PageRequest) -> PageResult {

@@ -7,15 +7,15 @@ use axum::{
 };
 use logins::{LoginInfo, Logins};
 use ops::{
-    Needs, Operation as _,
-    access::{FactorInfo, ShowSecondFactor},
+    Operation as _, Permission,
+    access::{SecondFactorStatus, ShowSecondFactor},
 };
 
 use crate::{
     cookies::Cookie,
-    error_page::rendered,
+    error_page::render_html,
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{filters, t},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -23,18 +23,18 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/me", ShowSecondFactor::NEEDS, page),
-        Route::post("/me/logout-everywhere", Needs::Login, log_out_everywhere),
+        Route::get("/me", ShowSecondFactor::PERMISSION, page),
+        Route::post("/me/logout-everywhere", Permission::AnyAdmin, log_out_everywhere),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "profile.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     /// URL path of the administrator's account page.
     account: String,
-    factor: FactorInfo,
+    factor: SecondFactorStatus,
     /// Whether the administrator is required to use two-factor authentication.
     is_required: bool,
     uses_sign_on: bool,
@@ -46,7 +46,7 @@ async fn page(request: PageRequest) -> PageResult {
     let actor = request.actor();
     let factor = request.call(ShowSecondFactor).await?;
     let logins = services.subsystem::<Logins>().list(&request.user.token).await?;
-    Ok(rendered(&Page {
+    Ok(render_html(&Page {
         frame: request.frame(t("Your account")).await,
         account: super::account::path(&actor.to_string()),
         factor,

@@ -17,29 +17,29 @@ use super::{
     setting_loss::{data_loss_warning, require_confirmation},
 };
 use crate::{
-    error_page::{self, rendered},
+    error_page::{self, render_html},
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t1},
     page_request::{PageRequest, PageResult},
     routes::Route,
-    setting_field::{SettingField, display_value, source, submitted_value},
+    setting_field::{SettingField, describe_source, display_value, submitted_value},
     topics::Topic,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/properties/{name}", ListPropertyChanges::NEEDS, page),
-        Route::post("/properties/{name}", SetProperty::NEEDS, set),
-        Route::post("/properties/{name}/unset", UnsetProperty::NEEDS, unset),
-        Route::post("/properties/{name}/encrypt", EncryptProperty::NEEDS, encrypt),
+        Route::get("/properties/{name}", ListPropertyChanges::PERMISSION, page),
+        Route::post("/properties/{name}", SetProperty::PERMISSION, set),
+        Route::post("/properties/{name}/unset", UnsetProperty::PERMISSION, unset),
+        Route::post("/properties/{name}/encrypt", EncryptProperty::PERMISSION, encrypt),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "property.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     topic: &'static Topic,
     field: SettingField,
     path: String,
@@ -69,14 +69,14 @@ enum SaveError {
 }
 
 /// Maximum number of history entries listed.
-const CHANGES_MAX: u32 = 10;
+const MAX_CHANGES: u32 = 10;
 /// The `name` and `id` of the value input.
 const VALUE_FIELD: &str = "value";
 
 async fn page(request: PageRequest) -> PageResult {
     if let Some(alias) = NameKind::Property.find(request.param("name")) {
         let notice = t1("This property has been renamed to {0}.", alias.new);
-        return Ok(request.done_with_message(&path(alias.new), &notice));
+        return Ok(request.redirect_with_message(&path(alias.new), &notice));
     }
     show(&request, None).await
 }
@@ -84,25 +84,25 @@ async fn page(request: PageRequest) -> PageResult {
 async fn set(request: PageRequest) -> PageResult {
     let info = find(&request).await?;
     let value = submitted_value(&request.form, VALUE_FIELD, &info).unwrap_or_default();
-    if let Some(text) = conflict_warning(&request, VALUE_FIELD, &info, &value).await {
-        return show(&request, Some(SaveError::Conflict(text))).await;
+    if let Some(warning) = conflict_warning(&request, VALUE_FIELD, &info, &value).await {
+        return show(&request, Some(SaveError::Conflict(warning))).await;
     }
-    if let Some(text) = data_loss_warning(&request, VALUE_FIELD, &info) {
-        return show(&request, Some(SaveError::Unconfirmed(text))).await;
+    if let Some(warning) = data_loss_warning(&request, VALUE_FIELD, &info) {
+        return show(&request, Some(SaveError::Unconfirmed(warning))).await;
     }
 
-    let set = request
+    let result = request
         .call(SetProperty {
             scope: scope(&request),
             ..SetProperty::new(&info.name, &value)
         })
         .await;
-    match set {
-        Ok(info) if info.needs_restart => Ok(request.done(
+    match result {
+        Ok(info) if info.needs_restart => Ok(request.redirect_with_notice(
             &path(&info.name),
             Label("The property was saved. It takes effect after a restart."),
         )),
-        Ok(info) => Ok(request.done(&path(&info.name), Label("The property was saved."))),
+        Ok(info) => Ok(request.redirect_with_notice(&path(&info.name), Label("The property was saved."))),
         Err(error) => show(&request, Some(SaveError::Failed(error))).await,
     }
 }
@@ -110,15 +110,15 @@ async fn set(request: PageRequest) -> PageResult {
 async fn unset(request: PageRequest) -> PageResult {
     let edit = PropertyEdit::Unset(scope(&request), property_name(&request));
     require_confirmation(&request, edit).await?;
-    let unset = request
+    let result = request
         .call(UnsetProperty {
             name: property_name(&request).to_owned(),
             scope: scope(&request),
             confirmed: true,
         })
         .await;
-    match unset {
-        Ok(info) => Ok(request.done(&path(&info.name), Label("The property was reset."))),
+    match result {
+        Ok(info) => Ok(request.redirect_with_notice(&path(&info.name), Label("The property was reset."))),
         Err(error) => show(&request, Some(SaveError::Failed(error))).await,
     }
 }
@@ -134,7 +134,7 @@ async fn encrypt(request: PageRequest) -> PageResult {
         })
         .await
     {
-        Ok(info) => Ok(request.done(
+        Ok(info) => Ok(request.redirect_with_notice(
             &path(&info.name),
             Label("The value is now encrypted and will no longer be shown."),
         )),
@@ -167,7 +167,7 @@ async fn show(request: &PageRequest, failure: Option<SaveError>) -> PageResult {
     let info = find(request).await?;
     let list = ListPropertyChanges {
         name: Some(info.name.clone()),
-        page: ops::Page::first(CHANGES_MAX),
+        page: ops::Page::first(MAX_CHANGES),
     };
     let ChangePage { changes: rows, next } = request.call(list).await?;
     let status = match &failure {
@@ -186,7 +186,7 @@ async fn show(request: &PageRequest, failure: Option<SaveError>) -> PageResult {
         topic: Topic::for_property(&info.name),
         path: path(&info.name),
         in_words: if is_same { None } else { Some(formatted) },
-        source: source(info),
+        source: describe_source(info),
         pinned: info.pinned_by.clone(),
         is_set: matches!(info.source, PropertySource::Cluster | PropertySource::Node),
         is_for_node: match failure {
@@ -197,7 +197,7 @@ async fn show(request: &PageRequest, failure: Option<SaveError>) -> PageResult {
         has_more: next.is_some(),
         field,
     };
-    Ok((status, rendered(&page)).into_response())
+    Ok((status, render_html(&page)).into_response())
 }
 
 fn field(info: Property, request: &PageRequest, failure: Option<&SaveError>) -> SettingField {
@@ -209,9 +209,9 @@ fn field(info: Property, request: &PageRequest, failure: Option<&SaveError>) -> 
     match failure {
         None => {}
         Some(SaveError::Failed(error)) => field.error = Some(field.error_text(error)),
-        Some(SaveError::Unconfirmed(text)) => field = field.with_warning(text, &request.form),
-        Some(SaveError::Conflict(text)) => {
-            field.error = Some(text.clone());
+        Some(SaveError::Unconfirmed(warning)) => field = field.with_warning(warning, &request.form),
+        Some(SaveError::Conflict(warning)) => {
+            field.error = Some(warning.clone());
             // The user has now seen the conflicting value, so let the next submission overwrite it.
             field.was = current;
         }

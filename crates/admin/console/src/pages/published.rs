@@ -9,10 +9,10 @@ use ops::{
 
 use super::{account_nav::AccountNav, host_remove};
 use crate::{
-    error_page::rendered_with,
+    error_page::render_with_status,
     fields::with_query,
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t, t1, translate_message},
     page_request::{PageRequest, PageResult},
     paging::Paging,
@@ -21,16 +21,20 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/accounts/{address}/published", ListPubsubNodes::NEEDS, account_page),
+        Route::get(
+            "/accounts/{address}/published",
+            ListPubsubNodes::PERMISSION,
+            account_page,
+        ),
         Route::post(
             "/accounts/{address}/published/delete",
-            DeletePubsubNode::NEEDS,
+            DeletePubsubNode::PERMISSION,
             delete_from_account,
         ),
-        Route::get("/hosts/{host}/published", ListPubsubNodes::NEEDS, host_page),
+        Route::get("/hosts/{host}/published", ListPubsubNodes::PERMISSION, host_page),
         Route::post(
             "/hosts/{host}/published/delete",
-            DeletePubsubNode::NEEDS,
+            DeletePubsubNode::PERMISSION,
             delete_from_host,
         ),
     ]
@@ -39,7 +43,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "published.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     /// `None` when listing a host's PubSub nodes.
     nav: Option<AccountNav>,
     /// Path of this page.
@@ -116,21 +120,21 @@ async fn delete(request: &PageRequest, owner: Owner) -> PageResult {
         })
         .await
     {
-        Ok(()) => Ok(request.done(&owner.path, Label("The PubSub node was deleted."))),
+        Ok(()) => Ok(request.redirect_with_notice(&owner.path, Label("The PubSub node was deleted."))),
         Err(error) => show(request, owner, Some(error)).await,
     }
 }
 
 async fn show(request: &PageRequest, owner: Owner, failure: Option<OpsError>) -> PageResult {
-    let text = request.query.get("text");
+    let filter = request.query.get("text");
     let PubsubNodePage { nodes, next } = request
         .call(ListPubsubNodes {
             owner: owner.name.clone(),
-            text: text.clone(),
+            text: filter.clone(),
             page: request.page("after", PAGE_SIZE),
         })
         .await?;
-    let url = |after: &str| with_query(&owner.path, &[("text", text.as_str()), ("after", after)]);
+    let url = |after: &str| with_query(&owner.path, &[("text", filter.as_str()), ("after", after)]);
     let title = match owner.nav {
         Some(_) => owner.name,
         None => t1("PubSub nodes of {0}", &owner.name),
@@ -140,11 +144,11 @@ async fn show(request: &PageRequest, owner: Owner, failure: Option<OpsError>) ->
         paging: request.paging("after", PAGE_SIZE, next, url),
         error: failure.as_ref().map(translate_message),
         rows: nodes.into_iter().map(Row::from).collect(),
-        text,
+        text: filter,
         nav: owner.nav,
         path: owner.path,
     };
-    Ok(rendered_with(&page, failure.as_ref()))
+    Ok(render_with_status(&page, failure.as_ref()))
 }
 
 impl From<PubsubNodeInfo> for Row {

@@ -12,10 +12,10 @@ use ops::{
 
 use super::published::Owner;
 use crate::{
-    error_page::rendered_with,
+    error_page::render_with_status,
     fields::with_query,
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t, translate_message},
     page_request::{PageRequest, PageResult},
     paging::Paging,
@@ -26,18 +26,18 @@ pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::get(
             "/accounts/{address}/published/node",
-            ListSubscribers::NEEDS,
+            ListSubscribers::PERMISSION,
             account_page,
         ),
         Route::post(
             "/accounts/{address}/published/node",
-            DeletePubsubItem::NEEDS,
+            DeletePubsubItem::PERMISSION,
             delete_from_account,
         ),
-        Route::get("/hosts/{host}/published/node", ListSubscribers::NEEDS, host_page),
+        Route::get("/hosts/{host}/published/node", ListSubscribers::PERMISSION, host_page),
         Route::post(
             "/hosts/{host}/published/node",
-            DeletePubsubItem::NEEDS,
+            DeletePubsubItem::PERMISSION,
             delete_from_host,
         ),
     ]
@@ -46,7 +46,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "published_node.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     /// The account's JID or the host's domain.
     owner: String,
     /// Path of the owner's PubSub node list.
@@ -107,7 +107,7 @@ async fn delete(request: &PageRequest, owner: &Owner) -> PageResult {
         item: item.to_owned(),
     });
     match deleted.await {
-        Ok(()) => Ok(request.done(&path(&owner.path, node), Label("The item was deleted."))),
+        Ok(()) => Ok(request.redirect_with_notice(&path(&owner.path, node), Label("The item was deleted."))),
         Err(error) => show(request, owner, Some(error)).await,
     }
 }
@@ -141,5 +141,5 @@ async fn show(request: &PageRequest, owner: &Owner, failure: Option<OpsError>) -
         paging: request.paging("before", PAGE_SIZE, next, url),
         error: failure.as_ref().map(translate_message),
     };
-    Ok(rendered_with(&page, failure.as_ref()))
+    Ok(render_with_status(&page, failure.as_ref()))
 }

@@ -11,10 +11,10 @@ use ops::{
 };
 
 use crate::{
-    error_page::rendered_with,
+    error_page::render_with_status,
     fields::with_query,
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t, translate_message},
     page_request::{PageRequest, PageResult},
     paging::Paging,
@@ -23,19 +23,19 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get(PATH, ListRegistrations::NEEDS, page),
-        Route::post("/registrations/approve", ApproveAccount::NEEDS, approve),
-        Route::post("/registrations/reject", RejectAccount::NEEDS, reject),
-        Route::post("/registrations/lift-limits", LiftLimits::NEEDS, lift_limits),
-        Route::get(DELETED_PATH, ListDeletedAccounts::NEEDS, deleted_page),
-        Route::post(DELETED_PATH, ReleaseAccountName::NEEDS, release),
+        Route::get(PATH, ListRegistrations::PERMISSION, page),
+        Route::post("/registrations/approve", ApproveAccount::PERMISSION, approve),
+        Route::post("/registrations/reject", RejectAccount::PERMISSION, reject),
+        Route::post("/registrations/lift-limits", LiftLimits::PERMISSION, lift_limits),
+        Route::get(DELETED_PATH, ListDeletedAccounts::PERMISSION, deleted_page),
+        Route::post(DELETED_PATH, ReleaseAccountName::PERMISSION, release),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "registrations.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     /// The IP address or network that the list is filtered by.
     network: String,
     /// Whether to list only accounts that are awaiting approval.
@@ -48,7 +48,7 @@ struct Page {
 #[derive(Template)]
 #[template(path = "deleted_accounts.html")]
 struct DeletedPage {
-    frame: Frame,
+    frame: PageLayout,
     hosts: Vec<String>,
     host: String,
     accounts: Vec<DeletedAccount>,
@@ -61,7 +61,7 @@ const DELETED_PATH: &str = "/registrations/deleted";
 const PAGE_SIZE: u32 = 100;
 
 /// Returns the URL that lists registrations from one IP address.
-pub(crate) fn path_from(client: &std::net::IpAddr) -> String {
+pub(crate) fn url_for_ip(client: &std::net::IpAddr) -> String {
     with_query(PATH, &[("network", &client.to_string())])
 }
 
@@ -72,18 +72,18 @@ async fn page(request: PageRequest) -> PageResult {
 async fn approve(request: PageRequest) -> PageResult {
     let jid = request.form.raw("jid");
     let approved = request.call(ApproveAccount { jid: jid.to_owned() }).await;
-    after_decision(&request, approved, Label("The account was approved.")).await
+    redirect_or_show(&request, approved, Label("The account was approved.")).await
 }
 
 async fn reject(request: PageRequest) -> PageResult {
     let jid = request.form.raw("jid");
     let rejected = request.call(RejectAccount { jid: jid.to_owned() }).await;
-    after_decision(&request, rejected, Label("The account was rejected and deleted.")).await
+    redirect_or_show(&request, rejected, Label("The account was rejected and deleted.")).await
 }
 
-async fn after_decision(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> PageResult {
+async fn redirect_or_show(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> PageResult {
     match result {
-        Ok(()) => Ok(request.done(&with_query(PATH, &[("waiting", "yes")]), notice)),
+        Ok(()) => Ok(request.redirect_with_notice(&with_query(PATH, &[("waiting", "yes")]), notice)),
         Err(error) => show(request, Some(error)).await,
     }
 }
@@ -92,7 +92,7 @@ async fn after_decision(request: &PageRequest, result: Result<(), OpsError>, not
 async fn lift_limits(request: PageRequest) -> PageResult {
     let jid = request.form.raw("jid");
     match request.call(LiftLimits { jid: jid.to_owned() }).await {
-        Ok(()) => Ok(request.done(
+        Ok(()) => Ok(request.redirect_with_notice(
             &super::account::path(jid),
             Label("The normal limits now apply to this account."),
         )),
@@ -110,8 +110,8 @@ async fn show(request: &PageRequest, mut failure: Option<OpsError>) -> PageResul
         page: request.page("before", PAGE_SIZE),
     };
     let (registrations, next) = match request.call(list).await {
-        Ok(found) => (found.registrations, found.next),
-        Err(error @ OpsError::Field(_)) => {
+        Ok(results) => (results.registrations, results.next),
+        Err(error @ OpsError::InvalidInput(_)) => {
             failure = Some(error);
             (Vec::new(), None)
         }
@@ -126,7 +126,7 @@ async fn show(request: &PageRequest, mut failure: Option<OpsError>) -> PageResul
         error: failure.as_ref().map(translate_message),
         network,
     };
-    Ok(rendered_with(&page, failure.as_ref()))
+    Ok(render_with_status(&page, failure.as_ref()))
 }
 
 async fn deleted_page(request: PageRequest) -> PageResult {
@@ -138,7 +138,7 @@ async fn release(request: PageRequest) -> PageResult {
     match request.call(ReleaseAccountName { jid: jid.to_owned() }).await {
         Ok(()) => {
             let host = request.form.get("host");
-            Ok(request.done(
+            Ok(request.redirect_with_notice(
                 &with_query(DELETED_PATH, &[("host", &host)]),
                 Label("The JID was released."),
             ))
@@ -164,5 +164,5 @@ async fn show_deleted(request: &PageRequest, failure: Option<OpsError>) -> PageR
         hosts,
         host,
     };
-    Ok(rendered_with(&page, failure.as_ref()))
+    Ok(render_with_status(&page, failure.as_ref()))
 }

@@ -10,9 +10,9 @@ use ops::{
 };
 
 use crate::{
-    error_page::{self, rendered},
+    error_page::{self, render_html},
     fields::with_query,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t, translate_message},
     page_request::{PageRequest, PageResult},
     paging::Paging,
@@ -21,15 +21,15 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/reports", ListReports::NEEDS, page),
-        Route::post("/reports/dismiss", DismissReport::NEEDS, dismiss),
+        Route::get("/reports", ListReports::PERMISSION, page),
+        Route::post("/reports/dismiss", DismissReport::PERMISSION, dismiss),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "reports.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     rows: Vec<Row>,
     paging: Paging,
     error: Option<String>,
@@ -61,7 +61,7 @@ async fn dismiss(request: PageRequest) -> PageResult {
         Err(_) => Err(OpsError::NoReport),
     };
     match dismissed {
-        Ok(()) => Ok(request.done("/reports", Label("The report was dismissed."))),
+        Ok(()) => Ok(request.redirect_with_notice("/reports", Label("The report was dismissed."))),
         Err(error) => show(&request, Some(error)).await,
     }
 }
@@ -71,9 +71,9 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let ReportPage { reports, next } = request.call(ListReports { page }).await?;
     let hosts = request.call(ListDomains).await?;
     let status = failure.as_ref().map_or(StatusCode::OK, error_page::status);
-    let mut shown = Vec::new();
+    let mut rows = Vec::new();
     for info in reports {
-        shown.push(Row::new(request, info, &hosts).await);
+        rows.push(Row::new(request, info, &hosts).await);
     }
     let page = Page {
         frame: request.frame(t("Reports")).await,
@@ -81,9 +81,9 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
             with_query("/reports", &[("before", before)])
         }),
         error: failure.map(|error| translate_message(&error)),
-        rows: shown,
+        rows,
     };
-    Ok((status, rendered(&page)).into_response())
+    Ok((status, render_html(&page)).into_response())
 }
 
 impl Row {
@@ -114,8 +114,8 @@ impl Row {
                     address: domain.to_owned(),
                 })
                 .await;
-            let blocks = |check: Result<BlockCheck, _>| check.is_ok_and(|check| check.is_blocked);
-            (blocks(jid_check), blocks(domain_check))
+            let is_blocked = |check: Result<BlockCheck, _>| check.is_ok_and(|check| check.is_blocked);
+            (is_blocked(jid_check), is_blocked(domain_check))
         };
 
         Self {

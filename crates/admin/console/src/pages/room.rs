@@ -14,10 +14,10 @@ use ops::{
 
 use super::{groups, room_nav::RoomNav};
 use crate::{
-    error_page::{self, rendered, rendered_with},
-    fields::{segment, with_query},
+    error_page::{self, render_html, render_with_status},
+    fields::{encode_segment, with_query},
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t, t1, translate_message},
     page_request::{PageRequest, PageResult},
     paging::Paging,
@@ -26,19 +26,23 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/rooms/{room}", ListAffiliations::NEEDS, page),
-        Route::post("/rooms/{room}/kick", KickOccupant::NEEDS, kick),
-        Route::post("/rooms/{room}/affiliations", SetAffiliation::NEEDS, set_affiliation),
-        Route::post("/rooms/{room}/groups", SetRoomGroup::NEEDS, set_group),
-        Route::get("/rooms/{room}/delete", DestroyRoom::NEEDS, confirm_delete),
-        Route::post("/rooms/{room}/delete", DestroyRoom::NEEDS, delete),
+        Route::get("/rooms/{room}", ListAffiliations::PERMISSION, page),
+        Route::post("/rooms/{room}/kick", KickOccupant::PERMISSION, kick),
+        Route::post(
+            "/rooms/{room}/affiliations",
+            SetAffiliation::PERMISSION,
+            set_affiliation,
+        ),
+        Route::post("/rooms/{room}/groups", SetRoomGroup::PERMISSION, set_group),
+        Route::get("/rooms/{room}/delete", DestroyRoom::PERMISSION, confirm_delete),
+        Route::post("/rooms/{room}/delete", DestroyRoom::PERMISSION, delete),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "room.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     nav: RoomNav,
     occupants: Vec<Occupant>,
     /// The error to show if the occupant list could not be loaded.
@@ -66,7 +70,7 @@ struct Page {
 #[derive(Template)]
 #[template(path = "room_delete.html")]
 struct DeletePage {
-    frame: Frame,
+    frame: PageLayout,
     nav: RoomNav,
     /// The reason given to the room's occupants.
     why: String,
@@ -88,7 +92,7 @@ const GIVEN_TO_GROUPS: [Affiliation; 3] = [Affiliation::Member, Affiliation::Adm
 
 /// Returns the path of a room's page.
 pub(crate) fn path(jid: &str) -> String {
-    format!("/rooms/{}", segment(jid))
+    format!("/rooms/{}", encode_segment(jid))
 }
 
 /// Returns the label for an affiliation.
@@ -133,7 +137,7 @@ async fn set_affiliation(request: PageRequest) -> PageResult {
     let jid = form.get("person");
     let reason = form.get("why");
     let room = request.param("room");
-    let set = match submitted_affiliation(&request) {
+    let result = match submitted_affiliation(&request) {
         Ok(affiliation) => {
             request
                 .call(SetAffiliation {
@@ -146,13 +150,13 @@ async fn set_affiliation(request: PageRequest) -> PageResult {
         }
         Err(error) => Err(error),
     };
-    redirect_or_show(&request, set, Label("The affiliation was saved.")).await
+    redirect_or_show(&request, result, Label("The affiliation was saved.")).await
 }
 
 async fn set_group(request: PageRequest) -> PageResult {
     let group = request.form.get("group");
     let room = request.param("room");
-    let set = match submitted_affiliation(&request) {
+    let result = match submitted_affiliation(&request) {
         Ok(affiliation) => {
             request
                 .call(SetRoomGroup {
@@ -164,31 +168,31 @@ async fn set_group(request: PageRequest) -> PageResult {
         }
         Err(error) => Err(error),
     };
-    redirect_or_show(&request, set, Label("The affiliation was saved.")).await
+    redirect_or_show(&request, result, Label("The affiliation was saved.")).await
 }
 
 /// Parses the submitted affiliation. An unknown value must be an error, because defaulting to `none` would remove the
 /// current affiliation.
 fn submitted_affiliation(request: &PageRequest) -> Result<Affiliation, OpsError> {
     let affiliation = Affiliation::parse(request.form.raw("affiliation"));
-    affiliation.ok_or_else(|| OpsError::Field(text!("choose an affiliation")))
+    affiliation.ok_or_else(|| OpsError::InvalidInput(text!("choose an affiliation")))
 }
 
 async fn redirect_or_show(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> PageResult {
     match result {
-        Ok(()) => Ok(request.done(&path(request.param("room")), notice)),
+        Ok(()) => Ok(request.redirect_with_notice(&path(request.param("room")), notice)),
         Err(error) => show(request, Some(error)).await,
     }
 }
 
 async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let nav = RoomNav::find(request, "").await?;
-    let text = request.query.get("text");
+    let filter = request.query.get("text");
     let AffiliationPage { affiliations, next } = request
         .call(ListAffiliations {
             room: nav.room.jid.clone(),
             affiliation: None,
-            text: text.clone(),
+            text: filter.clone(),
             page: request.page("after", PAGE_SIZE),
         })
         .await?;
@@ -198,23 +202,23 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
         })
         .await?
         .groups;
-    let (host, offered) = host_groups(request, &nav.room.jid).await?;
-    let (occupants, silence) = match request
+    let (host, available_groups) = host_groups(request, &nav.room.jid).await?;
+    let (occupants, occupants_error) = match request
         .call(ListOccupants {
             room: nav.room.jid.clone(),
         })
         .await
-        .map(|it| it.occupants)
+        .map(|list| list.occupants)
     {
         Ok(occupants) => (occupants, None),
         Err(error) => (Vec::new(), Some(translate_message(&error))),
     };
 
-    let url = |after: &str| with_query(&nav.path, &[("text", text.as_str()), ("after", after)]);
+    let url = |after: &str| with_query(&nav.path, &[("text", filter.as_str()), ("after", after)]);
     let page = Page {
         frame: request.frame(&nav.room.jid).await,
         occupants,
-        silence,
+        silence: occupants_error,
         affiliations,
         paging: request.paging("after", PAGE_SIZE, next, url),
         person: request.form.get("person"),
@@ -222,13 +226,13 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
         why: request.form.get("why"),
         groups,
         host,
-        offered,
+        offered: available_groups,
         group: request.form.get("group"),
         error: failure.as_ref().map(translate_message),
         nav,
-        text,
+        text: filter,
     };
-    Ok(rendered_with(&page, failure.as_ref()))
+    Ok(render_with_status(&page, failure.as_ref()))
 }
 
 /// Returns the host that the room belongs to and the names of that host's groups. Only these groups can be affiliated
@@ -264,7 +268,7 @@ async fn delete(request: PageRequest) -> PageResult {
         })
         .await
     {
-        Ok(()) => Ok(request.done("/rooms", Label("The room was deleted."))),
+        Ok(()) => Ok(request.redirect_with_notice("/rooms", Label("The room was deleted."))),
         Err(error) => show_delete(&request, Some(translate_message(&error)), error_page::status(&error)).await,
     }
 }
@@ -278,5 +282,5 @@ async fn show_delete(request: &PageRequest, error: Option<String>, status: Statu
         alternate: request.form.get("alternate"),
         error,
     };
-    Ok((status, rendered(&page)).into_response())
+    Ok((status, render_html(&page)).into_response())
 }

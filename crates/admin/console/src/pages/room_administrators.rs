@@ -8,9 +8,9 @@ use ops::{
 
 use super::groups;
 use crate::{
-    error_page::rendered_with,
+    error_page::render_with_status,
     fields::with_query,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -18,15 +18,15 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/rooms/administrators", ListRoomAdministrators::NEEDS, page),
-        Route::post("/rooms/administrators", AddRoomAdministrators::NEEDS, change),
+        Route::get("/rooms/administrators", ListRoomAdministrators::PERMISSION, page),
+        Route::post("/rooms/administrators", AddRoomAdministrators::PERMISSION, change),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "room_administrators.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     hosts: Vec<String>,
     host: String,
     /// The groups that currently administer the host's rooms.
@@ -55,7 +55,7 @@ async fn change(request: PageRequest) -> PageResult {
     match changed {
         Ok(()) => {
             let path = with_query("/rooms/administrators", &[("host", &host)]);
-            Ok(request.done(&path, Label("The room administrators were updated.")))
+            Ok(request.redirect_with_notice(&path, Label("The room administrators were updated.")))
         }
         Err(error) => show(&request, Some(error)).await,
     }
@@ -63,17 +63,17 @@ async fn change(request: PageRequest) -> PageResult {
 
 async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let (hosts, host) = request.hosts().await?;
-    let (groups, offered) = partition_groups(request, &host).await?;
+    let (groups, available_groups) = partition_groups(request, &host).await?;
     let page = Page {
         frame: request.frame(t("Room administrators")).await,
         hosts,
         host,
         groups,
-        offered,
+        offered: available_groups,
         group: request.form.get("group"),
         error: failure.as_ref().map(translate_message),
     };
-    Ok(rendered_with(&page, failure.as_ref()))
+    Ok(render_with_status(&page, failure.as_ref()))
 }
 
 /// Splits a host's groups into those that administer its rooms and the rest.

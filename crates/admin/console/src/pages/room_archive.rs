@@ -11,9 +11,9 @@ use ops::{
 
 use super::{archive::read_search, room_nav::RoomNav};
 use crate::{
-    error_page::{self, rendered},
+    error_page::{self, render_html},
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -21,17 +21,17 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/rooms/{room}/archive", ShowRoomArchive::NEEDS, page),
-        Route::post("/rooms/{room}/archive/search", SearchRoomArchive::NEEDS, search),
-        Route::post("/rooms/{room}/archive/retract", RetractMessage::NEEDS, retract),
-        Route::post("/rooms/{room}/archive/delete", DeleteRoomArchive::NEEDS, delete),
+        Route::get("/rooms/{room}/archive", ShowRoomArchive::PERMISSION, page),
+        Route::post("/rooms/{room}/archive/search", SearchRoomArchive::PERMISSION, search),
+        Route::post("/rooms/{room}/archive/retract", RetractMessage::PERMISSION, retract),
+        Route::post("/rooms/{room}/archive/delete", DeleteRoomArchive::PERMISSION, delete),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "room_archive.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     nav: RoomNav,
     archive: RoomArchive,
     /// Search filter: the sender.
@@ -66,7 +66,7 @@ async fn search(request: PageRequest) -> PageResult {
         })
         .await
     {
-        Ok(found) => show(&request, Some(found), None).await,
+        Ok(results) => show(&request, Some(results), None).await,
         Err(error) => show(&request, None, Some(error)).await,
     }
 }
@@ -107,13 +107,13 @@ async fn redirect_or_show(request: &PageRequest, result: Result<(), OpsError>, n
     match result {
         Ok(()) => {
             let path = super::room::path(request.param("room"));
-            Ok(request.done(&format!("{path}{SUBPAGE}"), notice))
+            Ok(request.redirect_with_notice(&format!("{path}{SUBPAGE}"), notice))
         }
         Err(error) => show(request, None, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, found: Option<ArchivePage>, failure: Option<OpsError>) -> PageResult {
+async fn show(request: &PageRequest, results: Option<ArchivePage>, failure: Option<OpsError>) -> PageResult {
     let nav = RoomNav::find(request, SUBPAGE).await?;
     let archive = request
         .call(ShowRoomArchive {
@@ -128,9 +128,9 @@ async fn show(request: &PageRequest, found: Option<ArchivePage>, failure: Option
         text: request.form.get("text"),
         since: request.form.get("since"),
         until: request.form.get("until"),
-        found,
+        found: results,
         error: failure.as_ref().map(translate_message),
     };
     let status = failure.as_ref().map_or(StatusCode::OK, error_page::status);
-    Ok((status, rendered(&page)).into_response())
+    Ok((status, render_html(&page)).into_response())
 }

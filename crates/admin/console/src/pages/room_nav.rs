@@ -39,7 +39,7 @@ impl RoomNav {
             path: path(&room.jid),
             room,
             subpage,
-            may_view_visits: request.may::<SearchVisits>(),
+            may_view_visits: request.can_call::<SearchVisits>(),
         })
     }
 

@@ -7,9 +7,9 @@ use ops::{
 };
 
 use crate::{
-    error_page::rendered_with,
+    error_page::render_with_status,
     fields::with_query,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -19,15 +19,15 @@ const PATH: &str = "/rooms/services";
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get(PATH, ListRoomServices::NEEDS, page),
-        Route::post(PATH, SetRoomService::NEEDS, change),
+        Route::get(PATH, ListRoomServices::PERMISSION, page),
+        Route::post(PATH, SetRoomService::PERMISSION, change),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "room_services.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     hosts: Vec<String>,
     host: String,
     services: Vec<RoomServiceInfo>,
@@ -50,7 +50,7 @@ async fn change(request: PageRequest) -> PageResult {
         _ => request.call(read_form(&request, host)).await,
     };
     match changed {
-        Ok(()) => Ok(request.done(&path, Label("The chat room services were updated."))),
+        Ok(()) => Ok(request.redirect_with_notice(&path, Label("The chat room services were updated."))),
         Err(error) => show(&request, Some(error)).await,
     }
 }
@@ -69,14 +69,16 @@ fn read_form(request: &PageRequest, host: String) -> SetRoomService {
 async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let (hosts, host) = request.hosts().await?;
     let services = request.call(ListRoomServices { host: host.clone() }).await?.services;
-    let chosen = services.iter().find(|it| it.subdomain == request.query.raw("change"));
-    let form = match chosen {
-        Some(it) => SetRoomService {
+    let edited_service = services
+        .iter()
+        .find(|service| service.subdomain == request.query.raw("change"));
+    let form = match edited_service {
+        Some(service) => SetRoomService {
             host: host.clone(),
-            subdomain: it.subdomain.clone(),
-            title: it.title.clone(),
-            hidden: it.is_hidden,
-            restricted: it.is_restricted,
+            subdomain: service.subdomain.clone(),
+            title: service.title.clone(),
+            hidden: service.is_hidden,
+            restricted: service.is_restricted,
         },
         None => read_form(request, host.clone()),
     };
@@ -88,5 +90,5 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
         services,
         form,
     };
-    Ok(rendered_with(&page, failure.as_ref()))
+    Ok(render_with_status(&page, failure.as_ref()))
 }

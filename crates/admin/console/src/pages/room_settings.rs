@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 
 use super::room_nav::RoomNav;
 use crate::{
-    error_page::rendered_with,
+    error_page::render_with_status,
     fields::{Choice, Fields},
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, translate_label, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -19,15 +19,15 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/rooms/{room}/settings", ShowRoomSettings::NEEDS, page),
-        Route::post("/rooms/{room}/settings", ConfigureRoom::NEEDS, save),
+        Route::get("/rooms/{room}/settings", ShowRoomSettings::PERMISSION, page),
+        Route::post("/rooms/{room}/settings", ConfigureRoom::PERMISSION, save),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "room_settings.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     nav: RoomNav,
     fields: Vec<SettingField>,
     error: Option<String>,
@@ -63,7 +63,7 @@ async fn save(request: PageRequest) -> PageResult {
     let settings = request.call(ShowRoomSettings { room: room.to_owned() }).await?.settings;
     let changes: BTreeMap<_, _> = settings
         .iter()
-        .filter_map(|setting| change(&request.form, setting))
+        .filter_map(|setting| submitted_change(&request.form, setting))
         .collect();
 
     let saved = if changes.is_empty() {
@@ -80,17 +80,17 @@ async fn save(request: PageRequest) -> PageResult {
     match saved {
         Ok(()) => {
             let path = super::room::path(room);
-            Ok(request.done(&format!("{path}{SUBPAGE}"), Label("The settings were saved.")))
+            Ok(request.redirect_with_notice(&format!("{path}{SUBPAGE}"), Label("The settings were saved.")))
         }
         Err(error) => show(&request, Some(error)).await,
     }
 }
 
 /// Returns the setting's name and new values if the user edited it.
-fn change(form: &Fields, setting: &RoomSetting) -> Option<(String, Vec<String>)> {
-    let was = form.raw_opt(&original_value_field(&setting.name))?;
+fn submitted_change(form: &Fields, setting: &RoomSetting) -> Option<(String, Vec<String>)> {
+    let original = form.raw_opt(&original_value_field(&setting.name))?;
     let values = submitted_values(form, setting);
-    (values.join(" ") != was).then(|| (setting.name.clone(), values))
+    (values.join(" ") != original).then(|| (setting.name.clone(), values))
 }
 
 /// Reads a setting's values from the submitted form.
@@ -125,14 +125,14 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
             .collect(),
         error: failure.as_ref().map(translate_message),
     };
-    Ok(rendered_with(&page, failure.as_ref()))
+    Ok(render_with_status(&page, failure.as_ref()))
 }
 
 impl SettingField {
     /// Builds the control from the submitted value, falling back to the setting's current value.
     fn new(form: &Fields, setting: RoomSetting) -> Self {
-        let (was, values) = match form.raw_opt(&original_value_field(&setting.name)) {
-            Some(was) => (was.to_owned(), submitted_values(form, &setting)),
+        let (original, values) = match form.raw_opt(&original_value_field(&setting.name)) {
+            Some(original) => (original.to_owned(), submitted_values(form, &setting)),
             None => (setting.values.join(" "), setting.values.clone()),
         };
         let choice = |(value, label): (String, String)| Choice {
@@ -165,7 +165,7 @@ impl SettingField {
                 RoomSettingKind::Password => String::new(),
                 _ => values.join(" "),
             },
-            was,
+            was: original,
             name: setting.name,
         }
     }

@@ -9,9 +9,9 @@ use ops::{
 
 use super::{archive::read_search, room_nav::RoomNav};
 use crate::{
-    error_page::rendered_with,
+    error_page::render_with_status,
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{filters, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -19,15 +19,15 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/rooms/{room}/visits", SearchVisits::NEEDS, page),
-        Route::post("/rooms/{room}/visits", SearchVisits::NEEDS, search),
+        Route::get("/rooms/{room}/visits", SearchVisits::PERMISSION, page),
+        Route::post("/rooms/{room}/visits", SearchVisits::PERMISSION, search),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "room_visits.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     /// `None` if the room no longer exists.
     nav: Option<RoomNav>,
     path: String,
@@ -74,12 +74,12 @@ async fn search(request: PageRequest) -> PageResult {
         limit: Some(PAGE_SIZE),
     };
     match request.call(search).await {
-        Ok(found) => show(&request, Some(found), None).await,
+        Ok(results) => show(&request, Some(results), None).await,
         Err(error) => show(&request, None, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, found: Option<VisitPage>, failure: Option<OpsError>) -> PageResult {
+async fn show(request: &PageRequest, visits: Option<VisitPage>, failure: Option<OpsError>) -> PageResult {
     let room = request.param("room");
     let nav = match RoomNav::find(request, "/visits").await {
         Err(OpsError::NoRoom(_)) => None,
@@ -92,8 +92,8 @@ async fn show(request: &PageRequest, found: Option<VisitPage>, failure: Option<O
         with: request.form.get("with"),
         since: request.form.get("since"),
         until: request.form.get("until"),
-        found,
+        found: visits,
         error: failure.as_ref().map(translate_message),
     };
-    Ok(rendered_with(&page, failure.as_ref()))
+    Ok(render_with_status(&page, failure.as_ref()))
 }

@@ -8,8 +8,8 @@ use ops::{
 
 use super::room_nav::RoomNav;
 use crate::{
-    error_page::rendered_with,
-    frame::Frame,
+    error_page::render_with_status,
+    frame::PageLayout,
     language::{Label, filters, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -17,15 +17,15 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/rooms/{room}/webhooks", ListRoomWebhooks::NEEDS, page),
-        Route::post("/rooms/{room}/webhooks", AddRoomWebhook::NEEDS, change),
+        Route::get("/rooms/{room}/webhooks", ListRoomWebhooks::PERMISSION, page),
+        Route::post("/rooms/{room}/webhooks", AddRoomWebhook::PERMISSION, change),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "room_webhooks.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     nav: RoomNav,
     webhooks: Vec<RoomWebhook>,
     /// A newly created webhook's URL, which is shown only once.
@@ -43,10 +43,13 @@ async fn change(request: PageRequest) -> PageResult {
     let name = request.form.get("name");
     let created = match request.form.raw("act") {
         "remove" => request.call(RemoveRoomWebhook { room, name }).await.map(|()| None),
-        _ => request.call(AddRoomWebhook { room, name }).await.map(|it| Some(it.url)),
+        _ => request
+            .call(AddRoomWebhook { room, name })
+            .await
+            .map(|webhook| Some(webhook.url)),
     };
     match created {
-        Ok(None) => Ok(request.done(request.path(), Label("The entry was removed."))),
+        Ok(None) => Ok(request.redirect_with_notice(request.path(), Label("The entry was removed."))),
         Ok(url) => show(&request, url, None).await,
         Err(error) => show(&request, None, Some(error)).await,
     }
@@ -62,5 +65,5 @@ async fn show(request: &PageRequest, created: Option<String>, failure: Option<Op
         created,
         error: failure.as_ref().map(translate_message),
     };
-    Ok(rendered_with(&page, failure.as_ref()))
+    Ok(render_with_status(&page, failure.as_ref()))
 }

@@ -13,9 +13,9 @@ use super::{
     room,
 };
 use crate::{
-    error_page::{self, rendered},
+    error_page::{self, render_html},
     fields::with_query,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t, translate_message},
     page_request::{PageRequest, PageResult},
     paging::Paging,
@@ -24,16 +24,16 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/rooms", ListRooms::NEEDS, page),
-        Route::get("/rooms/new", CreateRoom::NEEDS, new),
-        Route::post("/rooms/new", CreateRoom::NEEDS, add),
+        Route::get("/rooms", ListRooms::PERMISSION, page),
+        Route::get("/rooms/new", CreateRoom::PERMISSION, new),
+        Route::post("/rooms/new", CreateRoom::PERMISSION, add),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "rooms.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     hosts: Vec<String>,
     params: ListQuery,
     columns: Vec<Column>,
@@ -60,7 +60,7 @@ struct ListQuery {
 #[derive(Template)]
 #[template(path = "room_new.html")]
 struct NewPage {
-    frame: Frame,
+    frame: PageLayout,
     domains: Vec<String>,
     domain: String,
     name: String,
@@ -86,8 +86,10 @@ const WITHOUT_ARCHIVE: &str = "off";
 
 async fn page(request: PageRequest) -> PageResult {
     let params = ListQuery::from_request(&request);
-    let RoomPage { rooms, next } = request.call(params.list(request.page("after", PAGE_SIZE))).await?;
-    Ok(rendered(&Page {
+    let RoomPage { rooms, next } = request
+        .call(params.to_operation(request.page("after", PAGE_SIZE)))
+        .await?;
+    Ok(render_html(&Page {
         frame: request.frame(t("Chat rooms")).await,
         hosts: request.call(ListDomains).await?,
         columns: ORDERS.into_iter().map(|column| params.column(column)).collect(),
@@ -103,8 +105,8 @@ async fn page(request: PageRequest) -> PageResult {
 impl ListQuery {
     fn from_request(request: &PageRequest) -> Self {
         let query = &request.query;
-        let named = query.raw("order");
-        let order = ORDERS.into_iter().find(|(name, ..)| *name == named);
+        let requested = query.raw("order");
+        let order = ORDERS.into_iter().find(|(name, ..)| *name == requested);
         let (order, sort_by, _) = order.unwrap_or(ORDERS[0]);
         Self {
             text: query.get("text"),
@@ -117,7 +119,7 @@ impl ListQuery {
         }
     }
 
-    fn list(&self, page: ops::Page) -> ListRooms {
+    fn to_operation(&self, page: ops::Page) -> ListRooms {
         ListRooms {
             host: Some(self.host.clone()).filter(|host| !host.is_empty()),
             text: self.text.clone(),
@@ -142,10 +144,10 @@ impl ListQuery {
         with_query("/rooms", &fields)
     }
 
-    fn column(&self, (name, by, label): (&'static str, RoomOrder, Label)) -> Column {
+    fn column(&self, (name, sort_by, label): (&'static str, RoomOrder, Label)) -> Column {
         let is_sorted = name == self.order;
         // Sorting by occupants is always descending.
-        let always_descending = by == RoomOrder::Occupants;
+        let always_descending = sort_by == RoomOrder::Occupants;
         Column {
             label,
             address: self.url(name, is_sorted && !self.is_descending && !always_descending, ""),
@@ -168,7 +170,7 @@ async fn add(request: PageRequest) -> PageResult {
         settings: settings.into_iter().collect(),
     };
     match request.call(room).await {
-        Ok(room) => Ok(request.done(&room::path(&room.jid), Label("The room was created."))),
+        Ok(room) => Ok(request.redirect_with_notice(&room::path(&room.jid), Label("The room was created."))),
         Err(error) => show_new(&request, Some(error)).await,
     }
 }
@@ -180,14 +182,14 @@ async fn show_new(request: &PageRequest, failure: Option<OpsError>) -> PageResul
     let mut error = None;
     let mut status = StatusCode::OK;
     if let Some(failure) = failure {
-        let text = Some(translate_message(&failure));
+        let message = Some(translate_message(&failure));
         status = StatusCode::UNPROCESSABLE_ENTITY;
         match failure {
-            OpsError::RoomExists(_) | OpsError::NoRoom(_) | OpsError::InvalidRoomJid(_) => name_error = text,
-            OpsError::NoAccount(_) | OpsError::InvalidAccountJid(_) => owner_error = text,
+            OpsError::RoomExists(_) | OpsError::NoRoom(_) | OpsError::InvalidRoomJid(_) => name_error = message,
+            OpsError::NoAccount(_) | OpsError::InvalidAccountJid(_) => owner_error = message,
             failure => {
                 status = error_page::status(&failure);
-                error = text;
+                error = message;
             }
         }
     }
@@ -204,5 +206,5 @@ async fn show_new(request: &PageRequest, failure: Option<OpsError>) -> PageResul
         owner_error,
         error,
     };
-    Ok((status, rendered(&page)).into_response())
+    Ok((status, render_html(&page)).into_response())
 }

@@ -11,10 +11,10 @@ use ops::{
 
 use super::{account, property, room, room_visits, session, settings};
 use crate::{
-    error_page::rendered,
+    error_page::render_html,
     fields::with_query,
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t, t1},
     menu,
     page_request::{PageRequest, PageResult},
@@ -22,13 +22,13 @@ use crate::{
 };
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get("/search", FilterSessions::NEEDS, page)]
+    vec![Route::get("/search", FilterSessions::PERMISSION, page)]
 }
 
 #[derive(Template)]
 #[template(path = "search.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     /// The search query.
     text: String,
     sections: Vec<Section>,
@@ -38,7 +38,7 @@ struct Page {
 struct Section {
     title: Label,
     hits: Vec<Hit>,
-    /// A link to the remaining results, if there are more than `HITS_MAX`.
+    /// A link to the remaining results, if there are more than `MAX_HITS`.
     more: Option<Hit>,
 }
 
@@ -51,41 +51,41 @@ struct Hit {
 }
 
 /// Maximum number of results per category.
-const HITS_MAX: u32 = 10;
+const MAX_HITS: u32 = 10;
 
 async fn page(request: PageRequest) -> PageResult {
     let text = request.query.get("text");
     let frame = request.frame(t("Search")).await;
     let mut sections = Vec::new();
     if !text.is_empty() {
-        sections = find(&request, &text).await?;
+        sections = search_all(&request, &text).await?;
         sections.retain(|section| !section.hits.is_empty());
     }
-    Ok(rendered(&Page { frame, text, sections }))
+    Ok(render_html(&Page { frame, text, sections }))
 }
 
-async fn find(request: &PageRequest, text: &str) -> Result<Vec<Section>, OpsError> {
+async fn search_all(request: &PageRequest, text: &str) -> Result<Vec<Section>, OpsError> {
     let mut sections = vec![
-        pages(request, text),
-        accounts(request, text).await?,
-        rooms(request, text).await?,
-        sessions(request, text).await?,
+        search_pages(request, text),
+        search_accounts(request, text).await?,
+        search_rooms(request, text).await?,
+        search_sessions(request, text).await?,
     ];
-    if request.may::<FindPastRooms>() {
-        sections.push(past_rooms(request, text).await?);
+    if request.can_call::<FindPastRooms>() {
+        sections.push(search_past_rooms(request, text).await?);
     }
-    if request.may::<ListProperties>() {
-        sections.push(properties(request, text).await?);
+    if request.can_call::<ListProperties>() {
+        sections.push(search_properties(request, text).await?);
     }
     Ok(sections)
 }
 
-fn pages(request: &PageRequest, text: &str) -> Section {
-    let found = menu::search(request.actor().role(), text).into_iter();
-    let pages = found.map(|(path, label)| (path.to_owned(), label, ""));
+fn search_pages(request: &PageRequest, text: &str) -> Section {
+    let results = menu::search(request.actor().role(), text).into_iter();
+    let pages = results.map(|(path, label)| (path.to_owned(), label, ""));
     let views = super::accounts::matching_views(text).into_iter();
-    let found = pages.chain(views.map(|(path, label)| (path, label, t("Accounts"))));
-    let hits = found.map(|(path, label, about)| Hit {
+    let results = pages.chain(views.map(|(path, label)| (path, label, t("Accounts"))));
+    let hits = results.map(|(path, label, about)| Hit {
         label: label.to_string(),
         about: about.to_owned(),
         path: Some(path),
@@ -97,15 +97,15 @@ fn pages(request: &PageRequest, text: &str) -> Section {
     }
 }
 
-async fn accounts(request: &PageRequest, text: &str) -> Result<Section, OpsError> {
+async fn search_accounts(request: &PageRequest, text: &str) -> Result<Section, OpsError> {
     let search = FindAccounts {
         text: text.to_owned(),
         is_quick: true,
-        page: ops::Page::first(HITS_MAX),
+        page: ops::Page::first(MAX_HITS),
         ..FindAccounts::default()
     };
-    let found = request.call(search).await?;
-    let hits = found.accounts.iter().map(|account| {
+    let results = request.call(search).await?;
+    let hits = results.accounts.iter().map(|account| {
         let state = account.is_online.then(|| t("online now").to_owned());
         let about: Vec<String> = account.name_and_email().into_iter().chain(state).collect();
         Hit {
@@ -117,21 +117,21 @@ async fn accounts(request: &PageRequest, text: &str) -> Result<Section, OpsError
     Ok(Section {
         title: Label("Accounts"),
         hits: hits.collect(),
-        more: more(found.total, with_query("/accounts", &[("text", text)])),
+        more: more_results_link(results.total, with_query("/accounts", &[("text", text)])),
     })
 }
 
-async fn rooms(request: &PageRequest, text: &str) -> Result<Section, OpsError> {
-    let page = ListRooms {
+async fn search_rooms(request: &PageRequest, text: &str) -> Result<Section, OpsError> {
+    let search = ListRooms {
         text: text.to_owned(),
-        page: ops::Page::first(HITS_MAX),
+        page: ops::Page::first(MAX_HITS),
         ..ListRooms::default()
     };
-    let RoomPage { rooms, next } = request.call(page).await?;
-    let hits = rooms.into_iter().map(|found| Hit {
-        path: Some(room::path(&found.jid)),
-        label: found.jid,
-        about: found.title,
+    let RoomPage { rooms, next } = request.call(search).await?;
+    let hits = rooms.into_iter().map(|info| Hit {
+        path: Some(room::path(&info.jid)),
+        label: info.jid,
+        about: info.title,
     });
     Ok(Section {
         title: Label("Chat rooms"),
@@ -144,11 +144,11 @@ async fn rooms(request: &PageRequest, text: &str) -> Result<Section, OpsError> {
     })
 }
 
-async fn past_rooms(request: &PageRequest, text: &str) -> Result<Section, OpsError> {
+async fn search_past_rooms(request: &PageRequest, text: &str) -> Result<Section, OpsError> {
     let search = FindPastRooms {
         host: None,
         text: text.to_owned(),
-        limit: HITS_MAX,
+        limit: MAX_HITS,
     };
     let hits = request.call(search).await?.into_iter().map(|room| Hit {
         path: Some(room_visits::path(&room.jid)),
@@ -162,31 +162,31 @@ async fn past_rooms(request: &PageRequest, text: &str) -> Result<Section, OpsErr
     })
 }
 
-async fn sessions(request: &PageRequest, text: &str) -> Result<Section, OpsError> {
+async fn search_sessions(request: &PageRequest, text: &str) -> Result<Section, OpsError> {
     let filter = SessionFilter {
         text: text.to_owned(),
-        limit: HITS_MAX,
+        limit: MAX_HITS,
         ..SessionFilter::default()
     };
-    let found = request.call(FilterSessions { node: None, filter }).await?;
-    let total = usize::try_from(found.total).unwrap_or(usize::MAX);
-    let hits = found.sessions.into_iter().map(|on| Hit {
-        path: Some(session::path(&on.info.jid)),
-        about: t1("from {0}", on.info.address),
-        label: on.info.jid,
+    let results = request.call(FilterSessions { node: None, filter }).await?;
+    let total = usize::try_from(results.total).unwrap_or(usize::MAX);
+    let hits = results.sessions.into_iter().map(|entry| Hit {
+        path: Some(session::path(&entry.info.jid)),
+        about: t1("from {0}", entry.info.address),
+        label: entry.info.jid,
     });
     Ok(Section {
         title: Label("Sessions"),
         hits: hits.collect(),
-        more: more(total, with_query("/sessions", &[("text", text)])),
+        more: more_results_link(total, with_query("/sessions", &[("text", text)])),
     })
 }
 
-async fn properties(request: &PageRequest, text: &str) -> Result<Section, OpsError> {
+async fn search_properties(request: &PageRequest, text: &str) -> Result<Section, OpsError> {
     let infos = request.call(ListProperties::default()).await?.properties;
-    let found = settings::search(infos, text);
-    let total = found.len();
-    let hits = found.into_iter().take(HITS_MAX as usize).map(|row| Hit {
+    let results = settings::search(infos, text);
+    let total = results.len();
+    let hits = results.into_iter().take(MAX_HITS as usize).map(|row| Hit {
         path: Some(property::path(&row.info.name)),
         about: row.topic.title.to_string(),
         label: row.label,
@@ -194,13 +194,13 @@ async fn properties(request: &PageRequest, text: &str) -> Result<Section, OpsErr
     Ok(Section {
         title: Label("Properties"),
         hits: hits.collect(),
-        more: more(total, with_query("/settings", &[("text", text)])),
+        more: more_results_link(total, with_query("/settings", &[("text", text)])),
     })
 }
 
 /// Returns a link to the remaining results, if there are any.
-fn more(total: usize, path: String) -> Option<Hit> {
-    let rest = total.checked_sub(HITS_MAX as usize).filter(|rest| *rest > 0)?;
+fn more_results_link(total: usize, path: String) -> Option<Hit> {
+    let rest = total.checked_sub(MAX_HITS as usize).filter(|rest| *rest > 0)?;
     Some(Hit {
         label: t1("{0} more", rest),
         about: String::new(),

@@ -13,8 +13,8 @@ use ops::{
 };
 
 use crate::{
-    error_page::{self, rendered},
-    frame::Frame,
+    error_page::{self, render_html},
+    frame::PageLayout,
     language::{Label, filters, t, translate_message},
     page_request::{PageRequest, PageResult},
     qr_code::{self, QrImage},
@@ -23,18 +23,18 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/me/second-factor", ShowEnrollment::NEEDS, page),
-        Route::post("/me/second-factor", BeginSecondFactor::NEEDS, begin).with_reauth(),
-        Route::post("/me/second-factor/confirm", ConfirmSecondFactor::NEEDS, confirm),
-        Route::post("/me/second-factor/codes", RenewRecoveryCodes::NEEDS, renew_codes).with_reauth(),
-        Route::post("/me/second-factor/remove", RemoveOwnSecondFactor::NEEDS, remove).with_reauth(),
+        Route::get("/me/second-factor", ShowEnrollment::PERMISSION, page),
+        Route::post("/me/second-factor", BeginSecondFactor::PERMISSION, begin).with_reauth(),
+        Route::post("/me/second-factor/confirm", ConfirmSecondFactor::PERMISSION, confirm),
+        Route::post("/me/second-factor/codes", RenewRecoveryCodes::PERMISSION, renew_codes).with_reauth(),
+        Route::post("/me/second-factor/remove", RemoveOwnSecondFactor::PERMISSION, remove).with_reauth(),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "second_factor.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     enrolment: Option<Enrollment>,
     /// The QR code to scan with an authenticator app.
     picture: Option<QrImage>,
@@ -46,7 +46,7 @@ struct Page {
 #[derive(Template)]
 #[template(path = "recovery_codes.html")]
 struct CodesPage {
-    frame: Frame,
+    frame: PageLayout,
     codes: Vec<String>,
     /// Whether the codes come from enrollment rather than regeneration.
     is_first: bool,
@@ -82,24 +82,26 @@ async fn renew_codes(request: PageRequest) -> PageResult {
 
 async fn remove(request: PageRequest) -> PageResult {
     request.call(RemoveOwnSecondFactor).await?;
-    Ok(request.done("/me", Label("The second factor was removed.")))
+    Ok(request.redirect_with_notice("/me", Label("The second factor was removed.")))
 }
 
 async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
-    let enrolment = request.call(ShowEnrollment).await?;
+    let enrollment = request.call(ShowEnrollment).await?;
     let status = failure.as_ref().map_or(StatusCode::OK, error_page::status);
     let page = Page {
         frame: request.frame(t("Set up two-factor authentication")).await,
-        picture: enrolment.as_ref().and_then(|enrolment| qr_code::encode(&enrolment.uri)),
-        enrolment,
+        picture: enrollment
+            .as_ref()
+            .and_then(|enrollment| qr_code::encode(&enrollment.uri)),
+        enrolment: enrollment,
         is_required: request.user.is_factor_required,
         error: failure.map(|error| translate_message(&error)),
     };
-    Ok((status, rendered(&page)).into_response())
+    Ok((status, render_html(&page)).into_response())
 }
 
 async fn show_codes(request: &PageRequest, codes: Vec<String>, is_first: bool) -> PageResult {
-    Ok(rendered(&CodesPage {
+    Ok(render_html(&CodesPage {
         frame: request.frame(t("Recovery codes")).await,
         codes,
         is_first,

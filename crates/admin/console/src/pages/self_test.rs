@@ -7,9 +7,9 @@ use ops::{
 };
 
 use crate::{
-    error_page::rendered,
+    error_page::render_html,
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -17,20 +17,20 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/self-test", ReadSelfTest::NEEDS, page),
-        Route::post("/self-test", RunSelfTest::NEEDS, run),
+        Route::get("/self-test", ReadSelfTest::PERMISSION, page),
+        Route::post("/self-test", RunSelfTest::PERMISSION, run),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "self_test.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     test: SelfTest,
 }
 
 async fn page(request: PageRequest) -> PageResult {
-    Ok(rendered(&Page {
+    Ok(render_html(&Page {
         test: request.call(ReadSelfTest {}).await?,
         frame: request.frame(t("Self-test")).await,
     }))
@@ -38,5 +38,5 @@ async fn page(request: PageRequest) -> PageResult {
 
 async fn run(request: PageRequest) -> PageResult {
     request.call(RunSelfTest {}).await?;
-    Ok(request.done("/self-test", Label("The self-test has finished.")))
+    Ok(request.redirect_with_notice("/self-test", Label("The self-test has finished.")))
 }

@@ -7,18 +7,18 @@ use ops::{
 };
 
 use crate::{
-    fields::segment,
+    fields::encode_segment,
     format,
     language::{t, t2, translate_message},
 };
 
 /// Returns the path of a node's page. Uses the name, because the node ID changes on every start.
 pub(super) fn path(info: &Node) -> String {
-    format!("/cluster/nodes/{}", segment(&info.link_name))
+    format!("/cluster/nodes/{}", encode_segment(&info.link_name))
 }
 
 /// Returns whether the node has stopped reporting its status.
-pub(super) fn is_silent(info: &Node) -> bool {
+pub(super) fn is_unresponsive(info: &Node) -> bool {
     info.state == NodeState::Silent
 }
 
@@ -45,15 +45,15 @@ fn describe_membership(info: &Node, is_clustered: bool, now: Timestamp) -> (&'st
         NodeState::Fenced => ("bad", t("fenced: not serving clients until it rejoins").to_owned()),
         NodeState::Draining => ("warn", t("draining").to_owned()),
         NodeState::Unknown => ("warn", t("unknown: running a newer version").to_owned()),
-        NodeState::Silent => ("bad", format::silence(info.silent_secs, now)),
+        NodeState::Silent => ("bad", format::unresponsive_for(info.silent_secs, now)),
     }
 }
 
 /// Formats an error about the given node, identifying the node by name rather than by ID.
-pub(super) fn explain(info: &Node, error: &OpsError) -> String {
+pub(super) fn describe_error(info: &Node, error: &OpsError) -> String {
     match error {
-        OpsError::NodeUnreachable { node, why, .. } if *node == info.id => {
-            t2("{0} is not responding: {1}", &info.name, translate_message(why))
+        OpsError::NodeUnreachable { node, reason, .. } if *node == info.id => {
+            t2("{0} is not responding: {1}", &info.name, translate_message(reason))
         }
         error => translate_message(error),
     }
@@ -86,7 +86,7 @@ mod tests {
     #[test]
     fn unresponsive_node_is_never_shown_as_live() {
         let member = Some(true);
-        for (info, is_clustered, severity, words) in [
+        for (info, is_clustered, severity, prefix) in [
             (info(NodeState::Member, member, 0), true, "good", "live"),
             (
                 info(NodeState::Silent, member, 4),
@@ -103,14 +103,17 @@ mod tests {
             (info(NodeState::Alone, None, 0), true, "warn", "not in the cluster"),
             (info(NodeState::Alone, None, 0), false, "calm", "standalone"),
         ] {
-            let (found, text) = describe(&info, is_clustered, Timestamp::now());
-            assert!(found == severity && text.starts_with(words), "{found} {text}: {info:?}");
+            let (actual, text) = describe(&info, is_clustered, Timestamp::now());
+            assert!(
+                actual == severity && text.starts_with(prefix),
+                "{actual} {text}: {info:?}"
+            );
         }
     }
 
     #[test]
     fn slow_state_yields_to_worse_problems() {
-        for (state, is_clustered, cause, severity, words) in [
+        for (state, is_clustered, cause, severity, prefix) in [
             (
                 NodeState::Member,
                 true,
@@ -134,8 +137,11 @@ mod tests {
                 }),
                 ..info(state, Some(true), 0)
             };
-            let (found, text) = describe(&info, is_clustered, Timestamp::now());
-            assert!(found == severity && text.starts_with(words), "{found} {text}: {info:?}");
+            let (actual, text) = describe(&info, is_clustered, Timestamp::now());
+            assert!(
+                actual == severity && text.starts_with(prefix),
+                "{actual} {text}: {info:?}"
+            );
         }
     }
 

@@ -14,17 +14,17 @@ use jiff::Timestamp;
 use ops::{
     Operation as _, OpsError,
     sessions::{
-        Acks, EndInspection, INSPECTION_MINUTES_MAX, InspectSession, Inspected, InspectedStanza, ReadInspection,
-        Session, SessionInfo, ShowSession,
+        AckMode, EndInspection, InspectSession, InspectedStanza, InspectionState, MAX_INSPECTION_MINUTES,
+        ReadInspection, Session, SessionInfo, ShowSession,
     },
 };
 
 use crate::{
-    error_page::{self, rendered},
+    error_page::{self, render_html},
     event_stream::{self, Source, SseUpdates},
     fields::with_query,
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{filters, t, t1, translate_message},
     page_request::{PageRequest, PageResult, Rejection},
     routes::Route,
@@ -32,16 +32,16 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/sessions/one", ShowSession::NEEDS, page),
-        Route::get("/sessions/one/events", ShowSession::NEEDS, events),
-        Route::post("/sessions/one/inspect", InspectSession::NEEDS, inspect),
+        Route::get("/sessions/one", ShowSession::PERMISSION, page),
+        Route::get("/sessions/one/events", ShowSession::PERMISSION, events),
+        Route::post("/sessions/one/inspect", InspectSession::PERMISSION, inspect),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "session.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     jid: String,
     /// URL path of the account's page.
     account: String,
@@ -127,47 +127,47 @@ async fn inspect(request: PageRequest) -> PageResult {
 }
 
 async fn show(request: &PageRequest, jid: &str, failure: Option<OpsError>) -> PageResult {
-    let (found, inspection, names) = tokio::join!(
+    let (session, inspection, nodes) = tokio::join!(
         request.call(ShowSession { jid: jid.to_owned() }),
-        inspection(request, jid, 0),
-        super::sessions::node_names(request),
+        read_inspection(request, jid, 0),
+        super::sessions::list_nodes(request),
     );
-    let view = View::new(found?, |node| super::sessions::name(&names, node));
+    let view = View::new(session?, |node| super::sessions::node_display_name(&nodes, node));
     let status = failure.as_ref().map_or(StatusCode::OK, error_page::status);
     let page = Page {
         frame: request.frame(t("Session")).await,
         account: super::account::path(jid.split('/').next().unwrap_or_default()),
         events: with_query("/sessions/one/events", &[("jid", jid)]),
-        inspection: inspection.map(|inspected| InspectionView::new(request, jid, &inspected)),
+        inspection: inspection.map(|capture| InspectionView::new(request, jid, &capture)),
         jid: jid.to_owned(),
         view,
         error: failure.as_ref().map(translate_message),
     };
-    Ok((status, rendered(&page)).into_response())
+    Ok((status, render_html(&page)).into_response())
 }
 
 /// Fetches the stanzas captured after sequence number `after`. Returns `None` if the user may not use the inspector.
-async fn inspection(request: &PageRequest, jid: &str, after: u64) -> Option<Inspected> {
-    if !request.may::<ReadInspection>() {
+async fn read_inspection(request: &PageRequest, jid: &str, after: u64) -> Option<InspectionState> {
+    if !request.can_call::<ReadInspection>() {
         return None;
     }
-    let inspected = request
+    let capture = request
         .call(ReadInspection {
             jid: jid.to_owned(),
             after,
         })
         .await;
-    Some(inspected.unwrap_or_default())
+    Some(capture.unwrap_or_default())
 }
 
 /// Polls a session and pushes changes to one browser. The HTML most recently sent for each part of the page is kept to
 /// avoid resending unchanged parts.
-struct Live {
+struct SessionPoller {
     jid: String,
     /// Sequence number of the last stanza sent to the browser.
     last_seq: u64,
-    view: String,
-    inspection: String,
+    last_view_html: String,
+    last_inspection_html: String,
     /// Set when the session has ended or access is denied, which closes the stream.
     is_finished: bool,
 }
@@ -175,68 +175,68 @@ struct Live {
 async fn events(request: PageRequest) -> PageResult {
     let jid = request.query.raw("jid").to_owned();
     request.call(ShowSession { jid: jid.clone() }).await?;
-    let source = Live {
+    let source = SessionPoller {
         jid,
         last_seq: 0,
-        view: String::new(),
-        inspection: String::new(),
+        last_view_html: String::new(),
+        last_inspection_html: String::new(),
         is_finished: false,
     };
     Ok(event_stream::stream(request, source))
 }
 
-impl Source for Live {
+impl Source for SessionPoller {
     async fn changed(&mut self) -> bool {
         tokio::time::sleep(REFRESH_INTERVAL).await;
         !self.is_finished
     }
 
     async fn update(&mut self, request: &PageRequest, updates: &mut SseUpdates) {
-        let (found, inspected) = tokio::join!(
+        let (lookup, capture) = tokio::join!(
             request.call(ShowSession { jid: self.jid.clone() }),
-            inspection(request, &self.jid, self.last_seq),
+            read_inspection(request, &self.jid, self.last_seq),
         );
-        match found {
+        match lookup {
             Ok(session) => {
-                let names = super::sessions::node_names(request).await;
-                let view = View::new(session, |node| super::sessions::name(&names, node));
-                updates.replace("session", &view, &mut self.view);
+                let nodes = super::sessions::list_nodes(request).await;
+                let view = View::new(session, |node| super::sessions::node_display_name(&nodes, node));
+                updates.replace("session", &view, &mut self.last_view_html);
             }
             Err(error) => {
-                self.is_finished = matches!(error, OpsError::NoSession(_) | OpsError::Denied { .. });
+                self.is_finished = matches!(error, OpsError::NoSession(_) | OpsError::PermissionDenied { .. });
                 updates.replace(
                     "session",
-                    &View::gone(&self.jid, translate_message(&error)),
-                    &mut self.view,
+                    &View::unavailable(&self.jid, translate_message(&error)),
+                    &mut self.last_view_html,
                 );
             }
         }
 
-        let Some(inspected) = inspected else { return };
-        let view = InspectionView::new(request, &self.jid, &inspected);
-        updates.replace("inspection", &view, &mut self.inspection);
-        match inspected.stanzas.last() {
+        let Some(capture) = capture else { return };
+        let view = InspectionView::new(request, &self.jid, &capture);
+        updates.replace("inspection", &view, &mut self.last_inspection_html);
+        match capture.stanzas.last() {
             Some(last) => {
                 self.last_seq = last.number;
-                let stanzas = &inspected.stanzas;
+                let stanzas = &capture.stanzas;
                 updates.append("stanzas", &Stanzas { stanzas });
             }
             // The inspector has stopped. Reset the cursor, because sequence numbers start over if it is started again.
-            None if inspected.left_secs.is_none() => self.last_seq = 0,
+            None if capture.left_secs.is_none() => self.last_seq = 0,
             None => {}
         }
     }
 }
 
 impl View {
-    fn new(found: Session, node_name: impl Fn(u64) -> String) -> Self {
-        let session = found.info;
+    fn new(entry: Session, node_name: impl Fn(u64) -> String) -> Self {
+        let session = entry.info;
         Self {
-            node: node_name(found.node),
+            node: node_name(entry.node),
             acks: match session.acks {
-                Acks::Off => t("disabled: stanzas may be lost"),
-                Acks::On => t("enabled: stanzas are acknowledged"),
-                Acks::Resumable => t("enabled: stanzas are acknowledged, and the client can resume the session"),
+                AckMode::Off => t("disabled: stanzas may be lost"),
+                AckMode::On => t("enabled: stanzas are acknowledged"),
+                AckMode::Resumable => t("enabled: stanzas are acknowledged, and the client can resume the session"),
             },
             idle: format::span(format::secs_between(session.heard_at, Timestamp::now())),
             session,
@@ -244,7 +244,7 @@ impl View {
         }
     }
 
-    fn gone(jid: &str, reason: String) -> Self {
+    fn unavailable(jid: &str, reason: String) -> Self {
         let session = SessionInfo {
             jid: jid.to_owned(),
             ..SessionInfo::default()
@@ -256,16 +256,16 @@ impl View {
 }
 
 impl InspectionView {
-    fn new(request: &PageRequest, jid: &str, inspected: &Inspected) -> Self {
+    fn new(request: &PageRequest, jid: &str, capture: &InspectionState) -> Self {
         Self {
             jid: jid.to_owned(),
             csrf: request.user.token.csrf(),
-            left: inspected.left_secs.map(|secs| match secs / 60 {
+            left: capture.left_secs.map(|secs| match secs / 60 {
                 0 => t("less than a minute").to_owned(),
                 minutes => t1("{0} minutes", minutes + 1),
             }),
-            shows_text: inspected.shows_text,
-            minutes_max: INSPECTION_MINUTES_MAX,
+            shows_text: capture.shows_text,
+            minutes_max: MAX_INSPECTION_MINUTES,
         }
     }
 }

@@ -12,10 +12,10 @@ use ops::{
 };
 
 use crate::{
-    error_page::{self, rendered},
+    error_page::{self, render_html},
     fields::with_query,
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t, t1, translate_message},
     page_request::{PageRequest, PageResult},
     paging::{self, Paging},
@@ -24,15 +24,15 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/sessions", FilterSessions::NEEDS, page),
-        Route::post("/sessions/close", CloseSessions::NEEDS, close),
+        Route::get("/sessions", FilterSessions::PERMISSION, page),
+        Route::post("/sessions/close", CloseSessions::PERMISSION, close),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "sessions.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     hosts: Vec<String>,
     nodes: Vec<Node>,
     params: SessionQuery,
@@ -73,7 +73,7 @@ struct SessionQuery {
     /// The selected node's name or ID, as used in URLs. If empty, the sessions on all nodes are listed.
     node: String,
     node_id: Option<u64>,
-    /// The selected state filter, which is one of the values in `KINDS`.
+    /// The selected state filter, which is one of the values in `STATE_FILTERS`.
     only: &'static str,
     order: &'static str,
     direction: &'static str,
@@ -84,7 +84,7 @@ const PAGE_SIZE: u32 = 50;
 /// The reason sent to clients whose sessions are closed from this page.
 const CLOSE_REASON: &str = "closed by an operator";
 /// The state filters, as `(query parameter value, filter, label)`. The first is the default.
-const KINDS: [(&str, StateFilter, Label); 6] = [
+const STATE_FILTERS: [(&str, StateFilter, Label); 6] = [
     ("", StateFilter::All, Label("all sessions")),
     ("available", StateFilter::Available, Label("available clients")),
     ("unavailable", StateFilter::Unavailable, Label("unavailable clients")),
@@ -108,19 +108,19 @@ async fn page(request: PageRequest) -> PageResult {
 
 /// Closes the selected sessions, or the single session whose button was clicked.
 async fn close(request: PageRequest) -> PageResult {
-    let one = request.form.raw("one");
-    let chosen = if one.is_empty() {
+    let clicked = request.form.raw("one");
+    let selected = if clicked.is_empty() {
         request.form.all("jid")
     } else {
-        vec![one]
+        vec![clicked]
     };
-    if chosen.is_empty() {
+    if selected.is_empty() {
         let message = t("select the sessions to close").to_owned();
         return show(&request, Some((StatusCode::UNPROCESSABLE_ENTITY, message))).await;
     }
 
-    let mut failed = None;
-    for &jid in &chosen {
+    let mut failure = None;
+    for &jid in &selected {
         if let Err(error) = request
             .call(CloseSessions {
                 jid: jid.to_owned(),
@@ -128,21 +128,23 @@ async fn close(request: PageRequest) -> PageResult {
             })
             .await
         {
-            failed = Some((error_page::status(&error), translate_message(&error)));
+            failure = Some((error_page::status(&error), translate_message(&error)));
         }
     }
-    match failed {
-        None if chosen.len() == 1 => Ok(request.done("/sessions", Label("The session is being closed."))),
-        None => Ok(request.done("/sessions", Label("The sessions are being closed."))),
-        Some(failed) => show(&request, Some(failed)).await,
+    match failure {
+        None if selected.len() == 1 => {
+            Ok(request.redirect_with_notice("/sessions", Label("The session is being closed.")))
+        }
+        None => Ok(request.redirect_with_notice("/sessions", Label("The sessions are being closed."))),
+        Some(failure) => show(&request, Some(failure)).await,
     }
 }
 
 async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> PageResult {
     let hosts = request.call(ListDomains).await?;
-    let names = node_names(request).await;
-    let params = SessionQuery::from_request(request, &names);
-    let found = request
+    let nodes = list_nodes(request).await;
+    let params = SessionQuery::from_request(request, &nodes);
+    let list = request
         .call(FilterSessions {
             node: params.node_id,
             filter: params.filter.clone(),
@@ -150,8 +152,8 @@ async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> P
         .await?;
 
     let now = Timestamp::now();
-    let last = if found.next.is_some() {
-        found.sessions.last()
+    let last = if list.next.is_some() {
+        list.sessions.last()
     } else {
         None
     };
@@ -159,12 +161,12 @@ async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> P
     let url = |after: &str| params.url(params.order, params.direction, &[("after", after)]);
     let paging = request
         .paging("after", PAGE_SIZE, next, url)
-        .with_total(found.sessions.len(), found.total, false);
+        .with_total(list.sessions.len(), list.total, false);
 
-    let jids = found.sessions.iter().map(|session| session.info.jid.clone()).collect();
+    let jids = list.sessions.iter().map(|session| session.info.jid.clone()).collect();
     // Ignore errors so that the list stays usable during a database outage.
     let users = request.call(LookUpAccounts { jids }).await.unwrap_or_default();
-    let rows = found.sessions.into_iter().map(|session| Row {
+    let rows = list.sessions.into_iter().map(|session| Row {
         person: session
             .info
             .jid
@@ -172,47 +174,54 @@ async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> P
             .next()
             .and_then(|bare| users.get(bare)?.name.clone()),
         path: super::session::path(&session.info.jid),
-        node: name(&names, session.node),
+        node: node_display_name(&nodes, session.node),
         idle: format::span(format::secs_between(session.info.heard_at, now)),
         session: session.info,
     });
 
-    let (status, error) = failure.map_or((StatusCode::OK, None), |(status, text)| (status, Some(text)));
+    let (status, error) = failure.map_or((StatusCode::OK, None), |(status, message)| (status, Some(message)));
     let page = Page {
         frame: request.frame(t("Sessions")).await,
         hosts,
-        nodes: names
+        nodes: nodes
             .iter()
             .filter(|node| node.voter.is_some() || Some(node.id) == params.node_id)
             .cloned()
             .collect(),
-        kinds: KINDS.map(|(name, _, label)| (name, label, name == params.only)).into(),
+        kinds: STATE_FILTERS
+            .map(|(name, _, label)| (name, label, name == params.only))
+            .into(),
         columns: COLUMNS.into_iter().map(|column| params.column(column)).collect(),
         rows: rows.collect(),
-        total: found.total,
-        silent: found
+        total: list.total,
+        silent: list
             .silent
             .iter()
-            .map(|Silent { node, reason }| format!("{}: {}", name(&names, *node), translate_message(reason)))
+            .map(|Silent { node, reason }| {
+                format!("{}: {}", node_display_name(&nodes, *node), translate_message(reason))
+            })
             .collect(),
         paging,
         params,
         error,
     };
-    Ok((status, rendered(&page)).into_response())
+    Ok((status, render_html(&page)).into_response())
 }
 
 impl SessionQuery {
-    fn from_request(request: &PageRequest, names: &[Node]) -> Self {
+    fn from_request(request: &PageRequest, nodes: &[Node]) -> Self {
         let query = &request.query;
-        let (node, node_id) = selected_node(query.raw("node"), names);
+        let (node, node_id) = selected_node(query.raw("node"), nodes);
         let only = query.raw("only");
-        let kind = query.raw("order");
-        let (only, kind_filter, _) = KINDS.into_iter().find(|(name, ..)| *name == only).unwrap_or(KINDS[0]);
-        let sorted = COLUMNS
+        let requested_order = query.raw("order");
+        let (only, state_filter, _) = STATE_FILTERS
             .into_iter()
-            .find(|(_, name, order)| *name == kind && order.is_some());
-        let (_, order, by) = sorted.unwrap_or(COLUMNS[0]);
+            .find(|(name, ..)| *name == only)
+            .unwrap_or(STATE_FILTERS[0]);
+        let sort_column = COLUMNS
+            .into_iter()
+            .find(|(_, name, order)| *name == requested_order && order.is_some());
+        let (_, order, sort_by) = sort_column.unwrap_or(COLUMNS[0]);
         let is_down = query.raw("direction") == "down";
         let text = query.get("text");
         let host = query.get("host");
@@ -225,9 +234,9 @@ impl SessionQuery {
                 after: after.to_owned(),
                 after_place: sort_key.parse().unwrap_or(0),
                 limit: paging::size(query, PAGE_SIZE),
-                order: by.unwrap_or_default(),
+                order: sort_by.unwrap_or_default(),
                 is_down,
-                only: kind_filter,
+                only: state_filter,
                 exact: String::new(),
             },
             text,
@@ -240,7 +249,7 @@ impl SessionQuery {
         }
     }
 
-    fn url(&self, order: &str, direction: &str, more: &[(&str, &str)]) -> String {
+    fn url(&self, order: &str, direction: &str, extra: &[(&str, &str)]) -> String {
         let fields = [
             ("text", self.text.as_str()),
             ("host", &self.host),
@@ -249,19 +258,19 @@ impl SessionQuery {
             ("order", order),
             ("direction", direction),
         ];
-        with_query("/sessions", &[&fields[..], more].concat())
+        with_query("/sessions", &[&fields[..], extra].concat())
     }
 
     fn column(&self, (label, name, order): (Label, &'static str, Option<SessionOrder>)) -> Column {
         let is_sorted = order.is_some() && name == self.order;
-        let (sort, next) = match (is_sorted, self.filter.is_down) {
+        let (sort, next_direction) = match (is_sorted, self.filter.is_down) {
             (true, false) => ("ascending", "down"),
             (true, true) => ("descending", ""),
             (false, _) => ("none", ""),
         };
         Column {
             label,
-            address: order.map(|_| self.url(name, next, &[])),
+            address: order.map(|_| self.url(name, next_direction, &[])),
             sort,
         }
     }
@@ -269,12 +278,12 @@ impl SessionQuery {
 
 /// Resolves the `node` parameter, which may be a name or an ID, to the node's URL name and its ID. An unknown name
 /// disables the filter.
-fn selected_node(text: &str, names: &[Node]) -> (String, Option<u64>) {
-    let number = text.parse().ok();
-    let is_selected = |node: &&Node| node.link_name == text || Some(node.id) == number;
-    match (names.iter().find(is_selected), number) {
+fn selected_node(text: &str, nodes: &[Node]) -> (String, Option<u64>) {
+    let id = text.parse().ok();
+    let is_selected = |node: &&Node| node.link_name == text || Some(node.id) == id;
+    match (nodes.iter().find(is_selected), id) {
         (Some(node), _) => (node.link_name.clone(), Some(node.id)),
-        (None, Some(number)) => (number.to_string(), Some(number)),
+        (None, Some(id)) => (id.to_string(), Some(id)),
         (None, None) => (String::new(), None),
     }
 }
@@ -283,12 +292,16 @@ fn selected_node(text: &str, names: &[Node]) -> (String, Option<u64>) {
 ///
 /// Returns an empty list if the user is not allowed to list nodes. Host administrators therefore see node IDs instead
 /// of names.
-pub(super) async fn node_names(request: &PageRequest) -> Vec<Node> {
-    request.call(ListNodes {}).await.map(|it| it.nodes).unwrap_or_default()
+pub(super) async fn list_nodes(request: &PageRequest) -> Vec<Node> {
+    request
+        .call(ListNodes {})
+        .await
+        .map(|list| list.nodes)
+        .unwrap_or_default()
 }
 
 /// Returns a node's name, falling back to its ID.
-pub(super) fn name(names: &[Node], node: u64) -> String {
-    let named = names.iter().find(|info| info.id == node);
-    named.map_or_else(|| t1("node {0}", node), |info| info.name.clone())
+pub(super) fn node_display_name(nodes: &[Node], node: u64) -> String {
+    let entry = nodes.iter().find(|info| info.id == node);
+    entry.map_or_else(|| t1("node {0}", node), |info| info.name.clone())
 }

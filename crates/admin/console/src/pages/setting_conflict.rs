@@ -14,8 +14,13 @@ use crate::{
 
 /// Returns a warning if the property has changed since the form was loaded, unless it changed to the value being
 /// submitted.
-pub(super) async fn conflict_warning(request: &PageRequest, id: &str, info: &Property, value: &str) -> Option<String> {
-    let original = original_value(&request.form, id)?;
+pub(super) async fn conflict_warning(
+    request: &PageRequest,
+    field_id: &str,
+    info: &Property,
+    value: &str,
+) -> Option<String> {
+    let original = original_value(&request.form, field_id)?;
     let current = normalize(&info.value.to_string());
     if info.is_secret || current == original || current == value {
         return None;

@@ -8,8 +8,8 @@ use ops::{
 };
 
 use crate::{
-    error_page::rendered,
-    frame::Frame,
+    error_page::render_html,
+    frame::PageLayout,
     language::{filters, n, t},
     page_request::{PageRequest, Rejection},
     setting_field::{confirmation_field, submitted_value},
@@ -19,7 +19,7 @@ use crate::{
 #[derive(Template)]
 #[template(path = "setting_loss.html")]
 struct Page<'a> {
-    frame: Frame,
+    frame: PageLayout,
     path: &'a str,
     fields: Vec<(&'a str, &'a str)>,
     /// The warning to display.
@@ -27,12 +27,12 @@ struct Page<'a> {
 }
 
 /// Returns a warning if the submitted value would delete messages and the user has not yet confirmed it.
-pub(super) fn data_loss_warning(request: &PageRequest, id: &str, info: &Property) -> Option<String> {
-    let value = submitted_value(&request.form, id, info)?;
-    let before = info.value.as_int()?;
+pub(super) fn data_loss_warning(request: &PageRequest, field_id: &str, info: &Property) -> Option<String> {
+    let value = submitted_value(&request.form, field_id, info)?;
+    let current_days = info.value.as_int()?;
     let days = value.parse::<i64>().ok()?;
-    if !deletes_messages(&info.name, before, days)
-        || request.form.raw_opt(&confirmation_field(id)) == Some(value.as_str())
+    if !deletes_messages(&info.name, current_days, days)
+        || request.form.raw_opt(&confirmation_field(field_id)) == Some(value.as_str())
     {
         return None;
     }
@@ -49,7 +49,7 @@ pub(super) async fn require_confirmation(request: &PageRequest, edit: PropertyEd
     if request.form.is_set("confirmed") {
         return Ok(());
     }
-    let days = match request.services().properties.require_no_loss(edit).await {
+    let days = match request.services().properties.require_no_data_loss(edit).await {
         Ok(()) => return Ok(()),
         Err(OpsError::DeletesMessages(days)) => days,
         Err(error) => return Err(error.into()),
@@ -66,6 +66,6 @@ pub(super) async fn require_confirmation(request: &PageRequest, edit: PropertyEd
             days.unsigned_abs(),
         ),
     };
-    let prompt = (StatusCode::CONFLICT, rendered(&page)).into_response();
+    let prompt = (StatusCode::CONFLICT, render_html(&page)).into_response();
     Err(Rejection::Confirmation(Box::new(prompt)))
 }

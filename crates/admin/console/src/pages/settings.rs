@@ -8,24 +8,24 @@ use ops::{
 };
 
 use crate::{
-    error_page::rendered,
-    frame::Frame,
+    error_page::render_html,
+    frame::PageLayout,
     language::{filters, t, translate_message},
     menu,
     page_request::{PageRequest, PageResult},
     routes::Route,
-    setting_field::{display_value, source},
+    setting_field::{describe_source, display_value},
     topics::{TOPICS, Topic},
 };
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get("/settings", ListProperties::NEEDS, page)]
+    vec![Route::get("/settings", ListProperties::PERMISSION, page)]
 }
 
 #[derive(Template)]
 #[template(path = "settings.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     /// The search query.
     text: String,
     topics: Vec<TopicRow>,
@@ -51,15 +51,23 @@ pub(super) struct PropertyRow {
 }
 
 async fn page(request: PageRequest) -> PageResult {
-    let infos = request.call(ListProperties::default()).await?.properties;
+    let properties = request.call(ListProperties::default()).await?.properties;
     let text = request.query.get("text");
-    let topics = if text.is_empty() { topics(&infos) } else { Vec::new() };
-    let rows = if text.is_empty() {
-        infos.into_iter().filter(is_changed).map(PropertyRow::new).collect()
+    let topics = if text.is_empty() {
+        topics(&properties)
     } else {
-        search(infos, &text)
+        Vec::new()
     };
-    Ok(rendered(&Page {
+    let rows = if text.is_empty() {
+        properties
+            .into_iter()
+            .filter(is_changed)
+            .map(PropertyRow::new)
+            .collect()
+    } else {
+        search(properties, &text)
+    };
+    Ok(render_html(&Page {
         frame: request.frame(t("Properties")).await,
         text,
         topics,
@@ -89,31 +97,31 @@ const SYNONYMS: [(&str, &str); 16] = [
 
 /// Returns the properties whose label, description, topic or name contain every query term, ignoring case. Label
 /// matches and exact phrase matches rank first.
-pub(super) fn search(infos: Vec<Property>, text: &str) -> Vec<PropertyRow> {
-    let text = NameKind::Property.current(text.trim()).to_lowercase();
-    let rows = infos.into_iter().map(PropertyRow::new);
-    let mut found: Vec<(usize, PropertyRow)> = rows.filter_map(|row| Some((rank(&row, &text)?, row))).collect();
-    found.sort_by_key(|(rank, row)| (*rank, row.info.place));
-    found.into_iter().map(|(_, row)| row).collect()
+pub(super) fn search(properties: Vec<Property>, query: &str) -> Vec<PropertyRow> {
+    let query = NameKind::Property.current(query.trim()).to_lowercase();
+    let rows = properties.into_iter().map(PropertyRow::new);
+    let mut ranked: Vec<(usize, PropertyRow)> = rows.filter_map(|row| Some((rank(&row, &query)?, row))).collect();
+    ranked.sort_by_key(|(rank, row)| (*rank, row.info.position));
+    ranked.into_iter().map(|(_, row)| row).collect()
 }
 
 /// Ranks a property against a lowercase query, with 0 as the best match. Returns `None` if it does not match.
-fn rank(row: &PropertyRow, text: &str) -> Option<usize> {
+fn rank(row: &PropertyRow, query: &str) -> Option<usize> {
     let help = translate_message(&row.info.description);
     let label = row.label.to_lowercase();
     let topic = row.topic.title.translate();
-    let all = [label.as_str(), &help, topic, &row.info.name].join("\n").to_lowercase();
+    let haystack = [label.as_str(), &help, topic, &row.info.name].join("\n").to_lowercase();
     let matches = [
-        label.contains(text),
-        has_words(&label, text),
-        all.contains(text),
-        has_words(&all, text),
+        label.contains(query),
+        contains_all_terms(&label, query),
+        haystack.contains(query),
+        contains_all_terms(&haystack, query),
     ];
     matches.iter().position(|is_match| *is_match)
 }
 
 /// Returns whether `text` contains every query term or one of its synonyms. Both arguments must be lowercase.
-fn has_words(text: &str, query: &str) -> bool {
+fn contains_all_terms(text: &str, query: &str) -> bool {
     let has_synonym = |word: &str| {
         let mut synonyms = SYNONYMS.iter().filter(|(term, _)| word.contains(*term));
         synonyms.any(|(term, synonym)| text.contains(&word.replace(*term, synonym)))
@@ -122,9 +130,9 @@ fn has_words(text: &str, query: &str) -> bool {
     words.into_iter().all(|word| text.contains(word) || has_synonym(word))
 }
 
-fn topics(infos: &[Property]) -> Vec<TopicRow> {
+fn topics(properties: &[Property]) -> Vec<TopicRow> {
     let row = |topic: &'static Topic| {
-        let members = infos
+        let members = properties
             .iter()
             .filter(|info| Topic::for_property(&info.name).slug == topic.slug);
         TopicRow {
@@ -147,7 +155,7 @@ impl PropertyRow {
             label: translate_message(&info.label),
             topic: Topic::for_property(&info.name),
             value: display_value(&info, &info.value),
-            source: source(&info),
+            source: describe_source(&info),
             info,
         }
     }

@@ -11,8 +11,8 @@ use ops::{
 
 use super::{setting_conflict::conflict_warning, setting_loss::data_loss_warning};
 use crate::{
-    error_page::{self, rendered},
-    frame::Frame,
+    error_page::{self, render_html},
+    frame::PageLayout,
     language::{Label, filters, n, t, t1, translate_message},
     page_request::{PageRequest, PageResult, Rejection},
     routes::Route,
@@ -22,15 +22,15 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/settings/{topic}", ListProperties::NEEDS, page),
-        Route::post("/settings/{topic}", SetProperties::NEEDS, save),
+        Route::get("/settings/{topic}", ListProperties::PERMISSION, page),
+        Route::post("/settings/{topic}", SetProperties::PERMISSION, save),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "settings_topic.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     topic: &'static Topic,
     fields: Vec<SettingField>,
     /// The submitted recipient of the test email.
@@ -62,23 +62,23 @@ pub(super) async fn mail_test_failed(request: &PageRequest, error: OpsError) -> 
 
 async fn save(request: PageRequest) -> PageResult {
     let slug = request.param("topic");
-    let (_, infos) = load_topic(&request, slug).await?;
+    let (_, properties) = load_topic(&request, slug).await?;
     let mut values = Vec::new();
     let mut conflicts = HashMap::new();
     let mut warnings = HashMap::new();
     let mut needs_restart = false;
-    for info in &infos {
+    for info in &properties {
         let Some(value) = submitted_value(&request.form, &info.name, info) else {
             continue;
         };
         if original_value(&request.form, &info.name).as_ref() == Some(&value) {
             continue;
         }
-        if let Some(text) = conflict_warning(&request, &info.name, info, &value).await {
-            conflicts.insert(info.name.clone(), text);
+        if let Some(warning) = conflict_warning(&request, &info.name, info, &value).await {
+            conflicts.insert(info.name.clone(), warning);
         }
-        if let Some(text) = data_loss_warning(&request, &info.name, info) {
-            warnings.insert(info.name.clone(), text);
+        if let Some(warning) = data_loss_warning(&request, &info.name, info) {
+            warnings.insert(info.name.clone(), warning);
         }
         needs_restart |= info.needs_restart;
         values.push((info.name.clone(), value));
@@ -94,8 +94,8 @@ async fn save(request: PageRequest) -> PageResult {
     let path = format!("/settings/{slug}");
     let notice = notice(values.len(), needs_restart);
     let failure = match request.call(SetProperties::new(values)).await {
-        Ok(()) => return Ok(request.done(&path, notice)),
-        Err(OpsError::Values(errors)) => FormError::Invalid(errors),
+        Ok(()) => return Ok(request.redirect_with_notice(&path, notice)),
+        Err(OpsError::InvalidProperties(errors)) => FormError::Invalid(errors),
         Err(error) => FormError::Other(error),
     };
     show(&request, slug, Some(failure)).await
@@ -111,43 +111,45 @@ fn notice(changed: usize, needs_restart: bool) -> Label {
 
 /// Looks up a topic by slug and returns it with its properties in display order.
 async fn load_topic(request: &PageRequest, slug: &str) -> Result<(&'static Topic, Vec<Property>), Rejection> {
-    let mut infos = request.call(ListProperties::default()).await?.properties;
+    let mut properties = request.call(ListProperties::default()).await?.properties;
     let topic = Topic::find(slug);
-    infos.retain(|info| topic.is_some_and(|topic| Topic::for_property(&info.name).slug == topic.slug));
-    infos.sort_by_key(|info| info.place);
+    properties.retain(|info| topic.is_some_and(|topic| Topic::for_property(&info.name).slug == topic.slug));
+    properties.sort_by_key(|info| info.position);
     match topic {
-        Some(topic) if !infos.is_empty() => Ok((topic, infos)),
+        Some(topic) if !properties.is_empty() => Ok((topic, properties)),
         _ => Err(Rejection::new(StatusCode::NOT_FOUND, t("Property topic not found."))),
     }
 }
 
 async fn show(request: &PageRequest, slug: &str, failure: Option<FormError>) -> PageResult {
-    let (topic, infos) = load_topic(request, slug).await?;
+    let (topic, properties) = load_topic(request, slug).await?;
     let (status, error) = match &failure {
         None => (StatusCode::OK, None),
         Some(FormError::Other(error)) => (error_page::status(error), Some(translate_message(error))),
         Some(FormError::TestEmail(error)) => {
-            let text = t1("Could not send the test email: {0}.", translate_message(error));
-            (error_page::status(error), Some(text))
+            let message = t1("Could not send the test email: {0}.", translate_message(error));
+            (error_page::status(error), Some(message))
         }
         Some(FormError::Invalid(errors)) => {
-            let text = n(
+            let message = n(
                 "Nothing was saved: one field is invalid.|Nothing was saved: {0} fields are invalid.",
                 errors.len() as u64,
             );
-            (StatusCode::UNPROCESSABLE_ENTITY, Some(text))
+            (StatusCode::UNPROCESSABLE_ENTITY, Some(message))
         }
         Some(FormError::Conflicts(_)) => {
-            let text = t("Nothing was saved yet: another administrator changed the same properties.");
-            (StatusCode::CONFLICT, Some(text.to_owned()))
+            let message = t("Nothing was saved yet: another administrator changed the same properties.");
+            (StatusCode::CONFLICT, Some(message.to_owned()))
         }
         Some(FormError::Unconfirmed(_)) => {
-            let text = t("Nothing was saved yet: one of your changes would delete data.");
-            (StatusCode::CONFLICT, Some(text.to_owned()))
+            let message = t("Nothing was saved yet: one of your changes would delete data.");
+            (StatusCode::CONFLICT, Some(message.to_owned()))
         }
     };
 
-    let fields = infos.into_iter().map(|info| field(info, request, failure.as_ref()));
+    let fields = properties
+        .into_iter()
+        .map(|info| field(info, request, failure.as_ref()));
     let page = Page {
         frame: request.frame(topic.title.translate()).await,
         topic,
@@ -155,7 +157,7 @@ async fn show(request: &PageRequest, slug: &str, failure: Option<FormError>) -> 
         receiver: request.form.get("address"),
         error,
     };
-    Ok((status, rendered(&page)).into_response())
+    Ok((status, render_html(&page)).into_response())
 }
 
 fn field(info: Property, request: &PageRequest, failure: Option<&FormError>) -> SettingField {
@@ -167,7 +169,7 @@ fn field(info: Property, request: &PageRequest, failure: Option<&FormError>) -> 
             .info
             .pinned_by
             .as_ref()
-            .map(|by| t1("This value is pinned by {0}. Change it there.", by)),
+            .map(|origin| t1("This value is pinned by {0}. Change it there.", origin)),
         PropertySource::Node => Some(t("This node overrides the value. Change it on the property’s page.").to_owned()),
         PropertySource::Default | PropertySource::Cluster => None,
     };
@@ -180,15 +182,15 @@ fn field(info: Property, request: &PageRequest, failure: Option<&FormError>) -> 
     match failure {
         FormError::Invalid(errors) => field.error = errors.get(&name).map(|error| field.error_text(error)),
         FormError::Conflicts(conflicts) => {
-            if let Some(text) = conflicts.get(&name) {
-                field.error = Some(text.clone());
+            if let Some(warning) = conflicts.get(&name) {
+                field.error = Some(warning.clone());
                 // The user has now seen the conflicting value, so let the next submission overwrite it.
                 field.was = current;
             }
         }
         FormError::Unconfirmed(warnings) => {
-            if let Some(text) = warnings.get(&name) {
-                field = field.with_warning(text, &request.form);
+            if let Some(warning) = warnings.get(&name) {
+                field = field.with_warning(warning, &request.form);
             }
         }
         FormError::TestEmail(_) | FormError::Other(_) => {}

@@ -11,9 +11,9 @@ use ops::{
 
 use super::sources;
 use crate::{
-    error_page::rendered_with,
+    error_page::render_with_status,
     fields::{Choice, Fields},
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t, t1, t2, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -23,16 +23,16 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/sources/edit", SetBackend::NEEDS, page),
-        Route::post("/sources/edit", SetBackend::NEEDS, save),
-        Route::post("/sources/test", TestBackend::NEEDS, test),
+        Route::get("/sources/edit", SetBackend::PERMISSION, page),
+        Route::post("/sources/edit", SetBackend::PERMISSION, save),
+        Route::post("/sources/test", TestBackend::PERMISSION, test),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "source.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     source: BackendInfo,
     is_new: bool,
     /// The choices for the backend's position in the host's priority order.
@@ -65,29 +65,29 @@ async fn page(request: PageRequest) -> PageResult {
 }
 
 async fn save(request: PageRequest) -> PageResult {
-    let edited = EditTarget::find(&request, &request.form).await?;
-    let BackendInfo { host, name, .. } = edited.backend.clone();
-    let saved = match edited.change(&request.form) {
+    let target = EditTarget::find(&request, &request.form).await?;
+    let BackendInfo { host, name, .. } = target.backend.clone();
+    let saved = match target.parse_change(&request.form) {
         Ok(body) => request.call(SetBackend { host, name, body }).await,
         Err(error) => Err(error),
     };
     match saved {
-        Ok(()) => Ok(request.done(
-            &sources::path(&edited.backend.host),
+        Ok(()) => Ok(request.redirect_with_notice(
+            &sources::path(&target.backend.host),
             Label("The authentication backend was saved."),
         )),
-        Err(error) => show(&request, edited, Some(Err(error))).await,
+        Err(error) => show(&request, target, Some(Err(error))).await,
     }
 }
 
 async fn test(request: PageRequest) -> PageResult {
-    let edited = EditTarget::find(&request, &request.form).await?;
+    let target = EditTarget::find(&request, &request.form).await?;
     let form = &request.form;
-    let BackendInfo { host, name, .. } = edited.backend.clone();
+    let BackendInfo { host, name, .. } = target.backend.clone();
     let password = Some(form.raw("test-password"))
         .filter(|text| !text.is_empty())
         .map(|text| Password::new(text.to_owned()));
-    let report = match edited.change(form) {
+    let report = match target.parse_change(form) {
         Ok(change) => {
             request
                 .call(TestBackend {
@@ -101,7 +101,7 @@ async fn test(request: PageRequest) -> PageResult {
         }
         Err(error) => Err(error),
     };
-    show(&request, edited, Some(report)).await
+    show(&request, target, Some(report)).await
 }
 
 impl EditTarget {
@@ -110,28 +110,30 @@ impl EditTarget {
         let (_, host) = request.hosts().await?;
         let name = fields.get("name");
         let kind = fields.get("kind");
-        let mut all = request
+        let mut backends = request
             .call(ListBackends {
                 host: Some(host.clone()),
             })
             .await?
             .sources;
         if kind.is_empty() {
-            let index = all
+            let index = backends
                 .iter()
                 .position(|backend| backend.name == name && !backend.is_local());
-            let backend = all.remove(index.ok_or(OpsError::NoAuthBackend(name))?);
+            let backend = backends.remove(index.ok_or(OpsError::NoAuthBackend(name))?);
             return Ok(Self {
                 backend,
                 is_new: false,
-                others: all.into_iter().map(|other| other.name).collect(),
+                others: backends.into_iter().map(|other| other.name).collect(),
             });
         }
 
         // By default, a new backend goes last. If its kind takes precedence over local accounts, it goes just before
         // them instead. Positions start at 1.
-        let comes_first = Kind::named(&kind).map_err(OpsError::Field)?.comes_first;
-        let mut others: Vec<String> = all.into_iter().map(|other| other.name).collect();
+        let comes_first = Kind::from_name(&kind)
+            .map_err(OpsError::InvalidInput)?
+            .precedes_local_accounts;
+        let mut others: Vec<String> = backends.into_iter().map(|other| other.name).collect();
         others.extend(others.is_empty().then(|| BackendInfo::LOCAL.to_owned()));
         let position = 1 + others
             .iter()
@@ -152,22 +154,24 @@ impl EditTarget {
     }
 
     /// Parses the submitted form into a change to the backend.
-    fn change(&self, form: &Fields) -> Result<BackendChange, OpsError> {
+    fn parse_change(&self, form: &Fields) -> Result<BackendChange, OpsError> {
         if self.others.contains(&self.backend.name) {
-            return Err(OpsError::Field(i18n::text!("another backend already has this name")));
+            return Err(OpsError::InvalidInput(i18n::text!(
+                "another backend already has this name"
+            )));
         }
-        let sent = self.backend.fields().into_iter().filter_map(|info| {
+        let submitted = self.backend.fields().into_iter().filter_map(|info| {
             let value = submitted_value(form, &info.name, &info)?;
             Some((info.name, Value::Text(value)))
         });
         Ok(BackendChange {
             kind: Some(self.backend.kind.clone()),
             position: form.raw("position").parse().ok(),
-            settings: sent.collect(),
+            settings: submitted.collect(),
         })
     }
 
-    fn positions(&self, chosen: usize) -> Vec<Choice> {
+    fn position_choices(&self, selected: usize) -> Vec<Choice> {
         let after = self.others.iter().map(|other| match other.as_str() {
             BackendInfo::LOCAL => t("After local accounts").to_owned(),
             other => t1("After {0}", other),
@@ -176,51 +180,51 @@ impl EditTarget {
         let choice = |(position, label): (usize, String)| Choice {
             value: position.to_string(),
             label,
-            is_selected: position == chosen,
+            is_selected: position == selected,
         };
         (1..).zip(labels).map(choice).collect()
     }
 }
 
 /// Renders the form, preserving the submitted values after a test or an error.
-async fn show(request: &PageRequest, edited: EditTarget, result: Option<Result<SourceReport, OpsError>>) -> PageResult {
-    let source = &edited.backend;
+async fn show(request: &PageRequest, target: EditTarget, result: Option<Result<SourceReport, OpsError>>) -> PageResult {
+    let backend = &target.backend;
     let form = &request.form;
     let field = |info: ops::properties::Property| {
         let id = info.name.clone();
         SettingField::new(info, &id).with_submitted(form)
     };
-    let mut fields: Vec<SettingField> = source.fields().into_iter().map(field).collect();
-    let main = Kind::named(&source.kind).map_or(0, |kind| kind.main_settings);
-    let more_fields = fields.split_off(main.min(fields.len()));
+    let mut fields: Vec<SettingField> = backend.fields().into_iter().map(field).collect();
+    let main_count = Kind::from_name(&backend.kind).map_or(0, |kind| kind.main_setting_count);
+    let more_fields = fields.split_off(main_count.min(fields.len()));
     let is_changed = |field: &SettingField| {
         submitted_value(form, &field.id, &field.info).unwrap_or_else(|| field.was.clone())
             != field.info.default.to_string()
     };
 
     let origins = [
-        request.services().web_client.origin(&source.host),
+        request.services().web_client.origin(&backend.host),
         request.origin.clone(),
     ];
     let (report, error) = result.map_or((None, None), |result| (result.clone().ok(), result.err()));
     let page = Page {
         frame: request
-            .frame(&t2("{0} for {1}", sources::kind_label(&source.kind), &source.host))
+            .frame(&t2("{0} for {1}", sources::kind_label(&backend.kind), &backend.host))
             .await,
-        positions: edited.positions(form.raw("position").parse().unwrap_or(source.position)),
+        positions: target.position_choices(form.raw("position").parse().unwrap_or(backend.position)),
         has_more: more_fields.iter().any(is_changed),
-        callbacks: if source.kind == "oidc" {
+        callbacks: if backend.kind == "oidc" {
             origins.into_iter().map(|origin| origin + sign_on::CALLBACK).collect()
         } else {
             Vec::new()
         },
         person: form.get("test-person"),
         error: error.as_ref().map(translate_message),
-        is_new: edited.is_new,
-        source: edited.backend,
+        is_new: target.is_new,
+        source: target.backend,
         fields,
         more_fields,
         report,
     };
-    Ok(rendered_with(&page, error.as_ref()))
+    Ok(render_with_status(&page, error.as_ref()))
 }

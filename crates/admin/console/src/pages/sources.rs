@@ -7,10 +7,10 @@ use ops::{
 };
 
 use crate::{
-    error_page::rendered,
+    error_page::render_html,
     fields::with_query,
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -18,9 +18,9 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/sources", ListBackends::NEEDS, page),
-        Route::post("/sources/compare", SyncBackend::NEEDS, sync),
-        Route::post("/sources/remove", RemoveBackend::NEEDS, remove),
+        Route::get("/sources", ListBackends::PERMISSION, page),
+        Route::post("/sources/compare", SyncBackend::PERMISSION, sync),
+        Route::post("/sources/remove", RemoveBackend::PERMISSION, remove),
     ]
 }
 
@@ -30,7 +30,7 @@ const SYNC_WAIT_SECS: u64 = 10;
 #[derive(Template)]
 #[template(path = "sources.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     hosts: Vec<String>,
     host: String,
     sources: Vec<BackendInfo>,
@@ -39,17 +39,17 @@ struct Page {
 
 async fn page(request: PageRequest) -> PageResult {
     let (hosts, host) = request.hosts().await?;
-    let sources = request
+    let backends = request
         .call(ListBackends {
             host: Some(host.clone()),
         })
         .await?
         .sources;
-    Ok(rendered(&Page {
+    Ok(render_html(&Page {
         frame: request.frame(t("Authentication backends")).await,
         hosts,
         host,
-        sources,
+        sources: backends,
         kinds: KINDS,
     }))
 }
@@ -70,7 +70,7 @@ async fn sync(request: PageRequest) -> PageResult {
         Some(_) => Label("The sync is complete. See the result below."),
         None => Label("The sync is running. Reload this page to see the result."),
     };
-    Ok(request.done(&next, notice))
+    Ok(request.redirect_with_notice(&next, notice))
 }
 
 async fn remove(request: PageRequest) -> PageResult {
@@ -78,7 +78,7 @@ async fn remove(request: PageRequest) -> PageResult {
     let name = request.form.get("name");
     let next = path(&host);
     request.call(RemoveBackend { host, name }).await?;
-    Ok(request.done(&next, Label("The authentication backend was removed.")))
+    Ok(request.redirect_with_notice(&next, Label("The authentication backend was removed.")))
 }
 
 /// Returns the URL of a host's backend list.
@@ -88,5 +88,5 @@ pub(crate) fn path(host: &str) -> String {
 
 /// Returns the display name for a backend kind.
 pub(super) fn kind_label(kind: &str) -> String {
-    Kind::named(kind).map_or_else(|_| kind.to_owned(), |kind| translate_message(kind.label))
+    Kind::from_name(kind).map_or_else(|_| kind.to_owned(), |kind| translate_message(kind.label))
 }

@@ -14,11 +14,11 @@ use ops::{
 };
 
 use crate::{
-    chart::{Charts, DAY_METRICS, TimeAxis},
-    error_page::rendered,
+    chart::{Charts, DAILY_METRICS, TimeAxis},
+    error_page::render_html,
     fields::with_query,
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -26,15 +26,15 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/statistics", ShowStatistics::NEEDS, page),
-        Route::get("/statistics/export", ShowStatistics::NEEDS, export),
+        Route::get("/statistics", ShowStatistics::PERMISSION, page),
+        Route::get("/statistics/export", ShowStatistics::PERMISSION, export),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "statistics.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     hosts: Vec<String>,
     host: String,
     days: u32,
@@ -70,18 +70,18 @@ async fn page(request: PageRequest) -> PageResult {
     let days = selection.days.to_string();
     let page = Page {
         frame: request.frame(t("Statistics")).await,
-        charts: Charts::new(DAY_METRICS, &[(&selection.host, &selection.statistics)], &axis),
+        charts: Charts::new(DAILY_METRICS, &[(&selection.host, &selection.statistics)], &axis),
         file: with_query("/statistics/export", &[("host", &selection.host), ("days", &days)]),
         hosts: selection.hosts,
         host: selection.host,
         days: selection.days,
     };
-    Ok(rendered(&page))
+    Ok(render_html(&page))
 }
 
 async fn export(request: PageRequest) -> PageResult {
     let selection = Selection::load(&request).await?;
-    let rows = selection.statistics.iter().map(csv);
+    let rows = selection.statistics.iter().map(to_csv_line);
     let file = std::iter::once(CSV_HEADER.to_owned()).chain(rows).collect::<String>();
     let headers = [
         (CONTENT_TYPE, "text/csv; charset=utf-8"),
@@ -90,7 +90,7 @@ async fn export(request: PageRequest) -> PageResult {
     Ok((headers, file).into_response())
 }
 
-fn csv(day: &HostDay) -> String {
+fn to_csv_line(day: &HostDay) -> String {
     let HostDay {
         day: at,
         active_accounts,
@@ -105,8 +105,8 @@ fn csv(day: &HostDay) -> String {
 impl Selection {
     async fn load(request: &PageRequest) -> Result<Self, OpsError> {
         let (hosts, host) = request.hosts().await?;
-        let wanted = request.query.raw("days").parse::<u32>().ok();
-        let days = wanted.filter(|wanted| RANGES.iter().any(|(days, _)| days == wanted));
+        let requested = request.query.raw("days").parse::<u32>().ok();
+        let days = requested.filter(|requested| RANGES.iter().any(|(days, _)| days == requested));
         let days = days.unwrap_or(RANGES[0].0);
         let statistics = request
             .call(ShowStatistics {

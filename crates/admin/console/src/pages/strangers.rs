@@ -9,8 +9,8 @@ use ops::{
 };
 
 use crate::{
-    error_page::rendered,
-    frame::Frame,
+    error_page::render_html,
+    frame::PageLayout,
     language::{Label, filters, t},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -18,15 +18,15 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/abuse/strangers", ListHosts::NEEDS, page),
-        Route::post("/hosts/{host}/strangers", SetHostStrangerPolicy::NEEDS, set),
+        Route::get("/abuse/strangers", ListHosts::PERMISSION, page),
+        Route::post("/hosts/{host}/strangers", SetHostStrangerPolicy::PERMISSION, set),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "strangers.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     rows: Vec<Row>,
 }
 
@@ -48,7 +48,7 @@ async fn page(request: PageRequest) -> PageResult {
         host: host.domain,
         choices: choices(Some(host.strangers)),
     };
-    Ok(rendered(&Page {
+    Ok(render_html(&Page {
         frame: request.frame(t("Messages from strangers")).await,
         rows: hosts.into_iter().map(row).collect(),
     }))
@@ -63,15 +63,15 @@ async fn set(request: PageRequest) -> PageResult {
             body: PolicyName { policy },
         })
         .await?;
-    Ok(request.done("/abuse/strangers", Label("The policy was saved.")))
+    Ok(request.redirect_with_notice("/abuse/strangers", Label("The policy was saved.")))
 }
 
 /// Returns an option for every policy.
-pub(super) fn choices(chosen: Option<StrangerPolicy>) -> Vec<Choice> {
+pub(super) fn choices(selected: Option<StrangerPolicy>) -> Vec<Choice> {
     let choice = |policy: StrangerPolicy| Choice {
         value: policy.as_str(),
         label: label(policy),
-        is_chosen: chosen == Some(policy),
+        is_chosen: selected == Some(policy),
     };
     StrangerPolicy::ALL.map(choice).into()
 }

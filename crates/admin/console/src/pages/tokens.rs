@@ -11,9 +11,9 @@ use ops::{
 
 use super::roles;
 use crate::{
-    error_page::{self, rendered},
+    error_page::{self, render_html},
     fields::Choice,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, t, t1, translate_message},
     page_request::{PageRequest, PageResult, Rejection},
     routes::Route,
@@ -21,16 +21,16 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/tokens", ListTokens::NEEDS, page),
-        Route::post("/tokens", CreateToken::NEEDS, add),
-        Route::post("/tokens/revoke", RevokeToken::NEEDS, revoke),
+        Route::get("/tokens", ListTokens::PERMISSION, page),
+        Route::post("/tokens", CreateToken::PERMISSION, add),
+        Route::post("/tokens/revoke", RevokeToken::PERMISSION, revoke),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "tokens.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     rows: Vec<TokenInfo>,
     roles: Vec<Choice>,
     /// A newly created token, which is shown only once.
@@ -52,7 +52,7 @@ enum Outcome {
 }
 
 /// Maximum token lifetime (ten years).
-const DAYS_MAX: i64 = 3_650;
+const MAX_LIFETIME_DAYS: i64 = 3_650;
 
 async fn page(request: PageRequest) -> PageResult {
     show(&request, Outcome::NotSubmitted).await
@@ -73,7 +73,7 @@ async fn add(request: PageRequest) -> PageResult {
         .form
         .get("scopes")
         .split([' ', ','])
-        .filter(|it| !it.is_empty())
+        .filter(|scope| !scope.is_empty())
         .map(str::to_owned)
         .collect();
 
@@ -98,7 +98,7 @@ async fn add(request: PageRequest) -> PageResult {
 async fn revoke(request: PageRequest) -> PageResult {
     let name = request.form.get("name");
     match request.call(RevokeToken { name: name.clone() }).await {
-        Ok(()) => Ok(request.done("/tokens", Label("The token was revoked."))),
+        Ok(()) => Ok(request.redirect_with_notice("/tokens", Label("The token was revoked."))),
         Err(error) => show(&request, Outcome::Failed(error)).await,
     }
 }
@@ -107,7 +107,7 @@ async fn revoke(request: PageRequest) -> PageResult {
 fn expiry(days: &str) -> Result<Option<Timestamp>, ()> {
     match days.parse() {
         _ if days.is_empty() => Ok(None),
-        Ok(days @ 1..=DAYS_MAX) => Ok(Some(Timestamp::now() + SignedDuration::from_hours(days * 24))),
+        Ok(days @ 1..=MAX_LIFETIME_DAYS) => Ok(Some(Timestamp::now() + SignedDuration::from_hours(days * 24))),
         _ => Err(()),
     }
 }
@@ -140,10 +140,10 @@ async fn show(request: &PageRequest, outcome: Outcome) -> PageResult {
             status = StatusCode::UNPROCESSABLE_ENTITY;
             page.days_error = Some(t1(
                 "enter 1 to {0} days, or leave the field empty for a token that never expires",
-                DAYS_MAX,
+                MAX_LIFETIME_DAYS,
             ));
         }
-        Outcome::Failed(error @ (OpsError::TokenName | OpsError::TokenExists(_))) => {
+        Outcome::Failed(error @ (OpsError::InvalidTokenName | OpsError::TokenExists(_))) => {
             status = error_page::status(&error);
             page.name_error = Some(translate_message(&error));
         }
@@ -152,5 +152,5 @@ async fn show(request: &PageRequest, outcome: Outcome) -> PageResult {
             page.error = Some(translate_message(&error));
         }
     }
-    Ok((status, rendered(&page)).into_response())
+    Ok((status, render_html(&page)).into_response())
 }

@@ -11,10 +11,10 @@ use ops::{
 };
 
 use crate::{
-    error_page::rendered_with,
+    error_page::render_with_status,
     fields::Fields,
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{filters, t, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -22,15 +22,15 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/trace", TraceMessages::NEEDS, page),
-        Route::post("/trace/search", TraceMessages::NEEDS, search),
+        Route::get("/trace", TraceMessages::PERMISSION, page),
+        Route::post("/trace/search", TraceMessages::PERMISSION, search),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "trace.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     /// The sender's JID. Like `to`, `day` and `time`, it is the current value of the search form.
     from: String,
     to: String,
@@ -52,11 +52,11 @@ async fn page(request: PageRequest) -> PageResult {
 
 /// Looks up delivery traces. The search is recorded in the audit log.
 async fn search(request: PageRequest) -> PageResult {
-    let found = match read_search(&request.form) {
+    let result = match read_search(&request.form) {
         Ok(search) => request.call(search).await,
         Err(error) => Err(error),
     };
-    show(&request, &request.form, Some(found)).await
+    show(&request, &request.form, Some(result)).await
 }
 
 fn read_search(form: &Fields) -> Result<TraceMessages, OpsError> {
@@ -68,7 +68,7 @@ fn read_search(form: &Fields) -> Result<TraceMessages, OpsError> {
         None
     } else {
         let at = format::parse_time(&format!("{day}T{time}"));
-        Some(at.ok_or_else(|| OpsError::Field(text!("enter a date and a time, such as 2026-11-28 and 14:30")))?)
+        Some(at.ok_or_else(|| OpsError::InvalidInput(text!("enter a date and a time, such as 2026-11-28 and 14:30")))?)
     };
     Ok(TraceMessages {
         from: form.get("from"),
@@ -77,10 +77,10 @@ fn read_search(form: &Fields) -> Result<TraceMessages, OpsError> {
     })
 }
 
-async fn show(request: &PageRequest, fields: &Fields, found: Option<Result<MessageTraces, OpsError>>) -> PageResult {
-    let (report, failure) = found
+async fn show(request: &PageRequest, fields: &Fields, result: Option<Result<MessageTraces, OpsError>>) -> PageResult {
+    let (report, failure) = result
         .transpose()
-        .map_or_else(|error| (None, Some(error)), |it| (it, None));
+        .map_or_else(|error| (None, Some(error)), |traces| (traces, None));
     let now = Timestamp::now();
     let page = Page {
         frame: request.frame(t("Delivery trace")).await,
@@ -94,7 +94,7 @@ async fn show(request: &PageRequest, fields: &Fields, found: Option<Result<Messa
         report,
         error: failure.as_ref().map(translate_message),
     };
-    Ok(rendered_with(&page, failure.as_ref()))
+    Ok(render_with_status(&page, failure.as_ref()))
 }
 
 fn has_failed_push(message: &MessageTrace) -> bool {

@@ -8,10 +8,10 @@ use ops::{
 
 use super::account_nav::AccountNav;
 use crate::{
-    error_page::rendered_with,
+    error_page::render_with_status,
     fields::Fields,
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{Label, filters, translate_message},
     page_request::{PageRequest, PageResult},
     routes::Route,
@@ -19,15 +19,15 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/accounts/{address}/vcard", ShowVcard::NEEDS, page),
-        Route::post("/accounts/{address}/vcard", SetVcard::NEEDS, set),
+        Route::get("/accounts/{address}/vcard", ShowVcard::PERMISSION, page),
+        Route::post("/accounts/{address}/vcard", SetVcard::PERMISSION, set),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "vcard.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     nav: AccountNav,
     info: Vcard,
     fields: Vec<Field>,
@@ -47,17 +47,17 @@ async fn page(request: PageRequest) -> PageResult {
 }
 
 async fn set(request: PageRequest) -> PageResult {
-    let set = request
+    let result = request
         .call(SetVcard {
             jid: request.param("address").to_owned(),
             body: parse_form(&request.form),
         })
         .await
         .map(drop);
-    match set {
+    match result {
         Ok(()) => {
             let path = super::account::path(request.param("address"));
-            Ok(request.done(&format!("{path}{SUBPAGE}"), Label("The vCard was saved.")))
+            Ok(request.redirect_with_notice(&format!("{path}{SUBPAGE}"), Label("The vCard was saved.")))
         }
         Err(error) => show(&request, Some(error)).await,
     }
@@ -101,16 +101,16 @@ fn fields(card: &VcardFields) -> Vec<Field> {
 async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let nav = AccountNav::find(request, SUBPAGE).await?;
     let info = request.call(ShowVcard { jid: nav.jid.clone() }).await?;
-    let shown = match failure {
+    let values = match failure {
         Some(_) => parse_form(&request.form),
         None => info.fields.clone(),
     };
     let page = Page {
         frame: request.frame(&nav.jid).await,
-        fields: fields(&shown),
+        fields: fields(&values),
         error: failure.as_ref().map(translate_message),
         info,
         nav,
     };
-    Ok(rendered_with(&page, failure.as_ref()))
+    Ok(render_with_status(&page, failure.as_ref()))
 }

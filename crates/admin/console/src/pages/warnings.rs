@@ -8,7 +8,7 @@ use ops::{
 };
 
 use crate::{
-    fields::segment,
+    fields::encode_segment,
     format,
     language::{Label, filters, translate_message},
     page_request::{PageRequest, PageResult},
@@ -17,9 +17,9 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::post("/warnings/dismiss", DismissWarning::NEEDS, dismiss),
-        Route::post("/warnings/restore", RestoreWarning::NEEDS, restore),
-        Route::post("/warnings/check", RerunChecks::NEEDS, check),
+        Route::post("/warnings/dismiss", DismissWarning::PERMISSION, dismiss),
+        Route::post("/warnings/restore", RestoreWarning::PERMISSION, restore),
+        Route::post("/warnings/check", RerunChecks::PERMISSION, check),
     ]
 }
 
@@ -72,11 +72,11 @@ impl WarningsView {
     /// Loads the warnings. Returns `None` if the user lacks server-wide read access or the database is unavailable.
     pub(super) async fn load(request: &PageRequest) -> Option<Self> {
         let list = request.call(ReadWarnings).await.ok()?;
-        let (dismissed, shown): (Vec<_>, Vec<_>) = list.warnings.iter().partition(|warning| warning.is_dismissed);
+        let (dismissed, active): (Vec<_>, Vec<_>) = list.warnings.iter().partition(|warning| warning.is_dismissed);
         let key_warnings = list.warnings.iter().filter(|warning| warning.topic() == KEY_TOPIC.0);
         Some(Self {
             nodes_without_key: key_warnings.map(|warning| warning.nodes.len()).sum(),
-            shown: shown.into_iter().map(Row::new).collect(),
+            shown: active.into_iter().map(Row::new).collect(),
             dismissed: dismissed.into_iter().map(Row::new).collect(),
             checked: list.checked_at,
             is_checking: list.is_checking,
@@ -103,9 +103,9 @@ fn remedy(warning: &Warning) -> (String, Label) {
     let topic = warning.topic();
     match (
         warning.node_link_name(),
-        REMEDIES.iter().find(|(known, ..)| *known == topic),
+        REMEDIES.iter().find(|(key, ..)| *key == topic),
     ) {
-        (Some(name), _) => (format!("/cluster/nodes/{}", segment(name)), Label("View node")),
+        (Some(name), _) => (format!("/cluster/nodes/{}", encode_segment(name)), Label("View node")),
         (None, Some((_, path, label))) => ((*path).to_owned(), *label),
         (None, None) => ("/manual/troubleshooting.html".to_owned(), Label("Read the manual")),
     }
@@ -142,5 +142,5 @@ async fn check(request: PageRequest) -> PageResult {
 
 fn redirect_to_overview(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> PageResult {
     result?;
-    Ok(request.done("/", notice))
+    Ok(request.redirect_with_notice("/", notice))
 }

@@ -6,7 +6,7 @@ use axum::{
     response::{IntoResponse, Redirect},
 };
 use ops::{
-    Actor, Needs, Operation as _, Services,
+    Actor, Operation as _, Permission, Services,
     invitations::CreateInvitation,
     server::{Listener, ShowServer},
 };
@@ -14,9 +14,9 @@ use ops::{
 use super::invitations::NewLink;
 use crate::{
     chat,
-    error_page::rendered,
+    error_page::render_html,
     format,
-    frame::Frame,
+    frame::PageLayout,
     language::{filters, t},
     page_request::{PageRequest, PageResult, Rejection},
     routes::Route,
@@ -24,15 +24,15 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/welcome", ShowServer::NEEDS, page),
-        Route::get("/chat", Needs::Login, open_chat),
+        Route::get("/welcome", ShowServer::PERMISSION, page),
+        Route::get("/chat", Permission::AnyAdmin, open_chat),
     ]
 }
 
 #[derive(Template)]
 #[template(path = "welcome.html")]
 struct Page {
-    frame: Frame,
+    frame: PageLayout,
     /// The current user's domain.
     host: String,
     /// The invitation created during setup, if it is still valid.
@@ -58,17 +58,17 @@ async fn page(request: PageRequest) -> PageResult {
 
     let frame = request.frame(t("Welcome! Your server is ready.")).await;
     let host = frame.who.rsplit('@').next().unwrap_or_default().to_owned();
-    let chat_page = &request.services().web_client;
-    let has_chat = chat_page.package().await.is_some();
+    let web_client = &request.services().web_client;
+    let has_chat = web_client.find_package().await.is_some();
     let links = match &request.first_invitation {
         Some(token) => request.services().invitations.links(token).await.ok(),
         None => None,
     };
 
-    Ok(rendered(&Page {
+    Ok(render_html(&Page {
         made: links.map(NewLink::from),
         has_chat,
-        is_chat_missing: chat_page.is_enabled() && !has_chat,
+        is_chat_missing: web_client.is_enabled() && !has_chat,
         host,
         frame,
         is_local: server.listeners.iter().all(is_loopback),
@@ -82,12 +82,12 @@ async fn page(request: PageRequest) -> PageResult {
 /// Returns `None` on failure, in which case the welcome page shows a button for creating one.
 pub(super) async fn invite(services: &Services, owner: &Actor) -> Option<String> {
     let contact = owner.to_string();
-    let new = CreateInvitation {
+    let invitation = CreateInvitation {
         host: contact.rsplit('@').next()?.to_owned(),
         contact,
         ..CreateInvitation::default()
     };
-    let links = services.call(owner, new).await.ok()?;
+    let links = services.call(owner, invitation).await.ok()?;
     links.page.rsplit('/').next().map(str::to_owned)
 }
 
@@ -95,13 +95,13 @@ pub(super) async fn invite(services: &Services, owner: &Actor) -> Option<String>
 async fn open_chat(request: PageRequest) -> PageResult {
     let services = request.services();
     let jid = request.actor().to_string();
-    if services.web_client.package().await.is_none() {
+    if services.web_client.find_package().await.is_none() {
         let message = t("The web client is disabled or not installed.");
         return Err(Rejection::new(StatusCode::NOT_FOUND, message));
     }
 
     let ticket = if request.user.is_recently_authenticated {
-        logins::chat_ticket(services, request.actor(), &request.user.token)
+        logins::issue_web_client_ticket(services, request.actor(), &request.user.token)
             .await?
             .reveal()
     } else {

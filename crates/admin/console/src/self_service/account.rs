@@ -5,7 +5,7 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Redirect},
 };
-use logins::self_service::{AddressUpdate, OwnAccount, User};
+use logins::self_service::{AccountOverview, AddressUpdate, User};
 use ops::OpsError;
 
 use super::{PATH, PortalRequest, PortalResult, error_text, login};
@@ -13,7 +13,7 @@ use crate::{
     brand::Brand,
     chat,
     chat_apps::Platform,
-    error_page::{rendered, rendered_with},
+    error_page::{render_html, render_with_status},
     fields::with_query,
     format,
     language::{Label, filters},
@@ -28,7 +28,7 @@ struct Page<'a> {
     brand: Brand,
     jid: &'a str,
     csrf: String,
-    account: OwnAccount,
+    account: AccountOverview,
     /// Link to the web client, if it is available.
     chat: Option<String>,
     /// The identity providers that the user must log in with before they can create a device password. Empty if that is
@@ -88,7 +88,7 @@ pub(super) async fn add_device(request: PortalRequest, user: User) -> PortalResu
     };
     // The Android client Conversations and its forks can set up an account by scanning a QR code with this payload.
     let payload = serde_json::json!({"protocol": "xmpp", "address": jid, "password": password});
-    Ok(rendered(&DevicePage {
+    Ok(render_html(&DevicePage {
         brand: request.brand_for(&user),
         jid,
         name: &name,
@@ -148,9 +148,9 @@ fn notice_url(key: &str) -> String {
 
 async fn show(request: &PortalRequest, user: &User, error: Option<OpsError>) -> PortalResult {
     let services = request.ops().services();
-    let account = request.ops().show(user).await?;
+    let account = request.ops().account_overview(user).await?;
     let mut providers = sign_on::user_links(services, user.jid.domain(), PATH);
-    providers.retain(|_| account.is_in_source && !account.can_add_device);
+    providers.retain(|_| account.is_managed_by_backend && !account.can_add_device);
     let notice = NOTICES.into_iter().find(|(key, _)| *key == request.fields.raw("done"));
     let page = Page {
         brand: request.brand_for(user),
@@ -158,7 +158,7 @@ async fn show(request: &PortalRequest, user: &User, error: Option<OpsError>) -> 
         csrf: user.token.csrf(),
         chat: services
             .web_client
-            .package()
+            .find_package()
             .await
             .map(|_| chat::path(user.jid.as_str(), None)),
         notice: notice.map(|(_, notice)| notice),
@@ -166,5 +166,5 @@ async fn show(request: &PortalRequest, user: &User, error: Option<OpsError>) -> 
         providers,
         account,
     };
-    Ok(rendered_with(&page, error.as_ref()))
+    Ok(render_with_status(&page, error.as_ref()))
 }

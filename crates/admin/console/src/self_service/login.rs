@@ -14,7 +14,7 @@ use super::{PATH, PortalRequest, PortalResult, error_text};
 use crate::{
     brand::Brand,
     cookies::{self, Cookie},
-    error_page::{self, rendered},
+    error_page::{self, render_html},
     language::filters,
     sign_on::{self, Link, Site},
 };
@@ -48,7 +48,7 @@ pub(super) fn show(request: &PortalRequest, status: StatusCode, error: Option<St
         providers: sign_on::user_links(request.ops().services(), &request.host, PATH),
         error,
     };
-    (status, rendered(&page)).into_response()
+    (status, render_html(&page)).into_response()
 }
 
 pub(super) async fn log_in(request: PortalRequest) -> PortalResult {
@@ -82,12 +82,12 @@ pub(super) async fn redeem_ticket(request: PortalRequest) -> PortalResult {
         None => None,
     };
     let cookie = token.and_then(|token| Cookie::User.set(&token.reveal(), request.portal.channel));
-    Ok(cookies::with(cookie, StatusCode::NO_CONTENT))
+    Ok(cookies::with_cookie(cookie, StatusCode::NO_CONTENT))
 }
 
 pub(super) async fn log_out(request: PortalRequest, user: User) -> PortalResult {
     request.ops().log_out(&user).await?;
-    Ok(cookies::with(
+    Ok(cookies::with_cookie(
         Cookie::User.unset(request.portal.channel),
         Redirect::to(PATH),
     ))
@@ -100,8 +100,8 @@ pub(super) async fn sign_on(request: PortalRequest) -> PortalResult {
 
 /// Handles the callback from the identity provider, replacing any existing login in this browser.
 pub(super) async fn sign_on_callback(request: PortalRequest) -> PortalResult {
-    let arrival = match site(&request).finish(&request.parts).await {
-        Ok(arrival) => arrival,
+    let callback = match site(&request).finish(&request.parts).await {
+        Ok(callback) => callback,
         Err(response) => return Ok(response),
     };
     if let Some(previous) = request.user().await? {
@@ -109,11 +109,11 @@ pub(super) async fn sign_on_callback(request: PortalRequest) -> PortalResult {
     }
     let token = request
         .ops()
-        .sign_on(&arrival.backend, &arrival.identity, request.client)
+        .sign_on(&callback.backend, &callback.identity, request.client)
         .await?;
-    Ok(cookies::with(
+    Ok(cookies::with_cookie(
         Cookie::SignOn.unset(request.portal.channel),
-        request.redirect_with_login(&token, &arrival.next),
+        request.redirect_with_login(&token, &callback.next),
     ))
 }
 
@@ -133,21 +133,21 @@ pub(super) async fn forgot_page(request: PortalRequest) -> PortalResult {
 ///
 /// The account is looked up in the background, so that the response time does not reveal whether it exists.
 pub(super) async fn request_reset(request: PortalRequest) -> PortalResult {
-    request.ops().admit_reset(request.client)?;
+    request.ops().check_reset_rate_limit(request.client)?;
     let ops = Arc::clone(&request.portal.ops);
     let host = request.host.clone();
     let address = request.fields.get("address");
     let client = request.client;
     let send = async move { ops.send_reset_link(&host, &address, client).await };
-    request.portal.changes.spawn(ops::on_behalf_of(client, send));
+    request.portal.tasks.spawn(ops::on_behalf_of(client, send));
     Ok(show_forgot(&request, true))
 }
 
 fn show_forgot(request: &PortalRequest, is_sent: bool) -> Response {
-    rendered(&ForgotPage {
+    render_html(&ForgotPage {
         brand: request.brand(),
         host: &request.host,
-        is_offered: request.ops().offers_reset(),
+        is_offered: request.ops().is_reset_available(),
         is_sent,
     })
 }

@@ -32,7 +32,7 @@ use crate::{
     cookies::{self, Cookie},
     error_page,
     fields::Fields,
-    invite::FORM_BYTES_MAX,
+    invite::MAX_FORM_BYTES,
     language::{self, t, translate_message},
     request_checks, sign_on,
 };
@@ -45,7 +45,7 @@ struct Portal {
     ops: Arc<SelfService>,
     channel: Channel,
     /// Tracks in-flight requests.
-    changes: TaskTracker,
+    tasks: TaskTracker,
 }
 
 /// A parsed request that has passed the access checks.
@@ -67,7 +67,7 @@ type PortalResult = Result<Response, OpsError>;
 /// Each request runs in a task that is spawned on `tasks`. Wait for these to finish before closing the database.
 ///
 /// [`invite_pages`]: crate::invite_pages
-pub fn account_pages(ops: Arc<SelfService>, channel: Channel, changes: &TaskTracker) -> Router {
+pub fn account_pages(ops: Arc<SelfService>, channel: Channel, tasks: &TaskTracker) -> Router {
     Router::new()
         .route(PATH, page(account::page))
         .route("/account/", page(account::page))
@@ -91,13 +91,13 @@ pub fn account_pages(ops: Arc<SelfService>, channel: Channel, changes: &TaskTrac
         .with_state(Portal {
             ops,
             channel,
-            changes: changes.clone(),
+            tasks: tasks.clone(),
         })
 }
 
 /// Middleware that validates a request and adds security headers to the response.
 pub(crate) async fn check(State(channel): State<Channel>, request: Request, next: Next) -> Response {
-    request_checks::serve_public(channel, error_page::bare, request, next).await
+    request_checks::serve_public(channel, error_page::without_layout, request, next).await
 }
 
 /// Returns the logged-in user, or `None` if there is no valid login cookie or the portal is disabled.
@@ -115,12 +115,12 @@ pub(crate) async fn user(
 
 /// Builds a GET route.
 fn page<F: Future<Output = PortalResult> + Send + 'static>(handler: fn(PortalRequest) -> F) -> MethodRouter<Portal> {
-    get(move |State(pages): State<Portal>, request: Request| pages.serve(request, handler))
+    get(move |State(portal): State<Portal>, request: Request| portal.serve(request, handler))
 }
 
 /// Builds a POST route that does not require a login.
 fn form<F: Future<Output = PortalResult> + Send + 'static>(handler: fn(PortalRequest) -> F) -> MethodRouter<Portal> {
-    post(move |State(pages): State<Portal>, request: Request| pages.serve(request, handler))
+    post(move |State(portal): State<Portal>, request: Request| portal.serve(request, handler))
 }
 
 /// Builds a POST route that requires a login and a matching CSRF token.
@@ -152,25 +152,28 @@ impl Portal {
         handler: impl FnOnce(PortalRequest) -> F,
     ) -> Response {
         if !self.ops.is_enabled() {
-            return error_page::bare(StatusCode::NOT_FOUND, t("Page not found."));
+            return error_page::without_layout(StatusCode::NOT_FOUND, t("Page not found."));
         }
         let Some(client) = request_checks::client_ip(&request).filter(|client| self.ops.is_ip_allowed(*client)) else {
-            return error_page::bare(StatusCode::FORBIDDEN, t("Logging in from your network is not allowed."));
+            return error_page::without_layout(
+                StatusCode::FORBIDDEN,
+                t("Logging in from your network is not allowed."),
+            );
         };
 
         let host = self
             .ops
             .services()
             .web_client
-            .domain_at(&request_checks::hostname(&request).unwrap_or_default());
+            .login_domain(&request_checks::hostname(&request).unwrap_or_default());
         let (parts, body) = request.into_parts();
         let fields = match parts.method.is_safe() {
             true => Fields::parse(parts.uri.query().unwrap_or_default().as_bytes()),
             // An oversized form is treated as empty.
-            false => Fields::parse(&to_bytes(body, FORM_BYTES_MAX).await.unwrap_or_default()),
+            false => Fields::parse(&to_bytes(body, MAX_FORM_BYTES).await.unwrap_or_default()),
         };
 
-        let changes = self.changes.clone();
+        let tasks = self.tasks.clone();
         let work = handler(PortalRequest {
             portal: self,
             parts,
@@ -179,10 +182,12 @@ impl Portal {
             fields,
         });
         let work = ops::on_behalf_of(client, language::Locale::current().scope(work));
-        match changes.spawn(work).await {
+        match tasks.spawn(work).await {
             Ok(Ok(response)) => response,
-            Ok(Err(error)) => error_page::bare(error_page::status(&error), &error_text(&error)),
-            Err(_) => error_page::bare(StatusCode::INTERNAL_SERVER_ERROR, t("The request failed. Try again.")),
+            Ok(Err(error)) => error_page::without_layout(error_page::status(&error), &error_text(&error)),
+            Err(_) => {
+                error_page::without_layout(StatusCode::INTERNAL_SERVER_ERROR, t("The request failed. Try again."))
+            }
         }
     }
 }
@@ -212,7 +217,7 @@ impl PortalRequest {
 
     /// Sets the login cookie and redirects to `path`.
     fn redirect_with_login(&self, token: &Token, path: &str) -> Response {
-        cookies::with(
+        cookies::with_cookie(
             Cookie::User.set(&token.reveal(), self.portal.channel),
             Redirect::to(path).into_response(),
         )

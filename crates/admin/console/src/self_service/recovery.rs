@@ -4,7 +4,7 @@ use askama::Template;
 use ops::OpsError;
 
 use super::{PortalRequest, PortalResult, error_text};
-use crate::{brand::Brand, error_page::rendered_with, language::filters};
+use crate::{brand::Brand, error_page::render_with_status, language::filters};
 
 #[derive(Template)]
 #[template(path = "user_recovery.html")]
@@ -46,5 +46,5 @@ async fn respond(request: &PortalRequest, is_submitted: bool) -> PortalResult {
         is_confirmed: is_submitted && error.is_none(),
         error: error.as_ref().map(error_text),
     };
-    Ok(rendered_with(&page, error.as_ref()))
+    Ok(render_with_status(&page, error.as_ref()))
 }

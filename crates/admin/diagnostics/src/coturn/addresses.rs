@@ -42,7 +42,7 @@ const PRIVATE_NETWORKS: [&str; 21] = [
 ///
 /// Hearth cannot see these addresses from inside its own container. The file is in the same directory as coturn's
 /// configuration.
-const CONTAINER_ADDRESSES: &str = "addresses";
+const CONTAINER_ADDRESSES_FILE: &str = "addresses";
 
 /// A relay's IP addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,7 +73,7 @@ impl Machine {
     /// Fails if the local network interfaces cannot be listed.
     pub fn detect(file: Option<&ConfigFile>) -> anyhow::Result<Self> {
         let Some(file) = file else { return Ok(Self::Remote) };
-        if let Ok(text) = fs::read_to_string(file.path().with_file_name(CONTAINER_ADDRESSES)) {
+        if let Ok(text) = fs::read_to_string(file.path().with_file_name(CONTAINER_ADDRESSES_FILE)) {
             let addresses = text.split_whitespace().filter_map(|word| word.parse().ok());
             return Ok(Self::ContainerHost(addresses.collect()));
         }
@@ -122,8 +122,8 @@ impl Machine {
             "this machine does not have the IP address {local}; to configure another machine, add --output -"
         );
 
-        let mut own = self.interface_addresses().iter().copied();
-        let ipv6 = own.find(|address| address.is_ipv6() && !is_private(*address) && resolved.contains(address));
+        let mut candidates = self.interface_addresses().iter().copied();
+        let ipv6 = candidates.find(|address| address.is_ipv6() && !is_private(*address) && resolved.contains(address));
         Ok(Addresses {
             public,
             local,
@@ -132,20 +132,24 @@ impl Machine {
     }
 
     fn public_address(&self, name: &str, resolved: &[IpAddr]) -> anyhow::Result<IpAddr> {
-        let public_of = |addresses: &[IpAddr]| {
-            let mut public: Vec<_> = addresses.iter().copied().filter(|address| !is_private(*address)).collect();
+        let filter_public = |addresses: &[IpAddr]| {
+            let mut public: Vec<_> = addresses
+                .iter()
+                .copied()
+                .filter(|address| !is_private(*address))
+                .collect();
             // WebRTC clients request only IPv4 relays, even when they connect over IPv6.
             if public.iter().any(IpAddr::is_ipv4) {
                 public.retain(IpAddr::is_ipv4);
             }
             public
         };
-        let named = public_of(resolved);
-        let own = public_of(self.interface_addresses());
-        if let Some(address) = named.iter().find(|address| own.contains(address)) {
+        let from_dns = filter_public(resolved);
+        let own = filter_public(self.interface_addresses());
+        if let Some(address) = from_dns.iter().find(|address| own.contains(address)) {
             return Ok(*address);
         }
-        match (named.as_slice(), own.iter().find(|address| address.is_ipv4())) {
+        match (from_dns.as_slice(), own.iter().find(|address| address.is_ipv4())) {
             ([address], None) => Ok(*address),
             // The name resolves, but only to private addresses. This is normal on Debian, whose /etc/hosts maps the
             // machine's own hostname to a loopback address, so use the interface's public address.
@@ -163,8 +167,9 @@ impl Machine {
         if matches!(self, Self::Remote) || self.interface_addresses().contains(&public) {
             return Ok(public);
         }
-        let mut own = self.interface_addresses().iter().copied();
-        own.find(|address| address.is_ipv4() && public.is_ipv4())
+        let mut candidates = self.interface_addresses().iter().copied();
+        candidates
+            .find(|address| address.is_ipv4() && public.is_ipv4())
             .with_context(|| format!("no local IP address matches {public}: specify one with --local-address"))
     }
 
@@ -205,7 +210,7 @@ mod tests {
     #[test]
     fn detects_addresses_or_asks_for_them() {
         // (interface addresses, DNS results, `--public-address`, expected result)
-        for (own, resolved, given, expected) in [
+        for (interfaces, resolved, explicit, expected) in [
             ("172.17.0.1 192.0.2.1", "192.0.2.1", "", Ok("192.0.2.1 192.0.2.1")),
             ("10.0.0.5 172.17.0.1", "192.0.2.1", "", Ok("192.0.2.1 10.0.0.5")),
             ("192.0.2.2", "192.0.2.1 192.0.2.2", "", Ok("192.0.2.2 192.0.2.2")),
@@ -225,14 +230,15 @@ mod tests {
             ("10.0.0.5", "", "127.0.0.1", Err("cannot send to")),
             ("", "192.0.2.1", "", Err("--local-address")),
         ] {
-            let found = Machine::Local(list(own)).addresses("turn", &list(resolved), list(given).pop(), None);
-            match (found, expected) {
-                (Ok(found), Ok(expected)) => {
-                    let found: Vec<_> = [found.public, found.local].into_iter().chain(found.ipv6).collect();
-                    assert_eq!(found, list(expected), "{own} / {resolved}");
+            let actual =
+                Machine::Local(list(interfaces)).addresses("turn", &list(resolved), list(explicit).pop(), None);
+            match (actual, expected) {
+                (Ok(actual), Ok(expected)) => {
+                    let actual: Vec<_> = [actual.public, actual.local].into_iter().chain(actual.ipv6).collect();
+                    assert_eq!(actual, list(expected), "{interfaces} / {resolved}");
                 }
-                (Err(error), Err(words)) => assert!(error.to_string().contains(words), "{error}"),
-                (found, expected) => panic!("{own} / {resolved}: {found:?}, not {expected:?}"),
+                (Err(error), Err(substring)) => assert!(error.to_string().contains(substring), "{error}"),
+                (actual, expected) => panic!("{interfaces} / {resolved}: {actual:?}, not {expected:?}"),
             }
         }
     }

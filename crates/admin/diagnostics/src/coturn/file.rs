@@ -60,7 +60,7 @@ impl ConfigFile {
     /// # Errors
     /// Fails if `path` is unreadable or is not a regular file.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
-        if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
+        if fs::metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
             bail!(
                 "{} is not a file; use --output - to print the configuration",
                 path.display()
@@ -97,8 +97,11 @@ impl ConfigFile {
     /// # Errors
     /// Fails if the file cannot be written.
     pub fn write(&self, configuration: &str) -> anyhow::Result<bool> {
-        let own_lines = self.parts().map_or("", |(_, own_lines)| own_lines);
-        let text = format!("{configuration}{}", own_lines.strip_prefix('\n').unwrap_or(own_lines));
+        let custom_lines = self.parts().map_or("", |(_, custom_lines)| custom_lines);
+        let text = format!(
+            "{configuration}{}",
+            custom_lines.strip_prefix('\n').unwrap_or(custom_lines)
+        );
         let written = self.back_up_if_hand_written().and_then(|()| self.replace(&text));
         written.with_context(|| format!("failed to write {}", self.path.display()))?;
         Ok(text != self.text)
@@ -119,18 +122,18 @@ impl ConfigFile {
     /// Replaces the file atomically, because coturn runs as an open relay if its configuration is missing or
     /// unreadable.
     fn replace(&self, text: &str) -> io::Result<()> {
-        let mut new = NamedTempFile::new_in(self.path.parent().unwrap_or(Path::new("/")))?;
-        new.write_all(text.as_bytes())?;
+        let mut temp_file = NamedTempFile::new_in(self.path.parent().unwrap_or(Path::new("/")))?;
+        temp_file.write_all(text.as_bytes())?;
         if Uid::effective().is_root() {
-            let before = fs::metadata(&self.path).ok();
+            let old_metadata = fs::metadata(&self.path).ok();
             let coturn_group = GROUPS.into_iter().find_map(|name| Group::from_name(name).ok()?);
-            let group = before.as_ref().map(fs::Metadata::gid).filter(|group| *group != 0);
+            let group = old_metadata.as_ref().map(fs::Metadata::gid).filter(|group| *group != 0);
             let group = group.or(coturn_group.map(|group| group.gid.as_raw()));
-            fchown(new.as_file(), before.as_ref().map(fs::Metadata::uid), group)?;
-            new.as_file().set_permissions(Permissions::from_mode(0o640))?;
+            fchown(temp_file.as_file(), old_metadata.as_ref().map(fs::Metadata::uid), group)?;
+            temp_file.as_file().set_permissions(Permissions::from_mode(0o640))?;
         }
-        new.as_file().sync_all()?;
-        new.persist(&self.path)?;
+        temp_file.as_file().sync_all()?;
+        temp_file.persist(&self.path)?;
         Ok(())
     }
 }

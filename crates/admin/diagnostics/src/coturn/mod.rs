@@ -94,8 +94,8 @@ log-file=stdout
 
     fn address_lines(&self) -> Vec<String> {
         let Addresses { public, local, ipv6 } = self.addresses;
-        let own = [local].into_iter().chain(ipv6);
-        let mut lines: Vec<_> = own.map(|address| format!("relay-ip={address}")).collect();
+        let relay_addresses = [local].into_iter().chain(ipv6);
+        let mut lines: Vec<_> = relay_addresses.map(|address| format!("relay-ip={address}")).collect();
         if public != local {
             lines.push(format!("external-ip={public}/{local}"));
         }

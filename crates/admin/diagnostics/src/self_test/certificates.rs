@@ -10,7 +10,9 @@ use cluster::Targets;
 use i18n::{Text, text};
 use protocol::sasl::scram::Hash;
 use serde::{Deserialize, Serialize};
-use transport::{CertificateDetails, InvalidCertificate, Io, TlsClient, TlsConnected, TlsTarget, TrustAnchors};
+use transport::{
+    CertificateDetails, InvalidCertificatePolicy, Io, TlsClient, TlsClientConnection, TlsTarget, TrustAnchors,
+};
 
 use super::{STEP_TIMEOUT, SelfTester, StepResult, failed, skipped};
 
@@ -36,7 +38,7 @@ pub(super) struct Verifier<'a> {
     anchors: TrustAnchors,
     /// The certificates that the nodes were serving when the test began. A certificate can be renewed during the test,
     /// so the list is fetched again before a mismatch is reported.
-    before: ClusterCertificates,
+    initial_certificates: ClusterCertificates,
 }
 
 /// The certificates served by any node.
@@ -52,19 +54,24 @@ impl<'a> Verifier<'a> {
             tester,
             // Other checks report files that cannot be read.
             anchors: TrustAnchors::read(&tester.certificates.ca_files(), true).unwrap_or_default(),
-            before: ClusterCertificates::fetch(tester).await,
+            initial_certificates: ClusterCertificates::fetch(tester).await,
         }
     }
 
     /// Returns whether every peer responded, which implies that all of them support the self-test.
     pub(super) fn all_peers_responded(&self) -> bool {
-        self.before.is_complete
+        self.initial_certificates.is_complete
     }
 
     /// Performs the TLS handshake, accepting any certificate. The caller must verify the certificate before sending
     /// anything.
-    pub(super) async fn handshake(&self, io: Io, name: &str, alpn: Option<&str>) -> Result<TlsConnected, String> {
-        let client = TlsClient::new(self.anchors.clone(), InvalidCertificate::Report, STEP_TIMEOUT / 2);
+    pub(super) async fn handshake(
+        &self,
+        io: Io,
+        name: &str,
+        alpn: Option<&str>,
+    ) -> Result<TlsClientConnection, String> {
+        let client = TlsClient::new(self.anchors.clone(), InvalidCertificatePolicy::Report, STEP_TIMEOUT / 2);
         let client = client.map_err(|error| error.to_string())?;
         let target = TlsTarget {
             domain: name.trim_matches(['[', ']']),
@@ -81,7 +88,7 @@ impl<'a> Verifier<'a> {
         &'b self,
         domain: &'b str,
         port: u16,
-        connected: &TlsConnected,
+        connected: &TlsClientConnection,
     ) -> impl Future<Output = StepResult<()>> + use<'a, 'b> {
         let presented = PresentedCertificate::from_connection(connected);
         async move {
@@ -124,12 +131,12 @@ impl<'a> Verifier<'a> {
     /// Returns `None` if no match was found but some peer did not respond, since the certificate could belong to that
     /// peer.
     pub(super) async fn is_own(&self, presented: &PresentedCertificate) -> Option<bool> {
-        if self.before.hashes.contains(&presented.hash) {
+        if self.initial_certificates.hashes.contains(&presented.hash) {
             return Some(true);
         }
-        let after = ClusterCertificates::fetch(self.tester).await;
-        let is_own = after.hashes.contains(&presented.hash);
-        (is_own || after.is_complete).then_some(is_own)
+        let current = ClusterCertificates::fetch(self.tester).await;
+        let is_own = current.hashes.contains(&presented.hash);
+        (is_own || current.is_complete).then_some(is_own)
     }
 }
 
@@ -143,7 +150,7 @@ pub(super) struct PresentedCertificate {
 }
 
 impl PresentedCertificate {
-    pub(super) fn from_connection(connected: &TlsConnected) -> Self {
+    pub(super) fn from_connection(connected: &TlsClientConnection) -> Self {
         let certificate = connected.certificate.as_ref();
         let details = certificate.and_then(|cert| CertificateDetails::parse(cert).ok());
         let (issuer, fingerprint) = details.map(|cert| (cert.issuer, cert.fingerprint)).unwrap_or_default();

@@ -8,7 +8,7 @@ use protocol::{
     stream::{Frame, Limits, StreamHeader},
 };
 use stream::{Connection, ConnectionError, SocketConnection};
-use transport::{Io, TlsConnected};
+use transport::{Io, TlsClientConnection};
 
 use super::{
     SUBJECT, SelfTester, StepResult,
@@ -51,7 +51,7 @@ impl Translatable for ClientError {
             Self::Stanza(error) => {
                 Text::untranslated(format_condition(error.condition.as_str(), error.text.as_deref()))
             }
-            Self::Sasl(why) | Self::Network(why) => Text::untranslated(why),
+            Self::Sasl(reason) | Self::Network(reason) => Text::untranslated(reason),
             Self::NoStartTls => text!("STARTTLS is not offered"),
             Self::Closed => text!("the stream was closed"),
             Self::Unexpected => text!("unexpected response"),
@@ -69,7 +69,7 @@ impl SelfTester {
         domain: &str,
         service: &Service,
         verifier: &Verifier<'_>,
-    ) -> StepResult<TlsConnected> {
+    ) -> StepResult<TlsClientConnection> {
         let (socket, address) = service.connect().await?;
         let connected = async {
             let (io, alpn) = match service.is_direct_tls {
@@ -81,7 +81,7 @@ impl SelfTester {
         match connected.await {
             Ok(connected) if service.is_direct_tls => Ok((connected, text!("{address}, with direct TLS"))),
             Ok(connected) => Ok((connected, text!("{address}, with STARTTLS"))),
-            Err(error) => Err(self.excluded_network(&error).unwrap_or_else(|| {
+            Err(error) => Err(self.excluded_network_note(&error).unwrap_or_else(|| {
                 failed(
                     text!(
                         "failed to establish TLS with {domain} on port {port}: {error}",
@@ -94,9 +94,9 @@ impl SelfTester {
     }
 
     /// Returns a note if the stream was rejected because `c2s.allowed` excludes this node's network.
-    pub(super) fn excluded_network(&self, error: &ClientError) -> Option<Finding> {
-        let is_rejected = matches!(error, ClientError::Stream(it) if it.condition == StreamCondition::PolicyViolation);
-        (is_rejected && !self.client_settings.load().allowed.is_empty()).then(|| {
+    pub(super) fn excluded_network_note(&self, error: &ClientError) -> Option<Finding> {
+        let is_rejected = matches!(error, ClientError::Stream(stream_error) if stream_error.condition == StreamCondition::PolicyViolation);
+        (is_rejected && !self.client_settings.load().allowed_networks.is_empty()).then(|| {
             Finding::note(
                 SUBJECT,
                 text!("logins are not allowed from this server's own IP address"),
@@ -110,7 +110,7 @@ impl SelfTester {
         match client.log_in(&self.authenticator).await {
             Ok(own_jid) => Ok((own_jid, text!("logged in without an account"))),
             Err(ClientError::Sasl(_)) if !all_peers_responded => Err(skipped(peer_unavailable())),
-            Err(error) => Err(self.excluded_network(&error).unwrap_or_else(|| {
+            Err(error) => Err(self.excluded_network_note(&error).unwrap_or_else(|| {
                 failed(
                     text!("failed to log in to {domain}: {error}", domain = &client.domain),
                     text!("check that DNS points to this server and that all nodes have the same encryption key"),
@@ -134,7 +134,11 @@ impl Client {
         let message = Stanza::message(MessageType::Chat).to(own_jid);
         let message = message.child(&Element::new("body", ns::CLIENT).text(&body));
         let error = match self.exchange(message).await {
-            Ok(echo) if echo.find("body", ns::CLIENT).is_some_and(|it| it.text() == body) => {
+            Ok(echo)
+                if echo
+                    .find("body", ns::CLIENT)
+                    .is_some_and(|element| element.text() == body) =>
+            {
                 return Ok(((), text!("sent and received")));
             }
             Ok(_) => ClientError::Unexpected,
@@ -145,7 +149,7 @@ impl Client {
                 "a test message on {domain} was not delivered: {error}",
                 domain = &self.domain
             ),
-            see_the_log(),
+            check_log_advice(),
         ))
     }
 
@@ -230,7 +234,7 @@ impl Client {
         match self.next_frame().await? {
             Frame::Element(element) if element.name == name => Ok(element),
             Frame::Element(failure) if failure.is("failure", ns::SASL) => {
-                let condition = failure.elements().next().map(|it| excerpt(&it.name));
+                let condition = failure.elements().next().map(|child| excerpt(&child.name));
                 Err(ClientError::Sasl(condition.unwrap_or_default()))
             }
             _ => Err(ClientError::Unexpected),
@@ -251,7 +255,7 @@ impl Client {
 }
 
 /// Returns the advice for an internal server failure.
-pub(super) fn see_the_log() -> Text {
+pub(super) fn check_log_advice() -> Text {
     text!("see the log for details")
 }
 

@@ -10,14 +10,14 @@ use i18n::text;
 use tokio::{net::TcpStream, time::timeout};
 
 use super::{SUBJECT, failed};
-use crate::{Finding, addresses_of, dns::is_private, reachability::srv_targets};
+use crate::{Finding, dns::is_private, reachability::srv_targets, resolve_addresses};
 
 /// Fallback port for a domain without SRV records.
 const DEFAULT_PORT: u16 = 5222;
 /// Timeout for each connection attempt.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 /// Maximum number of socket addresses to try per service.
-const ADDRESSES_MAX: usize = 4;
+const MAX_ADDRESSES: usize = 4;
 
 /// The endpoints for one connection method, either STARTTLS or direct TLS.
 pub(super) struct Service {
@@ -53,7 +53,7 @@ pub(super) async fn services(domain: &str, starttls_port: Option<u16>, direct_tl
         };
         services.push(Service {
             is_direct_tls,
-            ..Service::at(&name, port)
+            ..Service::single_target(&name, port)
         });
     }
     services
@@ -61,7 +61,7 @@ pub(super) async fn services(domain: &str, starttls_port: Option<u16>, direct_tl
 
 impl Service {
     /// Creates a service with a single target.
-    pub(super) fn at(name: &str, port: u16) -> Self {
+    pub(super) fn single_target(name: &str, port: u16) -> Self {
         Self {
             targets: vec![(name.to_owned(), port)],
             is_direct_tls: false,
@@ -105,14 +105,14 @@ impl Service {
 
     async fn addresses(&self) -> Vec<SocketAddr> {
         let mut all = Vec::new();
-        for (name, port) in self.targets.iter().take(ADDRESSES_MAX) {
-            let found = match resolve_without_dns(name) {
-                Some(fixed) => fixed,
-                None => addresses_of(name).await,
+        for (name, port) in self.targets.iter().take(MAX_ADDRESSES) {
+            let resolved = match resolve_without_dns(name) {
+                Some(literal) => literal,
+                None => resolve_addresses(name).await,
             };
-            all.extend(found.into_iter().map(|address| SocketAddr::new(address, *port)));
+            all.extend(resolved.into_iter().map(|address| SocketAddr::new(address, *port)));
         }
-        all.truncate(ADDRESSES_MAX);
+        all.truncate(MAX_ADDRESSES);
         all
     }
 }

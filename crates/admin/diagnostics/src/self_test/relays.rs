@@ -9,13 +9,13 @@ use protocol::{
 
 use super::{
     StepResult, Steps,
-    client::{Client, ClientError, see_the_log},
+    client::{Client, ClientError, check_log_advice},
     failed, skipped,
 };
 use crate::calls;
 
 /// Maximum number of TURN servers to test.
-const RELAYS_MAX: usize = 6;
+const MAX_RELAYS: usize = 6;
 
 struct Relay {
     server: ExternalService,
@@ -43,7 +43,7 @@ async fn discover(client: &mut Client) -> StepResult<Vec<Relay>> {
         Err(error) => {
             return Err(failed(
                 text!("relay discovery failed on {domain}: {error}"),
-                see_the_log(),
+                check_log_advice(),
             ));
         }
     };
@@ -51,7 +51,7 @@ async fn discover(client: &mut Client) -> StepResult<Vec<Relay>> {
         return Err(skipped(text!("no call relay is configured")));
     }
     let message = text!("relays offered: {count}", count = relays.len());
-    relays.truncate(RELAYS_MAX);
+    relays.truncate(MAX_RELAYS);
     Ok((relays, message))
 }
 

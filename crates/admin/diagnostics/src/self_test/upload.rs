@@ -18,7 +18,7 @@ use uploads::{Files, SELF_TEST_BYTES};
 use super::{
     StepResult, Steps,
     certificates::{PresentedCertificate, Verifier, peer_unavailable},
-    client::{Client, ClientError, see_the_log},
+    client::{Client, ClientError, check_log_advice},
     failed,
     network::Service,
     skipped,
@@ -26,7 +26,7 @@ use super::{
 use crate::Finding;
 
 /// Maximum response size, large enough for a proxy's own error page.
-const RESPONSE_BYTES_MAX: usize = 256 * 1024;
+const MAX_RESPONSE_BYTES: usize = 256 * 1024;
 
 type HttpError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -63,7 +63,7 @@ async fn request_slot(client: &mut Client) -> StepResult<(Uri, Uri)> {
         Ok(urls) => Ok((urls, text!("granted by {service}"))),
         Err(error) => Err(failed(
             text!("failed to get an upload slot from {service}: {error}"),
-            see_the_log(),
+            check_log_advice(),
         )),
     }
 }
@@ -114,13 +114,16 @@ async fn connect(verifier: &Verifier<'_>, url: &Uri) -> Result<Io, Finding> {
     let name = url.host().unwrap_or_default();
     let is_plain = url.scheme_str() == Some("http");
     let port = url.port_u16().unwrap_or(if is_plain { 80 } else { 443 });
-    let (socket, _) = Service::at(name, port).connect().await.map_err(|mut finding| {
-        finding.message = text!("the upload URL is unreachable: {why}", why = finding.message);
-        finding.advice = finding
-            .advice
-            .map(|advice| text!("correct http.public_url, or {advice}"));
-        finding
-    })?;
+    let (socket, _) = Service::single_target(name, port)
+        .connect()
+        .await
+        .map_err(|mut finding| {
+            finding.message = text!("the upload URL is unreachable: {why}", why = finding.message);
+            finding.advice = finding
+                .advice
+                .map(|advice| text!("correct http.public_url, or {advice}"));
+            finding
+        })?;
     if is_plain {
         return Ok(socket.into());
     }
@@ -158,7 +161,7 @@ async fn exchange(io: Io, method: &Method, url: &Uri, body: String) -> Result<(S
     let (mut sender, connection) = http1::handshake(TokioIo::new(io)).await?;
     let response = async move {
         let (head, body) = sender.send_request(request).await?.into_parts();
-        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?;
+        let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await?;
         Ok::<_, HttpError>((head.status, body.to_bytes()))
     };
     // A connection error also fails the request, so the connection's own result can be ignored.

@@ -1,7 +1,7 @@
 //! SCRAM key derivation (RFC 5802 §3).
 
 use protocol::sasl::{
-    BadPassword, saslprep,
+    InvalidPassword, saslprep,
     scram::{DerivedKeys, Hash},
 };
 use storage::{Credentials, ScramKeys};
@@ -16,7 +16,7 @@ const SALT_BYTES: usize = 16;
 ///
 /// # Errors
 /// Fails if the password is invalid.
-pub fn password_keys(password: &str, iterations: u32) -> Result<Credentials, BadPassword> {
+pub fn password_keys(password: &str, iterations: u32) -> Result<Credentials, InvalidPassword> {
     let prepared = saslprep(password)?;
     let keys = |hash| {
         let salt = base::random::bytes::<SALT_BYTES>().to_vec();

@@ -20,7 +20,7 @@ pub use self::{
     record::AccountRecord,
 };
 
-pub(crate) fn declare(table: &mut impl Table) {
+pub(crate) fn declare(table: &mut impl OperationTable) {
     table.add::<ExportAccounts>();
     table.add_download::<ExportAccount>("application/xml");
     table.add::<ImportAccounts>();
@@ -31,7 +31,7 @@ pub(crate) fn declare(table: &mut impl Table) {
 const ACCOUNTS_PER_TRANSACTION: usize = 100;
 
 /// Maximum number of pre-existing accounts listed in an import result.
-pub const EXISTING_LISTED_MAX: usize = 20;
+pub const MAX_LISTED_EXISTING_ACCOUNTS: usize = 20;
 
 /// Export a host's accounts with their SCRAM keys.
 ///
@@ -61,7 +61,7 @@ pub struct RecordPage {
 impl Operation for ExportAccounts {
     const NAME: &str = "account.export";
     const ROUTE: Route = Route::get("/export").local();
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[Effect::FullControl];
     type Output = RecordPage;
 
@@ -158,13 +158,13 @@ pub struct RefusedAccount {
 impl Operation for ImportAccounts {
     const NAME: &str = "account.import";
     const ROUTE: Route = Route::post("/import").body("NewRecords");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = ImportResult;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         let entry = match &self.document {
-            Some(xml) => Entry::new(format!("a document of {} bytes", xml.len())).named("account.import.portable"),
+            Some(xml) => Entry::new(format!("a document of {} bytes", xml.len())).with_name("account.import.portable"),
             None => Entry::new(counted(self.records.len(), "record", "records")),
         };
         Some(entry.after(lookalike_note(self.allow_lookalikes)))
@@ -176,12 +176,12 @@ impl Operation for ImportAccounts {
             creator: AccountCreator::new(cx, self.allow_lookalikes),
             expects_archives: self.archives_follow,
         };
-        let imported = match &self.document {
+        let result = match &self.document {
             Some(xml) => importer.import_document(xml).await?,
             None => importer.import_records(&self.records).await?,
         };
-        tracing::info!(actor = %cx.actor, created = imported.created, "imported accounts");
-        Ok(imported)
+        tracing::info!(actor = %cx.actor, created = result.created, "imported accounts");
+        Ok(result)
     }
 }
 
@@ -189,7 +189,7 @@ impl ImportResult {
     /// Counts a pre-existing account, and lists its JID unless the list is full.
     fn add_existing(&mut self, jid: &str) {
         self.existing += 1;
-        if self.existing_named.len() < EXISTING_LISTED_MAX {
+        if self.existing_named.len() < MAX_LISTED_EXISTING_ACCOUNTS {
             self.existing_named.push(jid.to_owned());
         }
     }
@@ -198,7 +198,7 @@ impl ImportResult {
 /// A validated account that is ready to be created.
 struct Candidate {
     jid: Jid,
-    local: String,
+    localpart: String,
     host: HostId,
     credentials: Credentials,
     lock: Option<storage::Lock>,
@@ -211,7 +211,7 @@ impl Candidate {
         NewAccount {
             lock: self.lock.as_ref(),
             source: OriginKind::Import,
-            ..NewAccount::open(self.host, &self.local, &self.credentials)
+            ..NewAccount::new(self.host, &self.localpart, &self.credentials)
         }
     }
 }
@@ -232,7 +232,7 @@ impl Importer<'_> {
     /// send keys instead.
     async fn import_records(&self, records: &[AccountRecord]) -> Result<ImportResult, OpsError> {
         let mut hosts = HashMap::new();
-        let mut imported = ImportResult::default();
+        let mut summary = ImportResult::default();
         for records in records.chunks(ACCOUNTS_PER_TRANSACTION) {
             let mut candidates = Vec::with_capacity(records.len());
             for record in records {
@@ -241,24 +241,24 @@ impl Importer<'_> {
                     candidate => candidates.push(candidate),
                 }
             }
-            self.create_candidates(records, candidates, &mut imported).await?;
+            self.create_candidates(records, candidates, &mut summary).await?;
         }
-        Ok(imported)
+        Ok(summary)
     }
 
-    /// Creates the accounts for one batch of records and adds the results to `imported`.
+    /// Creates the accounts for one batch of records and adds the results to `summary`.
     async fn create_candidates(
         &self,
         records: &[AccountRecord],
         candidates: Vec<Result<Candidate, OpsError>>,
-        imported: &mut ImportResult,
+        summary: &mut ImportResult,
     ) -> Result<(), OpsError> {
-        let new: Vec<(&Jid, NewAccount<'_>)> = candidates
+        let new_accounts: Vec<(&Jid, NewAccount<'_>)> = candidates
             .iter()
             .flatten()
             .map(|candidate| (&candidate.jid, candidate.to_new_account()))
             .collect();
-        let mut results = self.creator.create_many(&new).await?.into_iter();
+        let mut results = self.creator.create_many(&new_accounts).await?.into_iter();
         for (record, candidate) in records.iter().zip(candidates) {
             let created = candidate.and_then(|candidate| {
                 let id = results.next().expect("each candidate has a result")?;
@@ -267,12 +267,12 @@ impl Importer<'_> {
             match created {
                 Ok(Some(jid)) => {
                     self.cx.sessions.evict_account(&jid);
-                    imported.created += 1;
-                    imported.sha_1_only += u64::from(record.sha1.is_some() && record.sha256.is_none());
+                    summary.created += 1;
+                    summary.sha_1_only += u64::from(record.sha1.is_some() && record.sha256.is_none());
                 }
-                Ok(None) => imported.add_existing(&record.jid),
+                Ok(None) => summary.add_existing(&record.jid),
                 Err(OpsError::Storage(error)) => return Err(OpsError::Storage(error)),
-                Err(error) => imported.refused.push(RefusedAccount {
+                Err(error) => summary.refused.push(RefusedAccount {
                     jid: record.jid.clone(),
                     reason: error.text(),
                 }),
@@ -287,7 +287,7 @@ impl Importer<'_> {
         record: &AccountRecord,
         hosts: &mut HashMap<String, HostId>,
     ) -> Result<Candidate, OpsError> {
-        let (jid, local) = parse_account_jid(&record.jid)?;
+        let (jid, localpart) = parse_account_jid(&record.jid)?;
         let host = match hosts.get(jid.domain()) {
             Some(host) => *host,
             None => {
@@ -302,7 +302,7 @@ impl Importer<'_> {
         };
         Ok(Candidate {
             jid,
-            local,
+            localpart,
             host,
             credentials,
             lock: record.lock.as_ref().map(Lock::to_stored),

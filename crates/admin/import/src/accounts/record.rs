@@ -66,7 +66,7 @@ impl AccountRecord {
     /// Fails if the record has both.
     pub(crate) fn password(&self) -> Result<Option<&Password>, OpsError> {
         if self.password.is_some() && (self.sha1.is_some() || self.sha256.is_some()) {
-            return Err(OpsError::Record(text!(
+            return Err(OpsError::InvalidRecord(text!(
                 "both a password and keys were given: use only one of them"
             )));
         }
@@ -84,15 +84,15 @@ impl AccountRecord {
             .as_ref()
             .map(|keys| keys.decode(20))
             .transpose()
-            .map_err(OpsError::Record)?;
+            .map_err(OpsError::InvalidRecord)?;
         let sha256 = self
             .sha256
             .as_ref()
             .map(|keys| keys.decode(32))
             .transpose()
-            .map_err(OpsError::Record)?;
+            .map_err(OpsError::InvalidRecord)?;
         if sha1.is_none() && sha256.is_none() {
-            return Err(OpsError::Record(text!("no password or keys were given")));
+            return Err(OpsError::InvalidRecord(text!("no password or keys were given")));
         }
         Ok(Credentials { sha1, sha256 })
     }

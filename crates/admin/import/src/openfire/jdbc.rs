@@ -46,7 +46,7 @@ pub(crate) fn to_url(jdbc: &str, user: &str, password: &str) -> Result<(String, 
     let parameter = |name: &str| {
         pairs
             .iter()
-            .find(|(known, _)| known == name)
+            .find(|(key, _)| key == name)
             .map(|(_, value)| value.as_str())
     };
 
@@ -69,10 +69,10 @@ pub(crate) fn to_url(jdbc: &str, user: &str, password: &str) -> Result<(String, 
 
 /// Derives the PostgreSQL `sslmode` from the JDBC parameters. As in the JDBC driver, TLS is optional by default.
 fn postgres_mode<'a>(parameter: impl Fn(&str) -> Option<&'a str>) -> &'a str {
-    let is_unchecked = parameter("sslfactory").is_some_and(|class| class.ends_with("NonValidatingFactory"));
+    let skips_verification = parameter("sslfactory").is_some_and(|class| class.ends_with("NonValidatingFactory"));
     match (parameter("sslmode"), is_true(parameter("ssl"))) {
         (Some(mode), _) => mode,
-        (None, true) if is_unchecked => "require",
+        (None, true) if skips_verification => "require",
         (None, true) => "verify-full",
         (None, false) => "prefer",
     }
@@ -138,9 +138,9 @@ mod tests {
             ),
             ("jdbc:oracle:thin:scott/tiger@db:1521:x", None),
         ] {
-            let found = to_url(jdbc, "of", "pw");
+            let converted = to_url(jdbc, "of", "pw");
             assert_eq!(
-                found
+                converted
                     .as_ref()
                     .ok()
                     .map(|(url, password)| (url.as_str(), password.as_str())),
@@ -176,8 +176,8 @@ mod tests {
             ("mysql", "sslMode=VERIFY_IDENTITY", "ssl-mode=verify_identity"),
             ("mariadb", "sslMode=verify-full", "ssl-mode=verify_identity"),
         ] {
-            let found = to_url(&format!("jdbc:{kind}://db/x?{parameters}"), "of", "").ok();
-            let query = found.as_ref().and_then(|(url, _)| Some(url.split_once('?')?.1));
+            let converted = to_url(&format!("jdbc:{kind}://db/x?{parameters}"), "of", "").ok();
+            let query = converted.as_ref().and_then(|(url, _)| Some(url.split_once('?')?.1));
             assert_eq!(query, Some(expected), "{parameters}");
         }
     }

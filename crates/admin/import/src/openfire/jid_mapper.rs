@@ -3,11 +3,11 @@
 use data_encoding::{BASE32HEX, HEXLOWER};
 use i18n::{Text, text};
 use md5::{Digest as _, Md5};
-use protocol::{Element, Jid, element::Node, jid::escaping::localpart};
+use protocol::{Element, Jid, element::Node, jid::escaping::to_localpart};
 
 use crate::openfire::{
     Options,
-    properties::{Properties, no_domain},
+    properties::{Properties, missing_domain_error},
     tables::Tables,
 };
 
@@ -28,7 +28,9 @@ impl JidMapper {
         let parse_domain = |name: &String| domain(name).map_err(|_| text!("{name} is not a valid domain"));
         let openfire_domain = properties.get("xmpp.domain");
         let host = options.host.as_ref().map(parse_domain).transpose()?;
-        let host = host.or_else(|| domain(openfire_domain?).ok()).ok_or_else(no_domain)?;
+        let host = host
+            .or_else(|| domain(openfire_domain?).ok())
+            .ok_or_else(missing_domain_error)?;
         let mut old_domains = options
             .aliases
             .iter()
@@ -40,7 +42,7 @@ impl JidMapper {
         let subdomains = |table| {
             Ok::<Vec<_>, Text>(
                 tables
-                    .all(table)?
+                    .load_rows(table)?
                     .iter()
                     .map(|row| row.text("subdomain").to_lowercase())
                     .collect(),
@@ -95,30 +97,33 @@ impl JidMapper {
     }
 
     /// Returns the localpart if `jid` is on the destination host.
-    pub(crate) fn user<'a>(&self, jid: &'a Jid) -> Option<&'a str> {
+    pub(crate) fn local_user<'a>(&self, jid: &'a Jid) -> Option<&'a str> {
         if jid.domain() == self.host { jid.local() } else { None }
     }
 
     /// Returns the localpart for `text`, which is either a username or a JID on the destination host.
-    pub(crate) fn user_or_name(&self, text: &str) -> Option<String> {
+    pub(crate) fn parse_local_user(&self, text: &str) -> Option<String> {
         match text.contains('@') {
-            true => self.user(&self.parse(text)?).map(str::to_owned),
-            false => localpart(text),
+            true => self.local_user(&self.parse(text)?).map(str::to_owned),
+            false => to_localpart(text),
         }
     }
 
     /// Returns the subdomain if `jid` belongs to one of Openfire's services.
-    pub(crate) fn service<'a>(&self, jid: &'a Jid) -> Option<&'a str> {
+    pub(crate) fn service_subdomain<'a>(&self, jid: &'a Jid) -> Option<&'a str> {
         let subdomain = jid.domain().strip_suffix(&self.host)?.strip_suffix('.')?;
-        self.services.iter().any(|it| it == subdomain).then_some(subdomain)
+        self.services
+            .iter()
+            .any(|service| service == subdomain)
+            .then_some(subdomain)
     }
 
     /// Returns whether `jid` is a room or occupant on one of Openfire's MUC services.
-    pub(crate) fn is_in_room(&self, jid: &Jid) -> bool {
+    pub(crate) fn is_room_jid(&self, jid: &Jid) -> bool {
         jid.local().is_some()
             && self
-                .service(jid)
-                .is_some_and(|it| self.room_services.iter().any(|known| known == it))
+                .service_subdomain(jid)
+                .is_some_and(|subdomain| self.room_services.iter().any(|muc| muc == subdomain))
     }
 
     /// Rewrites the JIDs in `element` to the new domain, leaving user-written text untouched.

@@ -68,11 +68,9 @@ impl Location {
         };
 
         let find = |dirs: [&str; 3], name: &str| {
-            let mut found = home
-                .iter()
-                .flat_map(|home| dirs.map(|location| home.join(location).join(name)));
+            let mut candidates = home.iter().flat_map(|home| dirs.map(|dir| home.join(dir).join(name)));
             // Treat an inaccessible path as existing, so that reading it reports the permission error.
-            found.find(|path| path.try_exists().unwrap_or(true))
+            candidates.find(|path| path.try_exists().unwrap_or(true))
         };
         let configuration = find(CONFIG_DIRS, "openfire.xml")
             .map(|path| read_xml(&path))
@@ -146,9 +144,9 @@ impl Location {
         let address = jdbc::redact(&url);
         // `read_tables` returns the number of other connections to the database.
         let others = async { ForeignDatabase::new(&url, &password)?.read_tables(&mut tables).await };
-        let others = others.await.map_err(|why| {
+        let others = others.await.map_err(|reason| {
             text!(
-                "failed to read Openfire's database {address}: {why}. Start it, or specify another URL, a dump, or \
+                "failed to read Openfire's database {address}: {reason}. Start it, or specify another URL, a dump, or \
                  the file embedded-db/openfire.script"
             )
         })?;
@@ -174,9 +172,9 @@ fn read_file(path: &Path, progress: &Progress) -> Result<(Tables, Option<Text>),
     let mut tables = tables.finish()?;
     // Unlike a dump, an HSQLDB script has no closing comment, so truncation has to be inferred from an empty last
     // table. That table is legitimately empty only if Openfire has never run.
-    tables.may_be_truncated = tables.is_last_empty();
+    tables.may_be_truncated = tables.is_last_table_empty();
     let has_run = tables
-        .all("ofid")?
+        .load_rows("ofid")?
         .iter()
         .any(|row| row.int("idtype") == Some(AUDIT_SEQUENCE));
     if tables.may_be_truncated && has_run {

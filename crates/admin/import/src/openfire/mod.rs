@@ -45,7 +45,7 @@ pub use report::{Count, NoteGroup, Report};
 pub use rest::{ReplaceVcard, parse_xml};
 
 /// Supported Openfire schema versions, covering releases 3.6 to 5.2.
-const SCHEMAS: RangeInclusive<i64> = 20..=40;
+const SUPPORTED_SCHEMAS: RangeInclusive<i64> = 20..=40;
 
 /// Location of the Openfire data, and options for importing it.
 #[derive(Clone, Default, clap::Args)]
@@ -107,7 +107,7 @@ pub(crate) struct Snapshot {
     properties: Properties,
     jids: JidMapper,
     /// Evidence that Openfire is still running, if any.
-    running: Option<Text>,
+    running_evidence: Option<Text>,
 }
 
 impl Openfire {
@@ -119,7 +119,7 @@ impl Openfire {
     pub async fn open(options: Options, progress: Progress) -> Result<Self, Text> {
         let location = Location::find(&options)?;
         let security = Security::read(location.security.as_deref())?;
-        let (tables, running) = location.read(&security, &progress).await?;
+        let (tables, running_evidence) = location.read(&security, &progress).await?;
         blocking(move || {
             let schema = schema_version(&tables)?;
             let properties = Properties::read(&tables, &location.xml_properties, &security)?;
@@ -133,7 +133,7 @@ impl Openfire {
                 security,
                 properties,
                 jids,
-                running,
+                running_evidence,
             };
             convert::check_keys(&data)?;
             Ok(Self(Arc::new(data)))
@@ -156,7 +156,7 @@ impl Openfire {
         if self.0.options.while_running {
             return Ok(());
         }
-        match &self.0.running {
+        match &self.0.running_evidence {
             None => Ok(()),
             Some(sign) => Err(text!(
                 "Openfire seems to be running: {sign}. It writes some data only at shutdown, so stop it and import \
@@ -170,7 +170,7 @@ impl Openfire {
 impl Snapshot {
     /// Returns whether any rows were unreadable or may be missing.
     fn is_incomplete(&self) -> bool {
-        !self.tables.unreadable.is_empty() || self.tables.may_be_truncated
+        !self.tables.unreadable_rows.is_empty() || self.tables.may_be_truncated
     }
 }
 
@@ -203,17 +203,17 @@ impl Progress {
 }
 
 fn schema_version(tables: &Tables) -> Result<i64, Text> {
-    let mut versions = tables.all("ofversion")?.into_iter();
+    let mut versions = tables.load_rows("ofversion")?.into_iter();
     match versions
         .find(|row| row.text("name") == "openfire")
         .and_then(|row| row.int("version"))
     {
-        Some(schema) if SCHEMAS.contains(&schema) => Ok(schema),
-        Some(schema) if schema > *SCHEMAS.end() => Err(text!(
+        Some(schema) if SUPPORTED_SCHEMAS.contains(&schema) => Ok(schema),
+        Some(schema) if schema > *SUPPORTED_SCHEMAS.end() => Err(text!(
             "the database has schema {schema}, but the newest supported schema is {known}: update Hearth",
-            known = *SCHEMAS.end()
+            known = *SUPPORTED_SCHEMAS.end()
         )),
-        None if tables.len("jiveversion") == 0 => Err(text!(
+        None if tables.row_count("jiveversion") == 0 => Err(text!(
             "the Openfire database is incomplete (no schema version in table ofVersion): create a new dump that \
              includes all tables and their data"
         )),

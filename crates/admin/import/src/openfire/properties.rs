@@ -48,7 +48,7 @@ impl XmlProperties {
         match self.0.get(name) {
             Some((value, Some(iv))) => security
                 .decrypt(value, Some(iv))
-                .ok_or_else(|| security.wrong_key(Text::untranslated(name))),
+                .ok_or_else(|| security.wrong_key_error(Text::untranslated(name))),
             other => Ok(other.map(|(value, _)| value.clone()).unwrap_or_default()),
         }
     }
@@ -68,15 +68,15 @@ impl Properties {
             .map(|name| (name.clone(), xml.get(name, security).ok()))
             .collect();
 
-        for row in tables.all("ofproperty")? {
+        for row in tables.load_rows("ofproperty")? {
             let name = row.text("name");
             let value = row.text("propvalue");
-            let is_listed = security.encrypted.iter().any(|listed| listed == name);
+            let is_listed_as_encrypted = security.encrypted_properties.iter().any(|listed| listed == name);
             // Prefer `openfire.xml` for the connection settings, because the table's copies may be stale.
             if name.starts_with("database.") && all.contains_key(name) {
                 continue;
             }
-            let plaintext = match (row.flag("encrypted"), is_listed) {
+            let plaintext = match (row.flag("encrypted"), is_listed_as_encrypted) {
                 _ if value.is_empty() => Some(String::new()),
                 (true, _) => security.decrypt(value, row.get("iv")),
                 // Even if `security.xml` lists the property as encrypted, the value stays in plaintext until Openfire
@@ -144,12 +144,12 @@ impl Properties {
     /// Returns the unqualified names of the Java classes that provide Openfire's data for `subject` (`auth`, `user`,
     /// `group` and so on). A hybrid provider, which chains up to three others, is replaced by those providers.
     pub(crate) fn providers(&self, subject: &str) -> Vec<&str> {
-        let short = |name: &str| self.get(name).and_then(|class| class.rsplit('.').next());
-        match short(&format!("provider.{subject}.className")) {
+        let class_name = |name: &str| self.get(name).and_then(|class| class.rsplit('.').next());
+        match class_name(&format!("provider.{subject}.className")) {
             None => vec!["Default"],
             Some(hybrid) if hybrid.starts_with("Hybrid") => {
                 // For example, `HybridAuthProvider` is configured by `hybridAuthProvider.primaryProvider.className`.
-                let delegate = |location| short(&format!("h{}.{location}Provider.className", &hybrid[1..]));
+                let delegate = |rank| class_name(&format!("h{}.{rank}Provider.className", &hybrid[1..]));
                 ["primary", "secondary", "tertiary"]
                     .into_iter()
                     .filter_map(delegate)
@@ -175,7 +175,7 @@ fn looks_encrypted(value: &str) -> bool {
 }
 
 /// Returns the error for a missing or invalid `xmpp.domain`.
-pub(crate) fn no_domain() -> Text {
+pub(crate) fn missing_domain_error() -> Text {
     text!(
         "the property xmpp.domain is missing from the database or is not a valid domain: specify a domain with \
          --host"

@@ -10,7 +10,7 @@ use serde::Serialize;
 use crate::records::{Category, Disposition, Note, Outcome};
 
 /// Maximum number of distinct locations that a `NoteGroup` lists.
-const LOCATIONS_MAX: usize = 10_000;
+const MAX_LOCATIONS: usize = 10_000;
 
 /// Result of an import or a dry run.
 #[derive(Debug, Default, Serialize)]
@@ -62,24 +62,25 @@ pub struct NoteGroup {
 }
 
 impl Report {
-    pub(crate) fn count(&mut self, category: Category) -> &mut Count {
+    pub(crate) fn count_mut(&mut self, category: Category) -> &mut Count {
         self.counts.entry(category).or_default()
     }
 
     /// Adds a note to its group, and counts the item as skipped if it was. The caller must update `Count::found`.
-    pub(crate) fn note(&mut self, note: Note) {
+    pub(crate) fn add_note(&mut self, note: Note) {
         let Note {
             category,
-            is_loss,
+            is_skipped,
             reason,
             location,
         } = note;
-        self.count(category).left_out += u64::from(is_loss);
-        let is_same = |group: &NoteGroup| (group.category, group.is_loss, &group.why) == (category, is_loss, &reason);
+        self.count_mut(category).left_out += u64::from(is_skipped);
+        let is_same =
+            |group: &NoteGroup| (group.category, group.is_loss, &group.why) == (category, is_skipped, &reason);
         let index = self.notes.iter().position(is_same).unwrap_or_else(|| {
             self.notes.push(NoteGroup {
                 category,
-                is_loss,
+                is_loss: is_skipped,
                 why: reason,
                 count: 0,
                 places: BTreeMap::new(),
@@ -88,36 +89,36 @@ impl Report {
         });
         let group = &mut self.notes[index];
         group.count += 1;
-        if group.places.len() < LOCATIONS_MAX || group.places.contains_key(&location) {
+        if group.places.len() < MAX_LOCATIONS || group.places.contains_key(&location) {
             *group.places.entry(location).or_default() += 1;
         }
     }
 
     /// Adds the counts from one stored batch, and moves its notes into the report.
-    pub(crate) fn add(&mut self, outcome: &mut Outcome) {
-        for (category, fate, number) in &outcome.counts {
-            let count = self.count(*category);
-            *match fate {
+    pub(crate) fn add_outcome(&mut self, outcome: &mut Outcome) {
+        for (category, disposition, number) in &outcome.counts {
+            let count = self.count_mut(*category);
+            *match disposition {
                 Disposition::Imported => &mut count.new,
                 Disposition::Unchanged => &mut count.unchanged,
                 Disposition::Removed => &mut count.removed,
             } += number;
         }
-        outcome.notes.drain(..).for_each(|note| self.note(note));
+        outcome.notes.drain(..).for_each(|note| self.add_note(note));
     }
 }
 
 impl NoteGroup {
     /// Joins the first `max` locations into one line. Also returns the number of notes that the line does not cover.
     #[must_use]
-    pub fn first_places(&self, max: usize) -> (String, u64) {
+    pub fn format_locations(&self, max: usize) -> (String, u64) {
         let first = self.places.iter().take(max);
-        let named = first.clone().map(|(place, count)| match count {
-            1 => place.clone(),
-            _ => format!("{place} ({count}×)"),
+        let labels = first.clone().map(|(location, count)| match count {
+            1 => location.clone(),
+            _ => format!("{location} ({count}×)"),
         });
         (
-            named.collect::<Vec<_>>().join(", "),
+            labels.collect::<Vec<_>>().join(", "),
             self.count - first.map(|(_, count)| count).sum::<u64>(),
         )
     }

@@ -17,7 +17,7 @@ pub struct ReplaceVcard {
 
 impl Operation for ReplaceVcard {
     const NAME: &str = "account.vcard.replace";
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
@@ -26,11 +26,13 @@ impl Operation for ReplaceVcard {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let found = cx.account_to_change(&self.jid).await?;
+        let target = cx.account_to_change(&self.jid).await?;
         let card = parse_leniently(self.xml.as_deref().unwrap_or("<vCard/>"), ns::VCARD).ok();
         let card = card.filter(|(card, _)| card.is("vCard", ns::VCARD));
-        let (card, _) = card.ok_or_else(|| OpsError::Field(text!("this is not an XEP-0054 vCard")))?;
-        cx.sessions.change(&found.jid, found.account.id, card).await
+        let (card, _) = card.ok_or_else(|| OpsError::InvalidInput(text!("this is not an XEP-0054 vCard")))?;
+        cx.sessions
+            .request_as_account(&target.jid, target.account.id, card)
+            .await
     }
 }
 

@@ -21,7 +21,7 @@ use crate::openfire::location::read_xml;
 const FIXED_KEY: [u8; 16] = 0xf246_5d2a_d173_0b18_cb86_95a3_b1e5_8927_u128.to_be_bytes();
 const FIXED_IV: [u8; 16] = 0xcd91_a7c5_278b_39e0_fa72_d029_8365_9d74_u128.to_be_bytes();
 /// PBKDF2 iteration count used since Openfire 5.1.
-const ROUNDS: u32 = 100_000;
+const PBKDF2_ITERATIONS: u32 = 100_000;
 
 /// The contents of `security.xml`, or Openfire's defaults if the file is unavailable.
 #[derive(Default)]
@@ -30,7 +30,7 @@ pub(crate) struct Security {
     master_key: Option<String>,
     salt: Option<Vec<u8>>,
     /// Names of encrypted properties, as recorded before `ofProperty` gained its `encrypted` column.
-    pub(crate) encrypted: Vec<String>,
+    pub(crate) encrypted_properties: Vec<String>,
     /// Ciphers for properties, cached because key derivation is slow.
     ciphers: std::sync::OnceLock<Ciphers>,
 }
@@ -60,7 +60,8 @@ impl Security {
                 file = path.display()
             )
         };
-        let master_key = value("key", "current").map(|key| aes_cbc(&FIXED_KEY, &FIXED_IV, &base64(&key)?));
+        let master_key =
+            value("key", "current").map(|key| decrypt_aes_cbc(&FIXED_KEY, &FIXED_IV, &decode_base64(&key)?));
         let names = encrypt
             .elements()
             .filter(|element| element.name == "property")
@@ -68,8 +69,8 @@ impl Security {
         Ok(Self {
             path: Some(path.to_owned()),
             master_key: master_key.map(|key| key.ok_or_else(corrupt)).transpose()?,
-            salt: value("blowfish", "salt").and_then(|salt| base64(&salt)),
-            encrypted: names.map(|name| name.own_text().trim().to_owned()).collect(),
+            salt: value("blowfish", "salt").and_then(|salt| decode_base64(&salt)),
+            encrypted_properties: names.map(|name| name.own_text().trim().to_owned()).collect(),
             ciphers: std::sync::OnceLock::new(),
         })
     }
@@ -80,7 +81,7 @@ impl Security {
 
     /// Returns the error for data that the available key cannot decrypt. `what` describes that data.
     #[expect(clippy::needless_pass_by_value, reason = "every caller passes a temporary")]
-    pub(crate) fn wrong_key(&self, what: Text) -> Text {
+    pub(crate) fn wrong_key_error(&self, what: Text) -> Text {
         match &self.path {
             Some(path) => text!(
                 "failed to decrypt {what} with the key in {file}: specify the matching security.xml with \
@@ -95,11 +96,10 @@ impl Security {
     }
 
     /// Derives the Blowfish ciphers from a passphrase.
-    pub(crate) fn ciphers(&self, key: &str) -> Ciphers {
-        let salted = self
-            .salt
-            .iter()
-            .map(|salt| pbkdf2::pbkdf2_hmac_array::<sha2::Sha512, 32>(key.as_bytes(), salt, ROUNDS).to_vec());
+    pub(crate) fn derive_ciphers(&self, key: &str) -> Ciphers {
+        let salted = self.salt.iter().map(|salt| {
+            pbkdf2::pbkdf2_hmac_array::<sha2::Sha512, 32>(key.as_bytes(), salt, PBKDF2_ITERATIONS).to_vec()
+        });
         let keys = salted.chain([Sha1::digest(key).to_vec()]);
         Ciphers(keys.filter_map(|key| Blowfish::new_from_slice(&key).ok()).collect())
     }
@@ -110,7 +110,7 @@ impl Security {
         let master = self.master_key.as_deref();
         let ciphers = || {
             self.ciphers
-                .get_or_init(|| self.ciphers(master.unwrap_or("Blowfish-CBC")))
+                .get_or_init(|| self.derive_ciphers(master.unwrap_or("Blowfish-CBC")))
         };
         // Openfire encodes Blowfish ciphertext as hex, and AES ciphertext as base64.
         if HEXLOWER_PERMISSIVE.decode(value.trim().as_bytes()).is_ok() {
@@ -122,8 +122,8 @@ impl Security {
         key.iter_mut()
             .zip(master.unwrap_or_default().bytes())
             .for_each(|(fixed, byte)| *fixed = byte);
-        let bytes = base64(value)?;
-        let iv = iv.and_then(|iv| <[u8; 16]>::try_from(base64(iv)?).ok());
+        let bytes = decode_base64(value)?;
+        let iv = iv.and_then(|iv| <[u8; 16]>::try_from(decode_base64(iv)?).ok());
         let gcm = |iv: [u8; 16]| {
             AesGcm::<Aes128, U16>::new(&key.into())
                 .decrypt(&iv.into(), &bytes[..])
@@ -131,7 +131,7 @@ impl Security {
         };
         match iv.and_then(gcm) {
             Some(plaintext) => String::from_utf8(plaintext).ok(),
-            None => aes_cbc(&key, &iv.unwrap_or(FIXED_IV), &bytes),
+            None => decrypt_aes_cbc(&key, &iv.unwrap_or(FIXED_IV), &bytes),
         }
     }
 }
@@ -151,12 +151,12 @@ impl Ciphers {
     }
 }
 
-fn aes_cbc(key: &[u8; 16], iv: &[u8; 16], bytes: &[u8]) -> Option<String> {
+fn decrypt_aes_cbc(key: &[u8; 16], iv: &[u8; 16], bytes: &[u8]) -> Option<String> {
     let cipher = cbc::Decryptor::<Aes128>::new(key.into(), iv.into());
     String::from_utf8(cipher.decrypt_padded_vec::<Pkcs7>(bytes).ok()?).ok()
 }
 
-fn base64(text: &str) -> Option<Vec<u8>> {
+fn decode_base64(text: &str) -> Option<Vec<u8>> {
     STANDARD.decode(text.replace(char::is_whitespace, "")).ok()
 }
 
@@ -168,10 +168,10 @@ mod tests {
     #[test]
     fn decrypts_passwords_with_both_key_derivations() {
         let security = Security {
-            salt: base64("oH89I/fCydszIi1ONCjkNQEsagfSI7PtlcTxgRqlYvk="),
+            salt: decode_base64("oH89I/fCydszIi1ONCjkNQEsagfSI7PtlcTxgRqlYvk="),
             ..Security::default()
         };
-        let ciphers = security.ciphers("YJ1nKWyrMeGvTKu");
+        let ciphers = security.derive_ciphers("YJ1nKWyrMeGvTKu");
         for (value, expected) in [
             (
                 "d8835ca5c85385d31b06e30d0479559f241d3c6c9bfe37b5a2ee228a258a73b8",
@@ -192,7 +192,8 @@ mod tests {
 
     #[test]
     fn decrypts_properties_with_every_algorithm() {
-        let master = base64("0r3JN+4IBa16Tly0W2agmQ==").and_then(|key| aes_cbc(&FIXED_KEY, &FIXED_IV, &key));
+        let master =
+            decode_base64("0r3JN+4IBa16Tly0W2agmQ==").and_then(|key| decrypt_aes_cbc(&FIXED_KEY, &FIXED_IV, &key));
         assert_eq!(master.as_deref(), Some("my master key"));
         let iv = Some("AAECAwQFBgcICQoLDA0ODw==");
         for (has_master, iv, value, expected) in [

@@ -17,13 +17,13 @@ use i18n::{Text, text};
 use jiff::Timestamp;
 
 /// The tables that the import needs.
-const WANTED: &str = "jiveversion ofversion ofid ofproperty ofuser ofuserscram ofuserflag ofuserprop ofpresence ofroster \
+const REQUIRED_TABLES: &str = "jiveversion ofversion ofid ofproperty ofuser ofuserscram ofuserflag ofuserprop ofpresence ofroster \
     ofrostergroups ofvcard ofoffline ofprivate ofprivacylist ofgroup ofgroupprop ofgroupuser ofextcomponentconf \
     ofremoteserverconf ofmucservice ofmucserviceprop ofmucroom ofmucroomretiree ofmucaffiliation ofmucmember \
     ofmucconversationlog ofpubsubnode ofpubsubitem ofpubsubaffiliation ofpubsubsubscription ofpubsubnodegroups \
     ofpubsubnodejids ofpubsubdefaultconf ofmessagearchive ofbookmark ofbookmarkperm ofbookmarkprop lobs lob_ids";
 /// Sentinel length that encodes NULL.
-const NULL: u32 = u32::MAX;
+const NULL_LENGTH: u32 = u32::MAX;
 /// Read size for full table scans.
 const CHUNK_BYTES: usize = 256 * 1024;
 
@@ -32,9 +32,9 @@ const CHUNK_BYTES: usize = 256 * 1024;
 pub(crate) struct Tables {
     by_name: HashMap<String, Table>,
     /// Names of the tables that exist but have no rows.
-    empty: Vec<String>,
+    empty_tables: Vec<String>,
     /// Table name and line number of each row that failed to parse.
-    pub(crate) unreadable: Vec<(String, u64)>,
+    pub(crate) unreadable_rows: Vec<(String, u64)>,
     /// Whether the input file may be truncated.
     pub(crate) may_be_truncated: bool,
     /// Large objects, if the source is an embedded database.
@@ -47,7 +47,7 @@ pub(crate) struct Collector {
     /// Keyed by schema and table name, with the original case preserved.
     tables: BTreeMap<(String, String), Table>,
     /// Table name and line number of each row that failed to parse.
-    pub(crate) unreadable: Vec<(String, u64)>,
+    pub(crate) unreadable_rows: Vec<(String, u64)>,
     /// The table currently being streamed from a database server.
     current: (String, String),
 }
@@ -65,7 +65,7 @@ pub(crate) struct Table {
     ///
     /// The first element names the columns that the statements match on. The second maps a hash of the matched values
     /// to the file's length at the time of the deletion, so that a row inserted later with the same key survives.
-    deleted: (Vec<String>, HashMap<u64, u64>),
+    deletions: (Vec<String>, HashMap<u64, u64>),
 }
 
 /// An encoded row, whose columns are decoded on access.
@@ -85,7 +85,7 @@ pub(crate) struct Index<'a> {
 
 /// Returns whether the import needs the table `name`.
 pub(crate) fn is_wanted(name: &str) -> bool {
-    WANTED
+    REQUIRED_TABLES
         .split_whitespace()
         .any(|wanted| wanted.eq_ignore_ascii_case(name))
 }
@@ -113,8 +113,8 @@ impl Collector {
             ));
         }
 
-        let empty = self.tables.iter().filter(|(_, table)| table.rows == 0);
-        let empty = empty.map(|((_, name), _)| name.to_lowercase()).collect();
+        let empty_tables = self.tables.iter().filter(|(_, table)| table.rows == 0);
+        let empty_tables = empty_tables.map(|((_, name), _)| name.to_lowercase()).collect();
         let mut by_name: HashMap<String, Table> = HashMap::new();
         // MySQL can have both `ofUser` and `ofuser`. Openfire uses the former, which sorts first.
         for ((schema, name), mut table) in self.tables {
@@ -129,8 +129,8 @@ impl Collector {
         }
         Ok(Tables {
             by_name,
-            empty,
-            unreadable: self.unreadable,
+            empty_tables,
+            unreadable_rows: self.unreadable_rows,
             may_be_truncated: false,
             lobs: None,
         })
@@ -172,14 +172,11 @@ impl Table {
     }
 
     /// Returns a column's index. An unknown column is appended, and reads as NULL in earlier rows.
-    pub(crate) fn position(&mut self, column: &str) -> usize {
-        self.columns
-            .iter()
-            .position(|known| known == column)
-            .unwrap_or_else(|| {
-                Arc::make_mut(&mut self.columns).push(column.to_owned());
-                self.columns.len() - 1
-            })
+    pub(crate) fn find_or_add_column(&mut self, column: &str) -> usize {
+        self.columns.iter().position(|name| name == column).unwrap_or_else(|| {
+            Arc::make_mut(&mut self.columns).push(column.to_owned());
+            self.columns.len() - 1
+        })
     }
 
     /// Appends a row, which may omit trailing columns. `line` is 0 if the row did not come from a file.
@@ -189,7 +186,7 @@ impl Table {
             let text = value.map(as_text);
             let length = text
                 .as_ref()
-                .map_or(NULL, |text| u32::try_from(text.len()).unwrap_or(NULL));
+                .map_or(NULL_LENGTH, |text| u32::try_from(text.len()).unwrap_or(NULL_LENGTH));
             row.extend(length.to_le_bytes());
             row.extend(text.unwrap_or_default().as_bytes());
         }
@@ -211,16 +208,16 @@ impl Table {
             .iter()
             .map(|value| as_text(value.as_deref().unwrap_or_default()))
             .collect();
-        self.deleted.0 = columns;
-        self.deleted
+        self.deletions.0 = columns;
+        self.deletions
             .1
             .insert(hash(values.iter().map(AsRef::as_ref)), self.bytes);
     }
 
     fn is_deleted(&self, row: &Row) -> bool {
-        let (columns, deleted) = &self.deleted;
-        let until = || deleted.get(&hash(columns.iter().map(|column| row.text(column))));
-        !deleted.is_empty() && until().is_some_and(|until| row.offset < *until)
+        let (columns, deleted) = &self.deletions;
+        let deleted_before = || deleted.get(&hash(columns.iter().map(|column| row.text(column))));
+        !deleted.is_empty() && deleted_before().is_some_and(|deleted_before| row.offset < *deleted_before)
     }
 
     fn read(&self, offset: u64, length: usize) -> Result<Vec<u8>, Text> {
@@ -242,13 +239,13 @@ impl Table {
 impl Tables {
     /// Returns whether the last table in Openfire's schema exists but is empty. Openfire populates it on every start,
     /// so this suggests a truncated file.
-    pub(crate) fn is_last_empty(&self) -> bool {
-        const LAST: &str = "ofpubsubdefaultconf";
-        self.empty.iter().any(|name| name == LAST) && self.len(LAST) == 0
+    pub(crate) fn is_last_table_empty(&self) -> bool {
+        const LAST_TABLE: &str = "ofpubsubdefaultconf";
+        self.empty_tables.iter().any(|name| name == LAST_TABLE) && self.row_count(LAST_TABLE) == 0
     }
 
     /// Returns a table's row count, including rows that the HSQLDB log deleted.
-    pub(crate) fn len(&self, table: &str) -> u64 {
+    pub(crate) fn row_count(&self, table: &str) -> u64 {
         self.by_name.get(table).map_or(0, |table| table.rows)
     }
 
@@ -258,15 +255,15 @@ impl Tables {
             return Ok(());
         };
         let mut offset = 0;
-        let mut wanted = CHUNK_BYTES;
+        let mut chunk_len = CHUNK_BYTES;
         while offset < table.bytes {
             let chunk = table.read(
                 offset,
-                usize::try_from(table.bytes - offset).map_or(wanted, |left| left.min(wanted)),
+                usize::try_from(table.bytes - offset).map_or(chunk_len, |left| left.min(chunk_len)),
             )?;
             let mut rest = &chunk[..];
             while let Some(length) = rest.first_chunk().map(|length| u32::from_le_bytes(*length) as usize) {
-                wanted = length.max(CHUNK_BYTES);
+                chunk_len = length.max(CHUNK_BYTES);
                 let Some((bytes, after)) = rest.split_at_checked(length) else {
                     break;
                 };
@@ -281,7 +278,7 @@ impl Tables {
     }
 
     /// Loads an entire table into memory. Use only for small tables.
-    pub(crate) fn all(&self, table: &str) -> Result<Vec<Row>, Text> {
+    pub(crate) fn load_rows(&self, table: &str) -> Result<Vec<Row>, Text> {
         let mut rows = Vec::new();
         self.for_each_row(table, |row| {
             rows.push(row);
@@ -294,7 +291,7 @@ impl Tables {
     pub(crate) fn index(&self, table: &str, mut key: impl FnMut(&Row) -> String) -> Result<Index<'_>, Text> {
         let mut entries = Vec::new();
         self.for_each_row(table, |row| {
-            let length = u32::try_from(row.bytes.len()).unwrap_or(NULL);
+            let length = u32::try_from(row.bytes.len()).unwrap_or(NULL_LENGTH);
             entries.push((hash([key(&row).as_str()]), row.offset, length, false));
             Ok(())
         })?;
@@ -312,12 +309,12 @@ impl Index<'_> {
         let Some(table) = self.table else { return Ok(Vec::new()) };
         let key = hash([key]);
         let first = self.entries.partition_point(|(other, ..)| *other < key);
-        let found = self.entries[first..].iter_mut().take_while(|(other, ..)| *other == key);
+        let matching = self.entries[first..].iter_mut().take_while(|(other, ..)| *other == key);
         let read = |(_, offset, length, is_taken): &mut (u64, u64, u32, bool)| {
             *is_taken = true;
             Ok(table.row(*offset, table.read(*offset, *length as usize)?))
         };
-        found.map(read).collect()
+        matching.map(read).collect()
     }
 
     /// Yields the rows that were never claimed with `take`.
@@ -337,10 +334,10 @@ impl Row {
         // Skip the header: a 4-byte row length and an 8-byte line number.
         let mut rest = &self.bytes[12..];
         let mut value = None;
-        for _ in 0..=self.columns.iter().position(|known| known == column)? {
+        for _ in 0..=self.columns.iter().position(|name| name == column)? {
             let (length, after) = rest.split_first_chunk()?;
             (value, rest) = match u32::from_le_bytes(*length) {
-                NULL => (None, after),
+                NULL_LENGTH => (None, after),
                 length => after
                     .split_at_checked(length as usize)
                     .map(|(value, after)| (Some(value), after))?,
@@ -404,8 +401,8 @@ fn hash<'a>(values: impl IntoIterator<Item = &'a str>) -> u64 {
 
 /// Returns the spool directory. `/var/tmp` is preferred because `/tmp` is often memory-backed.
 fn spool_dir() -> PathBuf {
-    let is_default = std::env::var_os("TMPDIR").is_none() && tempfile::tempfile_in("/var/tmp").is_ok();
-    if is_default {
+    let use_var_tmp = std::env::var_os("TMPDIR").is_none() && tempfile::tempfile_in("/var/tmp").is_ok();
+    if use_var_tmp {
         "/var/tmp".into()
     } else {
         std::env::temp_dir()

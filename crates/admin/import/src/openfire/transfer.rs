@@ -22,11 +22,11 @@ const DAYS_PER_BATCH: usize = 1000;
 
 /// One batch of converter output.
 #[derive(Default)]
-pub(crate) struct Converted {
+pub(crate) struct ConvertedBatch {
     pub(crate) records: Vec<Record>,
     pub(crate) messages: Vec<(Category, Message)>,
     /// Markers for the days whose messages have all been sent, as `(days since the Unix epoch, marker)`.
-    pub(crate) days: Vec<(i64, Record)>,
+    pub(crate) day_markers: Vec<(i64, Record)>,
     /// Notes on data that the converter skipped or altered.
     pub(crate) notes: Vec<Note>,
     /// Number of messages per category that an earlier import already stored.
@@ -41,11 +41,11 @@ struct Transfer<'a, T> {
     /// Database IDs of the accounts and rooms whose archives can be written to, keyed by record kind and name.
     owners: HashMap<(RecordKind, String), i64>,
     /// Accounts and rooms that the target rejected.
-    rejected: HashSet<(RecordKind, String)>,
+    rejected_owners: HashSet<(RecordKind, String)>,
     changed_rooms: BTreeSet<String>,
     /// Records that an earlier import stored. If the target now rejects one of them, the record has since been deleted
     /// in Hearth, so there is no point in retrying its messages.
-    known: HashSet<(RecordKind, String)>,
+    previously_imported: HashSet<(RecordKind, String)>,
     /// Days with messages that belong to a rejected account or room. These days get no marker, so that a later import
     /// retries them.
     incomplete_days: HashSet<i64>,
@@ -69,30 +69,30 @@ impl Openfire {
             target,
             report: self.empty_report(is_dry_run)?,
             owners: HashMap::new(),
-            rejected: HashSet::new(),
+            rejected_owners: HashSet::new(),
             changed_rooms: BTreeSet::new(),
-            known: HashSet::new(),
+            previously_imported: HashSet::new(),
             incomplete_days: HashSet::new(),
             is_incomplete: self.0.is_incomplete(),
         };
-        let source = Some(self.0.options.redacted_source());
-        let known = transfer
+        let old_server = Some(self.0.options.redacted_source());
+        let previously_imported = transfer
             .store(Batch {
-                source,
+                old_server,
                 ..Batch::default()
             })
             .await?
-            .known;
+            .previously_imported;
 
         let (sender, mut receiver) = mpsc::channel(1);
         let data = Arc::clone(&self.0);
-        let known: HashSet<_> = known.into_iter().collect();
-        transfer.known.clone_from(&known);
-        let converting = blocking(move || convert::run(&data, known, sender));
+        let previously_imported: HashSet<_> = previously_imported.into_iter().collect();
+        transfer.previously_imported.clone_from(&previously_imported);
+        let converter = blocking(move || convert::run(&data, previously_imported, sender));
         while let Some(converted) = receiver.recv().await {
-            transfer.forward(converted).await?;
+            transfer.send_batch(converted).await?;
         }
-        converting.await?;
+        converter.await?;
 
         let changed_rooms = Vec::from_iter(std::mem::take(&mut transfer.changed_rooms));
         for rooms in changed_rooms.chunks(100) {
@@ -111,13 +111,13 @@ impl Openfire {
     }
 
     fn empty_report(&self, is_dry_run: bool) -> Result<Report, Text> {
-        let versions = self.0.tables.all("ofversion")?;
+        let versions = self.0.tables.load_rows("ofversion")?;
         let plugins = versions
             .iter()
             .map(|row| row.text("name").to_lowercase())
             .chain(self.0.location.plugins.clone());
         let plugins = plugins.filter(|name| !["openfire", "wildfire", "admin"].contains(&name.as_str()));
-        let running = self.0.running.iter().cloned();
+        let running = self.0.running_evidence.iter().cloned();
         let running =
             running.map(|sign| text!("Openfire seems to be running: {sign}. Import again after it has stopped."));
         Ok(Report {
@@ -135,27 +135,27 @@ impl Openfire {
 
 impl<T: Target> Transfer<'_, T> {
     /// Sends one batch to the target and updates the report.
-    async fn forward(&mut self, converted: Converted) -> Result<(), Text> {
-        let Converted {
+    async fn send_batch(&mut self, converted: ConvertedBatch) -> Result<(), Text> {
+        let ConvertedBatch {
             mut records,
             messages,
-            days,
+            day_markers,
             notes,
             unchanged,
             remarks,
         } = converted;
         self.report.remarks.extend(remarks);
         for note in notes {
-            self.report.count(note.category).found += u64::from(note.is_loss);
-            self.report.note(note);
+            self.report.count_mut(note.category).found += u64::from(note.is_skipped);
+            self.report.add_note(note);
         }
         for (category, total) in unchanged {
-            let count = self.report.count(category);
+            let count = self.report.count_mut(category);
             count.found += total;
             count.unchanged += total;
         }
         for part in records.iter().flat_map(|record| &record.parts) {
-            self.report.count(part.key().0).found += 1;
+            self.report.count_mut(part.key().0).found += 1;
         }
 
         for record in &mut records {
@@ -176,7 +176,7 @@ impl<T: Target> Transfer<'_, T> {
             self.owners
                 .extend(owners.into_iter().map(|(kind, name, id)| ((kind, name), id)));
             let is_owner = |(kind, _): &&(RecordKind, String)| matches!(kind, RecordKind::Account | RecordKind::Room);
-            self.rejected.extend(
+            self.rejected_owners.extend(
                 names
                     .iter()
                     .filter(is_owner)
@@ -185,11 +185,13 @@ impl<T: Target> Transfer<'_, T> {
             );
         }
 
-        self.forward_messages(messages).await?;
-        let days = days.into_iter().filter(|(day, _)| !self.incomplete_days.contains(day));
-        for days in Vec::from_iter(days.map(|(_, marker)| marker)).chunks(DAYS_PER_BATCH) {
+        self.send_messages(messages).await?;
+        let day_markers = day_markers
+            .into_iter()
+            .filter(|(day, _)| !self.incomplete_days.contains(day));
+        for day_markers in Vec::from_iter(day_markers.map(|(_, marker)| marker)).chunks(DAYS_PER_BATCH) {
             self.store(Batch {
-                records: days.to_vec(),
+                records: day_markers.to_vec(),
                 ..Batch::default()
             })
             .await?;
@@ -214,14 +216,14 @@ impl<T: Target> Transfer<'_, T> {
             };
             let holder = holder.and_then(|jid| jid.split('/').next()?.split_once('@'));
             let is_rejected = holder.is_some_and(|(name, domain)| {
-                domain == self.report.host && self.rejected.contains(&(RecordKind::Account, name.to_owned()))
+                domain == self.report.host && self.rejected_owners.contains(&(RecordKind::Account, name.to_owned()))
             });
             if is_rejected {
                 let (category, key) = part.key();
                 let reason = text!("the account was skipped, or was deleted in Hearth");
-                self.report.note(Note {
+                self.report.add_note(Note {
                     category,
-                    is_loss: true,
+                    is_skipped: true,
                     reason,
                     location: record.location(&key),
                 });
@@ -231,18 +233,18 @@ impl<T: Target> Transfer<'_, T> {
         }
     }
 
-    async fn forward_messages(&mut self, converted: Vec<(Category, Message)>) -> Result<(), Text> {
+    async fn send_messages(&mut self, converted: Vec<(Category, Message)>) -> Result<(), Text> {
         let mut categories = Vec::new();
         let mut messages = Vec::new();
         for (category, mut message) in converted {
-            self.report.count(category).found += 1;
+            self.report.count_mut(category).found += 1;
             if let Some(missing) = self.resolve_owners(&mut message)
                 && message.copies.is_empty()
             {
                 let reason = text!("the account or room does not exist or was skipped");
-                self.report.note(Note {
+                self.report.add_note(Note {
                     category,
-                    is_loss: true,
+                    is_skipped: true,
                     reason,
                     location: missing,
                 });
@@ -271,7 +273,7 @@ impl<T: Target> Transfer<'_, T> {
             }
         };
         for ((category, room), is_new) in categories.into_iter().zip(is_new) {
-            let count = self.report.count(category);
+            let count = self.report.count_mut(category);
             *(if is_new { &mut count.new } else { &mut count.unchanged }) += 1;
             if is_new && !self.report.is_rehearsal {
                 self.changed_rooms.extend(room);
@@ -287,11 +289,11 @@ impl<T: Target> Transfer<'_, T> {
         message.copies.retain_mut(|copy| {
             let Some(owner) = &copy.owner else { return true };
             match self.owners.get(owner) {
-                Some(number) => copy.owner_id = *number,
+                Some(id) => copy.owner_id = *id,
                 None => missing = Some(owner.1.clone()),
             }
-            if self.rejected.contains(owner) && !self.known.contains(owner) {
-                self.incomplete_days.insert(convert::day_of(message.id));
+            if self.rejected_owners.contains(owner) && !self.previously_imported.contains(owner) {
+                self.incomplete_days.insert(convert::day_for_message_id(message.id));
             }
             self.owners.contains_key(owner)
         });
@@ -310,14 +312,14 @@ impl<T: Target> Transfer<'_, T> {
                 ..batch
             })
             .await;
-        let mut outcome = stored.map_err(|why| match is_dry_run {
-            true => why,
+        let mut outcome = stored.map_err(|reason| match is_dry_run {
+            true => reason,
             false => text!(
-                "the import stopped: {why}. The data imported so far is intact. If Hearth's database is out of \
+                "the import stopped: {reason}. The data imported so far is intact. If Hearth's database is out of \
                  disk space, free some up. Then run the import again to resume"
             ),
         })?;
-        self.report.add(&mut outcome);
+        self.report.add_outcome(&mut outcome);
         Ok(outcome)
     }
 }

@@ -5,10 +5,11 @@ use std::thread;
 
 use futures_util::future::join_all;
 use ops::prelude::*;
-use protocol::{Element, Jid, element::Node, ns, stream::tree, xep::search::names_in_vcard};
+use protocol::{Element, Jid, element::Node, ns, stream::tree, xep::search::fields_from_vcard};
 use storage::{
-    Account, AccountId, BackendLink, Creation, Credentials, ListQuota, Lock, LogId, NewAccount, NewAccountData,
-    NodeOwner, NodeOwnerId, OriginKind, RosterEdit, RosterItem, StoredMessage, Subscription, ValueOwner,
+    Account, AccountId, BackendLink, CreateAccountOutcome, Credentials, ListQuota, Lock, LogId, NewAccount,
+    NewAccountData, NodeOwner, NodeOwnerId, OriginKind, RosterEdit, RosterItem, StoredMessage, Subscription,
+    ValueOwner,
 };
 
 use super::{
@@ -32,33 +33,33 @@ struct InitialData {
     contacts: Vec<RosterItem>,
     blocked: Vec<String>,
     /// The vCard's XML, and the names extracted from it for user search.
-    card: Option<(Vec<u8>, storage::VcardNames)>,
+    vcard: Option<(Vec<u8>, storage::VcardNames)>,
 }
 
 impl Writer<'_> {
     pub(super) async fn store_accounts(&mut self, changes: &mut [Change<'_>]) -> Result<(), OpsError> {
-        let mut new = Vec::new();
+        let mut new_accounts = Vec::new();
         let mut offline = Vec::new();
         for change in changes {
-            let found = self
+            let existing = self
                 .cx
                 .storage
                 .accounts()
                 .find(self.host.id, &change.record.name)
                 .await?;
-            let stored = match found {
+            let result = match existing {
                 None if !change.was_imported() => {
-                    new.push(change);
+                    new_accounts.push(change);
                     continue;
                 }
                 None if change.record.parts.is_empty() => Ok(()),
                 None => Err(deleted_locally()),
                 Some(account) => Box::pin(self.update_account(&account, change, &mut offline)).await,
             };
-            change.skip_all_if_rejected(stored)?;
+            change.skip_all_if_rejected(result)?;
         }
         if self.is_dry_run {
-            let owners = new
+            let owners = new_accounts
                 .iter()
                 .map(|change| (RecordKind::Account, change.record.name.clone(), 0));
             self.outcome.owners.extend(owners);
@@ -66,8 +67,13 @@ impl Writer<'_> {
         }
 
         let mut times = Vec::new();
-        for (created, change) in self.create_accounts(&mut new).await?.into_iter().zip(new) {
-            let stored = async {
+        for (created, change) in self
+            .create_accounts(&mut new_accounts)
+            .await?
+            .into_iter()
+            .zip(new_accounts)
+        {
+            let result = async {
                 let id = created?;
                 times.push((id, change.record.times));
                 self.outcome
@@ -77,8 +83,8 @@ impl Writer<'_> {
                 self.cx.sessions.evict_account(&self.account_jid(&change.record.name)?);
                 Ok(())
             };
-            let stored = Box::pin(stored).await;
-            change.skip_all_if_rejected(stored)?;
+            let result = Box::pin(result).await;
+            change.skip_all_if_rejected(result)?;
         }
         if !times.is_empty() {
             self.cx.storage.hosts().backdate_accounts(&times).await?;
@@ -104,8 +110,8 @@ impl Writer<'_> {
             contacts_quota: NO_QUOTA,
             blocked: &initial.blocked,
             blocked_quota: NO_QUOTA,
-            card: initial.card.as_ref().map(|(xml, _)| xml.as_slice()),
-            names: initial.card.as_ref().map(|(_, names)| names),
+            vcard: initial.vcard.as_ref().map(|(xml, _)| xml.as_slice()),
+            names: initial.vcard.as_ref().map(|(_, names)| names),
         });
         let data: Vec<_> = data.collect();
         let new = changes
@@ -117,7 +123,7 @@ impl Writer<'_> {
                 link: Some(&initial.link),
                 data: Some(data),
                 source: OriginKind::Import,
-                ..NewAccount::open(self.host.id, &change.record.name, &initial.credentials)
+                ..NewAccount::new(self.host.id, &change.record.name, &initial.credentials)
             });
 
         let new: Vec<_> = new.collect();
@@ -126,11 +132,11 @@ impl Writer<'_> {
         for (new, id) in new.iter().zip(accounts.add_many(&new).await?) {
             // Retry a failed account on its own to get the specific error.
             let created = match id {
-                Some(id) => Ok(Creation::Created(id)),
+                Some(id) => Ok(CreateAccountOutcome::Created(id)),
                 None => accounts.add(new).await,
             };
             results.push(match created {
-                Ok(Creation::Created(id)) => Ok(id),
+                Ok(CreateAccountOutcome::Created(id)) => Ok(id),
                 Ok(_) => Err(OpsError::Rejected(text!(
                     "the name is reserved or already taken in Hearth"
                 ))),
@@ -153,9 +159,9 @@ impl Writer<'_> {
                         .skip_if_rejected(part, self.credentials(part).await)?
                         .unwrap_or_default();
                 }
-                Part::Lock { until } => data.lock = Some(lock(*until)),
+                Part::Lock { until } => data.lock = Some(import_lock(*until)),
                 Part::Blocked { jid } => data.blocked.push(jid.clone()),
-                Part::Vcard { xml } => data.card = Some((xml.clone().into_bytes(), vcard_names(xml))),
+                Part::Vcard { xml } => data.vcard = Some((xml.clone().into_bytes(), vcard_names(xml))),
                 _ => data.contacts.extend(roster_item(part)),
             }
         }
@@ -176,7 +182,7 @@ impl Writer<'_> {
             },
             Part::Password { keys: Some(keys), .. } => Ok(Credentials {
                 // SCRAM-SHA-1 keys are 20 bytes long.
-                sha1: Some(keys.decode(20).map_err(OpsError::Record)?),
+                sha1: Some(keys.decode(20).map_err(OpsError::InvalidRecord)?),
                 sha256: None,
             }),
             _ => Ok(Credentials::default()),
@@ -194,10 +200,10 @@ impl Writer<'_> {
         let storage = &self.cx.storage;
         let id = account.id;
         if !change.was_imported() {
-            self.guard_existing_account(account, change).await?;
+            self.check_existing_account(account, change).await?;
         }
         if change.record.parts.is_empty() {
-            return self.lock_deleted(account, change).await;
+            return self.lock_deleted_account(account, change).await;
         }
         self.outcome
             .owners
@@ -210,7 +216,7 @@ impl Writer<'_> {
         let is_locked_by_import = account
             .lock
             .as_ref()
-            .is_some_and(|current| current.reason == lock(None).reason);
+            .is_some_and(|current| current.reason == import_lock(None).reason);
         let has_lock = change.record.parts.iter().any(|part| matches!(part, Part::Lock { .. }));
         if is_locked_by_import && !has_lock && (change.was_deleted() || change.removed(Category::Locks).count() > 0) {
             storage.accounts().set_lock(id, None).await?;
@@ -227,20 +233,20 @@ impl Writer<'_> {
                         .await?;
                 }
                 Category::OfflineMessages => {
-                    let row = key.parse().map(LogId::from_raw);
+                    let log_id = key.parse().map(LogId::from_raw);
                     storage
                         .log()
-                        .acknowledge(id, row.map(|row| storage.clock().backdated_id(row)));
+                        .acknowledge(id, log_id.map(|log_id| storage.clock().backdated_id(log_id)));
                 }
                 _ => {}
             }
         }
 
         for part in change.parts.clone() {
-            let stored = self
+            let result = self
                 .update_initial_data(account, part, change.had_part(part) || change.was_deleted())
                 .await;
-            change.skip_if_rejected(part, stored)?;
+            change.skip_if_rejected(part, result)?;
         }
         self.store_other_data(id, change, offline).await?;
         self.cx.sessions.profile_changed(&self.account_jid(&account.localpart)?);
@@ -251,7 +257,7 @@ impl Writer<'_> {
     ///
     /// A self-registered account is rejected, because it may belong to a different user with the same name. Any other
     /// account keeps its current password, which is noted in the report.
-    async fn guard_existing_account(&self, account: &Account, change: &mut Change<'_>) -> Result<(), OpsError> {
+    async fn check_existing_account(&self, account: &Account, change: &mut Change<'_>) -> Result<(), OpsError> {
         let origin = self
             .cx
             .storage
@@ -270,25 +276,25 @@ impl Writer<'_> {
         let has_password = change.parts.iter().any(|part| matches!(part, Part::Password { .. }));
         if has_password && account.has_keys && origin != Some(OriginKind::Import) {
             let reason = text!("the account already exists in Hearth and keeps its current password");
-            change.remark(&(Category::Passwords, String::new()), reason);
+            change.add_remark(&(Category::Passwords, String::new()), reason);
         }
         Ok(())
     }
 
     /// Locks an account that was deleted on the source server, keeping its data.
-    async fn lock_deleted(&self, account: &Account, change: &mut Change<'_>) -> Result<(), OpsError> {
+    async fn lock_deleted_account(&self, account: &Account, change: &mut Change<'_>) -> Result<(), OpsError> {
         change.removed.retain(|(category, _)| *category == Category::Accounts);
         let Some(key) = change.removed.first().cloned() else {
             return Ok(());
         };
         if self.cx.storage.administrators().is_last_owner(account.id).await? {
-            change.remark(
+            change.add_remark(
                 &key,
                 text!("removed on the old server, but kept because it is the last owner in Hearth"),
             );
             return Ok(());
         }
-        change.remark(
+        change.add_remark(
             &key,
             text!("removed on the old server, so the account is locked in Hearth"),
         );
@@ -330,7 +336,7 @@ impl Writer<'_> {
                 return Err(OpsError::LastOwner(jid.to_string()));
             }
             Part::Lock { until } => {
-                storage.accounts().set_lock(id, Some(&lock(*until))).await?;
+                storage.accounts().set_lock(id, Some(&import_lock(*until))).await?;
                 self.cx.sessions.access_changed(&jid, id).await;
             }
             Part::Blocked { jid } => storage.blocking().add(id, &[jid], NO_QUOTA).await?,
@@ -369,10 +375,10 @@ impl Writer<'_> {
         let storage = &self.cx.storage;
         let jid = self.account_jid(&change.record.name)?;
         for part in change.parts.clone() {
-            let stored = match part {
+            let result = match part {
                 Part::Private { name, namespace, xml } => {
                     storage
-                        .private()
+                        .private_xml()
                         .set(id, name, namespace, xml.as_bytes(), usize::MAX)
                         .await
                 }
@@ -382,14 +388,18 @@ impl Writer<'_> {
                         .set_values(ValueOwner::Account(id), &[(name, Some(value))])
                         .await
                 }
-                Part::Offline { id: row, from, stanza } => {
-                    let row = storage.clock().backdated_id(LogId::from_raw(*row));
-                    offline.push(StoredMessage::received(id, row, from, stanza.clone()));
+                Part::Offline {
+                    id: log_id,
+                    from,
+                    stanza,
+                } => {
+                    let log_id = storage.clock().backdated_id(LogId::from_raw(*log_id));
+                    offline.push(StoredMessage::received(id, log_id, from, stanza.clone()));
                     Ok(())
                 }
                 _ => Ok(()),
             };
-            change.skip_if_rejected(part, stored)?;
+            change.skip_if_rejected(part, result)?;
         }
 
         self.store_legacy_bookmarks(id, change).await?;
@@ -402,30 +412,31 @@ impl Writer<'_> {
 
     /// Updates the bookmarks in private XML (XEP-0048), preserving those that the user added in Hearth.
     async fn store_legacy_bookmarks(&self, id: AccountId, change: &Change<'_>) -> Result<(), OpsError> {
-        let mut changed: Vec<&str> = change.removed(Category::Bookmarks).collect();
-        let mut new = Vec::new();
+        let mut changed_keys: Vec<&str> = change.removed(Category::Bookmarks).collect();
+        let mut new_bookmarks = Vec::new();
         for part in &change.parts {
             if let Part::Bookmark { address, xml, .. } = part {
-                changed.push(address);
-                new.extend(tree::parse(xml.as_bytes(), "").ok());
+                changed_keys.push(address);
+                new_bookmarks.extend(tree::parse(xml.as_bytes(), "").ok());
             }
         }
-        if changed.is_empty() {
+        if changed_keys.is_empty() {
             return Ok(());
         }
 
-        let private = self.cx.storage.private();
-        let stored = private.get(id, "storage", ns::OLD_BOOKMARKS).await?;
+        let private = self.cx.storage.private_xml();
+        let stored = private.get(id, "storage", ns::LEGACY_BOOKMARKS).await?;
         let stored = stored.and_then(|xml| tree::parse(&xml, "").ok());
-        let mut all = stored.unwrap_or_else(|| Element::new("storage", ns::OLD_BOOKMARKS));
+        let mut bookmarks = stored.unwrap_or_else(|| Element::new("storage", ns::LEGACY_BOOKMARKS));
         let is_changed = |bookmark: &Element| {
-            changed.contains(&bookmark.get("jid").or(bookmark.get("url")).unwrap_or(&bookmark.name))
+            changed_keys.contains(&bookmark.get("jid").or(bookmark.get("url")).unwrap_or(&bookmark.name))
         };
-        all.nodes
+        bookmarks
+            .nodes
             .retain(|node| matches!(node, Node::Element(bookmark) if !is_changed(bookmark)));
-        let xml = all.children_from(new).to_xml();
+        let xml = bookmarks.children_from(new_bookmarks).to_xml();
         Ok(private
-            .set(id, "storage", ns::OLD_BOOKMARKS, xml.as_bytes(), usize::MAX)
+            .set(id, "storage", ns::LEGACY_BOOKMARKS, xml.as_bytes(), usize::MAX)
             .await?)
     }
 
@@ -436,7 +447,7 @@ impl Writer<'_> {
             .cx
             .storage
             .hosts()
-            .imported(self.host.id, &[&name])
+            .import_records(self.host.id, &[&name])
             .await?
             .is_empty();
         let account = self.cx.storage.accounts().find(self.host.id, localpart).await?;
@@ -449,12 +460,12 @@ impl Writer<'_> {
     }
 
     pub(super) fn account_jid(&self, localpart: &str) -> Result<Jid, OpsError> {
-        Jid::from_parts(Some(localpart), &self.host.domain, None).map_err(|error| OpsError::Record(error.text()))
+        Jid::from_parts(Some(localpart), &self.host.domain, None).map_err(|error| OpsError::InvalidRecord(error.text()))
     }
 }
 
 /// Builds the lock that an import places on an account. A later import recognizes the lock by its reason.
-fn lock(until: Option<Timestamp>) -> Lock {
+fn import_lock(until: Option<Timestamp>) -> Lock {
     Lock {
         reason: Some("locked or deleted at the old server".to_owned()),
         until,
@@ -463,7 +474,7 @@ fn lock(until: Option<Timestamp>) -> Lock {
 
 fn vcard_names(vcard: &str) -> storage::VcardNames {
     let card = tree::parse(vcard.as_bytes(), "");
-    card.map(|card| names_in_vcard(&card)).unwrap_or_default()
+    card.map(|card| fields_from_vcard(&card)).unwrap_or_default()
 }
 
 fn roster_item(part: &Part) -> Option<RosterItem> {

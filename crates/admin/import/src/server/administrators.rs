@@ -8,7 +8,7 @@
 
 use auth::PasswordRules;
 use ops::{
-    access::{GrantRole, RoleName, weak_password},
+    access::{GrantRole, RoleName, weak_password_error},
     prelude::*,
 };
 use protocol::sasl::{
@@ -41,8 +41,8 @@ impl Writer<'_> {
             if let Some(account) = &account
                 && self.cx.is_administrator(account).await?
             {
-                if self.is_weak(localpart, password).await? && self.has_password(account, password).await? {
-                    change.remark(
+                if self.is_weak(localpart, password).await? && self.password_matches(account, password).await? {
+                    change.add_remark(
                         &part.key(),
                         text!("already an administrator, but the password is too weak: change it now"),
                     );
@@ -50,10 +50,10 @@ impl Writer<'_> {
                 continue;
             }
 
-            if change.take(part) {
+            if change.take_pending(part) {
                 let granted = self.promote(localpart, password, account, change).await;
                 if change.skip_if_rejected(part, granted)?.is_some() {
-                    change.remark(
+                    change.add_remark(
                         &part.key(),
                         text!("the account becomes an owner, with full access to all hosts"),
                     );
@@ -81,7 +81,7 @@ impl Writer<'_> {
             && self.cx.is_administrator(account).await?
             && self.is_weak(&account.localpart, Some(part)).await?
         {
-            change.take(part);
+            change.take_pending(part);
             change.skip(
                 part,
                 text!("the new password is too weak for an administrator, so the previous one stays valid"),
@@ -103,13 +103,13 @@ impl Writer<'_> {
         }
         let is_weak = self.is_weak(localpart, password).await?;
         if self.is_dry_run {
-            return if is_weak { Err(weak_password()) } else { Ok(()) };
+            return if is_weak { Err(weak_password_error()) } else { Ok(()) };
         }
 
         let imported = self.imported_account(localpart).await?;
         if is_weak {
             self.cx.storage.accounts().mark_weak_password(imported.id).await?;
-            return Err(weak_password());
+            return Err(weak_password_error());
         }
         // First-run setup is disabled as soon as an owner exists, so an owner who cannot log in would lock the operator
         // out.
@@ -131,12 +131,12 @@ impl Writer<'_> {
         change: &Change<'_>,
     ) -> Result<(), OpsError> {
         let is_same = match &account.link.source {
-            Some(source) => change.has(&(Category::Sources, source.clone())),
+            Some(source) => change.has_part(&(Category::Sources, source.clone())),
             None if !account.has_keys && password.is_none() => return Err(cannot_log_in()),
             None if self.is_dry_run => {
-                self.would_get_password(account, password).await? || self.has_password(account, password).await?
+                self.would_get_password(account, password).await? || self.password_matches(account, password).await?
             }
-            None => self.has_password(account, password).await?,
+            None => self.password_matches(account, password).await?,
         };
         if is_same {
             return Ok(());
@@ -153,14 +153,14 @@ impl Writer<'_> {
             return Ok(false);
         };
         let name = record_name(RecordKind::Account, &account.localpart);
-        let mut digests = self.cx.storage.hosts().imported(self.host.id, &[&name]).await?;
+        let mut digests = self.cx.storage.hosts().import_records(self.host.id, &[&name]).await?;
         let record = Record::new(RecordKind::Account, account.localpart.as_str(), vec![password.clone()]);
         let change = Change::diff(&record, digests.remove(&name));
         Ok(!change.parts.is_empty() && replaces_password(account, &change, password))
     }
 
     /// Returns whether the account's current password is the imported `password`.
-    async fn has_password(&self, account: &Account, password: Option<&Part>) -> Result<bool, OpsError> {
+    async fn password_matches(&self, account: &Account, password: Option<&Part>) -> Result<bool, OpsError> {
         let credentials = self.cx.storage.accounts().credentials(account.id).await?;
         let Some(stored) = credentials.and_then(|credentials| credentials.sha1) else {
             return Ok(false);
@@ -192,7 +192,7 @@ impl Writer<'_> {
             Some(Part::Password { keys: Some(keys), .. }) => {
                 let mut guesses = vec![DEFAULT_PASSWORD.to_owned(), localpart.to_owned()];
                 guesses.extend(PasswordRules::default().blocklist);
-                matches_any(keys.decode(SHA_1_BYTES).map_err(OpsError::Record)?, guesses).await
+                matches_any(keys.decode(SHA_1_BYTES).map_err(OpsError::InvalidRecord)?, guesses).await
             }
             _ => Ok(false),
         }

@@ -24,9 +24,9 @@ pub(super) struct Change<'a> {
     /// Parts that no longer exist on the source server.
     pub(super) removed: Vec<Key>,
     /// Digests from the previous import, or `None` if the record is new.
-    before: Option<Digests>,
+    old_digests: Option<Digests>,
     /// Digests of the record's current parts.
-    after: Digests,
+    new_digests: Digests,
     /// Parts that were not stored, and therefore keep their previous digest.
     skipped: BTreeSet<Key>,
     /// Whether the whole record was rejected, in which case its stored digests are left unchanged.
@@ -42,28 +42,28 @@ pub(super) fn record_name(kind: RecordKind, name: &str) -> String {
 impl<'a> Change<'a> {
     /// Compares a record with its stored digests.
     pub(super) fn diff(record: &'a Record, stored: Option<Vec<u8>>) -> Self {
-        let before = stored.map(|stored| serde_json::from_slice::<Vec<(Key, u64)>>(&stored).unwrap_or_default());
-        let before: Option<Digests> = before.map(Digests::from_iter);
-        let mut after = Digests::new();
+        let old_digests = stored.map(|stored| serde_json::from_slice::<Vec<(Key, u64)>>(&stored).unwrap_or_default());
+        let old_digests: Option<Digests> = old_digests.map(Digests::from_iter);
+        let mut new_digests = Digests::new();
         let mut parts = Vec::new();
         for part in &record.parts {
             let key = part.key();
             let digest = digest(part);
-            if before.as_ref().and_then(|before| before.get(&key)) != Some(&digest) {
+            if old_digests.as_ref().and_then(|old_digests| old_digests.get(&key)) != Some(&digest) {
                 parts.push(part);
             }
-            after.insert(key, digest);
+            new_digests.insert(key, digest);
         }
-        let removed = before
+        let removed = old_digests
             .iter()
             .flat_map(Digests::keys)
-            .filter(|key| !after.contains_key(key));
+            .filter(|key| !new_digests.contains_key(key));
         Self {
             removed: removed.cloned().collect(),
             record,
             parts,
-            before,
-            after,
+            old_digests,
+            new_digests,
             skipped: BTreeSet::new(),
             is_rejected: false,
             notes: Vec::new(),
@@ -71,27 +71,27 @@ impl<'a> Change<'a> {
     }
 
     /// Cancels all removals, so that parts missing from the record are kept.
-    pub(super) fn keep_removed(&mut self) {
+    pub(super) fn cancel_removals(&mut self) {
         for key in std::mem::take(&mut self.removed) {
             // The 0 is a placeholder, since a skipped part keeps its previous digest.
-            self.after.insert(key.clone(), 0);
+            self.new_digests.insert(key.clone(), 0);
             self.skipped.insert(key);
         }
     }
 
     /// Returns whether the previous import found the record deleted on the source server.
     pub(super) fn was_deleted(&self) -> bool {
-        self.before.as_ref().is_some_and(Digests::is_empty)
+        self.old_digests.as_ref().is_some_and(Digests::is_empty)
     }
 
     /// Returns whether an earlier import stored the record.
     pub(super) fn was_imported(&self) -> bool {
-        self.before.is_some()
+        self.old_digests.is_some()
     }
 
     /// Returns whether an earlier import stored any version of `part`.
     pub(super) fn had_part(&self, part: &Part) -> bool {
-        self.before
+        self.old_digests
             .as_ref()
             .is_some_and(|before| before.contains_key(&part.key()))
     }
@@ -116,19 +116,19 @@ impl<'a> Change<'a> {
     }
 
     /// Returns whether the record contains this part and it has not been skipped.
-    pub(super) fn has(&self, key: &Key) -> bool {
-        self.after.contains_key(key) && !self.skipped.contains(key)
+    pub(super) fn has_part(&self, key: &Key) -> bool {
+        self.new_digests.contains_key(key) && !self.skipped.contains(key)
     }
 
     /// Removes `part` from the pending parts, and returns whether it was among them.
-    pub(super) fn take(&mut self, part: &Part) -> bool {
+    pub(super) fn take_pending(&mut self, part: &Part) -> bool {
         let count = self.parts.len();
         self.parts.retain(|other| !std::ptr::eq(*other, part));
         self.parts.len() < count
     }
 
     /// Adds an informational note about a part.
-    pub(super) fn remark(&mut self, key: &Key, reason: Text) {
+    pub(super) fn add_remark(&mut self, key: &Key, reason: Text) {
         self.add_note(key, false, reason);
     }
 
@@ -139,20 +139,20 @@ impl<'a> Change<'a> {
     pub(super) fn skip_if_rejected<T>(
         &mut self,
         part: &Part,
-        stored: Result<T, impl Into<OpsError>>,
+        result: Result<T, impl Into<OpsError>>,
     ) -> Result<Option<T>, OpsError> {
-        match stored.map_err(Into::into) {
+        match result.map_err(Into::into) {
             Err(error) if !error.is_unavailable() => {
                 self.skip(part, error.text());
                 Ok(None)
             }
-            stored => stored.map(Some),
+            result => result.map(Some),
         }
     }
 
     /// Skips the whole record if storing it was rejected. Like [`Self::skip_if_rejected`], propagates database failures.
-    pub(super) fn skip_all_if_rejected(&mut self, stored: Result<(), OpsError>) -> Result<(), OpsError> {
-        match stored {
+    pub(super) fn skip_all_if_rejected(&mut self, result: Result<(), OpsError>) -> Result<(), OpsError> {
+        match result {
             Err(error) if !error.is_unavailable() => {
                 self.removed.clear();
                 self.is_rejected = true;
@@ -163,7 +163,7 @@ impl<'a> Change<'a> {
                 }
                 Ok(())
             }
-            stored => stored,
+            result => result,
         }
     }
 
@@ -171,9 +171,13 @@ impl<'a> Change<'a> {
     pub(super) fn finish(mut self, outcome: &mut Outcome) -> Option<Vec<u8>> {
         // Each array counts the imported, unchanged and removed parts, in that order.
         let mut counts: BTreeMap<Category, [u64; 3]> = BTreeMap::new();
-        let before = |key: &Key| self.before.as_ref().and_then(|before| before.get(key).copied());
-        for (key, digest) in self.after.iter().filter(|(key, _)| !self.skipped.contains(key)) {
-            counts.entry(key.0).or_default()[usize::from(before(key) == Some(*digest))] += 1;
+        let old_digest = |key: &Key| {
+            self.old_digests
+                .as_ref()
+                .and_then(|old_digest| old_digest.get(key).copied())
+        };
+        for (key, digest) in self.new_digests.iter().filter(|(key, _)| !self.skipped.contains(key)) {
+            counts.entry(key.0).or_default()[usize::from(old_digest(key) == Some(*digest))] += 1;
         }
         for (category, _) in &self.removed {
             counts.entry(*category).or_default()[2] += 1;
@@ -189,25 +193,25 @@ impl<'a> Change<'a> {
         }
         outcome.notes.append(&mut self.notes);
 
-        let kept = self
-            .after
+        let final_digests = self
+            .new_digests
             .iter()
             .filter_map(|(key, digest)| match self.skipped.contains(key) {
-                true => Some((key.clone(), before(key)?)),
+                true => Some((key.clone(), old_digest(key)?)),
                 false => Some((key.clone(), *digest)),
             });
-        let kept: Digests = kept.collect();
-        let has_changed = !self.is_rejected && self.before.as_ref() != Some(&kept);
+        let final_digests: Digests = final_digests.collect();
+        let has_changed = !self.is_rejected && self.old_digests.as_ref() != Some(&final_digests);
         if !has_changed {
             return None;
         }
-        serde_json::to_vec(&Vec::from_iter(kept)).ok()
+        serde_json::to_vec(&Vec::from_iter(final_digests)).ok()
     }
 
-    fn add_note(&mut self, (category, key): &Key, is_loss: bool, reason: Text) {
+    fn add_note(&mut self, (category, key): &Key, is_skipped: bool, reason: Text) {
         self.notes.push(Note {
             category: *category,
-            is_loss,
+            is_skipped,
             reason,
             location: self.record.location(key),
         });
@@ -222,7 +226,7 @@ pub(super) fn deleted_locally() -> OpsError {
 fn digest(part: &Part) -> u64 {
     let json = || serde_json::to_string(part).unwrap_or_default();
     let digest = match part {
-        Part::Password { stamp, .. } => Sha256::digest(stamp),
+        Part::Password { fingerprint, .. } => Sha256::digest(fingerprint),
         // These parts may contain secrets. Use SCRAM's slow key derivation, so that the stored digest is no easier to
         // brute-force than a stored password.
         Part::Property { .. } | Part::Source { .. } => {

@@ -14,8 +14,8 @@ impl Writer<'_> {
         let groups = self.cx.storage.groups();
         let name = &change.record.name;
         check_name(name)?;
-        let found = groups.get(self.host.id, name).await?;
-        if found.is_none() && change.was_imported() && !change.was_deleted() && !change.record.parts.is_empty() {
+        let existing = groups.get(self.host.id, name).await?;
+        if existing.is_none() && change.was_imported() && !change.was_deleted() && !change.record.parts.is_empty() {
             return Err(deleted_locally());
         }
         if self.is_dry_run || change.is_empty() {
@@ -27,26 +27,31 @@ impl Writer<'_> {
             groups.delete(self.host.id, name).await?;
             // Clear the sharing digests so that the settings are reapplied if the group is recreated.
             let sharing = (super::record_name(RecordKind::Sharing, name), Vec::new());
-            return Ok(self.cx.storage.hosts().set_imported(self.host.id, &[sharing]).await?);
+            return Ok(self
+                .cx
+                .storage
+                .hosts()
+                .put_import_records(self.host.id, &[sharing])
+                .await?);
         }
         if let Some(Part::Group { description, source }) = change.parts.first() {
             let config = GroupConfig {
                 description: description.clone(),
-                ..found
+                ..existing
                     .as_ref()
-                    .map_or_else(|| unshared(name, ""), |group| group.config.clone())
+                    .map_or_else(|| unshared_config(name, ""), |group| group.config.clone())
             };
-            match found {
-                Some(_) => groups.change(self.host.id, name, &config).await?,
+            match existing {
+                Some(_) => groups.update(self.host.id, name, &config).await?,
                 None => {
                     groups
-                        .create_from(source.as_deref(), self.host.id, name, &config)
+                        .create_with_backend(source.as_deref(), self.host.id, name, &config)
                         .await?
                 }
             };
         }
 
-        let group = self.group(name).await?.number;
+        let group = self.require_group(name).await?.number;
         for localpart in change.removed(Category::Members) {
             if let Some(account) = self.cx.storage.accounts().find(self.host.id, localpart).await? {
                 groups.remove_member(group, account.id).await?;
@@ -75,7 +80,7 @@ impl Writer<'_> {
             return Ok(());
         }
         let name = &change.record.name;
-        let mut config = unshared(name, &self.group(name).await?.config.description);
+        let mut config = unshared_config(name, &self.require_group(name).await?.config.description);
         if let Some(Part::Sharing {
             display_name,
             is_for_all,
@@ -95,18 +100,18 @@ impl Writer<'_> {
             .cx
             .storage
             .groups()
-            .change(self.host.id, name, &config)
+            .update(self.host.id, name, &config)
             .await
             .map(drop)?)
     }
 
-    pub(super) async fn group(&self, name: &str) -> Result<Group, OpsError> {
+    pub(super) async fn require_group(&self, name: &str) -> Result<Group, OpsError> {
         let group = self.cx.storage.groups().get(self.host.id, name).await?;
         group.ok_or_else(|| OpsError::Rejected(text!("the group was skipped, or was deleted in Hearth")))
     }
 }
 
-fn unshared(name: &str, description: &str) -> GroupConfig {
+fn unshared_config(name: &str, description: &str) -> GroupConfig {
     GroupConfig {
         display_name: name.to_owned(),
         description: description.to_owned(),

@@ -30,7 +30,7 @@ use change::{Change, record_name};
 
 pub use running::*;
 
-pub(crate) fn declare(table: &mut impl Table) {
+pub(crate) fn declare(table: &mut impl OperationTable) {
     table.add::<ImportRecords>();
 }
 
@@ -56,7 +56,11 @@ impl ImportRecords {
     /// Encodes `batch` as a request.
     #[must_use]
     pub fn from_batch(batch: &Batch) -> Self {
-        let source = if batch.is_dry_run { None } else { batch.source.as_ref() };
+        let source = if batch.is_dry_run {
+            None
+        } else {
+            batch.old_server.as_ref()
+        };
         Self {
             data: records::encode(batch),
             source: source.map(|source| format!("{} from {source}", batch.host)),
@@ -77,8 +81,8 @@ impl ImportedRecords {
 impl Operation for ImportRecords {
     const NAME: &str = "import.records";
     const ROUTE: Route = Route::post("/import/records").body("ImportedData").local();
-    const NEEDS: Needs = Needs::Owner;
-    const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl];
+    const PERMISSION: Permission = Permission::Owner;
+    const EFFECTS: &[Effect] = &[Effect::PersistentAccess, Effect::FullControl];
     type Output = ImportedRecords;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -88,8 +92,8 @@ impl Operation for ImportRecords {
     async fn run(self, cx: Call<'_>) -> Result<ImportedRecords, OpsError> {
         let batch: Batch = records::decode(&self.data).ok_or_else(|| OpsError::Rejected(version_mismatch()))?;
         let mut writer = Writer::new(cx, &batch).await?;
-        if batch.source.is_some() {
-            writer.read_known().await?;
+        if batch.old_server.is_some() {
+            writer.load_imported_names().await?;
         }
         for records in batch.records.chunk_by(|one, next| one.kind == next.kind) {
             Box::pin(writer.store(records)).await?;
@@ -130,10 +134,10 @@ impl<'a> Writer<'a> {
                 disabled_at: None,
                 strangers: storage::StrangerPolicy::default(),
                 room_services: Vec::new(),
-                compliance: storage::Compliance::default(),
+                compliance: storage::ComplianceSettings::default(),
             },
-            Err(OpsError::NoHost { .. }) if batch.source.is_some() => add_host(cx, &batch.host).await?,
-            found => found?,
+            Err(OpsError::NoHost { .. }) if batch.old_server.is_some() => add_host(cx, &batch.host).await?,
+            result => result?,
         };
         Ok(Self {
             cx,
@@ -145,13 +149,18 @@ impl<'a> Writer<'a> {
     }
 
     /// Adds the names of all previously imported records to the outcome.
-    async fn read_known(&mut self) -> Result<(), OpsError> {
+    async fn load_imported_names(&mut self) -> Result<(), OpsError> {
         use RecordKind::{Account, Day, Group, Node, Room};
         for kind in [Account, Group, Room, Node, Day] {
             let prefix = record_name(kind, "");
-            let names = self.cx.storage.hosts().imported_names(self.host.id, &prefix).await?;
-            let known = names.iter().map(|name| (kind, name[prefix.len()..].to_owned()));
-            self.outcome.known.extend(known);
+            let names = self
+                .cx
+                .storage
+                .hosts()
+                .import_record_names(self.host.id, &prefix)
+                .await?;
+            let imported = names.iter().map(|name| (kind, name[prefix.len()..].to_owned()));
+            self.outcome.previously_imported.extend(imported);
         }
         Ok(())
     }
@@ -164,23 +173,23 @@ impl<'a> Writer<'a> {
             .iter()
             .map(|record| record_name(record.kind, &record.name))
             .collect();
-        let mut before = hosts
-            .imported(self.host.id, &names.iter().map(String::as_str).collect::<Vec<_>>())
+        let mut stored_digests = hosts
+            .import_records(self.host.id, &names.iter().map(String::as_str).collect::<Vec<_>>())
             .await?;
         let changes = records
             .iter()
             .zip(&names)
-            .map(|(record, name)| Change::diff(record, before.remove(name)));
+            .map(|(record, name)| Change::diff(record, stored_digests.remove(name)));
         let mut changes: Vec<Change<'_>> = changes.collect();
         if self.is_incomplete {
-            changes.iter_mut().for_each(Change::keep_removed);
+            changes.iter_mut().for_each(Change::cancel_removals);
         }
 
         if records[0].kind == RecordKind::Account {
             Box::pin(self.store_accounts(&mut changes)).await?;
         }
         for change in &mut changes {
-            let stored = match change.record.kind {
+            let result = match change.record.kind {
                 RecordKind::Account | RecordKind::Day => Ok(()),
                 RecordKind::Settings => {
                     Box::pin(self.store_restrictions(change)).await?;
@@ -191,7 +200,7 @@ impl<'a> Writer<'a> {
                 RecordKind::Room => self.store_room(change).await,
                 RecordKind::Node => self.store_service_node(change).await,
             };
-            change.skip_all_if_rejected(stored)?;
+            change.skip_all_if_rejected(result)?;
         }
 
         let digests = names.into_iter().zip(changes);
@@ -200,7 +209,7 @@ impl<'a> Writer<'a> {
         if self.is_dry_run || digests.is_empty() {
             return Ok(());
         }
-        hosts.set_imported(self.host.id, &digests).await?;
+        hosts.put_import_records(self.host.id, &digests).await?;
         if matches!(records[0].kind, RecordKind::Group | RecordKind::Sharing) {
             self.cx.sessions.sharing_changed().await;
         }
@@ -242,12 +251,12 @@ impl<'a> Writer<'a> {
 
 /// Adds a host. On a server with no accounts yet, the new host replaces `localhost` and so becomes the default.
 async fn add_host(cx: Call<'_>, domain: &str) -> Result<Host, OpsError> {
-    let before = cx.storage.hosts().list().await?;
+    let existing_hosts = cx.storage.hosts().list().await?;
     cx.call(AddHost {
         domain: domain.to_owned(),
     })
     .await?;
-    if let [first] = &before[..]
+    if let [first] = &existing_hosts[..]
         && first.domain == "localhost"
         && cx.storage.accounts().count(first.id).await? == 0
     {

@@ -5,7 +5,7 @@ use protocol::{
     ns,
     xep::pubsub::{NodeConfig, SubscriptionOptions, known_nodes},
 };
-use storage::{NewPubsubItem, NodeOwner, NodeOwnerId, PubsubChange, PubsubNode, PubsubSubscription, StorageError};
+use storage::{NewPubsubItem, NodeOwner, NodeOwnerId, PubsubNode, PubsubSubscription, PubsubTransaction, StorageError};
 
 use super::{
     Writer,
@@ -59,19 +59,19 @@ impl Writer<'_> {
             return Ok(());
         }
 
-        let mut nodes = self.cx.storage.pubsub().change(owner).await?;
+        let mut nodes = self.cx.storage.pubsub().begin(owner).await?;
         for (category, key) in &removed {
-            remove(&mut nodes, *category, key).await?;
+            remove_part(&mut nodes, *category, key).await?;
         }
         for part in parts {
-            let stored = store(&mut nodes, &owner.jid, part).await;
-            change.skip_if_rejected(part, stored)?;
+            let result = store_part(&mut nodes, &owner.jid, part).await;
+            change.skip_if_rejected(part, result)?;
         }
         Ok(nodes.commit().await?)
     }
 }
 
-async fn store(nodes: &mut PubsubChange, owner: &str, part: &Part) -> Result<(), OpsError> {
+async fn store_part(nodes: &mut PubsubTransaction, owner: &str, part: &Part) -> Result<(), OpsError> {
     match part {
         Part::Node {
             node,
@@ -80,10 +80,10 @@ async fn store(nodes: &mut PubsubChange, owner: &str, part: &Part) -> Result<(),
             collection,
         } => {
             let collection = match collection {
-                Some(name) => find(nodes, name).await?,
+                Some(name) => find_node(nodes, name).await?,
                 None => None,
             };
-            match find(nodes, node).await? {
+            match find_node(nodes, node).await? {
                 Some(stored) => nodes.configure(&stored, config, collection.as_ref()).await?,
                 None => drop(nodes.create(node, creator, config, collection.as_ref()).await?),
             }
@@ -93,21 +93,21 @@ async fn store(nodes: &mut PubsubChange, owner: &str, part: &Part) -> Result<(),
             id,
             publisher,
             payload,
-        } => put(nodes, node, [id, publisher, payload]).await?,
+        } => put_item(nodes, node, [id, publisher, payload]).await?,
         Part::Bookmark {
             address,
             item: Some(payload),
             ..
         } => {
-            let config = known_nodes::config(ns::BOOKMARKS).to_stored(&NodeConfig::pep_default());
-            if find(nodes, ns::BOOKMARKS).await?.is_none() {
+            let config = known_nodes::initial_config(ns::BOOKMARKS).to_stored(&NodeConfig::pep_default());
+            if find_node(nodes, ns::BOOKMARKS).await?.is_none() {
                 nodes.create(ns::BOOKMARKS, owner, &config, None).await?;
             }
-            put(nodes, ns::BOOKMARKS, [address, owner, payload]).await?;
+            put_item(nodes, ns::BOOKMARKS, [address, owner, payload]).await?;
         }
         Part::NodeAffiliation { node, jid, affiliation } => {
-            let node = find(nodes, node).await?.ok_or_else(deleted_locally)?;
-            nodes.affiliate(&node, jid, Some(affiliation)).await?;
+            let node = find_node(nodes, node).await?.ok_or_else(deleted_locally)?;
+            nodes.set_affiliation(&node, jid, Some(affiliation)).await?;
         }
         Part::Subscription { node, jid, state } => {
             let subscription = PubsubSubscription {
@@ -116,7 +116,7 @@ async fn store(nodes: &mut PubsubChange, owner: &str, part: &Part) -> Result<(),
                 state: state.clone(),
                 options: SubscriptionOptions::default().to_stored(),
             };
-            let node = find(nodes, node).await?.ok_or_else(deleted_locally)?;
+            let node = find_node(nodes, node).await?.ok_or_else(deleted_locally)?;
             nodes
                 .subscribe(&node, jid.split('/').next().unwrap_or_default(), &subscription)
                 .await?;
@@ -126,34 +126,38 @@ async fn store(nodes: &mut PubsubChange, owner: &str, part: &Part) -> Result<(),
     Ok(())
 }
 
-async fn put(nodes: &mut PubsubChange, node: &str, [id, publisher, payload]: [&str; 3]) -> Result<(), OpsError> {
-    let node = find(nodes, node).await?.ok_or_else(deleted_locally)?;
+async fn put_item(
+    nodes: &mut PubsubTransaction,
+    node: &str,
+    [id, publisher, payload]: [&str; 3],
+) -> Result<(), OpsError> {
+    let node = find_node(nodes, node).await?.ok_or_else(deleted_locally)?;
     let item = NewPubsubItem {
         id,
         publisher,
         payload: payload.as_bytes(),
         lifetime: None,
     };
-    Ok(nodes.put(&node, &item).await?)
+    Ok(nodes.put_item(&node, &item).await?)
 }
 
 /// Removes a part that no longer exists on the old server. `key` has the format that `Part::key` describes.
-async fn remove(nodes: &mut PubsubChange, category: Category, key: &str) -> Result<(), StorageError> {
+async fn remove_part(nodes: &mut PubsubTransaction, category: Category, key: &str) -> Result<(), StorageError> {
     let (node, name) = match category {
         Category::Bookmarks => (ns::BOOKMARKS, key),
         _ => key.split_once('\n').unwrap_or((key, "")),
     };
-    let Some(node) = find(nodes, node).await? else {
+    let Some(node) = find_node(nodes, node).await? else {
         return Ok(());
     };
     match category {
         Category::Nodes => nodes.delete(&node).await,
-        Category::NodeAffiliations => nodes.affiliate(&node, name, None).await,
+        Category::NodeAffiliations => nodes.set_affiliation(&node, name, None).await,
         Category::Subscriptions => nodes.unsubscribe(&node, name).await.map(drop),
-        _ => nodes.remove(&node, name).await.map(drop),
+        _ => nodes.remove_item(&node, name).await.map(drop),
     }
 }
 
-async fn find(nodes: &mut PubsubChange, name: &str) -> Result<Option<PubsubNode>, StorageError> {
-    Ok(nodes.node(name, "").await?.map(|(node, _)| node))
+async fn find_node(nodes: &mut PubsubTransaction, name: &str) -> Result<Option<PubsubNode>, StorageError> {
+    Ok(nodes.lock_node(name, "").await?.map(|(node, _)| node))
 }

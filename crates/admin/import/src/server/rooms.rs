@@ -1,9 +1,9 @@
 //! Stores imported rooms. They are written directly to the database, so the server need not be running. If a room is
 //! currently loaded, it is reloaded afterward.
 
-use ops::{prelude::*, rooms::domains_of};
+use ops::{prelude::*, rooms::host_room_services};
 use protocol::Jid;
-use storage::{RoomAffiliation, RoomConfig, RoomNumber, RoomService};
+use storage::{RoomAffiliation, RoomConfig, RoomId, RoomService};
 
 use super::{
     Writer,
@@ -16,16 +16,16 @@ impl Writer<'_> {
         let rooms = self.cx.storage.rooms();
         let name = &change.record.name;
         let (localpart, subdomain) = name.split_once('@').unwrap_or_default();
-        let found = match self.room_service(subdomain) {
+        let existing = match self.room_service(subdomain) {
             Ok(service) => rooms.find(service, localpart).await?,
             Err(_) if self.is_dry_run => None,
             Err(error) => return Err(error),
         };
-        let is_destroyed = found.as_ref().is_none_or(|room| room.destroyed.is_some());
+        let is_destroyed = existing.as_ref().is_none_or(|room| room.destroyed.is_some());
         if change.record.parts.is_empty() {
             if !std::mem::take(&mut change.removed).is_empty() && !is_destroyed {
                 let reason = text!("removed on the old server: destroy the room in Hearth if you no longer need it");
-                change.remark(&(Category::Rooms, String::new()), reason);
+                change.add_remark(&(Category::Rooms, String::new()), reason);
             }
             return Ok(());
         }
@@ -36,12 +36,12 @@ impl Writer<'_> {
         let mut number = if is_destroyed {
             None
         } else {
-            found.map(|room| room.number)
+            existing.map(|room| room.id)
         };
         if let Some(number) = number
             && !change.was_imported()
         {
-            self.require_known_owners(number, change).await?;
+            self.require_matching_owners(number, change).await?;
         }
         if !self.is_dry_run && !change.is_empty() {
             number = Some(self.write_room(number, change).await?);
@@ -49,14 +49,14 @@ impl Writer<'_> {
                 self.reload_room(name).await;
             }
         }
-        let number = number.map_or(0, RoomNumber::get);
+        let number = number.map_or(0, RoomId::get);
         self.outcome.owners.push((RecordKind::Room, name.clone(), number));
         Ok(())
     }
 
     /// Rejects the import of a room that already exists in Hearth if any of its owners is not also an owner on the old
     /// server. That user would otherwise gain access to the imported history.
-    async fn require_known_owners(&self, room: RoomNumber, change: &Change<'_>) -> Result<(), OpsError> {
+    async fn require_matching_owners(&self, room: RoomId, change: &Change<'_>) -> Result<(), OpsError> {
         let is_imported_owner = |owner: &str| {
             let mut parts = change.parts.iter();
             parts.any(|part| matches!(part, Part::Affiliation { jid, affiliation, .. } if jid == owner && affiliation == "owner"))
@@ -73,10 +73,10 @@ impl Writer<'_> {
         }
     }
 
-    async fn write_room(&self, found: Option<RoomNumber>, change: &mut Change<'_>) -> Result<RoomNumber, OpsError> {
+    async fn write_room(&self, existing: Option<RoomId>, change: &mut Change<'_>) -> Result<RoomId, OpsError> {
         let rooms = self.cx.storage.rooms();
         let (localpart, subdomain) = change.record.name.split_once('@').unwrap_or_default();
-        let mut room = found;
+        let mut room = existing;
         if let Some(Part::Room { title, is_public, form }) = change.parts.first() {
             let config = RoomConfig {
                 title: title.clone(),
@@ -85,7 +85,7 @@ impl Writer<'_> {
                 is_locked: false,
                 settings: form.clone().into_bytes(),
             };
-            match found {
+            match existing {
                 Some(room) => rooms.configure(room, &config).await?,
                 // An empty creator keeps the room from counting against any user's quota.
                 None => {
@@ -111,7 +111,7 @@ impl Writer<'_> {
                 }),
                 Part::Subject { stanza } => rooms.set_subject(room, stanza.as_bytes()).await?,
                 Part::RoomGroup { group, affiliation } => {
-                    if let Some(group) = change.skip_if_rejected(part, self.group(group).await)? {
+                    if let Some(group) = change.skip_if_rejected(part, self.require_group(group).await)? {
                         rooms.set_group(room, group.number, Some(affiliation)).await?;
                     }
                 }
@@ -138,7 +138,7 @@ impl Writer<'_> {
     /// Finds the MUC service on `subdomain`.
     pub(super) fn room_service(&self, subdomain: &str) -> Result<RoomService, OpsError> {
         let domain = format!("{subdomain}.{}", self.host.domain);
-        let found = domains_of(self.cx, &self.host).find(|(known, _)| *known == domain);
+        let found = host_room_services(self.cx, &self.host).find(|(service_domain, _)| *service_domain == domain);
         let missing = || OpsError::Rejected(text!("the room service was skipped, or was removed in Hearth"));
         found.map(|(_, service)| service).ok_or_else(missing)
     }

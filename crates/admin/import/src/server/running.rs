@@ -39,8 +39,8 @@ pub struct StartImport {
 
 impl Operation for StartImport {
     const NAME: &str = "import.start";
-    const NEEDS: Needs = Needs::Owner;
-    const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl, Effect::Outbound];
+    const PERMISSION: Permission = Permission::Owner;
+    const EFFECTS: &[Effect] = &[Effect::PersistentAccess, Effect::FullControl, Effect::Outbound];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -86,7 +86,7 @@ pub struct ShowImport;
 
 impl Operation for ShowImport {
     const NAME: &str = "import.show";
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = Option<ImportState>;
 
@@ -101,7 +101,7 @@ pub struct StopImport;
 
 impl Operation for StopImport {
     const NAME: &str = "import.stop";
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 

@@ -39,8 +39,8 @@ impl Writer<'_> {
                 _ => continue,
             };
             let is_default = self.cx.properties.get(name).await?.source == PropertySource::Default;
-            let stored = Box::pin(self.store_setting(part, change.had_part(part))).await;
-            if let Err(error) = &stored
+            let result = Box::pin(self.store_setting(part, change.had_part(part))).await;
+            if let Err(error) = &result
                 && is_default
                 && !error.is_unavailable()
             {
@@ -49,8 +49,8 @@ impl Writer<'_> {
                     why = error.text()
                 )));
             }
-            change.take(part);
-            change.skip_if_rejected(part, stored)?;
+            change.take_pending(part);
+            change.skip_if_rejected(part, result)?;
         }
         Ok(())
     }
@@ -58,26 +58,26 @@ impl Writer<'_> {
     pub(super) async fn store_settings(&mut self, change: &mut Change<'_>) -> Result<(), OpsError> {
         let mut parts = change.parts.clone();
         // Store secrets last, so that the properties naming the server that receives a secret are already in place.
-        parts.sort_by_key(|part| !self.destination_of(part).is_empty());
+        parts.sort_by_key(|part| !self.destination_properties(part).is_empty());
         for part in parts {
-            let stored = match Box::pin(self.require_imported_destination(part, change)).await {
+            let result = match Box::pin(self.require_imported_destination(part, change)).await {
                 Ok(()) => Box::pin(self.store_setting(part, change.had_part(part))).await,
                 Err(error) => Err(error),
             };
-            change.skip_if_rejected(part, stored)?;
+            change.skip_if_rejected(part, result)?;
         }
         Box::pin(self.store_administrators(change)).await?;
 
         for key in std::mem::take(&mut change.removed) {
             let reason = if key.0 != Category::Administrators {
                 text!("removed on the old server, but kept in Hearth")
-            } else if let Err(error) = self.revoke(&key.1).await {
+            } else if let Err(error) = self.revoke_role(&key.1).await {
                 error.text()
             } else {
                 change.removed.push(key);
                 continue;
             };
-            change.remark(&key, reason);
+            change.add_remark(&key, reason);
         }
         if !self.is_dry_run {
             self.host = self.cx.host_details(&self.host.domain).await?;
@@ -87,7 +87,7 @@ impl Writer<'_> {
 
     /// If `part` is a secret property, such as an SMTP password, returns the properties that identify the server it is
     /// sent to. Otherwise returns an empty list.
-    fn destination_of(&self, part: &Part) -> &'static [&'static str] {
+    fn destination_properties(&self, part: &Part) -> &'static [&'static str] {
         match part {
             Part::Property { name, .. } => self
                 .cx
@@ -100,13 +100,13 @@ impl Writer<'_> {
 
     /// Rejects a secret if Hearth would send it to a server other than the one in the imported settings.
     async fn require_imported_destination(&self, part: &Part, change: &Change<'_>) -> Result<(), OpsError> {
-        let destination = self.destination_of(part);
+        let destination = self.destination_properties(part);
         for other in &change.record.parts {
             if let (Part::Property { name: secret, .. }, Part::Property { name, value, .. }) = (part, other)
                 && destination.contains(&name.as_str())
             {
                 let is_imported = match self.is_dry_run {
-                    true => change.has(&other.key()),
+                    true => change.has_part(&other.key()),
                     false => self.cx.properties.get(name).await?.value.to_string() == *value,
                 };
                 if !is_imported {
@@ -172,7 +172,7 @@ impl Writer<'_> {
             Part::Archives {
                 keep_days,
                 is_compliance,
-            } => self.set_archives(keep_days, is_compliance, is_update).await,
+            } => self.configure_archives(keep_days, is_compliance, is_update).await,
             _ => Ok(()),
         }
     }
@@ -188,7 +188,7 @@ impl Writer<'_> {
         is_update: bool,
     ) -> Result<(), OpsError> {
         let properties = &self.cx.properties;
-        let before = properties.get(name).await?;
+        let current = properties.get(name).await?;
         let value = match entry {
             Some(entry) => {
                 let mut list = properties.effective_list(name).await?;
@@ -196,8 +196,8 @@ impl Writer<'_> {
                 list.push(value.to_owned());
                 list.join(",")
             }
-            None if before.value.to_string() == value => return Ok(()),
-            None if is_update || before.source == PropertySource::Default => value.to_owned(),
+            None if current.value.to_string() == value => return Ok(()),
+            None if is_update || current.source == PropertySource::Default => value.to_owned(),
             None => return Err(OpsError::Rejected(text!("already set in Hearth"))),
         };
         match self.is_dry_run {
@@ -208,7 +208,12 @@ impl Writer<'_> {
 
     /// Sets the host's archive retention and enables the compliance archive if requested. The host needs its own
     /// retention limits, because under the server-wide ones old imported messages would be deleted within an hour.
-    async fn set_archives(&self, keep_days: u32, is_compliance: bool, is_update: bool) -> Result<(), OpsError> {
+    async fn configure_archives(
+        &self,
+        keep_days: u32,
+        enable_compliance: bool,
+        is_update: bool,
+    ) -> Result<(), OpsError> {
         let archives = self.cx.storage.archives();
         if is_update || archives.host_limits(self.host.id).await? == ArchiveLimitOverrides::default() {
             let limits = ArchiveLimitOverrides {
@@ -217,7 +222,7 @@ impl Writer<'_> {
             };
             archives.set_host_limits(self.host.id, limits).await?;
         }
-        if is_compliance && self.host.compliance.since.is_none() {
+        if enable_compliance && self.host.compliance.since.is_none() {
             let enable = EnableCompliance {
                 host: self.host.domain.clone(),
                 keep_days: Some(keep_days),
@@ -229,7 +234,7 @@ impl Writer<'_> {
         Ok(())
     }
 
-    async fn revoke(&self, localpart: &str) -> Result<(), OpsError> {
+    async fn revoke_role(&self, localpart: &str) -> Result<(), OpsError> {
         let jid = self.account_jid(localpart)?.to_string();
         match self.is_dry_run {
             true => Ok(()),

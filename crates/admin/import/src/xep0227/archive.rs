@@ -17,7 +17,7 @@ use storage::{
 use i18n::{Text, text};
 
 use super::{
-    Omissions, limits,
+    Omissions, parser_limits,
     read::{excerpt, serialize},
 };
 
@@ -30,7 +30,7 @@ const IDS_PER_MICROSECOND: i64 = 4096;
 #[derive(Debug)]
 pub struct ArchivedMessage {
     /// When the source server received the message.
-    at: Timestamp,
+    received_at: Timestamp,
     /// The original ID, if the document was exported by Hearth.
     id: Option<LogId>,
     /// The other party's JID.
@@ -48,7 +48,7 @@ pub(super) fn export(storage: Storage, owner: AccountId) -> impl Stream<Item = R
         };
         let log = storage.log();
         let rows = log
-            .archived(owner.into(), &filter, PageEnd::Oldest, ROWS_PER_PAGE)
+            .archived_messages(owner.into(), &filter, PageEnd::Oldest, ROWS_PER_PAGE)
             .await?;
         let Some(last) = rows.last().map(|row| row.id) else {
             return Ok(None);
@@ -65,7 +65,7 @@ pub(super) fn export(storage: Storage, owner: AccountId) -> impl Stream<Item = R
 /// Serializes a message as a MAM `<result/>`.
 fn to_mam_result(row: &StoredMessage, clock: &ServerClock) -> Option<String> {
     let message = Stanza::parse(&row.stanza).ok()?;
-    let result = mam::result(None, &row.id.to_string(), clock.time_of(row.id), &message);
+    let result = mam::result(None, &row.id.to_string(), clock.id_to_time(row.id), &message);
     String::from_utf8(result.bytes().to_vec()).ok()
 }
 
@@ -74,7 +74,7 @@ fn to_mam_result(row: &StoredMessage, clock: &ServerClock) -> Option<String> {
 /// # Errors
 /// Fails if `xml` is not such an element.
 pub fn read_archive(xml: &str, account: &Jid, omissions: &mut Omissions) -> Result<Vec<ArchivedMessage>, Text> {
-    match tree::parse_with_limits(xml.as_bytes(), "", limits()) {
+    match tree::parse_with_limits(xml.as_bytes(), "", parser_limits()) {
         Ok(archive) if archive.is("archive", ns::PORTABLE_ARCHIVE) => Ok(read(&archive, account, omissions)),
         _ => Err(text!("this is not an XEP-0227 message archive")),
     }
@@ -102,7 +102,7 @@ impl ArchivedMessage {
         }
         stanza_id::strip(&mut message, account);
         // Truncated to the precision of message IDs.
-        let at = storage::time(delay?.stamp.as_microsecond());
+        let received_at = storage::time(delay?.stamp.as_microsecond());
         let id = result.get("id").and_then(|id| id.parse::<LogId>().ok());
         let is_sent = message
             .from
@@ -114,22 +114,22 @@ impl ArchivedMessage {
             (LogDirection::Received, &message.from)
         };
         Some(Self {
-            at,
-            id: id.filter(|id| id.timestamp() == at),
+            received_at,
+            id: id.filter(|id| id.timestamp() == received_at),
             peer: peer.clone().unwrap_or_else(|| account.clone()),
             direction,
             stanza: serialize(&message),
         })
     }
 
-    /// Converts the message to an archive row, clamping a future timestamp to `now`. `last` is the ID assigned to the
+    /// Converts the message to an archive row, clamping a future timestamp to `now`. `previous_id` is the ID assigned to the
     /// previous message.
-    fn into_row(self, owner: AccountId, last: Option<LogId>, now: Timestamp) -> StoredMessage {
-        let new_id = || id_at(self.at.min(now), owner);
+    fn into_row(self, owner: AccountId, previous_id: Option<LogId>, now: Timestamp) -> StoredMessage {
+        let new_id = || id_at(self.received_at.min(now), owner);
         let id = self.id.filter(|id| id.timestamp() <= now).unwrap_or_else(new_id);
         // Some servers write whole-second timestamps, so consecutive messages can collide.
-        let id = match last {
-            Some(last) if last >= id && last.timestamp() == id.timestamp() => next(last),
+        let id = match previous_id {
+            Some(previous_id) if previous_id >= id && previous_id.timestamp() == id.timestamp() => next_id(previous_id),
             _ => id,
         };
         StoredMessage {
@@ -148,7 +148,7 @@ pub fn id_at(at: Timestamp, owner: AccountId) -> LogId {
     LogId::from_raw(LogId::first_at(at).raw() + owner.get() % IDS_PER_MICROSECOND)
 }
 
-fn next(id: LogId) -> LogId {
+fn next_id(id: LogId) -> LogId {
     LogId::from_raw(id.raw() + 1)
 }
 

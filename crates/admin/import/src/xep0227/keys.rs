@@ -8,7 +8,7 @@ use protocol::Element;
 use serde::{Deserialize, Serialize};
 use storage::{Credentials, ScramKeys};
 
-use super::{AccountData, SCRAM};
+use super::{AccountData, SCRAM_NS};
 
 /// SCRAM keys (RFC 5802 §3) in their base64 text form.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,8 +25,8 @@ pub struct Keys {
 }
 
 /// Sanity limits for the salt length and the iteration count.
-const SALT_MAX: usize = 1024;
-const ITERATIONS: std::ops::RangeInclusive<u32> = 1..=10_000_000;
+const MAX_SALT_BYTES: usize = 1024;
+const ITERATION_RANGE: std::ops::RangeInclusive<u32> = 1..=10_000_000;
 
 impl Keys {
     /// Encodes stored keys as base64.
@@ -56,7 +56,7 @@ impl Keys {
         if stored_key.len() != length || server_key.len() != length {
             return Err(text!("a key has the wrong length for its mechanism"));
         }
-        if salt.is_empty() || salt.len() > SALT_MAX || !ITERATIONS.contains(&self.iterations) {
+        if salt.is_empty() || salt.len() > MAX_SALT_BYTES || !ITERATION_RANGE.contains(&self.iterations) {
             return Err(text!("a salt or an iteration count is out of range"));
         }
         Ok(ScramKeys {
@@ -89,8 +89,8 @@ pub(super) fn read(user: &Element) -> Result<AccountData, Text> {
     let mut data = AccountData::default();
     let mut keys: Vec<(&str, Result<Keys, Text>)> = user
         .elements()
-        .filter(|part| part.is("scram-credentials", SCRAM))
-        .map(|part| (part.get("mechanism").unwrap_or_default(), parse(part)))
+        .filter(|part| part.is("scram-credentials", SCRAM_NS))
+        .map(|part| (part.get("mechanism").unwrap_or_default(), parse_scram_credentials(part)))
         .collect();
     // Tigase stores the password in a separate element.
     let plain = user.elements().find(|part| part.name == "plain-credentials");
@@ -106,26 +106,26 @@ pub(super) fn read(user: &Element) -> Result<AccountData, Text> {
         }
     }
 
-    let mut problem = None;
+    let mut last_error = None;
     for (mechanism, keys) in keys {
-        match keys.and_then(|keys| credentials(mechanism, keys)) {
+        match keys.and_then(|keys| decode_credentials(mechanism, keys)) {
             Ok(Credentials { sha1, sha256 }) => {
                 data.credentials.sha1 = sha1.or(data.credentials.sha1);
                 data.credentials.sha256 = sha256.or(data.credentials.sha256);
             }
-            Err(reason) => problem = Some(reason),
+            Err(reason) => last_error = Some(reason),
         }
     }
     let has_keys = data.credentials.sha1.is_some() || data.credentials.sha256.is_some();
     if data.password.is_some() || has_keys {
         return Ok(data);
     }
-    problem.map_or(Ok(data), Err)
+    last_error.map_or(Ok(data), Err)
 }
 
-fn parse(part: &Element) -> Result<Keys, Text> {
+fn parse_scram_credentials(part: &Element) -> Result<Keys, Text> {
     let text = |name: &str| {
-        let text = part.find(name, SCRAM).map(Element::own_text).unwrap_or_default();
+        let text = part.find(name, SCRAM_NS).map(Element::own_text).unwrap_or_default();
         text.trim().to_owned()
     };
     Ok(Keys {
@@ -161,7 +161,7 @@ fn parse_legacy_keys(password: &str) -> Option<(&'static str, Keys)> {
 }
 
 /// Validates and decodes the keys for `mechanism`.
-fn credentials(mechanism: &str, keys: Keys) -> Result<Credentials, Text> {
+fn decode_credentials(mechanism: &str, keys: Keys) -> Result<Credentials, Text> {
     let (sha1, sha256) = match mechanism {
         "SCRAM-SHA-1" => (Some(strip_double_base64(keys, SHA1.1).decode(SHA1.1)?), None),
         "SCRAM-SHA-256" => (None, Some(strip_double_base64(keys, SHA256.1).decode(SHA256.1)?)),
@@ -223,26 +223,26 @@ mod tests {
     }
 
     /// The password, the SHA-1 key length and the SHA-256 key length.
-    type Found<'a> = (Option<&'a str>, Option<usize>, Option<usize>);
+    type CredentialSummary<'a> = (Option<&'a str>, Option<usize>, Option<usize>);
 
-    fn check(password: Option<&str>, inside: &str, expected: Result<Found<'_>, &str>) {
-        let user = tree::parse(format!("<user>{inside}</user>").as_bytes(), "").unwrap();
+    fn check(password: Option<&str>, children: &str, expected: Result<CredentialSummary<'_>, &str>) {
+        let user = tree::parse(format!("<user>{children}</user>").as_bytes(), "").unwrap();
         let read = read(&user.maybe_attr("password", password));
         let length = |keys: Option<ScramKeys>| {
             keys.map(|keys| {
-                assert_eq!((keys.salt.as_slice(), keys.iterations), (SALT, 4096), "{inside}");
+                assert_eq!((keys.salt.as_slice(), keys.iterations), (SALT, 4096), "{children}");
                 assert_eq!(keys.stored_key, keys.server_key);
                 keys.stored_key.len()
             })
         };
-        let found = match &read {
+        let actual = match &read {
             Ok(data) => {
                 let Credentials { sha1, sha256 } = data.credentials.clone();
                 Ok((data.password.as_deref(), length(sha1), length(sha256)))
             }
             Err(reason) => Err(reason.to_string()),
         };
-        assert_eq!(found, expected.map_err(str::to_owned), "{password:?} {inside}");
+        assert_eq!(actual, expected.map_err(str::to_owned), "{password:?} {children}");
     }
 
     #[test]

@@ -70,20 +70,21 @@ impl<'a> LenientXml<'a> {
 
     /// Cleans one chunk of input, which may contain `>` only as its last character.
     fn clean(&mut self, text: &str) {
-        let mut inside = text;
+        let mut section_text = text;
         if self.section.is_none() {
-            let found = text.find('<').and_then(|at| {
+            let section_start = text.find('<').and_then(|at| {
                 let section = SECTIONS.iter().position(|(start, _)| text[at..].starts_with(start));
                 Some((at, section?))
             });
-            let (before, rest) = text.split_at(found.map_or(text.len(), |(at, _)| at));
+            let (before, rest) = text.split_at(section_start.map_or(text.len(), |(at, _)| at));
             self.push_sanitized(before, true);
-            (inside, self.section) = (rest, found.map(|(_, section)| section));
+            (section_text, self.section) = (rest, section_start.map(|(_, section)| section));
         }
         if self.section == Some(CDATA) {
-            self.push_sanitized(inside, false);
+            self.push_sanitized(section_text, false);
         }
-        self.section.take_if(|section| inside.ends_with(SECTIONS[*section].1));
+        self.section
+            .take_if(|section| section_text.ends_with(SECTIONS[*section].1));
     }
 
     /// Appends `text` to the current chunk, replacing forbidden characters. If `has_references` is set, as it is
@@ -97,7 +98,7 @@ impl<'a> LenientXml<'a> {
                 None if first == '&' => (Some('&'), rest),
                 Some((code, _)) if char::from_u32(code).is_some_and(is_allowed) => (Some('&'), rest),
                 // Java writes characters outside the BMP, such as emoji, as a pair of surrogate references.
-                Some((high, after)) => with_low_surrogate(high, after).unwrap_or((None, after)),
+                Some((high, after)) => parse_surrogate_pair(high, after).unwrap_or((None, after)),
                 None => (None, rest),
             };
             if replacement.is_none() {
@@ -149,7 +150,7 @@ impl Read for LenientXml<'_> {
 /// # Errors
 /// Fails if the XML is malformed or too large.
 pub fn parse_leniently(xml: &str, parent_ns: &str) -> Result<(Element, bool), StreamError> {
-    let parse = |xml: &str| tree::parse_with_limits(xml.trim().as_bytes(), parent_ns, crate::xep0227::limits());
+    let parse = |xml: &str| tree::parse_with_limits(xml.trim().as_bytes(), parent_ns, crate::xep0227::parser_limits());
     parse(xml).map(|element| (element, false)).or_else(|error| {
         let mut reader = LenientXml::from_utf8(xml.as_bytes());
         let mut cleaned = String::new();
@@ -176,7 +177,7 @@ fn parse_char_ref(text: &str) -> Option<(u32, &str)> {
 
 /// Combines the surrogate `high` with the low surrogate reference at the start of `rest`. Returns the character and the
 /// remaining text, or `None` if the two do not form a pair.
-fn with_low_surrogate(high: u32, rest: &str) -> Option<(Option<char>, &str)> {
+fn parse_surrogate_pair(high: u32, rest: &str) -> Option<(Option<char>, &str)> {
     let (low, after) = parse_char_ref(rest)?;
     let units = [u16::try_from(high).ok()?, u16::try_from(low).ok()?];
     let character = char::decode_utf16(units)

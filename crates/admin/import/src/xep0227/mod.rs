@@ -38,12 +38,12 @@ pub use lenient::{LenientXml, parse_leniently};
 pub use nodes::{NodeData, load as load_nodes, store_node};
 pub use omissions::Omissions;
 pub use ops::export::{DOCUMENT_MAX_BYTES, too_large};
-pub use read::{ParsedAccounts, document as read};
+pub use read::{ParsedAccounts, parse_document as read};
 
 /// Maximum nesting depth of a document, which must be able to wrap the deepest stanza that a stream allows.
 pub const PORTABLE_MAX_DEPTH: usize = Limits::server().depth + 16;
 /// Maximum number of element and text nodes in an imported document.
-const NODES_MAX: usize = 1_000_000;
+const MAX_XML_NODES: usize = 1_000_000;
 /// Number of offline messages fetched per query.
 const MESSAGES_PER_PAGE: u32 = 200;
 
@@ -51,7 +51,7 @@ const MESSAGES_PER_PAGE: u32 = 200;
 #[derive(Debug, Default)]
 pub struct AccountData {
     /// Localpart in prepared form (RFC 7622).
-    pub local: String,
+    pub localpart: String,
     /// SCRAM keys.
     pub credentials: Credentials,
     /// Plaintext password. Import only.
@@ -63,7 +63,7 @@ pub struct AccountData {
     /// The roster, including pending subscription requests.
     pub contacts: Vec<RosterItem>,
     /// The vCard, as XML.
-    pub card: Option<Vec<u8>>,
+    pub vcard: Option<Vec<u8>>,
     /// Blocked JIDs.
     pub blocked: Vec<String>,
     /// Private XML elements, as `(name, namespace, XML)`.
@@ -71,7 +71,7 @@ pub struct AccountData {
     /// PEP nodes.
     pub nodes: Vec<NodeData>,
     /// Offline messages, as `(sender's bare JID, stanza)`.
-    pub messages: Vec<(String, Vec<u8>)>,
+    pub offline_messages: Vec<(String, Vec<u8>)>,
     /// Message archive. Import only.
     pub archive: Vec<ArchivedMessage>,
     /// Notes on the data that was skipped.
@@ -93,7 +93,7 @@ impl AccountData {
 }
 
 /// A document, streamed as UTF-8 chunks.
-pub type Parts = BoxStream<'static, Result<Vec<u8>, StorageError>>;
+pub type DocumentStream = BoxStream<'static, Result<Vec<u8>, StorageError>>;
 
 /// Whether an export includes the account's SCRAM keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -114,8 +114,8 @@ pub async fn export(
     account: AccountId,
     jid: &Jid,
     keys: PasswordKeys,
-) -> Result<Option<Parts>, StorageError> {
-    let Some(mut data) = load(storage, account, jid).await? else {
+) -> Result<Option<DocumentStream>, StorageError> {
+    let Some(mut data) = load_account(storage, account, jid).await? else {
         return Ok(None);
     };
     if keys == PasswordKeys::Omitted {
@@ -126,21 +126,21 @@ pub async fn export(
         return Err(too_large());
     }
     let archive = archive::export(storage.clone(), account);
-    let parts = stream::iter([Ok(start)]).chain(archive).chain(stream::iter([Ok(end)]));
-    Ok(Some(parts.map_ok(String::into_bytes).boxed()))
+    let chunks = stream::iter([Ok(start)]).chain(archive).chain(stream::iter([Ok(end)]));
+    Ok(Some(chunks.map_ok(String::into_bytes).boxed()))
 }
 
-async fn load(storage: &Storage, id: AccountId, jid: &Jid) -> Result<Option<AccountData>, StorageError> {
+async fn load_account(storage: &Storage, id: AccountId, jid: &Jid) -> Result<Option<AccountData>, StorageError> {
     let Some(credentials) = storage.accounts().credentials(id).await? else {
         return Ok(None);
     };
     let mut data = AccountData {
-        local: jid.local().unwrap_or_default().to_owned(),
+        localpart: jid.local().unwrap_or_default().to_owned(),
         credentials,
         contacts: storage.roster().load(id).await?.0,
-        card: storage.vcards().get(id).await?,
+        vcard: storage.vcards().get(id).await?,
         blocked: storage.blocking().list(id).await?,
-        private: storage.private().all(id).await?,
+        private: storage.private_xml().all(id).await?,
         ..AccountData::default()
     };
 
@@ -148,7 +148,10 @@ async fn load(storage: &Storage, id: AccountId, jid: &Jid) -> Result<Option<Acco
     let mut bytes: usize = 0;
     data.nodes = nodes::load(storage, jid.as_str(), &mut bytes).await?;
     loop {
-        let rows = storage.log().undelivered(id.into(), after, MESSAGES_PER_PAGE).await?;
+        let rows = storage
+            .log()
+            .undelivered_messages(id.into(), after, MESSAGES_PER_PAGE)
+            .await?;
         let Some(last) = rows.last() else { break };
         after = Some(last.id);
         for row in rows {
@@ -156,22 +159,22 @@ async fn load(storage: &Storage, id: AccountId, jid: &Jid) -> Result<Option<Acco
             if bytes > DOCUMENT_MAX_BYTES {
                 return Err(too_large());
             }
-            let stanza = write::with_delay_stamp(&row.stanza, storage.clock().time_of(row.id), jid.domain());
-            data.messages.push((row.peer, stanza));
+            let stanza = write::with_delay_stamp(&row.stanza, storage.clock().id_to_time(row.id), jid.domain());
+            data.offline_messages.push((row.peer, stanza));
         }
     }
     Ok(Some(data))
 }
 
 /// Returns the parser limits for an imported document.
-fn limits() -> Limits {
+fn parser_limits() -> Limits {
     Limits {
         stanza_bytes: DOCUMENT_MAX_BYTES * 2,
-        nodes: NODES_MAX,
+        nodes: MAX_XML_NODES,
         depth: PORTABLE_MAX_DEPTH,
         ..Limits::server()
     }
 }
 
 /// Namespace of the SCRAM keys (XEP-0227 §4.3).
-const SCRAM: &str = "urn:xmpp:pie:0#scram";
+const SCRAM_NS: &str = "urn:xmpp:pie:0#scram";

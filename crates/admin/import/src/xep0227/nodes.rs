@@ -25,7 +25,7 @@ use super::{Omissions, pep, read::excerpt};
 /// Number of PEP nodes fetched per query.
 const NODES_PER_PAGE: u32 = 50;
 /// Maximum number of items in an imported node, chosen to be at least as high as any server's own limit.
-const ITEMS_MAX: u32 = 1_000_000;
+const MAX_ITEMS: u32 = 1_000_000;
 
 /// A PEP node with its configuration, affiliations, subscriptions and items.
 #[derive(Debug)]
@@ -43,18 +43,19 @@ impl NodeData {
     #[must_use]
     pub fn jids(&self) -> Vec<String> {
         let affiliated = self.affiliations.iter().map(|entry| entry.jid.as_str());
-        let subscribed = self.subscriptions.iter().map(|entry| bare(&entry.jid));
+        let subscribed = self.subscriptions.iter().map(|entry| strip_resource(&entry.jid));
         affiliated.chain(subscribed).map(str::to_owned).collect()
     }
 
     /// Removes a bare JID's affiliation and subscriptions.
     pub fn remove_jid(&mut self, bare_jid: &str) {
         self.affiliations.retain(|entry| entry.jid != bare_jid);
-        self.subscriptions.retain(|entry| bare(&entry.jid) != bare_jid);
+        self.subscriptions
+            .retain(|entry| strip_resource(&entry.jid) != bare_jid);
     }
 }
 
-fn bare(jid: &str) -> &str {
+fn strip_resource(jid: &str) -> &str {
     jid.split('/').next().unwrap_or_default()
 }
 
@@ -67,12 +68,12 @@ pub async fn load(storage: &Storage, owner: &str, bytes: &mut usize) -> Result<V
     let mut nodes = Vec::new();
     let mut after = String::new();
     loop {
-        let found = storage.pubsub().nodes(owner, "", &after, NODES_PER_PAGE).await?;
-        let Some((last, _)) = found.last() else {
+        let page = storage.pubsub().nodes(owner, "", &after, NODES_PER_PAGE).await?;
+        let Some((last, _)) = page.last() else {
             return Ok(nodes);
         };
         after = last.name.clone();
-        for (node, _) in found {
+        for (node, _) in page {
             nodes.push(load_node(storage, node, bytes).await?);
         }
     }
@@ -101,7 +102,7 @@ pub async fn store_node(storage: &Storage, id: AccountId, jid: &Jid, node: &Node
         jid: jid.to_string(),
         id: NodeOwnerId::Account(id),
     };
-    let mut change = storage.pubsub().change(&owner).await?;
+    let mut change = storage.pubsub().begin(&owner).await?;
     let config = node.config.to_stored(&NodeConfig::pep_default());
     let Some(stored) = change.create(&node.name, &owner.jid, &config, None).await? else {
         return Ok(());
@@ -122,16 +123,20 @@ pub async fn store_node(storage: &Storage, id: AccountId, jid: &Jid, node: &Node
             payload: &item.payload,
             lifetime,
         };
-        change.put(&stored, &item).await?;
+        change.put_item(&stored, &item).await?;
     }
-    change.trim(&stored, node.config.max_items.capped_at(ITEMS_MAX)).await?;
+    change.trim(&stored, node.config.max_items.capped_at(MAX_ITEMS)).await?;
 
     // The account is always the owner, so skip any explicit affiliation for it.
     for entry in node.affiliations.iter().filter(|entry| entry.jid != owner.jid) {
-        change.affiliate(&stored, &entry.jid, Some(&entry.affiliation)).await?;
+        change
+            .set_affiliation(&stored, &entry.jid, Some(&entry.affiliation))
+            .await?;
     }
     for subscription in &node.subscriptions {
-        change.subscribe(&stored, bare(&subscription.jid), subscription).await?;
+        change
+            .subscribe(&stored, strip_resource(&subscription.jid), subscription)
+            .await?;
     }
     change.commit().await
 }
@@ -141,37 +146,39 @@ pub(super) fn write(nodes: &[NodeData]) -> Vec<Element> {
     if nodes.is_empty() {
         return Vec::new();
     }
-    let settings = nodes.iter().flat_map(NodeData::settings);
+    let settings = nodes.iter().flat_map(NodeData::settings_elements);
     let items = nodes.iter().map(|node| items_element(&node.name, &node.items));
     vec![
-        Element::new("pubsub", pep::SETTINGS).children_from(settings),
-        Element::new("pubsub", pep::NS).children_from(items),
+        Element::new("pubsub", pep::SETTINGS_NS).children_from(settings),
+        Element::new("pubsub", pep::ITEMS_NS).children_from(items),
     ]
 }
 
 /// Parses a user's PEP nodes, skipping and reporting invalid data.
 pub(super) fn read(user: &Element, omissions: &mut Omissions) -> Vec<NodeData> {
     let mut nodes = BTreeMap::new();
-    let is_pubsub = |part: &&Element| part.is("pubsub", pep::SETTINGS) || part.is("pubsub", pep::NS);
+    let is_pubsub = |part: &&Element| part.is("pubsub", pep::SETTINGS_NS) || part.is("pubsub", pep::ITEMS_NS);
     for part in user.elements().filter(is_pubsub).flat_map(Element::elements) {
         let name = part.get("node").unwrap_or_default();
         if name.is_empty() {
             omissions.add(text!("an unnamed PEP node"));
         }
         // Legacy bookmarks are imported as private XML instead.
-        if name.is_empty() || name == ns::OLD_BOOKMARKS {
+        if name.is_empty() || name == ns::LEGACY_BOOKMARKS {
             continue;
         }
         let node = nodes.entry(name).or_insert_with(|| NodeData::new(name));
         match part.name.as_str() {
             "configure" => node.read_config(part, omissions),
-            "affiliations" => node
-                .affiliations
-                .extend(entries(part, |entry| affiliation(name, entry), omissions)),
-            "subscriptions" => node
-                .subscriptions
-                .extend(entries(part, |entry| subscription(name, entry), omissions)),
-            "items" => node.items.extend(entries(part, item, omissions)),
+            "affiliations" => {
+                node.affiliations
+                    .extend(parse_entries(part, |entry| parse_affiliation(name, entry), omissions));
+            }
+            "subscriptions" => {
+                node.subscriptions
+                    .extend(parse_entries(part, |entry| parse_subscription(name, entry), omissions));
+            }
+            "items" => node.items.extend(parse_entries(part, parse_item, omissions)),
             other => omissions.add(text!(
                 "the element {other} in PEP node {node}",
                 other = excerpt(other),
@@ -181,7 +188,7 @@ pub(super) fn read(user: &Element, omissions: &mut Omissions) -> Vec<NodeData> {
     }
 
     for node in nodes.values() {
-        if node.items.len() > node.config.max_items.capped_at(ITEMS_MAX) as usize {
+        if node.items.len() > node.config.max_items.capped_at(MAX_ITEMS) as usize {
             let name = excerpt(&node.name);
             omissions.add(text!(
                 "the oldest items in PEP node {name}, which exceeds its item limit"
@@ -192,7 +199,7 @@ pub(super) fn read(user: &Element, omissions: &mut Omissions) -> Vec<NodeData> {
 }
 
 /// Parses each child of `list` with `read`, skipping and reporting invalid ones.
-fn entries<T>(list: &Element, read: impl Fn(&Element) -> Option<T>, omissions: &mut Omissions) -> Vec<T> {
+fn parse_entries<T>(list: &Element, read: impl Fn(&Element) -> Option<T>, omissions: &mut Omissions) -> Vec<T> {
     // An entry such as `<affiliation affiliation='none'/>` is valid, but there is nothing to import.
     let is_none_entry = |entry: &Element| entry.get(&entry.name) == Some("none");
     let entries = list
@@ -214,7 +221,7 @@ impl NodeData {
     fn new(name: &str) -> Self {
         Self {
             name: name.to_owned(),
-            config: known_nodes::config(name),
+            config: known_nodes::initial_config(name),
             affiliations: Vec::new(),
             subscriptions: Vec::new(),
             items: Vec::new(),
@@ -244,12 +251,12 @@ impl NodeData {
     }
 
     /// Builds the node's `<configure/>`, `<affiliations/>` and `<subscriptions/>` elements.
-    fn settings(&self) -> Vec<Element> {
-        let node_element = |name: &str| Element::new(name, pep::SETTINGS).attr("node", &self.name);
+    fn settings_elements(&self) -> Vec<Element> {
+        let node_element = |name: &str| Element::new(name, pep::SETTINGS_NS).attr("node", &self.name);
         let mut settings = vec![node_element("configure").child(self.config.to_form(FormKind::Submit).to_element())];
         if !self.affiliations.is_empty() {
             let entry = |entry: &PubsubAffiliation| {
-                Element::new("affiliation", pep::SETTINGS)
+                Element::new("affiliation", pep::SETTINGS_NS)
                     .attr("jid", &entry.jid)
                     .attr("affiliation", &entry.affiliation)
             };
@@ -257,7 +264,7 @@ impl NodeData {
         }
         if !self.subscriptions.is_empty() {
             let entry = |entry: &PubsubSubscription| {
-                Element::new("subscription", pep::SETTINGS)
+                Element::new("subscription", pep::SETTINGS_NS)
                     .attr("jid", &entry.jid)
                     .attr("subscription", &entry.state)
             };
@@ -276,7 +283,7 @@ fn private_config() -> NodeConfig {
     }
 }
 
-fn affiliation(node: &str, entry: &Element) -> Option<PubsubAffiliation> {
+fn parse_affiliation(node: &str, entry: &Element) -> Option<PubsubAffiliation> {
     let affiliation = Affiliation::parse(entry.get("affiliation")?)?;
     (affiliation != Affiliation::None).then_some(PubsubAffiliation {
         node: node.to_owned(),
@@ -285,7 +292,7 @@ fn affiliation(node: &str, entry: &Element) -> Option<PubsubAffiliation> {
     })
 }
 
-fn subscription(node: &str, entry: &Element) -> Option<PubsubSubscription> {
+fn parse_subscription(node: &str, entry: &Element) -> Option<PubsubSubscription> {
     let state = SubscriptionState::parse(entry.get("subscription")?)?;
     (state != SubscriptionState::None).then_some(PubsubSubscription {
         node: node.to_owned(),
@@ -295,7 +302,7 @@ fn subscription(node: &str, entry: &Element) -> Option<PubsubSubscription> {
     })
 }
 
-fn item(item: &Element) -> Option<PubsubItem> {
+fn parse_item(item: &Element) -> Option<PubsubItem> {
     let publisher = item.get("publisher").and_then(|jid| jid.parse::<Jid>().ok());
     Some(PubsubItem {
         ordinal: 0,

@@ -3,36 +3,39 @@
 use i18n::{Text, text};
 
 /// Maximum number of notes per account, since a file can contain arbitrarily many errors.
-const LISTED_MAX: usize = 100;
+const MAX_NOTES: usize = 100;
 
 /// A bounded list that describes which of an account's data was skipped, and why.
 #[derive(Debug, Default)]
 pub struct Omissions {
-    listed: Vec<Text>,
+    notes: Vec<Text>,
     /// Number of notes beyond the limit.
-    more: usize,
+    overflow_count: usize,
 }
 
 impl Omissions {
     /// Adds a note, or only counts it if the list is full.
-    pub fn add(&mut self, what: Text) {
-        if self.listed.len() < LISTED_MAX {
-            self.listed.push(what);
+    pub fn add(&mut self, note: Text) {
+        if self.notes.len() < MAX_NOTES {
+            self.notes.push(note);
         } else {
-            self.more += 1;
+            self.overflow_count += 1;
         }
     }
 
     /// Returns the notes, followed by a count of any that exceeded the limit.
     #[must_use]
     pub fn into_texts(self) -> Vec<Text> {
-        let Self { mut listed, more } = self;
-        match more {
+        let Self {
+            mut notes,
+            overflow_count,
+        } = self;
+        match overflow_count {
             0 => {}
-            1 => listed.push(text!("1 more entry")),
-            _ => listed.push(text!("{more} more entries")),
+            1 => notes.push(text!("1 more entry")),
+            _ => notes.push(text!("{overflow_count} more entries")),
         }
-        listed
+        notes
     }
 }
 
@@ -44,12 +47,12 @@ mod tests {
     fn excess_notes_are_summarized() {
         for (more, expected) in [(1, "1 more entry"), (2, "2 more entries")] {
             let mut omissions = Omissions::default();
-            for _ in 0..LISTED_MAX + more {
+            for _ in 0..MAX_NOTES + more {
                 omissions.add(Text::new("x"));
             }
             let texts = omissions.into_texts();
-            assert_eq!(texts.len(), LISTED_MAX + 1);
-            assert_eq!(texts[LISTED_MAX].to_string(), expected);
+            assert_eq!(texts.len(), MAX_NOTES + 1);
+            assert_eq!(texts[MAX_NOTES].to_string(), expected);
         }
     }
 }

@@ -14,16 +14,16 @@ use protocol::{
 use super::AccountData;
 
 /// Namespace of the `<pubsub/>` element that holds the nodes' items.
-pub(super) const NS: &str = ns::PUBSUB;
+pub(super) const ITEMS_NS: &str = ns::PUBSUB;
 /// Namespace of the `<pubsub/>` element that holds the nodes' settings.
-pub(super) const SETTINGS: &str = ns::PUBSUB_OWNER;
+pub(super) const SETTINGS_NS: &str = ns::PUBSUB_OWNER;
 
 /// Derives the legacy vCard and bookmarks from PEP, unless the document already provides them.
-pub(super) fn read(pubsub: &Element, data: &mut AccountData) {
+pub(super) fn derive_legacy_data(pubsub: &Element, data: &mut AccountData) {
     let mut card = None;
     let mut photo = None;
     let mut bookmarks = None;
-    for node in pubsub.elements().filter(|node| node.is("items", NS)) {
+    for node in pubsub.elements().filter(|node| node.is("items", ITEMS_NS)) {
         match node.get("node").unwrap_or_default() {
             ns::VCARD4_NODE => {
                 let stored = payloads(node, "vcard", ns::VCARD4).last();
@@ -34,34 +34,34 @@ pub(super) fn read(pubsub: &Element, data: &mut AccountData) {
                 photo = stored.map(|(_, data)| data.own_text());
             }
             ns::BOOKMARKS => bookmarks = Some(convert_bookmarks(node)),
-            ns::OLD_BOOKMARKS => {
-                let stored = payloads(node, "storage", ns::OLD_BOOKMARKS).last();
+            ns::LEGACY_BOOKMARKS => {
+                let stored = payloads(node, "storage", ns::LEGACY_BOOKMARKS).last();
                 bookmarks = bookmarks.or(stored.map(|(_, storage)| storage.clone()));
             }
             _ => {}
         }
     }
 
-    if data.card.is_none() && (card.is_some() || photo.is_some()) {
+    if data.vcard.is_none() && (card.is_some() || photo.is_some()) {
         let card = card.unwrap_or_else(|| Element::new("vCard", ns::VCARD));
         let photo = photo.map(|photo| convert_photo(pubsub, &photo));
-        data.card = Some(card.children_from(photo).to_xml().into_bytes());
+        data.vcard = Some(card.children_from(photo).to_xml().into_bytes());
     }
 
     let has_bookmarks = data
         .private
         .iter()
-        .any(|(_, namespace, _)| namespace == ns::OLD_BOOKMARKS);
+        .any(|(_, namespace, _)| namespace == ns::LEGACY_BOOKMARKS);
     if !has_bookmarks && let Some(bookmarks) = bookmarks {
         let xml = bookmarks.to_xml().into_bytes();
         data.private
-            .push(("storage".to_owned(), ns::OLD_BOOKMARKS.to_owned(), xml));
+            .push(("storage".to_owned(), ns::LEGACY_BOOKMARKS.to_owned(), xml));
     }
 }
 
 /// Returns an item's payload, unwrapping the extra `<item/>` that Prosody nests inside each item.
 pub(super) fn payload(item: &Element) -> Option<&Element> {
-    item.find("item", NS).unwrap_or(item).elements().next()
+    item.find("item", ITEMS_NS).unwrap_or(item).elements().next()
 }
 
 /// Yields the item ID and payload for each item whose payload has the given name and namespace.
@@ -76,14 +76,14 @@ fn convert_photo(pubsub: &Element, base64: &str) -> Element {
     let nodes = pubsub
         .elements()
         .filter(|node| node.get("node") == Some(ns::AVATAR_METADATA));
-    let info = nodes
+    let mime_types = nodes
         .flat_map(|node| payloads(node, "metadata", ns::AVATAR_METADATA))
         .filter_map(|(_, metadata)| metadata.find("info", ns::AVATAR_METADATA)?.get("type"));
     // XEP-0084 §4.1: a PNG version is always available.
-    let kind = info.last().unwrap_or("image/png");
+    let mime_type = mime_types.last().unwrap_or("image/png");
     let part = |name: &str, text: &str| Element::new(name, ns::VCARD).text(text);
     Element::new("PHOTO", ns::VCARD)
-        .child(part("TYPE", kind))
+        .child(part("TYPE", mime_type))
         .child(part("BINVAL", base64))
 }
 
@@ -101,11 +101,11 @@ mod tests {
     use super::*;
 
     fn check(nodes: &str, card: Option<&str>, bookmarks: Option<&str>) {
-        let xml = format!("<pubsub xmlns='{NS}'>{nodes}</pubsub>");
+        let xml = format!("<pubsub xmlns='{ITEMS_NS}'>{nodes}</pubsub>");
         let mut data = AccountData::default();
-        read(&tree::parse(xml.as_bytes(), "").unwrap(), &mut data);
+        derive_legacy_data(&tree::parse(xml.as_bytes(), "").unwrap(), &mut data);
         let text = |xml: Vec<u8>| String::from_utf8(xml).unwrap();
-        assert_eq!(data.card.map(text).as_deref(), card, "{nodes}");
+        assert_eq!(data.vcard.map(text).as_deref(), card, "{nodes}");
         let private: Vec<String> = data.private.into_iter().map(|(_, _, xml)| text(xml)).collect();
         assert_eq!(private.first().map(String::as_str), bookmarks, "{nodes}");
     }

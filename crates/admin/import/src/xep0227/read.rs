@@ -7,27 +7,27 @@ use i18n::{Text, Translatable, text};
 use protocol::{Element, Jid, Kind, PresenceType, Stanza, element::Node, ns, xep::delay::Delay};
 use storage::{Lock, RosterItem, Subscription};
 
-use super::{AccountData, Omissions, SCRAM, archive, keys, nodes, parse_leniently, pep};
+use super::{AccountData, Omissions, SCRAM_NS, archive, keys, nodes, parse_leniently, pep};
 
 /// Each account's JID and parse result.
 pub type ParsedAccounts = Vec<(String, Result<AccountData, Text>)>;
 
 /// Privacy lists (XEP-0016), which ejabberd uses to export blocklists.
-const PRIVACY: &str = "jabber:iq:privacy";
+const PRIVACY_NS: &str = "jabber:iq:privacy";
 /// Namespace of the private XML element with which ejabberd marks a banned account.
-const BANNED: &str = "jabber:ejabberd:banned";
+const BANNED_NS: &str = "jabber:ejabberd:banned";
 /// Namespace for Tigase's user attributes.
-const TIGASE: &str = "tigase:xep-0227:user:0";
+const TIGASE_NS: &str = "tigase:xep-0227:user:0";
 /// Maximum length of document text quoted in a note.
-const EXCERPT_CHARS_MAX: usize = 200;
+const MAX_EXCERPT_CHARS: usize = 200;
 
 /// Returns whether `element` is the XEP-0227 element called `name`.
-fn is(element: &Element, name: &str) -> bool {
-    element.name == name && is_portable(element)
+fn is_portable_element(element: &Element, name: &str) -> bool {
+    element.name == name && has_portable_namespace(element)
 }
 
 /// Returns whether `element` is in the namespace of XEP-0227 (Portable Import/Export Format) or of its draft.
-fn is_portable(element: &Element) -> bool {
+fn has_portable_namespace(element: &Element) -> bool {
     matches!(element.ns.as_str(), ns::PORTABLE | ns::PORTABLE_DRAFT)
 }
 
@@ -35,10 +35,10 @@ fn is_portable(element: &Element) -> bool {
 ///
 /// # Errors
 /// Fails if `xml` is not an XEP-0227 document or contains no accounts.
-pub fn document(xml: &str) -> Result<ParsedAccounts, Text> {
-    let (root, has_replaced) = parse_leniently(xml.trim_start_matches('\u{feff}'), "")
+pub fn parse_document(xml: &str) -> Result<ParsedAccounts, Text> {
+    let (root, has_replacements) = parse_leniently(xml.trim_start_matches('\u{feff}'), "")
         .map_err(|_| text!("the XML is malformed or too large"))?;
-    if !is(&root, "server-data") {
+    if !is_portable_element(&root, "server-data") {
         return Err(text!(
             "this is not an XEP-0227 document: its root element is not server-data"
         ));
@@ -46,15 +46,15 @@ pub fn document(xml: &str) -> Result<ParsedAccounts, Text> {
     check_includes(&root)?;
 
     let mut accounts = Vec::new();
-    for host in root.elements().filter(|host| is(host, "host")) {
+    for host in root.elements().filter(|host| is_portable_element(host, "host")) {
         check_includes(host)?;
         let domain = host.get("jid").unwrap_or_default();
-        for user in host.elements().filter(|user| is(user, "user")) {
+        for user in host.elements().filter(|user| is_portable_element(user, "user")) {
             check_includes(user)?;
             let jid = format!("{}@{domain}", user.get("name").unwrap_or_default());
             let mut data = parse_user(user, &jid);
             if let Ok(data) = &mut data
-                && has_replaced
+                && has_replacements
                 && user.to_xml().contains(char::REPLACEMENT_CHARACTER)
             {
                 data.omissions.add(text!("invalid XML characters"));
@@ -81,12 +81,12 @@ fn check_includes(parent: &Element) -> Result<(), Text> {
 
 fn parse_user(user: &Element, jid: &str) -> Result<AccountData, Text> {
     let mut data = keys::read(user)?;
-    data.local = user.get("name").unwrap_or_default().to_owned();
+    data.localpart = user.get("name").unwrap_or_default().to_owned();
     // COMPAT(Openfire, plugin User Import Export): the plugin exports the username when it does not know the password,
     // which would let anyone log in to the account.
-    let is_name = |password: &mut String| password.eq_ignore_ascii_case(&data.local);
+    let is_name = |password: &mut String| password.eq_ignore_ascii_case(&data.localpart);
     data.has_name_as_password = data.password.take_if(is_name).is_some();
-    if matches!(user.get(&format!("{{{TIGASE}}}status")), Some(status) if status != "active") {
+    if matches!(user.get(&format!("{{{TIGASE_NS}}}status")), Some(status) if status != "active") {
         data.lock = Some(Lock {
             reason: None,
             until: None,
@@ -97,22 +97,24 @@ fn parse_user(user: &Element, jid: &str) -> Result<AccountData, Text> {
     let mut contacts = Contacts::new(account.as_ref());
     for part in user.elements() {
         match (part.name.as_str(), part.ns.as_str()) {
-            ("scram-credentials", SCRAM) | ("plain-credentials", _) | ("pubsub", pep::NS | pep::SETTINGS) => {}
+            ("scram-credentials", SCRAM_NS)
+            | ("plain-credentials", _)
+            | ("pubsub", pep::ITEMS_NS | pep::SETTINGS_NS) => {}
             ("query", ns::ROSTER) => contacts.read(part, &mut data.omissions),
             ("presence", _) if is_stanza(part) => contacts.read_request(part, &mut data.omissions),
-            ("vCard", ns::VCARD) => data.card = Some(part.to_xml().into_bytes()),
+            ("vCard", ns::VCARD) => data.vcard = Some(part.to_xml().into_bytes()),
             ("blocklist", ns::BLOCKING) => {
                 for item in part.elements() {
-                    block(item.get("jid"), &mut data);
+                    add_blocked_jid(item.get("jid"), &mut data);
                 }
             }
-            ("query", PRIVACY) => privacy_lists(part, &mut data),
+            ("query", PRIVACY_NS) => read_privacy_lists(part, &mut data),
             ("query", ns::PRIVATE) => {
                 for part in part.elements() {
                     read_private_xml(part, &mut data);
                 }
             }
-            ("offline-messages", _) if is(part, "offline-messages") => {
+            ("offline-messages", _) if is_portable_element(part, "offline-messages") => {
                 for part in part.elements() {
                     read_offline_message(part, account.as_ref(), &mut data);
                 }
@@ -134,8 +136,8 @@ fn parse_user(user: &Element, jid: &str) -> Result<AccountData, Text> {
     data.contacts = contacts.items.into_values().collect();
     data.nodes = nodes::read(user, &mut data.omissions);
     // Runs last, so that a native vCard or bookmarks take precedence over those converted from PEP.
-    for part in user.elements().filter(|part| part.is("pubsub", pep::NS)) {
-        pep::read(part, &mut data);
+    for part in user.elements().filter(|part| part.is("pubsub", pep::ITEMS_NS)) {
+        pep::derive_legacy_data(part, &mut data);
     }
     Ok(data)
 }
@@ -156,22 +158,22 @@ impl<'a> Contacts<'a> {
 
     fn read(&mut self, query: &Element, omissions: &mut Omissions) {
         for item in query.elements() {
-            match self.contact(item) {
+            match self.parse_contact(item) {
                 Ok(item) => {
-                    let known = self.items.remove(&item.jid);
-                    let pending_in = known.and_then(|known| known.pending_in);
+                    let existing = self.items.remove(&item.jid);
+                    let pending_in = existing.and_then(|existing| existing.pending_in);
                     self.items.insert(item.jid.clone(), RosterItem { pending_in, ..item });
                 }
-                Err(why) => {
+                Err(reason) => {
                     let address = item.get("jid").or_else(|| item.get("name"));
                     let address = excerpt(address.unwrap_or_default());
-                    omissions.add(text!("the contact {address}: {why}"));
+                    omissions.add(text!("the contact {address}: {reason}"));
                 }
             }
         }
     }
 
-    fn contact(&self, item: &Element) -> Result<RosterItem, Text> {
+    fn parse_contact(&self, item: &Element) -> Result<RosterItem, Text> {
         let subscription = match item.get("subscription") {
             None | Some("none") => Subscription::None,
             Some("to") => Subscription::To,
@@ -200,15 +202,15 @@ impl<'a> Contacts<'a> {
     }
 
     fn read_request(&mut self, part: &Element, omissions: &mut Omissions) {
-        let request = stanza(part, self.account).filter(|stanza| is_request(stanza, self.account));
+        let request = parse_stanza(part, self.account).filter(|stanza| is_request(stanza, self.account));
         let Some((from, request)) = request.and_then(|request| Some((request.from.clone()?.to_bare(), request))) else {
             return omissions.add(text!("an invalid subscription request"));
         };
-        let stranger = || RosterItem {
+        let unlisted_item = || RosterItem {
             jid: from.to_string(),
             ..RosterItem::default()
         };
-        let item = self.items.entry(from.to_string()).or_insert_with(stranger);
+        let item = self.items.entry(from.to_string()).or_insert_with(unlisted_item);
         item.pending_in = Some(serialize(&request.from(from)));
     }
 }
@@ -220,28 +222,30 @@ fn is_request(stanza: &Stanza, account: Option<&Jid>) -> bool {
 }
 
 /// Adds a JID to the blocklist, or reports it if it is invalid.
-fn block(address: Option<&str>, data: &mut AccountData) {
+fn add_blocked_jid(address: Option<&str>, data: &mut AccountData) {
     match parse_jid(address) {
         Ok(jid) => data.blocked.push(jid.to_string()),
-        Err(why) => {
+        Err(reason) => {
             let address = excerpt(address.unwrap_or_default());
-            data.omissions.add(text!("the blocked JID {address}: {why}"));
+            data.omissions.add(text!("the blocked JID {address}: {reason}"));
         }
     }
 }
 
 /// Converts the default privacy list to blocklist entries. Only rules that block a JID unconditionally can be
 /// converted; any others are reported as skipped.
-fn privacy_lists(query: &Element, data: &mut AccountData) {
-    let default = query.find("default", PRIVACY).and_then(|default| default.get("name"));
+fn read_privacy_lists(query: &Element, data: &mut AccountData) {
+    let default = query
+        .find("default", PRIVACY_NS)
+        .and_then(|default| default.get("name"));
     let mut has_other_rules = false;
-    for list in query.elements().filter(|list| list.is("list", PRIVACY)) {
+    for list in query.elements().filter(|list| list.is("list", PRIVACY_NS)) {
         for rule in list.elements() {
             // A rule applies to every stanza if it names either no stanza kinds or all four.
             let is_for_all = matches!(rule.elements().count(), 0 | 4);
             match (rule.get("type"), rule.get("action")) {
                 (Some("jid"), Some("deny")) if is_for_all && default.is_some() && list.get("name") == default => {
-                    block(rule.get("value"), data);
+                    add_blocked_jid(rule.get("value"), data);
                 }
                 // Ignore the customary fall-through rule that allows everything else.
                 (None, Some("allow")) => {}
@@ -257,8 +261,8 @@ fn privacy_lists(query: &Element, data: &mut AccountData) {
 }
 
 fn read_private_xml(part: &Element, data: &mut AccountData) {
-    if part.is("banned", BANNED) {
-        let reason = part.find("reason", BANNED).map(Element::own_text);
+    if part.is("banned", BANNED_NS) {
+        let reason = part.find("reason", BANNED_NS).map(Element::own_text);
         data.lock = Some(Lock { reason, until: None });
         return;
     }
@@ -268,7 +272,7 @@ fn read_private_xml(part: &Element, data: &mut AccountData) {
 }
 
 fn read_offline_message(part: &Element, account: Option<&Jid>, data: &mut AccountData) {
-    let stanza = stanza(part, account).filter(|stanza| matches!(stanza.kind, Kind::Message(_)));
+    let stanza = parse_stanza(part, account).filter(|stanza| matches!(stanza.kind, Kind::Message(_)));
     let from = stanza.as_ref().and_then(|stanza| stanza.from.clone());
     match (stanza, from) {
         (Some(mut stanza), Some(from)) => {
@@ -281,7 +285,8 @@ fn read_offline_message(part: &Element, account: Option<&Jid>, data: &mut Accoun
                 has_delay |= is_kept && child.is("delay", ns::DELAY);
                 is_kept
             });
-            data.messages.push((from.bare_str().to_owned(), serialize(&stanza)));
+            data.offline_messages
+                .push((from.bare_str().to_owned(), serialize(&stanza)));
         }
         _ => data.omissions.add(text!("an invalid offline message")),
     }
@@ -290,11 +295,11 @@ fn read_offline_message(part: &Element, account: Option<&Jid>, data: &mut Accoun
 /// Returns whether `element` has a namespace that a stanza may have. This includes the XEP-0227 namespace, which some
 /// of Prosody's stanzas inherit from their parent because they declare none of their own.
 fn is_stanza(element: &Element) -> bool {
-    element.ns == ns::CLIENT || is_portable(element)
+    element.ns == ns::CLIENT || has_portable_namespace(element)
 }
 
 /// Converts an element to a stanza, defaulting the recipient to `account`.
-fn stanza(element: &Element, account: Option<&Jid>) -> Option<Stanza> {
+fn parse_stanza(element: &Element, account: Option<&Jid>) -> Option<Stanza> {
     if !is_stanza(element) {
         return None;
     }
@@ -306,7 +311,7 @@ fn stanza(element: &Element, account: Option<&Jid>) -> Option<Stanza> {
 }
 
 fn set_stanza_namespace(element: &mut Element) {
-    if is_portable(element) {
+    if has_portable_namespace(element) {
         element.ns = ns::CLIENT.into();
     }
     for node in &mut element.nodes {
@@ -330,5 +335,5 @@ fn parse_jid(jid: Option<&str>) -> Result<Jid, Text> {
 
 /// Truncates text from the document for quoting in a note.
 pub(super) fn excerpt(text: &str) -> String {
-    text.chars().take(EXCERPT_CHARS_MAX).collect()
+    text.chars().take(MAX_EXCERPT_CHARS).collect()
 }

@@ -5,11 +5,13 @@ use jiff::Timestamp;
 use protocol::{Element, Stanza, ns, stream::tree, xep::datetime};
 use storage::{RosterItem, ScramKeys};
 
-use super::{AccountData, SCRAM, nodes};
+use super::{AccountData, SCRAM_NS, nodes};
 
 /// Serializes the document as a prefix and a suffix, between which the caller streams the archived messages.
 pub(super) fn document(domain: &str, data: &AccountData) -> [String; 2] {
-    let host = Element::new("host", ns::PORTABLE).attr("jid", domain).child(user(data));
+    let host = Element::new("host", ns::PORTABLE)
+        .attr("jid", domain)
+        .child(user_element(data));
     let xml = Element::new("server-data", ns::PORTABLE).child(host).to_xml();
     // `user` always contains at least a roster, so it is never self-closing.
     let (start, end) = xml.split_at(xml.rfind("</user>").unwrap_or(xml.len()));
@@ -22,24 +24,24 @@ pub(super) fn document(domain: &str, data: &AccountData) -> [String; 2] {
     ]
 }
 
-fn user(data: &AccountData) -> Element {
+fn user_element(data: &AccountData) -> Element {
     let keys = [
         ("SCRAM-SHA-1", &data.credentials.sha1),
         ("SCRAM-SHA-256", &data.credentials.sha256),
     ];
     let keys = keys
         .into_iter()
-        .filter_map(|(name, keys)| Some(scram(name, keys.as_ref()?)));
+        .filter_map(|(name, keys)| Some(scram_element(name, keys.as_ref()?)));
     let listed = data.contacts.iter().filter(|item| item.listed);
-    let roster = Element::new("query", ns::ROSTER).children_from(listed.map(item));
+    let roster = Element::new("query", ns::ROSTER).children_from(listed.map(roster_item_element));
     let mut user = Element::new("user", ns::PORTABLE)
-        .attr("name", &data.local)
+        .attr("name", &data.localpart)
         .children_from(keys)
         .child(roster);
 
     let requests = data.contacts.iter().filter_map(|item| item.pending_in.as_deref());
-    user = user.children_from(requests.filter_map(stanza));
-    let card = data.card.as_deref().and_then(|card| tree::parse(card, "").ok());
+    user = user.children_from(requests.filter_map(parse_stanza));
+    let card = data.vcard.as_deref().and_then(|card| tree::parse(card, "").ok());
     user = user.children_from(card);
     if !data.blocked.is_empty() {
         let item = |jid: &String| Element::new("item", ns::BLOCKING).attr("jid", jid);
@@ -52,16 +54,20 @@ fn user(data: &AccountData) -> Element {
         user = user.child(Element::new("query", ns::PRIVATE).children_from(private));
     }
     user = user.children_from(nodes::write(&data.nodes));
-    let messages: Vec<Element> = data.messages.iter().filter_map(|(_, xml)| stanza(xml)).collect();
+    let messages: Vec<Element> = data
+        .offline_messages
+        .iter()
+        .filter_map(|(_, xml)| parse_stanza(xml))
+        .collect();
     if !messages.is_empty() {
         user = user.child(Element::new("offline-messages", ns::PORTABLE).children_from(messages));
     }
     user
 }
 
-fn scram(mechanism: &str, keys: &ScramKeys) -> Element {
-    let part = |name: &str, text: String| Element::new(name, SCRAM).text(text);
-    Element::new("scram-credentials", SCRAM)
+fn scram_element(mechanism: &str, keys: &ScramKeys) -> Element {
+    let part = |name: &str, text: String| Element::new(name, SCRAM_NS).text(text);
+    Element::new("scram-credentials", SCRAM_NS)
         .attr("mechanism", mechanism)
         .child(part("iter-count", keys.iterations.to_string()))
         .child(part("salt", STANDARD.encode(&keys.salt)))
@@ -69,7 +75,7 @@ fn scram(mechanism: &str, keys: &ScramKeys) -> Element {
         .child(part("stored-key", STANDARD.encode(&keys.stored_key)))
 }
 
-fn item(item: &RosterItem) -> Element {
+fn roster_item_element(item: &RosterItem) -> Element {
     let groups = item
         .groups
         .iter()
@@ -83,7 +89,7 @@ fn item(item: &RosterItem) -> Element {
         .children_from(groups)
 }
 
-fn stanza(xml: &[u8]) -> Option<Element> {
+fn parse_stanza(xml: &[u8]) -> Option<Element> {
     Stanza::parse(xml).ok().map(|stanza| stanza.to_element())
 }
 

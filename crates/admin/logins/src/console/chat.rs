@@ -8,7 +8,7 @@ use std::time::Duration;
 use ops::{Actor, OpsError, access::SecondFactorPolicy, lookup::find_account};
 use storage::AccountId;
 
-use super::{LoginError, Logins, login::unavailable};
+use super::{LoginError, Logins, login::database_unavailable};
 
 impl Logins {
     /// Checks the actor's IP address against `console.allowed`.
@@ -28,7 +28,7 @@ impl Logins {
     /// Fails if 2FA is mandatory but the account has not enabled it, or on a database error.
     #[crate::boxed]
     pub async fn needs_code(&self, actor: &Actor) -> Result<bool, OpsError> {
-        let factor = match self.account(actor).await? {
+        let factor = match self.find_account_id(actor).await? {
             Some(account) => self.storage.second_factors().get(account).await?,
             None => None,
         };
@@ -46,7 +46,7 @@ impl Logins {
     /// Fails if the code is wrong or there have been too many attempts.
     #[crate::boxed]
     pub async fn confirm_code(&self, actor: &Actor, code: &str) -> Result<(), LoginError> {
-        let account = self.account(actor).await.map_err(unavailable)?;
+        let account = self.find_account_id(actor).await.map_err(database_unavailable)?;
         let (Some(account), Some(from), Actor::Account { jid, .. }) = (account, actor.address(), actor) else {
             return Err(LoginError::InvalidCredentials);
         };
@@ -60,7 +60,7 @@ impl Logins {
         self.settings.load().reauth_interval
     }
 
-    async fn account(&self, actor: &Actor) -> Result<Option<AccountId>, storage::StorageError> {
+    async fn find_account_id(&self, actor: &Actor) -> Result<Option<AccountId>, storage::StorageError> {
         let Actor::Account { jid, .. } = actor else {
             return Ok(None);
         };

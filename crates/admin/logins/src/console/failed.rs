@@ -8,22 +8,22 @@ use parking_lot::Mutex;
 
 /// Maximum number of IP addresses that get their own entry in any minute. The rest share one entry, which caps an
 /// attack at 50,000 entries per node per day.
-const ADDRESSES_MAX: usize = 32;
+const MAX_ADDRESSES: usize = 32;
 
 /// Counters for failed logins on this node.
 #[derive(Clone)]
 pub(super) struct FailedLogins {
     audit: Audit,
-    minutes: Arc<Mutex<HashMap<IpAddr, Minute>>>,
+    buckets: Arc<Mutex<HashMap<IpAddr, MinuteBucket>>>,
 }
 
 /// Failed logins from one IP address within one minute.
-struct Minute {
+struct MinuteBucket {
     /// Minutes since the Unix epoch.
-    number: i64,
+    unix_minute: i64,
     count: u64,
     /// ID of the audit entry, once it is written.
-    entry: Option<i64>,
+    entry_id: Option<i64>,
 }
 
 /// The audit log write that a new failure requires.
@@ -39,7 +39,7 @@ impl FailedLogins {
     pub(super) fn new(audit: Audit) -> Self {
         Self {
             audit,
-            minutes: Arc::default(),
+            buckets: Arc::default(),
         }
     }
 
@@ -51,23 +51,25 @@ impl FailedLogins {
     }
 
     async fn record(&self, from: IpAddr, target: &str, now: jiff::Timestamp) -> Result<(), OpsError> {
-        let origin = origin(from);
-        let number = now.as_duration().as_mins();
-        let (origin, action) = count(&mut self.minutes.lock(), origin, number);
+        let origin = bucket_key(from);
+        let unix_minute = now.as_duration().as_mins();
+        let (origin, action) = count_failure(&mut self.buckets.lock(), origin, unix_minute);
         match action {
             AuditAction::Skip => Ok(()),
-            AuditAction::Update(entry, count) => self.audit.update_outcome(entry, &outcome(count)).await,
+            AuditAction::Update(entry, count) => self.audit.update_outcome(entry, &format_outcome(count)).await,
             AuditAction::Insert => {
                 let entry = self.audit.record_failed_login(from, target).await?;
-                let counted = {
-                    let mut minutes = self.minutes.lock();
-                    let minute = minutes.get_mut(&origin).filter(|minute| minute.number == number);
-                    minute.map_or(1, |minute| {
-                        minute.entry = Some(entry);
-                        minute.count
+                let latest_count = {
+                    let mut buckets = self.buckets.lock();
+                    let bucket = buckets
+                        .get_mut(&origin)
+                        .filter(|bucket| bucket.unix_minute == unix_minute);
+                    bucket.map_or(1, |bucket| {
+                        bucket.entry_id = Some(entry);
+                        bucket.count
                     })
                 };
-                self.audit.update_outcome(entry, &outcome(counted)).await
+                self.audit.update_outcome(entry, &format_outcome(latest_count)).await
             }
         }
     }
@@ -75,46 +77,50 @@ impl FailedLogins {
 
 /// Counts a failure in the given minute. Returns the key that it was counted under, and the audit log write that is now
 /// required.
-fn count(minutes: &mut HashMap<IpAddr, Minute>, origin: IpAddr, number: i64) -> (IpAddr, AuditAction) {
-    if minutes.len() >= ADDRESSES_MAX && !minutes.contains_key(&origin) {
-        minutes.retain(|_, minute| minute.number == number);
+fn count_failure(
+    buckets: &mut HashMap<IpAddr, MinuteBucket>,
+    origin: IpAddr,
+    unix_minute: i64,
+) -> (IpAddr, AuditAction) {
+    if buckets.len() >= MAX_ADDRESSES && !buckets.contains_key(&origin) {
+        buckets.retain(|_, bucket| bucket.unix_minute == unix_minute);
     }
-    let is_full = minutes.len() >= ADDRESSES_MAX && !minutes.contains_key(&origin);
+    let is_full = buckets.len() >= MAX_ADDRESSES && !buckets.contains_key(&origin);
     let origin = if is_full { OTHER_ADDRESSES } else { origin };
 
-    let minute = minutes.entry(origin).or_insert(Minute {
-        number: i64::MIN,
+    let bucket = buckets.entry(origin).or_insert(MinuteBucket {
+        unix_minute: i64::MIN,
         count: 0,
-        entry: None,
+        entry_id: None,
     });
-    if minute.number != number {
-        *minute = Minute {
-            number,
+    if bucket.unix_minute != unix_minute {
+        *bucket = MinuteBucket {
+            unix_minute,
             count: 1,
-            entry: None,
+            entry_id: None,
         };
         return (origin, AuditAction::Insert);
     }
-    minute.count += 1;
-    let action = minute
-        .entry
-        .map_or(AuditAction::Skip, |entry| AuditAction::Update(entry, minute.count));
+    bucket.count += 1;
+    let action = bucket
+        .entry_id
+        .map_or(AuditAction::Skip, |entry| AuditAction::Update(entry, bucket.count));
     (origin, action)
 }
 
 /// Returns the key to count failures under. IPv6 addresses are grouped by /64, because a single client can control the
 /// whole prefix.
-fn origin(from: IpAddr) -> IpAddr {
+fn bucket_key(from: IpAddr) -> IpAddr {
     match from.to_canonical() {
         IpAddr::V6(address) => IpAddr::V6((address.to_bits() & !u128::from(u64::MAX)).into()),
         address @ IpAddr::V4(_) => address,
     }
 }
 
-/// The shared key for all IP addresses beyond `ADDRESSES_MAX`.
+/// The shared key for all IP addresses beyond `MAX_ADDRESSES`.
 const OTHER_ADDRESSES: IpAddr = IpAddr::V6(std::net::Ipv6Addr::UNSPECIFIED);
 
-fn outcome(count: u64) -> String {
+fn format_outcome(count: u64) -> String {
     match count {
         1 => "refused".to_owned(),
         count => format!("refused {count} times within a minute"),
@@ -127,16 +133,16 @@ mod tests {
 
     #[test]
     fn failed_login_audit_entries_are_bounded() {
-        let mut minutes = HashMap::new();
+        let mut buckets = HashMap::new();
         let mut inserted = 0;
         for address in 0..10_000_u32 {
-            let (_, action) = count(&mut minutes, IpAddr::V4(address.into()), 7);
+            let (_, action) = count_failure(&mut buckets, IpAddr::V4(address.into()), 7);
             inserted += usize::from(matches!(action, AuditAction::Insert));
         }
-        assert_eq!(inserted, ADDRESSES_MAX + 1, "excess IP addresses share one entry");
-        let (_, action) = count(&mut minutes, IpAddr::V4(9_999.into()), 8);
+        assert_eq!(inserted, MAX_ADDRESSES + 1, "excess IP addresses share one entry");
+        let (_, action) = count_failure(&mut buckets, IpAddr::V4(9_999.into()), 8);
         assert!(matches!(action, AuditAction::Insert), "a new minute starts a new entry");
-        assert!(minutes.len() <= ADDRESSES_MAX + 1);
+        assert!(buckets.len() <= MAX_ADDRESSES + 1);
     }
 
     #[test]
@@ -147,7 +153,7 @@ mod tests {
             ("192.0.2.1", "::ffff:192.0.2.1", true),
             ("192.0.2.1", "192.0.2.2", false),
         ] {
-            let origin = |text: &str| origin(text.parse().unwrap_or(OTHER_ADDRESSES));
+            let origin = |text: &str| bucket_key(text.parse().unwrap_or(OTHER_ADDRESSES));
             assert_eq!(origin(one) == origin(other), is_same, "{one} {other}");
         }
     }

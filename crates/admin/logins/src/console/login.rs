@@ -33,9 +33,9 @@ impl Logins {
     /// Fails if the JID or password is wrong, the account has no role, or there have been too many attempts.
     #[crate::boxed]
     pub async fn log_in(&self, username: &str, password: &Password, from: IpAddr) -> Result<LoginStep, LoginError> {
-        let parts = self.split_username(username).await?;
+        let jid_parts = self.split_username(username).await?;
         let grant = self
-            .check_administrator(EntryPoint::ConsolePassword, &parts, password, from)
+            .check_administrator(EntryPoint::ConsolePassword, &jid_parts, password, from)
             .await?;
         self.complete_or_challenge(&grant).await
     }
@@ -47,21 +47,32 @@ impl Logins {
         password: &Password,
         from: IpAddr,
     ) -> Result<Grant<(Jid, Role)>, LoginError> {
-        let parts = self.split_username(username).await?;
+        let jid_parts = self.split_username(username).await?;
         let grant = self
-            .check_administrator(EntryPoint::OpenfirePassword, &parts, password, from)
+            .check_administrator(EntryPoint::OpenfirePassword, &jid_parts, password, from)
             .await?;
         let (account, _) = *grant;
 
-        let factor = self.storage.second_factors().get(account).await.map_err(unavailable)?;
-        let jid = Jid::from_parts(Some(&parts.0), &parts.1, None).ok();
-        let role = match self.storage.administrators().role(account).await.map_err(unavailable)? {
+        let factor = self
+            .storage
+            .second_factors()
+            .get(account)
+            .await
+            .map_err(database_unavailable)?;
+        let jid = Jid::from_parts(Some(&jid_parts.0), &jid_parts.1, None).ok();
+        let role = match self
+            .storage
+            .administrators()
+            .role(account)
+            .await
+            .map_err(database_unavailable)?
+        {
             // A password alone must not grant access to an account with 2FA.
             _ if factor.is_some_and(|factor| factor.confirmed_at.is_some()) => None,
             Some(storage::Role::Owner) => Some(Role::Owner),
             Some(storage::Role::ReadOnly) => Some(Role::ReadOnly),
             Some(storage::Role::Host(id)) => {
-                let hosts = self.storage.hosts().list().await.map_err(unavailable)?;
+                let hosts = self.storage.hosts().list().await.map_err(database_unavailable)?;
                 hosts
                     .into_iter()
                     .find(|host| host.id == id)
@@ -77,7 +88,12 @@ impl Logins {
     pub(super) async fn complete_or_challenge(&self, grant: &Grant<(AccountId, i64)>) -> Result<LoginStep, LoginError> {
         let (account, _) = **grant;
         let from = grant.address();
-        let factor = self.storage.second_factors().get(account).await.map_err(unavailable)?;
+        let factor = self
+            .storage
+            .second_factors()
+            .get(account)
+            .await
+            .map_err(database_unavailable)?;
         if factor.is_none_or(|factor| factor.confirmed_at.is_none()) {
             let (token, actor) = self.complete_login(grant).await?;
             return Ok(LoginStep::Complete(token, actor));
@@ -86,7 +102,7 @@ impl Logins {
         let token = Token::generate();
         let sessions = self.storage.console_sessions();
         let added = sessions.add_pending(&token.hash(), **grant, &from.to_string()).await;
-        if !added.map_err(unavailable)? {
+        if !added.map_err(database_unavailable)? {
             return Err(LoginError::Expired);
         }
         Ok(LoginStep::NeedsCode(token))
@@ -98,9 +114,12 @@ impl Logins {
     /// Fails if `token` matches no pending login, the code is wrong, or there have been too many attempts.
     #[crate::boxed]
     pub async fn enter_code(&self, token: &Token, code: &str, from: IpAddr) -> Result<(Token, Actor), LoginError> {
-        let arrival = self.authenticator.arrive(EntryPoint::ConsoleCookie, from)?;
+        let admission = self.authenticator.begin_admission(EntryPoint::ConsoleCookie, from)?;
         let sessions = self.storage.console_sessions();
-        let pending = sessions.find_pending(&token.hash()).await.map_err(unavailable)?;
+        let pending = sessions
+            .find_pending(&token.hash())
+            .await
+            .map_err(database_unavailable)?;
         let PendingConsoleLogin {
             account,
             localpart: local,
@@ -111,12 +130,19 @@ impl Logins {
 
         // Provisionally treat the account as an unlocked owner. `complete_login` checks its actual lock state and role
         // when it looks up the new login.
-        let grant = arrival
-            .admit(Subject::authenticated(&jid).owner(true), (account, credentials_version))
+        let grant = admission
+            .admit(
+                Subject::authenticated(&jid).exempt_if_owner(true),
+                (account, credentials_version),
+            )
             .await?;
         self.check_code(account, &(local, domain), code, from).await?;
         // If two requests race with the same token, only one succeeds.
-        if sessions.remove_pending(&token.hash()).await.map_err(unavailable)? {
+        if sessions
+            .remove_pending(&token.hash())
+            .await
+            .map_err(database_unavailable)?
+        {
             self.complete_login(&grant).await
         } else {
             Err(LoginError::Expired)
@@ -147,20 +173,25 @@ impl Logins {
         code: &str,
         from: IpAddr,
     ) -> Result<(), LoginError> {
-        let parts = self.split_username(&actor.to_string()).await?;
+        let jid_parts = self.split_username(&actor.to_string()).await?;
         let grant = self
-            .check_administrator(EntryPoint::ConsolePassword, &parts, password, from)
+            .check_administrator(EntryPoint::ConsolePassword, &jid_parts, password, from)
             .await?;
         let (account, _) = *grant;
-        let factor = self.storage.second_factors().get(account).await.map_err(unavailable)?;
+        let factor = self
+            .storage
+            .second_factors()
+            .get(account)
+            .await
+            .map_err(database_unavailable)?;
         if factor.is_some_and(|factor| factor.confirmed_at.is_some()) {
-            self.check_code(account, &parts, code, from).await?;
+            self.check_code(account, &jid_parts, code, from).await?;
         }
         self.storage
             .console_sessions()
             .record_reauthentication(&token.hash(), self.storage.now())
             .await
-            .map_err(unavailable)
+            .map_err(database_unavailable)
     }
 
     /// Verifies the password and admits the account if it has a role. The grant carries the credentials version.
@@ -171,7 +202,7 @@ impl Logins {
         password: &Password,
         from: IpAddr,
     ) -> Result<Grant<(AccountId, i64)>, LoginError> {
-        let arrival = self.authenticator.arrive(entry, from)?;
+        let admission = self.authenticator.begin_admission(entry, from)?;
         let verified = self
             .authenticator
             .check_password(domain, local, password.reveal(), from)
@@ -193,7 +224,12 @@ impl Logins {
         };
 
         let role = match account {
-            Some((account, _)) => self.storage.administrators().role(account).await.map_err(unavailable)?,
+            Some((account, _)) => self
+                .storage
+                .administrators()
+                .role(account)
+                .await
+                .map_err(database_unavailable)?,
             None => None,
         };
         match (account, role) {
@@ -203,10 +239,10 @@ impl Logins {
                         "your role comes from single sign-on, so log in with single sign-on"
                     ))),
                     Ok(false) => {
-                        let subject = Subject::authenticated(&jid).owner(role == storage::Role::Owner);
-                        Ok(arrival.admit(subject, (account, version)).await?)
+                        let subject = Subject::authenticated(&jid).exempt_if_owner(role == storage::Role::Owner);
+                        Ok(admission.admit(subject, (account, version)).await?)
                     }
-                    Err(error) => Err(unavailable(error)),
+                    Err(error) => Err(database_unavailable(error)),
                 }
             }
             _ => {
@@ -228,14 +264,14 @@ impl Logins {
         let factor = factors
             .get(account)
             .await
-            .map_err(unavailable)?
+            .map_err(database_unavailable)?
             .ok_or(LoginError::Expired)?;
-        if !factors.attempt(account).await.map_err(unavailable)? {
+        if !factors.record_attempt(account).await.map_err(database_unavailable)? {
             return Err(LoginError::Unavailable(OpsError::TooManyCodes.text()));
         }
 
         let code = strip_whitespace(code);
-        let secret = decrypt_secret(&self.sealing, account, &factor.secret).await;
+        let secret = decrypt_secret(&self.cipher, account, &factor.secret).await;
         let now = self.storage.now();
         let step = secret
             .as_ref()
@@ -243,9 +279,9 @@ impl Logins {
             .and_then(|secret| totp::matching_step(secret, &code, now));
         let is_valid = match step {
             Some(step) => factors.use_step(account, step).await,
-            None => factors.use_recovery(account, &recovery::hash(&code)).await,
+            None => factors.use_recovery_code(account, &recovery::hash(&code)).await,
         };
-        if is_valid.map_err(unavailable)? {
+        if is_valid.map_err(database_unavailable)? {
             return Ok(());
         }
 
@@ -268,7 +304,9 @@ impl Logins {
             Ok((jid, _)) => jid.to_string(),
             Err(_) => "(not an address)".to_owned(),
         };
-        self.failed.record_failure(from, &target, self.storage.now()).await;
+        self.failed_logins
+            .record_failure(from, &target, self.storage.now())
+            .await;
     }
 
     async fn complete_login(&self, grant: &Grant<(AccountId, i64)>) -> Result<(Token, Actor), LoginError> {
@@ -279,19 +317,19 @@ impl Logins {
         let added = sessions
             .add(&token.hash(), **grant, &from.to_string(), self.limits())
             .await;
-        if !added.map_err(unavailable)? {
+        if !added.map_err(database_unavailable)? {
             return Err(LoginError::Expired);
         }
 
-        let failed = |error: OpsError| LoginError::Unavailable(error.text());
-        let login = self.find(&token, from, true).await.map_err(failed)?;
+        let to_login_error = |error: OpsError| LoginError::Unavailable(error.text());
+        let login = self.find(&token, from, true).await.map_err(to_login_error)?;
         let actor = login.ok_or(LoginError::InvalidCredentials)?.actor;
         self.storage.accounts().record_login(account);
         let recorded = self
             .audit
             .record_work(&actor, "console.login", Entry::new(actor.to_string()), async { Ok(()) })
             .await;
-        recorded.map_err(failed)?;
+        recorded.map_err(to_login_error)?;
         Ok((token, actor))
     }
 
@@ -303,14 +341,14 @@ impl Logins {
             let prepared = parse_account_jid(username).map(|(jid, local)| (local, jid.domain().to_owned()));
             return Ok(prepared.unwrap_or_else(|_| (local.to_owned(), domain.to_owned())));
         }
-        let hosts = self.storage.hosts().list().await.map_err(unavailable)?;
+        let hosts = self.storage.hosts().list().await.map_err(database_unavailable)?;
         let first = hosts.into_iter().next().map(|host| host.domain);
         Ok((username.to_owned(), first.unwrap_or_default()))
     }
 }
 
 #[allow(clippy::needless_pass_by_value)]
-pub(super) fn unavailable(error: storage::StorageError) -> LoginError {
+pub(super) fn database_unavailable(error: storage::StorageError) -> LoginError {
     tracing::error!(%error, "console login failed: database unavailable");
     LoginError::Unavailable(text!("the database is not responding; try again later"))
 }

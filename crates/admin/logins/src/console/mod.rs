@@ -21,7 +21,7 @@ use auth::{
     admission::{Denial, EntryPoint, Grant, Subject},
 };
 use base::limits::KeyedRate;
-use cluster::secrets::Sealing;
+use cluster::secrets::SecretCipher;
 use i18n::{Text, Translatable, text};
 use jiff::Timestamp;
 use ops::{
@@ -34,11 +34,11 @@ use storage::{ConsoleLogin, ConsoleSession, SessionLimits, Storage};
 
 use failed::FailedLogins;
 
-pub(crate) use sign_on::SIGN_ONS;
+pub(crate) use sign_on::SSO_CALLBACKS;
 pub use sign_on::{finish_sign_on, uses_sign_on};
 
 /// Maximum lifetime of a login, regardless of activity.
-pub const LOGIN_MAX: Duration = Duration::from_secs(12 * 3600);
+pub const MAX_LOGIN_LIFETIME: Duration = Duration::from_secs(12 * 3600);
 
 /// Authenticates administrators and manages their console logins.
 #[derive(Clone)]
@@ -47,10 +47,10 @@ pub struct Logins {
     authenticator: Authenticator,
     audit: Audit,
     settings: Arc<ArcSwap<ConsoleSettings>>,
-    failed: FailedLogins,
-    sign_ons: Arc<KeyedRate<IpAddr>>,
+    failed_logins: FailedLogins,
+    sso_rate_limiter: Arc<KeyedRate<IpAddr>>,
     /// Decrypts the administrators' 2FA secrets.
-    sealing: Sealing,
+    cipher: SecretCipher,
 }
 
 /// Outcome of successful first-factor authentication.
@@ -72,7 +72,7 @@ pub struct Login {
     /// Whether the administrator has enabled 2FA.
     pub has_second_factor: bool,
     /// Whether 2FA is mandatory for all administrators.
-    pub is_factor_required: bool,
+    pub is_second_factor_required: bool,
 }
 
 /// An entry in an administrator's list of their own active logins.
@@ -85,7 +85,7 @@ pub struct LoginInfo {
     /// Time of the last request.
     pub used_at: Timestamp,
     /// Whether this is the login that requested the list.
-    pub is_this: bool,
+    pub is_current: bool,
 }
 
 /// Errors from console login and re-authentication.
@@ -130,12 +130,12 @@ impl Logins {
         authenticator: Authenticator,
         audit: Audit,
         settings: Arc<ArcSwap<ConsoleSettings>>,
-        sealing: Sealing,
+        cipher: SecretCipher,
     ) -> Self {
         Self {
-            sealing,
-            sign_ons: Arc::new(KeyedRate::new(&SIGN_ONS)),
-            failed: FailedLogins::new(audit.clone()),
+            cipher,
+            sso_rate_limiter: Arc::new(KeyedRate::new(&SSO_CALLBACKS)),
+            failed_logins: FailedLogins::new(audit.clone()),
             storage,
             authenticator,
             audit,
@@ -143,14 +143,14 @@ impl Logins {
         }
     }
 
-    /// Looks up the login for `token`, resetting its idle timer if `is_activity` is set. Returns `None` if there is no
+    /// Looks up the login for `token`, resetting its idle timer if `resets_idle_timer` is set. Returns `None` if there is no
     /// such login or admission control rejects its account, for example because the account is locked.
     ///
     /// # Errors
     /// Fails if the IP address is denied, or on a database error.
     #[crate::boxed]
-    pub async fn find(&self, token: &Token, from: IpAddr, is_activity: bool) -> Result<Option<Login>, OpsError> {
-        let arrival = self.authenticator.arrive(EntryPoint::ConsoleCookie, from)?;
+    pub async fn find(&self, token: &Token, from: IpAddr, resets_idle_timer: bool) -> Result<Option<Login>, OpsError> {
+        let admission = self.authenticator.begin_admission(EntryPoint::ConsoleCookie, from)?;
         let hash = token.hash();
         let sessions = self.storage.console_sessions();
         let Some(session) = sessions.find(&hash, self.limits()).await? else {
@@ -160,15 +160,15 @@ impl Logins {
             return Ok(None);
         };
 
-        let subject = Subject::account(&jid, session.is_locked).owner(session.role == storage::Role::Owner);
-        let Ok(session) = arrival.admit(subject, session).await else {
+        let subject = Subject::account(&jid, session.is_locked).exempt_if_owner(session.role == storage::Role::Owner);
+        let Ok(session) = admission.admit(subject, session).await else {
             return Ok(None);
         };
-        if is_activity {
+        if resets_idle_timer {
             sessions.touch(&hash, &session).await?;
         }
 
-        let Some(actor) = actor(&session, jid) else {
+        let Some(actor) = session_actor(&session, jid) else {
             return Ok(None);
         };
         let settings = self.settings.load();
@@ -177,7 +177,7 @@ impl Logins {
             is_recently_authenticated: self.storage.now()
                 < storage::later(session.authenticated_at, settings.reauth_interval),
             has_second_factor: session.has_second_factor,
-            is_factor_required: settings.second_factor == SecondFactorPolicy::Required,
+            is_second_factor_required: settings.second_factor == SecondFactorPolicy::Required,
         }))
     }
 
@@ -195,7 +195,7 @@ impl Logins {
         };
         let logins = sessions.list(session.account, limits).await?;
         let info = |login: ConsoleLogin| LoginInfo {
-            is_this: login.token_hash == hash,
+            is_current: login.token_hash == hash,
             address: login.address,
             created_at: login.created_at,
             used_at: login.used_at,
@@ -246,7 +246,7 @@ impl Logins {
     fn limits(&self) -> SessionLimits {
         SessionLimits {
             idle: self.settings.load().idle_timeout,
-            absolute: LOGIN_MAX,
+            absolute: MAX_LOGIN_LIFETIME,
         }
     }
 }
@@ -266,7 +266,7 @@ pub async fn log_out_everywhere(services: &Services, actor: &Actor, token: &Toke
     Ok(())
 }
 
-fn actor(session: &Grant<ConsoleSession>, jid: Jid) -> Option<Actor> {
+fn session_actor(session: &Grant<ConsoleSession>, jid: Jid) -> Option<Actor> {
     let role = match (session.role, &session.host) {
         (storage::Role::Owner, _) => Role::Owner,
         (storage::Role::Host(_), Some(domain)) => Role::Host(domain.clone()),

@@ -8,16 +8,16 @@ use base::limits::{Bound, Limit, Rate, Unit};
 use i18n::{Translatable, text};
 use ops::{Actor, OpsError, Services, access::Token, lookup::find_account};
 
-use super::{LoginError, LoginStep, Logins, login::unavailable};
+use super::{LoginError, LoginStep, Logins, login::database_unavailable};
 
 /// Rate limit for SSO callbacks, set high enough for a whole office behind one IP address.
-const RATE: Rate = Rate::per_second(2, 100);
+const CALLBACK_RATE: Rate = Rate::per_second(2, 100);
 
-pub(crate) const SIGN_ONS: Limit = Limit {
+pub(crate) const SSO_CALLBACKS: Limit = Limit {
     name: "sign_ons",
     subject: "Single sign-on callbacks",
     unit: Unit::Count,
-    bounds: &[("IP address, per node", Bound::Rate(RATE))],
+    bounds: &[("IP address, per node", Bound::Rate(CALLBACK_RATE))],
     when_exceeded: "The page asks the user to try again.",
 };
 
@@ -33,11 +33,12 @@ pub async fn finish_sign_on(
     query: &str,
     from: IpAddr,
 ) -> Result<SsoLogin, BackendError> {
-    let allowed =
-        services
-            .subsystem::<Logins>()
-            .sign_ons
-            .try_spend(&transport::client_network(from), RATE, Instant::now(), 1);
+    let allowed = services.subsystem::<Logins>().sso_rate_limiter.try_spend(
+        &transport::client_network(from),
+        CALLBACK_RATE,
+        Instant::now(),
+        1,
+    );
     allowed.map_err(|_| BackendError::Entry(text!("too many logins from this IP address; try again in a minute")))?;
     on_behalf_of(from, services.backends.finish_sign_on(attempt, query)).await
 }
@@ -79,9 +80,9 @@ impl Logins {
         current: Option<Token>,
         from: IpAddr,
     ) -> Result<LoginStep, LoginError> {
-        let arrival = self.authenticator.arrive(EntryPoint::ConsoleSso, from)?;
+        let admission = self.authenticator.begin_admission(EntryPoint::ConsoleSso, from)?;
         if !user.has_role {
-            self.failed
+            self.failed_logins
                 .record_failure(from, user.jid.as_str(), self.storage.now())
                 .await;
             return Err(LoginError::NoRole(user.jid.to_string()));
@@ -89,8 +90,8 @@ impl Logins {
 
         // Provisionally treat the account as an owner, the only role that may log in on a disabled host. `Logins::find`
         // checks its actual role when it looks up the new login.
-        let subject = Subject::account(&user.jid, user.account.is_locked(self.storage.now())).owner(true);
-        let grant = arrival
+        let subject = Subject::account(&user.jid, user.account.is_locked(self.storage.now())).exempt_if_owner(true);
+        let grant = admission
             .admit(subject, (user.account.id, user.account.credentials_version))
             .await?;
 
@@ -113,12 +114,12 @@ impl Logins {
             // authorization URL, in which case the login does not count as recently authenticated.
             let now = self.storage.now();
             let hash = token.hash();
-            let proven_at = user.authenticated_at.unwrap_or_default().min(now);
+            let authenticated_at = user.authenticated_at.unwrap_or_default().min(now);
             self.storage
                 .console_sessions()
-                .record_reauthentication(&hash, proven_at)
+                .record_reauthentication(&hash, authenticated_at)
                 .await
-                .map_err(unavailable)?;
+                .map_err(database_unavailable)?;
         }
         Ok(step)
     }

@@ -7,10 +7,10 @@ use auth::DeviceSecret;
 use ops::prelude::*;
 use storage::DeviceId;
 
-use super::{SelfService, User, provider_of};
+use super::{SelfService, User, sso_provider};
 
 /// Maximum length of a device name.
-const NAME_CHARS_MAX: usize = 60;
+const MAX_NAME_CHARS: usize = 60;
 
 impl SelfService {
     /// Logs a device out. Returns whether the device has the account password and can therefore log in again.
@@ -20,7 +20,11 @@ impl SelfService {
     #[crate::boxed]
     pub async fn revoke_device(&self, user: &User, id: &str) -> Result<bool, OpsError> {
         let id = DeviceId::new(parse_id(id, "device")?);
-        Ok(user.found().revoke_device(&self.services, id).await?.knows_password)
+        Ok(user
+            .to_found_account()
+            .revoke_device(&self.services, id)
+            .await?
+            .knows_password)
     }
 
     /// Adds a device and returns its password, which is stored only in hashed form.
@@ -29,14 +33,14 @@ impl SelfService {
     /// Fails if the user did not log in with SSO or has too many devices, or on a database error.
     #[crate::boxed]
     pub async fn add_device(&self, user: &User, name: &str) -> Result<String, OpsError> {
-        let backend = match provider_of(&user.session) {
-            Some(backend) if self.is_in_backend(user) => backend,
+        let backend = match sso_provider(&user.session) {
+            Some(backend) if self.is_managed_by_backend(user) => backend,
             _ => return Err(OpsError::Rejected(text!("your apps log in with your usual password"))),
         };
-        if !(1..=NAME_CHARS_MAX).contains(&name.chars().count()) {
-            return Err(OpsError::Field(text!(
+        if !(1..=MAX_NAME_CHARS).contains(&name.chars().count()) {
+            return Err(OpsError::InvalidInput(text!(
                 "give the device a name of up to {max} characters",
-                max = NAME_CHARS_MAX
+                max = MAX_NAME_CHARS
             )));
         }
 
@@ -57,11 +61,13 @@ impl SelfService {
     /// # Errors
     /// Fails if the user has too many devices, or on a database error.
     #[crate::boxed]
-    pub async fn chat_password(&self, user: &User, name: &str) -> Result<Option<String>, OpsError> {
+    pub async fn web_client_password(&self, user: &User, name: &str) -> Result<Option<String>, OpsError> {
         let session = &user.session;
-        let secret = user.chat_secret();
-        let Some(source) = &session.source else { return Ok(None) };
-        if self.chat_device(user).await?.is_none() {
+        let secret = user.web_client_secret();
+        let Some(source) = &session.provider else {
+            return Ok(None);
+        };
+        if self.web_client_device(user).await?.is_none() {
             let added = self.services.authenticator.add_device_password(
                 &session.account,
                 source,
@@ -71,7 +77,7 @@ impl SelfService {
             );
             // Another tab may have won the race to add the device.
             if let Err(error) = added.await
-                && self.chat_device(user).await?.is_none()
+                && self.web_client_device(user).await?.is_none()
             {
                 return Err(error.into());
             }
@@ -79,16 +85,16 @@ impl SelfService {
         Ok(Some(secret.reveal().to_owned()))
     }
 
-    pub(super) async fn end_chat(&self, user: &User) -> Result<(), OpsError> {
-        if let Some(device) = self.chat_device(user).await? {
-            user.found().revoke_device(&self.services, device).await?;
+    pub(super) async fn log_out_web_client(&self, user: &User) -> Result<(), OpsError> {
+        if let Some(device) = self.web_client_device(user).await? {
+            user.to_found_account().revoke_device(&self.services, device).await?;
         }
         Ok(())
     }
 
-    async fn chat_device(&self, user: &User) -> Result<Option<DeviceId>, OpsError> {
+    async fn web_client_device(&self, user: &User) -> Result<Option<DeviceId>, OpsError> {
         let devices = self.services.storage.devices().list(user.session.account.id).await?;
-        let client = user.chat_secret().client();
+        let client = user.web_client_secret().client_id();
         Ok(devices
             .iter()
             .find(|device| device.client == client)
@@ -98,7 +104,7 @@ impl SelfService {
 
 impl User {
     /// Derives the web client's password from the login token, so that reloading the page does not add another device.
-    fn chat_secret(&self) -> DeviceSecret {
-        DeviceSecret::new(&self.token.chat_key())
+    fn web_client_secret(&self) -> DeviceSecret {
+        DeviceSecret::new(&self.token.web_client_key())
     }
 }

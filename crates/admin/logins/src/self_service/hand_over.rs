@@ -24,9 +24,9 @@ const TICKET_TTL: Duration = Duration::from_mins(2);
 /// # Errors
 /// Fails if the actor is not a user account or its console `cookie` has been revoked, or on a database error.
 #[crate::boxed]
-pub async fn chat_ticket(services: &Services, actor: &Actor, cookie: &Token) -> Result<Token, OpsError> {
+pub async fn issue_web_client_ticket(services: &Services, actor: &Actor, cookie: &Token) -> Result<Token, OpsError> {
     let Actor::Account { jid, .. } = actor else {
-        return Err(actor.denied(text!("the server")));
+        return Err(actor.permission_denied(text!("the server")));
     };
     let account = find_account(&services.storage, jid).await?;
     let account = account.ok_or_else(|| OpsError::NoAccount(jid.clone()))?;
@@ -63,24 +63,27 @@ impl SelfService {
         current: Option<&User>,
         from: IpAddr,
     ) -> Result<Option<Token>, OpsError> {
-        let arrival = self.services.authenticator.arrive(EntryPoint::ChatTicket, from)?;
+        let admission = self
+            .services
+            .authenticator
+            .begin_admission(EntryPoint::ChatTicket, from)?;
         let accounts = self.services.storage.accounts();
         let hash = ticket.ticket_hash();
-        let Some(found) = accounts.user_session(&hash).await? else {
+        let Some(ticket_session) = accounts.user_session(&hash).await? else {
             return Ok(None);
         };
-        let account = found.account;
-        let has_chat =
-            current.is_some_and(|user| user.session.account.id == account.id && user.session.source.is_some());
-        if !accounts.remove_user_session(&hash).await? || has_chat {
+        let account = ticket_session.account;
+        let has_web_client_login =
+            current.is_some_and(|user| user.session.account.id == account.id && user.session.provider.is_some());
+        if !accounts.remove_user_session(&hash).await? || has_web_client_login {
             return Ok(None);
         }
 
-        let Ok(jid) = Jid::from_parts(Some(&account.localpart), &found.domain, None) else {
+        let Ok(jid) = Jid::from_parts(Some(&account.localpart), &ticket_session.domain, None) else {
             return Ok(None);
         };
         let subject = Subject::account(&jid, account.is_locked(self.services.now()));
-        let grant = arrival
+        let grant = admission
             .admit(subject, (account.id, account.credentials_version))
             .await?;
         self.start_login(grant, Some(DevicePassword::NO_BACKEND))
@@ -94,7 +97,12 @@ impl SelfService {
     /// # Errors
     /// Fails if the account is not admitted, or on a database error.
     #[crate::boxed]
-    pub async fn hand_over(&self, jid: &str, password: &Password, from: IpAddr) -> Result<Option<Token>, OpsError> {
+    pub async fn start_web_client_login(
+        &self,
+        jid: &str,
+        password: &Password,
+        from: IpAddr,
+    ) -> Result<Option<Token>, OpsError> {
         if !self.is_enabled() {
             return Ok(None);
         }

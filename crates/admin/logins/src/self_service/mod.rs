@@ -67,7 +67,7 @@ pub struct SelfServiceSettings {
     /// Sends a reset link to the user's confirmed recovery email address. Requires a mail server. Never applies to
     /// administrators.
     #[property("passwords.reset_by_mail", "Users can reset a forgotten password")]
-    #[effects(LastingAccess)]
+    #[effects(PersistentAccess)]
     #[default(true)]
     pub allows_reset: bool,
     /// Whether users may change their own password. The same rule applies to chat clients.
@@ -82,7 +82,7 @@ pub struct SelfService {
     exports: KeyedRate<AccountId>,
     reset_requests: KeyedRate<IpAddr>,
     reset_mails: KeyedRate<()>,
-    confirmation_mails: KeyedRate<recovery::MailBudget>,
+    confirmation_mails: KeyedRate<recovery::MailRateKey>,
 }
 
 /// A user who is logged in to the portal.
@@ -95,11 +95,11 @@ pub struct User {
 }
 
 /// The account details shown in the portal.
-pub struct OwnAccount {
+pub struct AccountOverview {
     /// The user's devices, most recently used first.
     pub devices: Vec<Device>,
     /// Whether an authentication backend manages the password.
-    pub is_in_source: bool,
+    pub is_managed_by_backend: bool,
     /// Whether the user may change their password in the portal.
     pub can_change_password: bool,
     /// Whether the user can create per-device passwords.
@@ -175,10 +175,13 @@ impl SelfService {
     /// Fails if the user is not admitted, or on a database error.
     #[crate::boxed]
     pub async fn sign_on(&self, backend: &str, user: &SsoLogin, from: IpAddr) -> Result<Token, OpsError> {
-        let arrival = self.services.authenticator.arrive(EntryPoint::PortalSso, from)?;
+        let admission = self
+            .services
+            .authenticator
+            .begin_admission(EntryPoint::PortalSso, from)?;
         let account = &user.account;
         let subject = Subject::account(&user.jid, account.is_locked(self.services.now()));
-        let grant = arrival
+        let grant = admission
             .admit(subject, (account.id, account.credentials_version))
             .await?;
         self.start_login(grant, Some(backend)).await
@@ -191,7 +194,10 @@ impl SelfService {
     /// Fails if the IP address is denied, or on a database error.
     #[crate::boxed]
     pub async fn find(&self, token: Token, from: IpAddr) -> Result<Option<User>, OpsError> {
-        let arrival = self.services.authenticator.arrive(EntryPoint::PortalCookie, from)?;
+        let admission = self
+            .services
+            .authenticator
+            .begin_admission(EntryPoint::PortalCookie, from)?;
         let providers = self.services.backends.providers();
         // An SSO login stops being valid once its provider is no longer configured.
         let has_provider = |session: &UserSession| {
@@ -200,14 +206,14 @@ impl SelfService {
                     .iter()
                     .any(|provider| provider.host == session.domain && provider.source == name)
             };
-            provider_of(session).is_none_or(is_offered)
+            sso_provider(session).is_none_or(is_offered)
         };
 
         let session = self
             .services
             .storage
             .accounts()
-            .user_session(&token.user_hash())
+            .user_session(&token.portal_hash())
             .await?;
         let Some(session) = session.filter(has_provider) else {
             return Ok(None);
@@ -216,7 +222,7 @@ impl SelfService {
             return Ok(None);
         };
         let subject = Subject::account(&jid, session.account.is_locked(self.services.now()));
-        let admitted = arrival.admit(subject, session).await;
+        let admitted = admission.admit(subject, session).await;
         Ok(admitted.ok().map(|session| User { jid, token, session }))
     }
 
@@ -229,9 +235,9 @@ impl SelfService {
         self.services
             .storage
             .accounts()
-            .remove_user_session(&user.token.user_hash())
+            .remove_user_session(&user.token.portal_hash())
             .await?;
-        self.end_chat(user).await
+        self.log_out_web_client(user).await
     }
 
     /// Loads the account details for the portal page.
@@ -239,20 +245,20 @@ impl SelfService {
     /// # Errors
     /// Fails on a database error.
     #[crate::boxed]
-    pub async fn show(&self, user: &User) -> Result<OwnAccount, OpsError> {
-        let found = user.found();
-        let is_in_source = self.is_in_backend(user);
-        Ok(OwnAccount {
-            devices: found.devices(&self.services).await?,
-            is_in_source,
-            can_change_password: !is_in_source && self.settings.load().allows_password_change,
-            can_add_device: is_in_source && provider_of(&user.session).is_some(),
-            can_recover: found.can_recover(&self.services).await?,
+    pub async fn account_overview(&self, user: &User) -> Result<AccountOverview, OpsError> {
+        let target = user.to_found_account();
+        let is_managed_by_backend = self.is_managed_by_backend(user);
+        Ok(AccountOverview {
+            devices: target.devices(&self.services).await?,
+            is_managed_by_backend,
+            can_change_password: !is_managed_by_backend && self.settings.load().allows_password_change,
+            can_add_device: is_managed_by_backend && sso_provider(&user.session).is_some(),
+            can_recover: target.can_recover(&self.services).await?,
             recovery_address: self
                 .services
                 .storage
                 .accounts()
-                .recovery_address(found.account.id)
+                .recovery_address(target.account.id)
                 .await?,
         })
     }
@@ -270,23 +276,23 @@ impl SelfService {
                 "you have exported your data several times; try again in 20 minutes"
             ))
         })?;
-        let parts = import::xep0227::export(
+        let document = import::xep0227::export(
             &self.services.storage,
             account,
             &user.jid,
             import::xep0227::PasswordKeys::Omitted,
         )
         .await?;
-        Ok(parts
+        Ok(document
             .ok_or_else(|| OpsError::NoAccount(user.jid.clone()))?
             .err_into()
             .boxed())
     }
 
-    fn is_in_backend(&self, user: &User) -> bool {
+    fn is_managed_by_backend(&self, user: &User) -> bool {
         self.services
             .authenticator
-            .backend_of(user.jid.domain(), &user.session.account.link)
+            .managing_backend(user.jid.domain(), &user.session.account.link)
             .is_some()
     }
 
@@ -297,7 +303,7 @@ impl SelfService {
         let parts = input
             .rsplit_once('@')
             .map(|(name, domain)| (name, normalize_domain(domain)));
-        let parts = parts.filter(|(_, domain)| self.services.web_client.domain_at(domain) == *domain);
+        let parts = parts.filter(|(_, domain)| self.services.web_client.login_domain(domain) == *domain);
         parts.unwrap_or_else(|| (input, host.to_owned()))
     }
 
@@ -310,11 +316,14 @@ impl SelfService {
         password: &Password,
         from: IpAddr,
     ) -> Result<Option<Grant<(AccountId, i64)>>, OpsError> {
-        let arrival = self.services.authenticator.arrive(EntryPoint::PortalPassword, from)?;
+        let admission = self
+            .services
+            .authenticator
+            .begin_admission(EntryPoint::PortalPassword, from)?;
         match self
             .services
             .authenticator
-            .check_user_password(host, name, password.reveal(), from)
+            .check_portal_password(host, name, password.reveal(), from)
             .await
         {
             Ok(login) => {
@@ -323,7 +332,7 @@ impl SelfService {
                 };
                 let subject = Subject::authenticated(&login.jid);
                 Ok(Some(
-                    arrival.admit(subject, (account, login.credentials_version)).await?,
+                    admission.admit(subject, (account, login.credentials_version)).await?,
                 ))
             }
             // Reporting the outage would reveal that the username is not a local account.
@@ -356,7 +365,7 @@ impl SelfService {
         let accounts = self.services.storage.accounts();
         let expires_at = storage::later(self.services.now(), ttl);
         if !accounts
-            .add_user_session(&token.user_hash(), account, backend, expires_at)
+            .add_user_session(&token.portal_hash(), account, backend, expires_at)
             .await?
         {
             return Err(auth::PasswordError::OutdatedLogin.into());
@@ -368,7 +377,7 @@ impl SelfService {
 }
 
 impl User {
-    fn found(&self) -> FoundAccount {
+    fn to_found_account(&self) -> FoundAccount {
         FoundAccount {
             jid: self.jid.clone(),
             account: self.session.account.clone(),
@@ -377,7 +386,7 @@ impl User {
 }
 
 /// Returns the SSO provider that authenticated the login, if any.
-fn provider_of(session: &UserSession) -> Option<&str> {
-    let source = session.source.as_deref();
+fn sso_provider(session: &UserSession) -> Option<&str> {
+    let source = session.provider.as_deref();
     source.filter(|source| *source != DevicePassword::NO_BACKEND)
 }

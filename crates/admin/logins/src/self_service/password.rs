@@ -67,7 +67,7 @@ impl SelfService {
             )));
         }
 
-        let grant = self.reauthenticate(&user.found(), current, from).await?;
+        let grant = self.reauthenticate(&user.to_found_account(), current, from).await?;
         let (_, version) = *grant;
         let is_administrator = storage.administrators().role(account.id).await?.is_some();
         authenticator.check_new_password(&account.localpart, new.reveal(), is_administrator)?;
@@ -80,7 +80,7 @@ impl SelfService {
             .change_own_password(account.id, version, &no_device, new.reveal())
             .await?;
         sessions.access_changed(&user.jid, account.id).await;
-        if is_administrator && let Some(reminder) = token_reminder(&self.services.api_tokens_of(&user.jid).await?) {
+        if is_administrator && let Some(reminder) = token_reminder(&self.services.api_token_names(&user.jid).await?) {
             self.services
                 .notify_administrator(user.jid.as_str(), &reminder.to_string())
                 .await;
@@ -92,7 +92,7 @@ impl SelfService {
 
     /// Returns whether password reset by email is available.
     #[must_use]
-    pub fn offers_reset(&self) -> bool {
+    pub fn is_reset_available(&self) -> bool {
         let settings = self.settings.load();
         settings.allows_reset && settings.allows_password_change && !self.services.mailer.settings().server.is_empty()
     }
@@ -101,7 +101,7 @@ impl SelfService {
     ///
     /// # Errors
     /// Fails if the IP address has exceeded the limit.
-    pub fn admit_reset(&self, from: IpAddr) -> Result<(), OpsError> {
+    pub fn check_reset_rate_limit(&self, from: IpAddr) -> Result<(), OpsError> {
         let allowed = self
             .reset_requests
             .try_spend(&transport::client_network(from), REQUEST_RATE, Instant::now(), 1);
@@ -117,7 +117,7 @@ impl SelfService {
         let Ok(jid) = Jid::from_parts(Some(name), &host, None) else {
             return;
         };
-        match self.try_reset(&jid).await {
+        match self.try_send_reset_link(&jid).await {
             Ok(None) => {}
             Ok(Some(true)) => {
                 tracing::info!(account = %jid, address = %from, "sent password reset link");
@@ -131,12 +131,12 @@ impl SelfService {
     }
 
     /// Returns whether an email was sent, or `None` if the account does not exist.
-    async fn try_reset(&self, jid: &Jid) -> Result<Option<bool>, OpsError> {
+    async fn try_send_reset_link(&self, jid: &Jid) -> Result<Option<bool>, OpsError> {
         let storage = &self.services.storage;
         let Some(account) = find_account(storage, jid).await? else {
             return Ok(None);
         };
-        let has_link = storage
+        let has_recent_link = storage
             .invitations()
             .has_password_link(account.id, storage.now() - RESET_COOLDOWN)
             .await?;
@@ -144,7 +144,7 @@ impl SelfService {
             jid: jid.clone(),
             account,
         };
-        if has_link || !self.offers_reset() {
+        if has_recent_link || !self.is_reset_available() {
             return Ok(Some(false));
         }
         let Some(to) = found.active_recovery_address(&self.services).await? else {
@@ -163,13 +163,13 @@ impl SelfService {
     /// account's ID and credentials version.
     pub(super) async fn reauthenticate(
         &self,
-        found: &FoundAccount,
+        target: &FoundAccount,
         password: &Password,
         from: IpAddr,
     ) -> Result<Grant<(storage::AccountId, i64)>, OpsError> {
-        let checked = self
-            .check_password(found.jid.domain(), &found.account.localpart, password, from)
+        let grant = self
+            .check_password(target.jid.domain(), &target.account.localpart, password, from)
             .await?;
-        checked.ok_or_else(|| OpsError::Rejected(text!("your current password is wrong")))
+        grant.ok_or_else(|| OpsError::Rejected(text!("your current password is wrong")))
     }
 }

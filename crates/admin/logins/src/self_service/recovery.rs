@@ -45,7 +45,7 @@ pub(crate) const CONFIRMATION_MAILS: Limit = Limit {
 
 /// Key for one of the [`CONFIRMATION_MAILS`] rate limit buckets.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub(super) enum MailBudget {
+pub(super) enum MailRateKey {
     Account(AccountId),
     Recipient(String),
     Network(IpAddr),
@@ -78,31 +78,31 @@ impl SelfService {
         address: &str,
         from: IpAddr,
     ) -> Result<AddressUpdate, OpsError> {
-        let found = user.found();
-        let (_, version) = *self.reauthenticate(&found, password, from).await?;
+        let target = user.to_found_account();
+        let (_, version) = *self.reauthenticate(&target, password, from).await?;
         if address.is_empty() {
-            self.change_address(&found, version, RecoveryChange::Remove).await?;
+            self.change_address(&target, version, RecoveryChange::Remove).await?;
             return Ok(AddressUpdate::Removed);
         }
 
         if address.len() > RecoveryAddress::MAX_BYTES || !transport::mail::is_mail_address(address) {
-            return Err(OpsError::Field(text!("this is not a valid email address")));
+            return Err(OpsError::InvalidInput(text!("this is not a valid email address")));
         }
-        self.require_recovery(&found).await?;
+        self.require_recovery_allowed(&target).await?;
         let current = self
             .services
             .storage
             .accounts()
-            .recovery_address(found.account.id)
+            .recovery_address(target.account.id)
             .await?;
         if current.is_some_and(|current| current.address == address) {
-            self.change_address(&found, version, RecoveryChange::Resume(address))
+            self.change_address(&target, version, RecoveryChange::Resume(address))
                 .await?;
             return Ok(AddressUpdate::Active);
         }
 
-        self.charge_confirmation(found.account.id, address, from)?;
-        self.send_confirmation(&found, version, address).await?;
+        self.check_confirmation_rate_limits(target.account.id, address, from)?;
+        self.send_confirmation(&target, version, address).await?;
         Ok(AddressUpdate::ConfirmationSent)
     }
 
@@ -130,13 +130,13 @@ impl SelfService {
         password: &Password,
         from: IpAddr,
     ) -> Result<(), OpsError> {
-        let (found, _) = self.admit_confirmation(token, from).await?;
-        let (_, version) = *self.reauthenticate(&found, password, from).await?;
-        self.require_recovery(&found).await?;
+        let (target, _) = self.admit_confirmation(token, from).await?;
+        let (_, version) = *self.reauthenticate(&target, password, from).await?;
+        self.require_recovery_allowed(&target).await?;
         let hash = confirmation_hash(token)?;
-        self.change_address(&found, version, RecoveryChange::Confirm(&hash))
+        self.change_address(&target, version, RecoveryChange::Confirm(&hash))
             .await?;
-        tracing::info!(account = %found.jid, address = %from, "user confirmed a recovery address");
+        tracing::info!(account = %target.jid, address = %from, "user confirmed a recovery address");
         Ok(())
     }
 
@@ -146,7 +146,10 @@ impl SelfService {
         token: &str,
         from: IpAddr,
     ) -> Result<(FoundAccount, Grant<RecoveryConfirmation>), OpsError> {
-        let arrival = self.services.authenticator.arrive(EntryPoint::RecoveryLink, from)?;
+        let admission = self
+            .services
+            .authenticator
+            .begin_admission(EntryPoint::RecoveryLink, from)?;
         let storage = &self.services.storage;
         let hash = confirmation_hash(token)?;
         let pending = storage.accounts().recovery_confirmation(&hash).await?;
@@ -155,12 +158,12 @@ impl SelfService {
         let account = find_account(storage, &jid).await?.ok_or_else(invalid_link)?;
 
         let subject = Subject::account(&jid, account.is_locked(storage.now()));
-        let grant = arrival.admit(subject, pending).await?;
+        let grant = admission.admit(subject, pending).await?;
         Ok((FoundAccount { jid, account }, grant))
     }
 
-    async fn require_recovery(&self, found: &FoundAccount) -> Result<(), OpsError> {
-        if found.can_recover(&self.services).await? {
+    async fn require_recovery_allowed(&self, target: &FoundAccount) -> Result<(), OpsError> {
+        if target.can_recover(&self.services).await? {
             return Ok(());
         }
         Err(OpsError::Rejected(text!(
@@ -168,21 +171,26 @@ impl SelfService {
         )))
     }
 
-    fn charge_confirmation(&self, account: AccountId, address: &str, from: IpAddr) -> Result<(), OpsError> {
+    fn check_confirmation_rate_limits(&self, account: AccountId, address: &str, from: IpAddr) -> Result<(), OpsError> {
         // Charge the narrowest bucket first, so that rejected requests do not drain the shared ones.
-        for (budget, rate) in [
-            (MailBudget::Account(account), USER_RATE),
-            (MailBudget::Recipient(address.to_lowercase()), USER_RATE),
-            (MailBudget::Network(transport::client_network(from)), NETWORK_RATE),
-            (MailBudget::Server, SERVER_RATE),
+        for (key, rate) in [
+            (MailRateKey::Account(account), USER_RATE),
+            (MailRateKey::Recipient(address.to_lowercase()), USER_RATE),
+            (MailRateKey::Network(transport::client_network(from)), NETWORK_RATE),
+            (MailRateKey::Server, SERVER_RATE),
         ] {
-            let allowed = self.confirmation_mails.try_spend(&budget, rate, Instant::now(), 1);
+            let allowed = self.confirmation_mails.try_spend(&key, rate, Instant::now(), 1);
             allowed.map_err(|_| OpsError::TooManyAttempts)?;
         }
         Ok(())
     }
 
-    async fn send_confirmation(&self, found: &FoundAccount, version: i64, address: &str) -> Result<(), OpsError> {
+    async fn send_confirmation(
+        &self,
+        target: &FoundAccount,
+        credentials_version: i64,
+        address: &str,
+    ) -> Result<(), OpsError> {
         let token = Token::generate();
         let hash = token.confirmation_hash();
         let request = RecoveryChange::Request {
@@ -190,9 +198,9 @@ impl SelfService {
             token_hash: &hash,
             expires_at: storage::later(self.services.now(), CONFIRMATION_TTL),
         };
-        self.change_address(found, version, request).await?;
+        self.change_address(target, credentials_version, request).await?;
 
-        let jid = &found.jid;
+        let jid = &target.jid;
         let origin = self.services.invitations.public_url.for_domain(jid.domain());
         let body = format!(
             "Open this link to receive password reset links for the chat account {jid} at this address:\n\n\
@@ -221,13 +229,13 @@ impl SelfService {
     /// rate-limited.
     async fn change_address(
         &self,
-        found: &FoundAccount,
-        version: i64,
+        target: &FoundAccount,
+        credentials_version: i64,
         change: RecoveryChange<'_>,
     ) -> Result<(), OpsError> {
         let accounts = self.services.storage.accounts();
         let replaced = match accounts
-            .change_recovery_address(found.account.id, version, &change)
+            .change_recovery_address(target.account.id, credentials_version, &change)
             .await?
         {
             RecoveryOutcome::Done {
@@ -239,7 +247,7 @@ impl SelfService {
             }
         };
 
-        let jid = &found.jid;
+        let jid = &target.jid;
         let body = format!(
             "This is no longer the recovery address for your chat account {jid}.\n\n\
              If you did not make this change, someone else knows your password. Change it now, or contact your \

@@ -2,27 +2,27 @@
 
 use std::time::Duration;
 
-use antispam::{Antispam, BlockRule, Removed};
+use antispam::{Antispam, BlockRule, RemovalCounts};
 use base::limits::{Bound, Limit, Unit};
 use protocol::{Jid, jid::registrable_domain};
 
 use crate::{operation::prelude::*, properties::change_list};
 
 /// Property that lists additional blocked domains. It can be pinned in the configuration file.
-const PROPERTY: &str = "s2s.blocked";
+const BLOCKED_DOMAINS_PROPERTY: &str = "s2s.blocked";
 /// Bounds the blocklist's size, because every node reloads the whole list after each change.
-const ENTRIES_MAX: u32 = 50_000;
-const REASON_CHARS_MAX: usize = 500;
+const MAX_ENTRIES: u32 = 50_000;
+const MAX_REASON_CHARS: usize = 500;
 /// Maximum time a request waits for a sender's pending stanzas to be removed. Removal then continues in the background.
 ///
 /// The whole request must finish within 20 seconds, of which up to 5 may already have been spent waiting for peers.
 pub const REMOVAL_TIMEOUT: Duration = Duration::from_secs(8);
 
-pub(crate) const ENTRIES: Limit = Limit {
+pub(crate) const BLOCKLIST_ENTRIES: Limit = Limit {
     name: "blocklist_entries",
     subject: "Blocklist entries",
     unit: Unit::Count,
-    bounds: &[("server", Bound::Fixed(ENTRIES_MAX as usize))],
+    bounds: &[("server", Bound::Fixed(MAX_ENTRIES as usize))],
     when_exceeded: "The administrator gets an error.",
 };
 
@@ -64,7 +64,7 @@ pub struct BlocklistEntry {
 impl Operation for ListBlocklist {
     const NAME: &str = "blocklist.list";
     const ROUTE: Route = Route::get("/blocklist");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = BlocklistPage;
 
@@ -81,13 +81,13 @@ impl Operation for ListBlocklist {
             hits: entry.hits,
         });
         // If the property is stored encrypted, its value is redacted and is treated as an empty list here.
-        let property = cx.properties.get(PROPERTY).await?;
+        let property = cx.properties.get(BLOCKED_DOMAINS_PROPERTY).await?;
         let domains = property
             .value
             .as_list()
             .unwrap_or_default()
             .iter()
-            .map(|domain| normalize(domain));
+            .map(|domain| normalize_domain(domain));
         let domains = domains.filter(|domain| domain > after).map(|jid| BlocklistEntry {
             jid,
             is_exempt: false,
@@ -112,8 +112,8 @@ impl Command for ListBlocklist {
                 entry.jid.clone(),
                 if entry.is_exempt { "exempt" } else { "blocked" }.to_owned(),
                 entry.hits.to_string(),
-                or_dash(entry.added_at.map(time_text)),
-                entry.added_by.as_deref().unwrap_or(PROPERTY).to_owned(),
+                or_dash(entry.added_at.map(format_timestamp)),
+                entry.added_by.as_deref().unwrap_or(BLOCKED_DOMAINS_PROPERTY).to_owned(),
                 entry.reason.clone(),
             ]
         })
@@ -158,7 +158,7 @@ pub struct BlockResult {
 impl Operation for Block {
     const NAME: &str = "blocklist.block";
     const ROUTE: Route = Route::put("/blocklist/{address}").optional_body("NewBlocklistEntry");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = BlockResult;
 
@@ -167,7 +167,7 @@ impl Operation for Block {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<BlockResult, OpsError> {
-        let (jid, version) = put(cx, &self.address, false, &self.reason.unwrap_or_default()).await?;
+        let (jid, version) = store_entry(cx, &self.address, false, &self.reason.unwrap_or_default()).await?;
         enforce(cx, &[jid], version).await
     }
 }
@@ -191,7 +191,7 @@ pub struct BlockAll {
 
 impl Operation for BlockAll {
     const NAME: &str = "blocklist.block-all";
-    const NEEDS: Needs = Block::NEEDS;
+    const PERMISSION: Permission = Block::PERMISSION;
     const EFFECTS: &[Effect] = &[];
     type Output = Vec<String>;
 
@@ -206,7 +206,7 @@ impl Operation for BlockAll {
                     cx.actor,
                     Block::NAME,
                     audit_entry(address, None),
-                    put(cx, address, false, ""),
+                    store_entry(cx, address, false, ""),
                 )
                 .await
             {
@@ -243,7 +243,7 @@ async fn enforce(cx: Call<'_>, jids: &[Jid], version: i64) -> Result<BlockResult
     }
     let is_finished = match &cx.router {
         Some(router) => {
-            Antispam::of(router)
+            Antispam::from_router(router)
                 .blocklist
                 .remove_blocked(&mut removed, REMOVAL_TIMEOUT)
                 .await?
@@ -322,7 +322,7 @@ pub struct Exempt {
 impl Operation for Exempt {
     const NAME: &str = "blocklist.exempt";
     const ROUTE: Route = Route::put("/blocklist/{address}/exempt").optional_body("NewBlocklistEntry");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
@@ -331,7 +331,7 @@ impl Operation for Exempt {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        put(cx, &self.address, true, &self.reason.unwrap_or_default()).await?;
+        store_entry(cx, &self.address, true, &self.reason.unwrap_or_default()).await?;
         refresh(cx, None).await.map(drop)
     }
 }
@@ -356,7 +356,7 @@ pub struct RemoveFromBlocklist {
 impl Operation for RemoveFromBlocklist {
     const NAME: &str = "blocklist.remove";
     const ROUTE: Route = Route::delete("/blocklist/{address}");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
@@ -366,21 +366,26 @@ impl Operation for RemoveFromBlocklist {
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let jid = parse_bare_jid(&self.address)?.to_string();
-        let matches_jid = |domain: &String| normalize(domain) == jid;
-        let is_in_property = cx.properties.effective_list(PROPERTY).await?.iter().any(matches_jid);
+        let matches_jid = |domain: &String| normalize_domain(domain) == jid;
+        let is_in_property = cx
+            .properties
+            .effective_list(BLOCKED_DOMAINS_PROPERTY)
+            .await?
+            .iter()
+            .any(matches_jid);
         if is_in_property {
             let remove = |domains: &mut Vec<String>| {
                 domains.retain(|domain| !matches_jid(domain));
                 Ok(())
             };
-            change_list(cx, PROPERTY, remove).await?;
+            change_list(cx, BLOCKED_DOMAINS_PROPERTY, remove).await?;
         }
         let is_removed = match self.keeps_exemption {
             true => cx.storage.blocklist().unblock(&jid).await?,
             false => cx.storage.blocklist().remove(&jid).await?,
         };
         if !is_removed && !is_in_property {
-            return Err(OpsError::Field(text!(
+            return Err(OpsError::InvalidInput(text!(
                 "{jid} is not on the blocklist; if it is blocked through its domain or a shared blocklist, exempt \
                  it instead"
             )));
@@ -420,7 +425,7 @@ pub struct BlockCheck {
 impl Operation for CheckBlocklist {
     const NAME: &str = "blocklist.check";
     const ROUTE: Route = Route::get("/blocklist/{address}");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = BlockCheck;
 
@@ -431,8 +436,8 @@ impl Operation for CheckBlocklist {
             .parse::<Jid>()
             .map_err(|_| invalid_jid(&self.address))?;
         let router = cx.router.as_ref().ok_or(OpsError::NotRunning)?;
-        Antispam::of(router).blocklist.refresh(router).await?;
-        let rule = Antispam::of(router).blocklist.rule(&jid);
+        Antispam::from_router(router).blocklist.refresh(router).await?;
+        let rule = Antispam::from_router(router).blocklist.rule(&jid);
         let is_blocked = rule.as_ref().is_some_and(BlockRule::is_block);
         let (entry, list) = match rule {
             Some(BlockRule::Entry(entry) | BlockRule::Exemption(entry)) => (Some(entry), None),
@@ -466,28 +471,28 @@ impl Command for CheckBlocklist {
 }
 
 /// Validates and stores an entry. Returns its JID and the new blocklist version.
-async fn put(cx: Call<'_>, address: &str, is_exempt: bool, reason: &str) -> Result<(Jid, i64), OpsError> {
+async fn store_entry(cx: Call<'_>, address: &str, is_exempt: bool, reason: &str) -> Result<(Jid, i64), OpsError> {
     let jid = parse_bare_jid(address)?;
     let reason = reason.trim();
     require_remote(cx, &jid).await?;
     if jid.local().is_none() && is_public_suffix(jid.domain()) {
-        return Err(OpsError::Field(text!(
+        return Err(OpsError::InvalidInput(text!(
             "{jid} is a public suffix shared by many unrelated domains; enter a single domain or JID"
         )));
     }
-    if reason.chars().count() > REASON_CHARS_MAX {
-        return Err(OpsError::Field(text!(
+    if reason.chars().count() > MAX_REASON_CHARS {
+        return Err(OpsError::InvalidInput(text!(
             "the reason must be at most {max} characters long",
-            max = REASON_CHARS_MAX
+            max = MAX_REASON_CHARS
         )));
     }
     let blocklist = cx.storage.blocklist();
     let by = cx.actor.to_string();
-    let Some(version) = blocklist.put(jid.as_str(), is_exempt, reason, &by, ENTRIES_MAX).await? else {
-        ENTRIES.count_rejection();
+    let Some(version) = blocklist.put(jid.as_str(), is_exempt, reason, &by, MAX_ENTRIES).await? else {
+        BLOCKLIST_ENTRIES.count_rejection();
         return Err(OpsError::Rejected(text!(
             "the blocklist is full ({max} entries); block whole domains instead of individual JIDs",
-            max = ENTRIES_MAX
+            max = MAX_ENTRIES
         )));
     };
     Ok((jid, version))
@@ -503,11 +508,11 @@ async fn require_remote(cx: Call<'_>, jid: &Jid) -> Result<(), OpsError> {
         None => hosts.iter().any(|host| domain.ends_with(&format!(".{}", host.domain))),
     };
     if is_host && jid.local().is_some() {
-        Err(OpsError::Field(text!(
+        Err(OpsError::InvalidInput(text!(
             "{jid} is a local account; lock it instead, in the admin console or with `hearth account lock`"
         )))
     } else if is_host || is_service {
-        Err(OpsError::Field(text!(
+        Err(OpsError::InvalidInput(text!(
             "{domain} is a local domain; the blocklist only applies to remote JIDs"
         )))
     } else {
@@ -517,13 +522,13 @@ async fn require_remote(cx: Call<'_>, jid: &Jid) -> Result<(), OpsError> {
 
 /// Reloads the blocklist on every node. After adding blocks, pass the new blocklist `version`. Returns counts of what
 /// the nodes removed as a result, and whether every node confirmed the reload.
-pub(super) async fn refresh(cx: Call<'_>, version: Option<i64>) -> Result<(Removed, bool), OpsError> {
+pub(super) async fn refresh(cx: Call<'_>, version: Option<i64>) -> Result<(RemovalCounts, bool), OpsError> {
     match &cx.router {
-        Some(router) => Ok(Antispam::of(router)
+        Some(router) => Ok(Antispam::from_router(router)
             .blocklist
             .refresh_all_nodes(router, version)
             .await?),
-        None => Ok((Removed::default(), true)),
+        None => Ok((RemovalCounts::default(), true)),
     }
 }
 
@@ -541,7 +546,7 @@ fn audit_entry(address: &str, reason: Option<&str>) -> Entry {
         .unwrap_or_default()
         .trim()
         .chars()
-        .take(REASON_CHARS_MAX)
+        .take(MAX_REASON_CHARS)
         .collect();
     Entry::new(address).after((!reason.is_empty()).then_some(reason))
 }
@@ -553,13 +558,13 @@ pub(super) fn parse_bare_jid(address: &str) -> Result<Jid, OpsError> {
 }
 
 fn invalid_jid(address: &str) -> OpsError {
-    OpsError::Field(text!(
+    OpsError::InvalidInput(text!(
         "{address} is not a valid JID (such as name@example.org) or domain",
         address = i18n::quoted(address)
     ))
 }
 
 /// Normalizes a domain from `s2s.blocked`, which stores domains as they were typed.
-fn normalize(domain: &str) -> String {
+fn normalize_domain(domain: &str) -> String {
     parse_bare_jid(domain).map_or_else(|_| domain.to_owned(), |jid| jid.to_string())
 }

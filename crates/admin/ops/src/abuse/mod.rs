@@ -6,9 +6,9 @@ mod senders;
 mod shared_lists;
 
 pub use self::{blocklist::*, reports::*, senders::*, shared_lists::*};
-use crate::Table;
+use crate::OperationTable;
 
-pub(crate) fn declare(table: &mut impl Table) {
+pub(crate) fn declare(table: &mut impl OperationTable) {
     table.add_with_command::<ListBlocklist>();
     table.add_with_command::<Block>();
     table.add_with_command::<Exempt>();

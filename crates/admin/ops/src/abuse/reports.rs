@@ -1,6 +1,6 @@
 //! Spam and abuse reports from users (XEP-0377).
 
-use storage::{LogId, SentReport};
+use storage::{LogId, SubmittedReport};
 
 use crate::{Role, operation::prelude::*};
 
@@ -42,7 +42,7 @@ pub struct Report {
 impl Operation for ListReports {
     const NAME: &str = "report.list";
     const ROUTE: Route = Route::get("/reports");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = ReportPage;
 
@@ -56,12 +56,12 @@ impl Operation for ListReports {
         let mut rows = cx.storage.reports().list(host, before, size + 1).await?;
         let next = truncate_page(&mut rows, size).map(|last| last.report.id.raw().to_string());
         let reports = rows.into_iter().map(|row| Report {
-        id: row.report.id.raw().to_string(),
-        at: cx.storage.clock().time_of(row.report.id),
-        reporter: format!("{}@{}", row.localpart, row.domain),
-        jid: row.report.jid,
-        reason: row.report.reason,
-        text: row.report.text,
+            id: row.report.id.raw().to_string(),
+            at: cx.storage.clock().id_to_time(row.report.id),
+            reporter: format!("{}@{}", row.localpart, row.domain),
+            jid: row.report.jid,
+            reason: row.report.reason,
+            text: row.report.text,
         });
         Ok(ReportPage {
             reports: reports.collect(),
@@ -76,7 +76,7 @@ impl Command for ListReports {
         Printout::table(&page.reports, headings, |report| {
             [
                 report.id.clone(),
-                time_text(report.at),
+                format_timestamp(report.at),
                 report.jid.clone(),
                 report.reason.clone(),
                 report.reporter.clone(),
@@ -97,15 +97,15 @@ pub struct DismissReport {
 impl Operation for DismissReport {
     const NAME: &str = "report.dismiss";
     const ROUTE: Route = Route::delete("/reports/{report}");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
-        let reported = self.find(cx).await.map(|sent| sent.report.jid);
+        let reported = self.find(cx).await.map(|row| row.report.jid);
         Some(
             Entry::new(reported.unwrap_or_default())
-                .logged(|actor, _, reported| tracing::info!(%actor, reported, "report dismissed")),
+                .with_log(|actor, _, reported| tracing::info!(%actor, reported, "report dismissed")),
         )
     }
 
@@ -123,13 +123,13 @@ impl Command for DismissReport {
 
 impl DismissReport {
     /// Looks up the report. Reports from hosts that the actor cannot access are treated as not found.
-    async fn find(&self, cx: Call<'_>) -> Result<SentReport, OpsError> {
-        let sent = cx
+    async fn find(&self, cx: Call<'_>) -> Result<SubmittedReport, OpsError> {
+        let row = cx
             .storage
             .reports()
             .get(LogId::from_raw(parse_id(&self.report, "report")?))
             .await?;
-        sent.filter(|sent| cx.actor.can_access(&sent.domain))
+        row.filter(|row| cx.actor.can_access(&row.domain))
             .ok_or(OpsError::NoReport)
     }
 }

@@ -9,7 +9,7 @@ use protocol::{Jid, jid::registrable_domain};
 use crate::{Role, Services, cluster::NodeNames, lookup::find_account, operation::prelude::*, server::Finding};
 
 /// Maximum number of sender warnings. Further senders appear only in the sender list.
-const WARNINGS_MAX: usize = 10;
+const MAX_WARNINGS: usize = 10;
 
 /// List senders that messaged strangers or hit limits in the last 30 to 60 minutes, most suspicious first.
 ///
@@ -68,19 +68,19 @@ pub struct Sender {
 impl Operation for ListSenders {
     const NAME: &str = "sender.list";
     const ROUTE: Route = Route::get("/senders");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = SenderList;
 
     async fn run(self, cx: Call<'_>) -> Result<SenderList, OpsError> {
-        let host = match cx.actor.role() {
+        let origin_suffix = match cx.actor.role() {
             Role::Host(domain) => format!("@{domain}"),
             _ => String::new(),
         };
         let stats = cx.sessions.senders().await?;
         let mut senders = Vec::new();
         for counts in stats.senders {
-            if counts.origin.ends_with(&host) {
+            if counts.origin.ends_with(&origin_suffix) {
                 senders.push(Sender::from_counts(&cx, counts).await?);
             }
         }
@@ -105,7 +105,7 @@ impl Command for ListSenders {
             "MOSTLY FROM",
             "STATE",
         ];
-        Printout::table(&list.senders, headings, row).with_note(
+        Printout::table(&list.senders, headings, table_row).with_note(
             list.node_names
                 .incomplete_note(&list.unreachable_nodes)
                 .map(|note| note.to_string()),
@@ -113,7 +113,7 @@ impl Command for ListSenders {
     }
 }
 
-fn row(sender: &Sender) -> [String; 8] {
+fn table_row(sender: &Sender) -> [String; 8] {
     let limits = sender.limits.iter().map(|(name, times)| format!("{name}: {times}"));
     let limits = limits.collect::<Vec<_>>().join(", ");
     let state = match sender.is_stopped {
@@ -143,7 +143,7 @@ impl Services {
     pub async fn sender_findings(&self) -> Result<Vec<Finding>, OpsError> {
         let mut findings = Vec::new();
         for counts in self.sessions.senders().await?.senders {
-            if counts.suspicion().is_none() || findings.len() == WARNINGS_MAX {
+            if counts.suspicion().is_none() || findings.len() == MAX_WARNINGS {
                 break;
             }
             findings.extend(Sender::from_counts(self, counts).await?.warning.map(|message| Finding {
@@ -166,7 +166,7 @@ impl Sender {
             (SenderKind::Account, Ok(jid)) => {
                 let account = find_account(&services.storage, &jid).await?;
                 let now = services.storage.now();
-                account.is_none_or(|account| account.lock.is_some_and(|lock| lock.is_in_force(now)))
+                account.is_none_or(|account| account.lock.is_some_and(|lock| lock.is_active(now)))
             }
             _ => is_blocked(&counts.origin),
         };

@@ -12,14 +12,14 @@ use crate::{lookup::parse_domain, operation::prelude::*};
 /// PubSub node on which services conventionally publish their blocklist.
 pub const DEFAULT_LIST_NODE: &str = "muc_bans_sha256";
 /// Bounds the number of lists, because every stanza from a remote server is checked against all of them.
-const LISTS_MAX: u32 = 16;
+const MAX_LISTS: u32 = 16;
 const UNSUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(crate) const LISTS: Limit = Limit {
+pub(crate) const SHARED_LISTS: Limit = Limit {
     name: "blocklist_shared_lists",
     subject: "Shared blocklists that the server follows",
     unit: Unit::Count,
-    bounds: &[("server", Bound::Fixed(LISTS_MAX as usize))],
+    bounds: &[("server", Bound::Fixed(MAX_LISTS as usize))],
     when_exceeded: "The administrator gets an error.",
 };
 
@@ -60,7 +60,7 @@ pub struct SharedBlocklist {
 impl Operation for ListSharedBlocklists {
     const NAME: &str = "blocklist.shared";
     const ROUTE: Route = Route::get("/shared-blocklists");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = SharedBlocklists;
 
@@ -81,7 +81,7 @@ impl Command for ListSharedBlocklists {
                 list.node.clone(),
                 list.entries.to_string(),
                 list.hits.to_string(),
-                or_dash(list.fetched_at.map(time_text)),
+                or_dash(list.fetched_at.map(format_timestamp)),
                 list.message.to_string(),
             ]
         })
@@ -105,7 +105,7 @@ pub struct FollowBlocklist {
 impl Operation for FollowBlocklist {
     const NAME: &str = "blocklist.follow";
     const ROUTE: Route = Route::put("/shared-blocklists/{service}/{name}").optional_body("NewSharedBlocklist");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[Effect::Outbound];
     type Output = ();
 
@@ -117,7 +117,7 @@ impl Operation for FollowBlocklist {
         let service = parse_bare_jid(&self.service)?;
         let host = subscribing_host(cx, &self.host.unwrap_or_default()).await?;
         if self.node.is_empty() {
-            return Err(OpsError::Field(text!(
+            return Err(OpsError::InvalidInput(text!(
                 "a shared blocklist requires a PubSub node name, such as {node}",
                 node = DEFAULT_LIST_NODE
             )));
@@ -125,13 +125,13 @@ impl Operation for FollowBlocklist {
         if !cx
             .storage
             .blocklist()
-            .follow(service.as_str(), &self.node, &host, LISTS_MAX)
+            .add_shared_list(service.as_str(), &self.node, &host, MAX_LISTS)
             .await?
         {
-            LISTS.count_rejection();
+            SHARED_LISTS.count_rejection();
             return Err(OpsError::Rejected(text!(
                 "the server already follows {max} shared blocklists; remove one first",
-                max = LISTS_MAX
+                max = MAX_LISTS
             )));
         }
         refresh(cx, None).await.map(drop)
@@ -158,7 +158,7 @@ pub struct UnfollowBlocklist {
 impl Operation for UnfollowBlocklist {
     const NAME: &str = "blocklist.unfollow";
     const ROUTE: Route = Route::delete("/shared-blocklists/{service}/{name}");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
@@ -171,11 +171,11 @@ impl Operation for UnfollowBlocklist {
         let blocklist = cx.storage.blocklist();
         let mut lists = blocklist.shared_lists().await?.into_iter();
         let Some(list) = lists.find(|list| list.service == service.as_str() && list.node == self.node) else {
-            return Err(OpsError::Field(text!(
+            return Err(OpsError::InvalidInput(text!(
                 "the server does not follow this list at {service}"
             )));
         };
-        blocklist.unfollow(list.id).await?;
+        blocklist.remove_shared_list(list.id).await?;
         unsubscribe(cx, service, &list);
         refresh(cx, None).await.map(drop)
     }

@@ -5,7 +5,7 @@ use std::{fmt, net::IpAddr};
 use protocol::Jid;
 use storage::{AccountId, RoleChange, Storage};
 
-use super::grants::{require_nothing_to_transfer, successor};
+use super::grants::{find_successor, require_nothing_to_transfer};
 use crate::{
     Role, Services,
     lookup::{find_account, parse_account_jid},
@@ -55,7 +55,7 @@ pub struct Administrator {
 impl Operation for ListAdministrators {
     const NAME: &str = "admin.list";
     const ROUTE: Route = Route::get("/administrators");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = AdministratorList;
 
@@ -88,14 +88,18 @@ impl Operation for ListAdministrators {
 
 impl Command for ListAdministrators {
     fn print(&self, list: &AdministratorList) -> Printout {
-        Printout::table(&list.administrators, ["ACCOUNT", "ROLE", "SINCE", "GRANTED BY"], |it| {
-            [
-                it.jid.clone(),
-                it.role.to_role(it.host.as_deref()).to_string(),
-                time_text(it.granted_at),
-                it.granted_by.clone(),
-            ]
-        })
+        Printout::table(
+            &list.administrators,
+            ["ACCOUNT", "ROLE", "SINCE", "GRANTED BY"],
+            |admin| {
+                [
+                    admin.jid.clone(),
+                    admin.role.to_role(admin.host.as_deref()).to_string(),
+                    format_timestamp(admin.granted_at),
+                    admin.granted_by.clone(),
+                ]
+            },
+        )
     }
 }
 
@@ -108,7 +112,7 @@ pub struct ShowRole {
 
 impl Operation for ShowRole {
     const NAME: &str = "admin.role";
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = Option<Role>;
 
@@ -135,15 +139,15 @@ pub struct GrantRole {
 impl Operation for GrantRole {
     const NAME: &str = "admin.grant";
     const ROUTE: Route = Route::put("/administrators/{jid}").body("NewRole");
-    const NEEDS: Needs = Needs::Owner;
-    const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl];
+    const PERMISSION: Permission = Permission::Owner;
+    const EFFECTS: &[Effect] = &[Effect::PersistentAccess, Effect::FullControl];
     type Output = ();
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
         let role = self.role.to_role(self.host.as_deref());
         Some(
             Entry::new(&self.jid)
-                .before(role_before(cx, &self.jid).await)
+                .before(describe_current_role(cx, &self.jid).await)
                 .after(role.to_string()),
         )
     }
@@ -156,9 +160,9 @@ impl Operation for GrantRole {
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let role = self.role.try_to_role(self.host.as_deref())?;
         let account = account_id(&cx.storage, &self.jid).await?;
-        let stored = stored_role(cx, &role).await?;
+        let stored = to_stored_role(cx, &role).await?;
         if cx.storage.accounts().has_weak_password(account).await? {
-            return Err(weak_password());
+            return Err(weak_password_error());
         }
         check_role_change(
             cx.storage
@@ -173,7 +177,7 @@ impl Operation for GrantRole {
 }
 
 /// Returns the error for granting a role to an account that was imported with a weak password.
-pub fn weak_password() -> OpsError {
+pub fn weak_password_error() -> OpsError {
     OpsError::Rejected(text!(
         "the imported password is too weak for an administrator: replace it with hearth account password, \
          then run hearth admin grant"
@@ -211,15 +215,15 @@ pub struct RevokeRole {
 impl Operation for RevokeRole {
     const NAME: &str = "admin.revoke";
     const ROUTE: Route = Route::delete("/administrators/{jid}");
-    const NEEDS: Needs = Needs::Owner;
-    const EFFECTS: &[Effect] = &[Effect::LastingAccess];
+    const PERMISSION: Permission = Permission::Owner;
+    const EFFECTS: &[Effect] = &[Effect::PersistentAccess];
     type Output = ();
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
         Some(
             Entry::new(&self.jid)
-                .before(role_before(cx, &self.jid).await)
-                .logged(|actor, _, account| tracing::info!(%actor, account, "role revoked")),
+                .before(describe_current_role(cx, &self.jid).await)
+                .with_log(|actor, _, account| tracing::info!(%actor, account, "role revoked")),
         )
     }
 
@@ -237,7 +241,7 @@ impl Operation for RevokeRole {
 
         let successor = match (&self.transfer_to, self.end) {
             (_, true) => None,
-            (Some(address), false) => Some(successor(cx, address, account).await?),
+            (Some(address), false) => Some(find_successor(cx, address, account).await?),
             (None, false) => {
                 require_nothing_to_transfer(cx, &self.jid).await?;
                 None
@@ -264,7 +268,7 @@ impl Services {
     /// # Errors
     /// Fails on a database error.
     #[crate::boxed]
-    pub async fn administrator(&self, jid: &Jid, address: IpAddr) -> Result<Option<Actor>, OpsError> {
+    pub async fn administrator_actor(&self, jid: &Jid, address: IpAddr) -> Result<Option<Actor>, OpsError> {
         let account = match account_id(&self.storage, jid.bare_str()).await {
             Ok(account) => account,
             Err(OpsError::Storage(error)) => return Err(error.into()),
@@ -303,7 +307,7 @@ pub async fn account_id(storage: &Storage, address: &str) -> Result<AccountId, O
 }
 
 /// Describes the account's current role for the audit log, or returns `None` if the lookup fails.
-async fn role_before(cx: Call<'_>, address: &str) -> Option<String> {
+async fn describe_current_role(cx: Call<'_>, address: &str) -> Option<String> {
     let account = account_id(&cx.storage, address).await.ok()?;
     let role = cx.storage.administrators().role(account).await.ok()?;
     Some(match role {
@@ -317,13 +321,13 @@ async fn role_before(cx: Call<'_>, address: &str) -> Option<String> {
 fn check_role_change(change: RoleChange, address: &str) -> Result<(), OpsError> {
     match change {
         RoleChange::Done => Ok(()),
-        RoleChange::NotAdministrator => Err(OpsError::NoAdministrator(address.to_owned())),
+        RoleChange::NotAdministrator => Err(OpsError::NotAdministrator(address.to_owned())),
         RoleChange::LastOwner => Err(OpsError::LastOwner(address.to_owned())),
         RoleChange::NotFirst => Err(OpsError::AlreadySetUp),
     }
 }
 
-pub(super) async fn stored_role(cx: Call<'_>, role: &Role) -> Result<storage::Role, OpsError> {
+pub(super) async fn to_stored_role(cx: Call<'_>, role: &Role) -> Result<storage::Role, OpsError> {
     Ok(match role {
         Role::Owner => storage::Role::Owner,
         Role::Host(domain) => storage::Role::Host(cx.host(domain).await?),

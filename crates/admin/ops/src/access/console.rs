@@ -13,29 +13,29 @@ use crate::Actor;
 pub struct ConsoleSettings {
     /// Administrators are logged out after this period of inactivity. A login always expires after 12 hours.
     #[property("console.idle_timeout_secs", "Console idle timeout", range = 60..=43_200)]
-    #[effects(LastingAccess)]
+    #[effects(PersistentAccess)]
     #[default(Duration::from_secs(900))]
     pub idle_timeout: Duration,
     /// After this time, critical actions such as granting roles or deleting data require the password again, plus a
     /// code if two-factor authentication is enabled. If set to 0, every critical action requires it.
     #[property("console.reauth_interval_secs", "Re-authentication interval for critical actions", range = 0..=43_200)]
-    #[effects(LastingAccess, FullControl)]
+    #[effects(PersistentAccess, FullControl)]
     #[default(Duration::from_secs(600))]
     pub reauth_interval: Duration,
     /// If required, administrators must set up two-factor authentication (2FA) before they can use the console.
     #[property("console.second_factor", "Two-factor authentication for administrators")]
-    #[effects(LastingAccess, FullControl)]
+    #[effects(PersistentAccess, FullControl)]
     #[default(SecondFactorPolicy::Optional)]
     pub second_factor: SecondFactorPolicy,
     /// Restricts access to both the console and the API. If the list is empty, any network can access them. Connections
     /// from this machine are always allowed. If the console is behind a proxy, list the proxy in http.proxies.
     #[property("console.allowed", "Networks allowed to access the console", list = Network::CHECK)]
-    #[effects(LastingAccess)]
+    #[effects(PersistentAccess)]
     pub allowed: Vec<Network>,
     /// Other hostnames under which the console is accessed, such as that of a reverse proxy. The console's IP
     /// addresses, this node's name, the server's domains and the names in its certificate are always allowed.
     #[property("console.hosts", "Additional hostnames for the console", list = HOST_NAMES)]
-    #[effects(LastingAccess)]
+    #[effects(PersistentAccess)]
     pub hosts: Vec<String>,
     /// Serious warnings, such as a failed node or backup, are sent to all administrators with server-wide access.
     #[property("console.warning_messages", "Send serious warnings as chat messages")]
@@ -70,7 +70,7 @@ pub const HOST_NAMES: Check = Check {
 };
 
 /// Name of the property that lists the allowed networks.
-const ALLOWED: &str = "console.allowed";
+const ALLOWED_NETWORKS_PROPERTY: &str = "console.allowed";
 
 impl ConsoleSettings {
     /// Returns whether an IP address may access the console and the API. Loopback addresses are always allowed.
@@ -94,7 +94,7 @@ pub(crate) fn locked_out_ip(actor: &Actor, property: &str, value: &Value) -> Opt
         return None;
     };
     let allowed: Vec<Network> = texts.iter().filter_map(|text| text.parse().ok()).collect();
-    (property == ALLOWED && !is_allowed(&allowed, from)).then_some(from)
+    (property == ALLOWED_NETWORKS_PROPERTY && !is_allowed(&allowed, from)).then_some(from)
 }
 
 #[cfg(test)]
@@ -122,31 +122,36 @@ mod tests {
         check(&[OFFICE], "198.51.100.7", false);
         check(&[OFFICE], "2001:db8::1", false);
         check(&[OFFICE, "2001:db8::/64"], "2001:db8::1", true);
-        for machine in ["127.0.0.1", "127.9.9.9", "::1", "::ffff:127.0.0.1"] {
-            check(&[OFFICE], machine, true);
+        for loopback in ["127.0.0.1", "127.9.9.9", "::1", "::ffff:127.0.0.1"] {
+            check(&[OFFICE], loopback, true);
         }
     }
 
     #[test]
     fn self_lockout_is_detected() {
-        let at = |address: &str| Actor::Account {
+        let admin_at = |address: &str| Actor::Account {
             jid: "juliet@capulet.example".parse().unwrap(),
             role: Role::Owner,
             address: Some(address.parse().unwrap()),
         };
         let check = |actor: &Actor, property: &str, texts: &[&str], expected: bool| {
             let value = Value::List(texts.iter().map(|text| (*text).to_owned()).collect());
-            let is_address_blocked = locked_out_ip(actor, property, &value).is_some();
-            assert_eq!(is_address_blocked, expected, "{actor} {property} {texts:?}");
+            let is_locked_out = locked_out_ip(actor, property, &value).is_some();
+            assert_eq!(is_locked_out, expected, "{actor} {property} {texts:?}");
         };
-        check(&at("198.51.100.7"), ALLOWED, &[OFFICE], true);
-        check(&at("198.51.100.7"), ALLOWED, &[OFFICE, "198.51.100.7"], false);
-        check(&at("198.51.100.7"), ALLOWED, &[], false);
-        check(&at("198.51.100.7"), "connections.unlimited", &[OFFICE], false);
-        check(&at("::1"), ALLOWED, &[OFFICE], false);
+        check(&admin_at("198.51.100.7"), ALLOWED_NETWORKS_PROPERTY, &[OFFICE], true);
+        check(
+            &admin_at("198.51.100.7"),
+            ALLOWED_NETWORKS_PROPERTY,
+            &[OFFICE, "198.51.100.7"],
+            false,
+        );
+        check(&admin_at("198.51.100.7"), ALLOWED_NETWORKS_PROPERTY, &[], false);
+        check(&admin_at("198.51.100.7"), "connections.unlimited", &[OFFICE], false);
+        check(&admin_at("::1"), ALLOWED_NETWORKS_PROPERTY, &[OFFICE], false);
         let local = Actor::Local {
             user: "root".to_owned(),
         };
-        check(&local, ALLOWED, &[OFFICE], false);
+        check(&local, ALLOWED_NETWORKS_PROPERTY, &[OFFICE], false);
     }
 }

@@ -1,15 +1,15 @@
 //! Grants: the tokens, links, webhooks and hooks that derive their permissions from the administrator who created them.
 //!
-//! [`storage::GrantKind::after`] decides when a grant is revoked.
+//! [`storage::GrantKind::outcome_after`] decides when a grant is revoked.
 
 use protocol::Jid;
-use storage::{AccountId, ChildGrant, GrantKind, Parent};
+use storage::{AccountId, ChildGrant, GrantKind, GrantParent};
 
-use super::administrators::{account_id, stored_role};
+use super::administrators::{account_id, to_stored_role};
 use crate::{Role, operation::prelude::*};
 
 /// Maximum number of grants listed in an error message.
-const LISTED_MAX: usize = 20;
+const MAX_LISTED: usize = 20;
 
 /// List the API tokens, links, webhooks and hooks that an administrator created.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
@@ -39,7 +39,7 @@ pub struct GrantInfo {
 impl Operation for ListGrants {
     const NAME: &str = "admin.grants";
     const ROUTE: Route = Route::get("/administrators/{jid}/grants");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = GrantList;
 
@@ -54,8 +54,8 @@ impl Operation for ListGrants {
 
 impl Command for ListGrants {
     fn print(&self, list: &GrantList) -> Printout {
-        Printout::table(&list.grants, ["GRANT", "TRANSFERABLE"], |it| {
-            [it.description.to_string(), yes_or_no(it.is_transferable)]
+        Printout::table(&list.grants, ["GRANT", "TRANSFERABLE"], |grant| {
+            [grant.description.to_string(), yes_or_no(grant.is_transferable)]
         })
     }
 }
@@ -93,10 +93,10 @@ pub(super) async fn require_nothing_to_transfer(cx: Call<'_>, account: &str) -> 
 
     let mut names: Vec<_> = grants
         .iter()
-        .take(LISTED_MAX)
+        .take(MAX_LISTED)
         .map(|grant| grant.description.to_string())
         .collect();
-    if grants.len() > LISTED_MAX {
+    if grants.len() > MAX_LISTED {
         names.push("…".to_owned());
     }
     Err(OpsError::Rejected(text!(
@@ -106,7 +106,7 @@ pub(super) async fn require_nothing_to_transfer(cx: Call<'_>, account: &str) -> 
 }
 
 /// Looks up and validates the owner who will inherit the grants of `predecessor`.
-pub(super) async fn successor(cx: Call<'_>, address: &str, predecessor: AccountId) -> Result<AccountId, OpsError> {
+pub(super) async fn find_successor(cx: Call<'_>, address: &str, predecessor: AccountId) -> Result<AccountId, OpsError> {
     let account = cx.account(address).await?.account;
     let role = cx.storage.administrators().role(account.id).await?;
     if account.id == predecessor || account.is_locked(cx.now()) || role != Some(storage::Role::Owner) {
@@ -131,18 +131,18 @@ pub fn token_reminder(names: &[String]) -> Option<Text> {
 impl Call<'_> {
     /// Returns the account, role and API token that this call runs under. They are recorded as the parent of any grant
     /// that the call creates, so that revoking the parent also revokes the grant.
-    pub(crate) async fn parent(self) -> Result<Parent, OpsError> {
+    pub(crate) async fn grant_parent(self) -> Result<GrantParent, OpsError> {
         let (jid, token) = match self.actor {
-            Actor::Local { .. } => return Ok(Parent::SERVER),
+            Actor::Local { .. } => return Ok(GrantParent::SERVER),
             Actor::Account { jid, .. } => (jid, None),
             Actor::Token { jid, name, .. } => (jid, Some(name.clone())),
         };
         let role = match self.actor.role() {
-            role @ (Role::Owner | Role::Host(_) | Role::ReadOnly) => Some(stored_role(self, role).await?),
+            role @ (Role::Owner | Role::Host(_) | Role::ReadOnly) => Some(to_stored_role(self, role).await?),
             Role::GroupAdmin | Role::User | Role::Scoped { .. } => None,
         };
         let account = account_id(&self.storage, jid.bare_str()).await?;
-        Ok(Parent {
+        Ok(GrantParent {
             account: Some(account),
             role,
             token,
@@ -152,7 +152,7 @@ impl Call<'_> {
 
 impl Services {
     /// Returns the names of the account's unexpired API tokens.
-    pub async fn api_tokens_of(&self, account: &Jid) -> Result<Vec<String>, OpsError> {
+    pub async fn api_token_names(&self, account: &Jid) -> Result<Vec<String>, OpsError> {
         let mut tokens = self.storage.api_tokens().list().await?;
         tokens.retain(|token| {
             !token.has_expired && account.local() == Some(token.localpart.as_str()) && account.domain() == token.domain

@@ -9,9 +9,9 @@ use storage::{AccountId, HostId};
 use crate::operation::prelude::*;
 
 /// Maximum number of IP addresses listed.
-const LISTED_MAX: usize = 500;
+const MAX_LISTED_LOCKOUTS: usize = 500;
 /// Maximum number of account IDs resolved to JIDs per listing.
-const NAMES_MAX: usize = 100;
+const MAX_RESOLVED_JIDS: usize = 100;
 
 /// List IP addresses that are blocked or throttled after failed logins.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
@@ -68,7 +68,7 @@ pub struct GuessedAccount {
 impl Operation for ListLockouts {
     const NAME: &str = "lockout.list";
     const ROUTE: Route = Route::get("/lockouts");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = LockoutList;
 
@@ -77,11 +77,11 @@ impl Operation for ListLockouts {
         cx.clustering.require_running()?;
         let mut sources = cx.authenticator.limited_sources();
         let total = sources.len();
-        sources.truncate(LISTED_MAX);
-        let guessed = sources.iter().flat_map(|limited| &limited.guessed);
-        let accounts: Vec<AccountId> = guessed.map(|(account, _)| *account).take(NAMES_MAX).collect();
-        let names = resolve_jids(cx, &accounts).await?;
-        let lockouts = sources.iter().map(|limited| Lockout::new(limited, &names));
+        sources.truncate(MAX_LISTED_LOCKOUTS);
+        let guessed = sources.iter().flat_map(|limited| &limited.targeted_accounts);
+        let accounts: Vec<AccountId> = guessed.map(|(account, _)| *account).take(MAX_RESOLVED_JIDS).collect();
+        let jids = resolve_jids(cx, &accounts).await?;
+        let lockouts = sources.iter().map(|limited| Lockout::new(limited, &jids));
         Ok(LockoutList {
             lockouts: lockouts.collect(),
             total,
@@ -93,11 +93,16 @@ impl Command for ListLockouts {
     fn print(&self, list: &LockoutList) -> Printout {
         let hidden = list.total.saturating_sub(list.lockouts.len());
         let note = (hidden > 0).then(|| counted(hidden, "more address is", "more addresses are") + " not listed");
-        Printout::table(&list.lockouts, ["ADDRESS", "LOGIN", "STATE", "ACCOUNTS", "UNTIL"], row).with_note(note)
+        Printout::table(
+            &list.lockouts,
+            ["ADDRESS", "LOGIN", "STATE", "ACCOUNTS", "UNTIL"],
+            table_row,
+        )
+        .with_note(note)
     }
 }
 
-fn row(lockout: &Lockout) -> [String; 5] {
+fn table_row(lockout: &Lockout) -> [String; 5] {
     let kind = match lockout.login {
         LockoutKind::Xmpp => "chat",
         LockoutKind::Console => "console",
@@ -117,7 +122,7 @@ fn row(lockout: &Lockout) -> [String; 5] {
         } else {
             format!("{}: {}", lockout.accounts, guessed.join(", "))
         },
-        time_text(lockout.until),
+        format_timestamp(lockout.until),
     ]
 }
 
@@ -131,12 +136,12 @@ pub struct ClearLockout {
 impl Operation for ClearLockout {
     const NAME: &str = "lockout.clear";
     const ROUTE: Route = Route::delete("/lockouts/{address}");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::new(&self.address).logged(|actor, _, address| tracing::info!(%actor, address, "lockout cleared")))
+        Some(Entry::new(&self.address).with_log(|actor, _, address| tracing::info!(%actor, address, "lockout cleared")))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -147,7 +152,7 @@ impl Operation for ClearLockout {
             .clear_failed_logins(parse_address(&self.address)?)
             .await
         {
-            result.map_err(|why| OpsError::node_unreachable(node, why))?;
+            result.map_err(|reason| OpsError::node_unreachable(node, reason))?;
         }
         Ok(())
     }
@@ -163,23 +168,23 @@ impl Command for ClearLockout {
 async fn resolve_jids(cx: Call<'_>, accounts: &[AccountId]) -> Result<HashMap<AccountId, String>, OpsError> {
     let hosts = cx.storage.hosts().list().await?.into_iter();
     let domains: HashMap<HostId, String> = hosts.map(|host| (host.id, host.domain)).collect();
-    let mut names = HashMap::new();
+    let mut jids = HashMap::new();
     for id in accounts {
         if let Some(account) = cx.storage.accounts().get(*id).await?
             && let Some(domain) = domains.get(&account.host)
         {
-            names.insert(*id, format!("{}@{domain}", account.localpart));
+            jids.insert(*id, format!("{}@{domain}", account.localpart));
         }
     }
-    Ok(names)
+    Ok(jids)
 }
 
 impl Lockout {
-    fn new(limited: &LimitedSource, names: &HashMap<AccountId, String>) -> Self {
+    fn new(limited: &LimitedSource, jids: &HashMap<AccountId, String>) -> Self {
         let network = limited.source.network;
-        let guessed = limited.guessed.iter().filter_map(|(account, guesses)| {
+        let guessed = limited.targeted_accounts.iter().filter_map(|(account, guesses)| {
             Some(GuessedAccount {
-                jid: names.get(account)?.clone(),
+                jid: jids.get(account)?.clone(),
                 guesses: *guesses,
             })
         });
@@ -207,7 +212,7 @@ fn parse_address(text: &str) -> Result<IpAddr, OpsError> {
     let address = address.strip_suffix("/64").unwrap_or(address);
     address
         .parse()
-        .map_err(|_| OpsError::Field(text!("{address} is not an IP address", address = quoted(text))))
+        .map_err(|_| OpsError::InvalidInput(text!("{address} is not an IP address", address = quoted(text))))
 }
 
 #[cfg(test)]

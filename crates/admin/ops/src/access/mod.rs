@@ -12,9 +12,9 @@ mod tokens;
 pub use self::{
     administrators::*, console::*, grants::*, lockouts::*, random_token::Token, second_factors::*, tokens::*,
 };
-use crate::Table;
+use crate::OperationTable;
 
-pub(crate) fn declare(table: &mut impl Table) {
+pub(crate) fn declare(table: &mut impl OperationTable) {
     table.add_with_command::<GrantRole>();
     table.add_with_command::<RevokeRole>();
     table.add_with_command::<RemoveSecondFactor>();

@@ -68,7 +68,7 @@ impl Token {
     }
 
     /// Returns the hash under which an account portal login is stored.
-    pub fn user_hash(&self) -> [u8; 32] {
+    pub fn portal_hash(&self) -> [u8; 32] {
         self.derive(b"user")
     }
 
@@ -83,7 +83,7 @@ impl Token {
     }
 
     /// Derives the secret that the web client's password is generated from. It does not reveal the login token.
-    pub fn chat_key(&self) -> [u8; 32] {
+    pub fn web_client_key(&self) -> [u8; 32] {
         self.derive(b"chat")
     }
 

@@ -6,11 +6,11 @@ use sha2::{Digest, Sha256};
 /// 80 bits are too many to brute-force, so the stored hash needs no key stretching.
 const CODE_BYTES: usize = 10;
 /// Number of codes in a set.
-pub(crate) const CODES: usize = 10;
+pub(crate) const CODE_COUNT: usize = 10;
 
 /// Generates a full set of codes.
 pub(crate) fn generate_codes() -> Vec<String> {
-    (0..CODES).map(|_| generate_code()).collect()
+    (0..CODE_COUNT).map(|_| generate_code()).collect()
 }
 
 /// Hashes a code for storage, ignoring case, spaces and dashes.
@@ -37,7 +37,7 @@ mod tests {
     #[test]
     fn recovery_code_ignores_case_and_separators() {
         let codes = generate_codes();
-        assert_eq!(codes.len(), CODES);
+        assert_eq!(codes.len(), CODE_COUNT);
         let code = &codes[0];
         assert_eq!(code.len(), 19, "{code}");
         assert_eq!(hash(code), hash(&code.to_uppercase().replace('-', " ")));

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use auth::totp;
-use cluster::secrets::Sealing;
+use cluster::secrets::SecretCipher;
 use storage::{AccountId, SecondFactor};
 
 use super::administrators::account_id;
@@ -21,7 +21,7 @@ pub struct ShowSecondFactor;
 
 /// An account's two-factor authentication status.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FactorInfo {
+pub struct SecondFactorStatus {
     /// When enrollment was confirmed, or `None` if the account has no second factor.
     pub confirmed_at: Option<Timestamp>,
     /// Number of unused recovery codes.
@@ -39,14 +39,14 @@ pub struct Enrollment {
 
 impl Operation for ShowSecondFactor {
     const NAME: &str = "console.second-factor.show";
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
-    type Output = FactorInfo;
+    type Output = SecondFactorStatus;
 
-    async fn run(self, cx: Call<'_>) -> Result<FactorInfo, OpsError> {
+    async fn run(self, cx: Call<'_>) -> Result<SecondFactorStatus, OpsError> {
         let factor = cx.storage.second_factors().get(own_account(cx).await?).await?;
         let factor = factor.filter(|factor| factor.confirmed_at.is_some());
-        Ok(FactorInfo {
+        Ok(SecondFactorStatus {
             confirmed_at: factor.as_ref().and_then(|factor| factor.confirmed_at),
             recovery_codes: factor.map_or(0, |factor| factor.recovery_codes),
         })
@@ -59,14 +59,17 @@ pub struct BeginSecondFactor;
 
 impl Operation for BeginSecondFactor {
     const NAME: &str = "console.second-factor.begin";
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let account = own_account(cx).await?;
-        let secret = cx.sealing.seal(&context(account), &totp::secret()).await?;
-        let has_begun = cx.storage.second_factors().begin(account, &secret).await?;
+        let secret = cx
+            .sealing
+            .seal(&associated_data(account), &totp::generate_secret())
+            .await?;
+        let has_begun = cx.storage.second_factors().begin_enrollment(account, &secret).await?;
         has_begun.then_some(()).ok_or(OpsError::HasSecondFactor)
     }
 }
@@ -77,7 +80,7 @@ pub struct ShowEnrollment;
 
 impl Operation for ShowEnrollment {
     const NAME: &str = "console.second-factor.pending";
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = Option<Enrollment>;
 
@@ -88,8 +91,8 @@ impl Operation for ShowEnrollment {
         };
         let secret = decrypt_secret(&cx.sealing, account, &factor.secret).await?;
         Ok(Some(Enrollment {
-            secret: totp::grouped(&secret),
-            uri: totp::uri(&secret, &cx.actor.to_string()),
+            secret: totp::format_secret(&secret),
+            uri: totp::provisioning_uri(&secret, &cx.actor.to_string()),
         }))
     }
 }
@@ -103,7 +106,7 @@ pub struct ConfirmSecondFactor {
 
 impl Operation for ConfirmSecondFactor {
     const NAME: &str = "console.second-factor.add";
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = Vec<String>;
 
@@ -116,7 +119,7 @@ impl Operation for ConfirmSecondFactor {
         let factors = cx.storage.second_factors();
         let missing = || OpsError::NoSecondFactor(cx.actor.to_string());
         let pending = pending_factor(cx, account).await?.ok_or_else(missing)?;
-        if !factors.attempt(account).await? {
+        if !factors.record_attempt(account).await? {
             return Err(OpsError::TooManyCodes);
         }
         let secret = decrypt_secret(&cx.sealing, account, &pending.secret).await?;
@@ -135,7 +138,7 @@ pub struct RenewRecoveryCodes;
 
 impl Operation for RenewRecoveryCodes {
     const NAME: &str = "console.second-factor.codes";
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = Vec<String>;
 
@@ -147,7 +150,11 @@ impl Operation for RenewRecoveryCodes {
         let account = own_account(cx).await?;
         let codes = recovery::generate_codes();
         let hashes: Vec<_> = codes.iter().map(|code| recovery::hash(code)).collect();
-        let is_replaced = cx.storage.second_factors().replace_recovery(account, &hashes).await?;
+        let is_replaced = cx
+            .storage
+            .second_factors()
+            .replace_recovery_codes(account, &hashes)
+            .await?;
         is_replaced
             .then_some(codes)
             .ok_or_else(|| OpsError::NoSecondFactor(cx.actor.to_string()))
@@ -160,14 +167,14 @@ pub struct RemoveOwnSecondFactor;
 
 impl Operation for RemoveOwnSecondFactor {
     const NAME: &str = "console.second-factor.remove";
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
         Some(
             Entry::new(cx.actor.to_string())
-                .logged(|actor, _, account| tracing::info!(%actor, account, "second factor removed")),
+                .with_log(|actor, _, account| tracing::info!(%actor, account, "second factor removed")),
         )
     }
 
@@ -190,12 +197,15 @@ pub struct RemoveSecondFactor {
 impl Operation for RemoveSecondFactor {
     const NAME: &str = "console.second-factor.remove";
     const ROUTE: Route = Route::delete("/administrators/{jid}/second-factor").local();
-    const NEEDS: Needs = Needs::Owner;
-    const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl];
+    const PERMISSION: Permission = Permission::Owner;
+    const EFFECTS: &[Effect] = &[Effect::PersistentAccess, Effect::FullControl];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::new(&self.jid).logged(|actor, _, account| tracing::info!(%actor, account, "second factor removed")))
+        Some(
+            Entry::new(&self.jid)
+                .with_log(|actor, _, account| tracing::info!(%actor, account, "second factor removed")),
+        )
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -234,7 +244,7 @@ async fn own_account(cx: Call<'_>) -> Result<AccountId, OpsError> {
 }
 
 /// Returns the associated data that binds an encrypted secret to its account.
-fn context(account: AccountId) -> String {
+fn associated_data(account: AccountId) -> String {
     format!("second factor {}", account.get())
 }
 
@@ -244,6 +254,6 @@ pub fn strip_whitespace(code: &str) -> String {
 }
 
 /// Decrypts the secret of an account's second factor.
-pub async fn decrypt_secret(sealing: &Sealing, account: AccountId, secret: &[u8]) -> Result<Vec<u8>, OpsError> {
-    Ok(sealing.open(&context(account), secret).await?)
+pub async fn decrypt_secret(cipher: &SecretCipher, account: AccountId, secret: &[u8]) -> Result<Vec<u8>, OpsError> {
+    Ok(cipher.open(&associated_data(account), secret).await?)
 }

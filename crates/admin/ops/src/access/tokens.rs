@@ -10,11 +10,11 @@ use auth::{
     admission::{Denial, EntryPoint, Subject},
 };
 use protocol::Jid;
-use storage::{ApiToken, ApiTokenAdded, ApiTokens, IntegrationKind};
+use storage::{AddApiTokenOutcome, ApiToken, ApiTokens, IntegrationKind};
 
 use super::{
     RoleName,
-    administrators::{account_id, stored_role},
+    administrators::{account_id, to_stored_role},
 };
 use crate::{
     Role, Services, Success,
@@ -27,7 +27,7 @@ use crate::{
 /// Prefix that makes tokens recognizable to humans and secret scanners.
 const PREFIX: &str = "hearth_";
 const SCOPED_PREFIX: &str = "hearth_scoped_";
-const SCOPES_MAX: usize = 50;
+const MAX_SCOPES: usize = 50;
 
 /// List API tokens.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
@@ -72,7 +72,7 @@ pub struct TokenInfo {
 impl Operation for ListTokens {
     const NAME: &str = "token.list";
     const ROUTE: Route = Route::get("/tokens");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = TokenList;
 
@@ -101,8 +101,8 @@ impl Command for ListTokens {
                     Some(role) if token.usable => permissions(role),
                     _ => "no permissions".to_owned(),
                 },
-                token.expires_at.map_or_else(|| "never".to_owned(), time_text),
-                or_dash(token.used_at.map(time_text)),
+                token.expires_at.map_or_else(|| "never".to_owned(), format_timestamp),
+                or_dash(token.used_at.map(format_timestamp)),
             ]
         })
     }
@@ -145,7 +145,7 @@ impl Operation for CreateToken {
     const ROUTE: Route = Route::post("/tokens")
         .body("NewToken")
         .success(Success::Created("/tokens/{name}"));
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     // The new token cannot exceed the caller's role or lifetime.
     const EFFECTS: &[Effect] = &[];
     type Output = CreatedToken;
@@ -172,19 +172,19 @@ impl Operation for CreateToken {
         let role = role.try_to_role(self.host.as_deref())?;
         let expires_at = self.expires_at;
         if !is_valid_name(&self.name) {
-            return Err(OpsError::TokenName);
+            return Err(OpsError::InvalidTokenName);
         }
         // The new token must not outlive the calling one, or a token could renew itself indefinitely.
-        if let Some(end) = cx.actor.expires_at()
-            && expires_at.is_none_or(|requested| requested > end)
+        if let Some(caller_expiry) = cx.actor.expires_at()
+            && expires_at.is_none_or(|requested| requested > caller_expiry)
         {
-            return Err(OpsError::TokenOutlives);
+            return Err(OpsError::TokenOutlivesParent);
         }
 
-        let owner = owner(cx.actor, &self)?;
+        let owner = resolve_owner(cx.actor, &self)?;
         let account = account_id(&cx.storage, &owner).await?;
         let Some(account_role) = cx.storage.administrators().role(account).await? else {
-            return Err(OpsError::NoAdministrator(owner));
+            return Err(OpsError::NotAdministrator(owner));
         };
         if !scopes.is_empty() && account_role != storage::Role::Owner {
             return Err(OpsError::invalid(
@@ -201,15 +201,15 @@ impl Operation for CreateToken {
         let new = storage::NewApiToken {
             name: self.name,
             account,
-            parent: cx.parent().await?,
-            role: stored_role(cx, &role).await?,
+            parent: cx.grant_parent().await?,
+            role: to_stored_role(cx, &role).await?,
             expires_at,
             scopes,
         };
         match cx.storage.api_tokens().add(&hash, &new).await? {
-            ApiTokenAdded::Done => {}
-            ApiTokenAdded::Exists => return Err(OpsError::TokenExists(new.name)),
-            ApiTokenAdded::TooMany => return Err(OpsError::TooManyTokens(ApiTokens::MAX_TOKENS)),
+            AddApiTokenOutcome::Done => {}
+            AddApiTokenOutcome::Exists => return Err(OpsError::TokenExists(new.name)),
+            AddApiTokenOutcome::TooMany => return Err(OpsError::TooManyTokens(ApiTokens::MAX_TOKENS)),
         }
 
         let created = cx.storage.api_tokens().by_name(&new.name).await?;
@@ -232,12 +232,12 @@ pub struct RevokeToken {
 impl Operation for RevokeToken {
     const NAME: &str = "token.revoke";
     const ROUTE: Route = Route::delete("/tokens/{name}");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::new(&self.name).logged(|actor, _, name| tracing::info!(%actor, name, "API token revoked")))
+        Some(Entry::new(&self.name).with_log(|actor, _, name| tracing::info!(%actor, name, "API token revoked")))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -277,21 +277,26 @@ impl Services {
     /// # Errors
     /// Fails if the token is invalid or the client is denied admission.
     #[crate::boxed]
-    pub async fn token_actor(&self, text: &str, from: IpAddr) -> Result<Actor, TokenError> {
-        self.token_actor_at(EntryPoint::Rest, text, from).await
+    pub async fn authenticate_token(&self, text: &str, from: IpAddr) -> Result<Actor, TokenError> {
+        self.authenticate_token_at(EntryPoint::Rest, text, from).await
     }
 
-    /// Like [`Self::token_actor`], but applies the admission checks for `entry`.
+    /// Like [`Self::authenticate_token`], but applies the admission checks for `entry`.
     #[crate::boxed]
-    pub async fn token_actor_at(&self, entry: EntryPoint, text: &str, from: IpAddr) -> Result<Actor, TokenError> {
-        let arrival = self.authenticator.arrive(entry, from)?;
-        let failed = |error: storage::StorageError| TokenError::Failed(error.into());
-        let scoped = text
+    pub async fn authenticate_token_at(
+        &self,
+        entry: EntryPoint,
+        text: &str,
+        from: IpAddr,
+    ) -> Result<Actor, TokenError> {
+        let admission = self.authenticator.begin_admission(entry, from)?;
+        let storage_error = |error: storage::StorageError| TokenError::Failed(error.into());
+        let scoped_hash = text
             .strip_prefix(SCOPED_PREFIX)
             .and_then(Token::parse)
             .map(|token| token.scoped_hash());
-        let found = match scoped.or_else(|| Some(Token::parse(text.strip_prefix(PREFIX)?)?.api_hash())) {
-            Some(hash) => self.storage.api_tokens().find(&hash).await.map_err(failed)?,
+        let found = match scoped_hash.or_else(|| Some(Token::parse(text.strip_prefix(PREFIX)?)?.api_hash())) {
+            Some(hash) => self.storage.api_tokens().find(&hash).await.map_err(storage_error)?,
             None => None,
         };
         let Some(token) = found else {
@@ -302,11 +307,11 @@ impl Services {
             return Err(TokenError::Invalid);
         };
         // The token was valid at some point, so a failure from here on does not count toward a lockout.
-        let (role, jid) = actor_role(&token).zip(owner_of(&token)).ok_or(TokenError::Invalid)?;
-        let grant = arrival
+        let (role, jid) = actor_role(&token).zip(owner_jid(&token)).ok_or(TokenError::Invalid)?;
+        let grant = admission
             .admit(Subject::account(&jid, token.is_locked), (jid.clone(), role))
             .await?;
-        self.storage.api_tokens().touch(&token).await.map_err(failed)?;
+        self.storage.api_tokens().touch(&token).await.map_err(storage_error)?;
         Ok(Actor::api_client(&grant, token.name, token.expires_at))
     }
 
@@ -325,7 +330,8 @@ impl Services {
 
 impl TokenInfo {
     fn from_stored(token: &ApiToken) -> Self {
-        let (role, host) = RoleName::from_role(&role(token.role, token.host.as_deref()).unwrap_or(Role::ReadOnly));
+        let (role, host) =
+            RoleName::from_role(&role_from_stored(token.role, token.host.as_deref()).unwrap_or(Role::ReadOnly));
         let (effective_role, effective_host) = effective_role(token).as_ref().map(RoleName::from_role).unzip();
         Self {
             name: token.name.clone(),
@@ -356,7 +362,7 @@ pub fn is_api_token(text: &str) -> bool {
 }
 
 /// Returns the JID of the administrator who will own the new token.
-fn owner(actor: &Actor, request: &CreateToken) -> Result<String, OpsError> {
+fn resolve_owner(actor: &Actor, request: &CreateToken) -> Result<String, OpsError> {
     match (actor, &request.owner) {
         (Actor::Local { .. }, Some(owner)) => Ok(parse_account_jid(owner)?.0.to_string()),
         (Actor::Local { .. }, None) => Err(OpsError::TokenWithoutOwner),
@@ -364,11 +370,11 @@ fn owner(actor: &Actor, request: &CreateToken) -> Result<String, OpsError> {
         (Actor::Account { jid, .. } | Actor::Token { jid, .. }, Some(owner)) if *owner == jid.to_string() => {
             Ok(owner.clone())
         }
-        (_, Some(owner)) => Err(actor.denied(Text::untranslated(owner))),
+        (_, Some(owner)) => Err(actor.permission_denied(Text::untranslated(owner))),
     }
 }
 
-fn owner_of(token: &ApiToken) -> Option<Jid> {
+fn owner_jid(token: &ApiToken) -> Option<Jid> {
     format!("{}@{}", token.localpart, token.domain).parse().ok()
 }
 
@@ -381,7 +387,7 @@ pub(crate) fn is_valid_name(name: &str) -> bool {
         && name.bytes().any(|byte| byte.is_ascii_alphanumeric())
 }
 
-fn role(stored: storage::Role, host: Option<&str>) -> Option<Role> {
+fn role_from_stored(stored: storage::Role, host: Option<&str>) -> Option<Role> {
     match (stored, host) {
         (storage::Role::Owner, _) => Some(Role::Owner),
         (storage::Role::ReadOnly, _) => Some(Role::ReadOnly),
@@ -391,7 +397,7 @@ fn role(stored: storage::Role, host: Option<&str>) -> Option<Role> {
 
 /// Validates and normalizes scopes, so that a typo is caught now rather than when the token is first used.
 async fn validate_scopes(cx: Call<'_>, texts: &[String]) -> Result<Vec<String>, OpsError> {
-    if texts.len() > SCOPES_MAX {
+    if texts.len() > MAX_SCOPES {
         return Err(OpsError::invalid(
             "scopes",
             text!("A token can have at most 50 scopes."),
@@ -399,7 +405,7 @@ async fn validate_scopes(cx: Call<'_>, texts: &[String]) -> Result<Vec<String>, 
     }
     let mut scopes = Vec::new();
     for text in texts {
-        let scope: Scope = text.parse().map_err(|why| OpsError::invalid("scopes", why))?;
+        let scope: Scope = text.parse().map_err(|reason| OpsError::invalid("scopes", reason))?;
         let missing = match &scope {
             Scope::Send(jid) if find_account(&cx.storage, jid).await?.is_none() => {
                 OpsError::NoAccount(jid.clone()).text()
@@ -432,7 +438,7 @@ fn actor_role(token: &ApiToken) -> Option<Role> {
         // Scopes can expose message bodies and impersonate users, which only owners may do.
         _ if token.account_role != Some(storage::Role::Owner) => None,
         role => Some(Role::Scoped {
-            within: Box::new(role),
+            base_role: Box::new(role),
             scopes: token.scopes.iter().filter_map(|scope| scope.parse().ok()).collect(),
         }),
     }
@@ -443,9 +449,9 @@ fn effective_role(token: &ApiToken) -> Option<Role> {
     if token.has_expired || token.is_locked {
         return None;
     }
-    let own = role(token.role, token.host.as_deref())?;
-    let account = role(token.account_role?, token.account_host.as_deref())?;
-    intersection(own, account)
+    let token_role = role_from_stored(token.role, token.host.as_deref())?;
+    let owner_role = role_from_stored(token.account_role?, token.account_host.as_deref())?;
+    intersection(token_role, owner_role)
 }
 
 /// Intersects two roles. Returns `None` if no role represents the result, such as read-only access to one host.

@@ -5,13 +5,13 @@ use storage::{
     ArchiveFilter, ArchiveLimitOverrides, LogDirection, LogId, LogOwner, PageEnd, ServerClock, Storage, StoredMessage,
 };
 
-use super::account_change;
+use super::account_audit_entry;
 use crate::{lookup::audit_jid, operation::prelude::*};
 
 /// Maximum number of matches per page.
-const MATCHES_MAX: usize = 50;
+const MAX_MATCHES: usize = 50;
 /// Maximum number of messages scanned per page.
-const SCANNED_MAX: usize = 5000;
+const MAX_SCANNED: usize = 5000;
 /// Rows fetched per database query.
 const PAGE_ROWS: u32 = 100;
 
@@ -48,7 +48,7 @@ pub struct ArchiveLimits {
 impl Operation for ShowArchive {
     const NAME: &str = "account.archive.show";
     const ROUTE: Route = Route::get("/accounts/{jid}/archive");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = Archive;
 
@@ -56,8 +56,8 @@ impl Operation for ShowArchive {
         let id = cx.account(&self.jid).await?.account.id;
         let ends = cx.storage.log().archive_ends(id.into()).await?;
         Ok(Archive {
-            first_at: ends.map(|ends| cx.storage.clock().time_of(ends.first)),
-            last_at: ends.map(|ends| cx.storage.clock().time_of(ends.last)),
+            first_at: ends.map(|ends| cx.storage.clock().id_to_time(ends.first)),
+            last_at: ends.map(|ends| cx.storage.clock().id_to_time(ends.last)),
             limits: ArchiveLimits::from_stored(cx.storage.archives().account_limits(id).await?),
         })
     }
@@ -75,12 +75,12 @@ pub struct SetArchiveLimits {
 impl Operation for SetArchiveLimits {
     const NAME: &str = "account.archive.limits";
     const ROUTE: Route = Route::put("/accounts/{jid}/archive/limits").body("ArchiveLimits");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(account_change(&self.jid).after(self.body.describe()))
+        Some(account_audit_entry(&self.jid).after(self.body.describe()))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -140,12 +140,12 @@ pub struct DeletedArchive {
 impl Operation for DeleteArchive {
     const NAME: &str = "account.archive.delete";
     const ROUTE: Route = Route::delete("/accounts/{jid}/archive");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = DeletedArchive;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(account_change(&self.jid))
+        Some(account_audit_entry(&self.jid))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<DeletedArchive, OpsError> {
@@ -209,7 +209,7 @@ pub struct ArchivedMessage {
 impl Operation for SearchArchive {
     const NAME: &str = "account.archive.search";
     const ROUTE: Route = Route::post("/accounts/{jid}/archive/search").body("MessageSearch");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[Effect::RevealsContent];
     type Output = ArchivePage;
 
@@ -245,14 +245,14 @@ impl MessageSearch {
         let needle = self.text.trim().to_lowercase();
 
         let mut messages = Vec::new();
-        let mut searched = 0;
+        let mut scanned = 0;
         loop {
             let page = storage
                 .log()
-                .archived(owner, &filter, PageEnd::Newest, PAGE_ROWS)
+                .archived_messages(owner, &filter, PageEnd::Newest, PAGE_ROWS)
                 .await?;
             let is_last = page.len() < PAGE_ROWS as usize;
-            searched += page.len();
+            scanned += page.len();
             for row in page.iter().rev() {
                 let message = ArchivedMessage::from_stored(row, clock);
                 let body = message.body.as_deref().unwrap_or_default();
@@ -260,11 +260,11 @@ impl MessageSearch {
                     messages.push(message);
                 }
                 filter.before = Some(row.id);
-                if messages.len() == MATCHES_MAX {
+                if messages.len() == MAX_MATCHES {
                     break;
                 }
             }
-            let is_full = messages.len() == MATCHES_MAX || searched >= SCANNED_MAX;
+            let is_full = messages.len() == MAX_MATCHES || scanned >= MAX_SCANNED;
             if is_full || is_last {
                 let cursor = if is_full { filter.before } else { None };
                 let next = cursor.map(|id| id.raw().to_string());
@@ -291,14 +291,14 @@ impl MessageSearch {
 pub(crate) fn parse_jid_filter(with: &str) -> Result<Option<Jid>, OpsError> {
     let jid = Some(with.trim()).filter(|with| !with.is_empty()).map(str::parse::<Jid>);
     jid.transpose()
-        .map_err(|error| OpsError::Field(text!("invalid JID: {error}")))
+        .map_err(|error| OpsError::InvalidInput(text!("invalid JID: {error}")))
 }
 
 impl ArchivedMessage {
     fn from_stored(row: &StoredMessage, clock: &ServerClock) -> Self {
         Self {
             id: row.id.raw().to_string(),
-            at: clock.time_of(row.id),
+            at: clock.id_to_time(row.id),
             other: row.peer_jid(),
             is_sent: row.direction == LogDirection::Sent,
             body: searchable_text(&row.stanza),

@@ -7,14 +7,14 @@ use std::{
 
 use super::{DeleteAccount, LockAccount, UnlockAccount};
 use crate::{
-    groups::{AddMembers, BULK_LINES_MAX, RemoveMember},
+    groups::{AddMembers, MAX_BULK_LINES, RemoveMember},
     lookup::FoundAccount,
     operation::prelude::*,
     sessions::{CloseSessions, default_reason},
 };
 
 /// Maximum number of JIDs per request.
-pub const BULK_ACCOUNTS_MAX: usize = 5_000;
+pub const MAX_BULK_ACCOUNTS: usize = 5_000;
 /// A request stops processing accounts after this long, so that browsers and proxies do not time out.
 const TIME_BUDGET: Duration = Duration::from_secs(10);
 
@@ -76,7 +76,7 @@ pub struct SkippedAccount {
 impl Operation for ChangeAccounts {
     const NAME: &str = "account.bulk";
     const ROUTE: Route = Route::post("/bulk/accounts").body("BulkChange");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ChangedAccounts;
 
@@ -87,7 +87,7 @@ impl Operation for ChangeAccounts {
 
     async fn run(self, cx: Call<'_>) -> Result<ChangedAccounts, OpsError> {
         let count = self.accounts.len();
-        let limit = BULK_ACCOUNTS_MAX;
+        let limit = MAX_BULK_ACCOUNTS;
         if count > limit {
             return Err(OpsError::TooManyLines { count, limit });
         }
@@ -110,7 +110,7 @@ impl Operation for ChangeAccounts {
                 result.remaining.push(address.clone());
                 continue;
             }
-            let changed = match self.check(cx, address).await {
+            let outcome = match self.find_eligible_account(cx, address).await {
                 Ok(FoundAccount { jid, .. }) if self.action == BulkAction::AddToGroup => {
                     new_members
                         .entry(jid.domain().to_owned())
@@ -118,14 +118,14 @@ impl Operation for ChangeAccounts {
                         .push(jid.to_string());
                     continue;
                 }
-                Ok(found) => self.change(cx, found).await,
+                Ok(found) => self.apply_action(cx, found).await,
                 Err(error) => Err(error),
             };
-            result.record(std::slice::from_ref(address), changed)?;
+            result.record(std::slice::from_ref(address), outcome)?;
         }
 
         for (host, members) in new_members {
-            for members in members.chunks(BULK_LINES_MAX) {
+            for members in members.chunks(MAX_BULK_LINES) {
                 let added = cx
                     .call(AddMembers::from_lines(&host, &self.group, &members.join("\n")))
                     .await;
@@ -145,9 +145,9 @@ impl Operation for ChangeAccounts {
 
 impl ChangeAccounts {
     /// Looks up an account. Fails if the action would be a no-op or is too risky to apply to it in bulk.
-    async fn check(&self, cx: Call<'_>, address: &str) -> Result<FoundAccount, OpsError> {
-        let found = cx.account(address).await?;
-        let FoundAccount { jid, account } = &found;
+    async fn find_eligible_account(&self, cx: Call<'_>, address: &str) -> Result<FoundAccount, OpsError> {
+        let target = cx.account(address).await?;
+        let FoundAccount { jid, account } = &target;
         let is_locked = account.is_locked(cx.now());
         let is_member = self.action.needs_group() && {
             let groups = cx.storage.groups().memberships(account.id).await?;
@@ -166,14 +166,14 @@ impl ChangeAccounts {
             BulkAction::AddToGroup if is_member => text!("already a member"),
             BulkAction::RemoveFromGroup if !is_member => text!("not a member"),
             BulkAction::EndSessions if !cx.sessions.is_online(jid) => text!("no active sessions"),
-            _ => return Ok(found),
+            _ => return Ok(target),
         };
         Err(OpsError::Rejected(reason))
     }
 
-    async fn change(&self, cx: Call<'_>, found: FoundAccount) -> Result<(), OpsError> {
-        let jid = found.jid.to_string();
-        let host = found.jid.domain().to_owned();
+    async fn apply_action(&self, cx: Call<'_>, target: FoundAccount) -> Result<(), OpsError> {
+        let jid = target.jid.to_string();
+        let host = target.jid.domain().to_owned();
         let group = self.group.clone();
         match self.action {
             BulkAction::Lock => {

@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
-use antispam::Removed;
+use antispam::RemovalCounts;
 use auth::PasswordError;
 
-use super::{account_change, registrations::approve_pending};
+use super::{account_audit_entry, registrations::approve_pending};
 use crate::{
     abuse::describe_removal,
     access::token_reminder,
@@ -50,12 +50,12 @@ impl PasswordSet {
 impl Operation for SetPassword {
     const NAME: &str = "account.password";
     const ROUTE: Route = Route::put("/accounts/{jid}/password").body("NewPassword");
-    const NEEDS: Needs = Needs::Change;
-    const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl];
+    const PERMISSION: Permission = Permission::Write;
+    const EFFECTS: &[Effect] = &[Effect::PersistentAccess, Effect::FullControl];
     type Output = PasswordSet;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(account_change(&self.jid))
+        Some(account_audit_entry(&self.jid))
     }
 
     async fn has_effect(&self, cx: Call<'_>, effect: Effect) -> Result<bool, OpsError> {
@@ -67,7 +67,7 @@ impl Operation for SetPassword {
         let password = self.password.reveal();
         let is_administrator = cx.is_administrator(&account).await?;
         cx.check_new_password(&account.localpart, &self.password, is_administrator)?;
-        let api_tokens = cx.api_tokens_of(&jid).await?;
+        let api_tokens = cx.api_token_names(&jid).await?;
         let changed = cx.authenticator.change_password(account.id, password).await;
         changed.map_err(|error| match error {
             PasswordError::NoAccount => OpsError::NoAccount(jid.clone()),
@@ -128,16 +128,16 @@ pub struct RemovedWaiting {
 impl Operation for LockAccount {
     const NAME: &str = "account.lock";
     const ROUTE: Route = Route::put("/accounts/{jid}/lock").body("NewLock");
-    const NEEDS: Needs = Needs::Change;
-    const EFFECTS: &[Effect] = &[Effect::LastingAccess];
+    const PERMISSION: Permission = Permission::Write;
+    const EFFECTS: &[Effect] = &[Effect::PersistentAccess];
     type Output = Locked;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         let entry = match self.remove_waiting {
-            true => Entry::new(&self.jid).named("account.stop"),
-            false => account_change(&self.jid),
+            true => Entry::new(&self.jid).with_name("account.stop"),
+            false => account_audit_entry(&self.jid),
         };
-        Some(entry.after(self.lock().to_string()))
+        Some(entry.after(self.to_lock().to_string()))
     }
 
     async fn has_effect(&self, cx: Call<'_>, effect: Effect) -> Result<bool, OpsError> {
@@ -157,7 +157,7 @@ impl Operation for LockAccount {
         if self.remove_waiting {
             return self.lock_and_purge(cx).await;
         }
-        let closed_sessions = lock(cx, &cx.account_to_change(&self.jid).await?, &self.lock()).await?;
+        let closed_sessions = lock_account(cx, &cx.account_to_change(&self.jid).await?, &self.to_lock()).await?;
         Ok(Locked {
             closed_sessions,
             removed: None,
@@ -181,7 +181,7 @@ impl Command for LockAccount {
 }
 
 impl LockAccount {
-    fn lock(&self) -> Lock {
+    fn to_lock(&self) -> Lock {
         Lock {
             reason: self.reason.clone(),
             until: self.until.map(Timestamp::as_microsecond),
@@ -196,20 +196,30 @@ impl LockAccount {
         cx.require_account_change(&jid).await?;
         let closed = match cx.account(&self.jid).await {
             Ok(found) => {
-                let earlier = found.account.lock.as_ref().and_then(|lock| lock.reason.clone());
-                let reason = self.reason.clone().or(earlier);
-                Some(lock(cx, &found, &Lock { reason, ..self.lock() }).await?)
+                let existing_reason = found.account.lock.as_ref().and_then(|lock| lock.reason.clone());
+                let reason = self.reason.clone().or(existing_reason);
+                Some(
+                    lock_account(
+                        cx,
+                        &found,
+                        &Lock {
+                            reason,
+                            ..self.to_lock()
+                        },
+                    )
+                    .await?,
+                )
             }
             Err(OpsError::NoAccount(_)) => None,
             Err(error) => return Err(error),
         };
 
-        let mut removed = Removed::default();
+        let mut removed = RemovalCounts::default();
         let is_finished = match cx.sessions.remove_sent_by(&jid, &mut removed).await {
             Err(OpsError::NotRunning) => removed.sweep_sender(&cx.storage, None, &jid, Duration::MAX).await?,
             outcome => outcome?,
         };
-        if closed.is_none() && is_finished && removed == Removed::default() {
+        if closed.is_none() && is_finished && removed == RemovalCounts::default() {
             return Err(OpsError::NoAccount(jid));
         }
         tracing::info!(actor = %cx.actor, account = %jid, ?removed, "account locked and its pending stanzas removed");
@@ -227,16 +237,16 @@ impl LockAccount {
 }
 
 /// Locks an account, removes its push registrations and closes its sessions. Returns the number of sessions closed.
-async fn lock(cx: Call<'_>, found: &FoundAccount, lock: &Lock) -> Result<usize, OpsError> {
+async fn lock_account(cx: Call<'_>, target: &FoundAccount, lock: &Lock) -> Result<usize, OpsError> {
     if !cx
         .storage
         .accounts()
-        .set_lock(found.account.id, Some(&lock.to_stored()))
+        .set_lock(target.account.id, Some(&lock.to_stored()))
         .await?
     {
-        return Err(OpsError::NoAccount(found.jid.clone()));
+        return Err(OpsError::NoAccount(target.jid.clone()));
     }
-    Ok(cx.sessions.access_changed(&found.jid, found.account.id).await)
+    Ok(cx.sessions.access_changed(&target.jid, target.account.id).await)
 }
 
 /// Allow logins to a locked account again.
@@ -250,12 +260,12 @@ pub struct UnlockAccount {
 impl Operation for UnlockAccount {
     const NAME: &str = "account.unlock";
     const ROUTE: Route = Route::delete("/accounts/{jid}/lock");
-    const NEEDS: Needs = Needs::Change;
-    const EFFECTS: &[Effect] = &[Effect::LastingAccess];
+    const PERMISSION: Permission = Permission::Write;
+    const EFFECTS: &[Effect] = &[Effect::PersistentAccess];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(account_change(&self.jid))
+        Some(account_audit_entry(&self.jid))
     }
 
     async fn has_effect(&self, cx: Call<'_>, effect: Effect) -> Result<bool, OpsError> {
@@ -287,12 +297,12 @@ pub struct DeleteAccount {
 impl Operation for DeleteAccount {
     const NAME: &str = "account.delete";
     const ROUTE: Route = Route::delete("/accounts/{jid}");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = Closed;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(account_change(&self.jid))
+        Some(account_audit_entry(&self.jid))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Closed, OpsError> {
@@ -302,9 +312,9 @@ impl Operation for DeleteAccount {
 }
 
 /// Deletes an account. Returns the number of sessions closed.
-pub(super) async fn delete(cx: Call<'_>, found: FoundAccount) -> Result<usize, OpsError> {
-    let jid = &found.jid;
-    let id = found.account.id;
+pub(super) async fn delete(cx: Call<'_>, target: FoundAccount) -> Result<usize, OpsError> {
+    let jid = &target.jid;
+    let id = target.account.id;
     if cx.storage.administrators().is_last_owner(id).await? {
         return Err(OpsError::LastOwner(jid.to_string()));
     }
@@ -316,7 +326,7 @@ pub(super) async fn delete(cx: Call<'_>, found: FoundAccount) -> Result<usize, O
     let closed = cx.sessions.access_changed(jid, id).await;
     cx.sessions.evict_account(jid);
     if !is_deleted {
-        return Err(OpsError::NoAccount(found.jid));
+        return Err(OpsError::NoAccount(target.jid));
     }
     Ok(closed)
 }

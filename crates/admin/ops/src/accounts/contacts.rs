@@ -7,7 +7,7 @@ use i18n::quoted;
 use protocol::{Element, Jid, ns};
 use storage::RosterItem;
 
-use super::account_change;
+use super::account_audit_entry;
 use crate::{
     lookup::{FoundAccount, audit_jid},
     operation::prelude::*,
@@ -62,16 +62,16 @@ pub struct Contact {
 impl Operation for ListContacts {
     const NAME: &str = "account.contact.list";
     const ROUTE: Route = Route::get("/accounts/{jid}/roster");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = ContactPage;
 
     async fn run(self, cx: Call<'_>) -> Result<ContactPage, OpsError> {
         let size = self.page.size()?;
-        let found = cx.account(&self.jid).await?;
-        let (items, _) = cx.storage.roster().load(found.account.id).await?;
+        let target = cx.account(&self.jid).await?;
+        let (items, _) = cx.storage.roster().load(target.account.id).await?;
         let mut contacts: Vec<Contact> = items.into_iter().map(Contact::from_item).collect();
-        for (jid, share) in cx.sessions.shared_contacts(&found.jid) {
+        for (jid, share) in cx.sessions.shared_contacts(&target.jid) {
             let position = contacts.iter().position(|contact| contact.jid == jid.as_str());
             let position = position.unwrap_or_else(|| {
                 contacts.push(Contact::from_item(RosterItem {
@@ -106,7 +106,7 @@ pub struct CountContacts {
 
 impl Operation for CountContacts {
     const NAME: &str = "account.contact.count";
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = usize;
 
@@ -138,18 +138,18 @@ pub struct SetContact {
 impl Operation for SetContact {
     const NAME: &str = "account.contact.set";
     const ROUTE: Route = Route::put("/accounts/{jid}/roster/{contact}").body("ContactChange");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         let contact = audit_jid(&self.contact);
         let groups = self.groups.join(", ");
-        Some(account_change(&self.jid).after(format!("{contact} as {:?} in {groups}", self.name)))
+        Some(account_audit_entry(&self.jid).after(format!("{contact} as {:?} in {groups}", self.name)))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let found = cx.account_to_change(&self.jid).await?;
+        let target = cx.account_to_change(&self.jid).await?;
         let groups = self
             .groups
             .iter()
@@ -158,7 +158,9 @@ impl Operation for SetContact {
             .attr("jid", &self.contact)
             .attr("name", &self.name)
             .children_from(groups);
-        found.send(cx, Element::new("query", ns::ROSTER).child(item)).await
+        target
+            .send_request(cx, Element::new("query", ns::ROSTER).child(item))
+            .await
     }
 }
 
@@ -174,20 +176,22 @@ pub struct RemoveContact {
 impl Operation for RemoveContact {
     const NAME: &str = "account.contact.remove";
     const ROUTE: Route = Route::delete("/accounts/{jid}/roster/{contact}");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(account_change(&self.jid).before(audit_jid(&self.contact)))
+        Some(account_audit_entry(&self.jid).before(audit_jid(&self.contact)))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let found = cx.account_to_change(&self.jid).await?;
+        let target = cx.account_to_change(&self.jid).await?;
         let item = Element::new("item", ns::ROSTER)
             .attr("jid", &self.contact)
             .attr("subscription", "remove");
-        found.send(cx, Element::new("query", ns::ROSTER).child(item)).await
+        target
+            .send_request(cx, Element::new("query", ns::ROSTER).child(item))
+            .await
     }
 }
 
@@ -216,14 +220,14 @@ pub struct BlockedPage {
 impl Operation for ListBlocked {
     const NAME: &str = "account.blocked";
     const ROUTE: Route = Route::get("/accounts/{jid}/blocked");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = BlockedPage;
 
     async fn run(self, cx: Call<'_>) -> Result<BlockedPage, OpsError> {
         let size = self.page.size()?;
-        let found = cx.account(&self.jid).await?;
-        let mut blocked = cx.storage.blocking().list(found.account.id).await?;
+        let target = cx.account(&self.jid).await?;
+        let mut blocked = cx.storage.blocking().list(target.account.id).await?;
         let text = self.text.to_lowercase();
         blocked.sort();
         blocked.retain(|jid| *jid > self.page.after && jid.to_lowercase().contains(&text));
@@ -244,18 +248,18 @@ pub struct BlockForAccount {
 impl Operation for BlockForAccount {
     const NAME: &str = "account.block";
     const ROUTE: Route = Route::put("/accounts/{jid}/blocked/{address}");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(account_change(&self.jid).after(audit_jid(&self.address)))
+        Some(account_audit_entry(&self.jid).after(audit_jid(&self.address)))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let found = cx.account_to_change(&self.jid).await?;
-        found
-            .send(cx, blocking_payload("block", parse_blocked(&self.address)?.as_str()))
+        let target = cx.account_to_change(&self.jid).await?;
+        target
+            .send_request(cx, blocking_payload("block", parse_blocked(&self.address)?.as_str()))
             .await
     }
 }
@@ -272,32 +276,34 @@ pub struct UnblockForAccount {
 impl Operation for UnblockForAccount {
     const NAME: &str = "account.unblock";
     const ROUTE: Route = Route::delete("/accounts/{jid}/blocked/{address}");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(account_change(&self.jid).before(audit_jid(&self.address)))
+        Some(account_audit_entry(&self.jid).before(audit_jid(&self.address)))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let found = cx.account_to_change(&self.jid).await?;
-        let listed = match parse_blocked(&self.address) {
+        let target = cx.account_to_change(&self.jid).await?;
+        let entry = match parse_blocked(&self.address) {
             Ok(jid) => jid.to_string(),
             // An old entry may be invalid under the current JID rules, so fall back to an exact match.
             Err(error) => {
-                let all = cx.storage.blocking().list(found.account.id).await?;
-                all.into_iter().find(|listed| *listed == self.address).ok_or(error)?
+                let all = cx.storage.blocking().list(target.account.id).await?;
+                all.into_iter().find(|entry| *entry == self.address).ok_or(error)?
             }
         };
-        found.send(cx, blocking_payload("unblock", &listed)).await
+        target.send_request(cx, blocking_payload("unblock", &entry)).await
     }
 }
 
 impl FoundAccount {
     /// Sends a request on behalf of the account, as if it came from one of its clients.
-    pub(crate) async fn send(&self, cx: Call<'_>, payload: Element) -> Result<(), OpsError> {
-        cx.sessions.change(&self.jid, self.account.id, payload).await
+    pub(crate) async fn send_request(&self, cx: Call<'_>, payload: Element) -> Result<(), OpsError> {
+        cx.sessions
+            .request_as_account(&self.jid, self.account.id, payload)
+            .await
     }
 }
 

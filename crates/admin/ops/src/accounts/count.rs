@@ -11,7 +11,7 @@ pub struct CountAccounts {
 
 impl Operation for CountAccounts {
     const NAME: &str = "account.count";
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = u64;
 
@@ -29,7 +29,7 @@ pub struct CountLockedAccounts {
 
 impl Operation for CountLockedAccounts {
     const NAME: &str = "account.locked.count";
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = u64;
 
@@ -44,7 +44,7 @@ pub struct CountFailedLogins;
 
 impl Operation for CountFailedLogins {
     const NAME: &str = "account.failed-logins.count";
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = u64;
 

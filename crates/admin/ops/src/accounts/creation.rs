@@ -4,7 +4,7 @@
 //! with a Cyrillic letter. The server can reject these to prevent impersonation.
 
 use protocol::Jid;
-use storage::{AccountId, Creation, HostId, Lookalikes, NewAccount};
+use storage::{AccountId, CreateAccountOutcome, HostId, LookalikePolicy, NewAccount};
 
 use super::{Account, ShowAccount, initial_vcard};
 use crate::{Success, accounts::Password, lookup::parse_account_jid, operation::prelude::*};
@@ -37,7 +37,7 @@ impl Operation for AddAccount {
     const ROUTE: Route = Route::post("/accounts")
         .body("NewAccount")
         .success(Success::Created("/accounts/{jid}"));
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = Account;
 
@@ -52,11 +52,11 @@ impl Operation for AddAccount {
         let card = initial_vcard(&self.full_name, &self.email)?;
         let credentials = cx.authenticator.derive_credentials(self.password.reveal()).await?;
         let new = NewAccount {
-            card: card.as_ref(),
-            ..NewAccount::open(host, &local, &credentials)
+            vcard: card.as_ref(),
+            ..NewAccount::new(host, &local, &credentials)
         };
         let created = creator.create(&jid, new).await?;
-        created.ok_or_else(|| OpsError::Exists(jid.clone()))?;
+        created.ok_or_else(|| OpsError::AccountExists(jid.clone()))?;
         cx.sessions.evict_account(&jid);
         tracing::info!(actor = %cx.actor, account = %jid, "account created");
         cx.call(ShowAccount { jid: self.jid }).await
@@ -85,7 +85,7 @@ pub struct NewAccountErrors {
 
 impl Operation for CheckNewAccount {
     const NAME: &str = "account.check";
-    const NEEDS: Needs = AddAccount::NEEDS;
+    const PERMISSION: Permission = AddAccount::PERMISSION;
     const EFFECTS: &[Effect] = &[];
     type Output = NewAccountErrors;
 
@@ -130,7 +130,7 @@ impl<'a> AccountCreator<'a> {
         let (jid, local) = parse_account_jid(address)?;
         let host = self.cx.host(jid.domain()).await?;
         if self.cx.storage.accounts().find(host, &local).await?.is_some() {
-            return Err(OpsError::Exists(jid));
+            return Err(OpsError::AccountExists(jid));
         }
         // If the authentication backend is unreachable (`None`), proceed anyway: an administrator may need a new local
         // account in order to fix the backend's settings.
@@ -148,10 +148,12 @@ impl<'a> AccountCreator<'a> {
     /// Creates one account. Returns `None` if the name is taken.
     async fn create(&self, jid: &Jid, new: NewAccount<'_>) -> CreationResult {
         match self.cx.storage.accounts().add(&self.with_lookalike_policy(new)).await? {
-            Creation::Created(id) => Ok(Some(id)),
-            Creation::Taken => Ok(None),
-            Creation::Reserved | Creation::NotInvited | Creation::TooMany(_) => Err(OpsError::Reserved(jid.clone())),
-            Creation::LooksLike(other) => Err(lookalike_error(jid, &other)),
+            CreateAccountOutcome::Created(id) => Ok(Some(id)),
+            CreateAccountOutcome::NameTaken => Ok(None),
+            CreateAccountOutcome::NameReserved
+            | CreateAccountOutcome::NotInvited
+            | CreateAccountOutcome::LimitReached(_) => Err(OpsError::NameReserved(jid.clone())),
+            CreateAccountOutcome::ConfusableWith(other) => Err(lookalike_error(jid, &other)),
         }
     }
 
@@ -184,9 +186,9 @@ impl<'a> AccountCreator<'a> {
 
     fn with_lookalike_policy<'n>(&self, new: NewAccount<'n>) -> NewAccount<'n> {
         let lookalikes = if self.rejects_lookalikes() {
-            Lookalikes::Rejected
+            LookalikePolicy::Rejected
         } else {
-            Lookalikes::Allowed
+            LookalikePolicy::Allowed
         };
         NewAccount { lookalikes, ..new }
     }
@@ -195,7 +197,7 @@ impl<'a> AccountCreator<'a> {
 /// Builds the error for a name that is confusable with `other`, an existing localpart on the same host.
 fn lookalike_error(jid: &Jid, other: &str) -> OpsError {
     let other = Jid::from_parts(Some(other), jid.domain(), None);
-    OpsError::LooksLike {
+    OpsError::LookalikeName {
         other: other.unwrap_or_else(|_| jid.clone()),
     }
 }

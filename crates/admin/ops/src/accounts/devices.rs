@@ -2,7 +2,7 @@
 
 use storage::{DeviceId, DevicePassword};
 
-use super::account_change;
+use super::account_audit_entry;
 use crate::{lookup::FoundAccount, operation::prelude::*};
 
 /// List the devices that can log in to an account, most recently used first.
@@ -68,13 +68,13 @@ pub struct Device {
 impl Operation for ListDevices {
     const NAME: &str = "account.device.list";
     const ROUTE: Route = Route::get("/accounts/{jid}/devices");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = DeviceList;
 
     async fn run(self, cx: Call<'_>) -> Result<DeviceList, OpsError> {
-        let found = cx.account(&self.jid).await?;
-        let push = cx.storage.push_services().states(found.account.id).await?;
+        let target = cx.account(&self.jid).await?;
+        let push = cx.storage.push_services().states(target.account.id).await?;
         let push = push.into_iter().map(|state| PushRegistration {
             resource: state.resource,
             service: state.service,
@@ -83,7 +83,7 @@ impl Operation for ListDevices {
             failures: state.failures,
         });
         Ok(DeviceList {
-            devices: found.devices(&cx).await?,
+            devices: target.devices(&cx).await?,
             push: push.collect(),
         })
     }
@@ -113,7 +113,7 @@ impl Command for ListDevices {
                 or_dash(device.name.as_ref()),
                 or_dash(device.software.as_ref()),
                 device.resource.clone(),
-                time_text(device.last_seen),
+                format_timestamp(device.last_seen),
                 yes_or_no(device.is_connected),
                 access.to_owned(),
             ]
@@ -142,18 +142,18 @@ pub struct RevokedDevice {
 impl Operation for RevokeDevice {
     const NAME: &str = "account.device.revoke";
     const ROUTE: Route = Route::delete("/accounts/{jid}/devices/{device}");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = RevokedDevice;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(account_change(&self.jid).before(format!("device {}", self.device)))
+        Some(account_audit_entry(&self.jid).before(format!("device {}", self.device)))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<RevokedDevice, OpsError> {
         let id = DeviceId::new(parse_id(&self.device, "device")?);
-        let found = cx.account_to_change(&self.jid).await?;
-        found.revoke_device(&cx, id).await
+        let target = cx.account_to_change(&self.jid).await?;
+        target.revoke_device(&cx, id).await
     }
 }
 
@@ -188,7 +188,10 @@ impl FoundAccount {
         let Some(router) = &services.router else { return false };
         let local = router.directory().sessions(self.jid.as_str());
         let remote = router.session_table().remote_sessions(&self.jid);
-        let mut sessions = local.iter().map(|it| &it.jid).chain(remote.iter().map(|it| &it.jid));
+        let mut sessions = local
+            .iter()
+            .map(|session| &session.jid)
+            .chain(remote.iter().map(|session| &session.jid));
         sessions.any(|jid| {
             devices
                 .iter()
@@ -226,8 +229,8 @@ impl Device {
     /// Returns a display name for the device, falling back from its name to its software, resource and finally ID.
     #[must_use]
     pub fn title(&self) -> &str {
-        let known = self.name.as_deref().or(self.software.as_deref());
-        known.unwrap_or(if self.resource.is_empty() {
+        let label = self.name.as_deref().or(self.software.as_deref());
+        label.unwrap_or(if self.resource.is_empty() {
             &self.id
         } else {
             &self.resource

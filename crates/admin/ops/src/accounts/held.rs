@@ -6,7 +6,7 @@
 use protocol::{Child, Jid, Stanza, ns};
 use storage::{AccountId, ServerClock, StrangerPolicy};
 
-use super::account_change;
+use super::account_audit_entry;
 use crate::{
     Services,
     lookup::{FoundAccount, find_account},
@@ -48,7 +48,7 @@ pub struct HeldSender {
 impl Operation for ShowStrangers {
     const NAME: &str = "stranger.list";
     const ROUTE: Route = Route::get("/accounts/{jid}/strangers");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = Strangers;
 
@@ -63,7 +63,7 @@ impl Command for ShowStrangers {
             [
                 sender.jid.clone(),
                 sender.messages.to_string(),
-                time_text(sender.last_at),
+                format_timestamp(sender.last_at),
             ]
         })
     }
@@ -91,12 +91,12 @@ pub struct PolicyName {
 impl Operation for SetStrangerPolicy {
     const NAME: &str = "account.strangers";
     const ROUTE: Route = Route::put("/accounts/{jid}/strangers").body("StrangerPolicy");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(account_change(&self.jid).after(self.body.policy.as_deref().unwrap_or("host default").to_owned()))
+        Some(account_audit_entry(&self.jid).after(self.body.policy.as_deref().unwrap_or("host default").to_owned()))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -121,7 +121,7 @@ impl PolicyName {
 pub fn parse_stranger_policy(name: &str) -> Result<StrangerPolicy, OpsError> {
     StrangerPolicy::parse(name).ok_or_else(|| {
         let names = StrangerPolicy::ALL.map(StrangerPolicy::as_str).join(", ");
-        OpsError::Field(text!("the stranger policy must be one of: {names}"))
+        OpsError::InvalidInput(text!("the stranger policy must be one of: {names}"))
     })
 }
 
@@ -159,7 +159,7 @@ pub struct HeldMessage {
 impl Operation for ReadHeldMessages {
     const NAME: &str = "account.held.read";
     const ROUTE: Route = Route::post("/accounts/{jid}/held/read");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[Effect::RevealsContent];
     type Output = HeldMessages;
 
@@ -181,7 +181,10 @@ impl Command for ReadHeldMessages {
     fn print(&self, held: &HeldMessages) -> Printout {
         Printout::table(&held.messages, ["TIME", "TEXT"], |message| {
             let invitation = message.room.as_ref().map(|room| format!("invitation to {room}"));
-            [time_text(message.at), or_dash(invitation.or(message.body.clone()))]
+            [
+                format_timestamp(message.at),
+                or_dash(invitation.or(message.body.clone())),
+            ]
         })
     }
 }
@@ -213,7 +216,7 @@ impl HeldSelection {
     }
 
     fn audit_entry(&self) -> Entry {
-        account_change(&self.jid).after(describe_selection(self.sender.as_deref()))
+        account_audit_entry(&self.jid).after(describe_selection(self.sender.as_deref()))
     }
 }
 
@@ -238,7 +241,7 @@ pub struct ReleasedMessages {
 impl Operation for ReleaseHeldMessages {
     const NAME: &str = "account.held.release";
     const ROUTE: Route = Route::post("/accounts/{jid}/held/release");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ReleasedMessages;
 
@@ -280,7 +283,7 @@ pub struct DiscardedMessages {
 impl Operation for DiscardHeldMessages {
     const NAME: &str = "account.held.discard";
     const ROUTE: Route = Route::delete("/accounts/{jid}/held");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = DiscardedMessages;
 
@@ -317,8 +320,8 @@ pub struct HeldInbox<'a> {
 }
 
 impl<'a> HeldInbox<'a> {
-    /// Permission required for [`HeldInbox::own`].
-    pub const NEEDS: Needs = Needs::Account;
+    /// Permission required for [`HeldInbox::for_actor`].
+    pub const PERMISSION: Permission = Permission::AnyAccount;
 
     fn new(services: &'a Services, FoundAccount { jid, account }: FoundAccount) -> Self {
         Self {
@@ -332,9 +335,9 @@ impl<'a> HeldInbox<'a> {
     ///
     /// # Errors
     /// Fails if the actor is not an account, or on a database error.
-    pub async fn own(services: &'a Services, user: &Actor) -> Result<Self, OpsError> {
+    pub async fn for_actor(services: &'a Services, user: &Actor) -> Result<Self, OpsError> {
         let Actor::Account { jid, .. } = user else {
-            return Err(user.denied(text!("the server")));
+            return Err(user.permission_denied(text!("the server")));
         };
         let account = find_account(&services.storage, jid).await?;
         let account = account.ok_or_else(|| OpsError::NoAccount(jid.clone()))?;
@@ -351,7 +354,7 @@ impl<'a> HeldInbox<'a> {
         let storage = &self.services.storage;
         let hosts = storage.hosts().list().await?;
         let host = hosts.iter().find(|host| host.domain == self.jid.domain());
-        let senders = storage.held().senders(self.id).await?.into_iter();
+        let senders = storage.held_messages().senders(self.id).await?.into_iter();
         let senders = senders.map(|sender| HeldSender {
             jid: sender.peer,
             messages: sender.messages,
@@ -383,7 +386,7 @@ impl<'a> HeldInbox<'a> {
     #[crate::boxed]
     pub async fn read(&self, sender: &str) -> Result<Vec<HeldMessage>, OpsError> {
         let peer = self.resolve_sender(Some(sender)).await?.unwrap_or_default();
-        let messages = self.services.storage.held().read(self.id, &peer).await?;
+        let messages = self.services.storage.held_messages().read(self.id, &peer).await?;
         Ok(messages
             .iter()
             .map(|message| HeldMessage::from_stored(message, self.services.storage.clock()))
@@ -398,8 +401,11 @@ impl<'a> HeldInbox<'a> {
     pub async fn release(&self, sender: Option<&str>) -> Result<ReleasedMessages, OpsError> {
         let peer = self.resolve_sender(sender).await?;
         let released = self.services.sessions.release_held(&self.jid, self.id, peer.as_deref());
-        let antispam::Released { delivered, kept } = released.await?;
-        Ok(ReleasedMessages { delivered, kept })
+        let antispam::ReleaseCounts { delivered, still_held } = released.await?;
+        Ok(ReleasedMessages {
+            delivered,
+            kept: still_held,
+        })
     }
 
     /// Deletes held messages without notifying their senders. Returns the number deleted.
@@ -409,17 +415,28 @@ impl<'a> HeldInbox<'a> {
     #[crate::boxed]
     pub async fn discard(&self, sender: Option<&str>) -> Result<u64, OpsError> {
         let peer = self.resolve_sender(sender).await?;
-        Ok(self.services.storage.held().discard(self.id, peer.as_deref()).await?)
+        Ok(self
+            .services
+            .storage
+            .held_messages()
+            .discard(self.id, peer.as_deref())
+            .await?)
     }
 
     /// Resolves `sender` to the bare JID under which its messages are stored.
     async fn resolve_sender(&self, sender: Option<&str>) -> Result<Option<String>, OpsError> {
         let Some(sender) = sender else { return Ok(None) };
         let jid = sender.trim().parse::<Jid>().ok();
-        let mut senders = self.services.storage.held().senders(self.id).await?.into_iter();
-        let found = senders.find(|held| Some(held.peer.as_str()) == jid.as_ref().map(Jid::bare_str));
-        let found = found.ok_or_else(|| OpsError::Field(text!("there are no held messages from {sender}")))?;
-        Ok(Some(found.peer))
+        let mut senders = self
+            .services
+            .storage
+            .held_messages()
+            .senders(self.id)
+            .await?
+            .into_iter();
+        let entry = senders.find(|held| Some(held.peer.as_str()) == jid.as_ref().map(Jid::bare_str));
+        let entry = entry.ok_or_else(|| OpsError::InvalidInput(text!("there are no held messages from {sender}")))?;
+        Ok(Some(entry.peer))
     }
 }
 
@@ -431,7 +448,7 @@ impl HeldMessage {
         let mediated = find("x", ns::MUC_USER).filter(|x| x.to_element().find("invite", ns::MUC_USER).is_some());
         let mediated = mediated.and_then(|_| stanza.as_ref()?.from.as_ref());
         Self {
-            at: clock.time_of(message.id),
+            at: clock.id_to_time(message.id),
             body: find("body", ns::CLIENT).map(Child::text),
             room: direct.or(mediated.map(Jid::to_string)),
             xml: String::from_utf8_lossy(&message.stanza).into_owned(),

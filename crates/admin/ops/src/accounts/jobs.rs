@@ -5,13 +5,13 @@ use std::time::Duration;
 use base::jobs::Outcome;
 use futures_util::{StreamExt, stream};
 
-use super::{APPROVAL_DAYS, Registration};
+use super::{APPROVAL_TIMEOUT_DAYS, Registration};
 use crate::{Role, access::ListAdministrators, operation::prelude::*};
 
 /// Refresh interval for SCRAM iteration counts.
-const ITERATIONS_PERIOD: Duration = Duration::from_mins(10);
+const ITERATIONS_REFRESH_INTERVAL: Duration = Duration::from_mins(10);
 /// Maximum number of accounts listed in one notification.
-const LISTED_MAX: usize = 10;
+const MAX_LISTED_ACCOUNTS: usize = 10;
 
 pub(crate) fn jobs(services: &Arc<Services>) -> Vec<Job> {
     let cx = || Arc::clone(services);
@@ -27,13 +27,13 @@ pub(crate) fn jobs(services: &Arc<Services>) -> Vec<Job> {
         .skip_startup_run(),
         Job::new(StaticText("Delete old registrations"), HOUR, cx(), |cx| async move {
             cx.expire_registrations(&Actor::server()).await?;
-            Ok(Done::quietly())
+            Ok(JobSuccess::without_summary())
         }),
         Job::new(StaticText("Count accounts"), 5 * MINUTE, cx(), |cx| async move {
             for host in cx.storage.hosts().list().await? {
                 cx.storage.accounts().store_count(host.id).await?;
             }
-            Ok(Done::quietly())
+            Ok(JobSuccess::without_summary())
         }),
         // Which names are confusable depends on the Unicode version, so the index can become outdated after an upgrade.
         Job::new(
@@ -42,15 +42,15 @@ pub(crate) fn jobs(services: &Arc<Services>) -> Vec<Job> {
             cx(),
             |cx| async move {
                 Ok(match cx.storage.accounts().update_skeletons().await? {
-                    0 => Done::quietly(),
-                    count => Done::with_summary(text!("updated: {count}")),
+                    0 => JobSuccess::without_summary(),
+                    count => JobSuccess::with_summary(text!("updated: {count}")),
                 })
             },
         )
         .on_every_node(),
         Job::new(
             StaticText("Refresh SCRAM iteration counts"),
-            ITERATIONS_PERIOD,
+            ITERATIONS_REFRESH_INTERVAL,
             cx(),
             refresh_iteration_counts,
         )
@@ -65,43 +65,48 @@ pub(crate) fn jobs(services: &Arc<Services>) -> Vec<Job> {
 /// comes from this sample. Runs are aligned to the wall clock so that all nodes use the same sample.
 async fn refresh_iteration_counts(cx: Arc<Services>) -> Outcome {
     cx.authenticator.refresh_fake_credentials().await?;
-    let elapsed = cx.now().as_duration().unsigned_abs().as_micros() % ITERATIONS_PERIOD.as_micros();
-    Ok(Done::quietly().again_in(ITERATIONS_PERIOD - Duration::from_micros(elapsed.try_into()?)))
+    let elapsed = cx.now().as_duration().unsigned_abs().as_micros() % ITERATIONS_REFRESH_INTERVAL.as_micros();
+    Ok(JobSuccess::without_summary()
+        .with_next_delay(ITERATIONS_REFRESH_INTERVAL - Duration::from_micros(elapsed.try_into()?)))
 }
 
 /// Sends administrators a chat message about new accounts awaiting approval.
 async fn notify_pending_approvals(cx: Arc<Services>) -> Outcome {
-    let waiting = cx.take_newly_pending().await?;
-    if waiting.is_empty() {
-        return Ok(Done::quietly());
+    let pending = cx.take_newly_pending().await?;
+    if pending.is_empty() {
+        return Ok(JobSuccess::without_summary());
     }
     for administrator in cx.call(&Actor::server(), ListAdministrators {}).await?.administrators {
         let role = administrator.role.to_role(administrator.host.as_deref());
-        if let Some(text) = approval_notice(&role, &waiting) {
+        if let Some(text) = approval_notice(&role, &pending) {
             cx.notify_administrator(&administrator.jid, &text).await;
         }
     }
     // Anyone can register, so limit notifications to one per hour.
-    Ok(Done::quietly().again_in(HOUR))
+    Ok(JobSuccess::without_summary().with_next_delay(HOUR))
 }
 
 /// Builds the notification for an administrator, or returns `None` if `role` cannot approve any of the accounts.
-fn approval_notice(role: &Role, waiting: &[Registration]) -> Option<String> {
+fn approval_notice(role: &Role, pending: &[Registration]) -> Option<String> {
     let can_approve = |jid: &&str| match role {
         Role::Owner => true,
         Role::Host(host) => jid.rsplit('@').next() == Some(host),
         Role::ReadOnly | Role::GroupAdmin | Role::User | Role::Scoped { .. } => false,
     };
-    let jids: Vec<&str> = waiting.iter().map(|it| it.jid.as_str()).filter(can_approve).collect();
-    let (named, others) = jids.split_at(jids.len().min(LISTED_MAX));
+    let jids: Vec<&str> = pending
+        .iter()
+        .map(|registration| registration.jid.as_str())
+        .filter(can_approve)
+        .collect();
+    let (listed, others) = jids.split_at(jids.len().min(MAX_LISTED_ACCOUNTS));
     let more = match others.len() {
         0 => String::new(),
         count => format!(" and {count} more"),
     };
-    let named = Some(named.join(", ")).filter(|named| !named.is_empty())?;
+    let listed = Some(listed.join(", ")).filter(|listed| !listed.is_empty())?;
     Some(format!(
-        "New accounts are awaiting approval: {named}{more}. Review them on the console's Registrations page or \
-         with hearth registration. Unapproved accounts are deleted after {APPROVAL_DAYS} days."
+        "New accounts are awaiting approval: {listed}{more}. Review them on the console's Registrations page or \
+         with hearth registration. Unapproved accounts are deleted after {APPROVAL_TIMEOUT_DAYS} days."
     ))
 }
 

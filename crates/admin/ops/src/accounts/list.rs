@@ -90,17 +90,17 @@ pub struct ShowAccount {
 impl Operation for ShowAccount {
     const NAME: &str = "account.show";
     const ROUTE: Route = Route::get("/accounts/{jid}");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = Account;
 
     async fn run(self, cx: Call<'_>) -> Result<Account, OpsError> {
-        let found = cx.account(&self.jid).await?;
-        let cards = VcardSummaries::read(cx, slice::from_ref(&found.account)).await?;
+        let target = cx.account(&self.jid).await?;
+        let cards = VcardSummaries::read(cx, slice::from_ref(&target.account)).await?;
         let failed = cx
             .storage
             .failed_logins()
-            .last(found.account.id, cx.storage.now())
+            .last(target.account.id, cx.storage.now())
             .await?;
         Ok(Account {
             last_failed_login: failed.map(|(failed, last_hour)| FailedLogin {
@@ -110,8 +110,8 @@ impl Operation for ShowAccount {
                 client: failed.client,
                 last_hour,
             }),
-            origin: AccountOrigin::find(cx, found.account.id).await?,
-            ..Account::from_stored(cx, found.jid.domain(), &found.account, &cards)
+            origin: AccountOrigin::find(cx, target.account.id).await?,
+            ..Account::from_stored(cx, target.jid.domain(), &target.account, &cards)
         })
     }
 }
@@ -123,13 +123,13 @@ impl Command for ShowAccount {
             ("name", or_dash(account.name.as_deref())),
             ("email", or_dash(account.email.as_deref())),
             ("online", yes_or_no(account.is_online)),
-            ("created", time_text(account.created_at)),
+            ("created", format_timestamp(account.created_at)),
             ("origin", or_dash(account.origin.as_ref().map(AccountOrigin::summary))),
-            ("last login", or_dash(account.last_login.map(time_text))),
-            ("last logout", or_dash(account.last_logout.map(time_text))),
+            ("last login", or_dash(account.last_login.map(format_timestamp))),
+            ("last logout", or_dash(account.last_logout.map(format_timestamp))),
             ("password", if account.has_password { "yes" } else { "none" }.to_owned()),
             ("auth backend", or_dash(account.source.clone())),
-            ("left backend", or_dash(account.left_source_at.map(time_text))),
+            ("left backend", or_dash(account.left_source_at.map(format_timestamp))),
             ("locked", or_dash(account.lock.as_ref().map(AccountLock::summary))),
             (
                 "last failed login",
@@ -150,14 +150,14 @@ pub struct ListLockedAccounts {
 
 impl Operation for ListLockedAccounts {
     const NAME: &str = "account.locked";
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = Vec<String>;
 
     async fn run(self, cx: Call<'_>) -> Result<Vec<String>, OpsError> {
         let host = cx.host(&self.host).await?;
-        let size = Page::size_of(Some(self.limit))?;
-        let names = cx.storage.accounts().locked(host, size).await?;
+        let size = Page::validate_size(Some(self.limit))?;
+        let names = cx.storage.accounts().list_locked(host, size).await?;
         Ok(names.iter().map(|name| format!("{name}@{}", self.host)).collect())
     }
 }
@@ -172,7 +172,7 @@ impl VcardSummaries {
     pub(super) async fn read(cx: Call<'_>, accounts: &[storage::Account]) -> Result<Self, OpsError> {
         let vcards = cx.storage.vcards();
         Ok(Self {
-            names: vcards.names_of(accounts).await?,
+            names: vcards.names_by_account(accounts).await?,
             avatars: vcards.with_avatars(accounts).await?,
         })
     }
@@ -181,7 +181,7 @@ impl VcardSummaries {
 impl Account {
     pub(super) fn from_stored(cx: Call<'_>, domain: &str, account: &storage::Account, cards: &VcardSummaries) -> Self {
         let jid = Jid::from_parts(Some(&account.localpart), domain, None);
-        let backend = cx.authenticator.backend_of(domain, &account.link);
+        let backend = cx.authenticator.managing_backend(domain, &account.link);
         let [first, last, _nickname, email] = cards.names.get(&account.id).cloned().unwrap_or_default();
         Self {
             jid: format!("{}@{domain}", account.localpart),
@@ -232,8 +232,8 @@ impl Account {
         Printout::table(accounts, headings, |account| {
             [
                 account.jid.clone(),
-                time_text(account.created_at),
-                or_dash(account.last_login.map(time_text)),
+                format_timestamp(account.created_at),
+                or_dash(account.last_login.map(format_timestamp)),
                 if account.has_password { "yes" } else { "none" }.to_owned(),
                 or_dash(account.lock.as_ref().map(AccountLock::summary)),
                 or_dash(account.name.as_deref()),
@@ -244,7 +244,7 @@ impl Account {
 
 impl AccountLock {
     fn summary(&self) -> String {
-        match (self.until.map(time_text), &self.reason) {
+        match (self.until.map(format_timestamp), &self.reason) {
             (Some(until), Some(reason)) => format!("until {until}: {reason}"),
             (Some(until), None) => format!("until {until}"),
             (None, reason) => reason.as_deref().unwrap_or("yes").to_owned(),
@@ -276,7 +276,7 @@ impl FailedLogin {
             .unwrap_or_default();
         format!(
             "{}: {reason}, from {address}{client}; {last_hour} in the last hour",
-            time_text(self.at)
+            format_timestamp(self.at)
         )
     }
 }

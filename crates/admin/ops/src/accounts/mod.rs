@@ -25,7 +25,7 @@ pub use self::{
 };
 use crate::operation::prelude::*;
 
-pub(crate) fn declare(table: &mut impl Table) {
+pub(crate) fn declare(table: &mut impl OperationTable) {
     table.add::<AddAccount>();
     table.add::<ListAccounts>();
     table.add_with_command::<FindAccounts>();
@@ -66,6 +66,6 @@ pub(crate) fn declare(table: &mut impl Table) {
 }
 
 /// Builds the audit entry for an account change.
-pub(crate) fn account_change(address: &str) -> Entry {
-    Entry::new(address).logged(|actor, operation, account| tracing::info!(target: "ops::accounts::change", %actor, %account, operation, "account changed"))
+pub(crate) fn account_audit_entry(address: &str) -> Entry {
+    Entry::new(address).with_log(|actor, operation, account| tracing::info!(target: "ops::accounts::change", %actor, %account, operation, "account changed"))
 }

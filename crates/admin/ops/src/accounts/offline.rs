@@ -3,7 +3,7 @@
 use protocol::{Child, Stanza, ns};
 use storage::{LogId, ServerClock};
 
-use super::account_change;
+use super::account_audit_entry;
 use crate::operation::prelude::*;
 
 const DELETE_BATCH_SIZE: u32 = 1_000;
@@ -49,7 +49,7 @@ pub struct WaitingMessage {
 impl Operation for ListOfflineMessages {
     const NAME: &str = "account.offline.list";
     const ROUTE: Route = Route::get("/accounts/{jid}/offline");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = WaitingPage;
 
@@ -59,7 +59,7 @@ impl Operation for ListOfflineMessages {
         let log = cx.storage.log();
         let id = cx.account(&self.jid).await?.account.id.into();
         let usage = log.usage(id).await?;
-        let mut stored = log.undelivered(id, after, size + 1).await?;
+        let mut stored = log.undelivered_messages(id, after, size + 1).await?;
         Ok(WaitingPage {
             total: usage.rows,
             bytes: usage.bytes,
@@ -95,7 +95,7 @@ pub struct ReadMessage {
 impl Operation for ReadOfflineMessage {
     const NAME: &str = "account.offline.read";
     const ROUTE: Route = Route::post("/accounts/{jid}/offline/{message}/read");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[Effect::RevealsContent];
     type Output = ReadMessage;
 
@@ -107,9 +107,9 @@ impl Operation for ReadOfflineMessage {
         let id = parse_id(&self.message, "message")?;
         let owner = cx.account(&self.jid).await?.account.id.into();
         // The log can only be read from a cursor, so fetch the first message after `id - 1` and check its ID.
-        let before = id.checked_sub(1).map(LogId::from_raw);
-        let mut next = cx.storage.log().undelivered(owner, before, 1).await?;
-        let stored = next
+        let cursor = id.checked_sub(1).map(LogId::from_raw);
+        let mut rows = cx.storage.log().undelivered_messages(owner, cursor, 1).await?;
+        let stored = rows
             .pop()
             .filter(|stored| stored.id.raw() == id)
             .ok_or(OpsError::NoMessage)?;
@@ -140,12 +140,12 @@ pub struct Deleted {
 impl Operation for DeleteOfflineMessages {
     const NAME: &str = "account.offline.delete";
     const ROUTE: Route = Route::delete("/accounts/{jid}/offline");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = Deleted;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(account_change(&self.jid))
+        Some(account_audit_entry(&self.jid))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Deleted, OpsError> {
@@ -178,7 +178,7 @@ impl WaitingMessage {
         Self {
             id: row.id.raw().to_string(),
             from: row.peer.clone(),
-            at: clock.time_of(row.id),
+            at: clock.id_to_time(row.id),
             bytes: row.stanza.len() as u64,
             expires_at: row.expires_at,
         }

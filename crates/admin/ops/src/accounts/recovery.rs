@@ -21,8 +21,11 @@ impl FoundAccount {
     pub async fn can_recover(&self, services: &Services) -> Result<bool, OpsError> {
         let Self { jid, account } = self;
         let has_mail_server = !services.mailer.settings().server.is_empty();
-        let has_own_password =
-            account.has_keys && services.authenticator.backend_of(jid.domain(), &account.link).is_none();
+        let has_own_password = account.has_keys
+            && services
+                .authenticator
+                .managing_backend(jid.domain(), &account.link)
+                .is_none();
         if !has_mail_server || !has_own_password || account.is_locked(services.now()) {
             return Ok(false);
         }

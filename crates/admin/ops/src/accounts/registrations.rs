@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use storage::{AccountId, Lock, OriginKind, RegistrationFilter};
 use transport::Network;
 
-use super::{account_change, change::delete};
+use super::{account_audit_entry, change::delete};
 use crate::{
     Services,
     lookup::{FoundAccount, parse_account_jid},
@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// Number of days after which an unapproved account is deleted.
-pub const APPROVAL_DAYS: u32 = 14;
+pub const APPROVAL_TIMEOUT_DAYS: u32 = 14;
 
 /// Describes how an account was created.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -78,7 +78,7 @@ pub struct Registration {
 impl Operation for ListRegistrations {
     const NAME: &str = "registration.list";
     const ROUTE: Route = Route::get("/registrations");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = RegistrationPage;
 
@@ -94,7 +94,7 @@ impl Operation for ListRegistrations {
         let filter = RegistrationFilter {
             host,
             addresses,
-            is_waiting: self.waiting,
+            pending_only: self.waiting,
             before: self.page.numeric_cursor()?.map(AccountId::new),
         };
         let mut stored = cx.storage.accounts().registrations(&filter, size + 1).await?;
@@ -102,7 +102,7 @@ impl Operation for ListRegistrations {
             next: truncate_page(&mut stored, size).map(|last| last.account.get().to_string()),
             registrations: stored
                 .into_iter()
-                .map(|it| Registration::from_stored(it, cx.now()))
+                .map(|row| Registration::from_stored(row, cx.now()))
                 .collect(),
         })
     }
@@ -113,12 +113,12 @@ impl Command for ListRegistrations {
         Printout::table(
             &page.registrations,
             ["ACCOUNT", "REGISTERED", "PENDING", "ORIGIN"],
-            |it| {
+            |registration| {
                 [
-                    it.jid.clone(),
-                    time_text(it.registered_at),
-                    yes_or_no(it.is_waiting),
-                    it.origin.summary(),
+                    registration.jid.clone(),
+                    format_timestamp(registration.registered_at),
+                    yes_or_no(registration.is_waiting),
+                    registration.origin.summary(),
                 ]
             },
         )
@@ -136,12 +136,12 @@ pub struct ApproveAccount {
 impl Operation for ApproveAccount {
     const NAME: &str = "account.approve";
     const ROUTE: Route = Route::post("/registrations/{jid}/approve");
-    const NEEDS: Needs = Needs::Change;
-    const EFFECTS: &[Effect] = &[Effect::LastingAccess];
+    const PERMISSION: Permission = Permission::Write;
+    const EFFECTS: &[Effect] = &[Effect::PersistentAccess];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(account_change(&self.jid))
+        Some(account_audit_entry(&self.jid))
     }
 
     async fn has_effect(&self, cx: Call<'_>, effect: Effect) -> Result<bool, OpsError> {
@@ -149,9 +149,9 @@ impl Operation for ApproveAccount {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let found = cx.account_to_change(&self.jid).await?;
-        let is_approved = approve_pending(cx, found.account.id).await?;
-        is_approved.then_some(()).ok_or_else(|| not_pending(&found))
+        let target = cx.account_to_change(&self.jid).await?;
+        let is_approved = approve_pending(cx, target.account.id).await?;
+        is_approved.then_some(()).ok_or_else(|| not_pending_error(&target))
     }
 }
 
@@ -167,7 +167,7 @@ impl Command for ApproveAccount {
 /// `false` if the account was not awaiting approval.
 pub(super) async fn approve_pending(cx: Call<'_>, account: AccountId) -> Result<bool, OpsError> {
     let now = cx.storage.now();
-    let new_until = cx.authenticator.settings().registration.new_until(now);
+    let new_until = cx.authenticator.settings().registration.new_account_limits_expiry(now);
     Ok(cx.storage.accounts().approve(account, new_until).await?)
 }
 
@@ -182,20 +182,20 @@ pub struct RejectAccount {
 impl Operation for RejectAccount {
     const NAME: &str = "account.reject";
     const ROUTE: Route = Route::delete("/registrations/{jid}");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(account_change(&self.jid))
+        Some(account_audit_entry(&self.jid))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let found = cx.account_to_change(&self.jid).await?;
-        if !found.account.lock.as_ref().is_some_and(Lock::is_pending_approval) || found.account.last_login.is_some() {
-            return Err(not_pending(&found));
+        let target = cx.account_to_change(&self.jid).await?;
+        if !target.account.lock.as_ref().is_some_and(Lock::is_pending_approval) || target.account.last_login.is_some() {
+            return Err(not_pending_error(&target));
         }
-        delete(cx, found).await.map(drop)
+        delete(cx, target).await.map(drop)
     }
 }
 
@@ -218,12 +218,12 @@ pub struct LiftLimits {
 impl Operation for LiftLimits {
     const NAME: &str = "account.lift-limits";
     const ROUTE: Route = Route::delete("/registrations/{jid}/limits");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(account_change(&self.jid))
+        Some(account_audit_entry(&self.jid))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -272,7 +272,7 @@ pub struct DeletedAccount {
 impl Operation for ListDeletedAccounts {
     const NAME: &str = "account.deleted";
     const ROUTE: Route = Route::get("/deleted-accounts");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = DeletedAccountPage;
 
@@ -287,7 +287,7 @@ impl Operation for ListDeletedAccounts {
         let mut names = cx
             .storage
             .accounts()
-            .deleted(host, since, &self.page.after, size + 1)
+            .list_deleted(host, since, &self.page.after, size + 1)
             .await?;
         let next = truncate_page(&mut names, size).map(|(name, _)| name.clone());
         let accounts = names.into_iter().map(|(name, at)| DeletedAccount {
@@ -304,7 +304,7 @@ impl Operation for ListDeletedAccounts {
 impl Command for ListDeletedAccounts {
     fn print(&self, page: &DeletedAccountPage) -> Printout {
         Printout::table(&page.accounts, ["ACCOUNT", "DELETED"], |account| {
-            [account.jid.clone(), time_text(account.deleted_at)]
+            [account.jid.clone(), format_timestamp(account.deleted_at)]
         })
     }
 }
@@ -320,14 +320,14 @@ pub struct ReleaseAccountName {
 impl Operation for ReleaseAccountName {
     const NAME: &str = "account.release";
     const ROUTE: Route = Route::delete("/deleted-accounts/{jid}");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         Some(
             Entry::new(&self.jid)
-                .logged(|actor, _, account| tracing::info!(%actor, %account, "reserved account name released")),
+                .with_log(|actor, _, account| tracing::info!(%actor, %account, "reserved account name released")),
         )
     }
 
@@ -363,7 +363,7 @@ impl Services {
             .collect())
     }
 
-    /// Rejects accounts that have been pending for [`APPROVAL_DAYS`], and prunes expired registration IP addresses,
+    /// Rejects accounts that have been pending for [`APPROVAL_TIMEOUT_DAYS`], and prunes expired registration IP addresses,
     /// reserved names and new-account counters.
     ///
     /// Called from a scheduled job. The audit log attributes the rejections to `actor`.
@@ -378,8 +378,8 @@ impl Services {
         accounts.prune_registrations(cutoff(rules.ip_retention_days)).await?;
         accounts.prune_deleted(cutoff(rules.reserved_days)).await?;
         accounts.prune_new_account_charges().await?;
-        for waiting in accounts.pending_since(cutoff(APPROVAL_DAYS)).await? {
-            match self.call(actor, RejectAccount { jid: waiting.jid }).await {
+        for pending in accounts.pending_since(cutoff(APPROVAL_TIMEOUT_DAYS)).await? {
+            match self.call(actor, RejectAccount { jid: pending.jid }).await {
                 Err(error) if error.is_unavailable() => return Err(error),
                 // Any other error means an administrator approved or rejected the account first.
                 Ok(()) | Err(_) => {}
@@ -394,7 +394,7 @@ impl Registration {
         Self {
             jid: stored.jid,
             registered_at: stored.registered_at,
-            is_waiting: stored.is_waiting,
+            is_waiting: stored.is_pending,
             origin: AccountOrigin::from_stored(stored.origin, Some(stored.address), now),
         }
     }
@@ -403,7 +403,12 @@ impl Registration {
 impl AccountOrigin {
     /// Loads an account's origin. Returns `None` if the account predates origin tracking.
     pub(super) async fn find(cx: Call<'_>, account: AccountId) -> Result<Option<Self>, OpsError> {
-        let address = cx.storage.accounts().registration(account).await?.map(|it| it.address);
+        let address = cx
+            .storage
+            .accounts()
+            .registration(account)
+            .await?
+            .map(|registration| registration.address);
         let origin = cx.storage.accounts().origin(account).await?;
         Ok(origin.map(|origin| Self::from_stored(origin, address, cx.now())))
     }
@@ -424,7 +429,7 @@ impl AccountOrigin {
             self.invited_by.as_ref().map(|by| format!("by {by}")),
             self.address.map(|address| format!("from {address}")),
             self.young_until
-                .map(|until| format!("new account until {}", time_text(until))),
+                .map(|until| format!("new account until {}", format_timestamp(until))),
         ];
         parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
     }
@@ -434,12 +439,12 @@ impl AccountOrigin {
 fn parse_network(text: &str) -> Result<Network, OpsError> {
     match text.parse() {
         Ok(network) | Err(transport::NetworkError::HostBits(_, network)) => Ok(network),
-        Err(_) => Err(OpsError::Field(text!(
+        Err(_) => Err(OpsError::InvalidInput(text!(
             "enter an IP address or a network such as 192.0.2.0/24"
         ))),
     }
 }
 
-fn not_pending(found: &FoundAccount) -> OpsError {
-    OpsError::Rejected(text!("{account} is not awaiting approval", account = &found.jid))
+fn not_pending_error(target: &FoundAccount) -> OpsError {
+    OpsError::Rejected(text!("{account} is not awaiting approval", account = &target.jid))
 }

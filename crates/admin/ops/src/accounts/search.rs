@@ -8,7 +8,7 @@ use super::{Account, list::VcardSummaries};
 use crate::{auth_backends::BackendInfo, lookup::normalize_domain, operation::prelude::*};
 
 /// Upper bound for [`AccountSelection::inactive_days`].
-const INACTIVE_DAYS_MAX: u32 = 36_500;
+const MAX_INACTIVE_DAYS: u32 = 36_500;
 
 /// Account filters. An account must match every filter that is set.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, Args)]
@@ -84,7 +84,7 @@ pub struct AccountPage {
 impl Operation for ListAccounts {
     const NAME: &str = "account.list";
     const ROUTE: Route = Route::get("/accounts");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = AccountPage;
 
@@ -94,7 +94,7 @@ impl Operation for ListAccounts {
         let domain = normalize_domain(&cx.domain_or_first(self.host).await?);
         let host = cx.host(&domain).await?;
         let filter = self.selection.apply(cx, host, &domain, filter).await?;
-        let filter = filter.ok_or_else(|| self.selection.no_group())?;
+        let filter = filter.ok_or_else(|| self.selection.group_not_found())?;
         let mut stored = cx.storage.accounts().list(host, &filter, size + 1).await?;
         let next = truncate_page(&mut stored, size).map(|account| format_cursor(&filter.cursor(account)));
         let cards = VcardSummaries::read(cx, &stored).await?;
@@ -168,35 +168,35 @@ pub struct FoundAccounts {
 impl Operation for FindAccounts {
     const NAME: &str = "account.find";
     const ROUTE: Route = Route::get("/search/accounts");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = FoundAccounts;
 
     async fn run(self, cx: Call<'_>) -> Result<FoundAccounts, OpsError> {
         let size = self.page.size()?;
         let accounts = cx.storage.accounts();
-        let (first_host, start) = self.start()?;
-        let hosts = self.filters(cx, &start).await?;
+        let (first_host, base_filter) = self.parse_page_cursor()?;
+        let hosts = self.host_filters(cx, &base_filter).await?;
 
-        let mut found = FoundAccounts::default();
+        let mut results = FoundAccounts::default();
         let mut stored = Vec::new();
         for (host, filter) in &hosts {
-            let counted = match filter.text.is_empty() && self.selection == AccountSelection::default() {
+            let count = match filter.text.is_empty() && self.selection == AccountSelection::default() {
                 true => accounts.recent_count(host.id).await?,
                 false => {
-                    let counted = accounts.count_matching(host.id, filter).await?;
-                    found.is_cut |= counted.is_truncated;
-                    counted.count
+                    let count = accounts.count_matching(host.id, filter).await?;
+                    results.is_cut |= count.is_truncated;
+                    count.count
                 }
             };
-            found.total += usize::try_from(counted).unwrap_or_default();
-            found.was_quick |= filter.is_text_at_start;
+            results.total += usize::try_from(count).unwrap_or_default();
+            results.was_quick |= filter.is_text_at_start;
             // When sorting by name, results are grouped by host, so skip the hosts before the cursor.
             let after = match first_host {
-                Some(first) if host.id.get() == first => start.after.clone(),
+                Some(first) if host.id.get() == first => base_filter.after.clone(),
                 Some(first) if (host.id.get() < first) != self.descending => continue,
                 Some(_) => None,
-                None => start.after.clone(),
+                None => base_filter.after.clone(),
             };
             stored.extend(
                 accounts
@@ -212,33 +212,33 @@ impl Operation for FindAccounts {
             );
         }
 
-        stored.sort_by_cached_key(|account| (self.host_in_cursor(account), start.cursor(account)));
+        stored.sort_by_cached_key(|account| (self.host_in_cursor(account), base_filter.cursor(account)));
         if self.descending {
             stored.reverse();
         }
-        found.next = truncate_page(&mut stored, size).map(|last| {
+        results.next = truncate_page(&mut stored, size).map(|last| {
             let host = self.host_in_cursor(last).map(|host| format!("@{host}"));
-            format_cursor(&start.cursor(last)) + &host.unwrap_or_default()
+            format_cursor(&base_filter.cursor(last)) + &host.unwrap_or_default()
         });
 
         let cards = VcardSummaries::read(cx, &stored).await?;
-        found.accounts.extend(stored.iter().filter_map(|account| {
+        results.accounts.extend(stored.iter().filter_map(|account| {
             let (host, _) = hosts.iter().find(|(host, _)| host.id == account.host)?;
             Some(Account::from_stored(cx, &host.domain, account, &cards))
         }));
-        Ok(found)
+        Ok(results)
     }
 }
 
 impl Command for FindAccounts {
-    fn print(&self, found: &FoundAccounts) -> Printout {
-        Account::table(&found.accounts)
+    fn print(&self, target: &FoundAccounts) -> Printout {
+        Account::table(&target.accounts)
     }
 }
 
 impl FindAccounts {
     /// Parses the page cursor into a filter. When sorting by name, also returns the ID of the host to resume at.
-    fn start(&self) -> Result<(Option<i64>, AccountFilter), OpsError> {
+    fn parse_page_cursor(&self) -> Result<(Option<i64>, AccountFilter), OpsError> {
         let (after, host) = match (self.page.after.as_str(), self.order) {
             (after, AccountOrder::Name) if !after.is_empty() => {
                 let (name, host) = after.split_once('@').ok_or(OpsError::BadCursor)?;
@@ -256,10 +256,14 @@ impl FindAccounts {
     }
 
     /// Returns the hosts to search, each with its own filter.
-    async fn filters(&self, cx: Call<'_>, start: &AccountFilter) -> Result<Vec<(Host, AccountFilter)>, OpsError> {
-        let text = needle(&self.text);
+    async fn host_filters(
+        &self,
+        cx: Call<'_>,
+        base_filter: &AccountFilter,
+    ) -> Result<Vec<(Host, AccountFilter)>, OpsError> {
+        let text = normalize_search_text(&self.text);
         let mut filters = Vec::new();
-        for host in hosts(cx, self.host.as_deref()).await? {
+        for host in accessible_hosts(cx, self.host.as_deref()).await? {
             let accounts = cx.storage.accounts();
             let all = AccountFilter::default();
             let filter = AccountFilter {
@@ -267,13 +271,13 @@ impl FindAccounts {
                     && !text.is_empty()
                     && accounts.count_matching(host.id, &all).await?.is_truncated,
                 text: text.clone(),
-                ..start.clone()
+                ..base_filter.clone()
             };
             let filter = self.selection.apply(cx, host.id, &host.domain, filter).await?;
             filters.extend(filter.map(|filter| (host, filter)));
         }
         match filters.is_empty() && self.selection.group.is_some() {
-            true => Err(self.selection.no_group()),
+            true => Err(self.selection.group_not_found()),
             false => Ok(filters),
         }
     }
@@ -288,13 +292,13 @@ pub struct ListGroupNames {
 
 impl Operation for ListGroupNames {
     const NAME: &str = "group.names";
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = Vec<String>;
 
     async fn run(self, cx: Call<'_>) -> Result<Vec<String>, OpsError> {
         let mut names = BTreeSet::new();
-        for host in hosts(cx, self.host.as_deref()).await? {
+        for host in accessible_hosts(cx, self.host.as_deref()).await? {
             names.extend(cx.storage.groups().names(host.id).await?);
         }
         Ok(names.into_iter().take(storage::Groups::MAX_PER_HOST).collect())
@@ -302,10 +306,10 @@ impl Operation for ListGroupNames {
 }
 
 /// Returns the requested host, or all hosts that the actor can access.
-async fn hosts(cx: Call<'_>, requested: Option<&str>) -> Result<Vec<Host>, OpsError> {
-    let only = cx.host_filter(requested.map(normalize_domain).as_deref()).await?;
+async fn accessible_hosts(cx: Call<'_>, requested: Option<&str>) -> Result<Vec<Host>, OpsError> {
+    let selected = cx.host_filter(requested.map(normalize_domain).as_deref()).await?;
     let mut hosts = cx.storage.hosts().list().await?;
-    hosts.retain(|host| only.is_none_or(|only| host.id == only));
+    hosts.retain(|host| selected.is_none_or(|selected| host.id == selected));
     Ok(hosts)
 }
 
@@ -321,9 +325,9 @@ impl AccountSelection {
         filter.login = match (self.never_logged_in, self.inactive_days) {
             (false, None) => None,
             (true, None) => Some(LoginFilter::Never),
-            (false, Some(days @ 1..=INACTIVE_DAYS_MAX)) => {
+            (false, Some(days @ 1..=MAX_INACTIVE_DAYS)) => {
                 // An online account is active even if its last login was long ago.
-                filter.except = cx.sessions.online_at(domain);
+                filter.except = cx.sessions.online_localparts(domain);
                 // Administrators use this list to delete accounts. Use a time that is protected against clock jumps, so
                 // that a wrong clock cannot make every account look inactive.
                 let now = cx.storage.clock().content_time();
@@ -334,7 +338,7 @@ impl AccountSelection {
                 return Err(OpsError::invalid("inactive_days", reason));
             }
             (false, Some(number)) => {
-                let reason = text!("{number} is not a number from 1 to {max}", max = INACTIVE_DAYS_MAX);
+                let reason = text!("{number} is not a number from 1 to {max}", max = MAX_INACTIVE_DAYS);
                 return Err(OpsError::invalid("inactive_days", reason));
             }
         };
@@ -345,7 +349,7 @@ impl AccountSelection {
             filter.group = Some(group.number);
         }
         filter.is_locked = self.locked;
-        filter.among = self.online.then(|| cx.sessions.online_at(domain));
+        filter.among = self.online.then(|| cx.sessions.online_localparts(domain));
         filter.backend = self.source.clone().map(|name| {
             if name == BackendInfo::LOCAL {
                 String::new()
@@ -356,7 +360,7 @@ impl AccountSelection {
         Ok(Some(filter))
     }
 
-    fn no_group(&self) -> OpsError {
+    fn group_not_found(&self) -> OpsError {
         OpsError::NoGroup(self.group.clone().unwrap_or_default())
     }
 }
@@ -397,7 +401,7 @@ fn parse_cursor(text: &str) -> Option<Cursor> {
 }
 
 /// Normalizes a search term: lowercases it to match stored names, and strips the resource from a pasted full JID.
-fn needle(text: &str) -> String {
+fn normalize_search_text(text: &str) -> String {
     let address = match text.split_once('/') {
         Some((address, _resource)) if address.contains('@') => address,
         _ => text,

@@ -2,7 +2,7 @@
 
 use protocol::{Element, ns, stream::tree};
 
-use super::account_change;
+use super::account_audit_entry;
 use crate::operation::prelude::*;
 
 /// The vCard element for each field of `VcardFields`, in declaration order. The second string names the child element
@@ -71,7 +71,7 @@ pub struct VcardFields {
 impl Operation for ShowVcard {
     const NAME: &str = "account.vcard.show";
     const ROUTE: Route = Route::get("/accounts/{jid}/vcard");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = Vcard;
 
@@ -97,17 +97,17 @@ pub struct SetVcard {
 impl Operation for SetVcard {
     const NAME: &str = "account.vcard.set";
     const ROUTE: Route = Route::put("/accounts/{jid}/vcard").body("VcardFields");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = Vcard;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(account_change(&self.jid))
+        Some(account_audit_entry(&self.jid))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Vcard, OpsError> {
-        let found = cx.account_to_change(&self.jid).await?;
-        found.change_vcard(&cx, |_| self.body).await?;
+        let target = cx.account_to_change(&self.jid).await?;
+        target.change_vcard(&cx, |_| self.body).await?;
         cx.call(ShowVcard { jid: self.jid }).await
     }
 }
@@ -123,7 +123,10 @@ impl crate::lookup::FoundAccount {
         let stored = xml.as_deref().and_then(|xml| tree::parse(xml, "").ok());
         let stored = stored.unwrap_or_else(|| Element::new("vCard", ns::VCARD));
         let changed = change(VcardFields::read(&stored)).apply_to(&stored);
-        services.sessions.change(&self.jid, self.account.id, changed).await
+        services
+            .sessions
+            .request_as_account(&self.jid, self.account.id, changed)
+            .await
     }
 }
 
@@ -154,8 +157,8 @@ impl VcardFields {
             });
             part.map(Element::own_text).unwrap_or_default()
         });
-        let mut next = values.iter_mut().map(std::mem::take);
-        let mut take = || next.next().unwrap_or_default();
+        let mut remaining = values.iter_mut().map(std::mem::take);
+        let mut take = || remaining.next().unwrap_or_default();
         Self {
             full_name: take(),
             nickname: take(),
@@ -202,7 +205,7 @@ impl Vcard {
             let part = |name: &str| photo.find(name, ns::VCARD).map(Element::own_text).unwrap_or_default();
             (part("TYPE"), part("BINVAL").len() as u64)
         });
-        let is_known = |name: &str| name == "PHOTO" || FIELDS.iter().any(|(known, _)| *known == name);
+        let is_known = |name: &str| name == "PHOTO" || FIELDS.iter().any(|(field, _)| *field == name);
         let mut others: Vec<String> = card
             .elements()
             .map(|part| part.name.to_string())
@@ -227,11 +230,11 @@ mod tests {
 
     use super::*;
 
-    const STORED: &str = "<vCard xmlns='vcard-temp'><FN>Juliet</FN><N><GIVEN>Juliet</GIVEN></N>\
+    const STORED_VCARD: &str = "<vCard xmlns='vcard-temp'><FN>Juliet</FN><N><GIVEN>Juliet</GIVEN></N>\
                           <EMAIL><HOME/><USERID>j@x</USERID></EMAIL><EMAIL><USERID>k@x</USERID></EMAIL></vCard>";
 
-    fn changed(change: impl FnOnce(&mut VcardFields)) -> String {
-        let stored = tree::parse(STORED.as_bytes(), "").unwrap();
+    fn xml_after_change(change: impl FnOnce(&mut VcardFields)) -> String {
+        let stored = tree::parse(STORED_VCARD.as_bytes(), "").unwrap();
         let mut card = VcardFields::read(&stored);
         change(&mut card);
         card.apply_to(&stored).to_xml().replace('"', "'")
@@ -239,20 +242,20 @@ mod tests {
 
     #[test]
     fn unchanged_vcard_elements_are_preserved() {
-        assert_eq!(changed(|_| {}), STORED);
-        let renamed = changed(|card| card.full_name = "Juliet <Capulet>".to_owned());
-        assert_eq!(renamed, STORED.replace("<FN>Juliet<", "<FN>Juliet &lt;Capulet><"));
+        assert_eq!(xml_after_change(|_| {}), STORED_VCARD);
+        let renamed = xml_after_change(|card| card.full_name = "Juliet <Capulet>".to_owned());
+        assert_eq!(renamed, STORED_VCARD.replace("<FN>Juliet<", "<FN>Juliet &lt;Capulet><"));
     }
 
     #[test]
     fn fields_can_be_cleared_and_added() {
-        let without = changed(|card| card.email.clear());
+        let without_email = xml_after_change(|card| card.email.clear());
         assert_eq!(
-            without,
-            STORED.replace("<EMAIL><HOME/><USERID>j@x</USERID></EMAIL>", "")
+            without_email,
+            STORED_VCARD.replace("<EMAIL><HOME/><USERID>j@x</USERID></EMAIL>", "")
         );
-        let with = changed(|card| card.organisation = "Capulet".to_owned());
+        let with_organization = xml_after_change(|card| card.organisation = "Capulet".to_owned());
         let added = "<ORG><ORGNAME>Capulet</ORGNAME></ORG></vCard>";
-        assert_eq!(with, STORED.replace("</vCard>", added));
+        assert_eq!(with_organization, STORED_VCARD.replace("</vCard>", added));
     }
 }

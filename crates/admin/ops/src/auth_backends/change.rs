@@ -4,18 +4,18 @@ use std::collections::BTreeMap;
 
 use auth_backends::{BackendConfig, KINDS, Kind, SourceReport, redact_urls};
 use base::settings::{Value, is_secret_name};
-use storage::Audit;
+use storage::Redaction;
 
-use super::{BackendsByHost, audit_entry, find, load_settings};
+use super::{BackendsByHost, audit_entry, find_backend, load_settings};
 use crate::{
     accounts::Password,
     operation::prelude::*,
-    properties::{SetProperties, read_and_set},
+    properties::{SetProperties, retry_on_conflict},
 };
 
 /// Bounds the backends per host, because a login with an unknown username queries every one.
-const BACKENDS_MAX: usize = 8;
-const NAME_BYTES_MAX: usize = 32;
+const MAX_BACKENDS: usize = 8;
+const MAX_NAME_BYTES: usize = 32;
 /// Settings that determine where a backend's secrets are sent.
 const ENDPOINT_SETTINGS: [&str; 2] = ["url", "issuer"];
 
@@ -51,14 +51,14 @@ impl Operation for SetBackend {
     const ROUTE: Route = Route::put("/auth-backends/{host}/{name}")
         .body("BackendChange")
         .aliases(NameKind::BackendSetting, "body/settings");
-    const NEEDS: Needs = Needs::Owner;
-    const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl, Effect::Outbound];
+    const PERMISSION: Permission = Permission::Owner;
+    const EFFECTS: &[Effect] = &[Effect::PersistentAccess, Effect::FullControl, Effect::Outbound];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         Some(
             audit_entry(&self.host, &self.name)
-                .logged(|actor, _, source| tracing::info!(%actor, source, "authentication backend saved")),
+                .with_log(|actor, _, source| tracing::info!(%actor, source, "authentication backend saved")),
         )
     }
 
@@ -96,8 +96,8 @@ impl Operation for TestBackend {
     const ROUTE: Route = Route::post("/auth-backends/{host}/{name}/test")
         .optional_body("BackendTest")
         .aliases(NameKind::BackendSetting, "change/settings");
-    const NEEDS: Needs = Needs::Owner;
-    const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl, Effect::Outbound];
+    const PERMISSION: Permission = Permission::Owner;
+    const EFFECTS: &[Effect] = &[Effect::PersistentAccess, Effect::FullControl, Effect::Outbound];
     type Output = SourceReport;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -132,19 +132,19 @@ pub struct RemoveBackend {
 impl Operation for RemoveBackend {
     const NAME: &str = "source.remove";
     const ROUTE: Route = Route::delete("/auth-backends/{host}/{name}");
-    const NEEDS: Needs = Needs::Owner;
-    const EFFECTS: &[Effect] = &[Effect::LastingAccess];
+    const PERMISSION: Permission = Permission::Owner;
+    const EFFECTS: &[Effect] = &[Effect::PersistentAccess];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         Some(
             audit_entry(&self.host, &self.name)
-                .logged(|actor, _, source| tracing::info!(%actor, source, "authentication backend removed")),
+                .with_log(|actor, _, source| tracing::info!(%actor, source, "authentication backend removed")),
         )
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let removed = find(&load_settings(cx).await?.by_host(), &self.host, &self.name)?.clone();
+        let removed = find_backend(&load_settings(cx).await?.by_host(), &self.host, &self.name)?.clone();
         update_backends(cx, |hosts| {
             hosts
                 .entry(self.host.clone())
@@ -190,7 +190,7 @@ async fn update_backends(
     change: impl Fn(&mut BackendsByHost) -> Result<(), OpsError> + Send + Sync,
 ) -> Result<(), OpsError> {
     let change = &change;
-    read_and_set(cx, |version| async move {
+    retry_on_conflict(cx, |version| async move {
         let settings = load_settings(cx).await?;
         let mut hosts = settings.by_host();
         change(&mut hosts)?;
@@ -198,7 +198,7 @@ async fn update_backends(
             read_version: Some(version),
             ..SetProperties::new(settings.changes_for(hosts))
         };
-        cx.call(request).await.map_err(OpsError::first)
+        cx.call(request).await.map_err(OpsError::into_first_error)
     })
     .await?;
     // Apply the change locally now, since the next request may depend on it. Peers follow shortly.
@@ -210,7 +210,8 @@ impl BackendChange {
     /// Returns whether any changed setting declares `effect`, for any backend type.
     fn has_effect(&self, effect: Effect) -> bool {
         let mut definitions = KINDS.iter().flat_map(Kind::settings);
-        definitions.any(|it| self.settings.contains_key(it.name) && it.effects.contains(&effect))
+        definitions
+            .any(|definition| self.settings.contains_key(definition.name) && definition.effects.contains(&effect))
     }
 
     /// Lists the changed settings for the audit log. Only SQL queries include their value, since the rest may contain
@@ -248,10 +249,10 @@ impl BackendChange {
         }
 
         let before = backend.clone();
-        let checked = self
+        let result = self
             .apply_settings(&mut backend)
             .and_then(|()| cx.backends.check_change(&before, &backend));
-        checked.map_err(|why| OpsError::invalid("settings", why))?;
+        result.map_err(|reason| OpsError::invalid("settings", reason))?;
 
         let index = self.position.map_or(index, |position| position.saturating_sub(1));
         list.insert(index.min(list.len()), backend);
@@ -261,25 +262,26 @@ impl BackendChange {
     /// Creates a backend with no settings, and returns it with its default index in the list.
     fn new_backend(&self, list: &[BackendConfig], host: &str, name: &str) -> Result<(usize, BackendConfig), OpsError> {
         let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-        if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_plain) {
+        if !(1..=MAX_NAME_BYTES).contains(&name.len()) || !name.bytes().all(is_plain) {
             return Err(OpsError::invalid(
                 "name",
                 text!(
                     "a backend name can have up to {max} lowercase letters, digits and hyphens",
-                    max = NAME_BYTES_MAX
+                    max = MAX_NAME_BYTES
                 ),
             ));
-        } else if list.len() >= BACKENDS_MAX {
+        } else if list.len() >= MAX_BACKENDS {
             return Err(OpsError::Rejected(text!(
                 "a host can have at most {max} authentication backends",
-                max = BACKENDS_MAX
+                max = MAX_BACKENDS
             )));
         }
 
-        let kind = Kind::named(self.kind.as_deref().unwrap_or(name)).map_err(|why| OpsError::invalid("kind", why))?;
+        let kind = Kind::from_name(self.kind.as_deref().unwrap_or(name))
+            .map_err(|reason| OpsError::invalid("kind", reason))?;
         let index = list
             .iter()
-            .position(|other| kind.comes_first && other.is_local())
+            .position(|other| kind.precedes_local_accounts && other.is_local())
             .unwrap_or(list.len());
         Ok((
             index,
@@ -296,17 +298,17 @@ impl BackendChange {
         if self.settings.is_empty() {
             return Ok(());
         }
-        let definitions = Kind::named(&backend.kind)?.settings();
+        let definitions = Kind::from_name(&backend.kind)?.settings();
         let before = backend.settings.clone();
-        let mut kept_secrets: Vec<&String> = before.keys().filter(|name| is_secret_name(name)).collect();
+        let mut unchanged_secrets: Vec<&String> = before.keys().filter(|name| is_secret_name(name)).collect();
         for (name, value) in &self.settings {
             let text = value.to_string();
             // The form showed a placeholder instead of the secret, and the administrator left it unchanged.
-            if text == Audit::MASK {
+            if text == Redaction::MASK {
                 continue;
             }
             // A URL with a redacted password is acceptable only if the rest of the URL is unchanged too.
-            if text.contains(Audit::MASK) {
+            if text.contains(Redaction::MASK) {
                 if before.get(name).is_some_and(|stored| redact_urls(stored) == text) {
                     continue;
                 }
@@ -317,12 +319,12 @@ impl BackendChange {
             }
             let is_default = definitions
                 .iter()
-                .any(|it| it.name == name && it.default.to_string() == text);
+                .any(|definition| definition.name == name && definition.default.to_string() == text);
             match is_default {
                 true => backend.settings.remove(name),
                 false => backend.settings.insert(name.clone(), text),
             };
-            kept_secrets.retain(|secret| *secret != name);
+            unchanged_secrets.retain(|secret| *secret != name);
         }
 
         // Require secrets to be re-entered when the endpoint changes, or an administrator could exfiltrate them to
@@ -330,7 +332,7 @@ impl BackendChange {
         let endpoint_changed = ENDPOINT_SETTINGS
             .iter()
             .any(|name| before.get(*name) != backend.settings.get(*name));
-        match kept_secrets.first() {
+        match unchanged_secrets.first() {
             Some(secret) if endpoint_changed => Err(text!("the URL has changed: enter the setting {secret} again")),
             _ => Ok(()),
         }

@@ -11,15 +11,15 @@ use std::{collections::BTreeMap, time::Duration};
 
 use auth_backends::{BackendConfig, Settings, redact_urls};
 use base::settings::{Value, Values};
-use storage::Audit;
+use storage::Redaction;
 
-pub use auth_backends::{BackendError, KINDS, Kind, LeftOut, ProviderName, SourceReport, SsoAttempt, SsoLogin};
+pub use auth_backends::{BackendError, KINDS, Kind, LeftOut, SourceReport, SsoAttempt, SsoLogin, SsoProviderInfo};
 pub use change::*;
 pub use relink::RelinkBackend;
 
 use crate::{operation::prelude::*, properties::Property};
 
-pub(crate) fn declare(table: &mut impl Table) {
+pub(crate) fn declare(table: &mut impl OperationTable) {
     table.add_with_command::<ListBackends>();
     table.add_with_command::<ShowBackend>();
     table.add::<SetBackend>();
@@ -30,7 +30,7 @@ pub(crate) fn declare(table: &mut impl Table) {
 }
 
 /// Maximum time to wait for a sync, which must stay below the CLI's 120-second request timeout.
-const WAIT_SECS_MAX: u64 = 100;
+const MAX_WAIT_SECS: u64 = 100;
 
 /// Each host's backends, in priority order.
 type BackendsByHost = BTreeMap<String, Vec<BackendConfig>>;
@@ -75,7 +75,7 @@ pub struct BackendInfo {
 impl Operation for ListBackends {
     const NAME: &str = "source.list";
     const ROUTE: Route = Route::get("/auth-backends");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = BackendList;
 
@@ -86,7 +86,7 @@ impl Operation for ListBackends {
         for (position, mut config) in hosts.into_values().flat_map(|configs| (1..).zip(configs)) {
             for (name, value) in &mut config.settings {
                 *value = match base::settings::is_secret_name(name) {
-                    true => Audit::MASK.to_owned(),
+                    true => Redaction::MASK.to_owned(),
                     false => redact_urls(value),
                 };
             }
@@ -96,7 +96,10 @@ impl Operation for ListBackends {
                 kind,
                 settings,
             } = config;
-            let outage = cx.backends.outage(&host, &name).map(|why| why.on_node(cx.node_name()));
+            let outage = cx
+                .backends
+                .outage(&host, &name)
+                .map(|reason| reason.on_node(cx.node_name()));
             let last_comparison = cx.backends.last_report(&host, &name).await?;
             sources.push(BackendInfo {
                 host,
@@ -145,7 +148,7 @@ pub struct ShowBackend {
 impl Operation for ShowBackend {
     const NAME: &str = "source.show";
     const ROUTE: Route = Route::get("/auth-backends/{host}/{name}");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = BackendInfo;
 
@@ -162,9 +165,14 @@ impl Command for ShowBackend {
     fn print(&self, backend: &BackendInfo) -> Printout {
         let mut lines = vec![format!("kind: {}\nposition: {}", backend.kind, backend.position)];
         lines.extend(backend.settings.iter().map(|(name, value)| format!("{name}={value}")));
-        lines.extend(backend.outage.iter().map(|why| format!("unreachable: {why}")));
-        let report =
-            |report: &SourceReport| format!("\nlast sync: {}\n{}", time_text(report.at), printout(report).text);
+        lines.extend(backend.outage.iter().map(|reason| format!("unreachable: {reason}")));
+        let report = |report: &SourceReport| {
+            format!(
+                "\nlast sync: {}\n{}",
+                format_timestamp(report.at),
+                format_report(report).text
+            )
+        };
         lines
             .into_iter()
             .chain(backend.last_comparison.as_ref().map(report))
@@ -182,7 +190,7 @@ pub struct SyncBackend {
     /// Seconds to wait for the result, up to 100. A request made over the network times out after 20 seconds
     /// regardless.
     #[serde(default)]
-    #[arg(long, value_name = "SECONDS", default_value_t = WAIT_SECS_MAX)]
+    #[arg(long, value_name = "SECONDS", default_value_t = MAX_WAIT_SECS)]
     pub wait_secs: u64,
 }
 
@@ -197,7 +205,7 @@ pub struct SyncResult {
 impl Operation for SyncBackend {
     const NAME: &str = "source.compare";
     const ROUTE: Route = Route::post("/auth-backends/{host}/{name}/sync");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[Effect::Outbound];
     type Output = SyncResult;
 
@@ -207,10 +215,10 @@ impl Operation for SyncBackend {
 
     async fn run(self, cx: Call<'_>) -> Result<SyncResult, OpsError> {
         let settings = load_settings(cx).await?;
-        find(&settings.by_host(), &self.host, &self.name)?;
+        find_backend(&settings.by_host(), &self.host, &self.name)?;
         // This node may not have seen the latest settings yet, and would otherwise return a stale report.
         cx.backends.configure(&settings);
-        let wait = Duration::from_secs(self.wait_secs.min(WAIT_SECS_MAX));
+        let wait = Duration::from_secs(self.wait_secs.min(MAX_WAIT_SECS));
         Ok(SyncResult {
             report: cx.backends.request_sync(&self.host, &self.name, wait).await?,
         })
@@ -232,7 +240,7 @@ impl Command for SyncBackend {
         result
             .report
             .as_ref()
-            .map_or_else(running, printout)
+            .map_or_else(running, format_report)
             .with_json(&result.report)
     }
 }
@@ -258,12 +266,12 @@ impl BackendInfo {
     /// Returns every setting for this backend type with its current value, in the order that the console displays them.
     #[must_use]
     pub fn fields(&self) -> Vec<Property> {
-        let definitions = Kind::named(&self.kind).map(Kind::settings).unwrap_or_default();
+        let definitions = Kind::from_name(&self.kind).map(Kind::settings).unwrap_or_default();
         let field = |definition: &base::settings::Definition| {
-            let set = self.settings.get(definition.name);
+            let configured = self.settings.get(definition.name);
             Property::with_value(
                 definition,
-                set.map(|text| {
+                configured.map(|text| {
                     definition
                         .kind
                         .parse(text)
@@ -277,25 +285,25 @@ impl BackendInfo {
 
 /// Formats a sync or test report for the CLI. The command fails if the report contains problems.
 #[must_use]
-pub fn printout(report: &SourceReport) -> Printout {
+pub fn format_report(report: &SourceReport) -> Printout {
     let mut lines = Vec::new();
-    let mut list = |heading: &str, count: u64, examples: Vec<String>| {
+    let mut add_section = |heading: &str, count: u64, examples: Vec<String>| {
         lines.push(format!("{heading}: {count}"));
         lines.extend(examples.iter().map(|example| format!("  {}", crate::one_line(example))));
         lines.extend((count > examples.len() as u64).then(|| "  …".to_owned()));
     };
 
     if report.problems.is_empty() || report.people_count + report.left_out_count > 0 {
-        list("users", report.people_count, report.people.clone());
-        list("groups", report.group_count, report.groups.clone());
+        add_section("users", report.people_count, report.people.clone());
+        add_section("groups", report.group_count, report.groups.clone());
         let skipped = report
             .left_out
             .iter()
             .map(|entry| format!("{}: {}", entry.name, entry.why));
-        list("skipped", report.left_out_count, skipped.collect());
+        add_section("skipped", report.left_out_count, skipped.collect());
     }
     if report.revoked_count > 0 {
-        list("access revoked", report.revoked_count, report.revoked.clone());
+        add_section("access revoked", report.revoked_count, report.revoked.clone());
     }
     if report.taken_over_count > 0 {
         lines.push(format!(
@@ -322,10 +330,10 @@ pub fn printout(report: &SourceReport) -> Printout {
 async fn load_settings(cx: Call<'_>) -> Result<Settings, OpsError> {
     let mut values = Values::default();
     for (name, property) in cx.properties.effective_values().await? {
-        if let Some(why) = property.problem
+        if let Some(reason) = property.problem
             && Settings::PROPERTIES.contains(&name)
         {
-            return Err(OpsError::Rejected(why));
+            return Err(OpsError::Rejected(reason));
         }
         values.0.insert(name, property.value);
     }
@@ -333,7 +341,7 @@ async fn load_settings(cx: Call<'_>) -> Result<Settings, OpsError> {
 }
 
 /// Looks up an external backend. The `local` pseudo-backend is never matched.
-fn find<'a>(hosts: &'a BackendsByHost, host: &str, name: &str) -> Result<&'a BackendConfig, OpsError> {
+fn find_backend<'a>(hosts: &'a BackendsByHost, host: &str, name: &str) -> Result<&'a BackendConfig, OpsError> {
     let found = hosts
         .get(host)
         .into_iter()
@@ -354,5 +362,5 @@ impl From<BackendError> for OpsError {
 
 /// Returns whether a host has an external backend with this name.
 pub async fn exists(cx: Call<'_>, host: &str, name: &str) -> Result<bool, OpsError> {
-    Ok(find(&load_settings(cx).await?.by_host(), host, name).is_ok())
+    Ok(find_backend(&load_settings(cx).await?.by_host(), host, name).is_ok())
 }

@@ -4,7 +4,7 @@
 //! not inherit it. If the ID changes legitimately, for example because the directory was rebuilt, an administrator must
 //! relink the account.
 
-use super::{audit_entry, find, load_settings};
+use super::{audit_entry, find_backend, load_settings};
 use crate::operation::prelude::*;
 
 /// Link an account to the user who now has the same username in an authentication backend. That user gets the account's
@@ -34,8 +34,8 @@ pub struct RelinkBackend {
 impl Operation for RelinkBackend {
     const NAME: &str = "source.relink";
     const ROUTE: Route = Route::post("/auth-backends/{host}/{name}/relink").local();
-    const NEEDS: Needs = Needs::Owner;
-    const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl, Effect::Outbound];
+    const PERMISSION: Permission = Permission::Owner;
+    const EFFECTS: &[Effect] = &[Effect::PersistentAccess, Effect::FullControl, Effect::Outbound];
     type Output = u64;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -50,7 +50,7 @@ impl Operation for RelinkBackend {
 
     async fn run(self, cx: Call<'_>) -> Result<u64, OpsError> {
         let settings = load_settings(cx).await?;
-        find(&settings.by_host(), &self.host, &self.name)?;
+        find_backend(&settings.by_host(), &self.host, &self.name)?;
         // This node may not have seen the latest settings yet.
         cx.backends.configure(&settings);
 

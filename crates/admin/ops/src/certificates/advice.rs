@@ -38,7 +38,7 @@ impl HostCertificate {
     #[must_use]
     pub fn covers(&self, name: &str) -> bool {
         let names = self.chain.first().into_iter().flat_map(|leaf| &leaf.names);
-        names.into_iter().any(|known| covers(known, name))
+        names.into_iter().any(|pattern| covers(pattern, name))
     }
 
     /// Returns the number of days until expiry (negative once expired), or `None` if there is no certificate.
@@ -57,7 +57,7 @@ impl HostCertificate {
         let expiries = self
             .chain
             .iter()
-            .map(|it| Expiry::new(it.not_before, it.not_after, is_acme));
+            .map(|certificate| Expiry::new(certificate.not_before, certificate.not_after, is_acme));
         expiries
             .map(|expiry| expiry.severity(now))
             .max()
@@ -78,7 +78,10 @@ impl HostCertificate {
             );
             advice.push((Severity::Bad, message));
         }
-        advice.extend(self.uncovered().map(|message| (Severity::Warn, message)));
+        advice.extend(
+            self.uncovered_services_warning()
+                .map(|message| (Severity::Warn, message)),
+        );
         match &self.trust {
             ChainTrust::Complete => {}
             ChainTrust::SelfSigned => advice.push((
@@ -104,7 +107,7 @@ impl HostCertificate {
     /// Returns a warning about service domains that the certificate does not cover.
     ///
     /// Skipped for self-signed certificates, which remote servers reject anyway.
-    fn uncovered(&self) -> Option<Text> {
+    fn uncovered_services_warning(&self) -> Option<Text> {
         if self.uncovered_services.is_empty() || self.trust == ChainTrust::SelfSigned {
             return None;
         }
@@ -132,8 +135,8 @@ impl HostCertificate {
                 text!("no certificate for this host: clients are offered a different certificate and will reject it");
             return (Severity::Bad, message);
         };
-        let is_early = self.chain.iter().any(|certificate| now < certificate.not_before);
-        if is_early {
+        let is_not_yet_valid = self.chain.iter().any(|certificate| now < certificate.not_before);
+        if is_not_yet_valid {
             return (Severity::Bad, text!("not valid yet: check this machine's clock"));
         }
         let severity = self.expiry_severity(now);
@@ -162,14 +165,14 @@ mod tests {
     }
 
     fn check(days: i64, covers_host: bool, trust: ChainTrust, expected: (Severity, &str)) {
-        let fact = CertificateFacts {
+        let leaf = CertificateFacts {
             not_before: in_days(-1),
             not_after: in_days(days),
             ..CertificateFacts::default()
         };
         let host = HostCertificate {
             host: "example.org".to_owned(),
-            chain: vec![fact],
+            chain: vec![leaf],
             covers_host,
             trust,
             ..HostCertificate::default()

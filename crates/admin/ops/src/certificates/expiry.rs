@@ -26,13 +26,17 @@ impl Expiry {
     #[must_use]
     pub fn new(not_before: Timestamp, not_after: Timestamp, is_acme: bool) -> Self {
         let lifetime = not_after.duration_since(not_before);
-        let before_end = |usual: SignedDuration, divisor: i32| {
-            let before = if is_acme { usual.min(lifetime / divisor) } else { usual };
-            not_after.checked_sub(before).unwrap_or(not_after)
+        let threshold = |default_margin: SignedDuration, divisor: i32| {
+            let margin = if is_acme {
+                default_margin.min(lifetime / divisor)
+            } else {
+                default_margin
+            };
+            not_after.checked_sub(margin).unwrap_or(not_after)
         };
         Self {
-            warns_at: before_end(WARN_BEFORE, 4),
-            urgent_at: before_end(URGENT_BEFORE, 10),
+            warns_at: threshold(WARN_BEFORE, 4),
+            urgent_at: threshold(URGENT_BEFORE, 10),
         }
     }
 

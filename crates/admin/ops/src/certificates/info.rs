@@ -25,7 +25,7 @@ pub struct HostCertificate {
     /// Whether the chain leads to a trusted CA.
     pub trust: ChainTrust,
     /// Pending certificate signing request (CSR), if any.
-    pub request: Option<RequestInfo>,
+    pub request: Option<PendingCsr>,
     /// The host's service domains that the certificate does not cover. Computed locally, not sent between nodes.
     #[serde(skip)]
     pub uncovered_services: Vec<String>,
@@ -38,14 +38,14 @@ pub enum CertificateSource {
     /// Automatically generated and self-signed.
     #[default]
     #[serde(rename = "made")]
-    Made,
+    Generated,
     /// Imported by an administrator, or self-signed at their request.
     #[serde(rename = "put-in")]
-    PutIn,
+    Imported,
     /// Loaded from a file named in the configuration, and only changeable there. Holds the location of that setting: a
     /// file and line, environment variable or flag.
     Configuration(String),
-    /// Obtained automatically through ACME (RFC 8555). Nodes report these as [`CertificateSource::PutIn`]; only the
+    /// Obtained automatically through ACME (RFC 8555). Nodes report these as [`CertificateSource::Imported`]; only the
     /// database distinguishes the two.
     Acme,
 }
@@ -96,7 +96,7 @@ pub struct CertificateFacts {
 
 /// A pending certificate signing request (CSR).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RequestInfo {
+pub struct PendingCsr {
     /// PEM-encoded CSR (RFC 2986) to submit to the CA.
     pub pem: String,
     /// Creation time.
@@ -231,10 +231,10 @@ pub struct CertificateRejection {
 impl CertificateRejection {
     /// Creates an error for `field`.
     #[must_use]
-    pub fn new(field: &str, why: impl Into<Text>) -> Self {
+    pub fn new(field: &str, reason: impl Into<Text>) -> Self {
         Self {
             field: field.to_owned(),
-            why: why.into(),
+            why: reason.into(),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Inspecting and clearing clustered caches.
 
-use super::{CacheInfo, nodes::existing_node};
+use super::{CacheInfo, nodes::require_node};
 use crate::operation::micros;
 use crate::operation::prelude::*;
 
@@ -21,7 +21,7 @@ pub struct CacheList {
 impl Operation for ListCaches {
     const NAME: &str = "cache.list";
     const ROUTE: Route = Route::get("/cluster/nodes/{node}/caches");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = CacheList;
 
@@ -31,10 +31,10 @@ impl Operation for ListCaches {
         let mut caches = if cx.clustering.node() == Some(node) {
             live.caches()
         } else {
-            existing_node(cx, node).await?;
-            live.caches_of(node)
+            require_node(cx, node).await?;
+            live.peer_caches(node)
                 .await
-                .map_err(|why| OpsError::node_unreachable(node, why))?
+                .map_err(|reason| OpsError::node_unreachable(node, reason))?
         };
         caches.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(CacheList { caches })
@@ -112,7 +112,7 @@ pub struct EntriesPage {
 impl Operation for ListCacheEntries {
     const NAME: &str = "cache.entries";
     const ROUTE: Route = Route::get("/cluster/nodes/{node}/caches/{cache}");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = EntryPage;
 
@@ -120,7 +120,7 @@ impl Operation for ListCacheEntries {
         let node = self.node;
         let size = self.page.size()?;
         if cx.clustering.node() != Some(node) {
-            existing_node(cx, node).await?;
+            require_node(cx, node).await?;
         }
         let filter = EntriesFilter {
             cache: self.cache.clone(),
@@ -128,8 +128,8 @@ impl Operation for ListCacheEntries {
             after: self.page.after,
             limit: size + 1,
         };
-        let page = cx.clustering.live.entries(node, filter).await;
-        let page = page.map_err(|why| OpsError::node_unreachable(node, why))?;
+        let page = cx.clustering.live.cache_entries(node, filter).await;
+        let page = page.map_err(|reason| OpsError::node_unreachable(node, reason))?;
         let EntriesPage { total, mut entries, .. } = page.ok_or(OpsError::NoCache(self.cache))?;
         let next = truncate_page(&mut entries, size).map(|entry| entry.key.clone());
         Ok(EntryPage { entries, total, next })
@@ -153,7 +153,7 @@ pub struct Cleared {
 impl Operation for ClearCache {
     const NAME: &str = "cache.clear";
     const ROUTE: Route = Route::delete("/cluster/caches/{cache}");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = Cleared;
 
@@ -172,10 +172,10 @@ impl Operation for ClearCache {
         let CacheInfo { name, kept, .. } = cache.ok_or(OpsError::NoCache(self.cache))?;
         // `kept` holds the reason why this cache must not be cleared, if there is one.
         let cleared = match kept {
-            Some(why) => Err(why),
-            None => cx.clustering.live.clear(name.clone()).await,
+            Some(reason) => Err(reason),
+            None => cx.clustering.live.clear_cache(name.clone()).await,
         };
-        let cleared_entries = cleared.map_err(|why| OpsError::NotCleared { name, why })?;
+        let cleared_entries = cleared.map_err(|reason| OpsError::CacheNotCleared { name, reason })?;
         Ok(Cleared { cleared_entries })
     }
 }

@@ -25,20 +25,20 @@ const MINUTE_MICROS: i64 = 60 * 1_000_000;
 
 impl FailedNode {
     /// Returns the failed peers, sorted by name. A node that shut down cleanly has deregistered and is not included.
-    pub(super) fn detect(servers: &[RegisteredNode], here: &LocalClusterState, now: Timestamp) -> Vec<Self> {
-        let peers = servers.iter().filter(|server| Some(server.id) != here.node);
-        let failed = peers.filter_map(|server| {
+    pub(super) fn detect(nodes: &[RegisteredNode], local: &LocalClusterState, now: Timestamp) -> Vec<Self> {
+        let peers = nodes.iter().filter(|node_row| Some(node_row.id) != local.node);
+        let failed = peers.filter_map(|node_row| {
             // While the database cannot be written to, and shortly afterward, every node's heartbeat looks stale. A
             // peer that is still a cluster member has therefore not failed, whatever its heartbeat says.
-            let is_live_member = here.node_status == NodeStatus::Member && here.member(server.id).is_some();
-            let is_silent = is_silent(server) && !is_live_member;
+            let is_live_member = local.node_status == NodeStatus::Member && local.member(node_row.id).is_some();
+            let is_silent = is_silent(node_row) && !is_live_member;
             let since = now
                 .as_microsecond()
-                .saturating_sub(server.silent_millis.saturating_mul(1000));
-            (is_silent || server.state.node_status == NodeStatus::Fenced).then(|| Self {
-                node: server.id,
-                name: server.name.clone(),
-                link_name: link_name(server, servers),
+                .saturating_sub(node_row.silent_millis.saturating_mul(1000));
+            (is_silent || node_row.state.node_status == NodeStatus::Fenced).then(|| Self {
+                node: node_row.id,
+                name: node_row.name.clone(),
+                link_name: link_name(node_row, nodes),
                 silent_since: is_silent.then(|| time(since - since.rem_euclid(MINUTE_MICROS))),
             })
         });
@@ -54,7 +54,7 @@ mod tests {
 
     use super::*;
 
-    fn server(id: u64, node_status: NodeStatus, silent_millis: i64) -> RegisteredNode {
+    fn registered_node(id: u64, node_status: NodeStatus, silent_millis: i64) -> RegisteredNode {
         RegisteredNode {
             id,
             server_key: String::new(),
@@ -67,38 +67,37 @@ mod tests {
                 node_status,
                 addresses: Vec::new(),
             },
-            known_millis: 0,
+            age_millis: 0,
             silent_millis,
-            slowness: None,
+            slowdown: None,
         }
     }
 
     /// `expected` is `None` if the node has not failed. Otherwise it holds `silent_since` in microseconds.
-    fn check(server: &RegisteredNode, expected: Option<Option<i64>>) {
-        let here = LocalClusterState::standalone(Some(1));
-        let failed = FailedNode::detect(
-            std::slice::from_ref(server),
-            &here,
-            time(10 * MINUTE_MICROS + 5_000_000),
-        );
+    fn check(node: &RegisteredNode, expected: Option<Option<i64>>) {
+        let local = LocalClusterState::standalone(Some(1));
+        let failed = FailedNode::detect(std::slice::from_ref(node), &local, time(10 * MINUTE_MICROS + 5_000_000));
         let since = failed
             .first()
             .map(|failed| failed.silent_since.map(Timestamp::as_microsecond));
-        assert_eq!(since, expected, "{server:?}");
+        assert_eq!(since, expected, "{node:?}");
     }
 
     #[test]
     fn silent_or_fenced_peer_counts_as_failed() {
-        check(&server(2, NodeStatus::Member, 0), None);
-        check(&server(2, NodeStatus::Member, 3_999), None);
-        check(&server(2, NodeStatus::Member, 4_000), Some(Some(10 * MINUTE_MICROS)));
+        check(&registered_node(2, NodeStatus::Member, 0), None);
+        check(&registered_node(2, NodeStatus::Member, 3_999), None);
         check(
-            &server(2, NodeStatus::Standalone, 125_000),
+            &registered_node(2, NodeStatus::Member, 4_000),
+            Some(Some(10 * MINUTE_MICROS)),
+        );
+        check(
+            &registered_node(2, NodeStatus::Standalone, 125_000),
             Some(Some(8 * MINUTE_MICROS)),
         );
-        check(&server(2, NodeStatus::Fenced, 0), Some(None));
-        check(&server(2, NodeStatus::Joining, 0), None);
-        check(&server(2, NodeStatus::Draining, 0), None);
-        check(&server(1, NodeStatus::Member, 60_000), None);
+        check(&registered_node(2, NodeStatus::Fenced, 0), Some(None));
+        check(&registered_node(2, NodeStatus::Joining, 0), None);
+        check(&registered_node(2, NodeStatus::Draining, 0), None);
+        check(&registered_node(1, NodeStatus::Member, 60_000), None);
     }
 }

@@ -5,9 +5,9 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use base::jobs::{Done, HOUR, Job};
+use base::jobs::{HOUR, Job, JobSuccess};
 use i18n::StaticText;
-use storage::{OutageCause, Slowness, Storage};
+use storage::{OutageCause, Slowdown, Storage};
 
 use super::{FailedNode, NodeMetrics, OutageTime, info::SILENT_MILLIS};
 use crate::{cluster::Clustering, operation::prelude::*};
@@ -35,22 +35,24 @@ pub struct NodeHistory {
 impl Operation for ShowNodeHistory {
     const NAME: &str = "cluster.node.history";
     const ROUTE: Route = Route::get("/cluster/nodes/{node}/metrics");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = NodeHistory;
 
     async fn run(self, cx: Call<'_>) -> Result<NodeHistory, OpsError> {
-        let server = cx
+        let node = cx
             .storage
             .cluster()
             .nodes()
             .await?
             .into_iter()
-            .find(|server| server.id == self.node);
-        let key = server
-            .ok_or_else(|| OpsError::NoNode(self.node.to_string()))?
-            .server_key;
-        let samples = cx.storage.node_history().since(&key, cx.storage.days_ago(1)).await?;
+            .find(|node| node.id == self.node);
+        let key = node.ok_or_else(|| OpsError::NoNode(self.node.to_string()))?.server_key;
+        let samples = cx
+            .storage
+            .node_history()
+            .samples_since(&key, cx.storage.days_ago(1))
+            .await?;
         Ok(NodeHistory {
             metrics: samples.iter().map(NodeMetrics::from_sample).collect(),
         })
@@ -82,14 +84,16 @@ pub struct ClusterHistory {
 
 impl Operation for ReadHistory {
     const NAME: &str = "cluster.history";
-    const NEEDS: Needs = ShowNodeHistory::NEEDS;
+    const PERMISSION: Permission = ShowNodeHistory::PERMISSION;
     const EFFECTS: &[Effect] = &[];
     type Output = ClusterHistory;
 
     async fn run(self, cx: Call<'_>) -> Result<ClusterHistory, OpsError> {
         let history = cx.storage.node_history();
         let until = cx.storage.now();
-        let first = history.first_since(until - self.span.min(HISTORY_RETENTION)).await?;
+        let first = history
+            .first_sample_time(until - self.span.min(HISTORY_RETENTION))
+            .await?;
         let from = first.unwrap_or(until).min(until - 10 * SAMPLE_INTERVAL);
         let minutes = (until.duration_since(from).unsigned_abs() / CHART_POINTS)
             .as_secs()
@@ -100,19 +104,19 @@ impl Operation for ReadHistory {
         let registered = cx.storage.cluster().nodes().await?;
         // A stopped node is no longer registered, so take its name from its outages.
         let former = outages.iter().rev().map(|outage| (&outage.server_key, &outage.name));
-        let current = registered.iter().map(|server| (&server.server_key, &server.name));
+        let current = registered.iter().map(|node| (&node.server_key, &node.name));
         let names: BTreeMap<&String, &String> = former.chain(current).collect();
 
-        let mut servers = BTreeMap::<String, Vec<NodeMetrics>>::new();
+        let mut nodes = BTreeMap::<String, Vec<NodeMetrics>>::new();
         for (key, sample) in history.averages(from, until, step).await? {
             let name = names.get(&key).map_or_else(|| key.clone(), |name| (*name).clone());
-            servers.entry(name).or_default().push(NodeMetrics::from_sample(&sample));
+            nodes.entry(name).or_default().push(NodeMetrics::from_sample(&sample));
         }
         Ok(ClusterHistory {
             from,
             until,
             step,
-            servers,
+            servers: nodes,
             outages: outages.into_iter().map(OutageTime::from).collect(),
         })
     }
@@ -120,12 +124,12 @@ impl Operation for ReadHistory {
 
 /// Records this node's metrics history.
 #[derive(Clone)]
-pub struct History {
+pub struct HistoryRecorder {
     storage: Storage,
     server_key: String,
 }
 
-impl History {
+impl HistoryRecorder {
     /// Creates a recorder for the node identified by `server_key`, which, unlike the node ID, survives restarts.
     #[must_use]
     pub fn new(storage: Storage, server_key: String) -> Self {
@@ -148,9 +152,9 @@ impl History {
     /// Fails on a database error.
     #[crate::boxed]
     pub async fn record_outages(&self, failed: &[FailedNode]) -> Result<(), OpsError> {
-        let cause = |server: &FailedNode| match server.silent_since {
-            Some(_) => (server.node, OutageCause::Failed),
-            None => (server.node, OutageCause::CutOff),
+        let cause = |node: &FailedNode| match node.silent_since {
+            Some(_) => (node.node, OutageCause::Failed),
+            None => (node.node, OutageCause::Partitioned),
         };
         let failed: Vec<_> = failed.iter().map(cause).collect();
         Ok(self
@@ -165,8 +169,8 @@ impl History {
     /// # Errors
     /// Fails on a database error.
     #[crate::boxed]
-    pub async fn set_slowness(&self, slowness: Option<Slowness>) -> Result<(), OpsError> {
-        Ok(self.storage.cluster().set_slowness(&self.server_key, slowness).await?)
+    pub async fn set_slowness(&self, slowness: Option<Slowdown>) -> Result<(), OpsError> {
+        Ok(self.storage.cluster().set_slowdown(&self.server_key, slowness).await?)
     }
 }
 
@@ -182,7 +186,7 @@ impl Clustering {
                     .node_history()
                     .prune(storage.clock().cutoff(HISTORY_RETENTION))
                     .await?;
-                Ok(Done::quietly())
+                Ok(JobSuccess::without_summary())
             },
         )
     }

@@ -2,7 +2,7 @@
 
 use storage::{NodeStatus, RegisteredNode};
 
-use super::{FailedNode, HEARTBEAT_TIMEOUT, LocalClusterState, Slow, SlowNode, names::link_name, slow::slowness};
+use super::{FailedNode, HEARTBEAT_TIMEOUT, LocalClusterState, Slow, SlowNode, names::link_name, slow::slow_status};
 use crate::operation::prelude::*;
 
 /// A node registered in the shared database.
@@ -82,8 +82,8 @@ pub(super) const SILENT_MILLIS: i64 = 4_000;
 
 /// Returns whether a node's heartbeat has timed out.
 #[must_use]
-pub fn is_silent(server: &RegisteredNode) -> bool {
-    server.silent_millis >= SILENT_MILLIS
+pub fn is_silent(node: &RegisteredNode) -> bool {
+    node.silent_millis >= SILENT_MILLIS
 }
 
 impl Node {
@@ -94,58 +94,58 @@ impl Node {
     }
 
     /// Combines a node's database row with the local view of the cluster. `all` is used to detect duplicate names.
-    pub(super) fn new(server: &RegisteredNode, here: &LocalClusterState, all: &[RegisteredNode]) -> Self {
-        let member = here.member(server.id);
+    pub(super) fn new(node: &RegisteredNode, local: &LocalClusterState, all: &[RegisteredNode]) -> Self {
+        let member = local.member(node.id);
         Self {
-            state: state(server, here),
-            senior: here.leader == Some(server.id),
+            state: node_state(node, local),
+            senior: local.leader == Some(node.id),
             sessions: member.map(|member| member.sessions),
             joined_at: member.and_then(|member| member.joined_at),
-            id: server.id,
-            name: server.name.clone(),
-            link_name: link_name(server, all),
-            addresses: server.state.addresses.clone(),
+            id: node.id,
+            name: node.name.clone(),
+            link_name: link_name(node, all),
+            addresses: node.state.addresses.clone(),
             voter: member.map(|member| member.is_voter),
-            up_secs: secs(server.known_millis),
-            silent_secs: secs(server.silent_millis),
-            slow: slowness(server, here),
-            version: server.version.clone(),
+            up_secs: millis_to_secs(node.age_millis),
+            silent_secs: millis_to_secs(node.silent_millis),
+            slow: slow_status(node, local),
+            version: node.version.clone(),
         }
     }
 }
 
 impl ClusterSummary {
     /// Builds a summary from the local state and the node list, which was read at `read_at`.
-    pub(super) fn new(here: LocalClusterState, servers: &[RegisteredNode], read_at: Timestamp) -> Self {
-        let leader = here.leader.map(|leader| {
-            let named = servers.iter().find(|server| server.id == leader);
-            named.map_or_else(|| format!("node {leader}"), |server| server.name.clone())
+    pub(super) fn new(local: LocalClusterState, nodes: &[RegisteredNode], read_at: Timestamp) -> Self {
+        let leader = local.leader.map(|leader| {
+            let named = nodes.iter().find(|node_row| node_row.id == leader);
+            named.map_or_else(|| format!("node {leader}"), |node_row| node_row.name.clone())
         });
-        let failed = FailedNode::detect(servers, &here, read_at);
-        let has_failed = |node: u64| failed.iter().any(|server| server.node == node);
+        let failed = FailedNode::detect(nodes, &local, read_at);
+        let has_failed = |node: u64| failed.iter().any(|node_row| node_row.node == node);
         Self {
-            state: here.node_status.into(),
-            members: here.members.iter().filter(|member| !has_failed(member.node)).count(),
+            state: local.node_status.into(),
+            members: local.members.iter().filter(|member| !has_failed(member.node)).count(),
             leader,
-            slow: SlowNode::detect(servers, &here),
-            problem: here.problem,
+            slow: SlowNode::detect(nodes, &local),
+            problem: local.problem,
             failed,
         }
     }
 }
 
-fn secs(millis: i64) -> u64 {
+fn millis_to_secs(millis: i64) -> u64 {
     u64::try_from(millis / 1000).unwrap_or(0)
 }
 
 /// Returns a node's state. For this node, the local state is used because it is fresher than the database.
-fn state(server: &RegisteredNode, here: &LocalClusterState) -> NodeState {
-    if here.node == Some(server.id) {
-        here.node_status.into()
-    } else if is_silent(server) {
+fn node_state(node: &RegisteredNode, local: &LocalClusterState) -> NodeState {
+    if local.node == Some(node.id) {
+        local.node_status.into()
+    } else if is_silent(node) {
         NodeState::Silent
     } else {
-        server.state.node_status.into()
+        node.state.node_status.into()
     }
 }
 
@@ -184,7 +184,7 @@ mod tests {
 
     use super::*;
 
-    fn server(id: u64, node_status: NodeStatus, silent_millis: i64) -> RegisteredNode {
+    fn registered_node(id: u64, node_status: NodeStatus, silent_millis: i64) -> RegisteredNode {
         RegisteredNode {
             id,
             server_key: String::new(),
@@ -197,38 +197,47 @@ mod tests {
                 node_status,
                 addresses: Vec::new(),
             },
-            known_millis: 0,
+            age_millis: 0,
             silent_millis,
-            slowness: None,
+            slowdown: None,
         }
     }
 
-    fn check(server: &RegisteredNode, expected: NodeState) {
-        let here = LocalClusterState {
+    fn check(node: &RegisteredNode, expected: NodeState) {
+        let local = LocalClusterState {
             node_status: NodeStatus::Fenced,
             ..LocalClusterState::standalone(Some(1))
         };
-        assert_eq!(state(server, &here), expected, "{server:?}");
+        assert_eq!(node_state(node, &local), expected, "{node:?}");
     }
 
     #[test]
     fn peer_keeps_last_state_until_heartbeat_times_out() {
-        check(&server(2, NodeStatus::Member, 0), NodeState::Member);
-        check(&server(2, NodeStatus::Member, SILENT_MILLIS - 1), NodeState::Member);
-        check(&server(2, NodeStatus::Member, SILENT_MILLIS), NodeState::Silent);
-        check(&server(2, NodeStatus::Unknown, 0), NodeState::Unknown);
+        check(&registered_node(2, NodeStatus::Member, 0), NodeState::Member);
+        check(
+            &registered_node(2, NodeStatus::Member, SILENT_MILLIS - 1),
+            NodeState::Member,
+        );
+        check(
+            &registered_node(2, NodeStatus::Member, SILENT_MILLIS),
+            NodeState::Silent,
+        );
+        check(&registered_node(2, NodeStatus::Unknown, 0), NodeState::Unknown);
     }
 
     #[test]
     fn local_state_overrides_database_for_this_node() {
-        check(&server(1, NodeStatus::Member, 0), NodeState::Fenced);
-        check(&server(1, NodeStatus::Member, SILENT_MILLIS), NodeState::Fenced);
+        check(&registered_node(1, NodeStatus::Member, 0), NodeState::Fenced);
+        check(
+            &registered_node(1, NodeStatus::Member, SILENT_MILLIS),
+            NodeState::Fenced,
+        );
     }
 
     #[test]
     fn slowness_is_stored_for_peers_and_local_for_this_node() {
-        let slow = Some(storage::Slowness {
-            cause: storage::SlowCause::Database,
+        let slow = Some(storage::Slowdown {
+            cause: storage::SlowdownCause::Database,
             since: time(7),
         });
         for (id, silent_millis, stored, local, expected) in [
@@ -238,35 +247,35 @@ mod tests {
             (1, 0, slow, None, None),
             (1, SILENT_MILLIS, None, slow, slow),
         ] {
-            let here = LocalClusterState {
+            let local_state = LocalClusterState {
                 slowness: local,
                 ..LocalClusterState::standalone(Some(1))
             };
-            let servers = [RegisteredNode {
-                slowness: stored,
-                ..server(id, NodeStatus::Member, silent_millis)
+            let nodes = [RegisteredNode {
+                slowdown: stored,
+                ..registered_node(id, NodeStatus::Member, silent_millis)
             }];
             assert_eq!(
-                Node::new(&servers[0], &here, &servers).slow,
+                Node::new(&nodes[0], &local_state, &nodes).slow,
                 expected.map(Slow::from),
-                "{servers:?}"
+                "{nodes:?}"
             );
-            let summary = ClusterSummary::new(here, &servers, Timestamp::UNIX_EPOCH);
+            let summary = ClusterSummary::new(local_state, &nodes, Timestamp::UNIX_EPOCH);
             assert_eq!(
-                summary.slow.first().map(|server| server.slowness),
+                summary.slow.first().map(|node| node.slowness),
                 expected.map(Slow::from),
-                "{servers:?}"
+                "{nodes:?}"
             );
         }
     }
 
     #[test]
     fn failed_node_is_removable_after_ten_seconds() {
-        let here = LocalClusterState::standalone(Some(1));
+        let local = LocalClusterState::standalone(Some(1));
         for (id, silent_millis, expected) in [(2, 0, false), (2, 9_999, false), (2, 10_000, true), (1, 10_000, false)] {
-            let server = server(id, NodeStatus::Standalone, silent_millis);
-            let info = Node::new(&server, &here, std::slice::from_ref(&server));
-            assert_eq!(info.is_removable(), expected, "{server:?}");
+            let node = registered_node(id, NodeStatus::Standalone, silent_millis);
+            let info = Node::new(&node, &local, std::slice::from_ref(&node));
+            assert_eq!(info.is_removable(), expected, "{node:?}");
         }
     }
 }

@@ -5,20 +5,20 @@ use std::{net::IpAddr, pin::Pin};
 use i18n::{Text, text};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use storage::{NodeStatus, Slowness};
+use storage::{NodeStatus, Slowdown};
 use utoipa::ToSchema;
 
 use super::{EntriesFilter, EntriesPage, NodeReport};
 use crate::{
     certificates::{CertificateAction, CertificateRejection, CertificateResponse},
     server::{JobInfo, LogFilter, LogLevelChange, LogPage},
-    sessions::{Announcement, Inspected, Inspection, SessionFilter, SessionList},
+    sessions::{Announcement, InspectionRequest, InspectionState, SessionFilter, SessionList},
 };
 
 /// Access to the running cluster.
 ///
 /// `Text` errors are sentence fragments, meant to be embedded in a message to the administrator.
-pub trait ClusterLive: Send + Sync {
+pub trait ClusterControl: Send + Sync {
     /// Returns this node's current cluster state.
     fn local_state(&self) -> LocalClusterState;
 
@@ -26,27 +26,27 @@ pub trait ClusterLive: Send + Sync {
     fn caches(&self) -> Vec<CacheInfo>;
 
     /// Fetches a peer's clustered caches.
-    fn caches_of(&self, node: u64) -> NodeReply<'_, Result<Vec<CacheInfo>, Text>>;
+    fn peer_caches(&self, node: u64) -> NodeReply<'_, Result<Vec<CacheInfo>, Text>>;
 
-    /// Fetches a report from `node`, or from every node if `None`. Set `is_recent` to include the last few minutes of
+    /// Fetches a report from `node`, or from every node if `None`. Set `include_recent` to include the last few minutes of
     /// metrics.
-    fn reports(&self, node: Option<u64>, is_recent: bool) -> NodeReplies<'_, NodeReport>;
+    fn reports(&self, node: Option<u64>, include_recent: bool) -> NodeReplies<'_, NodeReport>;
 
     /// Fetches cache entries from a node. Returns `None` if it has no such cache.
-    fn entries(&self, node: u64, filter: EntriesFilter) -> NodeReply<'_, Result<Option<EntriesPage>, Text>>;
+    fn cache_entries(&self, node: u64, filter: EntriesFilter) -> NodeReply<'_, Result<Option<EntriesPage>, Text>>;
 
     /// Clears a cache on all nodes. Returns the number of entries removed.
-    fn clear(&self, cache: String) -> NodeReply<'_, Result<u64, Text>>;
+    fn clear_cache(&self, cache: String) -> NodeReply<'_, Result<u64, Text>>;
 
     /// Clears an IP address's failed logins on all nodes, lifting its lockout.
     fn clear_failed_logins(&self, address: IpAddr) -> NodeReplies<'_, ()>;
 
     /// Sends an announcement to the sessions on `node`, or on every node if `None`. Returns each node's recipient
     /// count.
-    fn announce(&self, node: Option<u64>, what: Announcement) -> NodeReplies<'_, u64>;
+    fn announce(&self, node: Option<u64>, announcement: Announcement) -> NodeReplies<'_, u64>;
 
     /// Sends a request to inspect a session to all nodes. Only the node that has the session returns a result.
-    fn inspect(&self, inspection: Inspection) -> NodeReplies<'_, Option<Inspected>>;
+    fn inspect(&self, inspection: InspectionRequest) -> NodeReplies<'_, Option<InspectionState>>;
 
     /// Lists the sessions on `node`, or on every node if `None`.
     fn sessions(
@@ -86,7 +86,7 @@ pub trait ClusterLive: Send + Sync {
     /// Starts draining a node, which hands its sessions over to its peers and then stops or restarts.
     ///
     /// Resolves as soon as draining has started.
-    fn drain(&self, node: u64, then: AfterDrain) -> NodeReply<'_, Result<(), Text>>;
+    fn drain(&self, node: u64, after_drain: AfterDrain) -> NodeReply<'_, Result<(), Text>>;
 }
 
 /// A pending reply from one or more nodes, subject to a timeout.
@@ -113,7 +113,7 @@ pub struct LocalClusterState {
     /// Node ID, assigned at each start. `None` if the server is not running.
     pub node: Option<u64>,
     /// Cluster ID, which is never reused.
-    pub group: Option<String>,
+    pub cluster_id: Option<String>,
     /// ID of the leader, which runs cluster-wide tasks.
     pub leader: Option<u64>,
     /// Explains why this node has not joined even though clustering is enabled.
@@ -123,7 +123,7 @@ pub struct LocalClusterState {
     /// Nodes whose join attempts this node rejected in the last hour.
     pub rejected: Vec<RejectedNode>,
     /// Set while this node is slow.
-    pub slowness: Option<Slowness>,
+    pub slowness: Option<Slowdown>,
 }
 
 /// A node whose attempt to join was rejected.
@@ -187,7 +187,7 @@ const NO_SERVER: Text = text!("no server is running on this data directory");
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NoCluster;
 
-impl ClusterLive for NoCluster {
+impl ClusterControl for NoCluster {
     fn local_state(&self) -> LocalClusterState {
         LocalClusterState::standalone(None)
     }
@@ -196,19 +196,19 @@ impl ClusterLive for NoCluster {
         Vec::new()
     }
 
-    fn caches_of(&self, _node: u64) -> NodeReply<'_, Result<Vec<CacheInfo>, Text>> {
+    fn peer_caches(&self, _node: u64) -> NodeReply<'_, Result<Vec<CacheInfo>, Text>> {
         Box::pin(std::future::ready(Err(NO_SERVER)))
     }
 
-    fn reports(&self, _node: Option<u64>, _is_recent: bool) -> NodeReplies<'_, NodeReport> {
+    fn reports(&self, _node: Option<u64>, _include_recent: bool) -> NodeReplies<'_, NodeReport> {
         Box::pin(std::future::ready(Vec::new()))
     }
 
-    fn entries(&self, _node: u64, _filter: EntriesFilter) -> NodeReply<'_, Result<Option<EntriesPage>, Text>> {
+    fn cache_entries(&self, _node: u64, _filter: EntriesFilter) -> NodeReply<'_, Result<Option<EntriesPage>, Text>> {
         Box::pin(std::future::ready(Err(NO_SERVER)))
     }
 
-    fn clear(&self, _cache: String) -> NodeReply<'_, Result<u64, Text>> {
+    fn clear_cache(&self, _cache: String) -> NodeReply<'_, Result<u64, Text>> {
         Box::pin(std::future::ready(Err(NO_SERVER)))
     }
 
@@ -216,11 +216,11 @@ impl ClusterLive for NoCluster {
         Box::pin(std::future::ready(Vec::new()))
     }
 
-    fn announce(&self, _node: Option<u64>, _what: Announcement) -> NodeReplies<'_, u64> {
+    fn announce(&self, _node: Option<u64>, _announcement: Announcement) -> NodeReplies<'_, u64> {
         Box::pin(std::future::ready(Vec::new()))
     }
 
-    fn inspect(&self, _inspection: Inspection) -> NodeReplies<'_, Option<Inspected>> {
+    fn inspect(&self, _inspection: InspectionRequest) -> NodeReplies<'_, Option<InspectionState>> {
         Box::pin(std::future::ready(Vec::new()))
     }
 
@@ -252,9 +252,9 @@ impl ClusterLive for NoCluster {
         Box::pin(std::future::pending())
     }
 
-    fn drain(&self, _node: u64, _then: AfterDrain) -> NodeReply<'_, Result<(), Text>> {
-        let why = text!("no server is running on this data directory; run this command where a server is running");
-        Box::pin(std::future::ready(Err(why)))
+    fn drain(&self, _node: u64, _after_drain: AfterDrain) -> NodeReply<'_, Result<(), Text>> {
+        let reason = text!("no server is running on this data directory; run this command where a server is running");
+        Box::pin(std::future::ready(Err(reason)))
     }
 }
 
@@ -265,7 +265,7 @@ impl LocalClusterState {
         Self {
             node_status: NodeStatus::Standalone,
             node,
-            group: None,
+            cluster_id: None,
             leader: None,
             problem: None,
             members: Vec::new(),

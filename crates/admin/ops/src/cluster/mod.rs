@@ -35,9 +35,9 @@ pub use self::{
     caches::*, failed::*, history::*, info::*, live::*, names::*, nodes::*, outages::*, report::*, slow::*,
     snapshot::*, switch::*,
 };
-use crate::{OpsError, Table, properties::Properties};
+use crate::{OperationTable, OpsError, properties::Properties};
 
-pub(crate) fn declare(table: &mut impl Table) {
+pub(crate) fn declare(table: &mut impl OperationTable) {
     table.add_with_command::<ShowCluster>();
     table.add::<SetClustering>();
     table.add::<ListNodes>();
@@ -58,14 +58,14 @@ pub struct Clustering {
     storage: Storage,
     properties: Properties,
     /// The running cluster.
-    pub live: Arc<dyn ClusterLive>,
+    pub live: Arc<dyn ClusterControl>,
     /// How long to wait for this node to join or leave after clustering is enabled or disabled.
-    timeout: Duration,
+    transition_timeout: Duration,
     /// How long a node must go without a heartbeat before it can be removed.
     dead_after: Duration,
     snapshots: SharedSender,
     summaries: summary::SharedSender,
-    last_nodes: Arc<Mutex<CachedNodes>>,
+    cached_nodes: Arc<Mutex<CachedNodes>>,
 }
 
 /// The node list as last read from the database. It lets the summary keep showing failed and slow nodes while the
@@ -80,7 +80,7 @@ struct CachedNodes {
 
 /// Timeout for joining or leaving the cluster. Forming a cluster takes up to two seconds, or six if a failed node has
 /// to be replaced.
-const SWITCH_TIMEOUT: Duration = Duration::from_secs(10);
+const TRANSITION_TIMEOUT: Duration = Duration::from_secs(10);
 /// A node may be removed once it has sent no heartbeat for this long.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for reading the node list when building a summary.
@@ -89,23 +89,26 @@ const SUMMARY_TIMEOUT: Duration = Duration::from_millis(500);
 impl Clustering {
     /// Creates a view of the cluster formed by the nodes that share `storage`.
     #[must_use]
-    pub fn new(storage: Storage, properties: Properties, live: Arc<dyn ClusterLive>) -> Self {
+    pub fn new(storage: Storage, properties: Properties, live: Arc<dyn ClusterControl>) -> Self {
         Self {
             storage,
             properties,
             live,
-            timeout: SWITCH_TIMEOUT,
+            transition_timeout: TRANSITION_TIMEOUT,
             dead_after: HEARTBEAT_TIMEOUT,
             snapshots: SharedSender::default(),
             summaries: summary::SharedSender::default(),
-            last_nodes: Arc::default(),
+            cached_nodes: Arc::default(),
         }
     }
 
     /// Overrides the timeout for enabling and disabling clustering.
     #[must_use]
-    pub fn with_timeout(self, timeout: Duration) -> Self {
-        Self { timeout, ..self }
+    pub fn with_timeout(self, transition_timeout: Duration) -> Self {
+        Self {
+            transition_timeout,
+            ..self
+        }
     }
 
     /// Overrides how long a node must go without a heartbeat before it can be removed.
@@ -123,27 +126,28 @@ impl Clustering {
     /// Returns whether this node runs cluster-wide work, because it is either the leader or standalone.
     #[must_use]
     pub fn is_leader(&self) -> bool {
-        let here = self.live.local_state();
-        here.node_status == NodeStatus::Standalone || here.node_status == NodeStatus::Member && here.leader == here.node
+        let local = self.live.local_state();
+        local.node_status == NodeStatus::Standalone
+            || local.node_status == NodeStatus::Member && local.leader == local.node
     }
 
     /// Returns the ID, name and URL identifier (see `Node::link_name`) of every node that shares the database.
     ///
     /// If the database is unavailable, returns only this node and the current members.
     pub(crate) async fn named_nodes(&self) -> Vec<(u64, String, String)> {
-        let servers = tokio::time::timeout(SUMMARY_TIMEOUT, self.storage.cluster().nodes()).await;
-        let servers = servers.ok().and_then(Result::ok).unwrap_or_default();
-        let here = self.live.local_state();
-        let named = servers
+        let nodes = tokio::time::timeout(SUMMARY_TIMEOUT, self.storage.cluster().nodes()).await;
+        let nodes = nodes.ok().and_then(Result::ok).unwrap_or_default();
+        let local = self.live.local_state();
+        let named = nodes
             .iter()
-            .map(|server| (server.id, server.name.clone(), link_name(server, &servers)));
+            .map(|node_row| (node_row.id, node_row.name.clone(), link_name(node_row, &nodes)));
         let mut named: Vec<_> = named.collect();
-        for node in here
+        for node in local
             .node
             .into_iter()
-            .chain(here.members.iter().map(|member| member.node))
+            .chain(local.members.iter().map(|member| member.node))
         {
-            if named.iter().all(|(known, ..)| *known != node) {
+            if named.iter().all(|(id, ..)| *id != node) {
                 named.push((node, storage::node_name(node), node.to_string()));
             }
         }
@@ -160,42 +164,42 @@ impl Clustering {
             .ok_or(OpsError::NotRunning)
     }
 
-    async fn status_of(
+    async fn build_status(
         &self,
-        here: &LocalClusterState,
-        servers: &Result<Vec<RegisteredNode>, StorageError>,
+        local: &LocalClusterState,
+        nodes: &Result<Vec<RegisteredNode>, StorageError>,
     ) -> Cluster {
-        let name_of = |node| {
-            let server = servers.iter().flatten().find(|server| Some(server.id) == node);
-            server.map(|server| server.name.clone())
+        let node_name = |node| {
+            let node_row = nodes.iter().flatten().find(|node_row| Some(node_row.id) == node);
+            node_row.map(|node_row| node_row.name.clone())
         };
-        let stored = match servers {
-            Ok(servers) => self.is_enabled().await.map(|is_enabled| (is_enabled, servers.len())),
+        let stored = match nodes {
+            Ok(nodes) => self.is_enabled().await.map(|is_enabled| (is_enabled, nodes.len())),
             Err(error) => Err(error.clone().into()),
         };
         let reason = self
             .properties
             .validation_error(CLUSTER_ENABLED, "true")
-            .map(|why| why.text());
+            .map(|cause| cause.text());
         Cluster {
             // If the database is unavailable, the node keeps its last known setting.
             enabled: stored
                 .as_ref()
-                .map_or(here.node_status != NodeStatus::Standalone, |(enabled, _)| *enabled),
-            state: here.is_running().then(|| here.node_status.into()),
-            node: here.node,
-            group: here.group.clone(),
-            senior: here.leader,
-            name: name_of(here.node),
-            senior_name: name_of(here.leader),
-            members: here.members.len(),
-            servers: stored.as_ref().ok().map(|(_, servers)| *servers),
+                .map_or(local.node_status != NodeStatus::Standalone, |(enabled, _)| *enabled),
+            state: local.is_running().then(|| local.node_status.into()),
+            node: local.node,
+            group: local.cluster_id.clone(),
+            senior: local.leader,
+            name: node_name(local.node),
+            senior_name: node_name(local.leader),
+            members: local.members.len(),
+            servers: stored.as_ref().ok().map(|(_, nodes)| *nodes),
             database: self.storage.kind().name().to_owned(),
             can_enable: reason.is_none(),
             reason,
-            problem: here.problem.clone().or_else(|| stored.err().map(|error| error.text())),
+            problem: local.problem.clone().or_else(|| stored.err().map(|error| error.text())),
             pending: None,
-            refused: here.rejected.clone(),
+            refused: local.rejected.clone(),
         }
     }
 
@@ -210,47 +214,47 @@ impl Clustering {
     /// Returns a brief cluster status, using a short database timeout. Requires no permissions.
     #[crate::boxed]
     pub async fn summary(&self) -> ClusterSummary {
-        let here = self.live.local_state();
-        if !self.has_nodes_to_report(&here) {
-            return ClusterSummary::new(here, &[], Timestamp::UNIX_EPOCH);
+        let local = self.live.local_state();
+        if !self.has_nodes_to_report(&local) {
+            return ClusterSummary::new(local, &[], Timestamp::UNIX_EPOCH);
         }
-        let servers = tokio::time::timeout(SUMMARY_TIMEOUT, self.storage.cluster().nodes()).await;
-        self.summary_of(here, servers.ok().and_then(Result::ok))
+        let nodes = tokio::time::timeout(SUMMARY_TIMEOUT, self.storage.cluster().nodes()).await;
+        self.build_summary(local, nodes.ok().and_then(Result::ok))
     }
 
     /// Like [`Clustering::summary`], but uses the cached node list instead of querying the database.
     #[must_use]
-    pub fn last_summary(&self) -> ClusterSummary {
-        let here = self.live.local_state();
-        if !self.has_nodes_to_report(&here) {
-            return ClusterSummary::new(here, &[], Timestamp::UNIX_EPOCH);
+    pub fn cached_summary(&self) -> ClusterSummary {
+        let local = self.live.local_state();
+        if !self.has_nodes_to_report(&local) {
+            return ClusterSummary::new(local, &[], Timestamp::UNIX_EPOCH);
         }
-        self.summary_of(here, None)
+        self.build_summary(local, None)
     }
 
     /// Returns whether the summary needs the node list. A node with a private database has no peers to report on.
-    fn has_nodes_to_report(&self, here: &LocalClusterState) -> bool {
-        here.leader.is_some() || here.slowness.is_some() || self.storage.kind().is_shared()
+    fn has_nodes_to_report(&self, local: &LocalClusterState) -> bool {
+        local.leader.is_some() || local.slowness.is_some() || self.storage.kind().is_shared()
     }
 
     /// Builds a summary from the given node list and caches the list. Falls back to the cached list on `None`.
-    fn summary_of(&self, here: LocalClusterState, nodes: Option<Vec<RegisteredNode>>) -> ClusterSummary {
-        let mut last = self.last_nodes.lock().unwrap_or_else(PoisonError::into_inner);
+    fn build_summary(&self, local: LocalClusterState, nodes: Option<Vec<RegisteredNode>>) -> ClusterSummary {
+        let mut cache = self.cached_nodes.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(nodes) = nodes {
             let read_at = self.storage.now();
-            *last = CachedNodes {
+            *cache = CachedNodes {
                 nodes,
                 read_at,
-                node: here.node,
+                node: local.node,
             };
         }
         // This node gets a new ID when it rejoins, and its old row must not be mistaken for a peer.
-        if let (Some(old), Some(new)) = (mem::replace(&mut last.node, here.node), here.node)
-            && let Some(own) = last.nodes.iter_mut().find(|server| server.id == old)
+        if let (Some(old), Some(new)) = (mem::replace(&mut cache.node, local.node), local.node)
+            && let Some(own) = cache.nodes.iter_mut().find(|node_row| node_row.id == old)
         {
             own.id = new;
         }
-        ClusterSummary::new(here, &last.nodes, last.read_at)
+        ClusterSummary::new(local, &cache.nodes, cache.read_at)
     }
 
     /// Waits until this node's state or the cluster membership changes.

@@ -16,21 +16,21 @@ pub struct FindNode {
 
 impl Operation for FindNode {
     const NAME: &str = "cluster.node.find";
-    const NEEDS: Needs = ListNodes::NEEDS;
+    const PERMISSION: Permission = ListNodes::PERMISSION;
     const EFFECTS: &[Effect] = &[];
     type Output = Node;
 
     async fn run(self, cx: Call<'_>) -> Result<Node, OpsError> {
-        let servers = cx.storage.cluster().nodes().await?;
-        let found = match (find_node(servers.clone(), &self.node), self.node.parse()) {
+        let nodes = cx.storage.cluster().nodes().await?;
+        let found = match (find_node(nodes.clone(), &self.node), self.node.parse()) {
             (Err(missing @ OpsError::NoNode(_)), Ok(id)) => {
-                let key = cx.storage.cluster().server_key_of(id).await?;
-                let restarted = servers.iter().find(|server| Some(&server.server_key) == key.as_ref());
+                let key = cx.storage.cluster().find_server_key(id).await?;
+                let restarted = nodes.iter().find(|node| Some(&node.server_key) == key.as_ref());
                 restarted.cloned().ok_or(missing)?
             }
             (found, _) => found?,
         };
-        Ok(Node::new(&found, &cx.clustering.live.local_state(), &servers))
+        Ok(Node::new(&found, &cx.clustering.live.local_state(), &nodes))
     }
 }
 
@@ -43,16 +43,16 @@ impl NodeNames {
     #[crate::boxed]
     pub async fn read(services: &Services, actor: &Actor) -> NodeNames {
         let mut names = BTreeMap::new();
-        if actor.require(ListNodes::NEEDS).is_err() {
+        if actor.require(ListNodes::PERMISSION).is_err() {
             return NodeNames(names);
         }
 
         if let Some(own) = services.clustering.node() {
             names.insert(own.to_string(), services.node_name().to_owned());
         }
-        let servers = tokio::time::timeout(SUMMARY_TIMEOUT, services.storage.cluster().nodes()).await;
-        if let Ok(Ok(servers)) = servers {
-            names.extend(servers.into_iter().map(|server| (server.id.to_string(), server.name)));
+        let nodes = tokio::time::timeout(SUMMARY_TIMEOUT, services.storage.cluster().nodes()).await;
+        if let Ok(Ok(nodes)) = nodes {
+            names.extend(nodes.into_iter().map(|node| (node.id.to_string(), node.name)));
         }
         NodeNames(names)
     }
@@ -77,24 +77,24 @@ impl NodeNames {
 }
 
 /// Finds a node by ID or, failing that, by name.
-pub(super) fn find_node(servers: Vec<RegisteredNode>, node: &str) -> Result<RegisteredNode, OpsError> {
+pub(super) fn find_node(nodes: Vec<RegisteredNode>, node: &str) -> Result<RegisteredNode, OpsError> {
     let id = node.parse::<u64>().ok();
-    if let Some(position) = servers.iter().position(|server| Some(server.id) == id) {
-        return Ok(servers
+    if let Some(position) = nodes.iter().position(|node_row| Some(node_row.id) == id) {
+        return Ok(nodes
             .into_iter()
             .nth(position)
             .expect("the position comes from the same list"));
     }
-    let mut matches: Vec<RegisteredNode> = servers.into_iter().filter(|server| server.name == node).collect();
+    let mut matches: Vec<RegisteredNode> = nodes.into_iter().filter(|node_row| node_row.name == node).collect();
     match (matches.pop(), matches.as_slice()) {
-        (Some(server), []) => Ok(server),
+        (Some(node_row), []) => Ok(node_row),
         (None, _) => Err(OpsError::NoNode(node.to_owned())),
         (Some(last), others) => Err(OpsError::AmbiguousNode {
             name: node.to_owned(),
             numbers: others
                 .iter()
                 .chain([&last])
-                .map(|server| server.id.to_string())
+                .map(|node_row| node_row.id.to_string())
                 .collect::<Vec<_>>()
                 .join(", "),
         }),
@@ -102,14 +102,14 @@ pub(super) fn find_node(servers: Vec<RegisteredNode>, node: &str) -> Result<Regi
 }
 
 /// Returns the string that identifies a node in console URLs: its name if that is unambiguous, and otherwise its ID.
-pub(super) fn link_name(server: &RegisteredNode, all: &[RegisteredNode]) -> String {
-    let namesakes = all.iter().filter(|other| other.name == server.name).count();
+pub(super) fn link_name(node: &RegisteredNode, all: &[RegisteredNode]) -> String {
+    let same_name_count = all.iter().filter(|other| other.name == node.name).count();
     // These names cannot be used as URL path segments.
-    let is_reserved = ["", ".", ".."].contains(&server.name.as_str());
-    if namesakes > 1 || is_reserved || server.name.parse::<u64>().is_ok() {
-        server.id.to_string()
+    let is_reserved = ["", ".", ".."].contains(&node.name.as_str());
+    if same_name_count > 1 || is_reserved || node.name.parse::<u64>().is_ok() {
+        node.id.to_string()
     } else {
-        server.name.clone()
+        node.name.clone()
     }
 }
 
@@ -119,7 +119,7 @@ mod tests {
 
     use super::*;
 
-    fn server(id: u64, name: &str) -> RegisteredNode {
+    fn registered_node(id: u64, name: &str) -> RegisteredNode {
         RegisteredNode {
             id,
             server_key: String::new(),
@@ -132,21 +132,21 @@ mod tests {
                 node_status: NodeStatus::Member,
                 addresses: Vec::new(),
             },
-            known_millis: 0,
+            age_millis: 0,
             silent_millis: 0,
-            slowness: None,
+            slowdown: None,
         }
     }
 
     #[test]
     fn every_node_is_found_by_its_link_name() {
         let names = ["chat1", "twin", "twin", "2", "", "..", "a/b c"];
-        let all: Vec<RegisteredNode> = (1..).zip(names).map(|(id, name)| server(id, name)).collect();
-        let links: Vec<String> = all.iter().map(|server| link_name(server, &all)).collect();
+        let all: Vec<RegisteredNode> = (1..).zip(names).map(|(id, name)| registered_node(id, name)).collect();
+        let links: Vec<String> = all.iter().map(|node| link_name(node, &all)).collect();
         assert_eq!(links, ["chat1", "2", "3", "4", "5", "6", "a/b c"]);
-        for (server, link) in all.iter().zip(links) {
+        for (node, link) in all.iter().zip(links) {
             let found = find_node(all.clone(), &link).map(|found| found.id);
-            assert_eq!(found.ok(), Some(server.id), "{link}");
+            assert_eq!(found.ok(), Some(node.id), "{link}");
         }
     }
 }

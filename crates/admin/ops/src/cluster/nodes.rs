@@ -17,14 +17,14 @@ pub struct NodeList {
 impl Operation for ListNodes {
     const NAME: &str = "cluster.nodes";
     const ROUTE: Route = Route::get("/cluster/nodes");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = NodeList;
 
     async fn run(self, cx: Call<'_>) -> Result<NodeList, OpsError> {
-        let servers = cx.storage.cluster().nodes().await?;
-        let here = cx.clustering.live.local_state();
-        let nodes = servers.iter().map(|server| Node::new(server, &here, &servers));
+        let node_rows = cx.storage.cluster().nodes().await?;
+        let local = cx.clustering.live.local_state();
+        let nodes = node_rows.iter().map(|node| Node::new(node, &local, &node_rows));
         Ok(NodeList { nodes: nodes.collect() })
     }
 }
@@ -53,12 +53,12 @@ pub struct OneNode {
 impl Operation for ShowNode {
     const NAME: &str = "cluster.node.show";
     const ROUTE: Route = Route::get("/cluster/nodes/{node}");
-    const NEEDS: Needs = ReadNodeReport::NEEDS;
+    const PERMISSION: Permission = ReadNodeReport::PERMISSION;
     const EFFECTS: &[Effect] = &[];
     type Output = OneNode;
 
     async fn run(self, cx: Call<'_>) -> Result<OneNode, OpsError> {
-        let node = existing_node(cx, self.node).await?;
+        let node = require_node(cx, self.node).await?;
         let report = cx.call(ReadNodeReport { node: node.id }).await;
         Ok(OneNode {
             node,
@@ -70,7 +70,7 @@ impl Operation for ShowNode {
 }
 
 /// Looks up a node by its current ID.
-pub(super) async fn existing_node(cx: Call<'_>, id: u64) -> Result<Node, OpsError> {
+pub(super) async fn require_node(cx: Call<'_>, id: u64) -> Result<Node, OpsError> {
     let mut nodes = cx.call(ListNodes {}).await?.nodes.into_iter();
     nodes
         .find(|node| node.id == id)
@@ -86,7 +86,7 @@ pub struct ReadNodeReport {
 
 impl Operation for ReadNodeReport {
     const NAME: &str = "cluster.node.report";
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = NodeReport;
 
@@ -94,7 +94,7 @@ impl Operation for ReadNodeReport {
         let node = self.node;
         let report = cx.clustering.live.reports(Some(node), true).await.into_iter().next();
         let report = report.map_or_else(|| Err(text!("it is not a member of the cluster")), |(_, report)| report);
-        report.map_err(|why| OpsError::node_unreachable(node, why))
+        report.map_err(|reason| OpsError::node_unreachable(node, reason))
     }
 }
 
@@ -108,7 +108,7 @@ pub struct DrainNode {
 impl Operation for DrainNode {
     const NAME: &str = "cluster.drain";
     const ROUTE: Route = Route::post("/cluster/nodes/{node}/drain").success(Success::Accepted);
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = Node;
 
@@ -137,7 +137,7 @@ pub struct RestartNode {
 impl Operation for RestartNode {
     const NAME: &str = "cluster.restart";
     const ROUTE: Route = Route::post("/cluster/nodes/{node}/restart").success(Success::Accepted);
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = Node;
 
@@ -158,14 +158,14 @@ impl Command for RestartNode {
 
 async fn drain(cx: Call<'_>, node: &str, then: AfterDrain) -> Result<Node, OpsError> {
     cx.clustering.require_running()?;
-    let servers = cx.storage.cluster().nodes().await?;
-    let server = find_node(servers.clone(), node)?;
-    let id = server.id;
-    let name = server.name.clone();
+    let nodes = cx.storage.cluster().nodes().await?;
+    let node_row = find_node(nodes.clone(), node)?;
+    let id = node_row.id;
+    let name = node_row.name.clone();
     tracing::info!(actor = %cx.actor, server = name, node = id, ?then, "node drain requested");
-    let drained = cx.clustering.live.drain(id, then).await;
-    drained.map_err(|why| OpsError::NotDrained { name, why })?;
-    Ok(Node::new(&server, &cx.clustering.live.local_state(), &servers))
+    let result = cx.clustering.live.drain(id, then).await;
+    result.map_err(|reason| OpsError::DrainFailed { name, reason })?;
+    Ok(Node::new(&node_row, &cx.clustering.live.local_state(), &nodes))
 }
 
 /// Remove a permanently failed node from the node list.
@@ -178,7 +178,7 @@ pub struct RemoveNode {
 impl Operation for RemoveNode {
     const NAME: &str = "cluster.remove";
     const ROUTE: Route = Route::delete("/cluster/nodes/{node}");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
@@ -187,16 +187,16 @@ impl Operation for RemoveNode {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let server = find_node(cx.storage.cluster().nodes().await?, &self.node)?;
-        let here = cx.clustering.live.local_state();
+        let node = find_node(cx.storage.cluster().nodes().await?, &self.node)?;
+        let local = cx.clustering.live.local_state();
         let dead_after = cx.clustering.dead_after;
         let millis = u32::try_from(dead_after.as_millis()).unwrap_or(u32::MAX);
-        let why = if here.node == Some(server.id) {
+        let reason = if local.node == Some(node.id) {
             text!("it is the node handling this request")
-        } else if here.member(server.id).is_some() {
+        } else if local.member(node.id).is_some() {
             text!("it is a member of the cluster")
         // The heartbeat age is checked against the database's clock, atomically with the removal.
-        } else if cx.storage.cluster().remove_node(server.id, millis).await? {
+        } else if cx.storage.cluster().remove_node(node.id, millis).await? {
             return Ok(());
         } else {
             text!(
@@ -204,7 +204,10 @@ impl Operation for RemoveNode {
                 secs = dead_after.as_secs()
             )
         };
-        Err(OpsError::StillRunning { name: server.name, why })
+        Err(OpsError::StillRunning {
+            name: node.name,
+            reason,
+        })
     }
 }
 

@@ -75,7 +75,7 @@ pub enum OutageCause {
 impl Operation for ListOutages {
     const NAME: &str = "cluster.outages";
     const ROUTE: Route = Route::get("/cluster/outages");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = OutageList;
 
@@ -97,13 +97,13 @@ impl Operation for ListOutages {
 impl Command for ListOutages {
     fn print(&self, list: &OutageList) -> Printout {
         Printout::table(&list.outages, ["BEGAN", "NODE", "CAUSE", "ENDED", "IMPACT"], |outage| {
-            let effect: Vec<String> = outage.effect().iter().map(ToString::to_string).collect();
+            let impact: Vec<String> = outage.effect().iter().map(ToString::to_string).collect();
             [
-                time_text(outage.time.began_at),
+                format_timestamp(outage.time.began_at),
                 outage.time.server.clone(),
                 outage.time.cause.text().to_string(),
-                outage.time.ended_at.map_or_else(|| "-".to_owned(), time_text),
-                effect.join("; "),
+                outage.time.ended_at.map_or_else(|| "-".to_owned(), format_timestamp),
+                impact.join("; "),
             ]
         })
     }
@@ -115,21 +115,21 @@ impl Outage {
         let sessions_at = |time: Timestamp| -> BTreeMap<&str, u64> {
             let recent = samples
                 .iter()
-                .filter(|(_, it)| (time - MAX_SAMPLE_AGE..=time).contains(&it.at));
+                .filter(|(_, sample)| (time - MAX_SAMPLE_AGE..=time).contains(&sample.at));
             recent
-                .map(|(key, it)| (key.as_str(), it.sessions.unsigned_abs()))
+                .map(|(key, sample)| (key.as_str(), sample.sessions.unsigned_abs()))
                 .collect()
         };
         let before = sessions_at(outage.began_at);
         let after = sessions_at(outage.began_at + RECONNECT_WINDOW);
         let sessions = before.get(outage.server_key.as_str()).copied();
-        let is_past = outage.began_at + RECONNECT_WINDOW <= now;
+        let has_window_elapsed = outage.began_at + RECONNECT_WINDOW <= now;
         Self {
             sessions,
-            is_total: is_past && after.is_empty(),
+            is_total: has_window_elapsed && after.is_empty(),
             other_servers: before.len() - usize::from(sessions.is_some()),
             all_sessions_before: before.values().sum(),
-            all_sessions_after: (is_past && !after.is_empty()).then(|| after.values().sum()),
+            all_sessions_after: (has_window_elapsed && !after.is_empty()).then(|| after.values().sum()),
             time: outage.into(),
         }
     }
@@ -141,14 +141,14 @@ impl Outage {
             return vec![text!("unknown: there is no sample from just before the outage")];
         };
         let had_no_peers = self.other_servers == 0;
-        let lost = match (count, self.time.cause) {
+        let sessions_note = match (count, self.time.cause) {
             (0, _) => text!("its last sample had no sessions; later logins are not counted"),
             (_, OutageCause::Stopped) if !had_no_peers && !self.is_total => {
                 text!("sessions to hand over, as last sampled: {count}")
             }
             _ => text!("disconnected sessions, as last sampled: {count}"),
         };
-        let down = match (had_no_peers, self.is_total) {
+        let peers_note = match (had_no_peers, self.is_total) {
             (true, _) => Some(text!("no other node appears to have been running")),
             (false, true) => Some(text!("the other nodes appear to have gone down too")),
             (false, false) => None,
@@ -165,7 +165,10 @@ impl Outage {
                 "some may not have reconnected: {before} sessions in total before, {after} four minutes later"
             )),
         };
-        [Some(lost), down, recovery].into_iter().flatten().collect()
+        [Some(sessions_note), peers_note, recovery]
+            .into_iter()
+            .flatten()
+            .collect()
     }
 }
 
@@ -176,7 +179,7 @@ impl From<NodeOutage> for OutageTime {
             cause: match outage.cause {
                 storage::OutageCause::Stopped => OutageCause::Stopped,
                 storage::OutageCause::Failed => OutageCause::Failed,
-                storage::OutageCause::CutOff => OutageCause::CutOff,
+                storage::OutageCause::Partitioned => OutageCause::CutOff,
             },
             began_at: outage.began_at,
             ended_at: outage.ended_at,
@@ -201,7 +204,7 @@ mod tests {
     use super::*;
 
     /// Describes an outage of node `a` that begins at t = 1,000 s. Each sample is `(node, second, sessions)`.
-    fn effect(cause: storage::OutageCause, now: i64, samples: &[(&str, i64, i64)]) -> String {
+    fn describe_impact(cause: storage::OutageCause, now: i64, samples: &[(&str, i64, i64)]) -> String {
         let second = |second: i64| time(second * 1_000_000);
         let sample = |&(key, at, sessions): &(&str, i64, i64)| {
             let at = second(at);
@@ -222,13 +225,13 @@ mod tests {
             ended_at: None,
         };
         let samples: Vec<_> = samples.iter().map(sample).collect();
-        let effect = Outage::from_samples(outage, &samples, second(now)).effect();
-        effect.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
+        let impact = Outage::from_samples(outage, &samples, second(now)).effect();
+        impact.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
     }
 
     #[test]
     fn impact_is_estimated_from_sessions_before_and_after() {
-        let pair = [
+        let samples = [
             ("a", 920, 5),
             ("b", 950, 20),
             ("a", 980, 30),
@@ -236,27 +239,30 @@ mod tests {
             ("b", 1_190, 48),
         ];
         assert_eq!(
-            effect(Failed, 2_000, &pair),
+            describe_impact(Failed, 2_000, &samples),
             "disconnected sessions, as last sampled: 30; \
              they probably reconnected: 50 sessions in total before, 48 four minutes later"
         );
-        assert!(effect(Failed, 2_000, &[pair[1], pair[2], ("b", 1_190, 46)]).contains("some may not have reconnected"));
+        assert!(
+            describe_impact(Failed, 2_000, &[samples[1], samples[2], ("b", 1_190, 46)])
+                .contains("some may not have reconnected")
+        );
         assert_eq!(
-            effect(Stopped, 2_000, &pair[..3]),
+            describe_impact(Stopped, 2_000, &samples[..3]),
             "disconnected sessions, as last sampled: 30; the other nodes appear to have gone down too"
         );
         assert_eq!(
-            effect(Stopped, 1_200, &pair),
+            describe_impact(Stopped, 1_200, &samples),
             "sessions to hand over, as last sampled: 30; reconnections are estimated after four minutes"
         );
         assert_eq!(
-            effect(Stopped, 2_000, &[("a", 980, 3)]),
+            describe_impact(Stopped, 2_000, &[("a", 980, 3)]),
             "disconnected sessions, as last sampled: 3; no other node appears to have been running"
         );
         assert_eq!(
-            effect(Failed, 2_000, &[("a", 980, 0), ("b", 990, 9), ("b", 1_200, 9)]),
+            describe_impact(Failed, 2_000, &[("a", 980, 0), ("b", 990, 9), ("b", 1_200, 9)]),
             "its last sample had no sessions; later logins are not counted"
         );
-        assert!(effect(Failed, 2_000, &[("a", 1_100, 3)]).starts_with("unknown"));
+        assert!(describe_impact(Failed, 2_000, &[("a", 1_100, 3)]).starts_with("unknown"));
     }
 }

@@ -26,12 +26,12 @@ pub struct NodeReport {
     pub applied_index: Option<u64>,
     /// Links to peers.
     pub links: Vec<LinkInfo>,
-    /// Up to [`RECENT_MAX`] recent samples, oldest first. Empty unless requested.
+    /// Up to [`MAX_RECENT_SAMPLES`] recent samples, oldest first. Empty unless requested.
     pub recent: Vec<NodeMetrics>,
 }
 
 /// Number of samples that a node keeps in memory.
-pub const RECENT_MAX: usize = 90;
+pub const MAX_RECENT_SAMPLES: usize = 90;
 
 /// One sample of a node's metrics.
 // This type is sent between nodes, so only append fields and never reorder them.
@@ -105,7 +105,7 @@ impl NodeMetrics {
             sessions: int(self.sessions),
             stanzas_in: int(self.stanzas_in),
             stanzas_out: int(self.stanzas_out),
-            processor_wait_micros: int(self.processor_wait_micros),
+            cpu_wait_micros: int(self.processor_wait_micros),
             database_wait_micros: int(self.database_wait_micros),
         }
     }
@@ -126,7 +126,7 @@ impl NodeMetrics {
             sessions: count(sample.sessions),
             stanzas_in: count(sample.stanzas_in),
             stanzas_out: count(sample.stanzas_out),
-            processor_wait_micros: count(sample.processor_wait_micros),
+            processor_wait_micros: count(sample.cpu_wait_micros),
             database_wait_micros: count(sample.database_wait_micros),
         }
     }

@@ -1,7 +1,7 @@
 //! Nodes that are up but suffering from high latency. Each node measures its own latency and publishes the result in
 //! the database.
 
-use storage::{RegisteredNode, Slowness};
+use storage::{RegisteredNode, Slowdown};
 
 use super::{LocalClusterState, is_silent, names::link_name};
 use crate::operation::prelude::*;
@@ -25,11 +25,11 @@ pub enum SlowCause {
     Database,
 }
 
-impl From<Slowness> for Slow {
-    fn from(slowness: Slowness) -> Self {
+impl From<Slowdown> for Slow {
+    fn from(slowness: Slowdown) -> Self {
         let waits_for = match slowness.cause {
-            storage::SlowCause::Cpu => SlowCause::Processor,
-            storage::SlowCause::Database => SlowCause::Database,
+            storage::SlowdownCause::Cpu => SlowCause::Processor,
+            storage::SlowdownCause::Database => SlowCause::Database,
         };
         Self {
             waits_for,
@@ -51,12 +51,12 @@ pub struct SlowNode {
 
 impl SlowNode {
     /// Returns the slow nodes, sorted by name.
-    pub(super) fn detect(servers: &[RegisteredNode], here: &LocalClusterState) -> Vec<Self> {
-        let slow = servers.iter().filter_map(|server| {
+    pub(super) fn detect(nodes: &[RegisteredNode], local: &LocalClusterState) -> Vec<Self> {
+        let slow = nodes.iter().filter_map(|node| {
             Some(Self {
-                slowness: slowness(server, here)?,
-                name: server.name.clone(),
-                link_name: link_name(server, servers),
+                slowness: slow_status(node, local)?,
+                name: node.name.clone(),
+                link_name: link_name(node, nodes),
             })
         });
         let mut slow: Vec<Self> = slow.collect();
@@ -91,13 +91,13 @@ impl SlowNode {
 ///
 /// For this node, the local state is used because it is fresher than the database. A peer that has stopped sending
 /// heartbeats counts as failed rather than slow.
-pub(super) fn slowness(server: &RegisteredNode, here: &LocalClusterState) -> Option<Slow> {
-    let slowness = if here.node == Some(server.id) {
-        here.slowness
-    } else if is_silent(server) {
+pub(super) fn slow_status(node: &RegisteredNode, local: &LocalClusterState) -> Option<Slow> {
+    let slowness = if local.node == Some(node.id) {
+        local.slowness
+    } else if is_silent(node) {
         None
     } else {
-        server.slowness
+        node.slowdown
     };
     slowness.map(Slow::from)
 }

@@ -42,7 +42,7 @@ pub struct TakeSnapshot;
 
 impl Operation for TakeSnapshot {
     const NAME: &str = "cluster.snapshot";
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = ClusterSnapshot;
 
@@ -61,22 +61,22 @@ impl Operation for TakeSnapshot {
 pub struct WatchCluster;
 
 /// A snapshot subscription. Holds `None` until the first snapshot is ready.
-pub type Snapshots = watch::Receiver<Option<Arc<ClusterSnapshot>>>;
+pub type SnapshotReceiver = watch::Receiver<Option<Arc<ClusterSnapshot>>>;
 
 impl Operation for WatchCluster {
     const NAME: &str = "cluster.watch";
-    const NEEDS: Needs = TakeSnapshot::NEEDS;
+    const PERMISSION: Permission = TakeSnapshot::PERMISSION;
     const EFFECTS: &[Effect] = &[];
-    type Output = Snapshots;
+    type Output = SnapshotReceiver;
 
-    async fn run(self, cx: Call<'_>) -> Result<Snapshots, OpsError> {
+    async fn run(self, cx: Call<'_>) -> Result<SnapshotReceiver, OpsError> {
         Ok(cx.clustering.watch())
     }
 }
 
 impl Clustering {
     /// Subscribes to snapshots. The first receiver starts the publisher task, which exits when the last one is dropped.
-    fn watch(&self) -> Snapshots {
+    fn watch(&self) -> SnapshotReceiver {
         let mut shared = self.snapshots.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(sender) = &*shared {
             return sender.subscribe();
@@ -100,7 +100,7 @@ impl Clustering {
                 is_pending = true;
             }
             tokio::select! {
-                () = sender.closed() => if self.remove_unused_snapshots() { return },
+                () = sender.closed() => if self.remove_idle_snapshot_sender() { return },
                 responses = &mut pending_reports, if is_pending => {
                     reports = responses.into_iter().collect();
                     (is_pending, reported_at) = (false, Some(Instant::now()));
@@ -112,7 +112,7 @@ impl Clustering {
     }
 
     /// Removes the sender if it has no receivers. Returns `true` if the publisher task should exit.
-    fn remove_unused_snapshots(&self) -> bool {
+    fn remove_idle_snapshot_sender(&self) -> bool {
         let mut shared = self.snapshots.0.lock().unwrap_or_else(PoisonError::into_inner);
         // A new receiver may have subscribed since the channel was closed.
         let is_unused = shared.as_ref().is_none_or(|sender| sender.receiver_count() == 0);
@@ -123,12 +123,12 @@ impl Clustering {
     }
 
     async fn take_snapshot(&self, reports: BTreeMap<u64, Result<NodeReport, Text>>) -> ClusterSnapshot {
-        let here = self.live.local_state();
-        let servers = self.storage.cluster().nodes().await;
-        let status = self.status_of(&here, &servers).await;
-        let summary = self.summary_of(here.clone(), servers.as_ref().ok().cloned());
-        let nodes = servers.map(|servers| {
-            let nodes = servers.iter().map(|server| Node::new(server, &here, &servers));
+        let local = self.live.local_state();
+        let node_rows = self.storage.cluster().nodes().await;
+        let status = self.build_status(&local, &node_rows).await;
+        let summary = self.build_summary(local.clone(), node_rows.as_ref().ok().cloned());
+        let nodes = node_rows.map(|node_rows| {
+            let nodes = node_rows.iter().map(|node| Node::new(node, &local, &node_rows));
             nodes.collect::<Vec<_>>()
         });
         ClusterSnapshot {

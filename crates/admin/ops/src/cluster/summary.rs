@@ -46,7 +46,7 @@ impl Clustering {
                 is_new
             });
             tokio::select! {
-                () = sender.closed() => if self.remove_unused_summaries() { return },
+                () = sender.closed() => if self.remove_idle_summary_sender() { return },
                 () = changed => {}
                 () = tokio::time::sleep(SUMMARY_INTERVAL) => {}
             }
@@ -54,7 +54,7 @@ impl Clustering {
     }
 
     /// Removes the sender if it has no receivers. Returns `true` if the publisher task should exit.
-    fn remove_unused_summaries(&self) -> bool {
+    fn remove_idle_summary_sender(&self) -> bool {
         let mut shared = self.summaries.0.lock().unwrap_or_else(PoisonError::into_inner);
         // A new receiver may have subscribed since the channel was closed.
         let is_unused = shared.as_ref().is_none_or(|sender| sender.receiver_count() == 0);

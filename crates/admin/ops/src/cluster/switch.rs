@@ -63,15 +63,15 @@ pub struct Cluster {
 impl Operation for ShowCluster {
     const NAME: &str = "cluster.status";
     const ROUTE: Route = Route::get("/cluster");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = Cluster;
 
     async fn run(self, cx: Call<'_>) -> Result<Cluster, OpsError> {
         // A database error is reported in the status instead of failing the request.
-        let here = cx.clustering.live.local_state();
-        let servers = cx.storage.cluster().nodes().await;
-        Ok(cx.clustering.status_of(&here, &servers).await)
+        let local = cx.clustering.live.local_state();
+        let nodes = cx.storage.cluster().nodes().await;
+        Ok(cx.clustering.build_status(&local, &nodes).await)
     }
 }
 
@@ -96,7 +96,7 @@ impl Operation for SetClustering {
     const ROUTE: Route = Route::put("/cluster")
         .body("Switch")
         .success(Success::AcceptedIf("pending"));
-    const NEEDS: Needs = SetProperty::NEEDS;
+    const PERMISSION: Permission = SetProperty::PERMISSION;
     const EFFECTS: &[Effect] = &[];
     type Output = Cluster;
 
@@ -119,24 +119,31 @@ impl Operation for SetClustering {
 /// Waits for this node to join or leave the cluster, and returns an explanation on timeout.
 ///
 /// Returns immediately if the server is not running.
-async fn wait_for_transition(cx: Call<'_>, is_on: bool) -> Option<Text> {
-    let target = if is_on {
+async fn wait_for_transition(cx: Call<'_>, is_enabled: bool) -> Option<Text> {
+    let target = if is_enabled {
         NodeStatus::Member
     } else {
         NodeStatus::Standalone
     };
-    let timeout = cx.clustering.timeout;
+    let timeout = cx.clustering.transition_timeout;
     let start = Instant::now();
     loop {
-        let here = cx.clustering.live.local_state();
-        if !here.is_running() || here.node_status == target {
+        let local = cx.clustering.live.local_state();
+        if !local.is_running() || local.node_status == target {
             return None;
         }
         if start.elapsed() >= timeout {
-            let state = || text!("it is {state}", state = NodeState::from(here.node_status));
+            let state = || text!("it is {state}", state = NodeState::from(local.node_status));
             let secs = timeout.as_secs();
-            let why = here.problem.clone().unwrap_or_else(state);
-            return Some(OpsError::ClusterTimeout { is_on, secs, why }.text());
+            let reason = local.problem.clone().unwrap_or_else(state);
+            return Some(
+                OpsError::ClusterTimeout {
+                    is_enabled,
+                    secs,
+                    reason,
+                }
+                .text(),
+            );
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -146,9 +153,9 @@ impl Cluster {
     /// Formats the status for the CLI.
     #[must_use]
     pub fn printout(&self) -> Printout {
-        let servers = match self.servers {
+        let node_count = match self.servers {
             Some(1) => "1 node sharing the database".to_owned(),
-            Some(servers) => format!("{servers} nodes sharing the database"),
+            Some(node_count) => format!("{node_count} nodes sharing the database"),
             None => "an unknown number of nodes: the database is unavailable".to_owned(),
         };
         let label = |name: Option<&str>, node: u64| match name {
@@ -168,10 +175,12 @@ impl Cluster {
             Some(format!("this node    {state}")),
             self.senior
                 .map(|leader| format!("leader       {}", label(self.senior_name.as_deref(), leader))),
-            Some(format!("members      {} of {servers}", self.members)),
+            Some(format!("members      {} of {node_count}", self.members)),
             Some(format!("database     {}", self.database)),
-            self.reason.as_ref().map(|why| format!("cannot be enabled: {why}")),
-            self.problem.as_ref().map(|why| format!("problem: {why}")),
+            self.reason
+                .as_ref()
+                .map(|reason| format!("cannot be enabled: {reason}")),
+            self.problem.as_ref().map(|reason| format!("problem: {reason}")),
         ];
         lines
             .into_iter()
@@ -186,7 +195,7 @@ impl RejectedNode {
     #[must_use]
     pub fn summary(&self) -> String {
         let address = self.address;
-        let at = time_text(self.at);
+        let at = format_timestamp(self.at);
         format!(
             "rejected: a node at {address} that is not in this database (last attempt at {at}); it may be using a \
              copy"

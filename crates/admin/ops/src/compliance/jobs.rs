@@ -13,9 +13,9 @@ use super::{RecordedMessage, search::PAGE_ROWS};
 use crate::operation::prelude::*;
 
 /// Pause between batches, to avoid monopolizing the database.
-const PAUSE: Duration = Duration::from_millis(10);
+const BATCH_PAUSE: Duration = Duration::from_millis(10);
 
-pub(crate) fn copy_job(services: &Arc<Services>) -> Job {
+pub(crate) fn backfill_job(services: &Arc<Services>) -> Job {
     let name = StaticText("Copy earlier messages to compliance archives");
     let changes = services.storage.cluster().changes().into_stream();
     Job::new(name, 10 * MINUTE, Arc::clone(services), backfill).woken_by(changes)
@@ -30,24 +30,24 @@ pub(crate) fn retention_job(services: &Arc<Services>) -> Job {
                 deleted += delete_expired(&cx, &host).await?;
             }
         }
-        Ok(Done::deleted(deleted))
+        Ok(JobSuccess::deleted(deleted))
     })
 }
 
 async fn backfill(cx: Arc<Services>) -> Outcome {
     let hosts = cx.storage.hosts();
     let mut copied = 0;
-    for host in hosts.list().await?.iter().filter(|host| host.compliance.is_copying) {
+    for host in hosts.list().await?.iter().filter(|host| host.compliance.is_backfilling) {
         while let Some((copies, position)) = hosts.messages_to_copy(host.id, &host.domain).await? {
             let rows = copies.into_iter().filter_map(|copy| restore_recipient(&cx, host, copy));
             copied += cx.storage.log().add_backdated(rows.collect()).await?.len();
             hosts.mark_copied(host.id, position).await?;
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(BATCH_PAUSE).await;
         }
     }
     Ok(match copied {
-        0 => Done::skipped(),
-        _ => Done::with_summary(text!("copied: {copied}")),
+        0 => JobSuccess::skipped(),
+        _ => JobSuccess::with_summary(text!("copied: {copied}")),
     })
 }
 
@@ -77,12 +77,12 @@ async fn delete_expired(cx: &Services, host: &Host) -> Result<u64, StorageError>
     let hosts = cx.storage.hosts();
     let mut deleted = 0;
     let cutoff = cx.storage.cutoff_days(host.compliance.keep_days);
-    let mut rest = ArchiveFilter {
+    let mut remaining = ArchiveFilter {
         before: Some(log.clock().first_id_at(cutoff.time())),
         ..ArchiveFilter::default()
     };
     loop {
-        let page = log.archived_page(LogOwner::Host(host.id), &rest, PageEnd::Oldest, PAGE_ROWS);
+        let page = log.archived_page(LogOwner::Host(host.id), &remaining, PageEnd::Oldest, PAGE_ROWS);
         let rows = page.await?.rows;
         // Reload the holds for every batch, since one may be placed while the job runs.
         let holds = hosts.legal_holds(host.id).await?;
@@ -92,15 +92,15 @@ async fn delete_expired(cx: &Services, host: &Host) -> Result<u64, StorageError>
         let Some(last) = rows.last() else {
             return Ok(deleted);
         };
-        rest.after = Some(last.id);
+        remaining.after = Some(last.id);
 
         let is_deletable = |row: &&StoredMessage| {
             let message = RecordedMessage::from_stored(row, log.clock());
             !holds.iter().any(|hold| message.involves(&hold.address))
         };
-        let old: Vec<LogId> = rows.iter().filter(is_deletable).map(|row| row.id).collect();
-        hosts.delete_compliance_messages(host.id, &old).await?;
-        deleted += old.len() as u64;
-        tokio::time::sleep(PAUSE).await;
+        let expired_ids: Vec<LogId> = rows.iter().filter(is_deletable).map(|row| row.id).collect();
+        hosts.delete_compliance_messages(host.id, &expired_ids).await?;
+        deleted += expired_ids.len() as u64;
+        tokio::time::sleep(BATCH_PAUSE).await;
     }
 }

@@ -10,17 +10,17 @@ mod search;
 use protocol::Jid;
 use storage::{HostId, LogOwner};
 
-pub(crate) use self::jobs::{copy_job, retention_job};
+pub(crate) use self::jobs::{backfill_job, retention_job};
 pub use search::*;
 
 use crate::operation::prelude::*;
 
 /// Maximum length of a user notice or a legal hold's reason.
-const TEXT_BYTES_MAX: usize = 4096;
+const MAX_TEXT_BYTES: usize = 4096;
 /// Maximum number of legal holds per host.
-const HOLDS_MAX: usize = 10_000;
+const MAX_HOLDS: usize = 10_000;
 
-pub(crate) fn declare(table: &mut impl Table) {
+pub(crate) fn declare(table: &mut impl OperationTable) {
     table.add_with_command::<ShowCompliance>();
     table.add_with_command::<EnableCompliance>();
     table.add_with_command::<DisableCompliance>();
@@ -71,7 +71,7 @@ impl Operation for ShowCompliance {
     const NAME: &str = "compliance.show";
     const ROUTE: Route = Route::get("/hosts/{host}/compliance");
     // Restricted to owners, because the subject of a legal hold may be another administrator.
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = ComplianceArchive;
 
@@ -89,8 +89,8 @@ impl Operation for ShowCompliance {
             since: host.compliance.since,
             keep_days: host.compliance.keep_days,
             notice: host.compliance.notice,
-            is_copying: host.compliance.is_copying,
-            first_at: ends.map(|ends| cx.storage.clock().time_of(ends.first)),
+            is_copying: host.compliance.is_backfilling,
+            first_at: ends.map(|ends| cx.storage.clock().id_to_time(ends.first)),
             holds: holds.collect(),
         })
     }
@@ -98,7 +98,9 @@ impl Operation for ShowCompliance {
 
 impl Command for ShowCompliance {
     fn print(&self, archive: &ComplianceArchive) -> Printout {
-        let since = archive.since.map(|since| format!("on since {}", time_text(since)));
+        let since = archive
+            .since
+            .map(|since| format!("on since {}", format_timestamp(since)));
         let days = Some(archive.keep_days).filter(|days| *days > 0);
         let mut lines = vec![
             ("recording", since.unwrap_or_else(|| "off".to_owned())),
@@ -106,7 +108,7 @@ impl Command for ShowCompliance {
                 "retention",
                 days.map_or_else(|| "forever".to_owned(), |days| counted(days, "day", "days")),
             ),
-            ("oldest message", or_dash(archive.first_at.map(time_text))),
+            ("oldest message", or_dash(archive.first_at.map(format_timestamp))),
         ];
         let holds = archive.holds.iter();
         lines.extend(holds.map(|hold| ("legal hold", format!("{} {}", hold.address, hold.reason))));
@@ -134,7 +136,7 @@ pub struct EnableCompliance {
 impl Operation for EnableCompliance {
     const NAME: &str = "compliance.enable";
     const ROUTE: Route = Route::put("/hosts/{host}/compliance").optional_body("ComplianceSettings");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
@@ -174,7 +176,7 @@ pub struct DisableCompliance {
 impl Operation for DisableCompliance {
     const NAME: &str = "compliance.disable";
     const ROUTE: Route = Route::delete("/hosts/{host}/compliance");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
@@ -221,7 +223,7 @@ pub struct PlacedLegalHold {
 impl Operation for PlaceLegalHold {
     const NAME: &str = "compliance.hold";
     const ROUTE: Route = Route::put("/hosts/{host}/compliance/holds/{address}").optional_body("NewLegalHold");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = PlacedLegalHold;
 
@@ -237,10 +239,10 @@ impl Operation for PlaceLegalHold {
                 "a legal hold requires the compliance archive: enable it first"
             )));
         }
-        if hosts.legal_holds(host.id).await?.len() >= HOLDS_MAX {
+        if hosts.legal_holds(host.id).await?.len() >= MAX_HOLDS {
             return Err(OpsError::Rejected(text!(
                 "a host can have at most {max} legal holds",
-                max = HOLDS_MAX
+                max = MAX_HOLDS
             )));
         }
 
@@ -284,7 +286,7 @@ pub struct ReleaseLegalHold {
 impl Operation for ReleaseLegalHold {
     const NAME: &str = "compliance.release";
     const ROUTE: Route = Route::delete("/hosts/{host}/compliance/holds/{address}");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
@@ -340,12 +342,12 @@ fn parse_party(field: &'static str, address: &str, host: &str) -> Result<String,
 fn validate_text<'a>(field: &'static str, text: &'a str) -> Result<&'a str, OpsError> {
     let is_forbidden =
         |character: char| character.is_control() && !character.is_ascii_whitespace() || character == '\x0c';
-    if text.len() > TEXT_BYTES_MAX || text.contains(is_forbidden) || text.contains(['\u{fffe}', '\u{ffff}']) {
-        let why = text!(
+    if text.len() > MAX_TEXT_BYTES || text.contains(is_forbidden) || text.contains(['\u{fffe}', '\u{ffff}']) {
+        let reason = text!(
             "enter at most {max} bytes, with no control characters",
-            max = TEXT_BYTES_MAX
+            max = MAX_TEXT_BYTES
         );
-        return Err(OpsError::invalid(field, why));
+        return Err(OpsError::invalid(field, reason));
     }
     Ok(text.trim())
 }

@@ -11,7 +11,7 @@ use super::parse_party;
 use crate::{csv_line, operation::prelude::*};
 
 /// Maximum number of matches per page.
-const MATCHES_MAX: usize = 50;
+const MAX_MATCHES: usize = 50;
 /// A search returns a partial page after this long.
 const TIME_BUDGET: Duration = Duration::from_secs(10);
 /// Rows fetched per database query.
@@ -77,7 +77,7 @@ pub struct RecordedMessage {
 impl Operation for SearchCompliance {
     const NAME: &str = "compliance.search";
     const ROUTE: Route = Route::post("/hosts/{host}/compliance/search").body("ComplianceSearch");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[Effect::RevealsContent];
     type Output = RecordedMessages;
 
@@ -87,20 +87,20 @@ impl Operation for SearchCompliance {
 
     async fn run(self, cx: Call<'_>) -> Result<RecordedMessages, OpsError> {
         let mut scan = Scan::new(cx, &self.host, &self.filter).await?;
-        let began = Instant::now();
+        let started = Instant::now();
         if let Some(before) = &self.before {
             scan.range.before = Some(LogId::from_raw(parse_id(before, "before")?));
         }
         let mut messages = Vec::new();
-        while let Some(found) = scan.next(PageEnd::Newest).await? {
-            for (row, message) in found.into_iter().rev() {
+        while let Some(batch) = scan.next_batch(PageEnd::Newest).await? {
+            for (row, message) in batch.into_iter().rev() {
                 messages.push(message);
-                if messages.len() == MATCHES_MAX {
+                if messages.len() == MAX_MATCHES {
                     let next = Some(row.id.raw().to_string());
                     return Ok(RecordedMessages { messages, next });
                 }
             }
-            if began.elapsed() > TIME_BUDGET {
+            if started.elapsed() > TIME_BUDGET {
                 let next = scan.range.before.map(|id| id.raw().to_string());
                 return Ok(RecordedMessages { messages, next });
             }
@@ -124,7 +124,7 @@ pub struct ExportCompliance {
 impl Operation for ExportCompliance {
     const NAME: &str = "compliance.export";
     const ROUTE: Route = Route::post("/hosts/{host}/compliance/export").optional_body("ComplianceExport");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[Effect::RevealsContent];
     type Output = Download;
 
@@ -146,8 +146,8 @@ impl Operation for ExportCompliance {
             ])
         };
         let lines = stream::try_unfold(scan, move |mut scan| async move {
-            let found = scan.next(PageEnd::Oldest).await?;
-            Ok(found.map(|found| (found.into_iter().map(line).collect::<String>().into_bytes(), scan)))
+            let batch = scan.next_batch(PageEnd::Oldest).await?;
+            Ok(batch.map(|batch| (batch.into_iter().map(line).collect::<String>().into_bytes(), scan)))
         });
         let heading = b"time,from,to,text,stanza\r\n".to_vec();
         Ok(stream::iter([Ok(heading)]).chain(lines).boxed())
@@ -157,7 +157,7 @@ impl Operation for ExportCompliance {
 impl ComplianceFilter {
     /// Describes the filter for the audit log, omitting the search text because it may be private.
     fn describe(&self) -> String {
-        let time = |time: Option<Timestamp>| time.map(time_text).unwrap_or_default();
+        let time = |time: Option<Timestamp>| time.map(format_timestamp).unwrap_or_default();
         let parts = [
             ("of", self.of.clone()),
             ("with", self.with.clone()),
@@ -209,7 +209,7 @@ impl Scan {
 
     /// Reads the next batch from `end` of the range and returns its matches, oldest first, or `None` once the range is
     /// exhausted.
-    async fn next(&mut self, end: PageEnd) -> Result<Option<Vec<(StoredMessage, RecordedMessage)>>, OpsError> {
+    async fn next_batch(&mut self, end: PageEnd) -> Result<Option<Vec<(StoredMessage, RecordedMessage)>>, OpsError> {
         let page = self
             .storage
             .log()
@@ -255,13 +255,17 @@ impl RecordedMessage {
     pub(super) fn from_stored(row: &StoredMessage, clock: &ServerClock) -> Self {
         let message = Stanza::parse(&row.stanza).ok();
         let body = message.as_ref().and_then(|message| {
-            let primary = text_of(message, |it| it.is("body", ns::CLIENT) || it.is("subject", ns::CLIENT));
-            let fallback = text_of(message, |it| !matches!(it.name(), "encrypted" | "openpgp" | "thread"));
+            let primary = collect_text(message, |child| {
+                child.is("body", ns::CLIENT) || child.is("subject", ns::CLIENT)
+            });
+            let fallback = collect_text(message, |child| {
+                !matches!(child.name(), "encrypted" | "openpgp" | "thread")
+            });
             [primary, fallback].into_iter().find(|text| !text.is_empty())
         });
         let to = message.and_then(|message| message.to);
         Self {
-            at: clock.time_of(row.id),
+            at: clock.id_to_time(row.id),
             from: row.peer_jid(),
             // RFC 6120 §10.3.1: a message with no `to` is addressed to the sender's own account.
             to: to.as_ref().map_or(row.peer.as_str(), Jid::as_str).to_owned(),
@@ -279,18 +283,18 @@ impl RecordedMessage {
 ///
 /// Reading only `<body/>` would let a sender hide text from the archive's reviewers, because clients display other
 /// elements too and a message can be falsely marked as encrypted.
-fn text_of(message: &Stanza, is_wanted: fn(&Child) -> bool) -> String {
-    fn add(element: &Element, all: &mut String) {
+fn collect_text(message: &Stanza, is_wanted: fn(&Child) -> bool) -> String {
+    fn append_text(element: &Element, output: &mut String) {
         for node in &element.nodes {
             match node {
-                Node::Text(text) => all.push_str(text),
-                Node::Element(child) => add(child, all),
+                Node::Text(text) => output.push_str(text),
+                Node::Element(child) => append_text(child, output),
             }
         }
     }
     let texts = message.children.iter().filter(|child| is_wanted(child)).map(|child| {
         let mut text = String::new();
-        add(&child.to_element(), &mut text);
+        append_text(&child.to_element(), &mut text);
         text
     });
     Vec::from_iter(texts.filter(|text| !text.is_empty())).join(" ")

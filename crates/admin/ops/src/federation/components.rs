@@ -5,14 +5,14 @@ use data_encoding::HEXLOWER;
 use crate::{lookup::parse_domain, operation::prelude::*, properties::change_list};
 
 /// List property with one `domain=secret` entry per component.
-const SECRETS: &str = "components.secrets";
+const SECRETS_PROPERTY: &str = "components.secrets";
 /// List property with `domain=privileges` entries, where the privileges are separated by spaces.
-const PRIVILEGES: &str = "components.privileges";
+const PRIVILEGES_PROPERTY: &str = "components.privileges";
 
 /// Access to live component connections.
 pub trait ComponentControl: Send + Sync {
     /// Returns the ID of the node that the component is connected to, if any.
-    fn node_of(&self, domain: &str) -> Option<u64>;
+    fn connected_node(&self, domain: &str) -> Option<u64>;
 }
 
 /// Stub implementation for processes that are not running the server.
@@ -20,7 +20,7 @@ pub trait ComponentControl: Send + Sync {
 pub struct NoComponents;
 
 impl ComponentControl for NoComponents {
-    fn node_of(&self, _domain: &str) -> Option<u64> {
+    fn connected_node(&self, _domain: &str) -> Option<u64> {
         None
     }
 }
@@ -51,15 +51,15 @@ pub struct Component {
 impl Operation for ListComponents {
     const NAME: &str = "component.list";
     const ROUTE: Route = Route::get("/components");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = ComponentList;
 
     async fn run(self, cx: Call<'_>) -> Result<ComponentList, OpsError> {
-        let secrets = cx.properties.effective_list(SECRETS).await?;
+        let secrets = cx.properties.effective_list(SECRETS_PROPERTY).await?;
         let domains = secrets.iter().filter_map(|entry| Some(entry.split_once('=')?.0));
-        let privileges = cx.properties.effective_list(PRIVILEGES).await?;
-        let privileges_of = |domain: &str| {
+        let privileges = cx.properties.effective_list(PRIVILEGES_PROPERTY).await?;
+        let find_privileges = |domain: &str| {
             privileges
                 .iter()
                 .find(|entry| is_entry_for(entry, domain))?
@@ -67,12 +67,12 @@ impl Operation for ListComponents {
                 .map(|(_, words)| words)
         };
         let components = domains.map(|domain| Component {
-            privileges: privileges_of(domain)
+            privileges: find_privileges(domain)
                 .unwrap_or_default()
                 .split_whitespace()
                 .map(str::to_owned)
                 .collect(),
-            node: cx.components.node_of(domain),
+            node: cx.components.connected_node(domain),
             domain: domain.to_owned(),
         });
         let mut components: Vec<Component> = components.collect();
@@ -111,14 +111,14 @@ pub struct ComponentSecret {
 impl Operation for AddComponent {
     const NAME: &str = "component.add";
     const ROUTE: Route = Route::put("/components/{domain}");
-    const NEEDS: Needs = Needs::Owner;
-    const EFFECTS: &[Effect] = &[Effect::LastingAccess];
+    const PERMISSION: Permission = Permission::Owner;
+    const EFFECTS: &[Effect] = &[Effect::PersistentAccess];
     type Output = ComponentSecret;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         Some(
             Entry::new(&self.domain)
-                .logged(|actor, _, domain| tracing::info!(%actor, domain, "component added or its secret rotated")),
+                .with_log(|actor, _, domain| tracing::info!(%actor, domain, "component added or its secret rotated")),
         )
     }
 
@@ -134,7 +134,7 @@ impl Operation for AddComponent {
             secrets.push(format!("{domain}={secret}"));
             Ok(())
         };
-        change_list(cx, SECRETS, replace).await?;
+        change_list(cx, SECRETS_PROPERTY, replace).await?;
         Ok(ComponentSecret { secret })
     }
 }
@@ -155,12 +155,12 @@ pub struct RemoveComponent {
 impl Operation for RemoveComponent {
     const NAME: &str = "component.remove";
     const ROUTE: Route = Route::delete("/components/{domain}");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::new(&self.domain).logged(|actor, _, domain| tracing::info!(%actor, domain, "component removed")))
+        Some(Entry::new(&self.domain).with_log(|actor, _, domain| tracing::info!(%actor, domain, "component removed")))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -169,11 +169,11 @@ impl Operation for RemoveComponent {
             let before = secrets.len();
             secrets.retain(|entry| !is_entry_for(entry, &domain));
             if secrets.len() == before {
-                return Err(OpsError::Field(text!("component {domain} not found")));
+                return Err(OpsError::InvalidInput(text!("component {domain} not found")));
             }
             Ok(())
         };
-        change_list(cx, SECRETS, remove).await?;
+        change_list(cx, SECRETS_PROPERTY, remove).await?;
         set_privileges(cx, &domain, &[]).await
     }
 }
@@ -198,8 +198,8 @@ pub struct SetPrivileges {
 impl Operation for SetPrivileges {
     const NAME: &str = "component.privileges";
     const ROUTE: Route = Route::put("/components/{domain}/privileges").body("ComponentPrivileges");
-    const NEEDS: Needs = Needs::Owner;
-    const EFFECTS: &[Effect] = &[Effect::RevealsContent, Effect::LastingAccess];
+    const PERMISSION: Permission = Permission::Owner;
+    const EFFECTS: &[Effect] = &[Effect::RevealsContent, Effect::PersistentAccess];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -214,12 +214,12 @@ impl Operation for SetPrivileges {
         let domain = parse_domain(&self.domain)?;
         if !cx
             .properties
-            .effective_list(SECRETS)
+            .effective_list(SECRETS_PROPERTY)
             .await?
             .iter()
             .any(|entry| is_entry_for(entry, &domain))
         {
-            return Err(OpsError::Field(text!("component {domain} not found")));
+            return Err(OpsError::InvalidInput(text!("component {domain} not found")));
         }
 
         let words: Vec<&str> = self
@@ -247,16 +247,18 @@ impl Command for SetPrivileges {
     }
 }
 
-async fn set_privileges(cx: Call<'_>, domain: &str, words: &[&str]) -> Result<(), OpsError> {
+async fn set_privileges(cx: Call<'_>, domain: &str, privileges: &[&str]) -> Result<(), OpsError> {
     let replace = |entries: &mut Vec<String>| {
         entries.retain(|entry| !is_entry_for(entry, domain));
-        entries.extend((!words.is_empty()).then(|| format!("{domain}={}", words.join(" "))));
+        entries.extend((!privileges.is_empty()).then(|| format!("{domain}={}", privileges.join(" "))));
         Ok(())
     };
-    change_list(cx, PRIVILEGES, replace).await
+    change_list(cx, PRIVILEGES_PROPERTY, replace).await
 }
 
 /// Returns whether a `domain=value` property entry belongs to `domain`.
 fn is_entry_for(entry: &str, domain: &str) -> bool {
-    entry.split_once('=').is_some_and(|(known, _)| known == domain)
+    entry
+        .split_once('=')
+        .is_some_and(|(entry_domain, _)| entry_domain == domain)
 }

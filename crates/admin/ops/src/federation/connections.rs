@@ -118,7 +118,7 @@ pub enum DomainProof {
 impl Operation for ListConnections {
     const NAME: &str = "s2s.list";
     const ROUTE: Route = Route::get("/s2s");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = RemoteConnectionList;
 
@@ -146,7 +146,7 @@ impl Command for ListConnections {
             "NODE",
         ];
         Printout::table(&list.connections, headings, |connection| {
-            row(connection, &list.node_names)
+            table_row(connection, &list.node_names)
         })
         .with_note(
             list.node_names
@@ -156,7 +156,7 @@ impl Command for ListConnections {
     }
 }
 
-fn row(connection: &RemoteConnection, names: &NodeNames) -> [String; 8] {
+fn table_row(connection: &RemoteConnection, names: &NodeNames) -> [String; 8] {
     let state = match (connection.state, connection.proof) {
         (ConnectionState::Open, Some(DomainProof::Certificate)) => "open, authenticated by certificate".to_owned(),
         (ConnectionState::Open, _) => "open, authenticated by dialback".to_owned(),
@@ -170,7 +170,7 @@ fn row(connection: &RemoteConnection, names: &NodeNames) -> [String; 8] {
         connection.local.clone().unwrap_or_else(|| "all".to_owned()),
         if connection.is_incoming { "incoming" } else { "outgoing" }.to_owned(),
         state,
-        connection.since.map_or_else(String::new, time_text),
+        connection.since.map_or_else(String::new, format_timestamp),
         or_dash(connection.is_incoming.then_some(connection.stanzas_to_strangers)),
         or_dash(connection.is_incoming.then_some(connection.limits_hit)),
         names.display_name(connection.node),
@@ -194,7 +194,7 @@ pub struct ConnectionTest {
 impl Operation for TestConnection {
     const NAME: &str = "s2s.test";
     const ROUTE: Route = Route::post("/s2s/{domain}/test");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[Effect::Outbound];
     type Output = ConnectionTest;
 
@@ -203,9 +203,9 @@ impl Operation for TestConnection {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<ConnectionTest, OpsError> {
-        let time = cx.federation.test(&parse_domain(&self.domain)?).await?;
+        let elapsed = cx.federation.test(&parse_domain(&self.domain)?).await?;
         Ok(ConnectionTest {
-            milliseconds: u64::try_from(time.as_millis()).unwrap_or(u64::MAX),
+            milliseconds: u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX),
         })
     }
 }
@@ -233,14 +233,14 @@ pub struct ClosedConnections {
 impl Operation for CloseConnections {
     const NAME: &str = "s2s.close";
     const ROUTE: Route = Route::delete("/s2s/{domain}");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = ClosedConnections;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         Some(
             Entry::new(&self.domain)
-                .logged(|actor, _, domain| tracing::info!(%actor, domain, "s2s connections closed")),
+                .with_log(|actor, _, domain| tracing::info!(%actor, domain, "s2s connections closed")),
         )
     }
 
@@ -267,7 +267,7 @@ pub struct BlockDomain {
 impl Operation for BlockDomain {
     const NAME: &str = "s2s.block";
     const ROUTE: Route = Route::put("/s2s/{domain}/blocked");
-    const NEEDS: Needs = Block::NEEDS;
+    const PERMISSION: Permission = Block::PERMISSION;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
@@ -296,7 +296,7 @@ pub struct UnblockDomain {
 impl Operation for UnblockDomain {
     const NAME: &str = "s2s.unblock";
     const ROUTE: Route = Route::delete("/s2s/{domain}/blocked");
-    const NEEDS: Needs = RemoveFromBlocklist::NEEDS;
+    const PERMISSION: Permission = RemoveFromBlocklist::PERMISSION;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 

@@ -4,9 +4,9 @@ mod components;
 mod connections;
 
 pub use self::{components::*, connections::*};
-use crate::Table;
+use crate::OperationTable;
 
-pub(crate) fn declare(table: &mut impl Table) {
+pub(crate) fn declare(table: &mut impl OperationTable) {
     table.add_with_command::<ListConnections>();
     table.add_with_command::<TestConnection>();
     table.add_with_command::<CloseConnections>();

@@ -11,7 +11,7 @@ use super::{find_group, qualified_name};
 use crate::{Role, Services, lookup::find_account, operation::prelude::*};
 
 /// Maximum number of JIDs per request.
-pub const BULK_LINES_MAX: usize = 1_000;
+pub const MAX_BULK_LINES: usize = 1_000;
 
 /// List the members of a group.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -49,7 +49,7 @@ pub struct Member {
 impl Operation for ListMembers {
     const NAME: &str = "group.members.list";
     const ROUTE: Route = Route::get("/groups/{host}/{group}/members");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = MemberPage;
 
@@ -83,7 +83,7 @@ pub struct ListAccountGroups {
 
 impl Operation for ListAccountGroups {
     const NAME: &str = "account.groups";
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = Vec<String>;
 
@@ -137,19 +137,19 @@ pub struct RefusedMember {
 impl Operation for AddMembers {
     const NAME: &str = "group.members.add";
     const ROUTE: Route = Route::post("/groups/{host}/{group}/members").body("NewMembers");
-    const NEEDS: Needs = Needs::Members;
+    const PERMISSION: Permission = Permission::ManageMembers;
     const EFFECTS: &[Effect] = &[];
     type Output = AddedMembers;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         let after = self
-            .only_member()
-            .unwrap_or_else(|| format!("{} addresses", self.addresses().count()));
+            .single_member_jid()
+            .unwrap_or_else(|| format!("{} addresses", self.numbered_jids().count()));
         Some(Entry::new(qualified_name(&self.host, &self.group)).after(after))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<AddedMembers, OpsError> {
-        let count = self.addresses().count();
+        let count = self.numbered_jids().count();
         if !self.skips_empty && count < self.members.len() {
             return Err(OpsError::invalid(
                 "members",
@@ -157,10 +157,10 @@ impl Operation for AddMembers {
             ));
         }
         let (host, group) = editable_group(cx, &self.host, &self.group).await?;
-        if count > BULK_LINES_MAX {
+        if count > MAX_BULK_LINES {
             return Err(OpsError::TooManyLines {
                 count,
-                limit: BULK_LINES_MAX,
+                limit: MAX_BULK_LINES,
             });
         }
 
@@ -168,7 +168,7 @@ impl Operation for AddMembers {
         let mut result = AddedMembers::default();
         let mut accounts = Vec::new();
         let mut seen = HashSet::new();
-        for (line, address) in self.addresses() {
+        for (line, address) in self.numbered_jids() {
             match self.resolve_member(cx, host, contacts.as_ref(), address).await? {
                 Ok(account) if seen.insert(account) => accounts.push(account),
                 Ok(_) => result.already += 1,
@@ -185,7 +185,7 @@ impl Operation for AddMembers {
         if result.added > 0 {
             cx.sessions.sharing_changed().await;
             let group = qualified_name(&self.host, &self.group);
-            let member = self.only_member();
+            let member = self.single_member_jid();
             tracing::info!(actor = %cx.actor, group, member, "group members added");
         }
         Ok(result)
@@ -205,19 +205,19 @@ impl AddMembers {
     }
 
     /// Returns the non-empty JIDs with their 1-based positions.
-    fn addresses(&self) -> impl Iterator<Item = (usize, &str)> {
+    fn numbered_jids(&self) -> impl Iterator<Item = (usize, &str)> {
         (1..)
             .zip(self.members.iter().map(String::as_str).map(str::trim))
             .filter(not_empty)
     }
 
     /// Returns the normalized JID if the request contains exactly one.
-    fn only_member(&self) -> Option<String> {
-        if self.addresses().count() != 1 {
+    fn single_member_jid(&self) -> Option<String> {
+        if self.numbered_jids().count() != 1 {
             return None;
         }
-        let (_, address) = self.addresses().next()?;
-        Some(logged_address(address, &self.host))
+        let (_, address) = self.numbered_jids().next()?;
+        Some(jid_for_audit(address, &self.host))
     }
 
     /// Resolves a prospective member. The inner error explains why the account cannot be added.
@@ -232,9 +232,9 @@ impl AddMembers {
         contacts: Option<&MutualContacts>,
         text: &str,
     ) -> Result<Result<AccountId, Text>, OpsError> {
-        let local = match localpart(text, &self.host) {
+        let local = match parse_localpart(text, &self.host) {
             Ok(local) => local,
-            Err(why) => return Ok(Err(why)),
+            Err(reason) => return Ok(Err(reason)),
         };
         let account = cx
             .storage
@@ -323,20 +323,20 @@ pub struct RemoveMember {
 impl Operation for RemoveMember {
     const NAME: &str = "group.members.remove";
     const ROUTE: Route = Route::delete("/groups/{host}/{group}/members/{jid}");
-    const NEEDS: Needs = Needs::Members;
+    const PERMISSION: Permission = Permission::ManageMembers;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::new(qualified_name(&self.host, &self.group)).before(logged_address(&self.jid, &self.host)))
+        Some(Entry::new(qualified_name(&self.host, &self.group)).before(jid_for_audit(&self.jid, &self.host)))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let found = editable_group(cx, &self.host, &self.group).await?;
-        let (group, account) = member(cx, found, &self.host, &self.jid).await?;
+        let (group, account) = resolve_member_ids(cx, found, &self.host, &self.jid).await?;
         check_removal(cx, account, &self.group).await?;
         if !cx.storage.groups().remove_member(group, account).await? {
-            return Err(OpsError::NoMember(self.jid));
+            return Err(OpsError::NotMember(self.jid));
         }
         cx.sessions.sharing_changed().await;
         let group = qualified_name(&self.host, &self.group);
@@ -359,12 +359,12 @@ pub struct GrantGroupAdmin {
 impl Operation for GrantGroupAdmin {
     const NAME: &str = "group.admin.grant";
     const ROUTE: Route = Route::put("/groups/{host}/{group}/admins/{jid}");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::new(qualified_name(&self.host, &self.group)).after(logged_address(&self.jid, &self.host)))
+        Some(Entry::new(qualified_name(&self.host, &self.group)).after(jid_for_audit(&self.jid, &self.host)))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -386,12 +386,12 @@ pub struct RevokeGroupAdmin {
 impl Operation for RevokeGroupAdmin {
     const NAME: &str = "group.admin.revoke";
     const ROUTE: Route = Route::delete("/groups/{host}/{group}/admins/{jid}");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::new(qualified_name(&self.host, &self.group)).after(logged_address(&self.jid, &self.host)))
+        Some(Entry::new(qualified_name(&self.host, &self.group)).after(jid_for_audit(&self.jid, &self.host)))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -401,11 +401,11 @@ impl Operation for RevokeGroupAdmin {
 
 /// Sets a member's group administrator flag, which only lets them add and remove members through ad-hoc commands.
 async fn set_admin(cx: Call<'_>, [host, name]: [&str; 2], address: &str, is_admin: bool) -> Result<(), OpsError> {
-    let (group, account) = member(cx, find_group(cx, host, name).await?, host, address).await?;
+    let (group, account) = resolve_member_ids(cx, find_group(cx, host, name).await?, host, address).await?;
     let is_member = cx.storage.groups().set_admin(group, account, is_admin).await?;
     is_member
         .then_some(())
-        .ok_or_else(|| OpsError::NoMember(address.to_owned()))
+        .ok_or_else(|| OpsError::NotMember(address.to_owned()))
 }
 
 impl Services {
@@ -419,8 +419,8 @@ impl Services {
             return Ok(Vec::new());
         };
         let groups = self.storage.groups().memberships(account.id).await?.into_iter();
-        let own = groups.filter(|membership| membership.is_admin);
-        Ok(own.map(|membership| membership.group).collect())
+        let administered = groups.filter(|membership| membership.is_admin);
+        Ok(administered.map(|membership| membership.group).collect())
     }
 }
 
@@ -432,7 +432,10 @@ async fn editable_group(cx: Call<'_>, host: &str, name: &str) -> Result<(HostId,
     let Some(jid) = group_admin(cx.actor) else {
         return find_group(cx, host, name).await;
     };
-    let denied = || cx.actor.denied(Text::untranslated(qualified_name(host, name)));
+    let denied = || {
+        cx.actor
+            .permission_denied(Text::untranslated(qualified_name(host, name)))
+    };
     if jid.domain() != host || !cx.administered_groups(jid).await?.iter().any(|own| own == name) {
         return Err(denied());
     }
@@ -446,13 +449,15 @@ async fn check_removal(cx: Call<'_>, account: AccountId, name: &str) -> Result<(
     let Some(jid) = group_admin(cx.actor) else {
         return Ok(());
     };
-    let own = find_account(&cx.storage, jid).await?.map(|own| own.id);
+    let actor_account = find_account(&cx.storage, jid)
+        .await?
+        .map(|actor_account| actor_account.id);
     let groups = cx.storage.groups().memberships(account).await?;
     let is_admin = groups
         .iter()
         .any(|membership| membership.group == name && membership.is_admin);
-    if is_admin && own != Some(account) {
-        Err(cx.actor.denied(text!("another group administrator")))
+    if is_admin && actor_account != Some(account) {
+        Err(cx.actor.permission_denied(text!("another group administrator")))
     } else {
         Ok(())
     }
@@ -460,25 +465,25 @@ async fn check_removal(cx: Call<'_>, account: AccountId, name: &str) -> Result<(
 
 /// Resolves a group and a member's username or JID to their database IDs. Does not check that the account is actually
 /// in the group.
-async fn member(
+async fn resolve_member_ids(
     cx: Call<'_>,
     (host_id, group): (HostId, Group),
     host: &str,
     address: &str,
 ) -> Result<(storage::GroupNumber, AccountId), OpsError> {
-    let not_member = || OpsError::NoMember(address.to_owned());
-    let local = localpart(address, host).map_err(|_| not_member())?;
+    let not_member = || OpsError::NotMember(address.to_owned());
+    let local = parse_localpart(address, host).map_err(|_| not_member())?;
     let account = cx.storage.accounts().find(host_id, &local).await?;
     Ok((group.number, account.ok_or_else(not_member)?.id))
 }
 
 /// Normalizes a JID for the audit log, falling back to the raw input if it is invalid.
-fn logged_address(text: &str, host: &str) -> String {
-    localpart(text, host).map_or_else(|_| text.to_owned(), |local| format!("{local}@{host}"))
+fn jid_for_audit(text: &str, host: &str) -> String {
+    parse_localpart(text, host).map_or_else(|_| text.to_owned(), |local| format!("{local}@{host}"))
 }
 
 /// Extracts the localpart from a username or a bare JID on `host`.
-fn localpart(text: &str, host: &str) -> Result<String, Text> {
+fn parse_localpart(text: &str, host: &str) -> Result<String, Text> {
     let jid = if text.contains('@') {
         text.parse::<Jid>()
     } else {
@@ -495,7 +500,7 @@ fn localpart(text: &str, host: &str) -> Result<String, Text> {
 
 #[cfg(test)]
 mod tests {
-    use super::localpart;
+    use super::parse_localpart;
 
     #[test]
     fn members_must_be_accounts_on_same_host() {
@@ -509,7 +514,7 @@ mod tests {
             ("two words", None),
             ("<script>@verona", None),
         ] {
-            assert_eq!(localpart(text, "verona").ok().as_deref(), expected, "{text}");
+            assert_eq!(parse_localpart(text, "verona").ok().as_deref(), expected, "{text}");
         }
     }
 }

@@ -14,7 +14,7 @@ pub use members::*;
 
 use crate::{Success, operation::prelude::*};
 
-pub(crate) fn declare(table: &mut impl Table) {
+pub(crate) fn declare(table: &mut impl OperationTable) {
     table.add::<ListGroups>();
     table.add::<ShowGroup>();
     table.add::<CreateGroup>();
@@ -100,7 +100,7 @@ pub struct GroupPage {
 impl Operation for ListGroups {
     const NAME: &str = "group.list";
     const ROUTE: Route = Route::get("/groups");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = GroupPage;
 
@@ -132,12 +132,12 @@ pub struct ShowGroup {
 impl Operation for ShowGroup {
     const NAME: &str = "group.show";
     const ROUTE: Route = Route::get("/groups/{host}/{group}");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = Group;
 
     async fn run(self, cx: Call<'_>) -> Result<Group, OpsError> {
-        show(cx, &self.host, &self.group).await
+        load_group(cx, &self.host, &self.group).await
     }
 }
 
@@ -164,7 +164,7 @@ impl Operation for CreateGroup {
     const ROUTE: Route = Route::post("/groups")
         .body("NewGroup")
         .success(Success::Created("/groups/{host}/{name}"));
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = Group;
 
@@ -173,7 +173,7 @@ impl Operation for CreateGroup {
         Some(
             Entry::new(qualified_name(&self.host, &self.name))
                 .after(after)
-                .logged(|actor, _, group| tracing::info!(%actor, group, "group created")),
+                .with_log(|actor, _, group| tracing::info!(%actor, group, "group created")),
         )
     }
 
@@ -192,7 +192,7 @@ impl Operation for CreateGroup {
             return Err(OpsError::GroupExists(qualified_name(&self.host, &self.name)));
         }
         cx.sessions.sharing_changed().await;
-        show(cx, &self.host, &self.name).await
+        load_group(cx, &self.host, &self.name).await
     }
 }
 
@@ -214,17 +214,17 @@ pub struct ChangeGroup {
 impl Operation for ChangeGroup {
     const NAME: &str = "group.change";
     const ROUTE: Route = Route::put("/groups/{host}/{group}").body("GroupChange");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = Group;
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
-        let before = show(cx, &self.host, &self.group).await.ok();
+        let before = load_group(cx, &self.host, &self.group).await.ok();
         let entry = Entry::new(qualified_name(&self.host, &self.group)).before(before.map(|group| group.to_string()));
         Some(
             entry
                 .after(self.sharing.describe(&self.display_name))
-                .logged(|actor, _, group| tracing::info!(%actor, group, "group changed")),
+                .with_log(|actor, _, group| tracing::info!(%actor, group, "group changed")),
         )
     }
 
@@ -238,11 +238,11 @@ impl Operation for ChangeGroup {
             self.sharing,
         )
         .await?;
-        if !cx.storage.groups().change(host, &self.group, &config).await? {
+        if !cx.storage.groups().update(host, &self.group, &config).await? {
             return Err(OpsError::NoGroup(qualified_name(&self.host, &self.group)));
         }
         cx.sessions.sharing_changed().await;
-        show(cx, &self.host, &self.group).await
+        load_group(cx, &self.host, &self.group).await
     }
 }
 
@@ -260,7 +260,7 @@ pub struct ShareGroup {
 impl Operation for ShareGroup {
     const NAME: &str = "group.share";
     const ROUTE: Route = Route::put("/groups/{host}/{group}/sharing").body("Sharing");
-    const NEEDS: Needs = ChangeGroup::NEEDS;
+    const PERMISSION: Permission = ChangeGroup::PERMISSION;
     const EFFECTS: &[Effect] = &[];
     type Output = Group;
 
@@ -279,7 +279,7 @@ impl Operation for ShareGroup {
             display_name,
             description,
             ..
-        } = show(cx, &host, &group).await?;
+        } = load_group(cx, &host, &group).await?;
         cx.call(ChangeGroup {
             host,
             group,
@@ -303,14 +303,14 @@ pub struct DeleteGroup {
 impl Operation for DeleteGroup {
     const NAME: &str = "group.delete";
     const ROUTE: Route = Route::delete("/groups/{host}/{group}");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         Some(
             Entry::new(qualified_name(&self.host, &self.group))
-                .logged(|actor, _, group| tracing::info!(%actor, group, "group deleted")),
+                .with_log(|actor, _, group| tracing::info!(%actor, group, "group deleted")),
         )
     }
 
@@ -328,7 +328,7 @@ impl Operation for DeleteGroup {
     }
 }
 
-async fn show(cx: Call<'_>, host: &str, name: &str) -> Result<Group, OpsError> {
+async fn load_group(cx: Call<'_>, host: &str, name: &str) -> Result<Group, OpsError> {
     Ok(Group::from_stored(host, find_group(cx, host, name).await?.1))
 }
 
@@ -443,7 +443,7 @@ impl Group {
                 shown_to: Shown::from_stored(group.config.shown_to),
                 viewers: group.config.viewers,
             },
-            members: group.members,
+            members: group.member_count,
             created_at: group.created_at,
         }
     }

@@ -4,14 +4,14 @@
 //! An integration is managed either by the server's owners or by the administrators of one host. Host administrators
 //! can see every integration that is restricted to their host, but cannot modify one that an owner set up.
 
-use integrations::{Author, Configuration, new_secret, sealing_context};
+use integrations::{Author, Configuration, encryption_context, new_secret};
 use storage::{Integration, IntegrationKind, NewIntegration};
 
 use super::Scope;
 use crate::{Role, access::is_valid_name, lookup::parse_domain, operation::prelude::*};
 
 /// Maximum size of an integration's JSON-encoded settings.
-const SETTINGS_BYTES_MAX: usize = 60_000;
+const MAX_SETTINGS_BYTES: usize = 60_000;
 
 /// Status of a webhook, feed, hook or rule, aggregated across all nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -44,7 +44,7 @@ pub struct SavedIntegration {
 }
 
 /// An integration as returned by `list`.
-pub(super) struct Listed<S> {
+pub(super) struct IntegrationEntry<S> {
     pub(super) name: String,
     pub(super) host: Option<String>,
     pub(super) may_change: bool,
@@ -53,7 +53,7 @@ pub(super) struct Listed<S> {
 }
 
 /// A request to add or replace an integration.
-pub(super) struct Change<S> {
+pub(super) struct SaveRequest<S> {
     pub(super) name: String,
     pub(super) host: Option<String>,
     pub(super) settings: S,
@@ -62,9 +62,9 @@ pub(super) struct Change<S> {
 }
 
 /// Lists the integrations of one kind that are visible to the actor.
-pub(super) async fn list<S: Configuration>(cx: Call<'_>) -> Result<Vec<Listed<S>>, OpsError> {
+pub(super) async fn list<S: Configuration>(cx: Call<'_>) -> Result<Vec<IntegrationEntry<S>>, OpsError> {
     cx.integrations.store_counts().await;
-    let mut listed = Vec::new();
+    let mut entries = Vec::new();
     for stored in cx.storage.integrations().list().await? {
         let is_shown = stored.kind == S::KIND && is_visible(cx.actor.role(), &stored);
         let Some(mut settings) = is_shown
@@ -77,18 +77,18 @@ pub(super) async fn list<S: Configuration>(cx: Call<'_>) -> Result<Vec<Listed<S>
         if !may_change {
             redact_url_path(&mut settings);
         }
-        listed.push(Listed {
-            state: state(cx, &stored).await?,
+        entries.push(IntegrationEntry {
+            state: load_state(cx, &stored).await?,
             name: stored.name,
             host: stored.host,
             may_change,
             settings,
         });
     }
-    Ok(listed)
+    Ok(entries)
 }
 
-async fn state(cx: Call<'_>, stored: &Integration) -> Result<IntegrationState, OpsError> {
+async fn load_state(cx: Call<'_>, stored: &Integration) -> Result<IntegrationState, OpsError> {
     let backlog = match stored.kind {
         IntegrationKind::Webhook | IntegrationKind::Feed => cx.storage.events().backlog(stored.position).await?,
         IntegrationKind::Hook | IntegrationKind::Rule => storage::Backlog::default(),
@@ -100,7 +100,7 @@ async fn state(cx: Call<'_>, stored: &Integration) -> Result<IntegrationState, O
             .since
             .filter(|since| stored.kind != IntegrationKind::Feed || storage::later(*since, MINUTE) < cx.now()),
         waiting_bytes: backlog.bytes,
-        has_lost_events: backlog.expired.is_some() || stored.lost_at.is_some(),
+        has_lost_events: backlog.last_expired.is_some() || stored.lost_at.is_some(),
         hits: stored.hits,
         failures: stored.failures,
         failed_at,
@@ -113,14 +113,14 @@ async fn state(cx: Call<'_>, stored: &Integration) -> Result<IntegrationState, O
 pub(super) fn audit_entry<S: Configuration>(name: &str, host: Option<&str>, settings: &S) -> Entry {
     let mut redacted = settings.clone();
     redact_url_path(&mut redacted);
-    let texts = if settings.reveals_bodies() {
+    let bodies_note = if settings.reveals_bodies() {
         "with message bodies, "
     } else {
         ""
     };
     let host = host.unwrap_or("all hosts");
     let json = serde_json::to_string(&redacted).unwrap_or_default();
-    Entry::new(name).after(format!("{texts}for {host}: {json}"))
+    Entry::new(name).after(format!("{bodies_note}for {host}: {json}"))
 }
 
 /// Returns whether saving these settings as `role` has `effect`.
@@ -131,14 +131,14 @@ pub(super) fn has_effect<S: Configuration>(settings: &S, role: &Role, effect: Ef
         Effect::RevealsMetadata => reveals_metadata,
         // Reading a feed takes a valid token, so a feed counts as persistent access only if it exposes messages. The
         // other kinds keep working without any credential.
-        Effect::LastingAccess => S::KIND != IntegrationKind::Feed || settings.reveals_bodies() || reveals_metadata,
+        Effect::PersistentAccess => S::KIND != IntegrationKind::Feed || settings.reveals_bodies() || reveals_metadata,
         Effect::FullControl | Effect::Outbound => true,
     }
 }
 
 /// Validates and stores an integration, replacing any of the same kind and name.
-pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Result<SavedIntegration, OpsError> {
-    let Change {
+pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: SaveRequest<S>) -> Result<SavedIntegration, OpsError> {
+    let SaveRequest {
         name,
         host,
         mut settings,
@@ -162,7 +162,7 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Re
         .or(own_host.clone());
     let host_id = cx.host_filter(host.as_deref()).await?;
     let all = cx.storage.integrations().list().await?;
-    let old = all.iter().find(|it| it.kind == S::KIND && it.name == name);
+    let old = all.iter().find(|item| item.kind == S::KIND && item.name == name);
     if old.is_some_and(|old| !may_change(cx.actor.role(), old)) {
         return Err(OpsError::invalid(
             "name",
@@ -183,7 +183,7 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Re
     let author = own_host.as_deref().map_or(Author::Owner, Author::Host);
     settings
         .normalize(author)
-        .map_err(|it| OpsError::invalid(it.field, it.reason))?;
+        .map_err(|item| OpsError::invalid(item.field, item.reason))?;
     check_groups(cx, &settings).await?;
 
     // Scopes refer to feeds by name, so a leftover token would be able to read a new feed that reuses the name.
@@ -191,19 +191,19 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Re
         let scope = Scope::Events(name.clone()).to_string();
         let tokens = cx.storage.api_tokens().list().await?;
         if tokens.iter().any(|token| token.scopes.contains(&scope)) {
-            let why = text!(
+            let reason = text!(
                 "A token for a deleted feed still has the scope {scope}. Revoke the token, or choose another \
                  name."
             );
-            return Err(OpsError::invalid("name", why));
+            return Err(OpsError::invalid("name", reason));
         }
     }
 
-    let shares_quota = |it: &&Integration| {
-        it.kind == S::KIND
-            && it.name != name
-            && it.is_set_by_owner == is_set_by_owner
-            && (is_set_by_owner || it.host == host)
+    let shares_quota = |item: &&Integration| {
+        item.kind == S::KIND
+            && item.name != name
+            && item.is_set_by_owner == is_set_by_owner
+            && (is_set_by_owner || item.host == host)
     };
     // `S::MAX` holds the quota shared by all owners, followed by the quota for each host.
     let max = if is_set_by_owner { S::MAX.0 } else { S::MAX.1 };
@@ -213,7 +213,7 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Re
         )));
     }
     let json = serde_json::to_string(&settings).unwrap_or_default();
-    if json.len() > SETTINGS_BYTES_MAX {
+    if json.len() > MAX_SETTINGS_BYTES {
         return Err(OpsError::invalid(
             "",
             text!("The lists are too long. Split them up, or use a group."),
@@ -222,7 +222,7 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Re
 
     let secret = (settings.url().is_some() && (wants_secret || old.is_none())).then(new_secret);
     let sealed = match &secret {
-        Some((key, _)) => Some(cx.sealing.seal(&sealing_context(S::KIND, &name), key).await?),
+        Some((key, _)) => Some(cx.sealing.seal(&encryption_context(S::KIND, &name), key).await?),
         None => old.and_then(|old| old.secret.clone()),
     };
     // An integration is disabled when its parent, the administrator it is attributed to, loses access. The parent
@@ -231,7 +231,7 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Re
         let before = serde_json::from_str::<S>(&old.settings);
         !old.is_disabled && before.is_ok_and(|mut before| before.url() == settings.url())
     });
-    let parent = cx.parent().await?;
+    let parent = cx.grant_parent().await?;
     let new = NewIntegration {
         kind: S::KIND,
         name: &name,
@@ -241,13 +241,13 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Re
         secret: sealed.as_deref(),
         parent: (!keeps_parent).then_some(&parent),
     };
-    apply(
+    reload_after_write(
         cx,
         cx.storage.integrations().put(&new, old.map(|old| old.version)).await?,
     )
     .await?;
     Ok(SavedIntegration {
-        secret: secret.map(|(_, shown)| shown),
+        secret: secret.map(|(_, plaintext)| plaintext),
     })
 }
 
@@ -266,8 +266,8 @@ async fn check_groups<S: Configuration>(cx: Call<'_>, settings: &S) -> Result<()
 }
 
 pub(super) async fn remove(cx: Call<'_>, kind: IntegrationKind, name: &str) -> Result<(), OpsError> {
-    let stored = find_to_change(cx, kind, name).await?;
-    apply(cx, cx.storage.integrations().remove(&stored).await?).await
+    let stored = find_editable(cx, kind, name).await?;
+    reload_after_write(cx, cx.storage.integrations().remove(&stored).await?).await
 }
 
 /// Moves a webhook's or feed's cursor to `since`, or to the oldest retained event if `None`.
@@ -277,22 +277,22 @@ pub(super) async fn resend(
     name: &str,
     since: Option<Timestamp>,
 ) -> Result<(), OpsError> {
-    let stored = find_to_change(cx, kind, name).await?;
+    let stored = find_editable(cx, kind, name).await?;
     let events = cx.storage.events();
     // Positions in the event stream are Unix times in microseconds, and delivery resumes after the stored position.
-    let wanted = since
+    let requested = since
         .map_or(0, |since| since.as_microsecond() - 1)
         .max(stored.start_position);
-    let position = wanted.min(events.last_position().await?);
-    let position = events.backlog(position).await?.expired.unwrap_or(position);
-    apply(cx, cx.storage.integrations().restart(&stored, position).await?).await
+    let position = requested.min(events.last_position().await?);
+    let position = events.backlog(position).await?.last_expired.unwrap_or(position);
+    reload_after_write(cx, cx.storage.integrations().restart(&stored, position).await?).await
 }
 
 /// Reloads this node's integrations after a write, so that the change is live before the response is sent. Peers follow
 /// shortly.
 ///
 /// `is_stored` is false if the write lost a race with another change.
-async fn apply(cx: Call<'_>, is_stored: bool) -> Result<(), OpsError> {
+async fn reload_after_write(cx: Call<'_>, is_stored: bool) -> Result<(), OpsError> {
     if !is_stored {
         return Err(OpsError::TryLater(text!(
             "the integration was modified concurrently; try again"
@@ -303,11 +303,11 @@ async fn apply(cx: Call<'_>, is_stored: bool) -> Result<(), OpsError> {
     Ok(())
 }
 
-async fn find_to_change(cx: Call<'_>, kind: IntegrationKind, name: &str) -> Result<Integration, OpsError> {
+async fn find_editable(cx: Call<'_>, kind: IntegrationKind, name: &str) -> Result<Integration, OpsError> {
     let stored = cx.storage.integrations().get(kind, name).await?;
-    match stored.filter(|it| is_visible(cx.actor.role(), it)) {
+    match stored.filter(|integration| is_visible(cx.actor.role(), integration)) {
         Some(stored) if may_change(cx.actor.role(), &stored) => Ok(stored),
-        Some(_) => Err(cx.actor.denied(text!("an integration set up by an owner"))),
+        Some(_) => Err(cx.actor.permission_denied(text!("an integration set up by an owner"))),
         None => Err(OpsError::NoIntegration(name.to_owned())),
     }
 }

@@ -53,12 +53,12 @@ pub struct FeedPage {
 impl Operation for ReadFeed {
     const NAME: &str = "feed.read";
     const ROUTE: Route = Route::get("/feeds/{name}/events");
-    const NEEDS: Needs = Needs::Scope;
+    const PERMISSION: Permission = Permission::Scope;
     const EFFECTS: &[Effect] = &[Effect::RevealsContent, Effect::RevealsMetadata];
     type Output = FeedPage;
 
     async fn has_effect(&self, cx: Call<'_>, _: Effect) -> Result<bool, OpsError> {
-        is_owners_feed(cx, &self.name).await
+        is_owner_managed_feed(cx, &self.name).await
     }
 
     async fn run(self, cx: Call<'_>) -> Result<FeedPage, OpsError> {
@@ -69,13 +69,13 @@ impl Operation for ReadFeed {
             return Err(OpsError::EventsExpired(expired));
         }
         if !cx.is_still_valid(cx.actor, reader.token_created_at).await? {
-            return Err(cx.actor.denied(Text::untranslated(self.name)));
+            return Err(cx.actor.permission_denied(Text::untranslated(self.name)));
         }
         Ok(FeedPage {
             events: page
                 .events
                 .iter()
-                .filter_map(|it| serde_json::from_str(&it.json).ok())
+                .filter_map(|event| serde_json::from_str(&event.json).ok())
                 .collect(),
             cursor: page.end.to_string(),
         })
@@ -103,17 +103,17 @@ pub struct StreamFeed {
 impl Operation for StreamFeed {
     const NAME: &str = "feed.stream";
     const ROUTE: Route = Route::get("/feeds/{name}/stream").header("Last-Event-ID", "after");
-    const NEEDS: Needs = Needs::Scope;
+    const PERMISSION: Permission = Permission::Scope;
     const EFFECTS: &[Effect] = &[Effect::RevealsContent, Effect::RevealsMetadata];
     type Output = Download;
 
     async fn has_effect(&self, cx: Call<'_>, _: Effect) -> Result<bool, OpsError> {
-        is_owners_feed(cx, &self.name).await
+        is_owner_managed_feed(cx, &self.name).await
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Download, OpsError> {
         let reader = Reader::open(cx, &self.name, self.after.as_deref()).await?;
-        if let Some(expired) = cx.storage.events().backlog(reader.position).await?.expired {
+        if let Some(expired) = cx.storage.events().backlog(reader.position).await?.last_expired {
             return Err(OpsError::EventsExpired(expired));
         }
 
@@ -136,7 +136,7 @@ impl Operation for StreamFeed {
 }
 
 /// Returns whether the feed is visible to the actor and was set up by an owner. Only such feeds carry message events.
-async fn is_owners_feed(cx: Call<'_>, name: &str) -> Result<bool, OpsError> {
+async fn is_owner_managed_feed(cx: Call<'_>, name: &str) -> Result<bool, OpsError> {
     let feed = cx.storage.integrations().get(IntegrationKind::Feed, name).await?;
     Ok(feed.is_some_and(|feed| feed.is_set_by_owner && change::is_visible(cx.actor.role(), &feed)))
 }
@@ -158,7 +158,9 @@ impl Reader {
     async fn open(cx: Call<'_>, name: &str, after: Option<&str>) -> Result<Self, OpsError> {
         let no_scope = || OpsError::NoScope(Scope::Events(name.to_owned()).to_string());
         let (role, has_scope) = match cx.actor.role() {
-            Role::Scoped { within, scopes } if scopes.contains(&Scope::Events(name.to_owned())) => (&**within, true),
+            Role::Scoped { base_role, scopes } if scopes.contains(&Scope::Events(name.to_owned())) => {
+                (&**base_role, true)
+            }
             Role::Scoped { .. } => return Err(no_scope()),
             role => (role, matches!(cx.actor, Actor::Local { .. })),
         };
@@ -178,11 +180,11 @@ impl Reader {
             // Cursors are Unix times in microseconds, so reject only those that are also more than an hour in the
             // future.
             let last = cx.storage.events().last_position().await?;
-            let newest = last.max(storage::later(cx.now(), HOUR).as_microsecond());
-            let cursor = after.parse().ok().filter(|cursor| *cursor <= newest);
-            position = feed.start_position.max(cursor.ok_or_else(|| OpsError::Malformed {
+            let max_cursor = last.max(storage::later(cx.now(), HOUR).as_microsecond());
+            let cursor = after.parse().ok().filter(|cursor| *cursor <= max_cursor);
+            position = feed.start_position.max(cursor.ok_or_else(|| OpsError::MalformedField {
                 field: "after",
-                why: text!("Invalid cursor. Use the cursor from an event or a page, or omit it."),
+                reason: text!("Invalid cursor. Use the cursor from an event or a page, or omit it."),
             })?);
             if position.min(last) > feed.position {
                 cx.storage.integrations().advance(&feed, position.min(last)).await?;

@@ -3,7 +3,7 @@
 
 use integrations::{Conditions, Configuration, HookSettings, RuleSettings, Subscription, WebhookSettings};
 
-use super::change::{self, Change, IntegrationState, SavedIntegration};
+use super::change::{self, IntegrationState, SaveRequest, SavedIntegration};
 use crate::{operation::prelude::*, parse_time};
 
 /// Defines the list, set and remove operations for one kind of integration.
@@ -48,7 +48,7 @@ macro_rules! kind {
         impl Operation for $list {
             const NAME: &str = concat!($noun, ".list");
             const ROUTE: Route = Route::get(concat!("/", $noun, "s"));
-            const NEEDS: Needs = Needs::Login;
+            const PERMISSION: Permission = Permission::AnyAdmin;
             const EFFECTS: &[Effect] = &[];
             type Output = $output;
 
@@ -81,7 +81,7 @@ macro_rules! kind {
         impl Operation for $set {
             const NAME: &str = concat!($noun, ".set");
             const ROUTE: Route = Route::put(concat!("/", $noun, "s/{name}")).body(concat!("New", stringify!($entry)));
-            const NEEDS: Needs = Needs::Change;
+            const PERMISSION: Permission = Permission::Write;
             const EFFECTS: &[Effect] = &[$(Effect::$effect),*];
             type Output = SavedIntegration;
 
@@ -96,7 +96,7 @@ macro_rules! kind {
             async fn run(self, cx: Call<'_>) -> Result<SavedIntegration, OpsError> {
                 let new_secret = [$(self.$new_secret)?].contains(&true);
                 let Self { name, host, settings, .. } = self;
-                change::set(cx, Change { name, host, settings, new_secret }).await
+                change::set(cx, SaveRequest { name, host, settings, new_secret }).await
             }
         }
 
@@ -117,7 +117,7 @@ macro_rules! kind {
         impl Operation for $remove {
             const NAME: &str = concat!($noun, ".remove");
             const ROUTE: Route = Route::delete(concat!("/", $noun, "s/{name}"));
-            const NEEDS: Needs = Needs::Change;
+            const PERMISSION: Permission = Permission::Write;
             const EFFECTS: &[Effect] = &[$(Effect::$remove_effect)?];
             type Output = ();
 
@@ -155,12 +155,12 @@ macro_rules! resend {
         impl Operation for $resend {
             const NAME: &str = concat!($noun, ".resend");
             const ROUTE: Route = Route::post(concat!("/", $noun, "s/{name}/resend")).optional_body(stringify!($resend));
-            const NEEDS: Needs = Needs::Change;
+            const PERMISSION: Permission = Permission::Write;
             const EFFECTS: &[Effect] = &[];
             type Output = ();
 
             async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-                Some(Entry::new(&self.name).after(self.since.map(time_text)))
+                Some(Entry::new(&self.name).after(self.since.map(format_timestamp)))
             }
 
             async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -170,7 +170,7 @@ macro_rules! resend {
 
         impl Command for $resend {
             fn print(&self, (): &()) -> Printout {
-                let since = self.since.map_or_else(|| "the oldest retained event".to_owned(), time_text);
+                let since = self.since.map_or_else(|| "the oldest retained event".to_owned(), format_timestamp);
                 format!("{} will resume from {since}", self.name).into()
             }
         }
@@ -178,7 +178,7 @@ macro_rules! resend {
 }
 
 kind! {
-    "webhook", WebhookSettings, [RevealsContent, RevealsMetadata, LastingAccess, Outbound];
+    "webhook", WebhookSettings, [RevealsContent, RevealsMetadata, PersistentAccess, Outbound];
     /// List webhooks with their backlog and failures.
     ListWebhooks -> WebhookList { webhooks: Webhook }
     /// Add a webhook and show its signing secret, or replace an existing webhook's settings.
@@ -194,7 +194,7 @@ resend! {
 }
 
 kind! {
-    "feed", Subscription, [RevealsContent, RevealsMetadata, LastingAccess];
+    "feed", Subscription, [RevealsContent, RevealsMetadata, PersistentAccess];
     /// List feeds with their backlog.
     ListFeeds -> FeedList { feeds: Feed }
     /// Add a feed, or replace an existing feed's settings. A new feed contains only future events.
@@ -210,46 +210,46 @@ resend! {
 }
 
 kind! {
-    "hook", HookSettings, [RevealsContent, LastingAccess, Outbound];
+    "hook", HookSettings, [RevealsContent, PersistentAccess, Outbound];
     /// List hooks with their failures.
     ListHooks -> HookList { hooks: Hook }
     /// Add a hook and show its signing secret, or replace an existing hook's settings.
     SetHook with new_secret;
     /// Remove a hook.
-    RemoveHook [LastingAccess];
+    RemoveHook [PersistentAccess];
 }
 
 kind! {
-    "rule", RuleSettings, [LastingAccess];
+    "rule", RuleSettings, [PersistentAccess];
     /// List rules with their hit counts.
     ListRules -> RuleList { rules: Rule }
     /// Add a rule, or replace an existing rule's settings.
     SetRule;
     /// Remove a rule.
-    RemoveRule [LastingAccess];
+    RemoveRule [PersistentAccess];
 }
 
 impl Command for ListWebhooks {
     fn print(&self, list: &WebhookList) -> Printout {
-        Printout::table(&list.webhooks, ["NAME", "HOST", "URL", "EVENTS", "STATE"], |it| {
-            let settings = &it.settings;
-            let failure = it.state.failure.as_ref().map(ToString::to_string);
-            let cause = if it.state.is_disabled {
+        Printout::table(&list.webhooks, ["NAME", "HOST", "URL", "EVENTS", "STATE"], |webhook| {
+            let settings = &webhook.settings;
+            let failure = webhook.state.failure.as_ref().map(ToString::to_string);
+            let cause = if webhook.state.is_disabled {
                 Some("disabled")
             } else if settings.paused {
                 Some("paused")
-            } else if it.state.failures > 0 {
+            } else if webhook.state.failures > 0 {
                 failure.as_deref()
             } else {
                 None
             };
             let state = cause.map_or_else(
-                || describe_backlog(&it.state),
-                |cause| format!("{}; {cause}", describe_backlog(&it.state)),
+                || describe_backlog(&webhook.state),
+                |cause| format!("{}; {cause}", describe_backlog(&webhook.state)),
             );
             [
-                it.name.clone(),
-                or_dash(it.host.as_ref()),
+                webhook.name.clone(),
+                or_dash(webhook.host.as_ref()),
                 settings.url.clone(),
                 describe_events(&settings.events),
                 state,
@@ -260,12 +260,12 @@ impl Command for ListWebhooks {
 
 impl Command for ListFeeds {
     fn print(&self, list: &FeedList) -> Printout {
-        Printout::table(&list.feeds, ["NAME", "HOST", "EVENTS", "STATE"], |it| {
+        Printout::table(&list.feeds, ["NAME", "HOST", "EVENTS", "STATE"], |feed| {
             [
-                it.name.clone(),
-                or_dash(it.host.as_ref()),
-                describe_events(&it.settings),
-                describe_backlog(&it.state),
+                feed.name.clone(),
+                or_dash(feed.host.as_ref()),
+                describe_events(&feed.settings),
+                describe_backlog(&feed.state),
             ]
         })
     }
@@ -304,7 +304,7 @@ impl Command for ListHooks {
                     yes_or_no(state.is_disabled),
                     state.hits.to_string(),
                     state.failures.to_string(),
-                    or_dash(failure.map(|(at, why)| format!("{}: {why}", time_text(at)))),
+                    or_dash(failure.map(|(at, error)| format!("{}: {error}", format_timestamp(at)))),
                 ]
             },
         )
@@ -338,9 +338,9 @@ impl Command for ListRules {
 }
 
 fn describe_events(subscription: &Subscription) -> String {
-    let texts = if subscription.texts { " with bodies" } else { "" };
+    let bodies_note = if subscription.texts { " with bodies" } else { "" };
     format!(
-        "{}{}{texts}",
+        "{}{}{bodies_note}",
         subscription.types.join(","),
         clause("of", &subscription.addresses)
     )
@@ -349,7 +349,7 @@ fn describe_events(subscription: &Subscription) -> String {
 fn describe_conditions(conditions: &Conditions) -> String {
     let actions: Vec<_> = conditions.actions.iter().map(|action| action.name()).collect();
     let words = (!conditions.words.is_empty()).then(|| counted(conditions.words.len(), "word", "words"));
-    let texts: Vec<_> = words
+    let content_filters: Vec<_> = words
         .into_iter()
         .chain(conditions.links.then(|| "links".to_owned()))
         .collect();
@@ -358,24 +358,24 @@ fn describe_conditions(conditions: &Conditions) -> String {
         clause("from", &conditions.from),
         clause("to", &conditions.to),
         clause("in", &conditions.networks),
-        clause("with", &texts),
+        clause("with", &content_filters),
     ]
     .concat()
 }
 
 /// Formats a list after a preposition, as in ` from a,b`. Returns an empty string if the list is empty.
-fn clause(word: &str, list: &[String]) -> String {
+fn clause(preposition: &str, list: &[String]) -> String {
     if list.is_empty() {
         String::new()
     } else {
-        format!(" {word} {}", list.join(","))
+        format!(" {preposition} {}", list.join(","))
     }
 }
 
 fn describe_backlog(state: &IntegrationState) -> String {
     let delay = state
         .waiting_since
-        .map(|since| format!("events pending since {}", time_text(since)));
+        .map(|since| format!("events pending since {}", format_timestamp(since)));
     let loss = if state.has_lost_events {
         "; some have expired"
     } else {

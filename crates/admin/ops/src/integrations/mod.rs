@@ -17,7 +17,7 @@ mod scopes;
 mod send;
 
 pub use integrations::{
-    Action, Conditions, Decision, Effect, HookAnswer, HookQuestion, HookSettings, RuleSettings, Subscription,
+    Action, Conditions, Decision, Effect, HookRequest, HookResponse, HookSettings, RuleSettings, Subscription,
     WebhookSettings, default_batch, default_order, default_timeout,
 };
 pub use storage::events::Event;
@@ -30,9 +30,9 @@ pub use self::{
     scopes::Scope,
     send::*,
 };
-use crate::Table;
+use crate::OperationTable;
 
-pub(crate) fn declare(table: &mut impl Table) {
+pub(crate) fn declare(table: &mut impl OperationTable) {
     table.add_with_command::<ListWebhooks>();
     table.add_with_command::<SetWebhook>();
     table.add_with_command::<ResendWebhook>();

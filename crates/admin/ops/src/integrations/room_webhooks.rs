@@ -7,20 +7,20 @@ use protocol::{Element, Jid, MessageType, Stanza, ns, stream::is_xml_char};
 use router::Account;
 use storage::{Host, WebhookRoom};
 
-use super::send::{as_post, send};
+use super::send::{mark_as_room_post, send};
 use crate::{
     access::Token,
     operation::prelude::*,
-    rooms::{domains_of, find_room, room_change},
+    rooms::{find_room, host_room_services, room_audit_entry},
 };
 
 /// URL path prefix for room webhooks on the HTTP listener. It is followed by the secret.
 pub const ROOM_WEBHOOK_PATH: &str = "/room-webhooks/";
 /// Maximum number of webhooks per room.
-const WEBHOOKS_MAX: usize = 20;
-const NAME_BYTES_MAX: usize = 64;
+const MAX_WEBHOOKS: usize = 20;
+const MAX_NAME_BYTES: usize = 64;
 /// Longer messages are truncated rather than rejected, because a partial alert is better than none.
-const TEXT_BYTES_MAX: usize = 16 * 1024;
+const MAX_TEXT_BYTES: usize = 16 * 1024;
 
 /// List a room's incoming webhooks.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
@@ -50,7 +50,7 @@ pub struct RoomWebhook {
 impl Operation for ListRoomWebhooks {
     const NAME: &str = "room.webhook.list";
     const ROUTE: Route = Route::get("/rooms/{room}/webhooks");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = RoomWebhookList;
 
@@ -60,10 +60,10 @@ impl Operation for ListRoomWebhooks {
             .rooms()
             .webhooks(find_room(cx, &self.room).await?.number())
             .await?;
-        let webhooks = stored.into_iter().map(|it| RoomWebhook {
-            name: it.name,
-            created_at: it.created_at,
-            is_disabled: it.is_disabled,
+        let webhooks = stored.into_iter().map(|webhook| RoomWebhook {
+            name: webhook.name,
+            created_at: webhook.created_at,
+            is_disabled: webhook.is_disabled,
         });
         Ok(RoomWebhookList {
             webhooks: webhooks.collect(),
@@ -73,8 +73,12 @@ impl Operation for ListRoomWebhooks {
 
 impl Command for ListRoomWebhooks {
     fn print(&self, list: &RoomWebhookList) -> Printout {
-        Printout::table(&list.webhooks, ["NAME", "CREATED", "DISABLED"], |it| {
-            [it.name.clone(), time_text(it.created_at), yes_or_no(it.is_disabled)]
+        Printout::table(&list.webhooks, ["NAME", "CREATED", "DISABLED"], |webhook| {
+            [
+                webhook.name.clone(),
+                format_timestamp(webhook.created_at),
+                yes_or_no(webhook.is_disabled),
+            ]
         })
     }
 }
@@ -100,12 +104,12 @@ pub struct RoomWebhookAddress {
 impl Operation for AddRoomWebhook {
     const NAME: &str = "room.webhook.add";
     const ROUTE: Route = Route::put("/rooms/{room}/webhooks/{name}");
-    const NEEDS: Needs = Needs::Change;
-    const EFFECTS: &[Effect] = &[Effect::LastingAccess];
+    const PERMISSION: Permission = Permission::Write;
+    const EFFECTS: &[Effect] = &[Effect::PersistentAccess];
     type Output = RoomWebhookAddress;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(room_change(&self.room).after(self.name.clone()))
+        Some(room_audit_entry(&self.room).after(self.name.clone()))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<RoomWebhookAddress, OpsError> {
@@ -115,7 +119,7 @@ impl Operation for AddRoomWebhook {
         let name = occupant
             .as_ref()
             .and_then(Jid::resource)
-            .filter(|name| name.len() <= NAME_BYTES_MAX);
+            .filter(|name| name.len() <= MAX_NAME_BYTES);
         let name =
             name.ok_or_else(|| OpsError::invalid("name", text!("The name must be a nickname of at most 64 bytes.")))?;
         let others = rooms
@@ -123,15 +127,15 @@ impl Operation for AddRoomWebhook {
             .await?
             .into_iter()
             .filter(|other| other.name != name);
-        if others.count() >= WEBHOOKS_MAX {
+        if others.count() >= MAX_WEBHOOKS {
             return Err(OpsError::Rejected(text!(
                 "the limit of {max} has been reached; remove one first",
-                max = WEBHOOKS_MAX
+                max = MAX_WEBHOOKS
             )));
         }
 
         let secret = Token::generate();
-        let parent = cx.parent().await?;
+        let parent = cx.grant_parent().await?;
         rooms
             .put_webhook(room.number(), name, &secret.webhook_hash(), &parent)
             .await?;
@@ -171,12 +175,12 @@ pub struct RemoveRoomWebhook {
 impl Operation for RemoveRoomWebhook {
     const NAME: &str = "room.webhook.remove";
     const ROUTE: Route = Route::delete("/rooms/{room}/webhooks/{name}");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(room_change(&self.room).before(self.name.clone()))
+        Some(room_audit_entry(&self.room).before(self.name.clone()))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -200,26 +204,31 @@ impl Services {
     /// address has too many pending requests, or on a database error.
     #[crate::boxed]
     pub async fn admit_room_webhook(&self, secret: &str, from: IpAddr) -> Result<Grant<(WebhookRoom, Host)>, OpsError> {
-        let arrival = self
+        let admission = self
             .authenticator
-            .arrive(EntryPoint::RoomWebhook, from)
+            .begin_admission(EntryPoint::RoomWebhook, from)
             .map_err(|_| OpsError::RateLimited)?;
-        let hash = Token::parse(secret).ok_or_else(unknown)?.webhook_hash();
-        let webhook = self.storage.rooms().find_webhook(&hash).await?.ok_or_else(unknown)?;
+        let hash = Token::parse(secret).ok_or_else(unknown_webhook_error)?.webhook_hash();
+        let webhook = self
+            .storage
+            .rooms()
+            .find_webhook(&hash)
+            .await?
+            .ok_or_else(unknown_webhook_error)?;
         let hosts = self.storage.hosts().list().await?;
         let host = hosts
             .into_iter()
             .find(|host| host.id == webhook.service.host)
-            .ok_or_else(unknown)?;
+            .ok_or_else(unknown_webhook_error)?;
         let domain = host.domain.clone();
-        arrival
+        admission
             .admit(Subject::host(&domain), (webhook, host))
             .await
-            .map_err(|_| unknown())
+            .map_err(|_| unknown_webhook_error())
     }
 }
 
-fn unknown() -> OpsError {
+fn unknown_webhook_error() -> OpsError {
     OpsError::NoIntegration(String::new())
 }
 
@@ -233,32 +242,37 @@ pub struct PostToRoom {
 
 impl Operation for PostToRoom {
     const NAME: &str = "room.webhook.post";
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn run(mut self, cx: Call<'_>) -> Result<(), OpsError> {
         let router = cx.router.as_ref().ok_or(OpsError::NotRunning)?;
         let (webhook, host) = &*self.grant;
-        let (domain, _) = domains_of(cx, host)
+        let (domain, _) = host_room_services(cx, host)
             .find(|(_, service)| *service == webhook.service)
-            .ok_or_else(unknown)?;
-        let room = Jid::from_parts(Some(&webhook.localpart), &domain, None).map_err(|_| unknown())?;
+            .ok_or_else(unknown_webhook_error)?;
+        let room = Jid::from_parts(Some(&webhook.localpart), &domain, None).map_err(|_| unknown_webhook_error())?;
         if !cx.integrations.admit_post(room.as_str(), &webhook.name) {
             return Err(OpsError::RateLimited);
         }
 
         self.text.retain(is_xml_char);
-        if self.text.len() > TEXT_BYTES_MAX {
+        if self.text.len() > MAX_TEXT_BYTES {
             self.text
-                .replace_range(self.text.floor_char_boundary(TEXT_BYTES_MAX).., "…");
+                .replace_range(self.text.floor_char_boundary(MAX_TEXT_BYTES).., "…");
         }
         let message = Stanza::message(MessageType::Groupchat)
             .to(room)
             .id(&base::random::hex_id());
         let message = message.child(&Element::new("body", ns::CLIENT).text(&self.text));
         // The sender is the host itself, which has no account, so no sent copy is stored.
-        let sender = Account::anonymous(host.domain.parse().map_err(|_| unknown())?);
-        send(router, &Arc::new(sender), as_post(message, Some(&webhook.name))).await
+        let sender = Account::anonymous(host.domain.parse().map_err(|_| unknown_webhook_error())?);
+        send(
+            router,
+            &Arc::new(sender),
+            mark_as_room_post(message, Some(&webhook.name)),
+        )
+        .await
     }
 }

@@ -22,15 +22,15 @@ use crate::{
 };
 
 /// Maximum stanza size. Leaves headroom below the 128 KiB that remote servers accept.
-const MESSAGE_BYTES_MAX: usize = 100 * 1024;
-const KEY_BYTES_MAX: usize = 255;
+const MAX_MESSAGE_BYTES: usize = 100 * 1024;
+const MAX_KEY_BYTES: usize = 255;
 /// Time allowed for the database or a room to accept a message.
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum time a duplicate request waits for the original to finish.
-const WAIT_MAX: Duration = Duration::from_secs(5);
+const DUPLICATE_WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// An unfinished attempt is presumed dead after this long.
-const ATTEMPT_MAX: Duration = Duration::from_secs(30);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Send a message to a user or a chat room.
 ///
@@ -90,28 +90,32 @@ impl Operation for SendMessage {
     const ROUTE: Route = Route::post("/messages")
         .body("NewMessage")
         .header("Idempotency-Key", "idempotency_key");
-    const NEEDS: Needs = Needs::Scope;
+    const PERMISSION: Permission = Permission::Scope;
     const EFFECTS: &[Effect] = &[];
     type Output = SentMessage;
 
     /// Skips the audit entry when a bot sends from its own account, which is not an administrative action.
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
         let is_own = self
-            .sender(cx.actor)
+            .resolve_sender(cx.actor)
             .is_ok_and(|from| scopes(cx.actor).contains(&Scope::Send(from)));
         let from = audit_jid(self.from.as_deref().unwrap_or_default());
         (!is_own).then(|| Entry::new(from).after(audit_jid(&self.to)))
     }
 
     async fn run(mut self, cx: Call<'_>) -> Result<SentMessage, OpsError> {
-        let from = self.sender(cx.actor)?;
+        let from = self.resolve_sender(cx.actor)?;
         let router = cx.router.as_ref().ok_or(OpsError::NotRunning)?;
         if matches!(cx.actor, Actor::Token { name, .. } if !cx.integrations.admit_message(name)) {
             return Err(OpsError::RateLimited);
         }
         let key = self.idempotency_key.take();
-        let message = self.message(router)?;
-        let account = router.access().account_to_act_for(&from).await.map_err(not_sent)?;
+        let message = self.build_message(router)?;
+        let account = router
+            .access()
+            .account_to_act_for(&from)
+            .await
+            .map_err(rejection_error)?;
         let to = message.to.clone().unwrap_or_else(|| from.clone());
         if router.hosts().contains(to.domain()) && router.accounts().find(&to.to_bare()).await?.is_none() {
             return Err(OpsError::invalid("to", OpsError::NoAccount(to.to_bare()).text()));
@@ -123,13 +127,13 @@ impl Operation for SendMessage {
                 .await
                 .map(|()| SentMessage { id, is_repeated: false });
         };
-        if !(1..=KEY_BYTES_MAX).contains(&key.len()) {
+        if !(1..=MAX_KEY_BYTES).contains(&key.len()) {
             return Err(OpsError::invalid(
                 "idempotency_key",
                 text!("The key must be 1 to 255 bytes long."),
             ));
         }
-        let first = SendAttempt {
+        let new_attempt = SendAttempt {
             key_hash: Sha256::digest(format!("{from} {key}")).to_vec(),
             request_hash: Sha256::digest(message.to_xml()).to_vec(),
             message_id: base::random::hex_id(),
@@ -143,7 +147,7 @@ impl Operation for SendMessage {
             LogDirection::Sent
         };
 
-        let attempt = claim(router, first, direction).await?;
+        let attempt = claim_idempotency_key(router, new_attempt, direction).await?;
         if !attempt.is_sent {
             let sent = send(router, &account, message.id(&attempt.message_id)).await;
             let keys = cx.storage.idempotency_keys();
@@ -151,7 +155,7 @@ impl Operation for SendMessage {
             match &sent {
                 Ok(()) => _ = keys.mark_sent(&attempt).await,
                 // The message may have been stored, so keep the key claimed.
-                Err(OpsError::InDoubt) => {}
+                Err(OpsError::SendOutcomeUnknown) => {}
                 Err(_) => _ = keys.release(&attempt).await,
             }
             sent?;
@@ -173,12 +177,12 @@ impl Command for SendMessage {
 
 impl SendMessage {
     /// Determines the sending account and checks that the actor may send as it.
-    fn sender(&self, actor: &Actor) -> Result<Jid, OpsError> {
+    fn resolve_sender(&self, actor: &Actor) -> Result<Jid, OpsError> {
         let from = match (
             &self.from,
             scopes(actor)
                 .iter()
-                .filter(|it| matches!(it, Scope::Send(_)))
+                .filter(|candidate| matches!(candidate, Scope::Send(_)))
                 .collect::<Vec<_>>()
                 .as_slice(),
         ) {
@@ -198,8 +202,10 @@ impl SendMessage {
         let allows = |scope: &Scope| *scope == Scope::SendAsAny || *scope == Scope::Send(from.clone());
         match actor.role() {
             _ if matches!(actor, Actor::Local { .. }) => Ok(from),
-            Role::Scoped { within, scopes } if scopes.iter().any(allows) => match &**within {
-                Role::Host(own) if own != from.domain() => Err(actor.denied(Text::untranslated(from.domain()))),
+            Role::Scoped { base_role, scopes } if scopes.iter().any(allows) => match &**base_role {
+                Role::Host(own) if own != from.domain() => {
+                    Err(actor.permission_denied(Text::untranslated(from.domain())))
+                }
                 _ => Ok(from),
             },
             _ => Err(OpsError::NoScope(Scope::Send(from).to_string())),
@@ -207,7 +213,7 @@ impl SendMessage {
     }
 
     /// Builds the stanza, leaving `from` and `id` unset.
-    fn message(&self, router: &Router) -> Result<Stanza, OpsError> {
+    fn build_message(&self, router: &Router) -> Result<Stanza, OpsError> {
         let to = self.to.trim().parse::<Jid>().ok();
         let to = to.filter(|to| to.local().is_some() || !router.hosts().contains(to.domain()));
         let to = to.ok_or_else(|| OpsError::invalid("to", text!("This is not a valid user or room JID.")))?;
@@ -242,7 +248,7 @@ impl SendMessage {
         message
             .children
             .extend(self.xml.as_deref().map(parse_elements).transpose()?.unwrap_or_default());
-        if message.children.is_empty() || message.size() > MESSAGE_BYTES_MAX {
+        if message.children.is_empty() || message.size() > MAX_MESSAGE_BYTES {
             return Err(OpsError::invalid(
                 "text",
                 text!("A message must contain text and can be at most 100 KiB."),
@@ -251,10 +257,10 @@ impl SendMessage {
         let nickname = self
             .nickname
             .as_deref()
-            .map(|it| validate_text("nickname", it))
+            .map(|nick| validate_text("nickname", nick))
             .transpose()?;
         Ok(if is_for_room {
-            as_post(message, nickname)
+            mark_as_room_post(message, nickname)
         } else {
             message
         })
@@ -290,7 +296,7 @@ fn parse_elements(xml: &str) -> Result<Children, OpsError> {
 }
 
 /// Marks a groupchat message as an API post, whose sender need not be an occupant.
-pub(super) fn as_post(message: Stanza, nickname: Option<&str>) -> Stanza {
+pub(super) fn mark_as_room_post(message: Stanza, nickname: Option<&str>) -> Stanza {
     message.child(&Element::new("post", ns::ROOM_POST).maybe_attr("nick", nickname))
 }
 
@@ -298,23 +304,28 @@ pub(super) fn as_post(message: Stanza, nickname: Option<&str>) -> Stanza {
 pub(super) async fn send(router: &Arc<Router>, account: &Arc<Account>, message: Stanza) -> Result<(), OpsError> {
     // Routing may call several slow policy hooks. Bound the total time, so that this attempt cannot still be running
     // when a retry presumes it dead and takes over its idempotency key.
-    let sent = timeout(SEND_TIMEOUT + WAIT_MAX, router.send_as(account, message)).await;
-    let sent = sent.map_err(|_| OpsError::InDoubt)?.map_err(not_sent)?;
-    let response = sent.response(SEND_TIMEOUT).await.map_err(|_| OpsError::InDoubt)?;
+    let sent = timeout(SEND_TIMEOUT + DUPLICATE_WAIT_TIMEOUT, router.send_as(account, message)).await;
+    let sent = sent
+        .map_err(|_| OpsError::SendOutcomeUnknown)?
+        .map_err(rejection_error)?;
+    let response = sent
+        .response(SEND_TIMEOUT)
+        .await
+        .map_err(|_| OpsError::SendOutcomeUnknown)?;
     response
         .as_ref()
         .and_then(StanzaError::from_stanza)
-        .map_or(Ok(()), |error| Err(not_sent(error)))
+        .map_or(Ok(()), |error| Err(rejection_error(error)))
 }
 
 /// Converts the error from a bounced message, distinguishing temporary failures from permanent ones.
-fn not_sent(error: StanzaError) -> OpsError {
+fn rejection_error(error: StanzaError) -> OpsError {
     let condition = error.condition.as_str();
-    let why = error.text.unwrap_or_else(|| "no reason given".into());
-    let why = text!("the message was rejected: {why} ({condition})");
+    let reason = error.text.unwrap_or_else(|| "no reason given".into());
+    let reason = text!("the message was rejected: {reason} ({condition})");
     match error.kind == ErrorType::Wait && error.condition != Condition::RemoteServerNotFound {
-        true => OpsError::TryLater(why),
-        false => OpsError::NotSent(why),
+        true => OpsError::TryLater(reason),
+        false => OpsError::MessageNotSent(reason),
     }
 }
 
@@ -323,34 +334,38 @@ fn not_sent(error: StanzaError) -> OpsError {
 ///
 /// `direction` selects the copy to look for in the message log: the recipient's for a local recipient, otherwise the
 /// sender's.
-async fn claim(router: &Router, first: SendAttempt, direction: LogDirection) -> Result<SendAttempt, OpsError> {
+async fn claim_idempotency_key(
+    router: &Router,
+    new_attempt: SendAttempt,
+    direction: LogDirection,
+) -> Result<SendAttempt, OpsError> {
     let keys = router.storage().idempotency_keys();
-    let deadline = Instant::now() + WAIT_MAX;
+    let deadline = Instant::now() + DUPLICATE_WAIT_TIMEOUT;
     loop {
         let now = router.storage().now();
-        match keys.claim(&first).await? {
-            Some(other) if other.request_hash != first.request_hash => {
+        match keys.claim(&new_attempt).await? {
+            Some(other) if other.request_hash != new_attempt.request_hash => {
                 return Err(OpsError::invalid(
                     "idempotency_key",
                     text!("This key was used for another message."),
                 ));
             }
-            Some(attempt) if attempt.is_sent || attempt.message_id == first.message_id => return Ok(attempt),
-            Some(other) if Instant::now() >= deadline || storage::later(other.claimed_at, ATTEMPT_MAX) < now => {
+            Some(attempt) if attempt.is_sent || attempt.message_id == new_attempt.message_id => return Ok(attempt),
+            Some(other) if Instant::now() >= deadline || storage::later(other.claimed_at, ATTEMPT_TIMEOUT) < now => {
                 // The other attempt's node may have crashed either before or after committing the message.
-                router.forwarder().complete_log().await?;
+                router.forwarder().flush_cluster_log().await?;
                 if keys.is_logged(&other, direction).await? {
                     keys.mark_sent(&other).await?;
                     return Ok(SendAttempt { is_sent: true, ..other });
                 }
-                let is_dead = storage::later(other.claimed_at, ATTEMPT_MAX) < now;
+                let is_dead = storage::later(other.claimed_at, ATTEMPT_TIMEOUT) < now;
                 let is_reclaimed = is_dead && keys.reclaim(&other, now).await?;
                 return is_reclaimed
                     .then_some(SendAttempt {
                         claimed_at: now,
                         ..other
                     })
-                    .ok_or(OpsError::InDoubt);
+                    .ok_or(OpsError::SendOutcomeUnknown);
             }
             _ => sleep(POLL_INTERVAL).await,
         }

@@ -5,9 +5,11 @@
 mod redeem;
 
 use auth::{InvitationToken, PasswordError, SystemRandom};
-use storage::{AccountId, HostId, InvitationAdded, InvitationPurpose, Invitations as Stored, NewInvitation, Parent};
+use storage::{
+    AccountId, AddInvitationOutcome, GrantParent, HostId, InvitationPurpose, Invitations as Stored, NewInvitation,
+};
 
-pub use redeem::{InvitationSettings, Invitations, OpenInvitation};
+pub use redeem::{InvitationSettings, InvitationView, Invitations};
 
 use crate::{
     Success,
@@ -16,21 +18,21 @@ use crate::{
     operation::prelude::*,
 };
 
-pub(crate) fn job(services: &Services) -> Job {
+pub(crate) fn cleanup_job(services: &Services) -> Job {
     Job::new(
         StaticText("Delete old invitations"),
         HOUR,
         services.storage.clone(),
         |storage| async move {
             let confirmations = storage.accounts().delete_expired_recovery_confirmations().await?;
-            Ok(Done::deleted(
+            Ok(JobSuccess::deleted(
                 confirmations + storage.invitations().delete_expired().await?,
             ))
         },
     )
 }
 
-pub(crate) fn declare(table: &mut impl Table) {
+pub(crate) fn declare(table: &mut impl OperationTable) {
     table.add::<CreateInvitation>();
     table.add::<ListInvitations>();
     table.add_with_command::<RevokeInvitation>();
@@ -39,14 +41,14 @@ pub(crate) fn declare(table: &mut impl Table) {
 }
 
 /// Maximum lifetime of an invitation, in days.
-pub const INVITATION_DAYS_MAX: u32 = 365;
+pub const MAX_INVITATION_DAYS: u32 = 365;
 /// Maximum number of times one invitation can be used.
-pub const INVITATION_USES_MAX: u32 = Stored::MAX_USES;
+pub const MAX_INVITATION_USES: u32 = Stored::MAX_USES;
 /// Default lifetime of a password reset link. Kept short because the link grants access to an account.
 pub const PASSWORD_LINK_DAYS: u32 = 2;
-const PASSWORD_LINK_DAYS_MAX: u32 = 30;
+const MAX_PASSWORD_LINK_DAYS: u32 = 30;
 /// Default lifetime of an invitation.
-const INVITATION_DAYS: u32 = 7;
+const DEFAULT_INVITATION_DAYS: u32 = 7;
 
 /// List a host's valid invitations, newest first.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -108,7 +110,7 @@ pub enum InvitationFor {
 impl Operation for ListInvitations {
     const NAME: &str = "invitation.list";
     const ROUTE: Route = Route::get("/invitations");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = InvitationPage;
 
@@ -170,7 +172,7 @@ impl Operation for CreateInvitation {
     const ROUTE: Route = Route::post("/invitations")
         .body("NewInvitation")
         .success(Success::Created("/invitations/{id}"));
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = CreatedInvitation;
 
@@ -180,21 +182,21 @@ impl Operation for CreateInvitation {
             name => format!("{name}@{}", self.host),
         };
         let uses = counted(self.uses.unwrap_or(1), "use", "uses");
-        let days = counted(self.days.unwrap_or(INVITATION_DAYS), "day", "days");
+        let days = counted(self.days.unwrap_or(DEFAULT_INVITATION_DAYS), "day", "days");
         Some(Entry::new(target).after(format!("{uses}, {days}")))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<CreatedInvitation, OpsError> {
         let host = cx.host(&self.host).await?;
-        let uses = in_range(self.uses.unwrap_or(1), INVITATION_USES_MAX)?;
-        let days = in_range(self.days.unwrap_or(INVITATION_DAYS), INVITATION_DAYS_MAX)?;
+        let uses = require_in_range(self.uses.unwrap_or(1), MAX_INVITATION_USES)?;
+        let days = require_in_range(self.days.unwrap_or(DEFAULT_INVITATION_DAYS), MAX_INVITATION_DAYS)?;
         let localpart = match self.name.trim() {
             "" => None,
             name => Some(available_localpart(cx, host, &format!("{name}@{}", self.host)).await?),
         };
-        let card = initial_vcard(&self.full_name, &self.email)?;
-        if (localpart.is_some() || card.is_some()) && uses != 1 {
-            return Err(OpsError::Field(text!(
+        let vcard = initial_vcard(&self.full_name, &self.email)?;
+        if (localpart.is_some() || vcard.is_some()) && uses != 1 {
+            return Err(OpsError::InvalidInput(text!(
                 "an invitation that reserves a name can be used only once"
             )));
         }
@@ -220,10 +222,10 @@ impl Operation for CreateInvitation {
             account,
             groups,
             uses,
-            card,
-            ..single_use(cx, host, InvitationPurpose::Account, days)
+            vcard,
+            ..single_use_template(cx, host, InvitationPurpose::Account, days)
         };
-        add(cx, new).await
+        store_invitation(cx, new).await
     }
 }
 
@@ -235,18 +237,19 @@ pub struct InviteContact;
 
 impl Operation for InviteContact {
     const NAME: &str = "invitation.contact";
-    const NEEDS: Needs = Needs::Account;
+    const PERMISSION: Permission = Permission::AnyAccount;
     const EFFECTS: &[Effect] = &[];
     type Output = CreatedInvitation;
 
     async fn run(self, cx: Call<'_>) -> Result<CreatedInvitation, OpsError> {
         let Actor::Account { jid, .. } = cx.actor else {
-            return Err(cx.actor.denied(text!("the server")));
+            return Err(cx.actor.permission_denied(text!("the server")));
         };
         let settings = cx.invitations.settings.load_full();
         let account = find_account(&cx.storage, jid).await?;
         let account = account.ok_or_else(|| OpsError::NoAccount(jid.clone()))?;
-        let is_administrator = CreateInvitation::NEEDS.allows(cx.actor.role()) && cx.actor.can_access(jid.domain());
+        let is_administrator =
+            CreateInvitation::PERMISSION.allows(cx.actor.role()) && cx.actor.can_access(jid.domain());
         let can_register = settings.users_may_invite || is_administrator;
         let purpose = if can_register {
             InvitationPurpose::Account
@@ -256,9 +259,9 @@ impl Operation for InviteContact {
 
         let new = NewInvitation {
             account: Some(account.id),
-            ..single_use(cx, account.host, purpose, settings.user_days)
+            ..single_use_template(cx, account.host, purpose, settings.user_days)
         };
-        let links = add(cx, new).await?;
+        let links = store_invitation(cx, new).await?;
         tracing::info!(user = %cx.actor, can_register, "invitation created by user");
         Ok(links)
     }
@@ -274,7 +277,7 @@ pub struct RevokeInvitation {
 impl Operation for RevokeInvitation {
     const NAME: &str = "invitation.revoke";
     const ROUTE: Route = Route::delete("/invitations/{id}");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
@@ -311,8 +314,8 @@ pub struct CreatePasswordLink {
 impl Operation for CreatePasswordLink {
     const NAME: &str = "invitation.password";
     const ROUTE: Route = Route::post("/accounts/{jid}/password-link").success(Success::Created("/invitations/{id}"));
-    const NEEDS: Needs = Needs::Change;
-    const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl];
+    const PERMISSION: Permission = Permission::Write;
+    const EFFECTS: &[Effect] = &[Effect::PersistentAccess, Effect::FullControl];
     type Output = CreatedInvitation;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
@@ -324,13 +327,13 @@ impl Operation for CreatePasswordLink {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<CreatedInvitation, OpsError> {
-        let days = in_range(self.days.unwrap_or(PASSWORD_LINK_DAYS), PASSWORD_LINK_DAYS_MAX)?;
+        let days = require_in_range(self.days.unwrap_or(PASSWORD_LINK_DAYS), MAX_PASSWORD_LINK_DAYS)?;
         let FoundAccount { jid, account } = cx.account_to_change(&self.jid).await?;
-        if let Some(backend) = cx.authenticator.backend_of(jid.domain(), &account.link) {
+        if let Some(backend) = cx.authenticator.managing_backend(jid.domain(), &account.link) {
             return Err(PasswordError::ManagedByBackend(backend.to_owned()).into());
         }
-        let new = single_use(cx, account.host, InvitationPurpose::Password, days);
-        add(
+        let new = single_use_template(cx, account.host, InvitationPurpose::Password, days);
+        store_invitation(
             cx,
             NewInvitation {
                 account: Some(account.id),
@@ -362,7 +365,7 @@ pub struct SentPasswordLink {
 impl Operation for MailPasswordLink {
     const NAME: &str = "invitation.password.mail";
     const ROUTE: Route = Route::post("/accounts/{jid}/password-link/mail");
-    const NEEDS: Needs = CreatePasswordLink::NEEDS;
+    const PERMISSION: Permission = CreatePasswordLink::PERMISSION;
     const EFFECTS: &[Effect] = &[Effect::Outbound];
     type Output = SentPasswordLink;
 
@@ -374,7 +377,10 @@ impl Operation for MailPasswordLink {
     async fn run(self, cx: Call<'_>) -> Result<SentPasswordLink, OpsError> {
         let Self { jid: account, days } = self;
         let found = cx.account_to_change(&account).await?;
-        if let Some(backend) = cx.authenticator.backend_of(found.jid.domain(), &found.account.link) {
+        if let Some(backend) = cx
+            .authenticator
+            .managing_backend(found.jid.domain(), &found.account.link)
+        {
             return Err(PasswordError::ManagedByBackend(backend.to_owned()).into());
         }
         let Some(address) = found.active_recovery_address(&cx).await? else {
@@ -404,8 +410,8 @@ pub struct MailResetLink {
 
 impl Operation for MailResetLink {
     const NAME: &str = "invitation.password.reset";
-    const NEEDS: Needs = Needs::Owner;
-    const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl, Effect::Outbound];
+    const PERMISSION: Permission = Permission::Owner;
+    const EFFECTS: &[Effect] = &[Effect::PersistentAccess, Effect::FullControl, Effect::Outbound];
     type Output = ();
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -413,9 +419,9 @@ impl Operation for MailResetLink {
         let new = NewInvitation {
             account: Some(account.id),
             expires_at: storage::later(cx.now(), HOUR),
-            ..single_use(cx, account.host, InvitationPurpose::Password, 0)
+            ..single_use_template(cx, account.host, InvitationPurpose::Password, 0)
         };
-        send_or_revoke(cx, &self.to, &self.found, add(cx, new).await?, "an hour").await
+        send_or_revoke(cx, &self.to, &self.found, store_invitation(cx, new).await?, "an hour").await
     }
 }
 
@@ -471,18 +477,18 @@ fn reset_email_body(account: &str, link: &str, period: &str) -> String {
 
 /// Builds a single-use invitation with placeholders for `token_hash` and `parent`, which are filled in when it is
 /// stored.
-fn single_use(cx: Call<'_>, host: HostId, purpose: InvitationPurpose, days: u32) -> NewInvitation {
+fn single_use_template(cx: Call<'_>, host: HostId, purpose: InvitationPurpose, days: u32) -> NewInvitation {
     NewInvitation {
         token_hash: [0; 32],
         host,
         created_by: cx.actor.to_string(),
-        parent: Parent::SERVER,
+        parent: GrantParent::SERVER,
         purpose,
         localpart: None,
         account: None,
         groups: Vec::new(),
         uses: 1,
-        card: None,
+        vcard: None,
         expires_at: storage::later(cx.storage.now(), storage::days(days)),
     }
 }
@@ -491,8 +497,8 @@ fn single_use(cx: Call<'_>, host: HostId, purpose: InvitationPurpose, days: u32)
 ///
 /// The actor is recorded as the invitation's parent (its grantor), and the invitation expires no later than the actor's
 /// own access.
-async fn add(cx: Call<'_>, new: NewInvitation) -> Result<CreatedInvitation, OpsError> {
-    let parent = cx.parent().await?;
+async fn store_invitation(cx: Call<'_>, new: NewInvitation) -> Result<CreatedInvitation, OpsError> {
+    let parent = cx.grant_parent().await?;
     let expires_at = new.expires_at.min(cx.actor.expires_at().unwrap_or(Timestamp::MAX));
     let token = InvitationToken::generate(&SystemRandom);
     let id = match cx
@@ -506,16 +512,16 @@ async fn add(cx: Call<'_>, new: NewInvitation) -> Result<CreatedInvitation, OpsE
         })
         .await?
     {
-        InvitationAdded::Done(id) => id,
-        InvitationAdded::NameTaken => return Err(OpsError::NameTaken),
-        InvitationAdded::TooMany => {
-            return Err(OpsError::Field(text!(
+        AddInvitationOutcome::Added(id) => id,
+        AddInvitationOutcome::NameTaken => return Err(OpsError::NameTaken),
+        AddInvitationOutcome::TooMany => {
+            return Err(OpsError::InvalidInput(text!(
                 "there are too many invitations: revoke some, or wait until they expire"
             )));
         }
     };
     let stored = cx.storage.invitations().get(id).await?.ok_or(OpsError::NoInvitation)?;
-    Ok(cx.invitations.created(stored, &token))
+    Ok(cx.invitations.to_created_invitation(stored, &token))
 }
 
 /// Returns the localpart of `address` for use by a new account. Fails if the name exists in an authentication backend
@@ -551,11 +557,13 @@ async fn find_contact(cx: Call<'_>, domain: &str, host: HostId, address: &str) -
     Ok(account.ok_or(OpsError::NoAccount(jid))?.id)
 }
 
-fn in_range(number: u32, max: u32) -> Result<u32, OpsError> {
+fn require_in_range(number: u32, max: u32) -> Result<u32, OpsError> {
     if (1..=max).contains(&number) {
         return Ok(number);
     }
-    Err(OpsError::Field(text!("{number} is not a number from 1 to {max}")))
+    Err(OpsError::InvalidInput(text!(
+        "{number} is not a number from 1 to {max}"
+    )))
 }
 
 impl From<storage::Invitation> for Invitation {

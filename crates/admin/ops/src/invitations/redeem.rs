@@ -19,7 +19,7 @@ use transport::PublicUrl;
 
 use crate::{OpsError, accounts::Password, lookup::parse_account_jid, sessions::SessionControl};
 
-const FULL_NAME_CHARS_MAX: usize = 100;
+const MAX_FULL_NAME_CHARS: usize = 100;
 
 /// Builds invitation links and redeems them.
 #[derive(Clone)]
@@ -48,7 +48,7 @@ pub struct InvitationSettings {
     pub users_may_invite: bool,
     /// After this many days, the invitation can no longer be used.
     #[property(
-        "invitations.valid_days", "Lifetime of user invitations", range = 1..=super::INVITATION_DAYS_MAX as i64
+        "invitations.valid_days", "Lifetime of user invitations", range = 1..=super::MAX_INVITATION_DAYS as i64
     )]
     #[effects(none)]
     #[default(7)]
@@ -57,7 +57,7 @@ pub struct InvitationSettings {
 
 /// A valid invitation, as shown to the invitee.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OpenInvitation {
+pub struct InvitationView {
     /// The invitation's details.
     pub info: super::Invitation,
     /// URL of the landing page.
@@ -72,10 +72,10 @@ impl Invitations {
     /// # Errors
     /// Fails if the token is invalid, if the IP address has too many pending requests, or on a database error.
     #[crate::boxed]
-    pub async fn open(&self, token: &str, from: IpAddr) -> Result<OpenInvitation, OpsError> {
+    pub async fn look_up(&self, token: &str, from: IpAddr) -> Result<InvitationView, OpsError> {
         // Apply the admission rules for password reset links. The link's purpose is not known yet, and reset links must
         // work even from an IP address that is locked out.
-        let _arrival = self.authenticator.arrive(EntryPoint::PasswordLink, from)?;
+        let _admission = self.authenticator.begin_admission(EntryPoint::PasswordLink, from)?;
         let (token, invitation) = self.find_by_token(token).await?;
         Ok(self.with_links(invitation, &token))
     }
@@ -87,12 +87,16 @@ impl Invitations {
     #[crate::boxed]
     pub async fn links(&self, token: &str) -> Result<super::CreatedInvitation, OpsError> {
         let (token, invitation) = self.find_by_token(token).await?;
-        Ok(self.created(invitation, &token))
+        Ok(self.to_created_invitation(invitation, &token))
     }
 
-    pub(super) fn created(&self, invitation: Invitation, token: &InvitationToken) -> super::CreatedInvitation {
+    pub(super) fn to_created_invitation(
+        &self,
+        invitation: Invitation,
+        token: &InvitationToken,
+    ) -> super::CreatedInvitation {
         let is_local = self.public_url.is_local(&invitation.domain);
-        let OpenInvitation { info, page, uri } = self.with_links(invitation, token);
+        let InvitationView { info, page, uri } = self.with_links(invitation, token);
         super::CreatedInvitation {
             id: info.id,
             page,
@@ -102,8 +106,8 @@ impl Invitations {
         }
     }
 
-    fn with_links(&self, invitation: Invitation, token: &InvitationToken) -> OpenInvitation {
-        OpenInvitation {
+    fn with_links(&self, invitation: Invitation, token: &InvitationToken) -> InvitationView {
+        InvitationView {
             page: format!(
                 "{}/invite/{}",
                 self.public_url.for_domain(&invitation.domain),
@@ -130,17 +134,17 @@ impl Invitations {
         password: &Password,
         from: IpAddr,
     ) -> Result<(String, bool), OpsError> {
-        let arrival = self.authenticator.arrive(EntryPoint::Invitation, from)?;
+        let admission = self.authenticator.begin_admission(EntryPoint::Invitation, from)?;
         let (token, invitation) = self.find_by_token(token).await?;
         if invitation.purpose != InvitationPurpose::Account {
             return Err(OpsError::NoInvitation);
         }
         let token_hash = token.hash();
         let is_unprintable = |ch: char| ch.is_control() || matches!(ch, '\u{fffe}' | '\u{ffff}');
-        if full_name.chars().count() > FULL_NAME_CHARS_MAX || full_name.contains(is_unprintable) {
-            return Err(OpsError::Field(text!(
+        if full_name.chars().count() > MAX_FULL_NAME_CHARS || full_name.contains(is_unprintable) {
+            return Err(OpsError::InvalidInput(text!(
                 "enter your name as a single line of up to {max} characters",
-                max = FULL_NAME_CHARS_MAX
+                max = MAX_FULL_NAME_CHARS
             )));
         }
 
@@ -153,14 +157,15 @@ impl Invitations {
             address: from,
             invitation: Some((&token_hash, &invitation)),
         };
-        let grant = arrival.admit(Subject::host(&invitation.domain), applicant).await?;
+        let grant = admission.admit(Subject::host(&invitation.domain), applicant).await?;
         let prepared = self.authenticator.prepare_registration(grant).await;
         let registered = prepared
             .map_err(registration_error)?
             .complete()
             .await
             .map_err(registration_error)?;
-        self.welcome(registered.account, &jid, full_name, &invitation).await;
+        self.initialize_account(registered.account, &jid, full_name, &invitation)
+            .await;
         Ok((jid.to_string(), registered.is_waiting))
     }
 
@@ -172,7 +177,7 @@ impl Invitations {
     /// Fails if the link is invalid, the account is denied admission, or the password is unacceptable.
     #[crate::boxed]
     pub async fn set_password(&self, token: &str, password: &Password, from: IpAddr) -> Result<String, OpsError> {
-        let arrival = self.authenticator.arrive(EntryPoint::PasswordLink, from)?;
+        let admission = self.authenticator.begin_admission(EntryPoint::PasswordLink, from)?;
         let (token, invitation) = self.find_by_token(token).await?;
         let (InvitationPurpose::Password, Some((account, address))) = (invitation.purpose, invitation.account) else {
             return Err(OpsError::NoInvitation);
@@ -185,7 +190,7 @@ impl Invitations {
             .await?
             .ok_or(OpsError::NoInvitation)?;
         let subject = Subject::account(&jid, stored.is_locked(self.storage.now()));
-        let grant = arrival.admit(subject, account).await?;
+        let grant = admission.admit(subject, account).await?;
 
         let is_administrator = self.storage.administrators().role(account).await?.is_some();
         let name = address.split('@').next().unwrap_or_default();
@@ -230,22 +235,22 @@ impl Invitations {
     }
 
     /// Makes a new account visible to the router, then sets its full name and adds its first contact.
-    async fn welcome(&self, id: AccountId, jid: &Jid, full_name: &str, invitation: &Invitation) {
+    async fn initialize_account(&self, id: AccountId, jid: &Jid, full_name: &str, invitation: &Invitation) {
         self.sessions.evict_account(jid);
         // Set the name first, because the inviter's client fetches it as soon as the contact appears.
         if !full_name.is_empty() {
             // Preserve any vCard fields that came with the invitation, such as an email address.
-            let invited = self.storage.vcards().get(id).await.ok().flatten();
-            let invited = invited.and_then(|card| tree::parse(&card, "").ok());
-            let kept = invited
+            let initial_card = self.storage.vcards().get(id).await.ok().flatten();
+            let initial_card = initial_card.and_then(|card| tree::parse(&card, "").ok());
+            let other_fields = initial_card
                 .iter()
                 .flat_map(Element::elements)
-                .filter(|it| !it.is("FN", ns::VCARD));
+                .filter(|field| !field.is("FN", ns::VCARD));
             let name = Element::new("FN", ns::VCARD).text(full_name);
             let card = Element::new("vCard", ns::VCARD)
                 .child(name)
-                .children_from(kept.cloned());
-            if let Err(error) = self.sessions.change(jid, id, card).await {
+                .children_from(other_fields.cloned());
+            if let Err(error) = self.sessions.request_as_account(jid, id, card).await {
                 tracing::warn!(account = %jid, %error, "failed to store new account's full name");
             }
         }

@@ -7,7 +7,7 @@ use crate::{accounts::VcardFields, lookup::audit_jid, operation::prelude::*, roo
 
 /// Set an account's full name and email address. A `None` field is left unchanged.
 #[derive(Debug)]
-pub struct SetNames {
+pub struct SetNameAndEmail {
     /// Bare JID of the account.
     pub jid: String,
     /// Full name, used in the vCard and in shared roster groups.
@@ -16,9 +16,9 @@ pub struct SetNames {
     pub email: Option<String>,
 }
 
-impl Operation for SetNames {
+impl Operation for SetNameAndEmail {
     const NAME: &str = "account.names";
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
@@ -43,13 +43,13 @@ impl Operation for SetNames {
         if let Some(name) = name
             && link.source.is_none()
         {
-            let named = BackendLink {
+            let renamed_link = BackendLink {
                 display_name: name.to_owned(),
                 ..link.clone()
             };
             cx.storage
                 .accounts()
-                .relink(found.account.id, link, &named, None)
+                .relink(found.account.id, link, &renamed_link, None)
                 .await?;
             cx.sessions.sharing_changed().await;
         }
@@ -66,7 +66,7 @@ pub struct ReadVcard {
 
 impl Operation for ReadVcard {
     const NAME: &str = "account.vcard.read";
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = Option<Element>;
 
@@ -94,7 +94,7 @@ pub struct PutContact {
 
 impl Operation for PutContact {
     const NAME: &str = "account.contact.put";
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
@@ -113,7 +113,9 @@ impl Operation for PutContact {
             item = item.child(Element::new("group", ns::ROSTER).text(validate_text(group)?));
         }
         let query = Element::new("query", ns::ROSTER).child(item);
-        cx.sessions.change(&found.jid, found.account.id, query).await
+        cx.sessions
+            .request_as_account(&found.jid, found.account.id, query)
+            .await
     }
 }
 
@@ -126,7 +128,7 @@ pub struct ListValues {
 
 impl Operation for ListValues {
     const NAME: &str = "value.list";
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = Vec<(String, String)>;
 
@@ -148,7 +150,7 @@ pub struct ListAccountValues {
 
 impl Operation for ListAccountValues {
     const NAME: &str = "value.list.accounts";
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = Vec<[String; 3]>;
 
@@ -168,7 +170,7 @@ pub struct SetValues {
 
 impl Operation for SetValues {
     const NAME: &str = "value.set";
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 

@@ -20,14 +20,14 @@ pub use rooms::*;
 
 /// Actor name under which the audit log records Openfire API requests. No API token can have this name, because it
 /// contains a space.
-pub const CALLER: &str = "Openfire API";
+pub const OPENFIRE_ACTOR_NAME: &str = "Openfire API";
 
 /// Name of the property that holds the secret key.
 pub(crate) const SECRET_PROPERTY: &str = "openfire_api.secret";
 
 /// Properties for the Openfire-compatible REST API.
 #[derive(Debug, Clone, Properties)]
-#[effects(LastingAccess, FullControl)]
+#[effects(PersistentAccess, FullControl)]
 pub struct OpenfireApiSettings {
     /// Serves /plugins/restapi/v1 on the console's listener, for clients written for Openfire's REST API plugin.
     #[property("openfire_api.enabled", "Enable the Openfire REST API")]
@@ -40,11 +40,11 @@ pub struct OpenfireApiSettings {
     pub authentication: Authentication,
     /// Clients send this key as the entire Authorization header. It has the same permissions as an API token for one
     /// host. Clients can send an API token instead.
-    #[property("openfire_api.secret", "Secret key for the Openfire REST API", text = LINE)]
+    #[property("openfire_api.secret", "Secret key for the Openfire REST API", text = SINGLE_LINE)]
     pub secret: String,
     /// The host that API requests apply to. Openfire has only one domain, so its API paths do not include a host. If
     /// empty, the first host is used.
-    #[property("openfire_api.host", "Host for the Openfire REST API", text = LINE)]
+    #[property("openfire_api.host", "Host for the Openfire REST API", text = SINGLE_LINE)]
     pub host: String,
     /// Restricts the API to clients in these networks. If empty, any network that can access the console can use the
     /// API.
@@ -52,7 +52,7 @@ pub struct OpenfireApiSettings {
     pub allowed: Vec<Network>,
 }
 
-const LINE: Check = Check {
+const SINGLE_LINE: Check = Check {
     allowed: StaticText("a single line of up to 200 characters"),
     is_allowed: |text| text.chars().count() <= 200 && !text.contains(char::is_control),
 };
@@ -114,13 +114,13 @@ impl Services {
     /// # Errors
     /// Fails if the API is disabled or not available to this IP address.
     #[crate::boxed]
-    pub async fn openfire_api(&self, from: IpAddr) -> Result<OpenfireApiSettings, Rejection> {
+    pub async fn openfire_api_settings(&self, from: IpAddr) -> Result<OpenfireApiSettings, Rejection> {
         if !self.authenticator.is_network_allowed(EntryPoint::OpenfireToken, from) {
             return Err(Rejection::Disabled);
         }
         // Reading the settings queries the database, so run the admission check first. The returned guard counts this
         // request against the IP address's limit on pending requests.
-        let _arrival = self.authenticator.arrive(EntryPoint::OpenfireToken, from)?;
+        let _admission = self.authenticator.begin_admission(EntryPoint::OpenfireToken, from)?;
         let mut settings: OpenfireApiSettings = self.properties.values().await.map_err(Rejection::Failed)?.read();
         if !settings.is_enabled {
             return Err(Rejection::Disabled);
@@ -150,7 +150,7 @@ impl Call<'_> {
         is_administrator: bool,
     ) -> Result<(), OpsError> {
         match self.actor {
-            Actor::Token { name, .. } if name == CALLER && !is_administrator => Ok(()),
+            Actor::Token { name, .. } if name == OPENFIRE_ACTOR_NAME && !is_administrator => Ok(()),
             _ => Ok(self
                 .authenticator
                 .check_new_password(name, password.reveal(), is_administrator)?),
@@ -161,5 +161,5 @@ impl Call<'_> {
 /// Converts a username to a normalized localpart, applying XEP-0106 escaping where needed.
 #[must_use]
 pub fn localpart(name: &str) -> String {
-    escaping::localpart(name).unwrap_or_else(|| escaping::escape(name))
+    escaping::to_localpart(name).unwrap_or_else(|| escaping::escape(name))
 }

@@ -6,11 +6,11 @@ use storage::{ArchiveFilter, PageEnd};
 use crate::{
     lookup::audit_jid,
     operation::prelude::*,
-    rooms::{find_room, locate_room, room_change, validate_text},
+    rooms::{find_room, locate_room, room_audit_entry, validate_text},
 };
 
 /// Number of history messages returned, matching Openfire's default.
-const HISTORY_MAX: u32 = 25;
+const MAX_HISTORY: u32 = 25;
 
 /// Read a room's full configuration and subject from the database. The room does not need to be loaded.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ impl RoomDetails {
 impl Operation for ReadRoom {
     const NAME: &str = "room.read";
     // The result includes the password, so require a role that could change it anyway.
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = RoomDetails;
 
@@ -78,12 +78,12 @@ pub struct SetSubject {
 
 impl Operation for SetSubject {
     const NAME: &str = "room.subject";
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(room_change(&self.room))
+        Some(room_audit_entry(&self.room))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -114,7 +114,7 @@ pub struct HistoryMessage {
 
 impl Operation for ReadHistory {
     const NAME: &str = "room.history";
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[Effect::RevealsContent];
     type Output = Vec<HistoryMessage>;
 
@@ -128,12 +128,12 @@ impl Operation for ReadHistory {
         let rows = cx
             .storage
             .log()
-            .archived(room, &all, PageEnd::Newest, HISTORY_MAX)
+            .archived_messages(room, &all, PageEnd::Newest, MAX_HISTORY)
             .await?;
         let messages = rows.iter().filter_map(|row| {
             let message = Stanza::parse(&row.stanza).ok()?;
             Some(HistoryMessage {
-                at: cx.storage.clock().time_of(row.id),
+                at: cx.storage.clock().id_to_time(row.id),
                 body: message.find("body", ns::CLIENT)?.text(),
                 occupant: message.from?.to_string(),
                 sender: row.peer_jid(),
@@ -158,12 +158,12 @@ pub struct InviteToRoom {
 
 impl Operation for InviteToRoom {
     const NAME: &str = "room.invite";
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(room_change(&self.room).after(audit_jid(&self.to)))
+        Some(room_audit_entry(&self.room).after(audit_jid(&self.to)))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -172,13 +172,13 @@ impl Operation for InviteToRoom {
             .to
             .parse()
             .map_err(|_| OpsError::InvalidAccountJid(self.to.clone()))?;
-        let part = |name, text: &str| (!text.is_empty()).then(|| Element::new(name, ns::MUC_USER).text(text));
+        let optional_child = |name, text: &str| (!text.is_empty()).then(|| Element::new(name, ns::MUC_USER).text(text));
         let invite = Element::new("invite", ns::MUC_USER)
             .attr("from", &room)
-            .children_from(part("reason", validate_text(&self.reason)?));
+            .children_from(optional_child("reason", validate_text(&self.reason)?));
         let x = Element::new("x", ns::MUC_USER)
             .child(invite)
-            .children_from(part("password", validate_text(&self.password)?));
+            .children_from(optional_child("password", validate_text(&self.password)?));
         let router = cx.router.as_ref().ok_or(OpsError::NotRunning)?;
         router
             .route(Stanza::message(MessageType::Normal).from(room).to(to).child(&x))

@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::Operation;
 
 /// Widest table column, in characters. A longer cell overflows in its own row instead of widening the others.
-const COLUMN_WIDTH_MAX: usize = 64;
+const MAX_COLUMN_WIDTH: usize = 64;
 
 /// An operation exposed as a CLI command.
 ///
@@ -49,7 +49,7 @@ impl Printout {
         row: impl Fn(&T) -> [String; N],
     ) -> Self {
         let rows: Vec<Vec<String>> = entries.iter().map(|entry| row(entry).into()).collect();
-        Self::from(table(&headings, &rows)).with_json(&entries)
+        Self::from(format_table(&headings, &rows)).with_json(&entries)
     }
 
     /// Builds a list of aligned `name: value` lines.
@@ -110,13 +110,13 @@ impl FromIterator<String> for Printout {
     }
 }
 
-fn table(headings: &[&str], rows: &[Vec<String>]) -> String {
+fn format_table(headings: &[&str], rows: &[Vec<String>]) -> String {
     let headings = headings.iter().map(|heading| (*heading).to_owned()).collect();
     let rows = rows.iter().map(|row| row.iter().map(|cell| one_line(cell)).collect());
     let rows: Vec<Vec<String>> = std::iter::once(headings).chain(rows).collect();
     let width = |column: usize| {
         let lengths = rows.iter().map(|row| row[column].chars().count());
-        lengths.filter(|length| *length <= COLUMN_WIDTH_MAX).max().unwrap_or(0)
+        lengths.filter(|length| *length <= MAX_COLUMN_WIDTH).max().unwrap_or(0)
     };
     let widths: Vec<usize> = (0..rows[0].len()).map(width).collect();
     let line = |row: &Vec<String>| {
@@ -146,7 +146,7 @@ pub fn yes_or_no(value: bool) -> String {
 
 /// Formats a timestamp for display, in UTC with one-second precision.
 #[must_use]
-pub fn time_text(time: Timestamp) -> String {
+pub fn format_timestamp(time: Timestamp) -> String {
     time.strftime("%Y-%m-%d %H:%M:%SZ").to_string()
 }
 
@@ -162,11 +162,16 @@ pub fn parse_time(text: &str) -> Result<Timestamp, &'static str> {
 /// Formats one CSV record (RFC 4180), including the line ending.
 #[must_use]
 pub fn csv_line(fields: &[&str]) -> String {
-    fields.iter().map(|field| quoted(field)).collect::<Vec<_>>().join(",") + "\r\n"
+    fields
+        .iter()
+        .map(|field| quote_csv_field(field))
+        .collect::<Vec<_>>()
+        .join(",")
+        + "\r\n"
 }
 
 /// Quotes a CSV field. Prefixes an apostrophe if a spreadsheet might otherwise evaluate the field as a formula.
-fn quoted(field: &str) -> String {
+fn quote_csv_field(field: &str) -> String {
     let looks_like_formula = field
         .trim_start()
         .starts_with(['=', '+', '-', '@', '\u{ff1d}', '\u{ff0b}', '\u{ff0d}', '\u{ff20}'])
@@ -177,12 +182,12 @@ fn quoted(field: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{quoted, table};
+    use super::{format_table, quote_csv_field};
 
     #[test]
     fn long_cell_does_not_widen_other_rows() {
         let rows = ["x".repeat(70_000), "y".to_owned()].map(|cell| vec![cell, "end".to_owned()]);
-        assert_eq!(table(&["A", "B"], &rows).lines().last(), Some("y  end"));
+        assert_eq!(format_table(&["A", "B"], &rows).lines().last(), Some("y  end"));
     }
 
     #[test]
@@ -200,7 +205,7 @@ mod tests {
             ("\",=1", "\"\"\",=1\""),
             ("", "\"\""),
         ] {
-            assert_eq!(quoted(field), expected, "{field}");
+            assert_eq!(quote_csv_field(field), expected, "{field}");
         }
     }
 }

@@ -8,8 +8,11 @@ use crate::OpsError;
 
 /// Parses an ID field. IDs are sent as strings because they exceed the integer range of many languages.
 pub fn parse_id(id: &str, field: &'static str) -> Result<i64, OpsError> {
-    let why = || text!("Invalid ID. Use an ID from the list.");
-    id.parse().map_err(|_| OpsError::Malformed { field, why: why() })
+    let reason = || text!("Invalid ID. Use an ID from the list.");
+    id.parse().map_err(|_| OpsError::MalformedField {
+        field,
+        reason: reason(),
+    })
 }
 
 pub use storage::time;

@@ -18,20 +18,20 @@ use futures_util::{future::BoxFuture, stream::BoxStream};
 use serde::{Serialize, de::DeserializeOwned};
 use utoipa::ToSchema;
 
-pub use command::{Command, Printout, csv_line, one_line, or_dash, parse_time, time_text, yes_or_no};
+pub use command::{Command, Printout, csv_line, format_timestamp, one_line, or_dash, parse_time, yes_or_no};
 pub(crate) use fields::micros;
 pub use fields::{time, timestamp};
-pub use page::{PAGE_MAX, Page, truncate_page};
+pub use page::{MAX_PAGE_SIZE, Page, truncate_page};
 pub use route::{Body, Method, Route, Success};
 
-use crate::{Actor, Effect, Needs, OpsError, Services, audit::Entry, cluster::NodeNames};
+use crate::{Actor, Effect, OpsError, Permission, Services, audit::Entry, cluster::NodeNames};
 
 /// Common imports for modules that define operations.
 pub mod prelude {
     pub use std::sync::Arc;
 
     pub use base::aliases::NameKind;
-    pub use base::jobs::{Done, HOUR, Job, MINUTE};
+    pub use base::jobs::{HOUR, Job, JobSuccess, MINUTE};
     pub use clap::{Args, ValueEnum};
     pub use i18n::{StaticText, Text, Translatable, counted, text};
     pub use jiff::Timestamp;
@@ -40,11 +40,11 @@ pub mod prelude {
 
     pub(crate) use super::fields::{read_time, require_future};
     pub use super::{
-        Call, Command, Download, Operation, Page, Printout, Route, Table,
+        Call, Command, Download, Operation, OperationTable, Page, Printout, Route,
         fields::{parse_id, time},
-        or_dash, time_text, truncate_page, yes_or_no,
+        format_timestamp, or_dash, truncate_page, yes_or_no,
     };
-    pub use crate::{Actor, Effect, Needs, OpsError, Services, audit::Entry};
+    pub use crate::{Actor, Effect, OpsError, Permission, Services, audit::Entry};
 }
 
 /// An administrative action. The implementing type holds the request parameters.
@@ -60,7 +60,7 @@ pub trait Operation: Sized + Send + Sync + 'static {
     /// commands.
     const ROUTE: Route = Route::NONE;
     /// Required role. Request-specific checks, such as access to a host, belong in `run`.
-    const NEEDS: Needs;
+    const PERMISSION: Permission;
     /// The security-sensitive effects that a request can have, such as revealing message content. The actor must be
     /// authorized for each one that applies. Omit the effects of nested operations, which are authorized separately.
     const EFFECTS: &[Effect];
@@ -71,7 +71,7 @@ pub trait Operation: Sized + Send + Sync + 'static {
     ///
     /// This is called even for unauthorized requests, so it must have no side effects.
     fn audit(&self, _cx: Call<'_>) -> impl Future<Output = Option<Entry>> + Send {
-        std::future::ready(Self::ROUTE.is_change().then(Entry::default))
+        std::future::ready(Self::ROUTE.is_mutating().then(Entry::default))
     }
 
     /// Returns whether this particular request has `effect`, one of [`Self::EFFECTS`]. Defaults to `true`.
@@ -113,7 +113,7 @@ pub type Download = BoxStream<'static, Result<Vec<u8>, OpsError>>;
 
 /// A registry of operations, implemented by the REST API and the CLI. [`declare`](crate::declare) registers every
 /// operation in this crate that has a REST route.
-pub trait Table {
+pub trait OperationTable {
     /// Registers an operation that has no generated CLI command.
     fn add<O: JsonOperation>(&mut self);
 
@@ -170,7 +170,7 @@ impl<'a> Call<'a> {
     fn execute<O: Operation>(self, request: O) -> BoxFuture<'a, Result<O::Output, OpsError>> {
         let Self { services, actor, .. } = self;
         Box::pin(async move {
-            let mut allowed = actor.require(O::NEEDS);
+            let mut allowed = actor.require(O::PERMISSION);
             for &effect in O::EFFECTS {
                 if allowed.is_ok()
                     && let Err(rejection) = actor.authorize(effect)
@@ -186,7 +186,7 @@ impl<'a> Call<'a> {
             let mut entry = request.audit(self).await;
             // Some operations write no audit entry because a nested operation writes one. A denied request never
             // reaches that nested operation, so make sure that the attempt is recorded here.
-            if allowed.is_err() && O::ROUTE.is_change() {
+            if allowed.is_err() && O::ROUTE.is_mutating() {
                 entry.get_or_insert_default();
             }
             let work: BoxFuture<'_, _> = match allowed {

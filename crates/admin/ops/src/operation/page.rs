@@ -7,9 +7,9 @@ use utoipa::ToSchema;
 use crate::OpsError;
 
 /// Maximum page size. Queries fetch one extra row to detect whether another page follows.
-pub const PAGE_MAX: u32 = 499;
+pub const MAX_PAGE_SIZE: u32 = 499;
 /// Default page size.
-const PAGE_DEFAULT: u32 = 50;
+const DEFAULT_PAGE_SIZE: u32 = 50;
 
 /// Pagination parameters.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -39,16 +39,19 @@ impl Page {
 
     /// Returns the validated page size.
     pub fn size(&self) -> Result<u32, OpsError> {
-        Self::size_of(self.limit)
+        Self::validate_size(self.limit)
     }
 
     /// Validates a requested page size, applying the default if there is none.
-    pub(crate) fn size_of(limit: Option<u32>) -> Result<u32, OpsError> {
-        match limit.unwrap_or(PAGE_DEFAULT) {
-            limit @ 1..=PAGE_MAX => Ok(limit),
-            limit => Err(OpsError::Malformed {
+    pub(crate) fn validate_size(limit: Option<u32>) -> Result<u32, OpsError> {
+        match limit.unwrap_or(DEFAULT_PAGE_SIZE) {
+            limit @ 1..=MAX_PAGE_SIZE => Ok(limit),
+            limit => Err(OpsError::MalformedField {
                 field: "limit",
-                why: text!("The page size must be from 1 to {max}, not {limit}.", max = PAGE_MAX),
+                reason: text!(
+                    "The page size must be from 1 to {max}, not {limit}.",
+                    max = MAX_PAGE_SIZE
+                ),
             }),
         }
     }

@@ -167,7 +167,7 @@ impl Route {
 
     /// Returns `true` for every method except `GET`.
     #[must_use]
-    pub const fn is_change(self) -> bool {
+    pub const fn is_mutating(self) -> bool {
         !matches!(self.method, Method::Get)
     }
 
@@ -180,7 +180,7 @@ impl Route {
 
     /// Returns whether a request field belongs in the JSON body.
     #[must_use]
-    pub fn has_in_body(self, field: &str) -> bool {
+    pub fn is_body_field(self, field: &str) -> bool {
         self.body.is_some() && !self.query.contains(&field) && self.path_fields().all(|name| name != field)
     }
 }

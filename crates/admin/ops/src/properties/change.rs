@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 
 use auth_backends::redact_urls;
-use storage::{Audit, NewValue, Scope};
+use storage::{NewValue, Redaction, Scope};
 
 use super::{
     Property, PropertyEdit, PropertyValue, ValueScope,
-    write::{plain, write},
+    write::{plaintext_change, write},
 };
 use crate::{cluster, operation::prelude::*};
 use base::settings::Value;
 
 /// Maximum number of properties per request.
-const SET_MAX: usize = 64;
+const MAX_PROPERTIES_PER_REQUEST: usize = 64;
 
 /// Set a property.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -44,7 +44,7 @@ impl Operation for SetProperty {
         .body("NewValue")
         .query(&["confirmed"])
         .aliases(NameKind::Property, "name");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     // Each property declares its own effects, which `write` authorizes.
     const EFFECTS: &[Effect] = &[];
     type Output = Property;
@@ -58,7 +58,7 @@ impl Operation for SetProperty {
         let text = self.value.to_string();
         if !self.confirmed {
             properties
-                .require_no_loss(PropertyEdit::Set(self.scope, &self.name, &text))
+                .require_no_data_loss(PropertyEdit::Set(self.scope, &self.name, &text))
                 .await?;
         }
         let (definition, value) = properties.check_value_masked(cx.actor, &self.name, &text).await?;
@@ -70,8 +70,8 @@ impl Operation for SetProperty {
         write(
             cx,
             self.read_version,
-            &properties.scope(self.scope),
-            &[stored.change(name)],
+            &properties.storage_scope(self.scope),
+            &[stored.to_new_value(name)],
         )
         .await?;
         properties.get(name).await
@@ -109,7 +109,7 @@ pub struct UnsetProperty {
 impl Operation for UnsetProperty {
     const NAME: &str = "property.unset";
     const ROUTE: Route = Route::delete("/properties/{name}").aliases(NameKind::Property, "name");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     // Each property declares its own effects, which `write` authorizes.
     const EFFECTS: &[Effect] = &[];
     type Output = Property;
@@ -118,18 +118,24 @@ impl Operation for UnsetProperty {
         Some(
             audit_entry(cx, self.scope, &self.name, None)
                 .await
-                .logged(|actor, _, name| tracing::info!(%actor, name, "property unset")),
+                .with_log(|actor, _, name| tracing::info!(%actor, name, "property unset")),
         )
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Property, OpsError> {
         if !self.confirmed {
             cx.properties
-                .require_no_loss(PropertyEdit::Unset(self.scope, &self.name))
+                .require_no_data_loss(PropertyEdit::Unset(self.scope, &self.name))
                 .await?;
         }
-        let name = cx.properties.changeable(&self.name)?.name;
-        write(cx, None, &cx.properties.scope(self.scope), &[plain(name, None)]).await?;
+        let name = cx.properties.unpinned_definition(&self.name)?.name;
+        write(
+            cx,
+            None,
+            &cx.properties.storage_scope(self.scope),
+            &[plaintext_change(name, None)],
+        )
+        .await?;
         cx.properties.get(name).await
     }
 }
@@ -149,7 +155,7 @@ impl Operation for SetProperties {
     const ROUTE: Route = Route::put("/settings")
         .body("NewValues")
         .aliases(NameKind::Property, "values");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     // Each property declares its own effects, which `write` authorizes.
     const EFFECTS: &[Effect] = &[];
     type Output = ();
@@ -158,7 +164,7 @@ impl Operation for SetProperties {
         let mut before = Vec::new();
         let mut after = Vec::new();
         let mut values: Vec<_> = self.values.iter().collect();
-        values.sort_by_key(|(name, _)| cx.properties.catalogue.find(name).map(|known| known.position));
+        values.sort_by_key(|(name, _)| cx.properties.catalogue.find(name).map(|definition| definition.position));
         for &(name, new) in &values {
             let (old, new) = redacted_values(cx, ValueScope::Cluster, name, Some(new.to_string())).await;
             before.push(format!("{name} = {}", old.unwrap_or_default()));
@@ -173,8 +179,8 @@ impl Operation for SetProperties {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        if self.values.len() > SET_MAX {
-            return Err(OpsError::TooManyProperties(SET_MAX));
+        if self.values.len() > MAX_PROPERTIES_PER_REQUEST {
+            return Err(OpsError::TooManyProperties(MAX_PROPERTIES_PER_REQUEST));
         }
 
         let mut accepted = Vec::new();
@@ -193,10 +199,13 @@ impl Operation for SetProperties {
             }
         }
         if !errors.is_empty() {
-            return Err(OpsError::Values(errors));
+            return Err(OpsError::InvalidProperties(errors));
         }
 
-        let changes: Vec<NewValue<'_>> = accepted.iter().map(|(name, stored)| stored.change(name)).collect();
+        let changes: Vec<NewValue<'_>> = accepted
+            .iter()
+            .map(|(name, stored)| stored.to_new_value(name))
+            .collect();
         write(cx, self.read_version, &Scope::Cluster, &changes).await
     }
 }
@@ -219,10 +228,14 @@ async fn audit_entry(cx: Call<'_>, scope: ValueScope, name: &str, new: Option<St
 
 /// Returns a property's stored value (if readable) and its new value, both redacted for the audit log.
 async fn redacted_values(cx: Call<'_>, scope: ValueScope, name: &str, new: Option<String>) -> (Option<String>, String) {
-    let stored = cx.storage.properties().get(&cx.properties.scope(scope), name).await;
+    let stored = cx
+        .storage
+        .properties()
+        .get(&cx.properties.storage_scope(scope), name)
+        .await;
     let is_secret = cx.properties.is_secret(name).await;
     let redact = |value: Option<String>| match value {
-        Some(_) if is_secret => Audit::MASK.to_owned(),
+        Some(_) if is_secret => Redaction::MASK.to_owned(),
         value => redact_urls(value.as_deref().unwrap_or("not set")),
     };
     (stored.ok().map(redact), redact(new))

@@ -7,7 +7,7 @@ use super::SetProperty;
 use crate::operation::prelude::*;
 
 /// Maximum number of attempts under contention.
-const ATTEMPTS_MAX: usize = 20;
+const MAX_ATTEMPTS: usize = 20;
 
 /// Atomically edits a list property for all nodes.
 pub(crate) async fn change_list(
@@ -16,7 +16,7 @@ pub(crate) async fn change_list(
     change: impl Fn(&mut Vec<String>) -> Result<(), OpsError> + Send + Sync,
 ) -> Result<(), OpsError> {
     let change = &change;
-    read_and_set(cx, |version| async move {
+    retry_on_conflict(cx, |version| async move {
         let before = cx.properties.effective_list(name).await?;
         let mut list = before.clone();
         change(&mut list)?;
@@ -36,15 +36,15 @@ pub(crate) async fn change_list(
 /// Runs a read-modify-write `change`, retrying if any property is modified concurrently.
 ///
 /// `change` receives the current version and must make its write conditional on it.
-pub(crate) async fn read_and_set<F>(cx: Call<'_>, change: impl Fn(i64) -> F + Send + Sync) -> Result<(), OpsError>
+pub(crate) async fn retry_on_conflict<F>(cx: Call<'_>, change: impl Fn(i64) -> F + Send + Sync) -> Result<(), OpsError>
 where
     F: Future<Output = Result<(), OpsError>> + Send,
 {
     let mut attempts = 1;
     loop {
         match change(cx.storage.properties().version().await?).await {
-            Err(OpsError::ChangedSince(_)) if attempts < ATTEMPTS_MAX => attempts += 1,
-            done => return done,
+            Err(OpsError::ChangeSuperseded(_)) if attempts < MAX_ATTEMPTS => attempts += 1,
+            result => return result,
         }
     }
 }

@@ -72,7 +72,7 @@ impl Properties {
             return Ok(Vec::new());
         };
         match effective.problem {
-            Some(why) => Err(OpsError::Rejected(why)),
+            Some(problem) => Err(OpsError::Rejected(problem)),
             None => Ok(effective.value.as_list().unwrap_or_default().to_vec()),
         }
     }
@@ -99,8 +99,8 @@ impl Properties {
             let Some(decrypted) = own_values().find(|decrypted| decrypted.scope == scope) else {
                 continue;
             };
-            let read = decrypted.text.clone().map_err(OpsError::Sealed);
-            match read.and_then(|text| self.parse_value(definition, &text)) {
+            let plaintext = decrypted.text.clone().map_err(OpsError::Encryption);
+            match plaintext.and_then(|text| self.parse_value(definition, &text)) {
                 Ok(value) => {
                     return EffectiveValue {
                         value,
@@ -109,10 +109,10 @@ impl Properties {
                         problem,
                     };
                 }
-                Err(error @ OpsError::Sealed(_)) => {
-                    let why = text!("the stored value cannot be read: {error}");
-                    self.log_once(definition.name, &why);
-                    problem = problem.or(Some(why));
+                Err(error @ OpsError::Encryption(_)) => {
+                    let message = text!("the stored value cannot be read: {error}");
+                    self.log_once(definition.name, &message);
+                    problem = problem.or(Some(message));
                 }
                 Err(_) if is_secret => {
                     tracing::warn!(

@@ -1,12 +1,12 @@
 //! Property change history and undo.
 
 use auth_backends::redact_urls;
-use storage::{Audit, Scope};
+use storage::{Redaction, Scope};
 
 use super::{
     Property, PropertyEdit,
     change::is_confirmed,
-    write::{plain, write},
+    write::{plaintext_change, write},
 };
 use crate::{cluster, operation::prelude::*};
 
@@ -54,7 +54,7 @@ pub struct PropertyChange {
 impl Operation for ListPropertyChanges {
     const NAME: &str = "property.history";
     const ROUTE: Route = Route::get("/history").aliases(NameKind::Property, "name");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = ChangePage;
 
@@ -87,7 +87,7 @@ pub struct UndoPropertyChange {
 impl Operation for UndoPropertyChange {
     const NAME: &str = "property.undo";
     const ROUTE: Route = Route::post("/history/{change}/undo");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     // Each property declares its own effects, which `write` authorizes.
     const EFFECTS: &[Effect] = &[];
     type Output = Property;
@@ -105,23 +105,25 @@ impl Operation for UndoPropertyChange {
     async fn run(self, cx: Call<'_>) -> Result<Property, OpsError> {
         let change = self.find(cx).await?;
         if !self.confirmed {
-            cx.properties.require_no_loss(PropertyEdit::Undo(change.id)).await?;
+            cx.properties
+                .require_no_data_loss(PropertyEdit::Undo(change.id))
+                .await?;
         }
-        let name = cx.properties.changeable(&change.name)?.name;
+        let name = cx.properties.unpinned_definition(&change.name)?.name;
         let stored = cx.storage.properties();
         let is_masked = [&change.before, &change.after]
             .iter()
-            .any(|value| value.as_deref() == Some(Audit::MASK));
+            .any(|value| value.as_deref() == Some(Redaction::MASK));
         if is_masked || stored.is_sealed(name).await? {
             return Err(OpsError::SecretChange(name));
         }
         if stored.get(&change.scope, name).await? != change.after {
-            return Err(OpsError::ChangedSince(name));
+            return Err(OpsError::ChangeSuperseded(name));
         }
 
         let value = match &change.before {
             Some(text) => {
-                let (_, value) = cx.properties.check_value_for(cx.actor, name, text)?;
+                let (_, value) = cx.properties.check_value_for_actor(cx.actor, name, text)?;
                 if change.scope != Scope::Cluster && cluster::is_cluster_wide(name) {
                     return Err(OpsError::ClusterWide(name));
                 }
@@ -129,7 +131,7 @@ impl Operation for UndoPropertyChange {
             }
             None => None,
         };
-        write(cx, None, &change.scope, &[plain(name, value.as_deref())]).await?;
+        write(cx, None, &change.scope, &[plaintext_change(name, value.as_deref())]).await?;
         tracing::info!(actor = %cx.actor, name, id = change.id, "property change undone");
         cx.properties.get(name).await
     }
@@ -142,17 +144,20 @@ impl UndoPropertyChange {
             .properties()
             .history_entry(id)
             .await?
-            .ok_or(OpsError::NoChange(id))
+            .ok_or(OpsError::NoPropertyChange(id))
     }
 }
 
 impl PropertyChange {
     fn from_stored(cx: Call<'_>, change: storage::PropertyChange) -> Self {
-        let known = cx.properties.catalogue.find(&change.name);
-        let is_outbound = known.is_some_and(|known| known.effects.contains(&Effect::Outbound));
+        let definition = cx.properties.catalogue.find(&change.name);
+        let is_outbound = definition.is_some_and(|definition| definition.effects.contains(&Effect::Outbound));
         let redact = |value: String| if is_outbound { redact_urls(&value) } else { value };
         Self {
-            label: known.map_or_else(|| Text::untranslated(&change.name), |known| known.label.into()),
+            label: definition.map_or_else(
+                || Text::untranslated(&change.name),
+                |definition| definition.label.into(),
+            ),
             id: change.id.to_string(),
             at: change.at,
             actor: change.actor,

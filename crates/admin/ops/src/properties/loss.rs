@@ -6,7 +6,7 @@ use super::{Properties, ValueScope};
 use crate::OpsError;
 
 /// Name of the archive retention property. A value of 0 keeps messages forever.
-const ARCHIVE_DAYS: &str = "archive.retention_days";
+const ARCHIVE_RETENTION_PROPERTY: &str = "archive.retention_days";
 
 /// A proposed change to one property.
 #[derive(Debug, Clone, Copy)]
@@ -23,7 +23,7 @@ pub enum PropertyEdit<'a> {
 /// meaning forever.
 #[must_use]
 pub fn deletes_messages(name: &str, before: i64, after: i64) -> bool {
-    name == ARCHIVE_DAYS && after > 0 && (before == 0 || after < before)
+    name == ARCHIVE_RETENTION_PROPERTY && after > 0 && (before == 0 || after < before)
 }
 
 impl Properties {
@@ -31,16 +31,16 @@ impl Properties {
     ///
     /// # Errors
     /// Returns [`OpsError::DeletesMessages`] if it would. Also fails on a database error.
-    pub async fn require_no_loss(&self, edit: PropertyEdit<'_>) -> Result<(), OpsError> {
+    pub async fn require_no_data_loss(&self, edit: PropertyEdit<'_>) -> Result<(), OpsError> {
         let (scope, name, new_value) = match edit {
-            PropertyEdit::Set(scope, name, text) => (self.scope(scope), name.to_owned(), Some(text.to_owned())),
-            PropertyEdit::Unset(scope, name) => (self.scope(scope), name.to_owned(), None),
+            PropertyEdit::Set(scope, name, text) => (self.storage_scope(scope), name.to_owned(), Some(text.to_owned())),
+            PropertyEdit::Unset(scope, name) => (self.storage_scope(scope), name.to_owned(), None),
             PropertyEdit::Undo(id) => match self.storage.properties().history_entry(id).await? {
                 Some(change) => (change.scope, change.name, change.before),
                 None => return Ok(()),
             },
         };
-        if name != ARCHIVE_DAYS {
+        if name != ARCHIVE_RETENTION_PROPERTY {
             return Ok(());
         }
 
@@ -53,16 +53,21 @@ impl Properties {
         }
     }
 
-    /// Returns the retention period, in days, that would apply in `scope` if `own` were the value stored for that
+    /// Returns the retention period, in days, that would apply in `scope` if `scope_value` were the value stored for that
     /// scope.
     ///
     /// With no stored value, a node inherits the cluster-wide value, and the cluster uses the default. An invalid value
     /// counts as 0.
-    async fn archive_days(&self, scope: &Scope, own: Option<String>) -> Result<i64, OpsError> {
-        let definition = self.definition(ARCHIVE_DAYS)?;
-        let text = match (own, scope) {
-            (None, Scope::Node(_)) => self.storage.properties().get(&Scope::Cluster, ARCHIVE_DAYS).await?,
-            (own, _) => own,
+    async fn archive_days(&self, scope: &Scope, scope_value: Option<String>) -> Result<i64, OpsError> {
+        let definition = self.definition(ARCHIVE_RETENTION_PROPERTY)?;
+        let text = match (scope_value, scope) {
+            (None, Scope::Node(_)) => {
+                self.storage
+                    .properties()
+                    .get(&Scope::Cluster, ARCHIVE_RETENTION_PROPERTY)
+                    .await?
+            }
+            (scope_value, _) => scope_value,
         };
         let value = match text {
             Some(text) => self.parse_value(definition, &text).ok(),

@@ -23,19 +23,19 @@ use std::{
     sync::Arc,
 };
 
-use ::cluster::secrets::Sealing;
+use ::cluster::secrets::SecretCipher;
 use arc_swap::ArcSwap;
 use auth_backends::redact_urls;
 use base::settings::{Applies, Catalogue, Definition, Kind, Value, nearest};
 use parking_lot::Mutex;
-use storage::{Audit, Scope, Storage};
+use storage::{Redaction, Scope, Storage};
 
 use crate::{access::locked_out_ip, cluster, operation::prelude::*};
 
-pub(crate) use self::dependent::{change_list, read_and_set};
+pub(crate) use self::dependent::{change_list, retry_on_conflict};
 pub use self::{change::*, effective::*, history::*, loss::*, secrets::*};
 
-pub(crate) fn declare(table: &mut impl Table) {
+pub(crate) fn declare(table: &mut impl OperationTable) {
     table.add_with_command::<ListProperties>();
     table.add_with_command::<ShowProperty>();
     table.add::<SetProperty>();
@@ -47,7 +47,7 @@ pub(crate) fn declare(table: &mut impl Table) {
 }
 
 /// Values in CLI tables are truncated to this many characters.
-const VALUE_CHARS_MAX: usize = 60;
+const MAX_VALUE_CHARS: usize = 60;
 
 /// List all properties with their values and where they are set.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
@@ -113,10 +113,10 @@ pub struct Property {
     pub choice_labels: Vec<Text>,
     /// Sort position in forms.
     #[serde(skip)]
-    pub place: usize,
+    pub position: usize,
     /// Whether the value is multi-line text.
     #[serde(skip)]
-    pub has_lines: bool,
+    pub is_multiline: bool,
 }
 
 /// Source of a property's effective value.
@@ -136,7 +136,7 @@ pub enum PropertySource {
 impl Operation for ListProperties {
     const NAME: &str = "property.list";
     const ROUTE: Route = Route::get("/properties").aliases(NameKind::Property, "text");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = PropertyList;
 
@@ -181,7 +181,7 @@ pub struct ShowProperty {
 impl Operation for ShowProperty {
     const NAME: &str = "property.get";
     const ROUTE: Route = Route::get("/properties/{name}").aliases(NameKind::Property, "name");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = Property;
 
@@ -196,10 +196,10 @@ impl Command for ShowProperty {
             allowed, description, ..
         } = property;
         let value = property.value_text();
-        let applies = property.applies();
+        let restart_note = property.restart_note();
         let default = property.default.to_string();
         let default = if default.is_empty() { "empty" } else { &default };
-        format!("{value}\n{description}\nDefault: {default}. Allowed: {allowed}. {applies}.").into()
+        format!("{value}\n{description}\nDefault: {default}. Allowed: {allowed}. {restart_note}.").into()
     }
 }
 
@@ -208,20 +208,20 @@ impl Command for ShowProperty {
 pub struct Properties {
     storage: Storage,
     catalogue: Arc<Catalogue>,
-    pins: Arc<ArcSwap<Pins>>,
+    pins: Arc<ArcSwap<PinnedValues>>,
     pub(crate) node: String,
-    sealing: Sealing,
+    sealing: SecretCipher,
     /// Errors that were already logged, so that each is logged once.
     logged_errors: Arc<Mutex<HashSet<String>>>,
 }
 
 /// Pinned properties, keyed by name. A property is pinned if the configuration file or an environment variable sets it,
 /// which prevents it from being changed at runtime.
-pub type Pins = HashMap<String, Pinned>;
+pub type PinnedValues = HashMap<String, PinnedValue>;
 
 /// A property value pinned in the configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Pinned {
+pub struct PinnedValue {
     /// Overrides any stored value.
     pub value: Value,
     /// The file and line, or the environment variable, that pins it.
@@ -245,9 +245,9 @@ impl Properties {
     #[must_use]
     pub fn new(
         storage: Storage,
-        sealing: Sealing,
+        sealing: SecretCipher,
         catalogue: Arc<Catalogue>,
-        pins: Arc<ArcSwap<Pins>>,
+        pins: Arc<ArcSwap<PinnedValues>>,
         node: String,
     ) -> Self {
         Self {
@@ -268,7 +268,7 @@ impl Properties {
     pub async fn get(&self, name: &str) -> Result<Property, OpsError> {
         let definition = self.definition(name)?;
         let effective = self.effective_values().await?.remove(definition.name);
-        let effective = effective.ok_or_else(|| no_property(&self.catalogue, name))?;
+        let effective = effective.ok_or_else(|| unknown_property_error(&self.catalogue, name))?;
         Ok(Property::new(definition, effective))
     }
 
@@ -278,12 +278,12 @@ impl Properties {
     }
 
     fn check_value(&self, name: &str, text: &str) -> Result<(&Definition, Value), OpsError> {
-        let definition = self.changeable(name)?;
+        let definition = self.unpinned_definition(name)?;
         Ok((definition, self.parse_value(definition, text)?))
     }
 
     /// Validates a value, and also checks that it would not lock the actor out.
-    fn check_value_for(&self, actor: &Actor, name: &str, text: &str) -> Result<(&Definition, Value), OpsError> {
+    fn check_value_for_actor(&self, actor: &Actor, name: &str, text: &str) -> Result<(&Definition, Value), OpsError> {
         let (definition, value) = self.check_value(name, text)?;
         match locked_out_ip(actor, definition.name, &value) {
             Some(address) => Err(OpsError::WouldLockOut(address)),
@@ -300,16 +300,16 @@ impl Properties {
             allowed: bad.allowed,
         })?;
         match cluster::unsupported_value(name, &value, self.storage.kind()) {
-            Some(why) => Err(OpsError::UnsupportedValue(why.into())),
+            Some(reason) => Err(OpsError::UnsupportedValue(reason.into())),
             None => Ok(value),
         }
     }
 
     /// Looks up a property's definition, failing if the property is pinned.
-    fn changeable(&self, name: &str) -> Result<&Definition, OpsError> {
+    fn unpinned_definition(&self, name: &str) -> Result<&Definition, OpsError> {
         let definition = self.definition(name)?;
         match self.pins.load().get(definition.name) {
-            Some(pinned) => Err(OpsError::Pinned {
+            Some(pinned) => Err(OpsError::PropertyPinned {
                 name: definition.name,
                 by: pinned.by.clone(),
             }),
@@ -321,10 +321,10 @@ impl Properties {
     pub fn definition(&self, name: &str) -> Result<&Definition, OpsError> {
         self.catalogue
             .find(name)
-            .ok_or_else(|| no_property(&self.catalogue, name))
+            .ok_or_else(|| unknown_property_error(&self.catalogue, name))
     }
 
-    fn scope(&self, scope: ValueScope) -> Scope {
+    fn storage_scope(&self, scope: ValueScope) -> Scope {
         match scope {
             ValueScope::Cluster => Scope::Cluster,
             ValueScope::Node => Scope::Node(self.node.clone()),
@@ -332,7 +332,7 @@ impl Properties {
     }
 }
 
-fn no_property(catalogue: &Catalogue, name: &str) -> OpsError {
+fn unknown_property_error(catalogue: &Catalogue, name: &str) -> OpsError {
     OpsError::NoProperty {
         name: name.to_owned(),
         nearest: nearest(name, catalogue.names()),
@@ -367,7 +367,7 @@ impl Property {
         Self {
             name: definition.name.to_owned(),
             value: match effective.value {
-                _ if !is_shown => Value::Text(Audit::MASK.to_owned()),
+                _ if !is_shown => Value::Text(Redaction::MASK.to_owned()),
                 Value::Text(text) if definition.effects.contains(&Effect::Outbound) => Value::Text(redact_urls(&text)),
                 value => value,
             },
@@ -393,8 +393,8 @@ impl Property {
                 _ => Vec::new(),
             },
             label: definition.label.into(),
-            place: definition.position,
-            has_lines: definition.has_lines,
+            position: definition.position,
+            is_multiline: definition.is_multiline,
             needs_restart: definition.applies == Applies::Restart,
             description: definition.doc.into(),
         }
@@ -403,7 +403,7 @@ impl Property {
     /// Formats the property for CLI output after a change.
     #[must_use]
     pub fn printout(&self) -> Printout {
-        let restart = self.needs_restart.then(|| format!("{}.", self.applies()));
+        let restart = self.needs_restart.then(|| format!("{}.", self.restart_note()));
         std::iter::once(self.value_text()).chain(restart).collect()
     }
 
@@ -424,7 +424,7 @@ impl Property {
         }
     }
 
-    fn applies(&self) -> &'static str {
+    fn restart_note(&self) -> &'static str {
         if self.needs_restart {
             "Changes take effect after a restart"
         } else {
@@ -437,7 +437,7 @@ impl Property {
 #[must_use]
 pub fn truncate_value(value: &str) -> String {
     let mut characters = value.chars();
-    let text: String = characters.by_ref().take(VALUE_CHARS_MAX).collect();
+    let text: String = characters.by_ref().take(MAX_VALUE_CHARS).collect();
     let ellipsis = if characters.next().is_some() { "…" } else { "" };
     text + ellipsis
 }

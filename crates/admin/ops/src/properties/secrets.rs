@@ -1,7 +1,7 @@
 //! Secret properties, whose values are encrypted in the database and always redacted.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use storage::{Audit, NewValue, Scope};
+use storage::{NewValue, Redaction, Scope};
 
 use super::{Properties, Property};
 use crate::{cluster, operation::prelude::*};
@@ -17,12 +17,12 @@ pub struct EncryptProperty {
 impl Operation for EncryptProperty {
     const NAME: &str = "property.encrypt";
     const ROUTE: Route = Route::post("/properties/{name}/encrypt").aliases(NameKind::Property, "name");
-    const NEEDS: Needs = Needs::Owner;
-    const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl];
+    const PERMISSION: Permission = Permission::Owner;
+    const EFFECTS: &[Effect] = &[Effect::PersistentAccess, Effect::FullControl];
     type Output = Property;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::new(&self.name).logged(|actor, _, name| tracing::info!(%actor, name, "property encrypted")))
+        Some(Entry::new(&self.name).with_log(|actor, _, name| tracing::info!(%actor, name, "property encrypted")))
     }
 
     async fn has_effect(&self, cx: Call<'_>, effect: Effect) -> Result<bool, OpsError> {
@@ -32,7 +32,7 @@ impl Operation for EncryptProperty {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Property, OpsError> {
-        let name = cx.properties.changeable(&self.name)?.name;
+        let name = cx.properties.unpinned_definition(&self.name)?.name;
         let stored = cx.storage.properties();
         if cluster::is_cluster_wide(name) {
             return Err(OpsError::UnsupportedValue(text!(
@@ -45,15 +45,15 @@ impl Operation for EncryptProperty {
         let mut values = stored.list().await?;
         values.retain(|property| property.name == name);
         if values.is_empty() {
-            return Err(OpsError::NothingToSeal(name));
+            return Err(OpsError::NothingToEncrypt(name));
         }
         for property in values.iter().filter(|property| !property.is_sealed) {
             let encrypted = cx.properties.encrypt(name, &property.value).await?;
             stored
-                .set_all(&property.scope, &[encrypted.change(name)], &cx.actor.to_string())
+                .set_all(&property.scope, &[encrypted.to_new_value(name)], &cx.actor.to_string())
                 .await?;
         }
-        stored.mask_history(name).await?;
+        stored.redact_history(name).await?;
         cx.properties.get(name).await
     }
 }
@@ -79,12 +79,16 @@ pub(super) struct StoredValue {
 }
 
 impl StoredValue {
-    pub(super) fn change<'a>(&'a self, name: &'a str) -> NewValue<'a> {
+    pub(super) fn to_new_value<'a>(&'a self, name: &'a str) -> NewValue<'a> {
         NewValue {
             name,
             value: Some(&self.text),
             is_sealed: self.is_sealed,
-            audit: if self.is_sealed { Audit::Masked } else { Audit::Plain },
+            redaction: if self.is_sealed {
+                Redaction::Redacted
+            } else {
+                Redaction::Verbatim
+            },
         }
     }
 }
@@ -104,10 +108,10 @@ impl Properties {
         name: &str,
         text: &str,
     ) -> Result<(&Definition, Value), OpsError> {
-        match self.check_value_for(actor, name, text) {
+        match self.check_value_for_actor(actor, name, text) {
             Err(OpsError::BadValue { name, allowed, .. }) if self.is_secret(name).await => Err(OpsError::BadValue {
                 name,
-                value: Audit::MASK.to_owned(),
+                value: Redaction::MASK.to_owned(),
                 allowed,
             }),
             checked => checked,
@@ -118,13 +122,13 @@ impl Properties {
     pub(super) async fn to_stored(&self, definition: &Definition, text: &str) -> Result<StoredValue, OpsError> {
         if definition.is_secret || self.storage.properties().is_sealed(definition.name).await? {
             // A form was submitted with the redaction placeholder unchanged.
-            if text == Audit::MASK {
+            if text == Redaction::MASK {
                 return Err(OpsError::Placeholder(definition.name));
             }
             return self.encrypt(definition.name, text).await;
         }
         // Likewise, reject a URL that still contains the placeholder.
-        if definition.effects.contains(&Effect::Outbound) && text.contains(Audit::MASK) {
+        if definition.effects.contains(&Effect::Outbound) && text.contains(Redaction::MASK) {
             return Err(OpsError::Placeholder(definition.name));
         }
         Ok(StoredValue {
@@ -134,7 +138,7 @@ impl Properties {
     }
 
     async fn encrypt(&self, name: &str, text: &str) -> Result<StoredValue, OpsError> {
-        let sealed = Box::pin(self.sealing.seal(&context(name), text.as_bytes())).await?;
+        let sealed = Box::pin(self.sealing.seal(&associated_data(name), text.as_bytes())).await?;
         Ok(StoredValue {
             text: STANDARD.encode(sealed),
             is_sealed: true,
@@ -164,22 +168,22 @@ impl Properties {
     }
 
     async fn decrypt(&self, property: &storage::Property) -> Result<String, OpsError> {
-        let corrupt = || OpsError::Sealed(text!("the stored value is corrupt: set it again"));
+        let corrupt = || OpsError::Encryption(text!("the stored value is corrupt: set it again"));
         let sealed = STANDARD.decode(&property.value).map_err(|_| corrupt())?;
-        let text = self.sealing.open(&context(&property.name), &sealed).await?;
+        let text = self.sealing.open(&associated_data(&property.name), &sealed).await?;
         String::from_utf8(text).map_err(|_| corrupt())
     }
 
     /// Logs a decryption failure once, unless this node is still waiting to receive the encryption key.
-    pub(super) fn log_once(&self, name: &str, why: &Text) {
-        if !self.sealing.is_key_awaited() && self.logged_errors.lock().insert(format!("{name} {why}")) {
-            tracing::error!(name, "{why}; using the default until then");
+    pub(super) fn log_once(&self, name: &str, problem: &Text) {
+        if !self.sealing.is_awaiting_key() && self.logged_errors.lock().insert(format!("{name} {problem}")) {
+            tracing::error!(name, "{problem}; using the default until then");
         }
     }
 }
 
 /// Returns the associated data that binds an encrypted value to its property.
-fn context(name: &str) -> String {
+fn associated_data(name: &str) -> String {
     // Use the property's original name, so that values encrypted before it was renamed can still be decrypted.
     format!("property {}", NameKind::Property.original(name))
 }

@@ -2,9 +2,9 @@
 
 use auth_backends::redact_urls;
 use base::settings::Definition;
-use storage::{Audit, NewValue, Scope};
+use storage::{NewValue, Redaction, Scope};
 
-use crate::{openfire_api, operation::prelude::*, rooms::require_no_service_at};
+use crate::{openfire_api, operation::prelude::*, rooms::require_no_subdomain_conflict};
 
 /// Authorizes `changes` and stores them atomically. A change without a value resets its property.
 ///
@@ -19,10 +19,10 @@ pub(super) async fn write(
         return Ok(());
     };
     for change in changes {
-        let definition = cx.properties.changeable(change.name)?;
+        let definition = cx.properties.unpinned_definition(change.name)?;
         authorize(cx, definition, scope, change).await?;
         let default = definition.default.to_string();
-        require_no_service_at(cx, change.name, change.value.unwrap_or(&default)).await?;
+        require_no_subdomain_conflict(cx, change.name, change.value.unwrap_or(&default)).await?;
         Box::pin(require_no_redirected_secret(cx, scope, change, changes)).await?;
     }
 
@@ -31,12 +31,12 @@ pub(super) async fn write(
     match read_version {
         None => stored.set_all(scope, changes, &actor).await?,
         Some(version) if stored.set_all_if_unchanged(version, scope, changes, &actor).await? => {}
-        Some(_) => return Err(OpsError::ChangedSince(cx.properties.definition(first.name)?.name)),
+        Some(_) => return Err(OpsError::ChangeSuperseded(cx.properties.definition(first.name)?.name)),
     }
 
     for change in changes {
         if let Some(value) = change.value {
-            let value = redact_urls(if change.is_sealed { Audit::MASK } else { value });
+            let value = redact_urls(if change.is_sealed { Redaction::MASK } else { value });
             tracing::info!(target: "ops::properties", actor = %cx.actor, name = change.name, value, "property set");
         }
     }
@@ -44,12 +44,12 @@ pub(super) async fn write(
 }
 
 /// Builds an unencrypted change, for a reset or a value restored from the history.
-pub(super) fn plain<'a>(name: &'a str, value: Option<&'a str>) -> NewValue<'a> {
+pub(super) fn plaintext_change<'a>(name: &'a str, value: Option<&'a str>) -> NewValue<'a> {
     NewValue {
         name,
         value,
         is_sealed: false,
-        audit: Audit::Plain,
+        redaction: Redaction::Verbatim,
     }
 }
 
@@ -121,11 +121,11 @@ async fn require_no_redirected_secret(
     // Consider all scopes, because a node combines its overrides with the cluster-wide values.
     let pins = properties.pins.load();
     let is_set = |name: &str, is_replaced: bool| {
-        let mut kept = rows
+        let mut remaining = rows
             .iter()
             .filter(|row| row.name == name && (!is_replaced || row.scope != *scope));
         let is_pinned = pins.get(name).is_some_and(|pin| !pin.value.to_string().is_empty());
-        is_pinned || kept.any(|row| !row.text.as_ref().is_ok_and(String::is_empty))
+        is_pinned || remaining.any(|row| !row.text.as_ref().is_ok_and(String::is_empty))
     };
     for definition in properties.catalogue.iter().filter(is_affected) {
         let secret = definition.name;

@@ -19,12 +19,16 @@ pub struct RoomAdministrators {
 impl Operation for ListRoomAdministrators {
     const NAME: &str = "room.administrators.list";
     const ROUTE: Route = Route::get("/room-administrators");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = RoomAdministrators;
 
     async fn run(self, cx: Call<'_>) -> Result<RoomAdministrators, OpsError> {
-        let groups = cx.storage.rooms().administrators(cx.host(&self.host).await?).await?;
+        let groups = cx
+            .storage
+            .rooms()
+            .administrator_groups(cx.host(&self.host).await?)
+            .await?;
         Ok(RoomAdministrators { groups })
     }
 }
@@ -47,7 +51,7 @@ pub struct AddRoomAdministrators {
 impl Operation for AddRoomAdministrators {
     const NAME: &str = "room.administrators";
     const ROUTE: Route = Route::put("/room-administrators/{host}/{group}");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
@@ -80,7 +84,7 @@ pub struct RemoveRoomAdministrators {
 impl Operation for RemoveRoomAdministrators {
     const NAME: &str = "room.administrators";
     const ROUTE: Route = Route::delete("/room-administrators/{host}/{group}");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
@@ -109,7 +113,7 @@ async fn set_administrators(cx: Call<'_>, host: &str, group: &str, is_administra
     let stored = stored.ok_or_else(|| OpsError::NoGroup(group.to_owned()))?;
     cx.storage
         .rooms()
-        .set_administrators(stored.number, is_administrator)
+        .set_administrator_group(stored.number, is_administrator)
         .await?;
     tracing::info!(actor = %cx.actor, host, group, is_administrator, "room administrators changed");
     Ok(())

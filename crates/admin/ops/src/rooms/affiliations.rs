@@ -4,7 +4,7 @@ use std::fmt;
 
 use protocol::{Jid, xep::muc};
 
-use super::{find_room, occupants::admin_query, parse_reason, resolve_user, room_change};
+use super::{find_room, occupants::admin_query, parse_reason, resolve_user, room_audit_entry};
 use crate::{lookup::audit_jid, operation::prelude::*};
 
 /// A user's long-lived association with a room (XEP-0045 §5.2).
@@ -65,7 +65,7 @@ pub struct Affiliated {
 impl Operation for ListAffiliations {
     const NAME: &str = "room.affiliation.list";
     const ROUTE: Route = Route::get("/rooms/{room}/affiliations");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = AffiliationPage;
 
@@ -110,13 +110,13 @@ pub struct SetAffiliation {
 impl Operation for SetAffiliation {
     const NAME: &str = "room.affiliation";
     const ROUTE: Route = Route::put("/rooms/{room}/affiliations/{address}").body("NewAffiliation");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         let after = format!("{}: {} {}", audit_jid(&self.address), self.affiliation, self.reason);
-        Some(room_change(&self.room).after(after.trim().to_owned()))
+        Some(room_audit_entry(&self.room).after(after.trim().to_owned()))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -134,7 +134,7 @@ impl Operation for SetAffiliation {
             reason: parse_reason(&self.reason)?,
             ..muc::Item::default()
         };
-        found.change(cx, admin_query(&item)).await
+        found.send_change(cx, admin_query(&item)).await
     }
 }
 
@@ -164,7 +164,7 @@ pub struct RoomGroup {
 impl Operation for ListRoomGroups {
     const NAME: &str = "room.affiliation.groups";
     const ROUTE: Route = Route::get("/rooms/{room}/groups");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = RoomGroupList;
 
@@ -205,18 +205,18 @@ pub struct SetRoomGroup {
 impl Operation for SetRoomGroup {
     const NAME: &str = "room.group";
     const ROUTE: Route = Route::put("/rooms/{room}/groups/{group}").body("NewGroupAffiliation");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(room_change(&self.room).after(format!("{}: {}", self.group, self.affiliation)))
+        Some(room_audit_entry(&self.room).after(format!("{}: {}", self.group, self.affiliation)))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let found = find_room(cx, &self.room).await?;
         let affiliation = match self.affiliation {
-            Affiliation::Outcast => return Err(OpsError::Field(text!("a group cannot be banned from a room"))),
+            Affiliation::Outcast => return Err(OpsError::InvalidInput(text!("a group cannot be banned from a room"))),
             Affiliation::None => None,
             other => Some(other.to_string()),
         };

@@ -10,13 +10,13 @@ use protocol::{
     },
 };
 
-use super::{Room, ShowRoom, find_room, locate_room, parse_reason, resolve_user, room_change, validate_text};
+use super::{Room, ShowRoom, find_room, locate_room, parse_reason, resolve_user, room_audit_entry, validate_text};
 use crate::{Success, operation::prelude::*};
 
 /// Name of the room password setting.
-const PASSWORD: &str = "muc#roomconfig_roomsecret";
+const PASSWORD_FIELD: &str = "muc#roomconfig_roomsecret";
 /// Maximum number of settings in one request.
-const CHANGES_MAX: usize = 100;
+const MAX_CHANGES: usize = 100;
 
 /// List a room's settings.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
@@ -71,7 +71,7 @@ pub enum RoomSettingKind {
 impl Operation for ShowRoomSettings {
     const NAME: &str = "room.settings";
     const ROUTE: Route = Route::get("/rooms/{room}/settings");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = RoomSettings;
 
@@ -107,18 +107,18 @@ pub struct ConfigureRoom {
 impl Operation for ConfigureRoom {
     const NAME: &str = "room.configure";
     const ROUTE: Route = Route::put("/rooms/{room}/settings").body("RoomSettingsChange");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = RoomSettings;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(room_change(&self.room).after(describe(&self.settings)))
+        Some(room_audit_entry(&self.room).after(describe_changes(&self.settings)))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<RoomSettings, OpsError> {
         let found = find_room(cx, &self.room).await?;
-        let query = Element::new("query", ns::MUC_OWNER).child(form(&self.settings)?.to_element());
-        found.change(cx, query).await?;
+        let query = Element::new("query", ns::MUC_OWNER).child(submission_form(&self.settings)?.to_element());
+        found.send_change(cx, query).await?;
         cx.call(ShowRoomSettings { room: self.room }).await
     }
 }
@@ -141,12 +141,12 @@ impl Operation for CreateRoom {
     const ROUTE: Route = Route::post("/rooms")
         .body("NewRoom")
         .success(Success::Created("/rooms/{jid}"));
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = Room;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        let after = format!("owner {} {}", self.owner, describe(&self.settings));
+        let after = format!("owner {} {}", self.owner, describe_changes(&self.settings));
         Some(Entry::new(&self.jid).after(after.trim().to_owned()))
     }
 
@@ -163,7 +163,7 @@ impl Operation for CreateRoom {
         }
 
         let owner = resolve_user(cx, &self.owner).await?;
-        cx.rooms.create(&jid, &owner, form(&self.settings)?).await?;
+        cx.rooms.create(&jid, &owner, submission_form(&self.settings)?).await?;
         tracing::info!(actor = %cx.actor, room = %jid, "room created");
         cx.call(ShowRoom { room: self.jid }).await
     }
@@ -187,13 +187,13 @@ pub struct DestroyRoom {
 impl Operation for DestroyRoom {
     const NAME: &str = "room.destroy";
     const ROUTE: Route = Route::delete("/rooms/{room}");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         let after = format!("{} {}", self.reason.trim(), self.alternate.trim());
-        Some(room_change(&self.room).after(Some(after.trim().to_owned()).filter(|after| !after.is_empty())))
+        Some(room_audit_entry(&self.room).after(Some(after.trim().to_owned()).filter(|after| !after.is_empty())))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -211,23 +211,23 @@ impl Operation for DestroyRoom {
             .maybe_attr("jid", alternate)
             .children_from(reason);
         found
-            .change(cx, Element::new("query", ns::MUC_OWNER).child(destroy))
+            .send_change(cx, Element::new("query", ns::MUC_OWNER).child(destroy))
             .await
     }
 }
 
 /// Builds the configuration form submission for these changes.
-fn form(changes: &BTreeMap<String, Vec<String>>) -> Result<Form, OpsError> {
-    if changes.len() > CHANGES_MAX {
-        return Err(OpsError::Field(text!(
+fn submission_form(changes: &BTreeMap<String, Vec<String>>) -> Result<Form, OpsError> {
+    if changes.len() > MAX_CHANGES {
+        return Err(OpsError::InvalidInput(text!(
             "a request can change at most {max} settings",
-            max = CHANGES_MAX
+            max = MAX_CHANGES
         )));
     }
     let mut form = Form::with_form_type(FormKind::Submit, CONFIG_FORM);
     for (name, values) in changes {
         let name = validate_text(name)?;
-        if name == PASSWORD && values.iter().all(String::is_empty) {
+        if name == PASSWORD_FIELD && values.iter().all(String::is_empty) {
             continue;
         }
         let values: Vec<&str> = values
@@ -244,7 +244,7 @@ fn form(changes: &BTreeMap<String, Vec<String>>) -> Result<Form, OpsError> {
 }
 
 /// Formats changes for the audit log. The password is redacted even if its setting name is misspelled.
-fn describe(changes: &BTreeMap<String, Vec<String>>) -> String {
+fn describe_changes(changes: &BTreeMap<String, Vec<String>>) -> String {
     let change = |(name, values): (&String, &Vec<String>)| {
         if name.contains("secret") {
             format!("{name} (hidden)")

@@ -40,7 +40,7 @@ pub struct DestroyedRoom {
 impl Operation for ListDestroyedRooms {
     const NAME: &str = "room.destroyed";
     const ROUTE: Route = Route::get("/destroyed-rooms");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = DestroyedRoomPage;
 
@@ -48,7 +48,7 @@ impl Operation for ListDestroyedRooms {
         let size = self.page.size()?;
         let host = cx.host(&self.host).await?;
         let domains = room_domains(cx, Some(&self.host)).await?;
-        let mut rooms = cx.storage.rooms().destroyed(host, &self.page.after, size + 1).await?;
+        let mut rooms = cx.storage.rooms().tombstones(host, &self.page.after, size + 1).await?;
         let next = truncate_page(&mut rooms, size).map(|(name, _)| name.clone());
         let rooms = rooms.into_iter().filter_map(|(key, room)| {
             let (subdomain, name) = RoomService::split_key(&key);
@@ -71,7 +71,7 @@ impl Command for ListDestroyedRooms {
         Printout::table(&page.rooms, ["ROOM", "DESTROYED", "REPLACED BY"], |room| {
             [
                 room.jid.clone(),
-                time_text(room.destroyed_at),
+                format_timestamp(room.destroyed_at),
                 or_dash(room.alternate.as_ref()),
             ]
         })
@@ -88,13 +88,14 @@ pub struct ReleaseRoom {
 impl Operation for ReleaseRoom {
     const NAME: &str = "room.release";
     const ROUTE: Route = Route::delete("/destroyed-rooms/{room}");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         Some(
-            Entry::new(&self.room).logged(|actor, _, room| tracing::info!(%actor, %room, "reserved room JID released")),
+            Entry::new(&self.room)
+                .with_log(|actor, _, room| tracing::info!(%actor, %room, "reserved room JID released")),
         )
     }
 
@@ -103,7 +104,7 @@ impl Operation for ReleaseRoom {
         let is_released = cx
             .storage
             .rooms()
-            .release(service, jid.local().unwrap_or_default())
+            .release_jid(service, jid.local().unwrap_or_default())
             .await?;
         is_released.then_some(()).ok_or(OpsError::NoRoom(jid))
     }

@@ -3,13 +3,13 @@
 use std::collections::HashMap;
 
 use protocol::{Jid, ns, stream::tree, xep::data_forms::Form};
-use storage::{FoundRoom, RoomConfig, RoomFilter, RoomService};
+use storage::{RoomConfig, RoomFilter, RoomSearchResult, RoomService};
 
 use super::{ResolvedRoom, find_room, room_domains};
 use crate::operation::prelude::*;
 
 /// Sorting by occupants considers only this many of the busiest rooms.
-const BUSIEST_MAX: usize = 1000;
+const MAX_BUSIEST: usize = 1000;
 /// Rooms read per query when filtering by a setting, which the database cannot do.
 const SCAN_BATCH: u32 = 500;
 
@@ -90,7 +90,7 @@ pub struct Room {
 impl Operation for ListRooms {
     const NAME: &str = "room.list";
     const ROUTE: Route = Route::get("/rooms");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = RoomPage;
 
@@ -101,13 +101,16 @@ impl Operation for ListRooms {
         if domains.is_empty() {
             return Ok(RoomPage::default());
         }
-        let mut found = match self.order.stored() {
-            Some(order) => self.sorted(cx, &domains, order, skip, size + 1).await?,
-            None => self.busiest(cx, &domains, skip as usize, size as usize + 1).await?,
+        let mut found = match self.order.to_database_order() {
+            Some(order) => self.search_sorted(cx, &domains, order, skip, size + 1).await?,
+            None => {
+                self.search_busiest(cx, &domains, skip as usize, size as usize + 1)
+                    .await?
+            }
         };
         let next = truncate_page(&mut found, size).map(|_| skip.saturating_add(size).to_string());
         Ok(RoomPage {
-            rooms: describe(cx, found).await,
+            rooms: describe_rooms(cx, found).await,
             next,
         })
     }
@@ -115,7 +118,7 @@ impl Operation for ListRooms {
 
 impl ListRooms {
     /// Returns matching rooms, sorted by the database. `domains` maps each MUC domain to its service.
-    async fn sorted(
+    async fn search_sorted(
         &self,
         cx: Call<'_>,
         domains: &HashMap<String, RoomService>,
@@ -127,14 +130,15 @@ impl ListRooms {
         let filter = RoomFilter {
             // Filter by host only if all of the services belong to the same one.
             host: hosts.next().filter(|first| hosts.all(|other| other == *first)),
-            text: needle(&self.text),
+            text: normalize_search_term(&self.text),
             is_without_owner: self.without_owner,
             order,
             is_descending: self.descending,
         };
-        let with_jid = |room: FoundRoom| {
-            let is_at = |service: &RoomService| service.host == room.host && service.subdomain == room.room.subdomain;
-            let (domain, _) = domains.iter().find(|(_, service)| is_at(service))?;
+        let with_jid = |room: RoomSearchResult| {
+            let contains_room =
+                |service: &RoomService| service.host == room.host && service.subdomain == room.room.subdomain;
+            let (domain, _) = domains.iter().find(|(_, service)| contains_room(service))?;
             let jid = Jid::from_parts(Some(&room.room.name), domain, None).ok()?;
             Some(ResolvedRoom { jid, room })
         };
@@ -147,21 +151,21 @@ impl ListRooms {
     }
 
     /// Returns matching non-empty rooms, busiest first.
-    async fn busiest(
+    async fn search_busiest(
         &self,
         cx: Call<'_>,
         domains: &HashMap<String, RoomService>,
         mut skip: usize,
         count: usize,
     ) -> Result<Vec<ResolvedRoom>, OpsError> {
-        let text = needle(&self.text);
-        let is_wanted = |room: &FoundRoom| {
+        let text = normalize_search_term(&self.text);
+        let matches_filter = |room: &RoomSearchResult| {
             let has_text = room.room.name.contains(&text) || room.room.title.to_lowercase().contains(&text);
             let is_excluded = (self.without_owner && room.owners > 0) || (self.without_archive && has_archive(room));
             has_text && !is_excluded
         };
 
-        let mut rooms = occupied(cx, domains).await;
+        let mut rooms = occupied_rooms(cx, domains).await;
         if text.is_empty() && !self.without_owner && !self.without_archive {
             // With no filter, earlier pages can be skipped without loading their rooms.
             rooms.drain(..skip.min(rooms.len()));
@@ -171,7 +175,9 @@ impl ListRooms {
         let mut found = Vec::new();
         for (service, jid) in rooms {
             let room = cx.storage.rooms().get(service, jid.local().unwrap_or_default()).await?;
-            let Some(room) = room.filter(is_wanted) else { continue };
+            let Some(room) = room.filter(matches_filter) else {
+                continue;
+            };
             if skip > 0 {
                 skip -= 1;
                 continue;
@@ -191,7 +197,7 @@ async fn search_without_archive(
     filter: &RoomFilter,
     mut skip: usize,
     count: usize,
-) -> Result<Vec<FoundRoom>, OpsError> {
+) -> Result<Vec<RoomSearchResult>, OpsError> {
     let mut found = Vec::new();
     let mut offset = 0;
     loop {
@@ -210,7 +216,7 @@ async fn search_without_archive(
     }
 }
 
-fn has_archive(room: &FoundRoom) -> bool {
+fn has_archive(room: &RoomSearchResult) -> bool {
     let form = tree::parse(&room.settings, ns::CLIENT)
         .ok()
         .as_ref()
@@ -229,14 +235,14 @@ pub struct ShowRoom {
 impl Operation for ShowRoom {
     const NAME: &str = "room.show";
     const ROUTE: Route = Route::get("/rooms/{room}");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = Room;
 
     async fn run(self, cx: Call<'_>) -> Result<Room, OpsError> {
         let found = find_room(cx, &self.room).await?;
         let missing = OpsError::NoRoom(found.jid.clone());
-        describe(cx, vec![found]).await.pop().ok_or(missing)
+        describe_rooms(cx, vec![found]).await.pop().ok_or(missing)
     }
 }
 
@@ -249,7 +255,7 @@ pub struct ListRoomDomains {
 
 impl Operation for ListRoomDomains {
     const NAME: &str = "room.domains";
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = Vec<String>;
 
@@ -260,8 +266,8 @@ impl Operation for ListRoomDomains {
 }
 
 /// Returns the service and JID of each non-empty room, busiest first.
-async fn occupied(cx: Call<'_>, domains: &HashMap<String, RoomService>) -> Vec<(RoomService, Jid)> {
-    let rooms = cx.rooms.busiest(BUSIEST_MAX).await.rooms.into_iter();
+async fn occupied_rooms(cx: Call<'_>, domains: &HashMap<String, RoomService>) -> Vec<(RoomService, Jid)> {
+    let rooms = cx.rooms.busiest(MAX_BUSIEST).await.rooms.into_iter();
     let with_service = |(address, _): (String, u32)| {
         let jid = address.parse::<Jid>().ok()?;
         Some((domains.get(jid.domain())?.clone(), jid))
@@ -270,7 +276,7 @@ async fn occupied(cx: Call<'_>, domains: &HashMap<String, RoomService>) -> Vec<(
 }
 
 /// Converts stored rooms to their API representation, adding live occupant counts.
-async fn describe(cx: Call<'_>, found: Vec<ResolvedRoom>) -> Vec<Room> {
+async fn describe_rooms(cx: Call<'_>, found: Vec<ResolvedRoom>) -> Vec<Room> {
     let addresses = found.iter().map(|found| found.jid.to_string()).collect();
     let occupancy = cx.rooms.count_occupants(addresses).await;
     let counts: HashMap<String, u32> = occupancy.rooms.into_iter().collect();
@@ -284,7 +290,7 @@ async fn describe(cx: Call<'_>, found: Vec<ResolvedRoom>) -> Vec<Room> {
             is_persistent: room.room.is_persistent,
             has_owner: room.owners > 0,
             created_at: room.room.created_at,
-            last_message_at: room.last_message.map(|id| cx.storage.clock().time_of(id)),
+            last_message_at: room.last_message.map(|id| cx.storage.clock().id_to_time(id)),
             occupants: count.or(occupancy.is_complete.then_some(0)),
         }
     };
@@ -293,7 +299,7 @@ async fn describe(cx: Call<'_>, found: Vec<ResolvedRoom>) -> Vec<Room> {
 
 impl RoomOrder {
     /// Returns the equivalent database order, or `None` for occupant counts, which the database does not have.
-    fn stored(self) -> Option<storage::RoomOrder> {
+    fn to_database_order(self) -> Option<storage::RoomOrder> {
         match self {
             Self::Name => Some(storage::RoomOrder::Name),
             Self::Created => Some(storage::RoomOrder::Created),
@@ -304,7 +310,7 @@ impl RoomOrder {
 }
 
 /// Normalizes a search term, keeping only the localpart if it is a JID.
-fn needle(text: &str) -> String {
+fn normalize_search_term(text: &str) -> String {
     let name = text.split('@').next().unwrap_or_default();
     name.trim().to_lowercase()
 }

@@ -3,7 +3,7 @@
 use protocol::{Element, ns};
 use storage::LogId;
 
-use super::{find_room, parse_reason, room_change};
+use super::{find_room, parse_reason, room_audit_entry};
 use crate::{
     accounts::{ArchivePage, DeletedArchive, MessageSearch},
     operation::prelude::*,
@@ -28,7 +28,7 @@ pub struct RoomArchive {
 impl Operation for ShowRoomArchive {
     const NAME: &str = "room.archive.show";
     const ROUTE: Route = Route::get("/rooms/{room}/archive");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = RoomArchive;
 
@@ -36,8 +36,8 @@ impl Operation for ShowRoomArchive {
         let found = find_room(cx, &self.room).await?;
         let ends = cx.storage.log().archive_ends(found.number().into()).await?;
         Ok(RoomArchive {
-            first_at: ends.map(|ends| cx.storage.clock().time_of(ends.first)),
-            last_at: ends.map(|ends| cx.storage.clock().time_of(ends.last)),
+            first_at: ends.map(|ends| cx.storage.clock().id_to_time(ends.first)),
+            last_at: ends.map(|ends| cx.storage.clock().id_to_time(ends.last)),
         })
     }
 }
@@ -54,7 +54,7 @@ pub struct SearchRoomArchive {
 impl Operation for SearchRoomArchive {
     const NAME: &str = "room.archive.search";
     const ROUTE: Route = Route::post("/rooms/{room}/archive/search").body("MessageSearch");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[Effect::RevealsContent];
     type Output = ArchivePage;
 
@@ -78,12 +78,12 @@ pub struct DeleteRoomArchive {
 impl Operation for DeleteRoomArchive {
     const NAME: &str = "room.archive.delete";
     const ROUTE: Route = Route::delete("/rooms/{room}/archive");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = DeletedArchive;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(room_change(&self.room))
+        Some(room_audit_entry(&self.room))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<DeletedArchive, OpsError> {
@@ -117,12 +117,12 @@ pub struct RetractMessage {
 impl Operation for RetractMessage {
     const NAME: &str = "room.message.retract";
     const ROUTE: Route = Route::delete("/rooms/{room}/archive/{message}");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(room_change(&self.room).after(format!("message {} {}", self.message, self.reason).trim().to_owned()))
+        Some(room_audit_entry(&self.room).after(format!("message {} {}", self.message, self.reason).trim().to_owned()))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -138,7 +138,7 @@ impl Operation for RetractMessage {
             .attr("id", id.to_string())
             .child(Element::new("retract", ns::RETRACT))
             .children_from(reason);
-        found.change(cx, moderate).await
+        found.send_change(cx, moderate).await
     }
 }
 

@@ -15,7 +15,7 @@ mod services;
 mod visits;
 
 use protocol::{Element, IqType, Jid};
-use storage::{FoundRoom, RoomNumber, RoomService};
+use storage::{RoomId, RoomSearchResult, RoomService};
 
 pub use self::{
     administrators::*, affiliations::*, configuration::*, control::*, destroyed::*, list::*, messages::*, occupants::*,
@@ -23,7 +23,7 @@ pub use self::{
 };
 use crate::operation::prelude::*;
 
-pub(crate) fn declare(table: &mut impl Table) {
+pub(crate) fn declare(table: &mut impl OperationTable) {
     table.add::<ListRooms>();
     table.add::<ShowRoom>();
     table.add::<CreateRoom>();
@@ -54,16 +54,16 @@ pub(crate) fn declare(table: &mut impl Table) {
 /// A stored room together with its JID.
 pub(crate) struct ResolvedRoom {
     pub(crate) jid: Jid,
-    room: FoundRoom,
+    room: RoomSearchResult,
 }
 
 /// Maximum length of text sent to a room, such as a reason or a setting value.
-const TEXT_BYTES_MAX: usize = 1000;
+const MAX_TEXT_BYTES: usize = 1000;
 
 impl ResolvedRoom {
     /// Returns the room's database ID.
-    pub(crate) fn number(&self) -> RoomNumber {
-        self.room.room.number
+    pub(crate) fn number(&self) -> RoomId {
+        self.room.room.id
     }
 
     /// Returns whether the room is deleted when its last occupant leaves.
@@ -72,7 +72,7 @@ impl ResolvedRoom {
     }
 
     /// Sends the room an IQ set with owner privileges.
-    async fn change(&self, cx: Call<'_>, payload: Element) -> Result<(), OpsError> {
+    async fn send_change(&self, cx: Call<'_>, payload: Element) -> Result<(), OpsError> {
         cx.rooms.request(&self.jid, IqType::Set, payload).await.map(drop)
     }
 }
@@ -92,7 +92,7 @@ pub async fn locate_room(cx: Call<'_>, address: &str) -> Result<(Jid, RoomServic
     let jid = jid.filter(|jid| jid.is_bare() && jid.local().is_some());
     let jid = jid.ok_or_else(|| OpsError::InvalidRoomJid(address.to_owned()))?;
     for host in cx.storage.hosts().list().await? {
-        if let Some((_, service)) = domains_of(cx, &host).find(|(domain, _)| domain == jid.domain()) {
+        if let Some((_, service)) = host_room_services(cx, &host).find(|(domain, _)| domain == jid.domain()) {
             cx.actor.require_host(&host.domain)?;
             return Ok((jid, service));
         }
@@ -115,22 +115,22 @@ async fn resolve_user(cx: Call<'_>, address: &str) -> Result<Jid, OpsError> {
 }
 
 /// Builds the audit entry for a room change.
-pub(crate) fn room_change(address: &str) -> Entry {
-    Entry::new(address).logged(|actor, operation, room| tracing::info!(%actor, %room, operation, "room changed"))
+pub(crate) fn room_audit_entry(address: &str) -> Entry {
+    Entry::new(address).with_log(|actor, operation, room| tracing::info!(%actor, %room, operation, "room changed"))
 }
 
 /// Validates and trims text that will be sent to occupants. Control characters are rejected because XML forbids them.
 pub(crate) fn validate_text(text: &str) -> Result<&str, OpsError> {
     let is_control = |character: char| character.is_control() && !matches!(character, '\n' | '\t');
     let is_forbidden = |character: char| is_control(character) || matches!(character, '\u{fffe}' | '\u{ffff}');
-    if text.len() > TEXT_BYTES_MAX {
-        return Err(OpsError::Field(text!(
+    if text.len() > MAX_TEXT_BYTES {
+        return Err(OpsError::InvalidInput(text!(
             "the text must be at most {max} bytes long",
-            max = TEXT_BYTES_MAX
+            max = MAX_TEXT_BYTES
         )));
     }
     if text.contains(is_forbidden) {
-        return Err(OpsError::Field(text!(
+        return Err(OpsError::InvalidInput(text!(
             "the text contains characters that are not allowed in a message"
         )));
     }

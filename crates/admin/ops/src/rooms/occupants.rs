@@ -5,7 +5,7 @@ use protocol::{
     xep::muc::{Item, Role},
 };
 
-use super::{Affiliation, find_room, parse_reason, room_change, validate_text};
+use super::{Affiliation, find_room, parse_reason, room_audit_entry, validate_text};
 use crate::operation::prelude::*;
 
 /// List the occupants of a room.
@@ -38,7 +38,7 @@ pub struct Occupant {
 impl Operation for ListOccupants {
     const NAME: &str = "room.occupants";
     const ROUTE: Route = Route::get("/rooms/{room}/occupants");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = OccupantList;
 
@@ -46,11 +46,15 @@ impl Operation for ListOccupants {
         let found = find_room(cx, &self.room).await?;
         let mut occupants = Vec::new();
         for role in [Role::Moderator, Role::Participant, Role::Visitor] {
-            let wanted = Item {
+            let role_filter = Item {
                 role: Some(role),
                 ..Item::default()
             };
-            let response = match cx.rooms.request(&found.jid, IqType::Get, admin_query(&wanted)).await {
+            let response = match cx
+                .rooms
+                .request(&found.jid, IqType::Get, admin_query(&role_filter))
+                .await
+            {
                 Err(OpsError::NotRunning) => return Ok(OccupantList::default()),
                 response => response?,
             };
@@ -92,12 +96,12 @@ pub struct KickOccupant {
 impl Operation for KickOccupant {
     const NAME: &str = "room.kick";
     const ROUTE: Route = Route::delete("/rooms/{room}/occupants/{nick}");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(room_change(&self.room).after(format!("{} {}", self.nick, self.reason).trim().to_owned()))
+        Some(room_audit_entry(&self.room).after(format!("{} {}", self.nick, self.reason).trim().to_owned()))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -110,7 +114,7 @@ impl Operation for KickOccupant {
             reason: parse_reason(&self.reason)?,
             ..Item::default()
         };
-        found.change(cx, admin_query(&item)).await
+        found.send_change(cx, admin_query(&item)).await
     }
 }
 

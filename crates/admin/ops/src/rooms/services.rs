@@ -9,7 +9,7 @@ use crate::operation::prelude::*;
 
 /// Maximum number of additional services per host. The limit exists because the host's certificate has to list every
 /// service's domain.
-const SERVICES_MAX: usize = 50;
+const MAX_SERVICES: usize = 50;
 
 /// List a host's chat room (MUC) services.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
@@ -49,7 +49,7 @@ pub struct RoomServiceInfo {
 impl Operation for ListRoomServices {
     const NAME: &str = "room.service.list";
     const ROUTE: Route = Route::get("/hosts/{host}/room-services");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = RoomServiceList;
 
@@ -58,7 +58,10 @@ impl Operation for ListRoomServices {
         let creation = cx.properties.effective_values().await?.remove("muc.creation");
         let creation = creation.map(|property| property.value.to_string()).unwrap_or_default();
         let describe = |(domain, service): (String, RoomService)| {
-            let config = host.room_services.iter().find(|it| it.subdomain == service.subdomain);
+            let config = host
+                .room_services
+                .iter()
+                .find(|candidate| candidate.subdomain == service.subdomain);
             let config = config.cloned().unwrap_or_default();
             RoomServiceInfo {
                 subdomain: domain[..domain.len() - host.domain.len() - 1].to_owned(),
@@ -70,7 +73,7 @@ impl Operation for ListRoomServices {
                 creation: creation.clone(),
             }
         };
-        let services = domains_of(cx, &host).map(describe).collect();
+        let services = host_room_services(cx, &host).map(describe).collect();
         Ok(RoomServiceList { services })
     }
 }
@@ -80,9 +83,10 @@ impl Command for ListRoomServices {
         Printout::table(
             &list.services,
             ["DOMAIN", "TITLE", "MAIN", "HIDDEN", "RESTRICTED"],
-            |it| {
-                let [main, hidden, restricted] = [it.is_main, it.is_hidden, it.is_restricted].map(yes_or_no);
-                [it.domain.clone(), it.title.clone(), main, hidden, restricted]
+            |service| {
+                let [main, hidden, restricted] =
+                    [service.is_main, service.is_hidden, service.is_restricted].map(yes_or_no);
+                [service.domain.clone(), service.title.clone(), main, hidden, restricted]
             },
         )
     }
@@ -113,7 +117,7 @@ impl Operation for SetRoomService {
     const NAME: &str = "room.service.set";
     const ROUTE: Route = Route::put("/hosts/{host}/room-services/{subdomain}").body("RoomServiceChange");
     // Restricted to owners because it claims a domain that another host or a component might need.
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
@@ -127,8 +131,12 @@ impl Operation for SetRoomService {
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let host = cx.host_details(&self.host).await?;
-        if !host.room_services.iter().any(|it| it.subdomain == self.subdomain) {
-            check_new(cx, &host, &self.subdomain).await?;
+        if !host
+            .room_services
+            .iter()
+            .any(|service| service.subdomain == self.subdomain)
+        {
+            check_new_service(cx, &host, &self.subdomain).await?;
         }
         let config = RoomServiceConfig {
             title: validate_text(&self.title)?.to_owned(),
@@ -158,7 +166,7 @@ pub struct RemoveRoomService {
 impl Operation for RemoveRoomService {
     const NAME: &str = "room.service.remove";
     const ROUTE: Route = Route::delete("/hosts/{host}/room-services/{subdomain}");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
@@ -170,9 +178,13 @@ impl Operation for RemoveRoomService {
         let host = cx.host_details(&self.host).await?;
         let rooms = cx.storage.rooms();
         let domain = format!("{}.{}", self.subdomain, host.domain);
-        if !host.room_services.iter().any(|it| it.subdomain == self.subdomain) {
-            let why = text!("{domain} is not an additional chat room service");
-            return Err(OpsError::invalid("subdomain", why));
+        if !host
+            .room_services
+            .iter()
+            .any(|config| config.subdomain == self.subdomain)
+        {
+            let reason = text!("{domain} is not an additional chat room service");
+            return Err(OpsError::invalid("subdomain", reason));
         }
         let service = RoomService {
             host: host.id,
@@ -194,10 +206,10 @@ impl Command for RemoveRoomService {
 }
 
 /// Checks that a new service can be added to `host` at this subdomain.
-async fn check_new(cx: Call<'_>, host: &Host, subdomain: &str) -> Result<(), OpsError> {
+async fn check_new_service(cx: Call<'_>, host: &Host, subdomain: &str) -> Result<(), OpsError> {
     /// Subdomains of built-in services that are not configurable.
     const RESERVED: [&str; 3] = ["upload", "proxy", "search"];
-    let invalid = |why| Err(OpsError::invalid("subdomain", why));
+    let invalid = |reason| Err(OpsError::invalid("subdomain", reason));
     let domain = format!("{subdomain}.{}", host.domain);
     let is_normalized = Jid::from_parts(None, &domain, None).is_ok_and(|jid| jid.as_str() == domain);
     if subdomain.is_empty() || subdomain.len() > 63 || subdomain.contains('.') || !is_normalized {
@@ -207,23 +219,25 @@ async fn check_new(cx: Call<'_>, host: &Host, subdomain: &str) -> Result<(), Ops
     }
 
     let hosts = cx.storage.hosts().list().await?;
-    let uses_domain = |other: &Host| other.domain == domain || domains_of(cx, other).any(|(known, _)| known == domain);
+    let uses_domain = |other: &Host| {
+        other.domain == domain || host_room_services(cx, other).any(|(service_domain, _)| service_domain == domain)
+    };
     let pubsub = cx.properties.effective_values().await?.remove("pubsub.service");
-    let served = cx.router.iter().flat_map(|router| router.services().list());
+    let running_services = cx.router.iter().flat_map(|router| router.services().list());
     if RESERVED.contains(&subdomain)
         || hosts.iter().any(uses_domain)
         || pubsub.is_some_and(|property| property.value.to_string() == subdomain)
-        || served
+        || running_services
             .into_iter()
-            .any(|(known, service)| known == domain && !service.is_relay())
+            .any(|(service_domain, service)| service_domain == domain && !service.is_relay())
     {
         return invalid(text!("{domain} is in use: choose another subdomain"));
     }
 
-    if host.room_services.len() >= SERVICES_MAX {
+    if host.room_services.len() >= MAX_SERVICES {
         return invalid(text!(
             "a host can have at most {max} additional chat room services",
-            max = SERVICES_MAX
+            max = MAX_SERVICES
         ));
     }
     Ok(())
@@ -233,31 +247,35 @@ async fn check_new(cx: Call<'_>, host: &Host, subdomain: &str) -> Result<(), Ops
 pub(crate) async fn require_no_service(cx: Call<'_>, domain: &str) -> Result<(), OpsError> {
     let (subdomain, parent) = domain.split_once('.').unwrap_or_default();
     let uses_domain =
-        |host: &Host| host.domain == parent && host.room_services.iter().any(|it| it.subdomain == subdomain);
+        |host: &Host| host.domain == parent && host.room_services.iter().any(|service| service.subdomain == subdomain);
     match cx.storage.hosts().list().await?.iter().any(uses_domain) {
-        true => Err(in_use(domain)),
+        true => Err(domain_in_use_error(domain)),
         false => Ok(()),
     }
 }
 
 /// Fails if setting `property` to `subdomain` would conflict with an additional MUC service.
-pub(crate) async fn require_no_service_at(cx: Call<'_>, property: &str, subdomain: &str) -> Result<(), OpsError> {
+pub(crate) async fn require_no_subdomain_conflict(
+    cx: Call<'_>,
+    property: &str,
+    subdomain: &str,
+) -> Result<(), OpsError> {
     if ["muc.subdomain", "pubsub.service"].contains(&property) {
         for host in cx.storage.hosts().list().await? {
-            if host.room_services.iter().any(|it| it.subdomain == subdomain) {
-                return Err(in_use(&format!("{subdomain}.{}", host.domain)));
+            if host.room_services.iter().any(|service| service.subdomain == subdomain) {
+                return Err(domain_in_use_error(&format!("{subdomain}.{}", host.domain)));
             }
         }
     }
     Ok(())
 }
 
-fn in_use(domain: &str) -> OpsError {
+fn domain_in_use_error(domain: &str) -> OpsError {
     OpsError::Rejected(text!("{domain} is in use: choose another subdomain"))
 }
 
 /// Returns a host's MUC services with their domains, starting with the main service.
-pub fn domains_of<'a>(cx: Call<'_>, host: &'a Host) -> impl Iterator<Item = (String, RoomService)> + use<'a> {
+pub fn host_room_services<'a>(cx: Call<'_>, host: &'a Host) -> impl Iterator<Item = (String, RoomService)> + use<'a> {
     let main = cx.rooms.domain(&host.domain).map(|domain| (domain, host.id.into()));
     main.into_iter().chain(host.room_services.iter().map(|config| {
         let service = RoomService {
@@ -273,8 +291,10 @@ pub(super) async fn room_domains(
     cx: Call<'_>,
     requested: Option<&str>,
 ) -> Result<Vec<(String, RoomService)>, OpsError> {
-    let only = cx.host_filter(requested).await?;
+    let host_filter = cx.host_filter(requested).await?;
     let hosts = cx.storage.hosts().list().await?;
-    let hosts = hosts.iter().filter(|host| only.is_none_or(|only| host.id == only));
-    Ok(hosts.flat_map(|host| domains_of(cx, host)).collect())
+    let hosts = hosts
+        .iter()
+        .filter(|host| host_filter.is_none_or(|host_filter| host.id == host_filter));
+    Ok(hosts.flat_map(|host| host_room_services(cx, host)).collect())
 }

@@ -2,7 +2,7 @@
 
 use storage::{RoomService, VisitFilter};
 
-use super::{locate_room, services::domains_of};
+use super::{locate_room, services::host_room_services};
 use crate::{accounts::parse_jid_filter, lookup::audit_jid, operation::prelude::*};
 
 /// Search a room's visit history, newest first, even if the room no longer exists. Requires the owner role and is
@@ -54,7 +54,7 @@ pub struct Visit {
 impl Operation for SearchVisits {
     const NAME: &str = "room.visits.search";
     const ROUTE: Route = Route::post("/rooms/{room}/visits/search").body("NewVisitSearch");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[Effect::RevealsMetadata];
     type Output = VisitPage;
 
@@ -67,7 +67,7 @@ impl Operation for SearchVisits {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<VisitPage, OpsError> {
-        let size = Page::size_of(self.limit)?;
+        let size = Page::validate_size(self.limit)?;
         let (jid, service) = locate_room(cx, &self.room).await?;
         let rooms = cx.storage.rooms();
         let name = jid.local().unwrap_or_default();
@@ -96,9 +96,9 @@ impl Operation for SearchVisits {
         let visits = stored.into_iter().map(|visit| Visit {
             jid: visit.visitor.jid,
             nick: visit.visitor.nick,
-            entered_at: visit.entered_at,
+            entered_at: visit.joined_at,
             left_at: visit.left_at,
-            has_room_ended: visit.has_room_ended,
+            has_room_ended: visit.is_room_destroyed,
         });
         Ok(VisitPage {
             visits: visits.collect(),
@@ -129,21 +129,21 @@ pub struct PastRoom {
 
 impl Operation for FindPastRooms {
     const NAME: &str = "room.past.find";
-    const NEEDS: Needs = SearchVisits::NEEDS;
+    const PERMISSION: Permission = SearchVisits::PERMISSION;
     const EFFECTS: &[Effect] = &[];
     type Output = Vec<PastRoom>;
 
     async fn run(self, cx: Call<'_>) -> Result<Vec<PastRoom>, OpsError> {
-        let size = Page::size_of(Some(self.limit))?;
-        let only = cx.host_filter(self.host.as_deref()).await?;
+        let size = Page::validate_size(Some(self.limit))?;
+        let host_filter = cx.host_filter(self.host.as_deref()).await?;
         let text = self.text.split('@').next().unwrap_or_default().trim().to_lowercase();
         let mut hosts = cx.storage.hosts().list().await?;
         let mut found = Vec::new();
-        hosts.retain(|host| only.is_none_or(|only| host.id == only));
+        hosts.retain(|host| host_filter.is_none_or(|host_filter| host.id == host_filter));
         for host in hosts {
             for room in cx.storage.rooms().past_rooms(host.id, &text, size).await? {
                 let (subdomain, name) = RoomService::split_key(&room.key);
-                let domain = domains_of(cx, &host).find(|(_, service)| service.subdomain == subdomain);
+                let domain = host_room_services(cx, &host).find(|(_, service)| service.subdomain == subdomain);
                 found.extend(domain.map(|(domain, _)| PastRoom {
                     jid: format!("{name}@{domain}"),
                     left_at: room.left_at,

@@ -30,7 +30,7 @@ pub struct ClockReport {
 impl Operation for ShowClock {
     const NAME: &str = "clock.show";
     const ROUTE: Route = Route::get("/clock");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = ClockReport;
 
@@ -65,7 +65,7 @@ impl Command for ShowClock {
         ];
         let times = times
             .into_iter()
-            .filter_map(|(name, time)| Some(format!("{name}: {}", time_text(time?))));
+            .filter_map(|(name, time)| Some(format!("{name}: {}", format_timestamp(time?))));
         std::iter::once(state).chain(times).collect()
     }
 }
@@ -80,7 +80,7 @@ pub struct ConfirmClock {
 impl Operation for ConfirmClock {
     const NAME: &str = "clock.confirm";
     const ROUTE: Route = Route::post("/clock/confirm").body("ClockConfirmation");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
@@ -96,11 +96,11 @@ impl Operation for ConfirmClock {
         // The administrator may be in any time zone, from UTC-12 to UTC+14.
         let [earliest, latest] = [-12, 14].map(|hours| Offset::constant(hours).to_datetime(now).date());
         if !(earliest..=latest).contains(&date) {
-            let why = text!(
+            let reason = text!(
                 "the server's clock says {time}: correct the clock instead",
-                time = time_text(now)
+                time = format_timestamp(now)
             );
-            return Err(OpsError::invalid("date", why));
+            return Err(OpsError::invalid("date", reason));
         }
 
         let checks = cx.storage.clock_checks();

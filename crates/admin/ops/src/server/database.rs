@@ -22,7 +22,7 @@ pub struct DatabaseInfo {
 
 impl Operation for ShowDatabase {
     const NAME: &str = "database.show";
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = DatabaseInfo;
 

@@ -64,7 +64,7 @@ pub struct JobRun {
 impl Operation for ListJobs {
     const NAME: &str = "job.list";
     const ROUTE: Route = Route::get("/jobs");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = JobList;
 
@@ -72,15 +72,15 @@ impl Operation for ListJobs {
         cx.clustering.require_running()?;
         let mut jobs: Vec<JobInfo> = Vec::new();
         let mut unreachable_nodes = Vec::new();
-        for (node, found) in cx.clustering.live.jobs().await {
-            let Ok(found) = found else {
+        for (node, node_jobs) in cx.clustering.live.jobs().await {
+            let Ok(node_jobs) = node_jobs else {
                 unreachable_nodes.push(node);
                 continue;
             };
-            for mut job in found {
+            for mut job in node_jobs {
                 job.last.iter_mut().for_each(|last| last.node = node);
-                match jobs.iter_mut().find(|known| known.name == job.name) {
-                    Some(known) if known.rank() < job.rank() => *known = job,
+                match jobs.iter_mut().find(|existing| existing.name == job.name) {
+                    Some(existing) if existing.rank() < job.rank() => *existing = job,
                     Some(_) => {}
                     None => jobs.push(job),
                 }
@@ -105,7 +105,7 @@ impl Command for ListJobs {
             });
             [
                 job.name.to_string(),
-                or_dash(job.last.as_ref().map(|last| time_text(last.at))),
+                or_dash(job.last.as_ref().map(|last| format_timestamp(last.at))),
                 or_dash(job.last.as_ref().map(|last| list.node_names.display_name(last.node))),
                 or_dash(result),
             ]
@@ -141,7 +141,7 @@ impl From<Report> for JobInfo {
                 has_failed: last.result.is_err(),
                 result: last
                     .result
-                    .map_or_else(|why| why, |summary| summary.unwrap_or(text!("done"))),
+                    .map_or_else(|error| error, |summary| summary.unwrap_or(text!("done"))),
             }),
         }
     }
@@ -153,12 +153,12 @@ impl Services {
     pub fn jobs(self: &Arc<Self>) -> Vec<Job> {
         let mut jobs = accounts::jobs(self);
         jobs.extend([
-            audit::job(self),
+            audit::prune_job(self),
             self.clustering.history_job(),
-            crate::compliance::copy_job(self),
+            crate::compliance::backfill_job(self),
             crate::compliance::retention_job(self),
             self.integrations.job(),
-            invitations::job(self),
+            invitations::cleanup_job(self),
             super::self_test::job(self),
             super::warning_messages::job(self),
         ]);

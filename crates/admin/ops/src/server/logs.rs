@@ -1,14 +1,14 @@
 //! Reading a node's recent log lines and temporarily changing its log levels.
 
 pub use base::logging::{
-    LEVEL_OVERRIDES_MAX, LOG_PAGE_MAX, LOG_TARGETS, LevelOverride, LogFilter, LogLevel, LogLevelChange, LogLine,
-    LogPage, is_log_target,
+    LOG_TARGETS, LevelOverride, LogFilter, LogLevel, LogLevelChange, LogLine, LogPage, MAX_LEVEL_OVERRIDES,
+    MAX_LOG_PAGE, is_log_target,
 };
 
 use crate::operation::prelude::*;
 
 /// Maximum duration of a log level override (one day). Use the `log.level` configuration key for a permanent change.
-pub const LEVEL_MINUTES_MAX: u32 = 1440;
+pub const MAX_LEVEL_MINUTES: u32 = 1440;
 
 /// Read one node's log.
 #[derive(Debug, Default)]
@@ -21,14 +21,14 @@ pub struct ReadLog {
 
 impl Operation for ReadLog {
     const NAME: &str = "log.read";
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = LogPage;
 
     async fn run(self, cx: Call<'_>) -> Result<LogPage, OpsError> {
         let Self { node, filter } = self;
         let page = cx.clustering.live.log(node, filter).await;
-        page.map_err(|why| OpsError::node_unreachable(node, why))
+        page.map_err(|reason| OpsError::node_unreachable(node, reason))
     }
 }
 
@@ -49,7 +49,7 @@ pub struct SetLogLevel {
 
 impl Operation for SetLogLevel {
     const NAME: &str = "log.level";
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
@@ -70,15 +70,15 @@ impl Operation for SetLogLevel {
             ..
         } = self;
         if !is_log_target(&target) {
-            return Err(OpsError::Field(text!(
+            return Err(OpsError::InvalidInput(text!(
                 "the module must be one of {parts}, or a submodule such as c2s::session",
                 parts = LOG_TARGETS.join(", ")
             )));
         }
-        if level.is_some() && !(1..=LEVEL_MINUTES_MAX).contains(&minutes) {
-            return Err(OpsError::Field(text!(
+        if level.is_some() && !(1..=MAX_LEVEL_MINUTES).contains(&minutes) {
+            return Err(OpsError::InvalidInput(text!(
                 "the duration must be from 1 to {max} minutes",
-                max = LEVEL_MINUTES_MAX
+                max = MAX_LEVEL_MINUTES
             )));
         }
         let change = LogLevelChange {
@@ -86,7 +86,7 @@ impl Operation for SetLogLevel {
             level,
             secs: minutes.saturating_mul(60),
         };
-        let done = cx.clustering.live.set_log_level(node, change).await;
-        done.map_err(|why| OpsError::node_unreachable(node, why))
+        let result = cx.clustering.live.set_log_level(node, change).await;
+        result.map_err(|reason| OpsError::node_unreachable(node, reason))
     }
 }

@@ -14,7 +14,7 @@ pub struct TestMail {
 impl Operation for TestMail {
     const NAME: &str = "mail.test";
     const ROUTE: Route = Route::post("/mail/test").body("MailTest");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[Effect::Outbound];
     type Output = ();
 

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt, str::FromStr};
 
 use futures_util::future::{OptionFuture, join_all};
 
-use super::{LOG_PAGE_MAX, LogFilter, LogLine, LogPage, ReadLog};
+use super::{LogFilter, LogLine, LogPage, MAX_LOG_PAGE, ReadLog};
 use crate::{cluster::FindNode, operation::prelude::*};
 
 /// Read the logs from all nodes, or from one.
@@ -31,7 +31,7 @@ pub struct MergedLog {
     /// The lines, oldest first.
     pub lines: Vec<ServerLine>,
     /// All nodes, sorted by name, including those that were not queried.
-    pub servers: Vec<NodeLog>,
+    pub nodes: Vec<NodeLog>,
     /// Position of each node's most recent line.
     pub last: LogPositions,
     /// Cursor for the next older page, or `None` if there are no older lines.
@@ -74,14 +74,14 @@ pub struct MissingLog {
 
 impl Operation for ReadLogs {
     const NAME: &str = "log.read-all";
-    const NEEDS: Needs = ReadLog::NEEDS;
+    const PERMISSION: Permission = ReadLog::PERMISSION;
     const EFFECTS: &[Effect] = &[];
     type Output = MergedLog;
 
     async fn run(self, cx: Call<'_>) -> Result<MergedLog, OpsError> {
         cx.clustering.require_running()?;
-        let named = cx.clustering.named_nodes().await;
-        let chosen = match named.iter().find(|(.., link_name)| *link_name == self.node) {
+        let nodes = cx.clustering.named_nodes().await;
+        let selected_node = match nodes.iter().find(|(.., link_name)| *link_name == self.node) {
             _ if self.node.is_empty() => None,
             Some((node, ..)) => Some(*node),
             None => Some(
@@ -100,8 +100,8 @@ impl Operation for ReadLogs {
                 before: self.before.get(node),
                 ..self.filter.clone()
             };
-            let response =
-                (has_older && chosen.is_none_or(|chosen| chosen == node)).then(|| cx.clustering.live.log(node, filter));
+            let response = (has_older && selected_node.is_none_or(|selected_node| selected_node == node))
+                .then(|| cx.clustering.live.log(node, filter));
             async move {
                 let page = OptionFuture::from(response).await;
                 NodeLog {
@@ -112,19 +112,19 @@ impl Operation for ReadLogs {
                 }
             }
         };
-        let responses: Vec<_> = named.into_iter().map(query).collect();
+        let responses: Vec<_> = nodes.into_iter().map(query).collect();
         Ok(self.merge(join_all(responses).await))
     }
 }
 
 impl ReadLogs {
     /// Merges the nodes' pages by time, and computes the cursors for newer and older lines.
-    fn merge(&self, mut servers: Vec<NodeLog>) -> MergedLog {
+    fn merge(&self, mut nodes: Vec<NodeLog>) -> MergedLog {
         let mut lines = Vec::new();
         let mut last = self.after.clone();
-        for (index, server) in servers.iter_mut().enumerate() {
-            let Some(Ok(page)) = &mut server.page else { continue };
-            last.0.insert(server.node, page.last);
+        for (index, node_log) in nodes.iter_mut().enumerate() {
+            let Some(Ok(page)) = &mut node_log.page else { continue };
+            last.0.insert(node_log.node, page.last);
             // Clamp timestamps so that a missing time or a clock change cannot reorder one node's lines.
             let mut at = Timestamp::MIN;
             for line in std::mem::take(&mut page.lines) {
@@ -133,7 +133,7 @@ impl ReadLogs {
             }
         }
         last.0
-            .retain(|node, _| servers.iter().any(|server| server.node == *node));
+            .retain(|node, _| nodes.iter().any(|node_log| node_log.node == *node));
 
         lines.sort_by_key(|(at, index, _)| (*at, *index));
         // When following the log (`after` is set), keep every line. Otherwise, drop the oldest lines over the limit.
@@ -144,37 +144,37 @@ impl ReadLogs {
         let (omitted, shown) = lines.split_at(surplus);
 
         // For each node, the next older page ends where that node's lines on this page begin.
-        let older = servers.iter().enumerate().filter_map(|(index, server)| {
-            let page = server.page.as_ref()?.as_ref().ok()?;
+        let older = nodes.iter().enumerate().filter_map(|(index, node_log)| {
+            let page = node_log.page.as_ref()?.as_ref().ok()?;
             let is_own = |(_, origin, _): &&(Timestamp, usize, LogLine)| *origin == index;
             let before = match (omitted.iter().find(is_own), shown.iter().find(is_own)) {
                 (None, _) => page.older?,
                 (Some(_), Some((.., first))) => first.number,
-                (Some(_), None) => self.end_of(server.node, page),
+                (Some(_), None) => self.end_position(node_log.node, page),
             };
-            Some((server.node, before))
+            Some((node_log.node, before))
         });
         let mut older: BTreeMap<u64, u64> = older.collect();
         // Keep unreachable nodes in the cursor, so that older pages retry them and still report them as missing.
         if !older.is_empty() {
-            let unreachable = servers.iter().filter(|server| matches!(server.page, Some(Err(_))));
-            older.extend(unreachable.map(|server| (server.node, self.before.get(server.node))));
+            let unreachable = nodes.iter().filter(|node_log| matches!(node_log.page, Some(Err(_))));
+            older.extend(unreachable.map(|node_log| (node_log.node, self.before.get(node_log.node))));
         }
 
-        let named = lines.into_iter().skip(surplus).map(|(_, index, line)| ServerLine {
-            server: servers[index].name.clone(),
+        let merged_lines = lines.into_iter().skip(surplus).map(|(_, index, line)| ServerLine {
+            server: nodes[index].name.clone(),
             line,
         });
         MergedLog {
-            lines: named.collect(),
+            lines: merged_lines.collect(),
             last,
             older: (!older.is_empty()).then_some(LogPositions(older)),
-            servers,
+            nodes,
         }
     }
 
     /// Returns the position just past the last line of `page`.
-    fn end_of(&self, node: u64, page: &LogPage) -> u64 {
+    fn end_position(&self, node: u64, page: &LogPage) -> u64 {
         match self.before.get(node) {
             0 if self.filter.is_file => page.file_bytes.unwrap_or(0) + 1,
             0 => page.last + 1,
@@ -186,18 +186,18 @@ impl ReadLogs {
 impl MergedLog {
     /// Returns the nodes that responded, with their pages.
     pub fn responses(&self) -> impl Iterator<Item = (&NodeLog, &LogPage)> {
-        self.servers
+        self.nodes
             .iter()
-            .filter_map(|server| Some((server, server.page.as_ref()?.as_ref().ok()?)))
+            .filter_map(|node_log| Some((node_log, node_log.page.as_ref()?.as_ref().ok()?)))
     }
 
     /// Returns the nodes that were queried but failed to respond.
     #[must_use]
     pub fn missing(&self) -> Vec<MissingLog> {
-        let missing = self.servers.iter().filter_map(|server| {
-            let reason = server.page.as_ref()?.as_ref().err()?.clone();
+        let missing = self.nodes.iter().filter_map(|node_log| {
+            let reason = node_log.page.as_ref()?.as_ref().err()?.clone();
             Some(MissingLog {
-                server: server.name.clone(),
+                server: node_log.name.clone(),
                 reason,
             })
         });
@@ -295,7 +295,7 @@ pub struct LatestLines {
 impl Operation for ListLogLines {
     const NAME: &str = "log.list";
     const ROUTE: Route = Route::get("/logs");
-    const NEEDS: Needs = ReadLog::NEEDS;
+    const PERMISSION: Permission = ReadLog::PERMISSION;
     const EFFECTS: &[Effect] = &[];
     type Output = LatestLines;
 
@@ -307,10 +307,10 @@ impl Operation for ListLogLines {
                     .level
                     .map(|name| name.parse())
                     .transpose()
-                    .map_err(OpsError::Field)?,
+                    .map_err(OpsError::InvalidInput)?,
                 target: self.part,
                 text: self.text,
-                limit: self.limit.unwrap_or(50).clamp(1, LOG_PAGE_MAX),
+                limit: self.limit.unwrap_or(50).clamp(1, MAX_LOG_PAGE),
                 ..LogFilter::default()
             },
             after: self.after.parse()?,
@@ -360,13 +360,13 @@ mod tests {
                 ..LogPage::default()
             })
         };
-        let server = |(node, name): (u64, &str)| NodeLog {
+        let node_log = |(node, name): (u64, &str)| NodeLog {
             node,
             name: name.to_owned(),
             link_name: String::new(),
             page: (request.before.is_empty() || request.before.0.contains_key(&node)).then(|| page(node)),
         };
-        request.merge((0..).zip(["a", "b", "c"]).map(server).collect())
+        request.merge((0..).zip(["a", "b", "c"]).map(node_log).collect())
     }
 
     fn request() -> ReadLogs {
@@ -381,10 +381,10 @@ mod tests {
     }
 
     /// Concatenates each line's node name and line number, as in `a1b1`.
-    fn names(log: &MergedLog) -> String {
+    fn line_labels(log: &MergedLog) -> String {
         log.lines
             .iter()
-            .map(|it| it.server.clone() + &it.line.number.to_string())
+            .map(|entry| entry.server.clone() + &entry.line.number.to_string())
             .collect()
     }
 
@@ -395,7 +395,7 @@ mod tests {
         loop {
             let log = read(&request, [&[10, 30, 60, 70, 0], &[20, 40, 50]]);
             assert_eq!(log.missing()[0].server, "c");
-            pages.push(names(&log));
+            pages.push(line_labels(&log));
             let Some(older) = log.older else { break };
             request.before = older.to_string().parse().unwrap();
         }
@@ -407,7 +407,7 @@ mod tests {
         let after = read(&request(), [&[10], &[]]).last;
         let log = read(&ReadLogs { after, ..request() }, [&[10, 30, 50], &[20, 40]]);
         assert_eq!(
-            (names(&log).as_str(), log.last.to_string().as_str()),
+            (line_labels(&log).as_str(), log.last.to_string().as_str()),
             ("b1a2b2a3", "0:3,1:2")
         );
     }

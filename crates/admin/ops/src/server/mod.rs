@@ -17,9 +17,9 @@ pub use self::{
     clock::*, database::*, finding::Finding, jobs::*, logs::*, mail::*, merged_logs::*, self_test::*, state::*,
     warnings::*,
 };
-use crate::Table;
+use crate::OperationTable;
 
-pub(crate) fn declare(table: &mut impl Table) {
+pub(crate) fn declare(table: &mut impl OperationTable) {
     table.add::<ShowServer>();
     table.add::<ListLogLines>();
     table.add_with_command::<ListJobs>();

@@ -14,7 +14,7 @@ use crate::{operation::prelude::*, server::Finding};
 
 /// Interval at which the job checks whether a test is due. This is also the delay before the first test after startup,
 /// and before the next test after a failure.
-const TICK: Duration = Duration::from_mins(5);
+const POLL_INTERVAL: Duration = Duration::from_mins(5);
 /// Delay before the job retries a failed host, so that a transient failure does not raise an alert.
 const RETRY_DELAY: Duration = Duration::from_secs(20);
 const CONCURRENT_HOSTS: usize = 8;
@@ -132,7 +132,7 @@ pub enum TestOutcome {
 impl Operation for ReadSelfTest {
     const NAME: &str = "self-test.show";
     const ROUTE: Route = Route::get("/self-test");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = SelfTest;
 
@@ -152,7 +152,7 @@ impl Operation for RunSelfTest {
     const ROUTE: Route = Route::post("/self-test");
     // Restricted to owners because a run overwrites the last result, which may be the only evidence that TLS
     // connections were intercepted.
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[Effect::Outbound];
     type Output = SelfTest;
 
@@ -193,7 +193,7 @@ impl SelfTest {
     fn from_hosts(hosts: Vec<HostTest>) -> Self {
         let steps = || hosts.iter().flat_map(|host| &host.steps);
         let failure = hosts.iter().find_map(HostTest::failure);
-        let has_logged_in = steps().any(|it| it.step == StepKind::Login && it.outcome == TestOutcome::Passed);
+        let has_logged_in = steps().any(|step| step.step == StepKind::Login && step.outcome == TestOutcome::Passed);
         Self {
             tested_at: hosts.iter().map(|host| host.tested_at).max(),
             outcome: match failure {
@@ -222,7 +222,11 @@ impl SelfTest {
                 .as_ref()
                 .map(|node| format!(" on node {node}"))
                 .unwrap_or_default();
-            lines.push(format!("{}, tested at {}{node}", host.host, time_text(host.tested_at)));
+            lines.push(format!(
+                "{}, tested at {}{node}",
+                host.host,
+                format_timestamp(host.tested_at)
+            ));
             for step in &host.steps {
                 let (outcome, duration) = match step.outcome {
                     TestOutcome::Passed => ("passed", format!("{} ms", step.millis)),
@@ -331,20 +335,20 @@ impl StepKind {
 pub(super) fn job(services: &Arc<Services>) -> Job {
     let name = StaticText("Run the self-test");
     let job = Job::new(name, HOUR, Arc::clone(services), run_if_due);
-    job.with_initial_delay(TICK).with_retry_delay(TICK)
+    job.with_initial_delay(POLL_INTERVAL).with_retry_delay(POLL_INTERVAL)
 }
 
 async fn run_if_due(cx: Arc<Services>) -> Outcome {
     let settings: SelfTestSettings = cx.properties.values().await?.read();
     let last = cx.last_self_test().await?;
     // Allow half a poll interval of slack. Otherwise a test that is almost due would always wait for the next poll.
-    let interval = Duration::from_secs(settings.interval_secs.into()).saturating_sub(TICK / 2);
+    let interval = Duration::from_secs(settings.interval_secs.into()).saturating_sub(POLL_INTERVAL / 2);
     let is_due = last.failure.is_some() || last.tested_at.is_none_or(|at| at + interval <= cx.now());
     if settings.interval_secs == 0 || !is_due {
-        return Ok(Done::skipped().again_in(TICK));
+        return Ok(JobSuccess::skipped().with_next_delay(POLL_INTERVAL));
     }
     test_hosts(&cx, Some(RETRY_DELAY)).await?;
-    Ok(Done::quietly().again_in(TICK))
+    Ok(JobSuccess::without_summary().with_next_delay(POLL_INTERVAL))
 }
 
 /// Tests all enabled hosts and stores the results. If `retry_delay` is set, a newly failing host is retried once.
@@ -354,18 +358,23 @@ async fn test_hosts(cx: &Services, retry_delay: Option<Duration>) -> Result<(), 
     let last = cx.last_self_test().await?;
     let mut tests = Vec::new();
     for host in hosts.iter().filter(|host| host.disabled_at.is_none()) {
-        let before = last.hosts.iter().find(|it| it.host == host.domain);
-        tests.push(test_host(cx, host, before.map_or(&[][..], |it| &it.steps), retry_delay));
+        let previous = last.hosts.iter().find(|result| result.host == host.domain);
+        tests.push(test_host(
+            cx,
+            host,
+            previous.map_or(&[][..], |result| &result.steps),
+            retry_delay,
+        ));
     }
     let results: Vec<_> = stream::iter(tests).buffer_unordered(CONCURRENT_HOSTS).collect().await;
     results.into_iter().collect()
 }
 
-/// Tests one host and stores the result. `before` holds the steps from the host's previous test.
+/// Tests one host and stores the result. `previous_steps` holds the steps from the host's previous test.
 async fn test_host(
     cx: &Services,
     host: &Host,
-    before: &[SelfTestStep],
+    previous_steps: &[SelfTestStep],
     retry_delay: Option<Duration>,
 ) -> Result<(), OpsError> {
     let test = || cx.server.live.test_host(&host.domain).ok_or(OpsError::NotRunning);
@@ -375,8 +384,9 @@ async fn test_host(
     // certificate immediately.
     let is_intercepted = steps
         .iter()
-        .any(|it| it.has_failed() && it.step == StepKind::Certificate);
-    let is_new_failure = steps.iter().any(SelfTestStep::has_failed) && !before.iter().any(SelfTestStep::has_failed);
+        .any(|result| result.has_failed() && result.step == StepKind::Certificate);
+    let is_new_failure =
+        steps.iter().any(SelfTestStep::has_failed) && !previous_steps.iter().any(SelfTestStep::has_failed);
     if let Some(delay) = retry_delay
         && is_new_failure
         && !is_intercepted
@@ -388,9 +398,12 @@ async fn test_host(
     for step in steps.iter_mut().filter(|step| step.has_failed()) {
         // A step that has never passed may only mean that the server cannot reach its own public IP address from behind
         // NAT. A step that used to pass points to a real problem, so mark it as serious, and keep it so while it fails.
-        let mut earlier = before.iter().filter(|it| it.step == step.step).peekable();
-        step.is_serious |=
-            earlier.peek().is_some() && earlier.all(|it| it.outcome == TestOutcome::Passed || it.is_serious);
+        let mut earlier = previous_steps
+            .iter()
+            .filter(|result| result.step == step.step)
+            .peekable();
+        step.is_serious |= earlier.peek().is_some()
+            && earlier.all(|result| result.outcome == TestOutcome::Passed || result.is_serious);
     }
 
     let encoded = postcard::to_allocvec(&(steps, cx.node_name())).expect("numbers and strings always serialize");

@@ -81,7 +81,7 @@ pub struct NotReady {
 impl Operation for ShowServer {
     const NAME: &str = "server.show";
     const ROUTE: Route = Route::get("/server");
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = Server;
 
@@ -126,17 +126,17 @@ impl Certificate {
 
 /// A handle to this node, including the hostnames and networks through which administrators may reach it.
 #[derive(Clone)]
-pub struct ThisNode {
+pub struct LocalNodeHandle {
     storage: Storage,
     /// The running process.
-    pub live: Arc<dyn ServerLive>,
+    pub live: Arc<dyn ServerControl>,
     pub(super) settings: Arc<ArcSwap<ConsoleSettings>>,
     /// Held while this node runs the self-test.
     pub(super) self_test_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// Access to the running server process.
-pub trait ServerLive: Send + Sync {
+pub trait ServerControl: Send + Sync {
     /// Returns the node's current status.
     fn info(&self) -> Server;
 
@@ -144,7 +144,7 @@ pub trait ServerLive: Send + Sync {
     fn health_warnings(&self) -> HealthWarnings;
 
     /// Triggers new health checks on every node, without waiting for them.
-    fn check_again(&self);
+    fn rerun_checks(&self);
 
     /// Returns this node's known names: its hostname, its node name and the names in its certificates.
     fn names(&self) -> Vec<String>;
@@ -158,7 +158,7 @@ pub trait ServerLive: Send + Sync {
 /// Stub implementation for processes that are not running the server.
 pub struct NoServer;
 
-impl ServerLive for NoServer {
+impl ServerControl for NoServer {
     fn info(&self) -> Server {
         Server {
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -180,7 +180,7 @@ impl ServerLive for NoServer {
         HealthWarnings::default()
     }
 
-    fn check_again(&self) {}
+    fn rerun_checks(&self) {}
 
     fn names(&self) -> Vec<String> {
         Vec::new()
@@ -201,10 +201,10 @@ pub struct HealthWarnings {
     pub cluster_wide: Vec<Finding>,
 }
 
-impl ThisNode {
+impl LocalNodeHandle {
     /// Creates the handle. `settings` may be updated at runtime.
     #[must_use]
-    pub fn new(storage: Storage, live: Arc<dyn ServerLive>, settings: Arc<ArcSwap<ConsoleSettings>>) -> Self {
+    pub fn new(storage: Storage, live: Arc<dyn ServerControl>, settings: Arc<ArcSwap<ConsoleSettings>>) -> Self {
         Self {
             storage,
             live,
@@ -232,15 +232,15 @@ impl ThisNode {
         }
 
         let settings = self.settings.load();
-        let mut known = settings
+        let mut is_known = settings
             .hosts
             .iter()
             .chain(&self.live.names())
             .any(|name| covers(name, &host));
-        if !known {
-            known = self.storage.hosts().find(&host).await?.is_some();
+        if !is_known {
+            is_known = self.storage.hosts().find(&host).await?.is_some();
         }
-        Ok(known)
+        Ok(is_known)
     }
 }
 

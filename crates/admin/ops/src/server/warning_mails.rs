@@ -6,14 +6,14 @@ use tokio::time::Instant;
 use transport::mail::Mailer;
 
 /// Maximum size of the queued warnings. Any overflow is dropped from the email but remains visible in the console.
-const PENDING_BYTES_MAX: usize = 64 * 1024;
+const MAX_PENDING_BYTES: usize = 64 * 1024;
 /// Initial retry delay. Retries back off exponentially to limit duplicates, because the mail server may have delivered
 /// an email even though the attempt timed out.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(3600);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(3600);
 
 /// Queues warnings until the mail server accepts them.
-pub(crate) struct WarningMails {
+pub(crate) struct WarningMailQueue {
     mailer: Mailer,
     pending: String,
     /// Earliest time for the next attempt.
@@ -21,7 +21,7 @@ pub(crate) struct WarningMails {
     retry_delay: Duration,
 }
 
-impl WarningMails {
+impl WarningMailQueue {
     pub(crate) fn new(mailer: Mailer) -> Self {
         Self {
             mailer,
@@ -34,12 +34,12 @@ impl WarningMails {
     /// Returns whether a mail server and at least one recipient are configured.
     pub(crate) fn has_recipients(&self) -> bool {
         let settings = self.mailer.settings();
-        !settings.server.is_empty() && !settings.warn.is_empty()
+        !settings.server.is_empty() && !settings.warning_recipients.is_empty()
     }
 
     /// Queues warnings for the next email.
     pub(crate) fn add(&mut self, warnings: &str) {
-        if self.has_recipients() && self.pending.len() + warnings.len() <= PENDING_BYTES_MAX {
+        if self.has_recipients() && self.pending.len() + warnings.len() <= MAX_PENDING_BYTES {
             self.pending.push_str(warnings);
         }
     }
@@ -59,7 +59,11 @@ impl WarningMails {
         );
         match self
             .mailer
-            .send(&self.mailer.settings().warn, "Warning from your chat server", &text)
+            .send(
+                &self.mailer.settings().warning_recipients,
+                "Warning from your chat server",
+                &text,
+            )
             .await
         {
             Ok(()) => {
@@ -70,7 +74,7 @@ impl WarningMails {
                 let minutes = self.retry_delay.as_secs() / 60;
                 tracing::warn!(%error, "failed to email warnings; retrying in {minutes} min");
                 self.send_at = Instant::now() + self.retry_delay;
-                self.retry_delay = (self.retry_delay * 2).min(RETRY_DELAY_MAX);
+                self.retry_delay = (self.retry_delay * 2).min(MAX_RETRY_DELAY);
             }
         }
     }

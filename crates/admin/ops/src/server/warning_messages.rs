@@ -3,31 +3,31 @@
 use base::jobs::Outcome;
 use tokio::sync::Mutex;
 
-use super::{ReadWarnings, warning_mails::WarningMails};
+use super::{ReadWarnings, warning_mails::WarningMailQueue};
 use crate::{access::ListAdministrators, operation::prelude::*, server::Finding};
 
 /// Appended to every chat notification.
 const FOOTER: &str = "See the console for all warnings. To stop these messages, disable console.warning_messages.";
 
 pub(super) fn job(services: &Arc<Services>) -> Job {
-    let mails = Arc::new(Mutex::new(WarningMails::new(services.mailer.clone())));
+    let mails = Arc::new(Mutex::new(WarningMailQueue::new(services.mailer.clone())));
     Job::new(
         StaticText("Send serious warnings to administrators"),
         MINUTE / 2,
         (Arc::clone(services), mails),
-        send_new,
+        send_new_warnings,
     )
     .skip_startup_run()
 }
 
-async fn send_new((cx, mails): (Arc<Services>, Arc<Mutex<WarningMails>>)) -> Outcome {
+async fn send_new_warnings((cx, mails): (Arc<Services>, Arc<Mutex<WarningMailQueue>>)) -> Outcome {
     let recipients = recipients(&cx).await?;
     let mut mails = mails.lock().await;
     // Fetching new warnings marks them as reported. Skip this while there are no recipients, so that the first one to
     // be added still receives them.
     if !recipients.is_empty() || mails.has_recipients() {
         let new = cx.take_new_warnings(&Actor::server()).await?;
-        let text = warnings_text(new.iter().map(|warning| warning.describe(&time_text)));
+        let text = warnings_text(new.iter().map(|warning| warning.describe(&format_timestamp)));
         if !new.is_empty() {
             for recipient in &recipients {
                 cx.notify_administrator(recipient, &format!("{text}{FOOTER}")).await;
@@ -36,7 +36,7 @@ async fn send_new((cx, mails): (Arc<Services>, Arc<Mutex<WarningMails>>)) -> Out
         mails.add(&text);
     }
     mails.send().await;
-    Ok(Done::quietly())
+    Ok(JobSuccess::without_summary())
 }
 
 /// Returns the JIDs of the administrators to notify by chat message.
@@ -49,8 +49,8 @@ async fn recipients(cx: &Services) -> Result<Vec<String>, OpsError> {
         .await?
         .administrators
         .into_iter();
-    let readers = all.filter(|it| ReadWarnings::NEEDS.allows(&it.role.to_role(it.host.as_deref())));
-    Ok(readers.map(|it| it.jid).collect())
+    let readers = all.filter(|admin| ReadWarnings::PERMISSION.allows(&admin.role.to_role(admin.host.as_deref())));
+    Ok(readers.map(|admin| admin.jid).collect())
 }
 
 /// Formats the warnings and their advice as plain text.

@@ -38,13 +38,13 @@ pub struct Warning {
     pub is_dismissed: bool,
     /// Sorted names of the affected nodes. Empty for a cluster-wide warning.
     pub nodes: Vec<String>,
-    cause: Cause,
+    cause: WarningCause,
     /// Whether to name the affected nodes, which is unnecessary on a standalone node.
     is_in_cluster: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Cause {
+enum WarningCause {
     Failed(FailedNode),
     Slow(SlowNode),
     Finding(Finding),
@@ -56,7 +56,7 @@ pub struct ReadWarnings;
 
 impl Operation for ReadWarnings {
     const NAME: &str = "warning.read";
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = WarningList;
 
@@ -108,14 +108,14 @@ pub struct DescribedWarning {
 impl Operation for ListWarnings {
     const NAME: &str = "warning.list";
     const ROUTE: Route = Route::get("/warnings");
-    const NEEDS: Needs = ReadWarnings::NEEDS;
+    const PERMISSION: Permission = ReadWarnings::PERMISSION;
     const EFFECTS: &[Effect] = &[];
     type Output = DescribedWarnings;
 
     async fn run(self, cx: Call<'_>) -> Result<DescribedWarnings, OpsError> {
         let list = cx.call(ReadWarnings).await?;
         let warnings = list.warnings.into_iter().map(|warning| {
-            let finding = warning.describe(&time_text);
+            let finding = warning.describe(&format_timestamp);
             DescribedWarning {
                 severity: if warning.is_serious() {
                     Severity::Bad
@@ -168,7 +168,7 @@ pub struct RerunChecks {}
 impl Operation for RerunChecks {
     const NAME: &str = "warning.check";
     const ROUTE: Route = Route::post("/warnings/check");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
@@ -177,7 +177,7 @@ impl Operation for RerunChecks {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        cx.server.live.check_again();
+        cx.server.live.rerun_checks();
         Ok(())
     }
 }
@@ -200,7 +200,7 @@ pub struct DismissWarning {
 impl Operation for DismissWarning {
     const NAME: &str = "warning.dismiss";
     const ROUTE: Route = Route::put("/warnings/{warning}/dismissed");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
@@ -224,7 +224,7 @@ pub struct RestoreWarning {
 impl Operation for RestoreWarning {
     const NAME: &str = "warning.restore";
     const ROUTE: Route = Route::delete("/warnings/{warning}/dismissed");
-    const NEEDS: Needs = Needs::Server;
+    const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
@@ -238,24 +238,29 @@ impl Operation for RestoreWarning {
     }
 }
 
-async fn find(cx: Call<'_>, id: &str) -> Option<Warning> {
+async fn find_warning(cx: Call<'_>, id: &str) -> Option<Warning> {
     let list = cx.call(ReadWarnings).await.ok()?;
     list.warnings.into_iter().find(|warning| warning.id == id)
 }
 
 async fn audit_entry(cx: Call<'_>, id: &str) -> Entry {
-    Entry::new(find(cx, id).await.as_ref().map_or_else(|| id.to_owned(), Warning::text))
+    Entry::new(
+        find_warning(cx, id)
+            .await
+            .as_ref()
+            .map_or_else(|| id.to_owned(), Warning::text),
+    )
 }
 
 /// Checks that the actor may dismiss or restore this warning, and returns the account to record it for.
 async fn account_to_change(cx: Call<'_>, id: &str) -> Result<AccountId, OpsError> {
     // With an API token, this changes what the token's creator sees in the console, so a read-only token is not enough.
     if matches!(cx.actor, Actor::Token { .. }) {
-        cx.actor.require(Needs::Owner)?;
+        cx.actor.require(Permission::Owner)?;
     }
     let no_account = || OpsError::Rejected(text!("only an administrator with an account can dismiss a warning"));
     let account = actor_account(cx).await?.ok_or_else(no_account)?;
-    match find(cx, id).await {
+    match find_warning(cx, id).await {
         Some(_) => Ok(account),
         None => Err(OpsError::Rejected(text!("this warning has changed or been resolved"))),
     }
@@ -295,13 +300,16 @@ impl WarningList {
         let failed = summary
             .failed
             .into_iter()
-            .map(|it| (it.name.clone(), Cause::Failed(it)));
-        let slow = summary.slow.into_iter().map(|it| (it.name.clone(), Cause::Slow(it)));
+            .map(|peer| (peer.name.clone(), WarningCause::Failed(peer)));
+        let slow = summary
+            .slow
+            .into_iter()
+            .map(|peer| (peer.name.clone(), WarningCause::Slow(peer)));
         let problems = health
             .findings
             .into_iter()
-            .filter(|(_, found)| found.severity != "good");
-        let problems = problems.map(|(node, found)| (node, Cause::Finding(found)));
+            .filter(|(_, finding)| finding.severity != "good");
+        let problems = problems.map(|(node, finding)| (node, WarningCause::Finding(finding)));
 
         let mut warnings: Vec<Warning> = Vec::new();
         for (node, cause) in failed.chain(slow).chain(problems) {
@@ -318,7 +326,7 @@ impl WarningList {
                 nodes.insert(position, node);
             }
         }
-        for cause in health.cluster_wide.into_iter().map(Cause::Finding) {
+        for cause in health.cluster_wide.into_iter().map(WarningCause::Finding) {
             if warnings.iter().all(|warning| warning.cause != cause) {
                 warnings.push(Warning::new(cause, dismissed));
             }
@@ -334,7 +342,7 @@ impl WarningList {
 }
 
 impl Warning {
-    fn new(cause: Cause, dismissed: &[String]) -> Self {
+    fn new(cause: WarningCause, dismissed: &[String]) -> Self {
         let mut warning = Self {
             id: String::new(),
             is_dismissed: false,
@@ -362,9 +370,9 @@ impl Warning {
     #[must_use]
     pub fn is_serious(&self) -> bool {
         match &self.cause {
-            Cause::Failed(_) => true,
-            Cause::Slow(_) => false,
-            Cause::Finding(finding) => finding.severity == "bad",
+            WarningCause::Failed(_) => true,
+            WarningCause::Slow(_) => false,
+            WarningCause::Finding(finding) => finding.severity == "bad",
         }
     }
 
@@ -372,16 +380,16 @@ impl Warning {
     #[must_use]
     pub fn topic(&self) -> String {
         match &self.cause {
-            Cause::Failed(_) | Cause::Slow(_) => "server".to_owned(),
-            Cause::Finding(finding) => finding.subject.to_string().to_lowercase(),
+            WarningCause::Failed(_) | WarningCause::Slow(_) => "server".to_owned(),
+            WarningCause::Finding(finding) => finding.subject.to_string().to_lowercase(),
         }
     }
 
-    /// Renders the warning, using `time` to format timestamps. In a cluster, the subject names the affected nodes.
+    /// Renders the warning, using `format_time` to format timestamps. In a cluster, the subject names the affected nodes.
     #[must_use]
-    pub fn describe(&self, time: &dyn Fn(Timestamp) -> String) -> Finding {
-        let mut finding = self.describe_cause(time);
-        if self.is_in_cluster && matches!(self.cause, Cause::Finding(_)) && !self.nodes.is_empty() {
+    pub fn describe(&self, format_time: &dyn Fn(Timestamp) -> String) -> Finding {
+        let mut finding = self.describe_cause(format_time);
+        if self.is_in_cluster && matches!(self.cause, WarningCause::Finding(_)) && !self.nodes.is_empty() {
             let subject = finding.subject;
             let servers = self.nodes.join(", ");
             finding.subject = text!("{subject} on {servers}");
@@ -390,27 +398,27 @@ impl Warning {
     }
 
     fn describe_cause(&self, time: &dyn Fn(Timestamp) -> String) -> Finding {
-        let server = match &self.cause {
-            Cause::Finding(finding) => return finding.clone(),
-            Cause::Slow(server) => {
+        let node = match &self.cause {
+            WarningCause::Finding(finding) => return finding.clone(),
+            WarningCause::Slow(node) => {
                 return Finding {
                     severity: "warn",
-                    subject: text!("node {name}", name = &server.name),
-                    message: server.message(&time(server.slowness.since)),
-                    advice: Some(server.advice()),
+                    subject: text!("node {name}", name = &node.name),
+                    message: node.message(&time(node.slowness.since)),
+                    advice: Some(node.advice()),
                 };
             }
-            Cause::Failed(server) => server,
+            WarningCause::Failed(node) => node,
         };
-        let name = &server.name;
+        let name = &node.name;
         Finding {
             severity: "bad",
             subject: text!("node {name}"),
-            message: match server.silent_since {
+            message: match node.silent_since {
                 Some(since) => text!("no heartbeat since {since}", since = time(since)),
                 None => text!("fenced and not serving clients"),
             },
-            advice: Some(match server.silent_since {
+            advice: Some(match node.silent_since {
                 Some(_) => {
                     text!(
                         "restart the node; if it is permanently gone, remove it from the list (hearth cluster \
@@ -426,9 +434,9 @@ impl Warning {
     #[must_use]
     pub fn node_link_name(&self) -> Option<&str> {
         match &self.cause {
-            Cause::Failed(server) => Some(&server.link_name),
-            Cause::Slow(server) => Some(&server.link_name),
-            Cause::Finding(_) => None,
+            WarningCause::Failed(node) => Some(&node.link_name),
+            WarningCause::Slow(node) => Some(&node.link_name),
+            WarningCause::Finding(_) => None,
         }
     }
 }
@@ -437,8 +445,8 @@ impl Warning {
 mod tests {
     use super::*;
 
-    fn failed(silent_since: Option<i64>) -> Cause {
-        Cause::Failed(FailedNode {
+    fn failed(silent_since: Option<i64>) -> WarningCause {
+        WarningCause::Failed(FailedNode {
             node: 7,
             name: "chat2".to_owned(),
             link_name: "chat2".to_owned(),
@@ -446,8 +454,8 @@ mod tests {
         })
     }
 
-    fn slow(since: i64) -> Cause {
-        Cause::Slow(SlowNode {
+    fn slow(since: i64) -> WarningCause {
+        WarningCause::Slow(SlowNode {
             name: "chat2".to_owned(),
             link_name: "chat2".to_owned(),
             slowness: crate::cluster::Slow {
@@ -457,8 +465,8 @@ mod tests {
         })
     }
 
-    fn finding(severity: &'static str, advice: Option<Text>) -> Cause {
-        Cause::Finding(Finding {
+    fn finding(severity: &'static str, advice: Option<Text>) -> WarningCause {
+        WarningCause::Finding(Finding {
             severity,
             subject: text!("DNS"),
             message: text!("words"),

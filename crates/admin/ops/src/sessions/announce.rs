@@ -10,11 +10,11 @@ use super::Silent;
 use crate::{cluster::NodeNames, operation::prelude::*};
 
 /// Maximum length of the body, in characters.
-pub const ANNOUNCEMENT_CHARS_MAX: usize = 8_000;
+pub const MAX_ANNOUNCEMENT_CHARS: usize = 8_000;
 /// Maximum length of the subject, in characters.
-pub const SUBJECT_CHARS_MAX: usize = 200;
+pub const MAX_SUBJECT_CHARS: usize = 200;
 /// Maximum number of recipient accounts that one announcement can list.
-pub const ANNOUNCED_ACCOUNTS_MAX: usize = 200;
+pub const MAX_ANNOUNCED_ACCOUNTS: usize = 200;
 /// Delivery is paced in batches with a pause after each, so that 10,000 sessions take half a second.
 const BATCH_SIZE: usize = 200;
 const BATCH_DELAY: Duration = Duration::from_millis(10);
@@ -59,7 +59,7 @@ pub struct Announced {
 impl Operation for Announce {
     const NAME: &str = "session.announce";
     const ROUTE: Route = Route::post("/announcements").body("NewAnnouncement");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = Announced;
 
@@ -72,21 +72,21 @@ impl Operation for Announce {
     async fn run(self, cx: Call<'_>) -> Result<Announced, OpsError> {
         let announcement = self.announcement()?;
         check_permission(cx.actor, &announcement.audience)?;
-        let mut reached = Announced::default();
+        let mut result = Announced::default();
         for (node, reply) in cx.clustering.live.announce(self.node, validate(announcement)?).await {
             match reply {
-                Ok(sessions) => reached.sessions += sessions,
-                Err(reason) => reached.silent.push(Silent { node, reason }),
+                Ok(sessions) => result.sessions += sessions,
+                Err(reason) => result.silent.push(Silent { node, reason }),
             }
         }
-        if !reached.silent.is_empty() {
-            reached.node_names = NodeNames::read(&cx, cx.actor).await;
+        if !result.silent.is_empty() {
+            result.node_names = NodeNames::read(&cx, cx.actor).await;
         }
-        Ok(reached)
+        Ok(result)
     }
 
-    fn outcome(reached: &Announced) -> String {
-        format!("done: {} reached", counted(reached.sessions, "session", "sessions"))
+    fn outcome(result: &Announced) -> String {
+        format!("done: {} reached", counted(result.sessions, "session", "sessions"))
     }
 }
 
@@ -94,15 +94,15 @@ impl Command for Announce {
     const COMMAND: &str = "announce";
     const NEEDS_SERVER: bool = true;
 
-    fn print(&self, reached: &Announced) -> Printout {
-        let unreachable = reached.silent.iter().map(|peer| {
+    fn print(&self, result: &Announced) -> Printout {
+        let unreachable = result.silent.iter().map(|peer| {
             format!(
                 "node {} is not responding: {}",
-                reached.node_names.display_name(peer.node),
+                result.node_names.display_name(peer.node),
                 peer.reason
             )
         });
-        std::iter::once(format!("sessions reached: {}", reached.sessions))
+        std::iter::once(format!("sessions reached: {}", result.sessions))
             .chain(unreachable)
             .collect()
     }
@@ -162,10 +162,10 @@ pub enum Audience {
 
 fn check_permission(actor: &Actor, audience: &Audience) -> Result<(), OpsError> {
     match audience {
-        Audience::Everybody | Audience::Server(_) => actor.require(Needs::Owner),
+        Audience::Everybody | Audience::Server(_) => actor.require(Permission::Owner),
         Audience::Host(domain) => actor.require_host(domain),
         Audience::Accounts(accounts) => accounts.iter().try_for_each(|account| {
-            let jid = bare_jid(account)?;
+            let jid = parse_bare_jid(account)?;
             actor.require_host(jid.domain())
         }),
     }
@@ -173,7 +173,7 @@ fn check_permission(actor: &Actor, audience: &Audience) -> Result<(), OpsError> 
 
 /// Validates an announcement and normalizes its line endings.
 fn validate(announcement: Announcement) -> Result<Announcement, OpsError> {
-    let invalid = |why| Err(OpsError::Field(why));
+    let invalid = |reason| Err(OpsError::InvalidInput(reason));
     let has_control_chars = |text: &str| {
         text.chars()
             .any(|character| character.is_control() && !matches!(character, '\n' | '\t'))
@@ -183,16 +183,16 @@ fn validate(announcement: Announcement) -> Result<Announcement, OpsError> {
     if body.trim().is_empty() {
         return invalid(text!("the text must not be empty"));
     }
-    if body.chars().count() > ANNOUNCEMENT_CHARS_MAX {
+    if body.chars().count() > MAX_ANNOUNCEMENT_CHARS {
         return invalid(text!(
             "the text must be at most {max} characters long",
-            max = ANNOUNCEMENT_CHARS_MAX
+            max = MAX_ANNOUNCEMENT_CHARS
         ));
     }
-    if announcement.subject.chars().count() > SUBJECT_CHARS_MAX {
+    if announcement.subject.chars().count() > MAX_SUBJECT_CHARS {
         return invalid(text!(
             "the subject must be at most {max} characters long",
-            max = SUBJECT_CHARS_MAX
+            max = MAX_SUBJECT_CHARS
         ));
     }
     if has_control_chars(&body) || has_control_chars(&announcement.subject) {
@@ -202,23 +202,23 @@ fn validate(announcement: Announcement) -> Result<Announcement, OpsError> {
         if accounts.is_empty() {
             return invalid(text!("no accounts were given: enter at least one"));
         }
-        if accounts.len() > ANNOUNCED_ACCOUNTS_MAX {
+        if accounts.len() > MAX_ANNOUNCED_ACCOUNTS {
             return invalid(text!(
                 "at most {max} accounts are allowed",
-                max = ANNOUNCED_ACCOUNTS_MAX
+                max = MAX_ANNOUNCED_ACCOUNTS
             ));
         }
     }
     Ok(Announcement { body, ..announcement })
 }
 
-fn bare_jid(account: &str) -> Result<Jid, OpsError> {
+fn parse_bare_jid(account: &str) -> Result<Jid, OpsError> {
     let jid = account
         .parse::<Jid>()
         .ok()
         .filter(|jid| jid.is_bare() && jid.local().is_some());
     jid.ok_or_else(|| {
-        OpsError::Field(text!(
+        OpsError::InvalidInput(text!(
             "{account} is not a valid account JID: use the form user@host",
             account = quoted(account)
         ))
@@ -249,7 +249,7 @@ pub async fn announce_locally(router: &Arc<Router>, announcement: &Announcement)
             .from(session.jid.to_domain());
         message.children.clone_from(&children);
         let delivery = Delivery::storable(message, router.storage().log().next_id());
-        if router.context().queue_watched(session, delivery).is_ok() {
+        if router.context().enqueue_with_hooks(session, delivery).is_ok() {
             reached += 1;
         }
     }
@@ -261,7 +261,7 @@ fn recipients(router: &Router, audience: &Audience) -> Vec<Arc<Session>> {
         Audience::Everybody | Audience::Server(_) | Audience::Host(_) => router.directory().all(),
         Audience::Accounts(accounts) => accounts
             .iter()
-            .filter_map(|account| bare_jid(account).ok())
+            .filter_map(|account| parse_bare_jid(account).ok())
             .flat_map(|jid| router.directory().sessions(jid.as_str()))
             .collect(),
     };
@@ -304,20 +304,20 @@ mod tests {
 
     #[test]
     fn invalid_announcements_are_rejected() {
-        let check = |subject: &str, body: &str, is_good: bool| {
+        let check = |subject: &str, body: &str, is_valid: bool| {
             let announcement = Announcement {
                 subject: subject.to_owned(),
                 body: body.to_owned(),
                 ..Announcement::default()
             };
-            assert_eq!(validate(announcement).is_ok(), is_good, "{subject:?} {body:?}");
+            assert_eq!(validate(announcement).is_ok(), is_valid, "{subject:?} {body:?}");
         };
         check("", "back at ten", true);
         check("Maintenance", "back\r\nat\tten", true);
         check("", " \n", false);
         check("", "\u{0}", false);
         check("\u{1b}", "x", false);
-        check("", &"x".repeat(ANNOUNCEMENT_CHARS_MAX + 1), false);
-        check(&"x".repeat(SUBJECT_CHARS_MAX + 1), "x", false);
+        check("", &"x".repeat(MAX_ANNOUNCEMENT_CHARS + 1), false);
+        check(&"x".repeat(MAX_SUBJECT_CHARS + 1), "x", false);
     }
 }

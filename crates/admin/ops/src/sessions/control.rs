@@ -2,10 +2,10 @@
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
-use antispam::{Antispam, Released, Removed, SenderList};
+use antispam::{Antispam, ReleaseCounts, RemovalCounts, SenderList};
 use i18n::Text;
 use protocol::{Condition, Element, IqType, Jid, Stanza, StanzaError, StreamCondition, StreamError};
-use router::{FoundTraces, RequestError, Router, SharedSubscription, TraceQuery};
+use router::{RequestError, Router, SharedSubscription, TraceQuery, TraceSearchResult};
 use storage::{AccountId, Clock, HostId, SystemClock};
 
 use crate::{OpsError, abuse::REMOVAL_TIMEOUT, sessions::SessionInfo};
@@ -28,12 +28,12 @@ pub trait SessionControl: Send + Sync {
     }
 
     /// Returns the localparts of a host's accounts that are online on any node. May contain duplicates.
-    fn online_at(&self, host: &str) -> Vec<String> {
+    fn online_localparts(&self, host: &str) -> Vec<String> {
         let jids = self
             .list()
             .into_iter()
             .filter_map(|session| session.jid.parse::<Jid>().ok());
-        jids.filter_map(|jid| localpart_at(&jid, host)).collect()
+        jids.filter_map(|jid| localpart_if_on_host(&jid, host)).collect()
     }
 
     /// Closes the sessions matching a bare or full JID, sending `reason` to the clients. Returns the number closed.
@@ -45,31 +45,31 @@ pub trait SessionControl: Send + Sync {
     /// [`AccessControl::access_changed`](router::AccessControl::access_changed).
     ///
     /// Returns the number of sessions that the account had across all nodes.
-    fn access_changed<'a>(&'a self, _account: &'a Jid, _id: AccountId) -> Notified<'a, usize> {
+    fn access_changed<'a>(&'a self, _account: &'a Jid, _id: AccountId) -> ControlFuture<'a, usize> {
         Box::pin(std::future::ready(0))
     }
 
     /// Prepares to delete an account: notifies its contacts while it still exists, and closes its sessions.
-    fn announce_deletion<'a>(&'a self, account: &'a Jid, id: AccountId) -> Notified<'a>;
+    fn announce_deletion<'a>(&'a self, account: &'a Jid, id: AccountId) -> ControlFuture<'a>;
 
     /// Prepares to delete a host by notifying its accounts' contacts on other hosts.
-    fn announce_host_deletion<'a>(&'a self, host: HostId, domain: &'a str) -> Notified<'a>;
+    fn announce_host_deletion<'a>(&'a self, host: HostId, domain: &'a str) -> ControlFuture<'a>;
 
     /// Evicts an account from the cache after it is created or deleted.
     fn evict_account(&self, account: &Jid);
 
     /// Makes a new account and its inviter mutual contacts, and notifies their clients.
-    fn make_contacts<'a>(&'a self, new: (AccountId, &'a Jid), inviter: (AccountId, &'a Jid)) -> Notified<'a>;
+    fn make_contacts<'a>(&'a self, new: (AccountId, &'a Jid), inviter: (AccountId, &'a Jid)) -> ControlFuture<'a>;
 
     /// Reloads shared groups after a change and notifies the affected clients.
-    fn sharing_changed(&self) -> Notified<'_>;
+    fn sharing_changed(&self) -> ControlFuture<'_>;
 
     /// Submits a request on behalf of an account. It is subject to the same rules as a client's request, and the
     /// account's clients on every node are notified.
-    fn change<'a>(&'a self, account: &'a Jid, id: AccountId, payload: Element) -> Change<'a>;
+    fn request_as_account<'a>(&'a self, account: &'a Jid, id: AccountId, payload: Element) -> TryControlFuture<'a>;
 
     /// Submits a request on behalf of a host, trying each of its services until one handles it.
-    fn change_service<'a>(&'a self, host: &'a str, payload: Element) -> Change<'a>;
+    fn request_as_host<'a>(&'a self, host: &'a str, payload: Element) -> TryControlFuture<'a>;
 
     /// Returns the contacts that shared groups add to an account's roster.
     fn shared_contacts(&self, account: &Jid) -> Vec<(Jid, SharedSubscription)>;
@@ -79,22 +79,27 @@ pub trait SessionControl: Send + Sync {
 
     /// Delivers the messages that were held back from an account because their senders are not its contacts. `_peer`
     /// restricts this to one sender's bare JID.
-    fn release_held<'a>(&'a self, _account: &'a Jid, _id: AccountId, _peer: Option<&'a str>) -> Change<'a, Released> {
+    fn release_held<'a>(
+        &'a self,
+        _account: &'a Jid,
+        _id: AccountId,
+        _peer: Option<&'a str>,
+    ) -> TryControlFuture<'a, ReleaseCounts> {
         Box::pin(std::future::ready(Err(OpsError::NotRunning)))
     }
 
     /// Removes an account's pending outgoing stanzas; see `ServerBlocklist::remove_sent_by`.
-    fn remove_sent_by<'a>(&'a self, _sender: &'a Jid, _removed: &'a mut Removed) -> Change<'a, bool> {
+    fn remove_sent_by<'a>(&'a self, _sender: &'a Jid, _removed: &'a mut RemovalCounts) -> TryControlFuture<'a, bool> {
         Box::pin(std::future::ready(Err(OpsError::NotRunning)))
     }
 
     /// Searches all nodes for the delivery traces of messages between two JIDs.
-    fn find_traces<'a>(&'a self, _query: &'a TraceQuery) -> Change<'a, FoundTraces> {
+    fn find_traces<'a>(&'a self, _query: &'a TraceQuery) -> TryControlFuture<'a, TraceSearchResult> {
         Box::pin(std::future::ready(Err(OpsError::NotRunning)))
     }
 
     /// Collects statistics from all nodes on senders that message strangers or hit limits.
-    fn senders(&self) -> Change<'_, SenderList> {
+    fn senders(&self) -> TryControlFuture<'_, SenderList> {
         Box::pin(std::future::ready(Err(OpsError::NotRunning)))
     }
 
@@ -106,11 +111,11 @@ pub trait SessionControl: Send + Sync {
 
 /// The boxed future returned by fallible `SessionControl` methods. For a change, it resolves once all affected clients
 /// have been notified.
-pub type Change<'a, T = ()> = Pin<Box<dyn Future<Output = Result<T, OpsError>> + Send + 'a>>;
+pub type TryControlFuture<'a, T = ()> = Pin<Box<dyn Future<Output = Result<T, OpsError>> + Send + 'a>>;
 
 /// The boxed future returned by infallible `SessionControl` methods. It resolves once all affected clients have been
 /// notified.
-pub type Notified<'a, T = ()> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+pub type ControlFuture<'a, T = ()> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// The router-backed implementation used by a running server.
 #[derive(Clone)]
@@ -138,29 +143,29 @@ impl SessionControl for NoSessions {
         0
     }
 
-    fn announce_deletion<'a>(&'a self, _account: &'a Jid, _id: AccountId) -> Notified<'a> {
+    fn announce_deletion<'a>(&'a self, _account: &'a Jid, _id: AccountId) -> ControlFuture<'a> {
         Box::pin(std::future::ready(()))
     }
 
-    fn announce_host_deletion<'a>(&'a self, _host: HostId, _domain: &'a str) -> Notified<'a> {
+    fn announce_host_deletion<'a>(&'a self, _host: HostId, _domain: &'a str) -> ControlFuture<'a> {
         Box::pin(std::future::ready(()))
     }
 
     fn evict_account(&self, _account: &Jid) {}
 
-    fn make_contacts<'a>(&'a self, _new: (AccountId, &'a Jid), _inviter: (AccountId, &'a Jid)) -> Notified<'a> {
+    fn make_contacts<'a>(&'a self, _new: (AccountId, &'a Jid), _inviter: (AccountId, &'a Jid)) -> ControlFuture<'a> {
         Box::pin(std::future::ready(()))
     }
 
-    fn sharing_changed(&self) -> Notified<'_> {
+    fn sharing_changed(&self) -> ControlFuture<'_> {
         Box::pin(std::future::ready(()))
     }
 
-    fn change<'a>(&'a self, _account: &'a Jid, _id: AccountId, _payload: Element) -> Change<'a> {
+    fn request_as_account<'a>(&'a self, _account: &'a Jid, _id: AccountId, _payload: Element) -> TryControlFuture<'a> {
         Box::pin(std::future::ready(Err(OpsError::NotRunning)))
     }
 
-    fn change_service<'a>(&'a self, _host: &'a str, _payload: Element) -> Change<'a> {
+    fn request_as_host<'a>(&'a self, _host: &'a str, _payload: Element) -> TryControlFuture<'a> {
         Box::pin(std::future::ready(Err(OpsError::NotRunning)))
     }
 
@@ -170,9 +175,9 @@ impl SessionControl for NoSessions {
 }
 
 impl SessionControl for LocalSessions {
-    fn remove_sent_by<'a>(&'a self, sender: &'a Jid, removed: &'a mut Removed) -> Change<'a, bool> {
+    fn remove_sent_by<'a>(&'a self, sender: &'a Jid, removed: &'a mut RemovalCounts) -> TryControlFuture<'a, bool> {
         Box::pin(async move {
-            Ok(Antispam::of(&self.0)
+            Ok(Antispam::from_router(&self.0)
                 .blocklist
                 .remove_sent_by(sender, removed, REMOVAL_TIMEOUT)
                 .await?)
@@ -201,17 +206,17 @@ impl SessionControl for LocalSessions {
     }
 
     fn is_online(&self, account: &Jid) -> bool {
-        self.0.directory().has(account.bare_str()) || !self.0.session_table().remote_sessions(account).is_empty()
+        self.0.directory().contains(account.bare_str()) || !self.0.session_table().remote_sessions(account).is_empty()
     }
 
-    fn online_at(&self, host: &str) -> Vec<String> {
+    fn online_localparts(&self, host: &str) -> Vec<String> {
         let local = self.0.directory().all();
         let remote = self.0.session_table().remote_sessions_at(host);
         let jids = local
             .iter()
             .map(|session| &session.account.jid)
             .chain(remote.iter().map(|entry| &entry.jid));
-        jids.filter_map(|jid| localpart_at(jid, host)).collect()
+        jids.filter_map(|jid| localpart_if_on_host(jid, host)).collect()
     }
 
     fn close(&self, jid: &Jid, reason: &str) -> usize {
@@ -221,7 +226,7 @@ impl SessionControl for LocalSessions {
         self.0.access().close_sessions(jid, &error, None) + matching.count()
     }
 
-    fn access_changed<'a>(&'a self, account: &'a Jid, id: AccountId) -> Notified<'a, usize> {
+    fn access_changed<'a>(&'a self, account: &'a Jid, id: AccountId) -> ControlFuture<'a, usize> {
         let sessions =
             self.0.directory().sessions(account.as_str()).len() + self.0.session_table().remote_sessions(account).len();
         Box::pin(async move {
@@ -230,12 +235,12 @@ impl SessionControl for LocalSessions {
         })
     }
 
-    fn announce_deletion<'a>(&'a self, account: &'a Jid, id: AccountId) -> Notified<'a> {
+    fn announce_deletion<'a>(&'a self, account: &'a Jid, id: AccountId) -> ControlFuture<'a> {
         let account = self.0.accounts().get_or_insert(id, account);
         Box::pin(async move { self.0.prepare_account_deletion(&account).await })
     }
 
-    fn announce_host_deletion<'a>(&'a self, host: HostId, domain: &'a str) -> Notified<'a> {
+    fn announce_host_deletion<'a>(&'a self, host: HostId, domain: &'a str) -> ControlFuture<'a> {
         Box::pin(async move {
             if let Err(error) = self.0.prepare_host_deletion(host, domain).await {
                 tracing::warn!(%error, "failed to notify some contacts of a deleted host");
@@ -247,11 +252,11 @@ impl SessionControl for LocalSessions {
         self.0.accounts().invalidate_account(account);
     }
 
-    fn make_contacts<'a>(&'a self, new: (AccountId, &'a Jid), inviter: (AccountId, &'a Jid)) -> Notified<'a> {
+    fn make_contacts<'a>(&'a self, new: (AccountId, &'a Jid), inviter: (AccountId, &'a Jid)) -> ControlFuture<'a> {
         Box::pin(async move { self.0.make_contacts(new, inviter).await })
     }
 
-    fn sharing_changed(&self) -> Notified<'_> {
+    fn sharing_changed(&self) -> ControlFuture<'_> {
         Box::pin(async {
             // The change is already stored. On failure, this node picks it up like its peers once the database
             // recovers.
@@ -261,7 +266,7 @@ impl SessionControl for LocalSessions {
         })
     }
 
-    fn change<'a>(&'a self, account: &'a Jid, id: AccountId, payload: Element) -> Change<'a> {
+    fn request_as_account<'a>(&'a self, account: &'a Jid, id: AccountId, payload: Element) -> TryControlFuture<'a> {
         let account = self.0.accounts().get_or_insert(id, account);
         Box::pin(async move {
             let response = self.0.request_as_owner(&account, payload).await;
@@ -271,7 +276,7 @@ impl SessionControl for LocalSessions {
         })
     }
 
-    fn change_service<'a>(&'a self, host: &'a str, payload: Element) -> Change<'a> {
+    fn request_as_host<'a>(&'a self, host: &'a str, payload: Element) -> TryControlFuture<'a> {
         Box::pin(async move {
             let rejected = |error: &StanzaError| OpsError::Rejected(Text::untranslated(error_text(error)));
             let services = self.0.services().list().into_iter();
@@ -301,22 +306,27 @@ impl SessionControl for LocalSessions {
         self.0.accounts().reload_profile(account.bare_str());
     }
 
-    fn release_held<'a>(&'a self, account: &'a Jid, id: AccountId, peer: Option<&'a str>) -> Change<'a, Released> {
+    fn release_held<'a>(
+        &'a self,
+        account: &'a Jid,
+        id: AccountId,
+        peer: Option<&'a str>,
+    ) -> TryControlFuture<'a, ReleaseCounts> {
         let account = self.0.accounts().get_or_insert(id, account);
         Box::pin(async move {
-            Ok(Antispam::of(&self.0)
+            Ok(Antispam::from_router(&self.0)
                 .quarantine
                 .release_held(&self.0, &account, peer)
                 .await?)
         })
     }
 
-    fn find_traces<'a>(&'a self, query: &'a TraceQuery) -> Change<'a, FoundTraces> {
+    fn find_traces<'a>(&'a self, query: &'a TraceQuery) -> TryControlFuture<'a, TraceSearchResult> {
         Box::pin(async { Ok(self.0.trace_search().find_traces(query).await?) })
     }
 
-    fn senders(&self) -> Change<'_, SenderList> {
-        Box::pin(async { Ok(Antispam::of(&self.0).senders.list().await) })
+    fn senders(&self) -> TryControlFuture<'_, SenderList> {
+        Box::pin(async { Ok(Antispam::from_router(&self.0).senders.list().await) })
     }
 
     fn is_blocked(&self, jid: &Jid) -> bool {
@@ -324,7 +334,7 @@ impl SessionControl for LocalSessions {
     }
 }
 
-fn localpart_at(jid: &Jid, host: &str) -> Option<String> {
+fn localpart_if_on_host(jid: &Jid, host: &str) -> Option<String> {
     if jid.domain() != host {
         return None;
     }

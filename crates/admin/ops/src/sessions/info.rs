@@ -33,7 +33,7 @@ pub struct SessionInfo {
     pub is_channel_bound: bool,
     /// Stream management (XEP-0198): `off`, `on` or `resumable`.
     #[schema(value_type = String)]
-    pub acks: Acks,
+    pub acks: AckMode,
     /// Whether the client is connected. If not, the session is awaiting resumption.
     pub is_connected: bool,
     /// Client state indication (XEP-0352): whether the client is inactive.
@@ -65,7 +65,7 @@ pub struct SessionInfo {
 /// A session's stream management mode (XEP-0198). This type is sent between nodes, so new variants must be appended.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Acks {
+pub enum AckMode {
     /// Not in use.
     #[default]
     Off,
@@ -76,7 +76,7 @@ pub enum Acks {
 }
 
 /// Client-supplied strings are truncated to this many characters.
-const TEXT_CHARS_MAX: usize = 200;
+const MAX_TEXT_CHARS: usize = 200;
 
 impl SessionInfo {
     /// Takes a snapshot of a session, without its presence details.
@@ -97,9 +97,9 @@ impl SessionInfo {
             cipher: client.tls.map(|tls| tls.cipher.replacen("TLS13_", "TLS_", 1)),
             is_channel_bound: client.mechanism.ends_with("-PLUS"),
             acks: match stats.acks() {
-                router::Acks::Off => Acks::Off,
-                router::Acks::On => Acks::On,
-                router::Acks::Resumable => Acks::Resumable,
+                router::AckMode::Off => AckMode::Off,
+                router::AckMode::On => AckMode::On,
+                router::AckMode::Resumable => AckMode::Resumable,
             },
             is_connected: stats.is_connected(),
             is_inactive: stats.is_inactive(),
@@ -108,7 +108,7 @@ impl SessionInfo {
             stanzas_out: traffic.stanzas_out,
             bytes_in: traffic.bytes_in,
             bytes_out: traffic.bytes_out,
-            waiting: session.inbox.waiting() as u64,
+            waiting: session.inbox.queued_count() as u64,
             unacked: u64::from(stats.unacked()),
             software: client.software.as_deref().map(str::to_owned),
             show: None,
@@ -136,5 +136,5 @@ fn child_text(presence: &Stanza, name: &str) -> Option<String> {
 }
 
 fn truncated(text: &str) -> String {
-    text.chars().take(TEXT_CHARS_MAX).collect()
+    text.chars().take(MAX_TEXT_CHARS).collect()
 }

@@ -11,22 +11,22 @@ use std::{sync::Arc, time::Duration};
 use protocol::{Element, Jid, Stanza, element::Node, ns};
 use router::{Direction, Router, Session};
 
-use super::list::full_jid;
+use super::list::parse_full_jid;
 use crate::operation::micros;
 use crate::operation::prelude::*;
 
 /// Maximum duration of an inspection, in minutes.
-pub const INSPECTION_MINUTES_MAX: u32 = 30;
+pub const MAX_INSPECTION_MINUTES: u32 = 30;
 /// Maximum number of stanzas per response.
-const STANZAS_MAX: usize = 64;
+const MAX_STANZAS: usize = 64;
 /// Stanzas are truncated to this many bytes for display.
-const SHOWN_BYTES_MAX: usize = 8 * 1024;
+const MAX_SHOWN_BYTES: usize = 8 * 1024;
 /// Placeholder for redacted secrets.
 const MASK: &str = "********";
 
 /// An inspector command addressed to a session.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Inspection {
+pub struct InspectionRequest {
     /// Full JID of the session.
     pub jid: String,
     /// The action to perform.
@@ -54,7 +54,7 @@ pub enum InspectionCommand {
 
 /// The state of an inspection, as reported by the node that holds the session.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Inspected {
+pub struct InspectionState {
     /// Seconds remaining, or `None` if no inspection is active.
     pub left_secs: Option<u64>,
     /// Whether message text is shown.
@@ -90,7 +90,7 @@ pub struct InspectSession {
 
 impl Operation for InspectSession {
     const NAME: &str = "session.inspect";
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[Effect::RevealsContent];
     type Output = ();
 
@@ -105,10 +105,10 @@ impl Operation for InspectSession {
             minutes,
             shows_text,
         } = self;
-        if minutes == 0 || minutes > INSPECTION_MINUTES_MAX {
-            return Err(OpsError::Field(text!(
+        if minutes == 0 || minutes > MAX_INSPECTION_MINUTES {
+            return Err(OpsError::InvalidInput(text!(
                 "the duration must be from 1 to {max} minutes",
-                max = INSPECTION_MINUTES_MAX
+                max = MAX_INSPECTION_MINUTES
             )));
         }
         let secs = minutes * 60;
@@ -127,7 +127,7 @@ pub struct EndInspection {
 
 impl Operation for EndInspection {
     const NAME: &str = "session.inspect.end";
-    const NEEDS: Needs = InspectSession::NEEDS;
+    const PERMISSION: Permission = InspectSession::PERMISSION;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
@@ -151,27 +151,27 @@ pub struct ReadInspection {
 
 impl Operation for ReadInspection {
     const NAME: &str = "session.inspect.read";
-    const NEEDS: Needs = InspectSession::NEEDS;
+    const PERMISSION: Permission = InspectSession::PERMISSION;
     const EFFECTS: &[Effect] = &[Effect::RevealsContent];
-    type Output = Inspected;
+    type Output = InspectionState;
 
-    async fn run(self, cx: Call<'_>) -> Result<Inspected, OpsError> {
+    async fn run(self, cx: Call<'_>) -> Result<InspectionState, OpsError> {
         send_command(cx, &self.jid, InspectionCommand::Read { after: self.after }).await
     }
 }
 
-async fn send_command(cx: Call<'_>, jid: &str, command: InspectionCommand) -> Result<Inspected, OpsError> {
-    let full = full_jid(jid)?;
-    let inspection = Inspection {
+async fn send_command(cx: Call<'_>, jid: &str, command: InspectionCommand) -> Result<InspectionState, OpsError> {
+    let full = parse_full_jid(jid)?;
+    let inspection = InspectionRequest {
         jid: full.to_string(),
         command,
     };
     let mut node_error = None;
     for (node, reply) in cx.clustering.live.inspect(inspection).await {
         match reply {
-            Ok(Some(inspected)) => return Ok(inspected),
+            Ok(Some(state)) => return Ok(state),
             Ok(None) => {}
-            Err(why) => node_error = Some(OpsError::node_unreachable(node, why)),
+            Err(reason) => node_error = Some(OpsError::node_unreachable(node, reason)),
         }
     }
     // The session may be on a node that did not respond.
@@ -180,21 +180,21 @@ async fn send_command(cx: Call<'_>, jid: &str, command: InspectionCommand) -> Re
 
 /// Handles an inspection request. Returns `None` if the session is not on this node.
 #[must_use]
-pub fn inspect_locally(router: &Router, inspection: &Inspection) -> Option<Inspected> {
+pub fn inspect_locally(router: &Router, inspection: &InspectionRequest) -> Option<InspectionState> {
     let full = inspection.jid.parse::<Jid>().ok()?;
     let session = router.directory().find(&full)?;
     match inspection.command {
         InspectionCommand::Open { secs, shows_text } => {
             let duration =
-                Duration::from_secs(secs.into()).min(Duration::from_secs(60 * u64::from(INSPECTION_MINUTES_MAX)));
+                Duration::from_secs(secs.into()).min(Duration::from_secs(60 * u64::from(MAX_INSPECTION_MINUTES)));
             session.capture.open(duration, shows_text);
             tokio::spawn(close_after(Arc::downgrade(&session), duration));
-            Some(read(&session, 0))
+            Some(read_capture(&session, 0))
         }
-        InspectionCommand::Read { after } => Some(read(&session, after)),
+        InspectionCommand::Read { after } => Some(read_capture(&session, after)),
         InspectionCommand::Close => {
             session.capture.close();
-            Some(Inspected::default())
+            Some(InspectionState::default())
         }
     }
 }
@@ -207,23 +207,23 @@ async fn close_after(session: std::sync::Weak<Session>, duration: Duration) {
     }
 }
 
-fn read(session: &Session, after: u64) -> Inspected {
+fn read_capture(session: &Session, after: u64) -> InspectionState {
     let Some(recording) = session.capture.read(after) else {
-        return Inspected::default();
+        return InspectionState::default();
     };
     let stanzas = recording
         .stanzas
         .iter()
-        .take(STANZAS_MAX)
+        .take(MAX_STANZAS)
         .map(|recorded| InspectedStanza {
             number: recorded.number,
             at: recorded.at,
             is_in: recorded.direction == Direction::In,
-            xml: masked_xml(&recorded.stanza, recording.shows_text),
+            xml: masked_xml(&recorded.stanza, recording.shows_bodies),
         });
-    Inspected {
+    InspectionState {
         left_secs: Some(recording.remaining.as_secs()),
-        shows_text: recording.shows_text,
+        shows_text: recording.shows_bodies,
         stanzas: stanzas.collect(),
     }
 }
@@ -237,11 +237,11 @@ fn masked_xml(stanza: &Stanza, shows_text: bool) -> String {
         }
     }
     let mut xml = element.to_xml();
-    if xml.len() > SHOWN_BYTES_MAX {
-        let more = xml.len() - SHOWN_BYTES_MAX;
-        let end = (0..=SHOWN_BYTES_MAX).rev().find(|at| xml.is_char_boundary(*at));
+    if xml.len() > MAX_SHOWN_BYTES {
+        let omitted = xml.len() - MAX_SHOWN_BYTES;
+        let end = (0..=MAX_SHOWN_BYTES).rev().find(|at| xml.is_char_boundary(*at));
         xml.truncate(end.unwrap_or(0));
-        xml.push_str(&format!(" … {more} bytes more"));
+        xml.push_str(&format!(" … {omitted} bytes more"));
     }
     xml
 }
@@ -285,13 +285,13 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn check(xml: &str, shows_text: bool, has: &[&str], has_not: &[&str]) {
+    fn check(xml: &str, shows_text: bool, expected: &[&str], forbidden: &[&str]) {
         let stanza = Stanza::parse(xml.as_bytes()).unwrap();
         let masked_xml = masked_xml(&stanza, shows_text);
-        for fragment in has {
+        for fragment in expected {
             assert!(masked_xml.contains(fragment), "{fragment} is not in {masked_xml}");
         }
-        for fragment in has_not {
+        for fragment in forbidden {
             assert!(!masked_xml.contains(fragment), "{fragment} is in {masked_xml}");
         }
     }
@@ -328,7 +328,7 @@ mod tests {
     fn long_stanza_is_truncated() {
         let message = format!(
             "<message xmlns='jabber:client'><body>{}</body></message>",
-            "ü".repeat(SHOWN_BYTES_MAX)
+            "ü".repeat(MAX_SHOWN_BYTES)
         );
         check(&message, true, &["bytes more"], &["</message>"]);
     }

@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 use protocol::Jid;
 
 use super::{SessionControl, SessionInfo};
-use crate::{PAGE_MAX, Role, cluster::NodeNames, operation::prelude::*};
+use crate::{MAX_PAGE_SIZE, Role, cluster::NodeNames, operation::prelude::*};
 
 /// List sessions. By default, the CLI lists only the local node's sessions, while the REST API lists those of all
 /// nodes.
@@ -72,7 +72,7 @@ pub struct Silent {
 impl Operation for ListSessions {
     const NAME: &str = "session.list";
     const ROUTE: Route = Route::get("/sessions");
-    const NEEDS: Needs = FilterSessions::NEEDS;
+    const PERMISSION: Permission = FilterSessions::PERMISSION;
     const EFFECTS: &[Effect] = &[];
     type Output = SessionPage;
 
@@ -89,7 +89,7 @@ impl Operation for ListSessions {
         };
         let mut page = if self.here {
             // Read local sessions directly, so that this works without the cluster.
-            let sessions = list_local(&*cx.sessions, &filter.request(cx.actor));
+            let sessions = list_local(&*cx.sessions, &filter.to_node_query(cx.actor));
             let local = cx.clustering.live.local_state();
             let node = local.node.unwrap_or_default();
             SessionPage {
@@ -131,7 +131,7 @@ impl Command for ListSessions {
                 yes_or_no(info.encrypted),
                 info.mechanism.clone(),
                 or_dash(info.priority),
-                time_text(info.bound_at),
+                format_timestamp(info.bound_at),
                 page.node_names.display_name(*node),
             ]
         })
@@ -150,7 +150,7 @@ pub struct FilterSessions {
 
 impl Operation for FilterSessions {
     const NAME: &str = "session.filter";
-    const NEEDS: Needs = Needs::Login;
+    const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
     type Output = SessionPage;
 
@@ -158,7 +158,7 @@ impl Operation for FilterSessions {
         let replies = cx
             .clustering
             .live
-            .sessions(self.node, self.filter.request(cx.actor))
+            .sessions(self.node, self.filter.to_node_query(cx.actor))
             .await;
         let mut page = SessionPage::merge(&self.filter, replies);
         if !page.silent.is_empty() {
@@ -177,12 +177,12 @@ pub struct ShowSession {
 
 impl Operation for ShowSession {
     const NAME: &str = "session.show";
-    const NEEDS: Needs = FilterSessions::NEEDS;
+    const PERMISSION: Permission = FilterSessions::PERMISSION;
     const EFFECTS: &[Effect] = &[];
     type Output = Session;
 
     async fn run(self, cx: Call<'_>) -> Result<Session, OpsError> {
-        let full = full_jid(&self.jid)?;
+        let full = parse_full_jid(&self.jid)?;
         cx.actor.require_host(full.domain())?;
         let filter = SessionFilter {
             exact: full.to_string(),
@@ -191,7 +191,7 @@ impl Operation for ShowSession {
         };
         let mut page = cx.call(FilterSessions { node: None, filter }).await?;
         page.sessions.pop().ok_or_else(|| match page.silent.into_iter().next() {
-            Some(Silent { node, reason: why }) => OpsError::node_unreachable(node, why),
+            Some(Silent { node, reason }) => OpsError::node_unreachable(node, reason),
             None => OpsError::NoSession(full),
         })
     }
@@ -223,7 +223,7 @@ pub struct Closed {
 impl Operation for CloseSessions {
     const NAME: &str = "session.close";
     const ROUTE: Route = Route::delete("/sessions/{jid}");
-    const NEEDS: Needs = Needs::Change;
+    const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
     type Output = Closed;
 
@@ -231,7 +231,7 @@ impl Operation for CloseSessions {
         Some(
             Entry::new(&self.jid)
                 .after(self.reason.clone())
-                .logged(|actor, _, account| tracing::info!(%actor, %account, "sessions were closed")),
+                .with_log(|actor, _, account| tracing::info!(%actor, %account, "sessions were closed")),
         )
     }
 
@@ -254,12 +254,12 @@ impl Command for CloseSessions {
 }
 
 impl Closed {
-    /// Formats a CLI confirmation, appending the number of closed sessions to `done` if there were any.
+    /// Formats a CLI confirmation, appending the number of closed sessions to `confirmation` if there were any.
     #[must_use]
-    pub fn summary(done: &str, sessions: usize) -> String {
+    pub fn summary(confirmation: &str, sessions: usize) -> String {
         match sessions {
-            0 => done.to_owned(),
-            sessions => format!("{done}; sessions closed: {sessions}"),
+            0 => confirmation.to_owned(),
+            sessions => format!("{confirmation}; sessions closed: {sessions}"),
         }
     }
 }
@@ -336,9 +336,9 @@ pub fn list_local(live: &dyn SessionControl, filter: &SessionFilter) -> SessionL
     let mut sessions = live.list();
     sessions.retain(|session| filter.matches(session));
     let total = sessions.len() as u64;
-    sessions.retain(|session| filter.is_after(session));
+    sessions.retain(|session| filter.is_after_cursor(session));
     sessions.sort_by(|a, b| filter.compare(a, b));
-    sessions.truncate(filter.limit.min(PAGE_MAX + 1) as usize);
+    sessions.truncate(filter.limit.min(MAX_PAGE_SIZE + 1) as usize);
     sessions.iter_mut().for_each(|session| live.add_presence(session));
     SessionList { total, sessions }
 }
@@ -351,7 +351,7 @@ impl SessionPage {
         self.node_names.incomplete_note(&nodes)
     }
 
-    /// Merges the nodes' replies to [`SessionFilter::request`] into one page.
+    /// Merges the nodes' replies to [`SessionFilter::to_node_query`] into one page.
     fn merge(filter: &SessionFilter, replies: Vec<(u64, Result<SessionList, Text>)>) -> Self {
         let mut page = Self::default();
         for (node, reply) in replies {
@@ -362,12 +362,12 @@ impl SessionPage {
                     page.sessions
                         .extend(sessions.map(|session| Session { node, info: session }));
                 }
-                Err(why) => page.silent.push(Silent { node, reason: why }),
+                Err(reason) => page.silent.push(Silent { node, reason }),
             }
         }
         page.sessions.sort_by(|a, b| filter.compare(&a.info, &b.info));
         page.next =
-            truncate_page(&mut page.sessions, filter.limit.clamp(1, PAGE_MAX)).map(|last| last.info.jid.clone());
+            truncate_page(&mut page.sessions, filter.limit.clamp(1, MAX_PAGE_SIZE)).map(|last| last.info.jid.clone());
         page
     }
 }
@@ -375,14 +375,14 @@ impl SessionPage {
 impl SessionFilter {
     /// Returns the query to send to each node: restricted to the actor's host, with lowercased text and one extra row
     /// for pagination.
-    fn request(&self, actor: &Actor) -> Self {
+    fn to_node_query(&self, actor: &Actor) -> Self {
         Self {
             host: match actor.role() {
                 Role::Host(domain) => Some(domain.clone()),
                 _ => self.host.clone(),
             },
             text: self.text.trim().to_lowercase(),
-            limit: self.limit.clamp(1, PAGE_MAX) + 1,
+            limit: self.limit.clamp(1, MAX_PAGE_SIZE) + 1,
             ..self.clone()
         }
     }
@@ -394,7 +394,7 @@ impl SessionFilter {
         let matches_text = self.text.is_empty()
             || session.jid.to_lowercase().contains(&self.text)
             || session.address.contains(&self.text);
-        let matches_host = |host: &String| domain_of(&session.jid).is_some_and(|domain| domain == *host);
+        let matches_host = |host: &String| jid_domain(&session.jid).is_some_and(|domain| domain == *host);
         matches_text && self.only.matches(session) && self.host.as_ref().is_none_or(matches_host)
     }
 
@@ -417,7 +417,7 @@ impl SessionFilter {
         if self.is_down { order.reverse() } else { order }
     }
 
-    fn is_after(&self, session: &SessionInfo) -> bool {
+    fn is_after_cursor(&self, session: &SessionInfo) -> bool {
         if self.after.is_empty() {
             return true;
         }
@@ -444,11 +444,11 @@ impl StateFilter {
     }
 }
 
-fn domain_of(jid: &str) -> Option<String> {
+fn jid_domain(jid: &str) -> Option<String> {
     jid.parse::<Jid>().ok().map(|jid| jid.domain().to_owned())
 }
 
-pub(super) fn full_jid(jid: &str) -> Result<Jid, OpsError> {
+pub(super) fn parse_full_jid(jid: &str) -> Result<Jid, OpsError> {
     let full = jid.parse::<Jid>().ok().filter(|jid| jid.resource().is_some());
     full.ok_or_else(|| OpsError::InvalidSessionJid(jid.to_owned()))
 }

@@ -10,9 +10,9 @@ mod list;
 mod traces;
 
 pub use self::{announce::*, control::*, info::*, inspect::*, list::*, traces::*};
-use crate::Table;
+use crate::OperationTable;
 
-pub(crate) fn declare(table: &mut impl Table) {
+pub(crate) fn declare(table: &mut impl OperationTable) {
     table.add_with_command::<ListSessions>();
     table.add_with_command::<CloseSessions>();
     table.add_with_command::<Announce>();

@@ -117,7 +117,7 @@ pub enum TraceOutcome {
 impl Operation for TraceMessages {
     const NAME: &str = "message.trace";
     const ROUTE: Route = Route::post("/traces/search").body("MessageTraceSearch");
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[Effect::RevealsMetadata];
     type Output = MessageTraces;
 
@@ -133,7 +133,7 @@ impl Operation for TraceMessages {
             None => (now - HOUR * 24, now + MINUTE),
         };
         if since > now {
-            return Err(OpsError::Field(text!(
+            return Err(OpsError::InvalidInput(text!(
                 "this time is in the future; enter the time in UTC"
             )));
         }
@@ -165,8 +165,8 @@ impl Operation for TraceMessages {
 impl Command for TraceMessages {
     const COMMAND: &str = "trace";
 
-    fn print(&self, found: &MessageTraces) -> Printout {
-        describe_all(found).into()
+    fn print(&self, traces: &MessageTraces) -> Printout {
+        describe_traces(traces).into()
     }
 }
 
@@ -176,18 +176,18 @@ fn parse_datetime(text: &str) -> Result<Timestamp, &'static str> {
     time.map_err(|_| "expected a time such as 2027-01-31T12:00Z")
 }
 
-fn describe_all(found: &MessageTraces) -> String {
-    let count = found.messages.len();
-    let since = format_time(found.since);
-    let until = format_time(found.until);
+fn describe_traces(traces: &MessageTraces) -> String {
+    let count = traces.messages.len();
+    let since = format_time(traces.since);
+    let until = format_time(traces.until);
     let mut parts = vec![format!("Messages from {since} to {until} UTC: {count}")];
-    parts.extend(found.messages.iter().map(describe_message));
-    for gap in &found.gaps {
+    parts.extend(traces.messages.iter().map(describe_message));
+    for gap in &traces.gaps {
         let since = format_time(gap.since);
         let until = format_time(gap.until);
         parts.push(format!("Steps may be missing from {since} to {until}: {}.", gap.text));
     }
-    if found.has_more {
+    if traces.has_more {
         parts.push("There are too many messages or steps to show them all. Narrow the search with --at.".to_owned());
     }
     parts.join("\n\n")
@@ -228,12 +228,12 @@ async fn resolve_party(cx: Call<'_>, text: &str) -> Result<Jid, OpsError> {
         }
     }
     if accounts.len() > 1 {
-        let why = text!("several hosts have an account named {text}; enter its JID, including the domain");
-        return Err(OpsError::Field(why));
+        let reason = text!("several hosts have an account named {text}; enter its JID, including the domain");
+        return Err(OpsError::InvalidInput(reason));
     }
     let jid = accounts.pop().map_or_else(|| text.parse::<Jid>(), Ok);
     let invalid = |_| {
-        OpsError::Field(text!(
+        OpsError::InvalidInput(text!(
             "\"{text}\" is not a valid JID; enter one such as alice@example.org"
         ))
     };
@@ -320,14 +320,14 @@ impl TraceStep {
         Self {
             at: found.at,
             step: found.step.as_str().to_owned(),
-            text: describe(&found),
+            text: step_description(&found),
             resource: non_empty(found.resource),
             software: non_empty(found.software),
         }
     }
 }
 
-fn describe(found: &FoundStep) -> Text {
+fn step_description(found: &FoundStep) -> Text {
     let detail = &found.detail;
     match found.step {
         Step::FromClient => text!("received from one of the sender's devices"),

@@ -65,7 +65,7 @@ async fn make_voters(leader: &Arc<Consensus>) {
     };
     let commands = (1..=3).map(up).collect();
     leader.propose(Batch { commands }).await.unwrap();
-    while leader.voters().len() < 3 || leader.is_changing.load(Ordering::Acquire) {
+    while leader.voters().len() < 3 || leader.is_reconfiguring.load(Ordering::Acquire) {
         leader.reconcile();
         sleep(PAUSE).await;
     }

@@ -8,12 +8,12 @@ use parking_lot::Mutex;
 
 use crate::NodeId;
 use crate::raft::Consensus;
-use crate::state::{CacheId, Machine};
+use crate::state::{CacheId, StateMachine};
 
 /// Cache in which every node writes its own keys.
-pub(super) const OWN: CacheId = CacheId(1);
+pub(super) const UNCONTESTED_CACHE: CacheId = CacheId(1);
 /// Cache in which all nodes compete for the same few keys.
-pub(super) const CONTESTED: CacheId = CacheId(2);
+pub(super) const CONTESTED_CACHE: CacheId = CacheId(2);
 
 #[derive(Default)]
 pub(super) struct History {
@@ -24,9 +24,9 @@ pub(super) struct History {
 #[derive(Default)]
 struct Records {
     /// Observed state at each log index.
-    states: BTreeMap<u64, Machine>,
+    states: BTreeMap<u64, StateMachine>,
     /// Acknowledged writes and their owners.
-    acknowledged: Vec<(NodeId, Bytes)>,
+    acknowledged_writes: Vec<(NodeId, Bytes)>,
     /// Current owners of the contested keys.
     holders: BTreeMap<Bytes, NodeId>,
     dead: BTreeSet<NodeId>,
@@ -42,15 +42,15 @@ impl History {
 
     /// Checks every state that a node applies.
     pub(super) async fn watch(self: Arc<Self>, node: Arc<Consensus>) {
-        let mut applied = node.applied();
+        let mut applied = node.watch_applied_index();
         while applied.changed().await.is_ok() {
             let (index, machine) = node.snapshot();
             self.check_applied(node.me(), index, &machine);
         }
     }
 
-    fn check_applied(&self, node: NodeId, index: u64, machine: &Machine) {
-        for cache in [OWN, CONTESTED] {
+    fn check_applied(&self, node: NodeId, index: u64, machine: &StateMachine) {
+        for cache in [UNCONTESTED_CACHE, CONTESTED_CACHE] {
             for entry in machine.entries(cache) {
                 let owner = entry.owner.expect("every entry has an owner");
                 let is_member = machine.members().contains_key(&owner);
@@ -62,25 +62,25 @@ impl History {
             }
         }
         let mut records = self.records.lock();
-        let known = records.states.entry(index).or_insert_with(|| machine.clone());
+        let expected = records.states.entry(index).or_insert_with(|| machine.clone());
         assert!(
-            *known == *machine,
+            *expected == *machine,
             "world {}: node {node} diverged at index {index}",
             self.seed
         );
     }
 
     pub(super) fn record_acknowledged(&self, node: NodeId, key: Bytes) {
-        self.records.lock().acknowledged.push((node, key));
+        self.records.lock().acknowledged_writes.push((node, key));
     }
 
     pub(super) fn record_owner(&self, node: NodeId, key: &Bytes) {
         let mut records = self.records.lock();
-        let before = records.holders.insert(key.clone(), node);
-        let is_free = before.is_none_or(|before| records.dead.contains(&before));
+        let previous_owner = records.holders.insert(key.clone(), node);
+        let is_free = previous_owner.is_none_or(|previous_owner| records.dead.contains(&previous_owner));
         assert!(
             is_free,
-            "world {}: node {node} acquired {key:?} while {before:?} held it",
+            "world {}: node {node} acquired {key:?} while {previous_owner:?} held it",
             self.seed
         );
     }
@@ -95,14 +95,16 @@ impl History {
 
     /// Checks that the final state contains every live node's acknowledged writes and no dead members. Returns the
     /// total number of acknowledged writes.
-    pub(super) fn check_final_state(&self, end: &Machine) -> usize {
+    pub(super) fn check_final_state(&self, final_state: &StateMachine) -> usize {
         let records = self.records.lock();
         for (node, key) in records
-            .acknowledged
+            .acknowledged_writes
             .iter()
             .filter(|(node, _)| !records.dead.contains(node))
         {
-            let is_present = end.get(OWN, key).is_some_and(|entry| entry.owner == Some(*node));
+            let is_present = final_state
+                .get(UNCONTESTED_CACHE, key)
+                .is_some_and(|entry| entry.owner == Some(*node));
             assert!(
                 is_present,
                 "world {}: lost acknowledged write of {key:?} by node {node}",
@@ -111,11 +113,11 @@ impl History {
         }
         for dead in &records.dead {
             assert!(
-                !end.members().contains_key(dead),
+                !final_state.members().contains_key(dead),
                 "world {}: dead node {dead} is still a member",
                 self.seed
             );
         }
-        records.acknowledged.len()
+        records.acknowledged_writes.len()
     }
 }

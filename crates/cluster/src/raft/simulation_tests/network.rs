@@ -24,7 +24,7 @@ struct State {
     random: Random,
     nodes: BTreeMap<NodeId, Arc<Consensus>>,
     /// Blocked (sender, recipient) pairs.
-    cuts: BTreeSet<(NodeId, NodeId)>,
+    blocked_pairs: BTreeSet<(NodeId, NodeId)>,
     loss_percent: u64,
     /// Minimum and maximum one-way latency.
     delay_millis: (u64, u64),
@@ -41,7 +41,7 @@ impl Network {
         Arc::new(Self(Mutex::new(State {
             random: Random::new(seed),
             nodes: BTreeMap::new(),
-            cuts: BTreeSet::new(),
+            blocked_pairs: BTreeSet::new(),
             loss_percent: 0,
             delay_millis: (0, 3),
         })))
@@ -84,9 +84,9 @@ impl Network {
             .collect();
         for one in &side {
             for other in all.iter().filter(|other| !side.contains(other)) {
-                state.cuts.insert((*one, *other));
+                state.blocked_pairs.insert((*one, *other));
                 if !is_one_way {
-                    state.cuts.insert((*other, *one));
+                    state.blocked_pairs.insert((*other, *one));
                 }
             }
         }
@@ -100,14 +100,14 @@ impl Network {
 
     pub(super) fn heal(&self) {
         let mut state = self.0.lock();
-        state.cuts.clear();
+        state.blocked_pairs.clear();
         (state.loss_percent, state.delay_millis) = (0, (0, 3));
     }
 
     /// Picks a delay for a message, or returns `None` to drop it.
     fn delay(&self, from: NodeId, to: NodeId) -> Option<Duration> {
         let mut state = self.0.lock();
-        let is_lost = state.cuts.contains(&(from, to)) || state.random.below(100) < state.loss_percent;
+        let is_lost = state.blocked_pairs.contains(&(from, to)) || state.random.below(100) < state.loss_percent;
         let (min, max) = state.delay_millis;
         let delay = Duration::from_millis(state.random.between(min, max));
         (!is_lost).then_some(delay)
@@ -120,13 +120,13 @@ impl Network {
         }
     }
 
-    /// Simulates an RPC that runs `act` on node `to`. Once started, it runs to completion even if the caller times out.
+    /// Simulates an RPC that runs `handler` on node `to`. Once started, it runs to completion even if the caller times out.
     pub(super) async fn run_at<T, F>(
         &self,
         from: NodeId,
         to: NodeId,
         timeout: Duration,
-        act: impl FnOnce(Arc<Consensus>) -> F,
+        handler: impl FnOnce(Arc<Consensus>) -> F,
     ) -> Result<T, CallError>
     where
         T: Send + 'static,
@@ -137,11 +137,11 @@ impl Network {
                 self.transfer(from, to).await;
             }
             let node = self.node(to).ok_or(CallError::Unreachable)?;
-            let done = tokio::spawn(act(node)).await.map_err(|_| CallError::Unreachable)?;
+            let response = tokio::spawn(handler(node)).await.map_err(|_| CallError::Unreachable)?;
             if from != to {
                 self.transfer(to, from).await;
             }
-            Ok(done)
+            Ok(response)
         };
         time::timeout(timeout, round_trip)
             .await

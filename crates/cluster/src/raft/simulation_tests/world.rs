@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::history::{CONTESTED, History, OWN};
+use super::history::{CONTESTED_CACHE, History, UNCONTESTED_CACHE};
 use super::network::Network;
 use super::random::Random;
 use crate::clock::simulated;
@@ -29,7 +29,7 @@ const DEATH_DELAY: Duration = Duration::from_secs(2);
 /// Time after which a client treats a command's outcome as unknown.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time allowed for the nodes to converge after the network has healed.
-const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(20);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(20);
 const CONTESTED_KEYS: u64 = 3;
 
 struct World {
@@ -37,7 +37,7 @@ struct World {
     history: Arc<History>,
     group: Group,
     /// Nodes that should be admitted. In production, the `lease` module decides which nodes to admit or declare dead.
-    wanted: Mutex<BTreeSet<NodeId>>,
+    nodes_to_admit: Mutex<BTreeSet<NodeId>>,
     declared_dead: Mutex<BTreeSet<NodeId>>,
 }
 
@@ -57,7 +57,7 @@ pub(super) fn run(seed: u64) -> usize {
                 epoch: 1,
                 id: seed.into(),
             },
-            wanted: Mutex::default(),
+            nodes_to_admit: Mutex::default(),
             declared_dead: Mutex::default(),
         });
         world.run_faults(&mut Random::new(seed ^ 1)).await
@@ -99,7 +99,7 @@ impl World {
             _ => Consensus::join(endpoint, self.group, watcher).await.unwrap(),
         };
         self.network.add(Arc::clone(&node));
-        self.wanted.lock().insert(me);
+        self.nodes_to_admit.lock().insert(me);
         tasks.spawn(Arc::clone(&self.history).watch(Arc::clone(&node)));
         tasks.spawn(Arc::clone(self).drive(node));
         tasks.spawn(Arc::clone(self).write_own_keys(me));
@@ -111,12 +111,12 @@ impl World {
     async fn kill(&self, random: &mut Random) {
         let nodes = self.network.nodes();
         let victim = random.pick(&nodes.iter().map(|node| node.me()).collect::<Vec<_>>());
-        let leads = |node: &&Arc<Consensus>| node.leader() == Some(node.me());
-        let Some(leader) = nodes.iter().filter(leads).max_by_key(|node| node.view().term) else {
+        let is_leader = |node: &&Arc<Consensus>| node.leader() == Some(node.me());
+        let Some(leader) = nodes.iter().filter(is_leader).max_by_key(|node| node.view().term) else {
             return;
         };
         // Exclude concurrent configuration changes.
-        if leader.is_changing.swap(true, Ordering::AcqRel) {
+        if leader.is_reconfiguring.swap(true, Ordering::AcqRel) {
             return;
         }
         let voters = leader.voters();
@@ -129,7 +129,7 @@ impl World {
             self.history.record_death(victim);
             node.shutdown().await;
         }
-        leader.is_changing.store(false, Ordering::Release);
+        leader.is_reconfiguring.store(false, Ordering::Release);
         if keeps_quorum {
             sleep(DEATH_DELAY).await;
             self.declared_dead.lock().insert(victim);
@@ -159,11 +159,13 @@ impl World {
 
     fn membership_commands(&self, node: &Consensus) -> Vec<Command> {
         let machine = node.machine();
-        let wanted = self.wanted.lock();
-        let declared = self.declared_dead.lock();
-        let dead = declared.iter().filter(|node| machine.members().contains_key(node));
-        let new = wanted.iter().filter(|node| {
-            !machine.members().contains_key(node) && !machine.departed().contains(**node) && !declared.contains(node)
+        let nodes_to_admit = self.nodes_to_admit.lock();
+        let declared_dead = self.declared_dead.lock();
+        let dead = declared_dead.iter().filter(|node| machine.members().contains_key(node));
+        let new = nodes_to_admit.iter().filter(|node| {
+            !machine.members().contains_key(node)
+                && !machine.departed().contains(**node)
+                && !declared_dead.contains(node)
         });
         let up = new.map(|node| {
             Command::Up(Member {
@@ -189,7 +191,7 @@ impl World {
             };
             let propose = |leader: Arc<Consensus>| async move { leader.propose(batch).await };
             if let Ok(Ok((index, mut outcomes))) = self.network.run_at(me, leader, COMMAND_TIMEOUT / 2, propose).await {
-                let mut applied = node.applied();
+                let mut applied = node.watch_applied_index();
                 let is_applied = applied.wait_for(|applied| *applied >= index);
                 timeout(COMMAND_TIMEOUT, is_applied).await.ok()?.ok()?;
                 return outcomes.pop();
@@ -207,7 +209,7 @@ impl World {
                 return;
             }
             let key = Bytes::from(format!("{me}/{number}"));
-            if self.submit(me, insert(OWN, &key, me, number)).await == Some(Outcome::Done) {
+            if self.submit(me, insert(UNCONTESTED_CACHE, &key, me, number)).await == Some(Outcome::Done) {
                 self.history.record_acknowledged(me, key);
             }
         }
@@ -221,7 +223,7 @@ impl World {
                 return;
             }
             let key = Bytes::from(format!("wanted {}", stamp % CONTESTED_KEYS));
-            let outcome = self.submit(me, insert(CONTESTED, &key, me, stamp)).await;
+            let outcome = self.submit(me, insert(CONTESTED_CACHE, &key, me, stamp)).await;
             if outcome == Some(Outcome::Done) && self.is_alive(me) {
                 self.history.record_owner(me, &key);
                 sleep(POLL_INTERVAL).await;
@@ -238,8 +240,8 @@ impl World {
 
     /// Waits until all live nodes have the same state, then checks that state.
     async fn converge(&self, tasks: &mut JoinSet<()>) -> usize {
-        let deadline = Instant::now() + AGREEMENT_TIMEOUT;
-        let agreed = loop {
+        let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
+        let final_state = loop {
             check_tasks(tasks);
             sleep(POLL_INTERVAL).await;
             let copies: Vec<_> = self.network.nodes().iter().map(|node| node.snapshot()).collect();
@@ -256,13 +258,13 @@ impl World {
             }
             assert!(Instant::now() < deadline, "{}", self.divergence_report());
         };
-        self.history.check_final_state(&agreed)
+        self.history.check_final_state(&final_state)
     }
 
     fn divergence_report(&self) -> String {
         let all = self.network.nodes().into_iter().map(|node| {
             let members: Vec<_> = node.machine().members().keys().copied().collect();
-            let index = *node.applied().borrow();
+            let index = *node.watch_applied_index().borrow();
             let voters = node.voters();
             format!(
                 "\n{} at {index}, led by {:?}, members {members:?}, voters {voters:?}",
@@ -280,8 +282,8 @@ impl World {
 
 /// Propagates panics from finished tasks.
 fn check_tasks(tasks: &mut JoinSet<()>) {
-    while let Some(ended) = tasks.try_join_next() {
-        ended.unwrap();
+    while let Some(result) = tasks.try_join_next() {
+        result.unwrap();
     }
 }
 
@@ -302,7 +304,7 @@ fn insert(cache: CacheId, key: &Bytes, owner: NodeId, stamp: u64) -> Command {
 
 fn remove(key: &Bytes, owner: NodeId, stamp: u64) -> Command {
     Command::Remove(Remove {
-        cache: CONTESTED,
+        cache: CONTESTED_CACHE,
         key: key.clone(),
         owner: Some(owner),
         stamp,

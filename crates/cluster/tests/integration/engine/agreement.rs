@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::state::Machine;
+use cluster::state::StateMachine;
 use cluster::{Membership, Ttl};
 use futures_util::future::join_all;
 
@@ -36,7 +36,7 @@ async fn states_match_at_same_log_index() {
     write(&world, 1).await;
     tokio::time::sleep(Duration::from_millis(1_500)).await;
     stop.send_replace(true);
-    let samples: Vec<BTreeMap<u64, Machine>> = join_all(samplers).await.into_iter().map(Result::unwrap).collect();
+    let samples: Vec<BTreeMap<u64, StateMachine>> = join_all(samplers).await.into_iter().map(Result::unwrap).collect();
     let mut compared = 0;
     for (index, machine) in samples.iter().flatten() {
         for other in samples.iter().filter_map(|samples| samples.get(index)) {

@@ -44,7 +44,7 @@ async fn call_returns_one_result_per_node() {
         (caller.id(), Ok("node 0".to_owned())),
         (world.nodes[1].id(), Err(failed)),
         (world.nodes[2].id(), Err(RpcError::Timeout)),
-        (world.nodes[3].id(), Err(RpcError::Unknown)),
+        (world.nodes[3].id(), Err(RpcError::UnsupportedRequest)),
         (NodeId(u64::MAX), Err(RpcError::Gone)),
     ];
     expected.sort_by_key(|(node, _)| *node);

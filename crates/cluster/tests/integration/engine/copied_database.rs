@@ -37,7 +37,7 @@ async fn node_with_copied_database_cannot_join() {
     let served_to_members = served.load(Ordering::Relaxed);
 
     // Otherwise, the intruder would wait 11 minutes in case the group is running without the database.
-    world.set(|settings| settings.database_away_secs = 0);
+    world.set(|settings| settings.database_outage_grace_secs = 0);
     let copy = world.copied().await;
     let intruder = copy.nodes[0].cluster();
     let is_rejected = |problem: String| problem.contains("cannot find this node in its database");
@@ -48,7 +48,7 @@ async fn node_with_copied_database_cannot_join() {
     until(|| intruder.status().member_status == MemberStatus::Member).await;
     assert_eq!(intruder.status().members.len(), 1);
     let results = intruder.call(Targets::All, &GetSecret, None).await;
-    assert_eq!(results, [(copy.nodes[0].id(), Err(RpcError::Unknown))]);
+    assert_eq!(results, [(copy.nodes[0].id(), Err(RpcError::UnsupportedRequest))]);
     assert_eq!(served.load(Ordering::Relaxed), served_to_members);
     for node in &world.nodes {
         assert_eq!(node.cluster().status().members.len(), 2);

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use cluster::link::LinkSettings;
-use cluster::state::{Bound, Change, Machine};
+use cluster::state::{Bound, Change, StateMachine};
 use cluster::{
     CacheDescription, CachedValue, Claims, Cluster, ClusterHandler, ClusterServices, ClusteredCache, Definition,
     Entries, Event, Fence, MemberStatus, Membership, NodeId, Options, Settings, Table, TableKind, Ttl,
@@ -276,13 +276,13 @@ pub(crate) fn until_eq<T: PartialEq + Debug>(actual: impl Fn() -> T, expected: T
 struct IdleHandler(Arc<AtomicUsize>);
 
 impl ClusterHandler for IdleHandler {
-    fn on_joined(&self, _: &Arc<Membership>, _: &Machine) {}
+    fn on_joined(&self, _: &Arc<Membership>, _: &StateMachine) {}
 
     fn publish(&self, _: Arc<Membership>, _: Vec<(NodeId, Vec<Bytes>)>) -> BoxFuture<'static, ()> {
         std::future::ready(()).boxed()
     }
 
-    fn on_state_changed(&self, _: &Arc<Membership>, _: &Machine, _: &[Change]) {}
+    fn on_state_changed(&self, _: &Arc<Membership>, _: &StateMachine, _: &[Change]) {}
 
     fn on_node_lost(&self, _: NodeId, _: Vec<Bytes>) {}
 

@@ -99,7 +99,10 @@ async fn removing_peer_returns_unhandled_messages_in_order() {
     }
     let returned = one.links.remove_peer(NodeId(2));
     assert_eq!(returned, (0..10).map(number).collect::<Vec<_>>());
-    assert_eq!(one.links.send(NodeId(2), number(0)), Err(SendError::Unknown(number(0))));
+    assert_eq!(
+        one.links.send(NodeId(2), number(0)),
+        Err(SendError::UnknownPeer(number(0)))
+    );
     // The removed node is still running, but its attempts to reconnect are rejected.
     two.received
         .until(|_| !two.links.is_up(NodeId(1), Purpose::Control))
@@ -122,7 +125,7 @@ async fn shutdown_returns_unhandled_messages() {
         one.links.send(NodeId(2), number(count)).unwrap();
     }
     one.links.shutdown();
-    let returned = one.links.take_unhandled();
+    let returned = one.links.take_unacked();
     let [(NodeId(2), messages)] = &returned[..] else {
         panic!("{returned:?}")
     };

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cluster::link::{
-    Clock, ClusterCa, Failure, Identity, LinkEvent, LinkSettings, Links, MAX_BODY_BYTES, Origin, Port, Protocol,
+    Clock, ClusterCa, HandlerError, Identity, LinkEvent, LinkSettings, Links, MAX_BODY_BYTES, Origin, Port, Protocol,
     Purpose, Receiver,
 };
 use cluster::{Group, NodeId};
@@ -46,10 +46,10 @@ pub(crate) struct Received {
 struct RecordingReceiver(Arc<Received>);
 
 impl Receiver for RecordingReceiver {
-    fn on_call(&self, _from: Origin, kind: u8, body: Bytes) -> BoxFuture<'static, Result<Bytes, Failure>> {
+    fn on_call(&self, _from: Origin, kind: u8, body: Bytes) -> BoxFuture<'static, Result<Bytes, HandlerError>> {
         match kind {
             ECHO => async move { Ok(body) }.boxed(),
-            FAIL => async move { Err(Failure(body)) }.boxed(),
+            FAIL => async move { Err(HandlerError(body)) }.boxed(),
             OVERSIZED_RESPONSE => async move { Ok(vec![0; MAX_BODY_BYTES + 1].into()) }.boxed(),
             _ => std::future::pending().boxed(),
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster::lease::{Effect, Micros, Row, RowKey, ServerId, Settings, TakeoverReason};
+use cluster::lease::{Effect, Micros, Row, RowVersion, ServerId, Settings, TakeoverReason};
 use cluster::{Group, NodeId};
 
 #[derive(Clone)]
@@ -116,12 +116,12 @@ impl Database {
 
     fn take_over(
         &mut self,
-        expected: RowKey,
+        expected: RowVersion,
         reason: TakeoverReason,
         server: ServerId,
         now: Micros,
     ) -> StatementResult {
-        let key = RowKey {
+        let key = RowVersion {
             group: self.current.group,
             lease_seq: self.current.seq,
         };

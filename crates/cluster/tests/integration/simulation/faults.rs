@@ -4,7 +4,7 @@ use cluster::lease::{Micros, SECOND};
 
 use crate::simulation::world::{Event, World};
 
-/// Minimum duration of a database failover, in microseconds. Must exceed `Settings::read_gap`.
+/// Minimum duration of a database failover, in microseconds. Must exceed `Settings::max_read_gap`.
 const SHORTEST_FAILOVER: u64 = 2_500_000;
 
 /// Faults to choose from. Duplicates increase a fault's probability.

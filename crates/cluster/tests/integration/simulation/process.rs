@@ -131,7 +131,7 @@ impl Process {
             Input::Lease(from, message) => self.lease.on_message(from, message, now),
             Input::Raft(from, call) => self.on_call(from, call, now, actions),
             Input::Database(result, sent) => self.on_database(result, sent, now),
-            Input::Probed(server, answer, began) => self.lease.on_probe_result(server, answer, began, now),
+            Input::Probed(server, response, began) => self.lease.on_probe_result(server, response, began, now),
         }
         self.take_actions(actions);
     }
@@ -215,7 +215,7 @@ fn local(at: Micros, rate: f64, offset: Micros) -> Micros {
 
 #[cfg(feature = "planted-bugs")]
 fn plant(lease: &mut Lease, bugs: &[Bug]) {
-    bugs.iter().for_each(|bug| lease.plant(*bug));
+    bugs.iter().for_each(|bug| lease.plant_bug(*bug));
 }
 
 #[cfg(not(feature = "planted-bugs"))]

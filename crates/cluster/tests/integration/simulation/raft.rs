@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster::lease::{Departed, Micros, NEVER, RaftView, SECOND, ServerId};
+use cluster::lease::{DepartedNodes, Micros, NEVER, RaftView, SECOND, ServerId};
 use cluster::voters::next_voters;
 use cluster::{Group, NodeId};
 
@@ -20,7 +20,7 @@ pub(crate) struct Config {
     /// The outgoing voters during joint consensus. Empty otherwise.
     old_voters: BTreeSet<NodeId>,
     pub(crate) members: BTreeMap<NodeId, ServerId>,
-    departed: Departed,
+    departed: DepartedNodes,
 }
 
 #[derive(Clone)]
@@ -69,7 +69,7 @@ pub(crate) struct Raft {
     pending: Option<BTreeSet<NodeId>>,
     committed: BTreeSet<NodeId>,
     dead: Vec<NodeId>,
-    departed: Departed,
+    departed: DepartedNodes,
     last_heartbeat: Micros,
 }
 
@@ -81,7 +81,7 @@ impl Raft {
             voters: [me].into(),
             old_voters: BTreeSet::new(),
             members,
-            departed: Departed::default(),
+            departed: DepartedNodes::default(),
         };
         let mut raft = Self::learner(me, group, config, NEVER);
         raft.term = 1;
@@ -106,7 +106,7 @@ impl Raft {
             pending: None,
             committed: BTreeSet::new(),
             dead: Vec::new(),
-            departed: Departed::default(),
+            departed: DepartedNodes::default(),
             last_heartbeat: NEVER,
         }
     }
@@ -270,7 +270,7 @@ impl Raft {
         self.propose(self.config.clone());
     }
 
-    fn change(&mut self, voters: BTreeSet<NodeId>, members: BTreeMap<NodeId, ServerId>, departed: Departed) {
+    fn change(&mut self, voters: BTreeSet<NodeId>, members: BTreeMap<NodeId, ServerId>, departed: DepartedNodes) {
         let is_joint = voters != self.config.voters;
         let old_voters = if is_joint {
             self.config.voters.clone()

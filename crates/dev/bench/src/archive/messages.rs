@@ -41,12 +41,12 @@ impl Messages {
         self.count / 2
     }
 
-    pub(super) fn timestamp(&self, number: u32) -> Timestamp {
-        self.start + PERIOD / self.count * number
+    pub(super) fn timestamp(&self, index: u32) -> Timestamp {
+        self.start + PERIOD / self.count * index
     }
 
-    pub(super) fn id(&self, number: u32) -> LogId {
-        LogId::first_at(self.timestamp(number))
+    pub(super) fn id(&self, index: u32) -> LogId {
+        LogId::first_at(self.timestamp(index))
     }
 
     /// Writes all messages to the first account's archive and, if `build_index` is set, builds the full-text index.
@@ -73,25 +73,25 @@ impl Messages {
         let mut next = 0;
         while next < self.count {
             let end = self.count.min(next.saturating_add(BATCH_SIZE));
-            let appended = (next..end).map(|number| log.append(self.row(account, number)));
-            try_join_all(appended.collect::<Result<Vec<_>, _>>()?).await?;
+            let writes = (next..end).map(|number| log.append(self.row(account, number)));
+            try_join_all(writes.collect::<Result<Vec<_>, _>>()?).await?;
             next = end;
         }
         Ok(())
     }
 
-    fn row(&self, account: AccountId, number: u32) -> StoredMessage {
-        let peer = peer(number);
+    fn row(&self, account: AccountId, index: u32) -> StoredMessage {
+        let peer = peer(index);
         let stanza = format!(
-            "<message xmlns='jabber:client' type='chat' from='{peer}/phone' to='{}@{DOMAIN}' id='{number}'>\
+            "<message xmlns='jabber:client' type='chat' from='{peer}/phone' to='{}@{DOMAIN}' id='{index}'>\
              <body>What say you, can you love the gentleman? {}</body></message>",
             Accounts::default().user(0),
-            words(number)
+            words(index)
         );
         StoredMessage {
             is_archived: true,
             is_delivered: true,
-            ..StoredMessage::received(account, self.id(number), &peer, stanza)
+            ..StoredMessage::received(account, self.id(index), &peer, stanza)
         }
     }
 }
@@ -113,22 +113,22 @@ pub(super) fn delete_old(url: &str) -> anyhow::Result<f64> {
     })
 }
 
-/// Returns the sender's bare JID for message `number`.
-pub(super) fn peer(number: u32) -> String {
-    if number.is_multiple_of(RARE_CONTACT_INTERVAL) {
+/// Returns the sender's bare JID for message `index`.
+pub(super) fn peer(index: u32) -> String {
+    if index.is_multiple_of(RARE_CONTACT_INTERVAL) {
         return format!("rare@{DOMAIN}");
     }
-    format!("contact{}@{DOMAIN}", number % CONTACTS)
+    format!("contact{}@{DOMAIN}", index % CONTACTS)
 }
 
 /// Returns three search terms, which occur in one of every 10, 1,000 and 100,000 messages.
-fn words(number: u32) -> String {
-    [10, 1_000, 100_000].map(|interval| word(interval, number)).join(" ")
+fn words(index: u32) -> String {
+    [10, 1_000, 100_000].map(|interval| word(interval, index)).join(" ")
 }
 
-/// Returns the term in message `number` that recurs every `interval` messages.
-pub(super) fn word(interval: u32, number: u32) -> String {
-    format!("every{interval}x{}x", number % interval)
+/// Returns the term in message `index` that recurs every `interval` messages.
+pub(super) fn word(interval: u32, index: u32) -> String {
+    format!("every{interval}x{}x", index % interval)
 }
 
 async fn first_account(storage: &Storage) -> anyhow::Result<AccountId> {

@@ -29,7 +29,7 @@ const PROPERTIES: [(&str, &str); 3] = [
 
 /// Arguments for `bench archive`.
 #[derive(Debug, clap::Args)]
-pub struct Archive {
+pub struct ArchiveArgs {
     /// Path to the server binary. Defaults to `hearth` next to this executable.
     #[arg(long)]
     server_bin: Option<PathBuf>,
@@ -47,7 +47,7 @@ pub struct Archive {
     only: Vec<String>,
 }
 
-impl Archive {
+impl ArchiveArgs {
     /// Populates an archive on each database backend, runs the queries and prints the results.
     pub fn execute(&self) -> anyhow::Result<()> {
         ensure!(self.pages > 0, "--pages must be at least 1");
@@ -73,23 +73,23 @@ impl Archive {
     ) -> anyhow::Result<()> {
         let url = postgres.map(Postgres::url);
         let setup = ServerSetup::build(&binary_path(self.server_bin.as_deref())?, "hearth", url.as_deref())?;
-        setup.import(1)?;
+        setup.init_database(1)?;
         for (property, value) in PROPERTIES {
             setup.run_command(&["property", "set", property, value])?;
         }
         eprintln!("{name}: writing {} messages", self.rows);
-        let has_words = queries.iter().any(|query| query.is_full_text);
+        let needs_full_text_index = queries.iter().any(|query| query.is_full_text);
         let url = url.unwrap_or_else(|| setup.sqlite_url());
-        let write_rate = messages.write(&url, has_words)?;
+        let write_rate = messages.write(&url, needs_full_text_index)?;
         if let Some(postgres) = postgres {
             postgres.analyze()?;
         }
         let mut results = Results::default();
-        reader::read_pages(&setup, queries, self.pages, |number, report| {
-            results.add(number, 0, 0, report.map(Some));
+        reader::read_pages(&setup, queries, self.pages, |query_index, report| {
+            results.add(query_index, 0, 0, report.map(Some));
         })?;
-        let lines: Vec<Section<'_>> = queries.iter().map(Query::section).collect();
-        print!("{}", table::render(&lines, &[name], name, &results));
+        let sections: Vec<Section<'_>> = queries.iter().map(Query::section).collect();
+        print!("{}", table::render(&sections, &[name], name, &results));
         let delete_rate = messages::delete_old(&url)?;
         println!(
             "retention: {delete_rate:.0} rows/s deleted; log writer in isolation: {write_rate:.0} rows/s written\n"

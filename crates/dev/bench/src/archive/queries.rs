@@ -1,7 +1,7 @@
 //! The MAM queries to benchmark, and their performance targets.
 
 use super::messages::{Messages, peer, word};
-use crate::compare::measure::{Metric, Row, Target};
+use crate::compare::measure::{Metric, PerfTarget, Row};
 use crate::compare::table::Section;
 use protocol::xep::datetime;
 use protocol::xep::full_text;
@@ -9,9 +9,9 @@ use std::fmt::Write as _;
 
 const PAGE_SIZE: usize = 50;
 /// CPU time target for fetching the last page, in microseconds.
-const CPU_MICROS_MAX: f64 = 600.0;
+const MAX_CPU_MICROS: f64 = 600.0;
 /// Worst-case latency target for every query, in milliseconds.
-const MILLIS_MAX: f64 = 100.0;
+const MAX_LATENCY_MILLIS: f64 = 100.0;
 /// RSM element that selects the newest messages (XEP-0059).
 const LAST_PAGE: &str = "<before/>";
 
@@ -24,7 +24,7 @@ pub(super) struct Query {
     /// Whether the query needs the full-text index.
     pub(super) is_full_text: bool,
     /// Whether the query is expected to match nothing.
-    pub(super) is_empty: bool,
+    pub(super) expects_no_results: bool,
     /// The rows that this query contributes to the results table: CPU time and maximum latency.
     rows: [Row; 2],
 }
@@ -33,12 +33,12 @@ pub(super) fn all(messages: &Messages) -> Vec<Query> {
     let middle = messages.middle();
     let date = datetime::format(messages.timestamp(middle));
     let with = |number| ("with", peer(number));
-    let words = |name, text| Query {
+    let search = |name, text| Query {
         is_full_text: true,
         ..query(name, &[(full_text::FIELD, text)], LAST_PAGE)
     };
     vec![
-        query("last page", &[], LAST_PAGE).cpu_at_most(CPU_MICROS_MAX),
+        query("last page", &[], LAST_PAGE).cpu_at_most(MAX_CPU_MICROS),
         query("first page", &[], ""),
         query(
             "page before a message",
@@ -54,12 +54,12 @@ pub(super) fn all(messages: &Messages) -> Vec<Query> {
             &[with(1), ("end", date)],
             LAST_PAGE,
         ),
-        words("search matching every message", "gentleman".to_owned()),
-        words("search matching 1 in 10 messages", word(10, 1)),
-        words("search matching 1 in 100,000 messages", word(100_000, 1)),
+        search("search matching every message", "gentleman".to_owned()),
+        search("search matching 1 in 10 messages", word(10, 1)),
+        search("search matching 1 in 100,000 messages", word(100_000, 1)),
         Query {
-            is_empty: true,
-            ..words(
+            expects_no_results: true,
+            ..search(
                 "search for two common terms that never occur together",
                 format!("{} {}", word(10, 1), word(10, 2)),
             )
@@ -85,17 +85,17 @@ fn query(name: &'static str, fields: &[(&str, String)], position: &str) -> Query
         name,
         stanza,
         is_full_text: false,
-        is_empty: false,
+        expects_no_results: false,
         rows: [
-            row(Metric::Cpu, Target::None),
-            row(Metric::MaxLatency, Target::AtMost(MILLIS_MAX)),
+            row(Metric::Cpu, PerfTarget::None),
+            row(Metric::MaxLatency, PerfTarget::AtMost(MAX_LATENCY_MILLIS)),
         ],
     }
 }
 
 impl Query {
     fn cpu_at_most(mut self, micros: f64) -> Self {
-        self.rows[0].target = Target::AtMost(micros);
+        self.rows[0].target = PerfTarget::AtMost(micros);
         self
     }
 

@@ -1,7 +1,7 @@
 //! Drives all client sessions in a scenario: logs them in, responds to server requests and dispatches their events.
 //!
 //! Each session negotiates up to a `Goal`, the stage of the login at which it counts as ready. Scenarios identify a
-//! session by its `account` index, while the event loop (`Hub`) identifies it by its connection's `slot`.
+//! session by its `account` index, while the event loop (`EventLoop`) identifies it by its connection's `slot`.
 
 use super::dial::Connector;
 use super::session::{Goal, Session, Step};
@@ -11,14 +11,14 @@ use super::tls;
 use crate::histogram::Histogram;
 use crate::scram::client::KeyCache;
 use crate::wire::tls::Tls;
-use crate::wire::{Handler, Hub, Next, Side, Writers};
+use crate::wire::{EventLoop, Handler, NextAction, Side, Writers};
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use std::io;
 use std::sync::Arc;
 
 /// Callbacks through which a scenario receives session events.
-pub trait Traffic {
+pub trait SessionHandler {
     /// Called when a session reaches its goal.
     fn on_ready(&mut self, account: usize, sessions: &mut Sessions, out: &mut Writers);
 
@@ -28,8 +28,8 @@ pub trait Traffic {
     /// Called when the server acks stanzas sent by `account`.
     fn on_ack(&mut self, _account: usize, _sessions: &mut Sessions, _out: &mut Writers) {}
 
-    /// Called when a session closes. `reached` is true if the session had reached its goal.
-    fn on_closed(&mut self, account: usize, reached: bool);
+    /// Called when a session closes. `was_ready` is true if the session had reached its goal.
+    fn on_closed(&mut self, account: usize, was_ready: bool);
 
     /// Called for each presence stanza that `account` receives.
     fn on_presence(&mut self, _account: usize, _stanza: &[u8]) {}
@@ -62,64 +62,64 @@ pub struct Fleet<'a, T> {
     target: &'a Target,
     keys: &'a mut KeyCache,
     tls: Arc<ClientConfig>,
-    name: ServerName<'static>,
+    server_name: ServerName<'static>,
     connector: Connector,
     sessions: Sessions,
     /// The scenario's event handler.
-    pub traffic: T,
+    pub handler: T,
     /// Resource binding latencies.
-    pub binds: Histogram,
+    pub bind_latencies: Histogram,
     /// Number of sessions that have reached their goal.
-    pub reached: usize,
+    pub ready_count: usize,
     /// Number of closed sessions, including failed ones.
-    pub ended: usize,
+    pub closed_count: usize,
     /// Failures so far.
     pub failures: Failures,
 }
 
-impl<'a, T: Traffic> Fleet<'a, T> {
+impl<'a, T: SessionHandler> Fleet<'a, T> {
     /// Creates a fleet for accounts `0..accounts`, all initially disconnected.
     pub fn new(
         target: &'a Target,
         keys: &'a mut KeyCache,
         accounts: usize,
         ack_interval: u32,
-        traffic: T,
+        handler: T,
     ) -> anyhow::Result<Self> {
         Ok(Self {
             tls: tls::config(target.security)?,
-            name: ServerName::try_from(target.domain.clone())?,
+            server_name: ServerName::try_from(target.domain.clone())?,
             connector: Connector::default(),
             sessions: Sessions::new(accounts, ack_interval),
             target,
             keys,
-            traffic,
-            binds: Histogram::default(),
-            reached: 0,
-            ended: 0,
+            handler,
+            bind_latencies: Histogram::default(),
+            ready_count: 0,
+            closed_count: 0,
             failures: Failures::default(),
         })
     }
 
     /// Opens a connection for `account` and starts negotiating toward `goal`.
-    pub fn connect(&mut self, hub: &mut Hub, account: usize, goal: Goal) -> io::Result<()> {
-        let slot = hub.connect(self.connector.connect(self.target, account)?)?;
+    pub fn connect(&mut self, event_loop: &mut EventLoop, account: usize, goal: Goal) -> io::Result<()> {
+        let slot = event_loop.connect(self.connector.connect(self.target, account)?)?;
         self.sessions.insert(slot, Session::new(account, goal));
         Ok(())
     }
 
     /// Runs `action` with access to the sessions from outside an event callback.
-    pub fn run_action(&mut self, hub: &mut Hub, action: impl FnOnce(&mut T, &mut Sessions, &mut Writers)) {
-        action(&mut self.traffic, &mut self.sessions, hub.writers());
+    pub fn run_action(&mut self, event_loop: &mut EventLoop, action: impl FnOnce(&mut T, &mut Sessions, &mut Writers)) {
+        action(&mut self.handler, &mut self.sessions, event_loop.writers());
     }
 
-    fn log_in(&mut self, slot: usize, item: &[u8], out: &mut Writers) -> Next {
+    fn log_in(&mut self, slot: usize, item: &[u8], out: &mut Writers) -> NextAction {
         let Some(session) = self.sessions.get(slot) else {
-            return Next::Close;
+            return NextAction::Close;
         };
-        let step = session.handle_item(item, self.target, self.keys, out.to(slot));
+        let step = session.handle_item(item, self.target, self.keys, out.outbox(slot));
         if let Some(latency) = session.bind_latency.take() {
-            self.binds.record_time(latency);
+            self.bind_latencies.record_time(latency);
         }
         if item.starts_with(b"<enabled") {
             self.sessions.enable_acks(slot);
@@ -127,80 +127,80 @@ impl<'a, T: Traffic> Fleet<'a, T> {
         self.handle_step(slot, step, out)
     }
 
-    fn handle_step(&mut self, slot: usize, step: Step, out: &mut Writers) -> Next {
+    fn handle_step(&mut self, slot: usize, step: Step, out: &mut Writers) -> NextAction {
         match step {
-            Step::Wait => Next::Continue,
-            Step::StartTls => Next::StartTls,
-            Step::StartWebSocket => Next::StartWebSocket(Side::Client),
+            Step::Wait => NextAction::Continue,
+            Step::StartTls => NextAction::StartTls,
+            Step::StartWebSocket => NextAction::StartWebSocket(Side::Client),
             Step::Failed(reason) => {
                 self.failures.add(reason);
                 if let Some(session) = self.sessions.remove(slot) {
-                    self.ended += 1;
-                    self.traffic.on_closed(session.account, false);
+                    self.closed_count += 1;
+                    self.handler.on_closed(session.account, false);
                 }
-                Next::Close
+                NextAction::Close
             }
             Step::Ready => {
-                self.reached += 1;
+                self.ready_count += 1;
                 if let Some(session) = self.sessions.get(slot) {
                     let account = session.account;
-                    self.traffic.on_ready(account, &mut self.sessions, out);
+                    self.handler.on_ready(account, &mut self.sessions, out);
                 }
-                Next::Continue
+                NextAction::Continue
             }
         }
     }
 }
 
-impl<T: Traffic> Handler for Fleet<'_, T> {
-    fn on_connected(&mut self, slot: usize, _listener: Option<usize>, out: &mut Writers) -> Next {
+impl<T: SessionHandler> Handler for Fleet<'_, T> {
+    fn on_connected(&mut self, slot: usize, _listener: Option<usize>, out: &mut Writers) -> NextAction {
         let Some(session) = self.sessions.get(slot) else {
-            return Next::Close;
+            return NextAction::Close;
         };
-        let step = session.on_connected(self.target, out.to(slot));
+        let step = session.on_connected(self.target, out.outbox(slot));
         self.handle_step(slot, step, out)
     }
 
-    fn tls(&mut self, _slot: usize) -> Result<Tls, rustls::Error> {
-        Tls::client(&self.tls, self.name.clone())
+    fn create_tls(&mut self, _slot: usize) -> Result<Tls, rustls::Error> {
+        Tls::client(&self.tls, self.server_name.clone())
     }
 
     fn on_tls_established(&mut self, slot: usize, out: &mut Writers) {
         if let Some(session) = self.sessions.get(slot) {
-            session.on_tls_established(self.target, out.to(slot));
+            session.on_tls_established(self.target, out.outbox(slot));
         }
     }
 
     fn on_websocket_started(&mut self, slot: usize, out: &mut Writers) {
         if let Some(session) = self.sessions.get(slot) {
-            session.open(self.target, out.to(slot));
+            session.open_stream(self.target, out.outbox(slot));
         }
     }
 
-    fn on_item(&mut self, slot: usize, item: &[u8], out: &mut Writers) -> Next {
+    fn on_item(&mut self, slot: usize, item: &[u8], out: &mut Writers) -> NextAction {
         if item.starts_with(b"</") || item.starts_with(b"<close") {
-            return Next::Close;
+            return NextAction::Close;
         }
         let acknowledged = self.sessions.track_incoming(slot, item, out);
         let Some(session) = self.sessions.get(slot) else {
-            return Next::Close;
+            return NextAction::Close;
         };
         let account = session.account;
         if !session.is_ready() {
             // Contacts' presence arrives before the response that completes the login.
             if item.starts_with(b"<presence") {
-                self.traffic.on_presence(account, item);
+                self.handler.on_presence(account, item);
             }
             return self.log_in(slot, item, out);
         }
         // The first letter of the element name distinguishes `message`, `presence`, `iq` and `stream:error`.
         match item.get(1) {
-            _ if acknowledged => self.traffic.on_ack(account, &mut self.sessions, out),
-            Some(b'm') => self.traffic.on_message(account, item, &mut self.sessions, out),
-            Some(b'p') => self.traffic.on_presence(account, item),
+            _ if acknowledged => self.handler.on_ack(account, &mut self.sessions, out),
+            Some(b'm') => self.handler.on_message(account, item, &mut self.sessions, out),
+            Some(b'p') => self.handler.on_presence(account, item),
             Some(b'i') => {
                 self.sessions.respond(account, item, out);
-                self.traffic.on_iq(account, item);
+                self.handler.on_iq(account, item);
             }
             Some(b's') => self.failures.add(format!(
                 "account {account} got an error from the server: {}",
@@ -208,7 +208,7 @@ impl<T: Traffic> Handler for Fleet<'_, T> {
             )),
             _ => {}
         }
-        Next::Continue
+        NextAction::Continue
     }
 
     fn on_closed(&mut self, slot: usize, _out: &mut Writers) {
@@ -219,11 +219,11 @@ impl<T: Traffic> Handler for Fleet<'_, T> {
             let stage = session.stage_name();
             self.failures.add(format!("closed by the server in stage {stage}"));
         }
-        self.ended += 1;
-        self.traffic.on_closed(session.account, session.is_ready());
+        self.closed_count += 1;
+        self.handler.on_closed(session.account, session.is_ready());
     }
 
-    fn on_wake(&mut self, _number: usize, out: &mut Writers) {
-        self.traffic.on_tick(&mut self.sessions, out);
+    fn on_wake(&mut self, _source_id: usize, out: &mut Writers) {
+        self.handler.on_tick(&mut self.sessions, out);
     }
 }

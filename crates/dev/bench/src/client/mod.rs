@@ -10,7 +10,7 @@ mod sessions;
 mod target;
 mod tls;
 
-pub use fleet::{Failures, Fleet, Traffic};
+pub use fleet::{Failures, Fleet, SessionHandler};
 pub use session::Goal;
 pub use sessions::Sessions;
 pub(crate) use target::SOURCE_ADDRESSES;

@@ -31,13 +31,13 @@ enum Stage {
     Proceed,
     Handshake,
     Upgrade,
-    Registered,
+    RegisterResponse,
     Challenge(Exchange),
     /// Holds the expected SCRAM server signature.
     Success(String),
-    Bound,
+    BindResponse,
     Enabled,
-    Roster,
+    RosterResponse,
     Ready,
 }
 
@@ -99,7 +99,7 @@ impl Session {
             self.stage = Stage::Handshake;
             return Step::StartTls;
         }
-        self.open(target, outbox);
+        self.open_stream(target, outbox);
         Step::Wait
     }
 
@@ -110,11 +110,11 @@ impl Session {
             self.stage = Stage::Upgrade;
             return request_websocket(&target.domain, outbox);
         }
-        self.open(target, outbox);
+        self.open_stream(target, outbox);
     }
 
     /// Sends the stream header.
-    pub(super) fn open(&mut self, target: &Target, outbox: &mut Vec<u8>) {
+    pub(super) fn open_stream(&mut self, target: &Target, outbox: &mut Vec<u8>) {
         self.stage = Stage::Features;
         write_formatted(
             outbox,
@@ -144,16 +144,16 @@ impl Session {
                 self.stage = Stage::Handshake;
                 Step::StartTls
             }
-            Stage::Registered if item.starts_with(b"<iq") => self.handle_register_response(item),
+            Stage::RegisterResponse if item.starts_with(b"<iq") => self.handle_register_response(item),
             Stage::Challenge(exchange) if item.starts_with(b"<challenge") => {
                 self.handle_challenge(&exchange, item, target, keys, outbox)
             }
             Stage::Success(expected) if item.starts_with(b"<success") => {
                 self.handle_success(&expected, item, target, outbox)
             }
-            Stage::Bound if is_response(item, b"bind") => self.handle_bind_response(item, target, outbox),
+            Stage::BindResponse if is_response(item, b"bind") => self.handle_bind_response(item, target, outbox),
             Stage::Enabled if item.starts_with(b"<enabled") => self.send_presence(outbox),
-            Stage::Roster if is_response(item, b"roster") => Step::Ready,
+            Stage::RosterResponse if is_response(item, b"roster") => Step::Ready,
             stage => {
                 self.stage = stage;
                 if item.starts_with(b"<fail") || item.starts_with(b"HTTP") {
@@ -172,7 +172,7 @@ impl Session {
     fn handle_features(&mut self, features: &[u8], target: &Target, outbox: &mut Vec<u8>) -> Step {
         self.stage = Stage::Features;
         if self.is_authenticated {
-            self.stage = Stage::Bound;
+            self.stage = Stage::BindResponse;
             self.bind_started = Some(Instant::now());
             write_formatted(
                 outbox,
@@ -200,7 +200,7 @@ impl Session {
     }
 
     fn register(&mut self, target: &Target, outbox: &mut Vec<u8>) {
-        self.stage = Stage::Registered;
+        self.stage = Stage::RegisterResponse;
         write_formatted(
             outbox,
             format_args!(
@@ -217,7 +217,7 @@ impl Session {
         if exists || scan::attribute(iq, b"type") == Some(b"result") {
             return Step::Ready;
         }
-        self.stage = Stage::Registered;
+        self.stage = Stage::RegisterResponse;
         self.fail(iq)
     }
 
@@ -236,7 +236,7 @@ impl Session {
             outbox,
             format_args!(
                 "<auth xmlns='urn:ietf:params:xml:ns:xmpp-sasl' mechanism='{mechanism}'>{}</auth>",
-                STANDARD.encode(exchange.first())
+                STANDARD.encode(exchange.client_first())
             ),
         );
         self.stage = Stage::Challenge(exchange);
@@ -264,7 +264,7 @@ impl Session {
                 STANDARD.encode(response.message)
             ),
         );
-        self.stage = Stage::Success(response.expected);
+        self.stage = Stage::Success(response.expected_server_final);
         Step::Wait
     }
 
@@ -273,17 +273,17 @@ impl Session {
             return self.fail(success);
         }
         self.is_authenticated = true;
-        self.open(target, outbox);
+        self.open_stream(target, outbox);
         Step::Wait
     }
 
     fn handle_bind_response(&mut self, iq: &[u8], target: &Target, outbox: &mut Vec<u8>) -> Step {
         if scan::attribute(iq, b"type") != Some(b"result") {
-            self.stage = Stage::Bound;
+            self.stage = Stage::BindResponse;
             return self.fail(iq);
         }
         self.bind_latency = self.bind_started.map(|started| started.elapsed());
-        if target.accounts.count.is_some() {
+        if target.accounts.multi_device_accounts.is_some() {
             // Multi-device mode. Enable carbons before stream management, so that this IQ does not affect the ack
             // counters.
             outbox.extend_from_slice(b"<iq type='set' id='carbons'><enable xmlns='urn:xmpp:carbons:2'/></iq>");
@@ -303,7 +303,7 @@ impl Session {
 
     /// Sends initial presence followed by a roster request, whose response confirms that the presence was processed.
     fn send_presence(&mut self, outbox: &mut Vec<u8>) -> Step {
-        self.stage = Stage::Roster;
+        self.stage = Stage::RosterResponse;
         outbox.extend_from_slice(b"<presence/><iq type='get' id='roster'><query xmlns='jabber:iq:roster'/></iq>");
         Step::Wait
     }

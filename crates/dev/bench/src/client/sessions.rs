@@ -51,7 +51,7 @@ impl Sessions {
         if slot == NOT_CONNECTED {
             return false;
         }
-        let outbox = out.to(slot);
+        let outbox = out.outbox(slot);
         write(outbox);
         let acks = &mut self.acks[slot];
         if acks.is_enabled {
@@ -82,7 +82,7 @@ impl Sessions {
         let slot = self.slots[account];
         if slot != NOT_CONNECTED && self.acks[slot].is_enabled {
             self.acks[slot].since_last_request = 0;
-            out.to(slot).extend_from_slice(b"<r xmlns='urn:xmpp:sm:3'/>");
+            out.outbox(slot).extend_from_slice(b"<r xmlns='urn:xmpp:sm:3'/>");
         }
     }
 
@@ -104,7 +104,7 @@ impl Sessions {
         let slot = self.slots[account];
         if let Some(session) = self.get(slot) {
             session.is_closing = true;
-            out.to(slot).extend_from_slice(b"</stream:stream>");
+            out.outbox(slot).extend_from_slice(b"</stream:stream>");
         }
     }
 
@@ -149,7 +149,7 @@ impl Sessions {
         match item.get(1) {
             Some(b'm' | b'i' | b'p') => acks.handled = acks.handled.wrapping_add(1),
             Some(b'r') => {
-                let outbox = out.to(slot);
+                let outbox = out.outbox(slot);
                 outbox.extend_from_slice(b"<a xmlns='urn:xmpp:sm:3' h='");
                 outbox.extend_from_slice(acks.handled.to_string().as_bytes());
                 outbox.extend_from_slice(b"'/>");

@@ -30,7 +30,7 @@ pub struct Accounts {
     pub resource: String,
     /// Number of accounts in multi-device mode, where session `n` belongs to account `n % count` and enables carbons
     /// (XEP-0280). If `None`, each session has its own account.
-    pub count: Option<usize>,
+    pub multi_device_accounts: Option<usize>,
 }
 
 impl Default for Accounts {
@@ -39,7 +39,7 @@ impl Default for Accounts {
             user: "user{n}".to_owned(),
             password: "bench".to_owned(),
             resource: "bench".to_owned(),
-            count: None,
+            multi_device_accounts: None,
         }
     }
 }
@@ -60,14 +60,14 @@ impl Accounts {
     /// Returns the resource for session `number`.
     #[must_use]
     pub fn resource(&self, number: usize) -> String {
-        match self.count.map(|count| number / count) {
+        match self.multi_device_accounts.map(|count| number / count) {
             None | Some(0) => self.resource.clone(),
             Some(device) => format!("{}{device}", self.resource),
         }
     }
 
     fn account(&self, session: usize) -> usize {
-        self.count.map_or(session, |count| session % count)
+        self.multi_device_accounts.map_or(session, |count| session % count)
     }
 }
 

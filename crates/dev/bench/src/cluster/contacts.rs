@@ -3,7 +3,7 @@
 //! Consecutively numbered accounts form groups whose members are all subscribed to each other.
 
 use super::nodes::Deployment;
-use crate::client::{Accounts, Fleet, Goal, Sessions, Traffic};
+use crate::client::{Accounts, Fleet, Goal, SessionHandler, Sessions};
 use crate::hearth::DOMAIN;
 use crate::histogram::Histogram;
 use crate::process::own_cpu;
@@ -11,7 +11,7 @@ use crate::report::{DeliveryCounts, Report};
 use crate::scan;
 use crate::scenario::{close_all, ensure_no_failure, log_in_all};
 use crate::scram::client::KeyCache;
-use crate::wire::{Hub, Writers};
+use crate::wire::{EventLoop, Writers};
 use anyhow::{Context as _, ensure};
 use std::time::{Duration, Instant};
 use storage::{HostId, ListQuota, NewAccount, NewAccountData, Options, RosterItem, Storage, Subscription};
@@ -21,53 +21,53 @@ const USER_PREFIX: &str = "contact";
 /// Accounts created per transaction.
 const BATCH_SIZE: usize = 20;
 /// Outstanding presence counts as lost after this long without progress.
-const LOST_AFTER: Duration = Duration::from_secs(5);
+const LOSS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Workload size: the number of accounts that log in, and the roster size of each.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Contacts {
+pub(super) struct RosterWorkload {
     pub(super) logins: usize,
     pub(super) contacts: usize,
 }
 
-impl Contacts {
+impl RosterWorkload {
     /// Logs in all accounts, a few at a time, and waits for their contacts' presence.
-    pub(super) fn run(self, servers: &mut Deployment, keys: &mut KeyCache) -> anyhow::Result<Report> {
+    pub(super) fn run(self, deployment: &mut Deployment, keys: &mut KeyCache) -> anyhow::Result<Report> {
         let names = Accounts {
             user: format!("{USER_PREFIX}{{n}}"),
             ..Accounts::default()
         };
-        self.prepare(servers, &names)?;
-        let numbers: Vec<usize> = (0..servers.count()).collect();
-        let running = servers.restart()?;
-        let mut target = running.target_at(&numbers);
+        self.prepare(deployment, &names)?;
+        let node_indices: Vec<usize> = (0..deployment.count()).collect();
+        let running = deployment.restart()?;
+        let mut target = running.target_for_nodes(&node_indices);
         let server = running.processes();
         target.accounts = names;
 
-        let mut hub = Hub::new()?;
+        let mut event_loop = EventLoop::new()?;
         let mut fleet = Fleet::new(&target, keys, self.logins, 1, PresenceTracker::new(self))?;
         let goal = Goal::Available {
             stream_management: false,
         };
-        let cpu = server.cpu()?;
-        let own = own_cpu()?;
+        let cpu_before = server.cpu()?;
+        let own_cpu_before = own_cpu()?;
         let started = Instant::now();
-        log_in_all(&mut hub, &mut fleet, self.logins, goal)?;
-        wait_for_presences(&mut hub, &mut fleet)?;
+        log_in_all(&mut event_loop, &mut fleet, self.logins, goal)?;
+        wait_for_presences(&mut event_loop, &mut fleet)?;
         let elapsed = started.elapsed();
         let cpu_after = server.cpu()?;
-        let own_after = own_cpu()?;
-        close_all(&mut hub, &mut fleet, self.logins)?;
+        let own_cpu_after = own_cpu()?;
+        close_all(&mut event_loop, &mut fleet, self.logins)?;
         Ok(Report {
             scenario: "contacts".to_owned(),
             unit: Some("login"),
             count: self.logins as u64,
             elapsed,
-            cpu: cpu_after.zip(cpu).map(|(after, before)| after - before),
-            own_cpu: own_after - own,
-            latency: fleet.traffic.latency.clone(),
+            cpu: cpu_after.zip(cpu_before).map(|(after, before)| after - before),
+            own_cpu: own_cpu_after - own_cpu_before,
+            latency: fleet.handler.latency.clone(),
             deliveries: Some(DeliveryCounts {
-                lost: fleet.traffic.missing() as u64,
+                lost: fleet.handler.missing() as u64,
                 ..DeliveryCounts::default()
             }),
             ..Report::default()
@@ -79,20 +79,20 @@ impl Contacts {
     }
 
     /// Creates the accounts and their rosters, unless an earlier round already did.
-    fn prepare(self, servers: &mut Deployment, names: &Accounts) -> anyhow::Result<()> {
-        servers.running()?;
+    fn prepare(self, deployment: &mut Deployment, names: &Accounts) -> anyhow::Result<()> {
+        deployment.ensure_running()?;
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
         runtime.block_on(async {
-            let storage = Storage::open(&Options::new(servers.database_url())).await?;
+            let storage = Storage::open(&Options::new(deployment.database_url())).await?;
             let host = storage.hosts().find(DOMAIN).await?.context("host not found")?;
             if storage.accounts().find(host, &names.user(0)).await?.is_none() {
-                self.create(&storage, host, names).await?;
+                self.create_accounts(&storage, host, names).await?;
             }
             Ok(storage.close().await?)
         })
     }
 
-    async fn create(self, storage: &Storage, host: HostId, names: &Accounts) -> anyhow::Result<()> {
+    async fn create_accounts(self, storage: &Storage, host: HostId, names: &Accounts) -> anyhow::Result<()> {
         // All accounts share one password, so reuse the SCRAM credentials of an existing account.
         let template = storage.accounts().find(host, &Accounts::default().user(0)).await?;
         let template = template.context("template account not found")?;
@@ -102,10 +102,10 @@ impl Contacts {
         for batch in numbers.chunks(BATCH_SIZE) {
             let users: Vec<String> = batch.iter().map(|number| names.user(*number)).collect();
             let rosters: Vec<Vec<RosterItem>> = batch.iter().map(|number| self.roster(names, *number)).collect();
-            let data: Vec<NewAccountData<'_>> = rosters.iter().map(|roster| self.data(roster)).collect();
+            let data: Vec<NewAccountData<'_>> = rosters.iter().map(|roster| self.account_data(roster)).collect();
             let account = |(user, data)| NewAccount {
                 data: Some(data),
-                ..NewAccount::open(host, user, &credentials)
+                ..NewAccount::new(host, user, &credentials)
             };
             let accounts: Vec<NewAccount<'_>> = users.iter().map(String::as_str).zip(&data).map(account).collect();
             let created = storage.accounts().add_many(&accounts).await?;
@@ -114,14 +114,14 @@ impl Contacts {
         Ok(())
     }
 
-    fn data(self, roster: &[RosterItem]) -> NewAccountData<'_> {
+    fn account_data(self, roster: &[RosterItem]) -> NewAccountData<'_> {
         let quota = ListQuota::from(self.contacts);
         NewAccountData {
             contacts: roster,
             contacts_quota: quota,
             blocked: &[],
             blocked_quota: quota,
-            card: None,
+            vcard: None,
             names: None,
         }
     }
@@ -141,14 +141,14 @@ impl Contacts {
 }
 
 /// Waits until all expected presence has arrived or progress stalls.
-fn wait_for_presences(hub: &mut Hub, fleet: &mut Fleet<'_, PresenceTracker>) -> anyhow::Result<()> {
+fn wait_for_presences(event_loop: &mut EventLoop, fleet: &mut Fleet<'_, PresenceTracker>) -> anyhow::Result<()> {
     let mut last_progress = Instant::now();
-    let mut missing = fleet.traffic.missing();
-    while missing > 0 && last_progress.elapsed() < LOST_AFTER {
-        hub.run_once(fleet, Some(Duration::from_millis(50)))?;
+    let mut missing = fleet.handler.missing();
+    while missing > 0 && last_progress.elapsed() < LOSS_TIMEOUT {
+        event_loop.run_once(fleet, Some(Duration::from_millis(50)))?;
         ensure_no_failure(&fleet.failures)?;
-        if fleet.traffic.missing() < missing {
-            missing = fleet.traffic.missing();
+        if fleet.handler.missing() < missing {
+            missing = fleet.handler.missing();
             last_progress = Instant::now();
         }
     }
@@ -168,7 +168,7 @@ struct PresenceTracker {
 }
 
 impl PresenceTracker {
-    fn new(sizes: Contacts) -> Self {
+    fn new(sizes: RosterWorkload) -> Self {
         let group = sizes.group_size();
         let missing = |account: usize| {
             let first = account - account % group;
@@ -187,10 +187,10 @@ impl PresenceTracker {
     }
 }
 
-impl Traffic for PresenceTracker {
+impl SessionHandler for PresenceTracker {
     fn on_ready(&mut self, _account: usize, _sessions: &mut Sessions, _out: &mut Writers) {}
 
-    fn on_closed(&mut self, _account: usize, _reached: bool) {}
+    fn on_closed(&mut self, _account: usize, _was_ready: bool) {}
 
     fn on_presence(&mut self, account: usize, stanza: &[u8]) {
         let is_available = scan::attribute(stanza, b"type").is_none();
@@ -223,7 +223,7 @@ mod tests {
 
     #[test]
     fn client_waits_only_for_online_contacts() {
-        let mut presences = PresenceTracker::new(Contacts { logins: 5, contacts: 2 });
+        let mut presences = PresenceTracker::new(RosterWorkload { logins: 5, contacts: 2 });
         assert_eq!(presences.missing, [2, 2, 2, 1, 1]);
         for (stanza, missing) in [
             ("<presence from='contact3@localhost/a'/>", 1),

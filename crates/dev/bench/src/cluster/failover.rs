@@ -3,13 +3,13 @@
 use super::nodes::{Deployment, RunningNodes};
 use super::watch::Watchers;
 use crate::client::{Fleet, Goal, Target};
-use crate::hearth::Control;
+use crate::hearth::ControlClient;
 use crate::histogram::Histogram;
 use crate::report::Report;
 use crate::scenario::idle::NoTraffic;
 use crate::scenario::{log_in_all, run_for};
 use crate::scram::client::KeyCache;
-use crate::wire::Hub;
+use crate::wire::EventLoop;
 use anyhow::{Context as _, anyhow, ensure};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 /// Interval for polling the survivors' session directories.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Delay before the kill, to let in-flight presence arrive.
-const SETTLE: Duration = Duration::from_millis(500);
+const SETTLE_DELAY: Duration = Duration::from_millis(500);
 /// Time limit for removing the killed node's sessions.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -30,42 +30,42 @@ const AVAILABLE: Goal = Goal::Available {
 /// Each account has one session on the victim and one on a survivor, which waits for the first session's unavailable
 /// presence.
 pub(super) fn run(
-    servers: &mut Deployment,
+    deployment: &mut Deployment,
     sessions: usize,
     is_leader: bool,
     keys: &mut KeyCache,
 ) -> anyhow::Result<Report> {
-    let mut running = servers.take()?;
-    let (victim, survivors) = choose_victim(&running, servers.count(), is_leader)?;
+    let mut running = deployment.take_running()?;
+    let (victim, survivors) = choose_victim(&running, deployment.count(), is_leader)?;
 
-    let victim_target = running.target_at(&[victim]);
-    let mut victim_hub = Hub::new()?;
+    let victim_target = running.target_for_nodes(&[victim]);
+    let mut victim_loop = EventLoop::new()?;
     let mut victim_fleet = Fleet::new(&victim_target, &mut *keys, sessions, 1, NoTraffic)?;
-    log_in_all(&mut victim_hub, &mut victim_fleet, sessions, AVAILABLE)?;
+    log_in_all(&mut victim_loop, &mut victim_fleet, sessions, AVAILABLE)?;
     // Idle clients send nothing, so their connections can stay open without being driven.
     drop(victim_fleet);
 
-    let survivors_target = with_watcher_resource(running.target_at(&survivors));
-    let mut hub = Hub::new()?;
+    let survivors_target = with_watcher_resource(running.target_for_nodes(&survivors));
+    let mut event_loop = EventLoop::new()?;
     let watchers = Watchers::new(sessions, &victim_target.accounts.resource);
     let mut fleet = Fleet::new(&survivors_target, keys, sessions, 1, watchers)?;
-    log_in_all(&mut hub, &mut fleet, sessions, AVAILABLE)?;
+    log_in_all(&mut event_loop, &mut fleet, sessions, AVAILABLE)?;
     running.wait_for_sessions(&survivors, 2 * sessions as u64)?;
-    run_for(&mut hub, &mut fleet, SETTLE)?;
+    run_for(&mut event_loop, &mut fleet, SETTLE_DELAY)?;
 
-    let directories = poll_all(&running, &survivors, sessions as u64)?;
-    let killed = Instant::now();
+    let pollers = poll_all(&running, &survivors, sessions as u64)?;
+    let killed_at = Instant::now();
     running.kill(victim)?;
-    while fleet.traffic.remaining > 0 && killed.elapsed() < TIMEOUT {
-        hub.run_once(&mut fleet, Some(POLL_INTERVAL))?;
+    while fleet.handler.remaining > 0 && killed_at.elapsed() < TIMEOUT {
+        event_loop.run_once(&mut fleet, Some(POLL_INTERVAL))?;
     }
-    let cleanup_time = latest_completion(directories)?.duration_since(killed);
-    let left = fleet.traffic.remaining;
+    let cleanup_time = latest_completion(pollers)?.duration_since(killed_at);
+    let remaining = fleet.handler.remaining;
     ensure!(
-        left == 0,
-        "{left} clients did not receive unavailable presence for their lost session"
+        remaining == 0,
+        "{remaining} clients did not receive unavailable presence for their lost session"
     );
-    Ok(report(&fleet.traffic, killed, cleanup_time, sessions))
+    Ok(report(&fleet.handler, killed_at, cleanup_time, sessions))
 }
 
 /// Returns the index of the node to kill and the indices of the survivors.
@@ -86,16 +86,16 @@ fn poll_all(
     survivors: &[usize],
     expected: u64,
 ) -> anyhow::Result<Vec<JoinHandle<anyhow::Result<Instant>>>> {
-    let spawn_poller = |number: &usize| {
-        let mut control = running.control(*number)?;
+    let spawn_poller = |index: &usize| {
+        let mut control = running.control(*index)?;
         Ok(thread::spawn(move || poll_until(&mut control, expected)))
     };
     survivors.iter().map(spawn_poller).collect()
 }
 
-fn poll_until(control: &mut Control, expected: u64) -> anyhow::Result<Instant> {
+fn poll_until(control: &mut ControlClient, expected: u64) -> anyhow::Result<Instant> {
     let deadline = Instant::now() + TIMEOUT;
-    while control.sessions()? != Some(expected) {
+    while control.session_count()? != Some(expected) {
         ensure!(
             Instant::now() < deadline,
             "session directory still lists sessions from the killed node"
@@ -114,14 +114,14 @@ fn latest_completion(pollers: Vec<JoinHandle<anyhow::Result<Instant>>>) -> anyho
     finished.into_iter().max().context("no surviving nodes")
 }
 
-fn report(watchers: &Watchers, killed: Instant, cleanup_time: Duration, sessions: usize) -> Report {
+fn report(watchers: &Watchers, killed_at: Instant, cleanup_time: Duration, sessions: usize) -> Report {
     let mut latency = Histogram::default();
     for seen in watchers.unavailable_times() {
-        latency.record_time(seen.duration_since(killed));
+        latency.record_time(seen.duration_since(killed_at));
     }
     Report {
         scenario: "killed".to_owned(),
-        elapsed: killed.elapsed(),
+        elapsed: killed_at.elapsed(),
         latency,
         cleanup_time: Some(cleanup_time),
         sessions: sessions as u64,

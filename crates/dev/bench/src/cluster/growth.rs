@@ -3,7 +3,7 @@
 use super::nodes::Deployment;
 use crate::client::Security;
 use crate::postgres::Postgres;
-use crate::process::Server;
+use crate::process::ServerProcesses;
 use crate::report::Report;
 use crate::scenario::chat::Chat;
 use crate::scenario::idle::Idle;
@@ -28,7 +28,7 @@ const ROOM_OCCUPANTS: usize = 120;
 
 /// Arguments for `bench growth`.
 #[derive(Clone, Debug, clap::Args)]
-pub struct Growth {
+pub struct GrowthArgs {
     /// Path to the server binary. Defaults to `hearth` next to this executable.
     #[arg(long)]
     server_bin: Option<PathBuf>,
@@ -59,14 +59,14 @@ struct Workload {
     metrics: Vec<Metric>,
 }
 
-const DATABASE: Metric = ("same workload: database", |report| {
+const DATABASE_CPU: Metric = ("same workload: database", |report| {
     report.micros_per_op(report.database_cpu)
 });
-const BUSIEST: Metric = ("same workload: busiest node", |report| {
+const BUSIEST_NODE_CPU: Metric = ("same workload: busiest node", |report| {
     report.micros_per_op(report.busiest_cpu)
 });
 
-impl Growth {
+impl GrowthArgs {
     /// Measures each cluster size on a fresh database and prints the results.
     pub fn execute(&self) -> anyhow::Result<()> {
         ensure!(
@@ -158,14 +158,14 @@ impl Growth {
                         "login (SCRAM, roster, presence; no TLS; no contacts): nodes",
                         Report::cpu_per_op,
                     ),
-                    DATABASE,
-                    BUSIEST,
+                    DATABASE_CPU,
+                    BUSIEST_NODE_CPU,
                 ],
             ),
             workload(
                 Scenario::Chat(paced),
                 Security::Direct,
-                vec![("chat at 1,000/s: nodes", Report::cpu_per_op), DATABASE],
+                vec![("chat at 1,000/s: nodes", Report::cpu_per_op), DATABASE_CPU],
             ),
             workload(
                 Scenario::Chat(chat),
@@ -175,7 +175,7 @@ impl Growth {
                         "chat, saturated (TLS, acks, carbons, both archives): nodes",
                         Report::cpu_per_op,
                     ),
-                    DATABASE,
+                    DATABASE_CPU,
                 ],
             ),
             workload(
@@ -189,23 +189,23 @@ impl Growth {
     fn measure(&self, count: usize, workloads: &[Workload]) -> anyhow::Result<Vec<Report>> {
         let postgres = Postgres::start()?;
         let program = hearth::binary_path(self.server_bin.as_deref())?;
-        let mut servers = Deployment::build(&program, count, &postgres.url(), self.idle.max(self.accounts))?;
-        servers
+        let mut deployment = Deployment::build(&program, count, &postgres.url(), self.idle.max(self.accounts))?;
+        deployment
             .first()
             .run_command(&["property", "set", "c2s.tls_required", "false"])?;
-        let running = servers.running()?;
+        let running = deployment.ensure_running()?;
         let mut keys = KeyCache::default();
-        let server = Server {
+        let server = ServerProcesses {
             database: Some(postgres.pid()),
             ..running.processes()
         };
-        let all: Vec<usize> = (0..count).collect();
+        let node_indices: Vec<usize> = (0..count).collect();
         let run = |workload: &Workload| {
             let name = format!("{count} nodes: {}", workload.metrics[0].0);
             eprintln!("{name}");
             // Autovacuum takes a minute to update statistics, and until then PostgreSQL plans for empty tables.
             postgres.analyze()?;
-            let target = &running.target_with(&all, workload.security);
+            let target = &running.target_with_security(&node_indices, workload.security);
             let report = workload.scenario.run(&mut RunContext {
                 target,
                 server: &server,
@@ -213,7 +213,7 @@ impl Growth {
             });
             let report = report.context(name.clone())?;
             let lost = report.deliveries.map_or(0, |deliveries| deliveries.lost);
-            ensure!(lost == 0 && report.failed == 0, "{name}: {report}");
+            ensure!(lost == 0 && report.failed_sessions == 0, "{name}: {report}");
             Ok(report)
         };
         workloads.iter().map(run).collect()

@@ -1,20 +1,20 @@
 //! Thundering herd: kills a node so that all of its clients reconnect simultaneously while other users chat.
 
 use super::nodes::Deployment;
-use crate::client::{Accounts, Fleet, Goal, Sessions, Target, Traffic};
+use crate::client::{Accounts, Fleet, Goal, SessionHandler, Sessions, Target};
 use crate::report::Report;
 use crate::scenario::chat::Chat;
 use crate::scenario::idle::NoTraffic;
 use crate::scenario::{RunContext, Scenario, log_in_all};
 use crate::scram::client::KeyCache;
-use crate::wire::{Hub, Writers};
+use crate::wire::{EventLoop, Writers};
 use anyhow::{anyhow, ensure};
 use std::collections::VecDeque;
 use std::thread;
 use std::time::{Duration, Instant};
 
 /// Number of users in the background chat.
-const TALKERS: usize = 100;
+const CHAT_USERS: usize = 100;
 /// Background chat messages per second.
 const RATE: u32 = 200;
 /// Head start that lets the background chat log in and get going.
@@ -37,58 +37,58 @@ struct Herd {
     retry_queue: VecDeque<(Instant, usize)>,
 }
 
-impl Traffic for Herd {
+impl SessionHandler for Herd {
     fn on_ready(&mut self, _account: usize, _sessions: &mut Sessions, _out: &mut Writers) {
         self.online += 1;
     }
 
-    fn on_closed(&mut self, account: usize, reached: bool) {
-        self.online -= usize::from(reached);
+    fn on_closed(&mut self, account: usize, was_ready: bool) {
+        self.online -= usize::from(was_ready);
         self.retry_queue.push_back((Instant::now(), account));
     }
 }
 
 /// Returns the background chat's report, with the total reconnect time added. Fails if any message is lost.
-pub(super) fn run(servers: &mut Deployment, sessions: usize, keys: &mut KeyCache) -> anyhow::Result<Report> {
-    let talkers = Accounts {
+pub(super) fn run(deployment: &mut Deployment, sessions: usize, keys: &mut KeyCache) -> anyhow::Result<Report> {
+    let chat_users = Accounts {
         user: "talker{n}".to_owned(),
         ..Accounts::default()
     };
-    servers.running()?;
-    servers.first().add_accounts(&talkers, TALKERS)?;
-    let count = servers.count();
-    let mut running = servers.take()?;
+    deployment.ensure_running()?;
+    deployment.first().add_accounts(&chat_users, CHAT_USERS)?;
+    let count = deployment.count();
+    let mut running = deployment.take_running()?;
     let victim = running.leader()?;
     let survivors: Vec<usize> = (0..count).filter(|number| *number != victim).collect();
-    let victim_target = running.target_at(&[victim]);
-    let target = running.target_at(&survivors);
-    let mut victim_hub = Hub::new()?;
+    let victim_target = running.target_for_nodes(&[victim]);
+    let target = running.target_for_nodes(&survivors);
+    let mut victim_loop = EventLoop::new()?;
     let mut victim_fleet = Fleet::new(&victim_target, &mut *keys, sessions, 1, NoTraffic)?;
-    log_in_all(&mut victim_hub, &mut victim_fleet, sessions, AVAILABLE)?;
+    log_in_all(&mut victim_loop, &mut victim_fleet, sessions, AVAILABLE)?;
     drop(victim_fleet);
 
     let seconds = 2.0 * HEAD_START.as_secs_f64() + f64::from(u32::try_from(sessions)?) / SLOWEST_RATE;
-    let talkers = Target {
-        accounts: talkers,
+    let chat_users = Target {
+        accounts: chat_users,
         ..target.clone()
     };
-    let chat = thread::spawn(move || chat(&talkers, seconds));
+    let chat = thread::spawn(move || chat(&chat_users, seconds));
     thread::sleep(HEAD_START);
     running.kill(victim)?;
-    let killed = Instant::now();
-    drop(victim_hub);
+    let killed_at = Instant::now();
+    drop(victim_loop);
 
-    let mut hub = Hub::new()?;
+    let mut event_loop = EventLoop::new()?;
     let mut fleet = Fleet::new(&target, keys, sessions, 1, Herd::default())?;
-    reconnect_all(&mut hub, &mut fleet, sessions)?;
-    let reconnect_time = killed.elapsed();
+    reconnect_all(&mut event_loop, &mut fleet, sessions)?;
+    let reconnect_time = killed_at.elapsed();
     eprintln!(
         "all clients reconnected in {reconnect_time:.1?}, with {} failed attempts",
         fleet.failures.count
     );
     let report = chat.join().map_err(|_| anyhow!("chat thread panicked"))??;
     let deliveries = report.deliveries.unwrap_or_default();
-    let is_unaffected = deliveries.lost == 0 && deliveries.unacknowledged == 0 && report.failed == 0;
+    let is_unaffected = deliveries.lost == 0 && deliveries.unacknowledged == 0 && report.failed_sessions == 0;
     ensure!(is_unaffected, "background chat was disrupted: {report}");
     Ok(Report {
         reconnect_time: Some(reconnect_time),
@@ -98,7 +98,7 @@ pub(super) fn run(servers: &mut Deployment, sessions: usize, keys: &mut KeyCache
 
 fn chat(target: &Target, seconds: f64) -> anyhow::Result<Report> {
     let chat = Chat {
-        sessions: TALKERS,
+        sessions: CHAT_USERS,
         rate: Some(RATE),
         sm: true,
         store: true,
@@ -108,30 +108,30 @@ fn chat(target: &Target, seconds: f64) -> anyhow::Result<Report> {
     };
     Scenario::Chat(chat).run(&mut RunContext {
         target,
-        server: &crate::process::Server::default(),
+        server: &crate::process::ServerProcesses::default(),
         keys: &mut KeyCache::default(),
     })
 }
 
-fn reconnect_all(hub: &mut Hub, fleet: &mut Fleet<'_, Herd>, sessions: usize) -> anyhow::Result<()> {
+fn reconnect_all(event_loop: &mut EventLoop, fleet: &mut Fleet<'_, Herd>, sessions: usize) -> anyhow::Result<()> {
     let started = Instant::now();
     for account in 0..sessions {
-        fleet.connect(hub, account, AVAILABLE)?;
+        fleet.connect(event_loop, account, AVAILABLE)?;
     }
-    while fleet.traffic.online < sessions {
-        let online = fleet.traffic.online;
+    while fleet.handler.online < sessions {
+        let online = fleet.handler.online;
         let first = &fleet.failures.first;
         ensure!(
             started.elapsed() < TIMEOUT,
             "only {online} clients reconnected; first failure: {first:?}"
         );
-        hub.run_once(fleet, Some(Duration::from_millis(10)))?;
+        event_loop.run_once(fleet, Some(Duration::from_millis(10)))?;
         while let Some((_, account)) = fleet
-            .traffic
+            .handler
             .retry_queue
             .pop_front_if(|(at, _)| at.elapsed() >= RETRY_DELAY)
         {
-            fleet.connect(hub, account, AVAILABLE)?;
+            fleet.connect(event_loop, account, AVAILABLE)?;
         }
     }
     Ok(())

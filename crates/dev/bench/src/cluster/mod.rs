@@ -11,7 +11,7 @@ mod nodes;
 mod raft_log;
 mod watch;
 
-pub use growth::Growth;
+pub use growth::GrowthArgs;
 
 use crate::compare::results::Results;
 use crate::compare::table::{self, Section};
@@ -50,7 +50,7 @@ const STANDALONE: usize = 1;
 
 /// Arguments for `bench cluster`.
 #[derive(Clone, Debug, clap::Args)]
-pub struct Cluster {
+pub struct ClusterArgs {
     /// Path to the server binary. Defaults to `hearth` next to this executable.
     #[arg(long)]
     server_bin: Option<PathBuf>,
@@ -89,7 +89,7 @@ pub struct Cluster {
     only: Vec<String>,
 }
 
-impl Cluster {
+impl ClusterArgs {
     /// Runs each case on the standalone node and then on the cluster, and prints the results.
     pub fn execute(&self) -> anyhow::Result<()> {
         ensure!(self.nodes >= 2, "--nodes must be at least 2");
@@ -102,25 +102,25 @@ impl Cluster {
         descriptors::ensure_limit(max_sessions)?;
         let cases = self.selected_cases();
         let postgres = Postgres::start()?;
-        let mut standalone = self.set_up_nodes(STANDALONE, &postgres.create("alone")?)?;
-        let mut clustered = self.set_up_nodes(self.nodes, &postgres.create("together")?)?;
+        let mut standalone = self.set_up_nodes(STANDALONE, &postgres.create_database("alone")?)?;
+        let mut clustered = self.set_up_nodes(self.nodes, &postgres.create_database("together")?)?;
         let mut keys = KeyCache::default();
         let mut results = Results::default();
         for round in 0..self.rounds {
-            for (number, case) in cases.iter().enumerate() {
-                for (column, servers) in [&mut standalone, &mut clustered].into_iter().enumerate() {
-                    let name = servers.name();
+            for (index, case) in cases.iter().enumerate() {
+                for (column, deployment) in [&mut standalone, &mut clustered].into_iter().enumerate() {
+                    let name = deployment.name();
                     eprintln!("round {} of {}: {}: {name}", round + 1, self.rounds, case.name);
-                    results.add(number, column, round, case.measure(servers, &mut keys));
+                    results.add(index, column, round, case.measure(deployment, &mut keys));
                 }
             }
         }
-        let lines: Vec<Section<'_>> = cases.iter().map(Case::section).collect();
+        let sections: Vec<Section<'_>> = cases.iter().map(Case::section).collect();
         let standalone = standalone.name();
         let clustered = clustered.name();
         print!(
             "{}",
-            table::render(&lines, &[&standalone, &clustered], &clustered, &results)
+            table::render(&sections, &[&standalone, &clustered], &clustered, &results)
         );
         print!("{NOTES}");
         println!("{}", machine::description());

@@ -2,8 +2,8 @@
 
 use crate::child::Child;
 use crate::client::{Security, Target};
-use crate::hearth::{Control, ServerSetup, target};
-use crate::process::Server;
+use crate::hearth::{ControlClient, ServerSetup, target};
+use crate::process::ServerProcesses;
 use anyhow::bail;
 use std::path::Path;
 use std::rc::Rc;
@@ -29,7 +29,7 @@ impl Deployment {
         let setup = |number| ServerSetup::build(program, &format!("n{number}"), Some(database));
         let setups = (1..=count).map(setup).collect::<anyhow::Result<Rc<[_]>>>()?;
         if let Some(first) = setups.first() {
-            first.import(accounts)?;
+            first.init_database(accounts)?;
         }
         Ok(Self {
             running: None,
@@ -60,13 +60,13 @@ impl Deployment {
     }
 
     /// Returns the running nodes, starting them if necessary.
-    pub(super) fn running(&mut self) -> anyhow::Result<&RunningNodes> {
-        let running = self.take()?;
+    pub(super) fn ensure_running(&mut self) -> anyhow::Result<&RunningNodes> {
+        let running = self.take_running()?;
         Ok(self.running.insert(running))
     }
 
     /// Like `running`, but transfers ownership of the processes to the caller.
-    pub(super) fn take(&mut self) -> anyhow::Result<RunningNodes> {
+    pub(super) fn take_running(&mut self) -> anyhow::Result<RunningNodes> {
         match self.running.take() {
             Some(running) => Ok(running),
             None => self.start(),
@@ -75,7 +75,7 @@ impl Deployment {
 
     pub(super) fn restart(&mut self) -> anyhow::Result<&RunningNodes> {
         self.running = None;
-        self.running()
+        self.ensure_running()
     }
 
     /// Starts the nodes and, if there are several, waits for them to form a cluster.
@@ -108,34 +108,34 @@ pub(super) struct RunningNodes {
 
 impl RunningNodes {
     /// Returns a target that spreads clients round-robin across the given nodes.
-    pub(super) fn target_at(&self, indices: &[usize]) -> Target {
-        self.target_with(indices, SECURITY)
+    pub(super) fn target_for_nodes(&self, indices: &[usize]) -> Target {
+        self.target_with_security(indices, SECURITY)
     }
 
-    /// Like `target_at`, but with an explicit TLS mode.
-    pub(super) fn target_with(&self, indices: &[usize], security: Security) -> Target {
-        let address = |number: &usize| self.setups[*number].address(security);
+    /// Like `target_for_nodes`, but with an explicit TLS mode.
+    pub(super) fn target_with_security(&self, indices: &[usize], security: Security) -> Target {
+        let address = |index: &usize| self.setups[*index].address(security);
         target(indices.iter().map(address).collect(), security)
     }
 
     /// Returns a handle for measuring the combined resource usage of all nodes.
-    pub(super) fn processes(&self) -> Server {
-        Server {
+    pub(super) fn processes(&self) -> ServerProcesses {
+        ServerProcesses {
             pids: self.children.iter().map(Child::pid).collect(),
             database: None,
         }
     }
 
     /// Returns a handle for measuring one node's resource usage.
-    pub(super) fn process(&self, number: usize) -> Server {
-        Server {
-            pids: vec![self.children[number].pid()],
+    pub(super) fn process(&self, index: usize) -> ServerProcesses {
+        ServerProcesses {
+            pids: vec![self.children[index].pid()],
             database: None,
         }
     }
 
-    pub(super) fn control(&self, number: usize) -> anyhow::Result<Control> {
-        self.setups[number].control()
+    pub(super) fn control(&self, index: usize) -> anyhow::Result<ControlClient> {
+        self.setups[index].control()
     }
 
     /// Returns the leader's index.
@@ -150,27 +150,27 @@ impl RunningNodes {
     }
 
     /// Sends SIGKILL to one node.
-    pub(super) fn kill(&mut self, number: usize) -> std::io::Result<()> {
-        self.children[number].kill()
+    pub(super) fn kill(&mut self, index: usize) -> std::io::Result<()> {
+        self.children[index].kill()
     }
 
     /// Waits until each of the given nodes has exactly `sessions` entries in its session directory.
-    pub(super) fn wait_for_sessions(&self, numbers: &[usize], sessions: u64) -> anyhow::Result<()> {
-        wait("replicate all sessions", || {
-            let is_synced = |number: &usize| Ok(self.control(*number)?.sessions()? == Some(sessions));
-            all(numbers, is_synced)
+    pub(super) fn wait_for_sessions(&self, indices: &[usize], sessions: u64) -> anyhow::Result<()> {
+        wait_until("replicate all sessions", || {
+            let is_synced = |index: &usize| Ok(self.control(*index)?.session_count()? == Some(sessions));
+            all(indices, is_synced)
         })
     }
 
     fn wait_until_formed(&self) -> anyhow::Result<()> {
-        let numbers: Vec<usize> = (0..self.setups.len()).collect();
-        let count = numbers.len() as u64;
-        wait("form a cluster", || {
-            let has_joined = |number: &usize| {
-                let status = self.control(*number)?.status()?;
+        let indices: Vec<usize> = (0..self.setups.len()).collect();
+        let count = indices.len() as u64;
+        wait_until("form a cluster", || {
+            let has_joined = |index: &usize| {
+                let status = self.control(*index)?.status()?;
                 Ok(status.is_member && status.members == count && status.leader.is_some())
             };
-            all(&numbers, has_joined)
+            all(&indices, has_joined)
         })
     }
 }
@@ -184,8 +184,8 @@ impl Drop for RunningNodes {
     }
 }
 
-fn all(numbers: &[usize], condition: impl Fn(&usize) -> anyhow::Result<bool>) -> anyhow::Result<bool> {
-    for number in numbers {
+fn all(indices: &[usize], condition: impl Fn(&usize) -> anyhow::Result<bool>) -> anyhow::Result<bool> {
+    for number in indices {
         if !condition(number)? {
             return Ok(false);
         }
@@ -193,7 +193,7 @@ fn all(numbers: &[usize], condition: impl Fn(&usize) -> anyhow::Result<bool>) ->
     Ok(true)
 }
 
-fn wait(what: &str, condition: impl Fn() -> anyhow::Result<bool>) -> anyhow::Result<()> {
+fn wait_until(action: &str, condition: impl Fn() -> anyhow::Result<bool>) -> anyhow::Result<()> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         let result = condition();
@@ -202,7 +202,7 @@ fn wait(what: &str, condition: impl Fn() -> anyhow::Result<bool>) -> anyhow::Res
         }
         if Instant::now() > deadline {
             result?;
-            bail!("nodes did not {what} within {} s", TIMEOUT.as_secs());
+            bail!("nodes did not {action} within {} s", TIMEOUT.as_secs());
         }
         std::thread::sleep(POLL_INTERVAL);
     }

@@ -6,7 +6,7 @@ use crate::report::Report;
 use anyhow::{bail, ensure};
 use bytes::Bytes;
 use cluster::link::LinkSettings;
-use cluster::state::{Bound, Change, Machine};
+use cluster::state::{Bound, Change, StateMachine};
 use cluster::{
     CacheDescription, Cluster, ClusterHandler, ClusterServices, ClusteredCache, Definition, Entries, Fence,
     MemberStatus, Membership, NodeId, Options, Settings, Table, TableKind, Ttl, WriteResult,
@@ -24,7 +24,7 @@ const VALUE_LENGTH: usize = 110;
 const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Duration of the warm-up, as a fraction of the measured time.
-const WARM_UP: f64 = 0.2;
+const WARM_UP_FRACTION: f64 = 0.2;
 /// Timeout for a node to leave the cluster.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -112,19 +112,19 @@ impl Group {
     }
 
     async fn measure(&self, in_flight: usize, seconds: f64) -> anyhow::Result<Report> {
-        self.run_workers(in_flight, Duration::from_secs_f64(seconds * WARM_UP))
+        self.run_workers(in_flight, Duration::from_secs_f64(seconds * WARM_UP_FRACTION))
             .await?;
-        let cpu = own_cpu()?;
+        let cpu_before = own_cpu()?;
         let started = Instant::now();
         let latency = self.run_workers(in_flight, Duration::from_secs_f64(seconds)).await?;
         let elapsed = started.elapsed();
-        let used = own_cpu()? - cpu;
+        let cpu_used = own_cpu()? - cpu_before;
         Ok(Report {
             scenario: "log".to_owned(),
             unit: Some("change"),
             count: latency.total(),
             elapsed,
-            cpu: Some(used),
+            cpu: Some(cpu_used),
             latency,
             ..Report::default()
         })
@@ -194,8 +194,8 @@ async fn insert_and_remove(
     Ok(latency)
 }
 
-fn ensure_done(written: &WriteResult<Bytes>) -> anyhow::Result<()> {
-    match written {
+fn ensure_done(result: &WriteResult<Bytes>) -> anyhow::Result<()> {
+    match result {
         WriteResult::Done => Ok(()),
         other => bail!("change rejected: {other:?}"),
     }
@@ -205,13 +205,13 @@ fn ensure_done(written: &WriteResult<Bytes>) -> anyhow::Result<()> {
 struct NoopHandler;
 
 impl ClusterHandler for NoopHandler {
-    fn on_joined(&self, _: &Arc<Membership>, _: &Machine) {}
+    fn on_joined(&self, _: &Arc<Membership>, _: &StateMachine) {}
 
     fn publish(&self, _: Arc<Membership>, _: Vec<(NodeId, Vec<Bytes>)>) -> BoxFuture<'static, ()> {
         Box::pin(ready(()))
     }
 
-    fn on_state_changed(&self, _: &Arc<Membership>, _: &Machine, _: &[Change]) {}
+    fn on_state_changed(&self, _: &Arc<Membership>, _: &StateMachine, _: &[Change]) {}
 
     fn on_node_lost(&self, _: NodeId, _: Vec<Bytes>) {}
 

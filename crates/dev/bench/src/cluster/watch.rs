@@ -1,6 +1,6 @@
 //! Clients that record when another session on their account goes offline.
 
-use crate::client::{Sessions, Traffic};
+use crate::client::{SessionHandler, Sessions};
 use crate::scan;
 use crate::wire::Writers;
 use std::time::Instant;
@@ -30,10 +30,10 @@ impl Watchers {
     }
 }
 
-impl Traffic for Watchers {
+impl SessionHandler for Watchers {
     fn on_ready(&mut self, _account: usize, _sessions: &mut Sessions, _out: &mut Writers) {}
 
-    fn on_closed(&mut self, _account: usize, _reached: bool) {}
+    fn on_closed(&mut self, _account: usize, _was_ready: bool) {}
 
     fn on_presence(&mut self, account: usize, stanza: &[u8]) {
         let is_unavailable = scan::attribute(stanza, b"type") == Some(b"unavailable");

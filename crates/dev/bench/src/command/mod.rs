@@ -4,9 +4,9 @@ mod relay;
 mod run;
 mod under;
 
-use crate::archive::Archive;
-use crate::cluster::{Cluster, Growth};
-use crate::compare::Compare;
+use crate::archive::ArchiveArgs;
+use crate::cluster::{ClusterArgs, GrowthArgs};
+use crate::compare::CompareArgs;
 use clap::{Parser, Subcommand};
 
 /// XMPP server benchmarks.
@@ -20,19 +20,19 @@ pub struct Command {
 #[derive(Debug, Subcommand)]
 enum Subcommands {
     /// Run the null relay, a minimal server that only forwards stanzas and serves as the baseline.
-    Relay(relay::Relay),
+    Relay(relay::RelayArgs),
     /// Run a load scenario against one server and print the results.
-    Run(run::Run),
+    Run(run::RunArgs),
     /// Compare the null relay, Hearth and third-party servers under the same load.
-    Compare(Compare),
+    Compare(CompareArgs),
     /// Compare a standalone node and a cluster under the same load.
-    Cluster(Cluster),
+    Cluster(ClusterArgs),
     /// Measure the cost of logins, chat and rooms on 1, 3, 6 and 12 nodes.
-    Growth(Growth),
+    Growth(GrowthArgs),
     /// Measure the cost of querying a large archive.
-    Archive(Archive),
+    Archive(ArchiveArgs),
     #[command(hide = true)]
-    Under(under::Under),
+    Under(under::UnderArgs),
 }
 
 impl Command {

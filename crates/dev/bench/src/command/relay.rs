@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 /// Arguments for `bench relay`.
 #[derive(Debug, clap::Args)]
-pub(super) struct Relay {
+pub(super) struct RelayArgs {
     /// Socket address for plaintext and STARTTLS connections.
     #[arg(long, default_value = "127.0.0.1:5222")]
     listen: SocketAddr,
@@ -24,7 +24,7 @@ pub(super) struct Relay {
     files: String,
 }
 
-impl Relay {
+impl RelayArgs {
     /// Prints the two listen addresses, one per line, then serves until the process is terminated.
     pub(super) fn execute(self) -> anyhow::Result<()> {
         descriptors::raise_limit(self.connections)?;

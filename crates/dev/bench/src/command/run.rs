@@ -2,7 +2,7 @@
 
 use crate::client::{Accounts, Security, Target};
 use crate::descriptors;
-use crate::process::Server;
+use crate::process::ServerProcesses;
 use crate::scenario::{self, RunContext, Scenario};
 use crate::scram::client::KeyCache;
 use anyhow::{Context as _, ensure};
@@ -11,7 +11,7 @@ use std::process::Command;
 
 /// Arguments for `bench run`.
 #[derive(Debug, clap::Args)]
-pub(super) struct Run {
+pub(super) struct RunArgs {
     #[command(subcommand)]
     scenario: Scenario,
     /// The server's hostname or IP address.
@@ -46,13 +46,13 @@ pub(super) struct Run {
     sources: u16,
 }
 
-impl Run {
+impl RunArgs {
     /// Creates the accounts if requested, runs the scenario and prints the report.
     pub(super) fn execute(self) -> anyhow::Result<()> {
         let accounts = self.scenario.accounts();
         descriptors::ensure_limit(self.scenario.sessions())?;
         let target = self.target()?;
-        let server = Server {
+        let server = ServerProcesses {
             pids: self.pid.clone(),
             database: None,
         };

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 
 /// Exec a program so that it exits when the parent process does.
 #[derive(Debug, clap::Args)]
-pub(super) struct Under {
+pub(super) struct UnderArgs {
     /// User to run the program as.
     #[arg(long)]
     user: Option<String>,
@@ -13,7 +13,7 @@ pub(super) struct Under {
     program: Vec<OsString>,
 }
 
-impl Under {
+impl UnderArgs {
     pub(super) fn execute(&self) -> anyhow::Result<()> {
         crate::child::exec_program(self.user.as_deref(), &self.program)
     }

@@ -3,12 +3,12 @@
 //!
 //! For file transfers the baseline is nginx, and the relay only hands out upload URLs that point to it.
 
-use super::candidate::{Candidate, Started};
+use super::candidate::{Candidate, RunningCandidate};
 use super::nginx::{self, Nginx};
 use super::trials::Trial;
 use crate::child::{self, Child};
 use crate::client::{Accounts, SOURCE_ADDRESSES, Security, Target};
-use crate::process::Server;
+use crate::process::ServerProcesses;
 use crate::scenario::Scenario;
 use crate::scram::client::KeyCache;
 use anyhow::Context as _;
@@ -26,7 +26,7 @@ impl Candidate for Baseline {
         "baseline"
     }
 
-    fn start(&mut self, trial: &Trial, _keys: &mut KeyCache) -> anyhow::Result<Option<Started>> {
+    fn start(&mut self, trial: &Trial, _keys: &mut KeyCache) -> anyhow::Result<Option<RunningCandidate>> {
         let has_files = matches!(trial.scenario, Scenario::Files(_));
         if has_files && !nginx::is_installed() {
             return Ok(None);
@@ -56,7 +56,7 @@ impl Candidate for Baseline {
             Security::Direct | Security::WebSocket => tls,
             Security::Plain | Security::Starttls => starttls,
         };
-        Ok(Some(Started {
+        Ok(Some(RunningCandidate {
             target: Target {
                 domain: "localhost".to_owned(),
                 addresses: vec![address.parse()?],
@@ -64,7 +64,7 @@ impl Candidate for Baseline {
                 accounts,
                 sources: SOURCE_ADDRESSES,
             },
-            server: Server {
+            server: ServerProcesses {
                 pids: vec![self.nginx.as_ref().map_or(child.pid(), Nginx::pid)],
                 database: None,
             },

@@ -3,7 +3,7 @@
 use super::trials::Trial;
 use crate::child::Child;
 use crate::client::Target;
-use crate::process::Server;
+use crate::process::ServerProcesses;
 use crate::scram::client::KeyCache;
 
 /// A server to benchmark.
@@ -12,13 +12,13 @@ pub(super) trait Candidate {
     fn name(&self) -> &str;
 
     /// Starts the server for `trial`, or returns `None` if the server does not support that trial.
-    fn start(&mut self, trial: &Trial, keys: &mut KeyCache) -> anyhow::Result<Option<Started>>;
+    fn start(&mut self, trial: &Trial, keys: &mut KeyCache) -> anyhow::Result<Option<RunningCandidate>>;
 }
 
 /// A running candidate.
-pub(super) struct Started {
+pub(super) struct RunningCandidate {
     pub(super) target: Target,
-    pub(super) server: Server,
+    pub(super) server: ServerProcesses,
     /// Terminates the server on drop. `None` if the server is managed externally.
     pub(super) _child: Option<Child>,
 }

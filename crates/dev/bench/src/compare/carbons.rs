@@ -1,6 +1,6 @@
 //! Chat trials with two devices per account, where each message is archived for both sender and recipient.
 
-use super::measure::{Metric, Target};
+use super::measure::{Metric, PerfTarget};
 use super::trials::{Database, Trial, trial};
 use crate::scenario::Scenario;
 use crate::scenario::chat::Chat;
@@ -27,21 +27,21 @@ pub(super) fn trials(seconds: f64) -> Vec<Trial> {
     };
     vec![
         trial("chat with carbons, 1000/s, archived, SQLite", Scenario::Chat(steady))
-            .row(Metric::Cpu, Target::Times(4.0))
-            .row(Metric::P99, Target::None)
-            .row(Metric::WakeUps, Target::None),
+            .row(Metric::Cpu, PerfTarget::MaxRatio(4.0))
+            .row(Metric::P99, PerfTarget::None)
+            .row(Metric::WakeUps, PerfTarget::None),
         trial(
             "chat with carbons, saturated, archived, SQLite",
             Scenario::Chat(saturated.clone()),
         )
-        .row(Metric::Cpu, Target::AtMost(40.0))
-        .row(Metric::P99, Target::None),
+        .row(Metric::Cpu, PerfTarget::AtMost(40.0))
+        .row(Metric::P99, PerfTarget::None),
         trial(
             "chat with carbons, saturated, archived, PostgreSQL",
             Scenario::Chat(saturated),
         )
-        .on(Database::Postgres)
-        .row(Metric::Cpu, Target::AtMost(40.0))
-        .row(Metric::P99, Target::None),
+        .with_database(Database::Postgres)
+        .row(Metric::Cpu, PerfTarget::AtMost(40.0))
+        .row(Metric::P99, PerfTarget::None),
     ]
 }

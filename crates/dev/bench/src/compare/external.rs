@@ -1,9 +1,9 @@
 //! Adds an already running third-party server to a comparison.
 
-use super::candidate::{Candidate, Started};
+use super::candidate::{Candidate, RunningCandidate};
 use super::trials::{Database, Trial};
 use crate::client::{Accounts, SOURCE_ADDRESSES, Security, Target};
-use crate::process::Server;
+use crate::process::ServerProcesses;
 use crate::scenario::{self, RunContext, Scenario};
 use crate::scram::client::KeyCache;
 use anyhow::Context as _;
@@ -17,7 +17,7 @@ pub(super) struct ExternalServer {
     address: SocketAddr,
     pid: i32,
     /// Number of accounts registered so far; `None` without in-band registration.
-    register: Option<usize>,
+    registered_accounts: Option<usize>,
     /// Whether an idle trial has run. The server is never restarted, so a second one would reuse the memory allocated
     /// by the first and is skipped.
     has_idled: bool,
@@ -34,16 +34,16 @@ impl FromStr for ExternalServer {
             .to_socket_addrs()
             .with_context(|| format!("invalid HOST:PORT {address:?}"))?;
         let pid = parts.next().context("missing PID")?;
-        let register = match parts.next() {
+        let registered_accounts = match parts.next() {
             None => None,
             Some("register") => Some(0),
-            Some(word) => anyhow::bail!("unknown option {word:?}, expected \"register\""),
+            Some(option) => anyhow::bail!("unknown option {option:?}, expected \"register\""),
         };
         Ok(Self {
             name: name.to_owned(),
             address: addresses.next().context("hostname did not resolve to an IP address")?,
             pid: pid.parse().with_context(|| format!("invalid PID {pid:?}"))?,
-            register,
+            registered_accounts,
             has_idled: false,
         })
     }
@@ -54,7 +54,7 @@ impl Candidate for ExternalServer {
         &self.name
     }
 
-    fn start(&mut self, trial: &Trial, keys: &mut KeyCache) -> anyhow::Result<Option<Started>> {
+    fn start(&mut self, trial: &Trial, keys: &mut KeyCache) -> anyhow::Result<Option<RunningCandidate>> {
         // We know only the direct TLS port, and cannot choose the server's database.
         if trial.security != Security::Direct || trial.database != Database::Sqlite {
             return Ok(None);
@@ -69,21 +69,21 @@ impl Candidate for ExternalServer {
             accounts: Accounts::default(),
             sources: SOURCE_ADDRESSES,
         };
-        let server = Server {
+        let server = ServerProcesses {
             pids: vec![self.pid],
             database: None,
         };
-        let wanted = trial.scenario.accounts();
-        if self.register.is_some_and(|registered| registered < wanted) {
+        let required = trial.scenario.accounts();
+        if self.registered_accounts.is_some_and(|registered| registered < required) {
             let mut context = RunContext {
                 target: &target,
                 server: &server,
                 keys,
             };
-            scenario::register(&mut context, wanted)?;
-            self.register = Some(wanted);
+            scenario::register(&mut context, required)?;
+            self.registered_accounts = Some(required);
         }
-        Ok(Some(Started {
+        Ok(Some(RunningCandidate {
             target,
             server,
             _child: None,
@@ -100,7 +100,7 @@ mod tests {
         let other: ExternalServer = "prosody=127.0.0.1:5223,42,register".parse().expect("valid argument");
         assert_eq!(other.name, "prosody");
         assert_eq!(other.address, SocketAddr::from(([127, 0, 0, 1], 5223)));
-        assert_eq!((other.pid, other.register), (42, Some(0)));
+        assert_eq!((other.pid, other.registered_accounts), (42, Some(0)));
         for invalid in [
             "prosody",
             "p=127.0.0.1:5223",

@@ -1,11 +1,11 @@
 //! Runs Hearth as one of the servers in a comparison, with a separate data directory per database backend.
 
-use super::candidate::{Candidate, Started};
+use super::candidate::{Candidate, RunningCandidate};
 use super::trials::{Database, Trial};
 use crate::client::Security;
 use crate::hearth::{ServerSetup, target};
 use crate::postgres::Postgres;
-use crate::process::Server;
+use crate::process::ServerProcesses;
 use crate::scenario::Scenario;
 use crate::scram::client::KeyCache;
 use std::path::PathBuf;
@@ -44,7 +44,7 @@ impl Hearth {
         if self.cached_setup(database).is_none() {
             let url = self.url(database)?;
             let setup = ServerSetup::build(&self.binary, NAME, url.as_deref())?;
-            setup.import(self.accounts)?;
+            setup.init_database(self.accounts)?;
             if database == Database::SqliteWithRooms {
                 setup.add_rooms(IDLE_ROOMS)?;
             }
@@ -81,7 +81,7 @@ impl Candidate for Hearth {
         NAME
     }
 
-    fn start(&mut self, trial: &Trial, _keys: &mut KeyCache) -> anyhow::Result<Option<Started>> {
+    fn start(&mut self, trial: &Trial, _keys: &mut KeyCache) -> anyhow::Result<Option<RunningCandidate>> {
         if trial.security == Security::Plain {
             return Ok(None);
         }
@@ -90,9 +90,9 @@ impl Candidate for Hearth {
             setup.enable_http()?;
         }
         let child = setup.start()?;
-        Ok(Some(Started {
+        Ok(Some(RunningCandidate {
             target: target(vec![setup.address(trial.security)], trial.security),
-            server: Server {
+            server: ServerProcesses {
                 pids: vec![child.pid()],
                 database: None,
             },

@@ -9,7 +9,7 @@ const GROWTH_NOISE: f64 = 1.10;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Row {
     pub(crate) metric: Metric,
-    pub(crate) target: Target,
+    pub(crate) target: PerfTarget,
 }
 
 /// A value derived from a report.
@@ -48,9 +48,9 @@ pub(crate) enum Metric {
     /// Median time to leave a fully populated room, in milliseconds.
     LeaveLatency,
     /// Memory per session in bytes.
-    Bytes,
+    BytesPerSession,
     /// CPU cost relative to the previous trial.
-    Growth,
+    CpuGrowth,
     /// CPU cost relative to the previous trial, which must use direct TLS instead of WebSocket.
     VersusTls,
     /// Total server memory in MiB.
@@ -58,16 +58,16 @@ pub(crate) enum Metric {
     /// Total server memory relative to the previous trial.
     MemoryGrowth,
     /// Peak server memory since startup, in MiB.
-    Peak,
+    PeakMemory,
 }
 
 /// The pass criterion for a metric.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Target {
+pub(crate) enum PerfTarget {
     /// The metric is informational.
     None,
     /// At most this multiple of the baseline.
-    Times(f64),
+    MaxRatio(f64),
     /// At most this value.
     AtMost(f64),
     /// Must grow no faster than the baseline, whose cost also rises once its working set outgrows the CPU caches.
@@ -93,12 +93,12 @@ impl Metric {
             Self::LastRecipient => "last recipient ms",
             Self::JoinLatency => "join ms",
             Self::LeaveLatency => "leave ms",
-            Self::Bytes => "bytes/session",
-            Self::Growth => "cost vs. few sessions",
+            Self::BytesPerSession => "bytes/session",
+            Self::CpuGrowth => "cost vs. few sessions",
             Self::VersusTls => "cost vs. direct TLS",
             Self::Memory => "memory MiB",
             Self::MemoryGrowth => "memory vs. previous",
-            Self::Peak => "peak memory MiB",
+            Self::PeakMemory => "peak memory MiB",
         }
     }
 
@@ -116,31 +116,31 @@ impl Metric {
             Self::Rate => report.unit.map(|_| report.rate()),
             Self::P50 => report.latency.micros_at(500),
             Self::P99 => report.latency.micros_at(990),
-            Self::BindP50 => report.binds.micros_at(500),
-            Self::BindP99 => report.binds.micros_at(990),
+            Self::BindP50 => report.bind_latencies.micros_at(500),
+            Self::BindP99 => report.bind_latencies.micros_at(990),
             Self::MaxLatency => report.latency.millis_at(1000),
             Self::SessionCleanup => Some(report.cleanup_time?.as_secs_f64() * 1000.0),
             Self::AllReconnected => Some(report.reconnect_time?.as_secs_f64() * 1000.0),
             Self::AllJoined => report.room.as_ref().map(RoomTimes::fill_millis),
-            Self::LastRecipient => report.room.as_ref()?.last_recipients.millis_at(500),
+            Self::LastRecipient => report.room.as_ref()?.last_recipient_latency.millis_at(500),
             Self::JoinLatency => report.room.as_ref()?.joins.millis_at(500),
             Self::LeaveLatency => report.room.as_ref()?.leaves.millis_at(500),
-            Self::Bytes => report.bytes_per_session(),
-            Self::Growth | Self::VersusTls => Some(report.cpu_per_op()? / previous?.cpu_per_op()?),
+            Self::BytesPerSession => report.bytes_per_session(),
+            Self::CpuGrowth | Self::VersusTls => Some(report.cpu_per_op()? / previous?.cpu_per_op()?),
             Self::Memory => report.resident_mib(),
             Self::MemoryGrowth => Some(report.resident_mib()? / previous?.resident_mib()?),
-            Self::Peak => report.peak_mib(),
+            Self::PeakMemory => report.peak_mib(),
         }
     }
 }
 
-impl Target {
+impl PerfTarget {
     /// Returns whether `value` meets the target, or `None` if there is no target. `ratio` is `value` relative to
     /// `baseline`.
     pub(crate) fn is_met(self, value: f64, baseline: f64, ratio: f64) -> Option<bool> {
         match self {
             Self::None => None,
-            Self::Times(times) => Some(ratio <= times),
+            Self::MaxRatio(max_ratio) => Some(ratio <= max_ratio),
             Self::AtMost(max) => Some(value <= max),
             Self::NoGrowth => Some(value <= GROWTH_NOISE * baseline.max(1.0)),
         }
@@ -149,7 +149,7 @@ impl Target {
     pub(crate) fn label(self) -> String {
         match self {
             Self::None => String::new(),
-            Self::Times(times) => format!("≤ {times} ×"),
+            Self::MaxRatio(times) => format!("≤ {times} ×"),
             Self::AtMost(max) => format!("≤ {max}"),
             Self::NoGrowth => "≤ baseline".to_owned(),
         }
@@ -160,20 +160,20 @@ impl Target {
 mod tests {
     use super::*;
 
-    fn check(target: Target, value: f64, baseline: f64, met: Option<bool>) {
-        let found = target.is_met(value, baseline, value / baseline);
-        assert_eq!(found, met, "{target:?} {value} {baseline}");
+    fn check(target: PerfTarget, value: f64, baseline: f64, met: Option<bool>) {
+        let actual = target.is_met(value, baseline, value / baseline);
+        assert_eq!(actual, met, "{target:?} {value} {baseline}");
     }
 
     #[test]
     fn targets_are_inclusive() {
-        check(Target::Times(2.5), 25.0, 10.0, Some(true));
-        check(Target::Times(2.5), 25.1, 10.0, Some(false));
-        check(Target::AtMost(40.0), 40.0, 1.0, Some(true));
-        check(Target::AtMost(40.0), 40.1, 100.0, Some(false));
-        check(Target::NoGrowth, 1.09, 0.9, Some(true));
-        check(Target::NoGrowth, 1.3, 1.0, Some(false));
-        check(Target::NoGrowth, 1.3, 1.2, Some(true));
-        check(Target::None, 1.0, 1.0, None);
+        check(PerfTarget::MaxRatio(2.5), 25.0, 10.0, Some(true));
+        check(PerfTarget::MaxRatio(2.5), 25.1, 10.0, Some(false));
+        check(PerfTarget::AtMost(40.0), 40.0, 1.0, Some(true));
+        check(PerfTarget::AtMost(40.0), 40.1, 100.0, Some(false));
+        check(PerfTarget::NoGrowth, 1.09, 0.9, Some(true));
+        check(PerfTarget::NoGrowth, 1.3, 1.0, Some(false));
+        check(PerfTarget::NoGrowth, 1.3, 1.2, Some(true));
+        check(PerfTarget::None, 1.0, 1.0, None);
     }
 }

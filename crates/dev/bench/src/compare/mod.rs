@@ -25,7 +25,7 @@ use trials::{Database, Trial};
 
 /// Arguments for `bench compare`.
 #[derive(Debug, clap::Args)]
-pub struct Compare {
+pub struct CompareArgs {
     /// Path to the Hearth binary. Defaults to `hearth` next to this executable.
     #[arg(long)]
     server_bin: Option<PathBuf>,
@@ -63,7 +63,7 @@ pub struct Compare {
     all: bool,
 }
 
-impl Compare {
+impl CompareArgs {
     /// Runs every trial against every candidate and prints the results.
     pub fn execute(&self) -> anyhow::Result<()> {
         let max_sessions = descriptors::raise_limit(self.most)?;
@@ -72,7 +72,7 @@ impl Compare {
         let mut keys = KeyCache::default();
         let mut results = Results::default();
         for round in 0..self.rounds {
-            for (number, trial) in trials.iter().enumerate() {
+            for (index, trial) in trials.iter().enumerate() {
                 for (column, candidate) in candidates.iter_mut().enumerate() {
                     eprintln!(
                         "round {} of {}: {}: {}",
@@ -82,13 +82,13 @@ impl Compare {
                         candidate.name()
                     );
                     let report = run_trial(candidate.as_mut(), trial, &mut keys);
-                    results.add(number, column, round, report);
+                    results.add(index, column, round, report);
                 }
             }
         }
         let names: Vec<&str> = candidates.iter().map(|c| c.name()).collect();
-        let lines: Vec<Section<'_>> = trials.iter().map(Trial::section).collect();
-        print!("{}", table::render(&lines, &names, hearth::NAME, &results));
+        let sections: Vec<Section<'_>> = trials.iter().map(Trial::section).collect();
+        print!("{}", table::render(&sections, &names, hearth::NAME, &results));
         if max_sessions < self.most {
             println!(
                 "The open file limit allowed only {max_sessions} of the requested {} sessions.",
@@ -100,12 +100,12 @@ impl Compare {
     }
 
     fn trials(&self, max_sessions: usize) -> Vec<Trial> {
-        let mut trials = trials::with_targets(self.seconds, self.idle.min(max_sessions), max_sessions);
+        let mut trials = trials::default_trials(self.seconds, self.idle.min(max_sessions), max_sessions);
         trials.extend(carbons::trials(self.seconds));
         if self.all {
-            trials.extend(trials::without_targets(self.seconds));
+            trials.extend(trials::informational_trials(self.seconds));
         }
-        trials.extend(trials::with_services(
+        trials.extend(trials::service_trials(
             self.seconds,
             self.idle.min(max_sessions),
             max_sessions,
@@ -141,12 +141,12 @@ fn run_trial(
     trial: &Trial,
     keys: &mut KeyCache,
 ) -> anyhow::Result<Option<crate::report::Report>> {
-    let Some(started) = candidate.start(trial, keys)? else {
+    let Some(running) = candidate.start(trial, keys)? else {
         return Ok(None);
     };
     let mut context = RunContext {
-        target: &started.target,
-        server: &started.server,
+        target: &running.target,
+        server: &running.server,
         keys,
     };
     trial.scenario.run(&mut context).map(Some)

@@ -22,8 +22,8 @@ impl Results {
     pub(crate) fn add(&mut self, trial: usize, candidate: usize, round: usize, report: anyhow::Result<Option<Report>>) {
         match report {
             Ok(Some(report)) => {
-                if let Some(failure) = &report.failure {
-                    let message = format!("{} sessions: {failure}", report.failed);
+                if let Some(failure) = &report.first_failure {
+                    let message = format!("{} sessions: {failure}", report.failed_sessions);
                     self.failures.push((trial, candidate, message));
                 }
                 self.reports.insert((trial, candidate, round), report);
@@ -43,10 +43,10 @@ impl Results {
     /// Yields `(round, value)` for each round in which the metric is available.
     fn values(&self, trial: usize, candidate: usize, metric: Metric) -> impl Iterator<Item = (usize, f64)> {
         self.rounds(trial, candidate).filter_map(move |(round, report)| {
-            let report_of = |trial: usize| self.reports.get(&(trial, candidate, round));
-            let previous = trial.checked_sub(1).and_then(report_of);
+            let report_for_trial = |trial: usize| self.reports.get(&(trial, candidate, round));
+            let previous = trial.checked_sub(1).and_then(report_for_trial);
             let idle = (0..trial)
-                .filter_map(report_of)
+                .filter_map(report_for_trial)
                 .rfind(|earlier| earlier.scenario == idle::NAME);
             Some((round, metric.extract(report, previous, idle)?))
         })
@@ -124,9 +124,9 @@ mod tests {
     fn ratios_are_computed_per_round() {
         let mut results = Results::default();
         // The machine runs at half speed for both candidates in the second round.
-        for (round, slow) in [(0, 1), (1, 2), (2, 1)] {
-            results.add(0, 0, round, report(10 * slow));
-            results.add(0, 1, round, report(20 * slow));
+        for (round, slowdown) in [(0, 1), (1, 2), (2, 1)] {
+            results.add(0, 0, round, report(10 * slowdown));
+            results.add(0, 1, round, report(20 * slowdown));
         }
         assert_eq!(results.value(0, 1, Metric::Cpu), Some(20.0));
         assert_eq!(results.ratio(0, 1, Metric::Cpu), Some(2.0));
@@ -156,6 +156,6 @@ mod tests {
         let mut results = Results::default();
         results.add(0, 0, 0, report(10));
         results.add(1, 0, 0, report(15));
-        assert_eq!(results.value(1, 0, Metric::Growth), Some(1.5));
+        assert_eq!(results.value(1, 0, Metric::CpuGrowth), Some(1.5));
     }
 }

@@ -1,6 +1,6 @@
 //! Renders benchmark results as a text table.
 
-use super::measure::{Row, Target};
+use super::measure::{PerfTarget, Row};
 use super::results::Results;
 use crate::report::Report;
 use std::fmt::Write as _;
@@ -26,16 +26,16 @@ pub(crate) fn render(trials: &[Section<'_>], candidates: &[&str], subject: &str,
     }
     text.push_str("  target\n");
     let subject = candidates.iter().position(|name| *name == subject);
-    for (number, trial) in trials.iter().enumerate() {
+    for (index, trial) in trials.iter().enumerate() {
         let _ = writeln!(text, "{}", trial.name);
         for row in trial.rows {
-            row_with_target(&mut text, number, *row, candidates.len(), subject, results);
+            write_metric_row(&mut text, index, *row, candidates.len(), subject, results);
         }
         let is_shown = |name: &str| trial.rows.iter().any(|row| row.metric.name() == name);
         for (name, extract) in EXTRA_ROWS.iter().filter(|(name, _)| !is_shown(name)) {
-            additional_row(&mut text, number, name, *extract, candidates.len(), results);
+            write_extra_row(&mut text, index, name, *extract, candidates.len(), results);
         }
-        deliveries(&mut text, number, candidates.len(), results);
+        write_delivery_row(&mut text, index, candidates.len(), results);
     }
     for (trial, candidate, reason) in &results.failures {
         let trial = trials[*trial].name;
@@ -46,7 +46,7 @@ pub(crate) fn render(trials: &[Section<'_>], candidates: &[&str], subject: &str,
 }
 
 /// Writes a metric's values, their ratios to the baseline, and the target, if any.
-fn row_with_target(
+fn write_metric_row(
     text: &mut String,
     trial: usize,
     row: Row,
@@ -57,7 +57,7 @@ fn row_with_target(
     let _ = write!(text, "  {:1$}", row.metric.name(), LABEL_WIDTH - 2);
     let baseline = results.value(trial, 0, row.metric);
     for candidate in 0..candidates {
-        cell(text, results.value(trial, candidate, row.metric));
+        write_cell(text, results.value(trial, candidate, row.metric));
         if candidate > 0 {
             match results.ratio(trial, candidate, row.metric) {
                 Some(ratio) => _ = write!(text, "{ratio:>8.2}"),
@@ -66,7 +66,7 @@ fn row_with_target(
         }
     }
     if let Some(subject) = subject
-        && row.target != Target::None
+        && row.target != PerfTarget::None
     {
         let met = results
             .value(trial, subject, row.metric)
@@ -96,7 +96,7 @@ const EXTRA_ROWS: &[(&str, Extractor)] = &[
     }),
 ];
 
-fn additional_row(
+fn write_extra_row(
     text: &mut String,
     trial: usize,
     name: &str,
@@ -112,7 +112,7 @@ fn additional_row(
     }
     let _ = write!(text, "  {name:0$}", LABEL_WIDTH - 2);
     for (candidate, value) in values.into_iter().enumerate() {
-        cell(text, value);
+        write_cell(text, value);
         if candidate > 0 {
             let _ = write!(text, "{:>8}", "");
         }
@@ -121,7 +121,7 @@ fn additional_row(
 }
 
 /// Writes the counts of lost, duplicated and reordered messages.
-fn deliveries(text: &mut String, trial: usize, candidates: usize, results: &Results) {
+fn write_delivery_row(text: &mut String, trial: usize, candidates: usize, results: &Results) {
     let all: Vec<_> = (0..candidates)
         .map(|candidate| results.deliveries(trial, candidate))
         .collect();
@@ -130,7 +130,7 @@ fn deliveries(text: &mut String, trial: usize, candidates: usize, results: &Resu
     }
     let _ = write!(text, "  {:1$}", "lost/dup/reordered", LABEL_WIDTH - 2);
     for (candidate, deliveries) in all.into_iter().enumerate() {
-        let deliveries = deliveries.map(|f| format!("{}/{}/{}", f.lost, f.duplicated, f.reordered));
+        let deliveries = deliveries.map(|counts| format!("{}/{}/{}", counts.lost, counts.duplicated, counts.reordered));
         let _ = write!(text, "{:>VALUE_WIDTH$}", deliveries.unwrap_or_default());
         if candidate > 0 {
             let _ = write!(text, "{:>8}", "");
@@ -139,7 +139,7 @@ fn deliveries(text: &mut String, trial: usize, candidates: usize, results: &Resu
     text.push('\n');
 }
 
-fn cell(text: &mut String, value: Option<f64>) {
+fn write_cell(text: &mut String, value: Option<f64>) {
     let _ = match value {
         None => write!(text, "{:>VALUE_WIDTH$}", "-"),
         Some(value) if value < 100.0 => write!(text, "{value:>VALUE_WIDTH$.2}"),

@@ -2,9 +2,9 @@
 
 mod services;
 
-pub(super) use services::with_services;
+pub(super) use services::service_trials;
 
-use super::measure::{Metric, Row, Target};
+use super::measure::{Metric, PerfTarget, Row};
 use super::table::Section;
 use crate::client::Security;
 use crate::scenario::Scenario;
@@ -33,7 +33,7 @@ pub(super) struct Trial {
 /// Session count for saturated chat, high enough that per-client rate limits do not apply.
 const SATURATED_SESSIONS: usize = 1_000;
 /// Session count for chat trials whose bottleneck is storing the messages.
-const LOG_SESSIONS: usize = 200;
+const STORED_CHAT_SESSIONS: usize = 200;
 /// The smaller session count in the two growth trials, which check that the cost per message does not rise with the
 /// number of sessions.
 const GROWTH_BASE_SESSIONS: usize = 1_000;
@@ -41,7 +41,7 @@ const GROWTH_BASE_SESSIONS: usize = 1_000;
 const GROWTH_RATE: u32 = 4_000;
 
 /// Builds the default trials, which have performance targets.
-pub(super) fn with_targets(seconds: f64, idle: usize, max_sessions: usize) -> Vec<Trial> {
+pub(super) fn default_trials(seconds: f64, idle: usize, max_sessions: usize) -> Vec<Trial> {
     let chat = Chat {
         sessions: SATURATED_SESSIONS,
         seconds,
@@ -57,12 +57,12 @@ pub(super) fn with_targets(seconds: f64, idle: usize, max_sessions: usize) -> Ve
         ..steady.clone()
     };
     let stored = Chat {
-        sessions: LOG_SESSIONS,
+        sessions: STORED_CHAT_SESSIONS,
         sm: true,
         store: true,
         ..chat.clone()
     };
-    let growing = |sessions| Chat {
+    let growth_chat = |sessions| Chat {
         sessions,
         rate: Some(GROWTH_RATE),
         ..chat.clone()
@@ -77,31 +77,31 @@ pub(super) fn with_targets(seconds: f64, idle: usize, max_sessions: usize) -> Ve
     };
     vec![
         // Runs first so that earlier allocations cannot skew the memory measurement.
-        trial("idle over TLS", Scenario::Idle(idle)).row(Metric::Bytes, Target::AtMost(14_336.0)),
+        trial("idle over TLS", Scenario::Idle(idle)).row(Metric::BytesPerSession, PerfTarget::AtMost(14_336.0)),
         trial("chat over TLS, saturated, no-store", Scenario::Chat(chat.clone()))
-            .row(Metric::Cpu, Target::Times(2.5))
-            .row(Metric::P99, Target::None),
+            .row(Metric::Cpu, PerfTarget::MaxRatio(2.5))
+            .row(Metric::P99, PerfTarget::None),
         trial("chat over TLS, acknowledged, 1000/s, no-store", Scenario::Chat(steady))
-            .row(Metric::Cpu, Target::Times(2.0))
-            .row(Metric::P99, Target::Times(2.0))
-            .row(Metric::WakeUps, Target::None),
+            .row(Metric::Cpu, PerfTarget::MaxRatio(2.0))
+            .row(Metric::P99, PerfTarget::MaxRatio(2.0))
+            .row(Metric::WakeUps, PerfTarget::None),
         trial(
             "chat over TLS, acknowledged, 1000/s, stored, SQLite",
             Scenario::Chat(steady_stored),
         )
-        .row(Metric::Cpu, Target::Times(3.0))
-        .row(Metric::P99, Target::None)
-        .row(Metric::WakeUps, Target::None),
+        .row(Metric::Cpu, PerfTarget::MaxRatio(3.0))
+        .row(Metric::P99, PerfTarget::None)
+        .row(Metric::WakeUps, PerfTarget::None),
         trial(
             "chat over TLS, saturated, stored, SQLite",
             Scenario::Chat(stored.clone()),
         )
-        .row(Metric::Cpu, Target::AtMost(40.0))
-        .row(Metric::P99, Target::None),
+        .row(Metric::Cpu, PerfTarget::AtMost(40.0))
+        .row(Metric::P99, PerfTarget::None),
         trial("chat over TLS, saturated, stored, PostgreSQL", Scenario::Chat(stored))
-            .on(Database::Postgres)
-            .row(Metric::Cpu, Target::AtMost(40.0))
-            .row(Metric::P99, Target::None),
+            .with_database(Database::Postgres)
+            .row(Metric::Cpu, PerfTarget::AtMost(40.0))
+            .row(Metric::P99, PerfTarget::None),
         trial(
             "login with roster and presence, over TLS",
             Scenario::Login(Login {
@@ -109,39 +109,39 @@ pub(super) fn with_targets(seconds: f64, idle: usize, max_sessions: usize) -> Ve
                 ..login.clone()
             }),
         )
-        .row(Metric::Cpu, Target::Times(3.0)),
+        .row(Metric::Cpu, PerfTarget::MaxRatio(3.0)),
         trial("login over TLS", Scenario::Login(login))
-            .row(Metric::Cpu, Target::Times(1.5))
-            .row(Metric::P99, Target::None),
+            .row(Metric::Cpu, PerfTarget::MaxRatio(1.5))
+            .row(Metric::P99, PerfTarget::None),
         trial(
             "growth: few sessions, 4000/s",
-            Scenario::Chat(growing(GROWTH_BASE_SESSIONS.min(max_sessions))),
+            Scenario::Chat(growth_chat(GROWTH_BASE_SESSIONS.min(max_sessions))),
         )
-        .row(Metric::Cpu, Target::None),
+        .row(Metric::Cpu, PerfTarget::None),
         trial(
             "growth: max sessions, 4000/s",
-            Scenario::Chat(growing(max_sessions - max_sessions % 2)),
+            Scenario::Chat(growth_chat(max_sessions - max_sessions % 2)),
         )
-        .row(Metric::Cpu, Target::None)
-        .row(Metric::Growth, Target::NoGrowth),
+        .row(Metric::Cpu, PerfTarget::None)
+        .row(Metric::CpuGrowth, PerfTarget::NoGrowth),
     ]
 }
 
 /// Builds the informational trials, which cover more transports and traffic patterns.
-pub(super) fn without_targets(seconds: f64) -> Vec<Trial> {
+pub(super) fn informational_trials(seconds: f64) -> Vec<Trial> {
     let chat = Chat {
         sessions: SATURATED_SESSIONS,
         seconds,
         ..Chat::default()
     };
-    let with = |change: &dyn Fn(&mut Chat)| {
+    let chat_with = |change: &dyn Fn(&mut Chat)| {
         let mut chat = chat.clone();
         change(&mut chat);
         Scenario::Chat(chat)
     };
     // Lower rates show the cost of a message after a pause, when the CPU caches are cold.
     let paced = |rate| {
-        with(&|chat| {
+        chat_with(&|chat| {
             chat.rate = Some(rate);
             chat.sm = true;
         })
@@ -154,28 +154,37 @@ pub(super) fn without_targets(seconds: f64) -> Vec<Trial> {
         trial("chat over TLS, acknowledged, 250/s", paced(250)),
         trial("chat over TLS, acknowledged, 4000/s", paced(4_000)),
         trial("chat over TLS, acknowledged, 16000/s", paced(16_000)),
-        trial("chat without TLS, saturated", with(&|_| {})).over(Security::Plain),
+        trial("chat without TLS, saturated", chat_with(&|_| {})).with_security(Security::Plain),
         trial(
             "chat without TLS, acknowledged, saturated",
-            with(&|chat| chat.sm = true),
+            chat_with(&|chat| chat.sm = true),
         )
-        .over(Security::Plain),
-        trial("chat over TLS, acknowledged, saturated", with(&|chat| chat.sm = true)),
-        trial("chat over TLS, saturated, 10 in flight", with(&|chat| chat.window = 10)),
-        trial("chat over TLS, saturated, full JIDs", with(&|chat| chat.full = true)),
-        trial("chat over TLS, 1000/s", with(&|chat| chat.rate = Some(1_000))),
-        trial("chat over WebSocket, acknowledged, 1000/s", paced(1_000)).over(Security::WebSocket),
-        trial("login with STARTTLS", login.clone()).over(Security::Starttls),
-        trial("login over WebSocket", login.clone()).over(Security::WebSocket),
-        trial("login without TLS", login).over(Security::Plain),
+        .with_security(Security::Plain),
+        trial(
+            "chat over TLS, acknowledged, saturated",
+            chat_with(&|chat| chat.sm = true),
+        ),
+        trial(
+            "chat over TLS, saturated, 10 in flight",
+            chat_with(&|chat| chat.window = 10),
+        ),
+        trial(
+            "chat over TLS, saturated, full JIDs",
+            chat_with(&|chat| chat.full = true),
+        ),
+        trial("chat over TLS, 1000/s", chat_with(&|chat| chat.rate = Some(1_000))),
+        trial("chat over WebSocket, acknowledged, 1000/s", paced(1_000)).with_security(Security::WebSocket),
+        trial("login with STARTTLS", login.clone()).with_security(Security::Starttls),
+        trial("login over WebSocket", login.clone()).with_security(Security::WebSocket),
+        trial("login without TLS", login).with_security(Security::Plain),
     ];
-    let measured = |trial: Trial| {
+    let add_rows = |trial: Trial| {
         trial
-            .row(Metric::Cpu, Target::None)
-            .row(Metric::P99, Target::None)
-            .row(Metric::WakeUps, Target::None)
+            .row(Metric::Cpu, PerfTarget::None)
+            .row(Metric::P99, PerfTarget::None)
+            .row(Metric::WakeUps, PerfTarget::None)
     };
-    trials.into_iter().map(measured).collect()
+    trials.into_iter().map(add_rows).collect()
 }
 
 pub(super) fn trial(name: &'static str, scenario: Scenario) -> Trial {
@@ -202,16 +211,16 @@ impl Trial {
         self.name.split(':').next().unwrap_or(self.name)
     }
 
-    pub(super) fn row(mut self, metric: Metric, target: Target) -> Self {
+    pub(super) fn row(mut self, metric: Metric, target: PerfTarget) -> Self {
         self.rows.push(Row { metric, target });
         self
     }
 
-    pub(super) fn on(self, database: Database) -> Self {
+    pub(super) fn with_database(self, database: Database) -> Self {
         Self { database, ..self }
     }
 
-    fn over(self, security: Security) -> Self {
+    fn with_security(self, security: Security) -> Self {
         Self { security, ..self }
     }
 }

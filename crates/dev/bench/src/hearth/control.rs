@@ -10,7 +10,7 @@ use std::time::Duration;
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A connection to a node's control socket.
-pub(crate) struct Control {
+pub(crate) struct ControlClient {
     stream: BufReader<UnixStream>,
     /// API path that lists this node's caches, once the node ID is known.
     caches_path: Option<String>,
@@ -28,7 +28,7 @@ pub(crate) struct Status {
     pub(crate) members: u64,
 }
 
-impl Control {
+impl ControlClient {
     pub(super) fn connect(socket: &Path) -> anyhow::Result<Self> {
         let stream = UnixStream::connect(socket).context("failed to connect to the control socket")?;
         stream.set_read_timeout(Some(READ_TIMEOUT))?;
@@ -60,7 +60,7 @@ impl Control {
     /// Returns the number of entries in this node's session directory, including sessions on peers.
     ///
     /// Returns `None` while the node is not a cluster member, which can happen briefly on an overloaded machine.
-    pub(crate) fn sessions(&mut self) -> anyhow::Result<Option<u64>> {
+    pub(crate) fn session_count(&mut self) -> anyhow::Result<Option<u64>> {
         let path = match self.caches_path.take() {
             Some(path) => path,
             None => {

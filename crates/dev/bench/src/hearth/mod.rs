@@ -4,7 +4,7 @@
 mod control;
 mod rooms;
 
-pub(crate) use control::Control;
+pub(crate) use control::ControlClient;
 
 use crate::child::{self, Child};
 use crate::client::{Accounts, SOURCE_ADDRESSES, Security, Target};
@@ -49,12 +49,15 @@ impl ServerSetup {
             files: free_address()?,
             directory,
         };
-        let peers = free_address()?;
-        std::fs::write(&setup.configuration, setup.configuration_text(name, peers, database))?;
+        let cluster_address = free_address()?;
+        std::fs::write(
+            &setup.configuration,
+            setup.configuration_text(name, cluster_address, database),
+        )?;
         Ok(setup)
     }
 
-    fn configuration_text(&self, name: &str, peers: SocketAddr, database: Option<&str>) -> String {
+    fn configuration_text(&self, name: &str, cluster_address: SocketAddr, database: Option<&str>) -> String {
         let mut text = format!(
             "domain = {DOMAIN:?}\ndata_dir = {:?}\nnode_name = {name:?}\n\
              [c2s]\nlisten = [\"{}\"]\ntls_listen = [\"{}\"]\n\
@@ -66,8 +69,8 @@ impl ServerSetup {
             self.data_dir(),
             self.starttls,
             self.tls,
-            peers.port(),
-            peers.ip(),
+            cluster_address.port(),
+            cluster_address.ip(),
         );
         if let Some(url) = database {
             let _ = writeln!(text, "[database]\nurl = {url:?}");
@@ -78,11 +81,11 @@ impl ServerSetup {
     /// Enables WebSocket and file uploads, effective at the next start.
     pub(crate) fn enable_http(&mut self) -> anyhow::Result<()> {
         if !self.has_http {
-            let closed = "[http]\nlisten = []\ntls_listen = []";
+            let disabled = "[http]\nlisten = []\ntls_listen = []";
             let files = self.files;
             let websocket = self.websocket;
-            let open = format!("[http]\nlisten = [\"{files}\"]\ntls_listen = [\"{websocket}\"]");
-            self.patch_config(closed, &open)?;
+            let enabled = format!("[http]\nlisten = [\"{files}\"]\ntls_listen = [\"{websocket}\"]");
+            self.patch_config(disabled, &enabled)?;
             // Upload over plain HTTP to match the baseline.
             let public_url = format!("[properties]\n\"http.public_url\" = \"http://{files}\"\n");
             self.patch_config("[properties]\n", &public_url)?;
@@ -147,8 +150,8 @@ impl ServerSetup {
     }
 
     /// Connects to the running node's control socket.
-    pub(crate) fn control(&self) -> anyhow::Result<Control> {
-        Control::connect(&self.data_dir().join("control.sock"))
+    pub(crate) fn control(&self) -> anyhow::Result<ControlClient> {
+        ControlClient::connect(&self.data_dir().join("control.sock"))
     }
 
     /// Builds a `hearth` command that uses this node's configuration and inherits no `HEARTH_*` variables.
@@ -168,7 +171,7 @@ impl ServerSetup {
     }
 
     /// Creates the database and imports accounts with precomputed SCRAM credentials, leaving the server stopped.
-    pub(crate) fn import(&self, accounts: usize) -> anyhow::Result<()> {
+    pub(crate) fn init_database(&self, accounts: usize) -> anyhow::Result<()> {
         // The database is created on first startup.
         drop(self.start()?);
         self.add_accounts(&Accounts::default(), accounts)
@@ -180,15 +183,15 @@ impl ServerSetup {
         command.stdin(Stdio::piped());
         let mut child = command.spawn().context("failed to start hearth")?;
         let mut input = child.stdin.take().context("stdin should be piped")?;
-        let written = input.write_all(records(names, count).as_bytes());
+        let write_result = input.write_all(import_records(names, count).as_bytes());
         drop(input);
         let status = child.wait()?;
         ensure!(status.success(), "`hearth account import` failed: {status}");
-        Ok(written?)
+        Ok(write_result?)
     }
 }
 
-/// Returns a target that logs in at `addresses` with the accounts created by [`ServerSetup::import`].
+/// Returns a target that logs in at `addresses` with the accounts created by [`ServerSetup::init_database`].
 pub(crate) fn target(addresses: Vec<SocketAddr>, security: Security) -> Target {
     Target {
         domain: DOMAIN.to_owned(),
@@ -208,7 +211,7 @@ pub(crate) fn binary_path(path: Option<&Path>) -> std::io::Result<PathBuf> {
 }
 
 /// Renders the accounts as JSON Lines. They share one salt so that the load generator derives the keys only once.
-fn records(names: &Accounts, count: usize) -> String {
+fn import_records(names: &Accounts, count: usize) -> String {
     let keys = Password::new(&names.password).to_json();
     (0..count)
         .map(|number| format!("{{\"jid\":\"{}@{DOMAIN}\",{keys}}}\n", names.user(number)))

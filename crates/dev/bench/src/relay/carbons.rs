@@ -1,6 +1,6 @@
 //! Tracks which devices have enabled carbons (XEP-0280).
 
-use super::directory::bare;
+use super::directory::bare_jid;
 use foldhash::fast::FixedState;
 use std::collections::HashMap;
 
@@ -11,18 +11,18 @@ pub(super) struct Carbons(HashMap<Vec<u8>, Vec<usize>, FixedState>);
 impl Carbons {
     /// Enables carbons for the connection in `slot`.
     pub(super) fn enable(&mut self, slot: usize, full_jid: &[u8]) {
-        self.0.entry(bare(full_jid).to_vec()).or_default().push(slot);
+        self.0.entry(bare_jid(full_jid).to_vec()).or_default().push(slot);
     }
 
     pub(super) fn disable(&mut self, slot: usize, full_jid: &[u8]) {
-        if let Some(slots) = self.0.get_mut(bare(full_jid)) {
+        if let Some(slots) = self.0.get_mut(bare_jid(full_jid)) {
             slots.retain(|enabled| *enabled != slot);
         }
     }
 
     /// Returns the account's carbon-enabled connections, excluding `slot`.
     pub(super) fn others(&self, slot: usize, full_jid: &[u8]) -> impl Iterator<Item = usize> {
-        let slots = self.0.get(bare(full_jid)).into_iter().flatten();
+        let slots = self.0.get(bare_jid(full_jid)).into_iter().flatten();
         slots.copied().filter(move |other| *other != slot)
     }
 }

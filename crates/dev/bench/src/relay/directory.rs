@@ -13,13 +13,13 @@ impl Directory {
     }
 
     pub(super) fn insert(&mut self, slot: usize, full_jid: &[u8]) {
-        self.0.insert(bare(full_jid).to_vec(), slot);
+        self.0.insert(bare_jid(full_jid).to_vec(), slot);
         self.0.insert(full_jid.to_vec(), slot);
     }
 
     /// Removes the full and bare JID entries that still point to `slot`.
     pub(super) fn remove(&mut self, slot: usize, full_jid: &[u8]) {
-        for jid in [full_jid, bare(full_jid)] {
+        for jid in [full_jid, bare_jid(full_jid)] {
             if self.find(jid) == Some(slot) {
                 self.0.remove(jid);
             }
@@ -27,7 +27,7 @@ impl Directory {
     }
 }
 
-pub(super) fn bare(full_jid: &[u8]) -> &[u8] {
+pub(super) fn bare_jid(full_jid: &[u8]) -> &[u8] {
     memchr::memchr(b'/', full_jid).map_or(full_jid, |slash| &full_jid[..slash])
 }
 

@@ -5,7 +5,7 @@ use super::peer::{Stage, write_formatted};
 use crate::scan;
 use crate::scram::Hash;
 use crate::scram::server::Exchange;
-use crate::wire::{Next, Side, Writers};
+use crate::wire::{NextAction, Side, Writers};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
@@ -22,33 +22,33 @@ const AUTH_FAILURE: &[u8] = b"<failure xmlns='urn:ietf:params:xml:ns:xmpp-sasl'>
 
 impl RelayHandler {
     /// Handles a stream item that arrives before resource binding, identifying it by its first few bytes.
-    pub(super) fn log_in(&mut self, slot: usize, item: &[u8], out: &mut Writers) -> Next {
+    pub(super) fn log_in(&mut self, slot: usize, item: &[u8], out: &mut Writers) -> NextAction {
         match item {
             // `GET`, the WebSocket upgrade request.
             [b'G', ..] => {
-                out.to(slot).extend_from_slice(UPGRADE);
-                return Next::StartWebSocket(Side::Server);
+                out.outbox(slot).extend_from_slice(UPGRADE);
+                return NextAction::StartWebSocket(Side::Server);
             }
             // `<stream:stream>`, or `<open/>` over WebSocket.
-            [b'<', b's', b't', b'r', ..] | [b'<', b'o', ..] => self.open(slot, item, out.to(slot)),
+            [b'<', b's', b't', b'r', ..] | [b'<', b'o', ..] => self.open_stream(slot, item, out.outbox(slot)),
             // `<starttls/>`.
             [b'<', b's', ..] => {
-                out.to(slot)
+                out.outbox(slot)
                     .extend_from_slice(b"<proceed xmlns='urn:ietf:params:xml:ns:xmpp-tls'/>");
-                return Next::StartTls;
+                return NextAction::StartTls;
             }
-            [b'<', b'a', ..] => return self.handle_auth(slot, item, out.to(slot)),
-            [b'<', b'r', ..] => return self.handle_sasl_response(slot, item, out.to(slot)),
-            [b'<', b'i', ..] => self.bind(slot, item, out.to(slot)),
+            [b'<', b'a', ..] => return self.handle_auth(slot, item, out.outbox(slot)),
+            [b'<', b'r', ..] => return self.handle_sasl_response(slot, item, out.outbox(slot)),
+            [b'<', b'i', ..] => self.bind(slot, item, out.outbox(slot)),
             // `</stream:stream>`, or `<close/>` over WebSocket.
-            [b'<', b'/' | b'c', ..] => return Next::Close,
+            [b'<', b'/' | b'c', ..] => return NextAction::Close,
             _ => {}
         }
-        Next::Continue
+        NextAction::Continue
     }
 
     /// Responds to a stream header with our own header and the features for the current stage.
-    fn open(&mut self, slot: usize, header: &[u8], outbox: &mut Vec<u8>) {
+    fn open_stream(&mut self, slot: usize, header: &[u8], outbox: &mut Vec<u8>) {
         let peer = &mut self.peers[slot];
         let is_new = matches!(peer.stage, Stage::New);
         if is_new {
@@ -69,15 +69,16 @@ impl RelayHandler {
         );
     }
 
-    fn handle_auth(&mut self, slot: usize, auth: &[u8], outbox: &mut Vec<u8>) -> Next {
+    fn handle_auth(&mut self, slot: usize, auth: &[u8], outbox: &mut Vec<u8>) -> NextAction {
         let hash = match scan::attribute(auth, b"mechanism") {
             Some(b"SCRAM-SHA-1") => Hash::Sha1,
             _ => Hash::Sha256,
         };
-        let exchange = sasl_text(auth, b"auth").and_then(|first| Exchange::new(hash, &first, "relay", &self.password));
+        let exchange = sasl_text(auth, b"auth")
+            .and_then(|client_first| Exchange::new(hash, &client_first, "relay", &self.password));
         let Some(exchange) = exchange else {
             outbox.extend_from_slice(AUTH_FAILURE);
-            return Next::Close;
+            return NextAction::Close;
         };
         write_formatted(
             outbox,
@@ -87,18 +88,18 @@ impl RelayHandler {
             ),
         );
         self.peers[slot].stage = Stage::Challenged(Box::new(exchange));
-        Next::Continue
+        NextAction::Continue
     }
 
-    fn handle_sasl_response(&mut self, slot: usize, response: &[u8], outbox: &mut Vec<u8>) -> Next {
+    fn handle_sasl_response(&mut self, slot: usize, response: &[u8], outbox: &mut Vec<u8>) -> NextAction {
         let peer = &mut self.peers[slot];
         let verified = match (std::mem::take(&mut peer.stage), sasl_text(response, b"response")) {
-            (Stage::Challenged(exchange), Some(last)) => exchange.finish(&last, &self.password),
+            (Stage::Challenged(exchange), Some(final_message)) => exchange.finish(&final_message, &self.password),
             _ => None,
         };
-        let Some((user, last)) = verified else {
+        let Some((user, final_message)) = verified else {
             outbox.extend_from_slice(AUTH_FAILURE);
-            return Next::Close;
+            return NextAction::Close;
         };
         peer.stage = Stage::Authenticated;
         peer.jid = [user.as_bytes(), b"@", &peer.jid].concat();
@@ -106,10 +107,10 @@ impl RelayHandler {
             outbox,
             format_args!(
                 "<success xmlns='urn:ietf:params:xml:ns:xmpp-sasl'>{}</success>",
-                STANDARD.encode(last)
+                STANDARD.encode(final_message)
             ),
         );
-        Next::Continue
+        NextAction::Continue
     }
 
     fn bind(&mut self, slot: usize, iq: &[u8], outbox: &mut Vec<u8>) {

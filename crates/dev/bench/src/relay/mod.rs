@@ -15,7 +15,7 @@ mod uploads;
 use crate::scan;
 use crate::scram::server::Password;
 use crate::wire::tls::Tls;
-use crate::wire::{Handler, Hub, Next, Writers};
+use crate::wire::{EventLoop, Handler, NextAction, Writers};
 use anyhow::Context as _;
 use carbons::Carbons;
 use directory::Directory;
@@ -44,7 +44,7 @@ pub struct Addresses {
 
 /// A relay that is bound but not yet running.
 pub struct Relay {
-    hub: Hub,
+    event_loop: EventLoop,
     handler: RelayHandler,
     /// The bound addresses, including any ports assigned by the OS.
     pub addresses: Addresses,
@@ -53,11 +53,11 @@ pub struct Relay {
 impl Relay {
     /// Binds both listeners. Any user on any domain can log in with `password`.
     pub fn bind(starttls: SocketAddr, tls: SocketAddr, password: &str) -> anyhow::Result<Self> {
-        let mut hub = Hub::new()?;
-        let starttls = listen(&mut hub, starttls)?;
-        let tls = listen(&mut hub, tls)?;
+        let mut event_loop = EventLoop::new()?;
+        let starttls = listen(&mut event_loop, starttls)?;
+        let tls = listen(&mut event_loop, tls)?;
         Ok(Self {
-            hub,
+            event_loop,
             handler: RelayHandler::new(password)?,
             addresses: Addresses { starttls, tls },
         })
@@ -73,23 +73,23 @@ impl Relay {
     /// Serves on the current thread, returning only on error.
     pub fn run(mut self) -> anyhow::Result<()> {
         loop {
-            self.hub.run_once(&mut self.handler, None)?;
+            self.event_loop.run_once(&mut self.handler, None)?;
         }
     }
 
     /// Serves on a new thread until the handle is dropped.
-    pub fn spawn(mut self) -> anyhow::Result<Running> {
+    pub fn spawn(mut self) -> anyhow::Result<RunningRelay> {
         let shutdown = Arc::new(AtomicBool::new(false));
-        let waker = self.hub.waker(0)?;
+        let waker = self.event_loop.waker(0)?;
         let should_stop = Arc::clone(&shutdown);
         let thread = std::thread::spawn(move || {
             while !should_stop.load(Ordering::Acquire) {
-                if self.hub.run_once(&mut self.handler, None).is_err() {
+                if self.event_loop.run_once(&mut self.handler, None).is_err() {
                     return;
                 }
             }
         });
-        Ok(Running {
+        Ok(RunningRelay {
             shutdown,
             waker,
             thread: Some(thread),
@@ -99,13 +99,13 @@ impl Relay {
 
 /// Handle to a background relay, which stops when the handle is dropped.
 #[derive(Debug)]
-pub struct Running {
+pub struct RunningRelay {
     shutdown: Arc<AtomicBool>,
     waker: Waker,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Drop for Running {
+impl Drop for RunningRelay {
     fn drop(&mut self) {
         self.shutdown.store(true, Ordering::Release);
         if self.waker.wake().is_ok()
@@ -117,7 +117,7 @@ impl Drop for Running {
     }
 }
 
-fn listen(hub: &mut Hub, address: SocketAddr) -> anyhow::Result<SocketAddr> {
+fn listen(event_loop: &mut EventLoop, address: SocketAddr) -> anyhow::Result<SocketAddr> {
     let socket = socket2::Socket::new(socket2::Domain::for_address(address), socket2::Type::STREAM, None)?;
     socket.set_reuse_address(true)?;
     // Accepted sockets inherit `TCP_NODELAY`.
@@ -127,8 +127,8 @@ fn listen(hub: &mut Hub, address: SocketAddr) -> anyhow::Result<SocketAddr> {
         .bind(&address.into())
         .with_context(|| format!("failed to listen on {address}"))?;
     socket.listen(BACKLOG)?;
-    let number = hub.listen(TcpListener::from_std(socket.into()))?;
-    Ok(hub.address(number)?)
+    let index = event_loop.listen(TcpListener::from_std(socket.into()))?;
+    Ok(event_loop.address(index)?)
 }
 
 /// Tracks connected clients and routes their stanzas.
@@ -161,10 +161,10 @@ impl RelayHandler {
         if let Some(to) = scan::attribute(stanza, b"to")
             && let Some(recipient) = self.directory.find(to)
         {
-            out.to(recipient).extend_from_slice(stanza);
+            out.outbox(recipient).extend_from_slice(stanza);
             for slot in [sender, recipient] {
                 for other in self.carbons.others(slot, &self.peers[slot].jid) {
-                    out.to(other).extend_from_slice(stanza);
+                    out.outbox(other).extend_from_slice(stanza);
                 }
             }
         }
@@ -172,7 +172,7 @@ impl RelayHandler {
 
     /// Handles an element from a client that has bound a resource. The first character of the tag name is enough to
     /// tell `message`, `r`, `iq`, `presence`, `enable` and the end of the stream (`/stream:stream` or `close`) apart.
-    fn handle_bound(&mut self, slot: usize, item: &[u8], out: &mut Writers) -> Next {
+    fn handle_bound(&mut self, slot: usize, item: &[u8], out: &mut Writers) -> NextAction {
         let peer = &mut self.peers[slot];
         match item.get(1) {
             Some(b'm') if rooms::is_groupchat(item) => {
@@ -183,54 +183,54 @@ impl RelayHandler {
                 peer.handled += 1;
                 self.forward(slot, item, out);
             }
-            Some(b'r') => peer.acknowledge(out.to(slot)),
+            Some(b'r') => peer.acknowledge(out.outbox(slot)),
             Some(b'i') if uploads::is_request(item) => {
                 peer.handled += 1;
-                uploads::respond(&self.upload_url, item, out.to(slot));
+                uploads::respond(&self.upload_url, item, out.outbox(slot));
             }
             Some(b'i') => {
                 peer.handled += 1;
-                peer.respond(item, out.to(slot));
+                peer.respond(item, out.outbox(slot));
                 if scan::contains(item, b"<enable xmlns='urn:xmpp:carbons:2'") {
                     self.carbons.enable(slot, &peer.jid);
                 }
             }
             Some(b'p') => {
                 peer.handled += 1;
-                self.rooms.handle_presence(slot, item, out.to(slot));
+                self.rooms.handle_presence(slot, item, out.outbox(slot));
             }
-            Some(b'e') => peer.enable(out.to(slot)),
+            Some(b'e') => peer.enable_stream_management(out.outbox(slot)),
             Some(b'/' | b'c') => {
-                out.to(slot).extend_from_slice(b"</stream:stream>");
-                return Next::Close;
+                out.outbox(slot).extend_from_slice(b"</stream:stream>");
+                return NextAction::Close;
             }
             _ => {}
         }
-        Next::Continue
+        NextAction::Continue
     }
 }
 
 impl Handler for RelayHandler {
-    fn on_connected(&mut self, slot: usize, listener: Option<usize>, _out: &mut Writers) -> Next {
+    fn on_connected(&mut self, slot: usize, listener: Option<usize>, _out: &mut Writers) -> NextAction {
         if self.peers.len() <= slot {
             self.peers.resize_with(slot + 1, Peer::default);
         }
         self.peers[slot] = Peer::default();
         if listener == Some(DIRECT_TLS) {
-            Next::StartTls
+            NextAction::StartTls
         } else {
-            Next::Continue
+            NextAction::Continue
         }
     }
 
-    fn tls(&mut self, slot: usize) -> Result<Tls, rustls::Error> {
+    fn create_tls(&mut self, slot: usize) -> Result<Tls, rustls::Error> {
         self.peers[slot].is_secure = true;
         Tls::server(&self.tls)
     }
 
     fn on_tls_established(&mut self, _slot: usize, _out: &mut Writers) {}
 
-    fn on_item(&mut self, slot: usize, item: &[u8], out: &mut Writers) -> Next {
+    fn on_item(&mut self, slot: usize, item: &[u8], out: &mut Writers) -> NextAction {
         if matches!(self.peers[slot].stage, Stage::Bound) {
             return self.handle_bound(slot, item, out);
         }

@@ -36,7 +36,7 @@ impl Peer {
     }
 
     /// Enables stream management (XEP-0198 §3).
-    pub(super) fn enable(&mut self, outbox: &mut Vec<u8>) {
+    pub(super) fn enable_stream_management(&mut self, outbox: &mut Vec<u8>) {
         self.handled = 0;
         outbox.extend_from_slice(b"<enabled xmlns='urn:xmpp:sm:3'/>");
     }

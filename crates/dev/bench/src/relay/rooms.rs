@@ -19,7 +19,7 @@ impl Rooms {
     pub(super) fn forward(&self, message: &[u8], out: &mut Writers) {
         let room = scan::attribute(message, b"to").unwrap_or_default();
         for slot in self.0.get(room).into_iter().flatten() {
-            out.to(*slot).extend_from_slice(message);
+            out.outbox(*slot).extend_from_slice(message);
         }
     }
 

@@ -1,6 +1,6 @@
 //! Room latencies as observed by occupants.
 
-use super::line;
+use super::write_line;
 use crate::histogram::Histogram;
 use std::fmt;
 use std::time::Duration;
@@ -11,7 +11,7 @@ pub struct RoomTimes {
     /// Time from the first join request until all occupants have joined.
     pub fill_time: Duration,
     /// Time for each message to reach its last recipient.
-    pub last_recipients: Histogram,
+    pub last_recipient_latency: Histogram,
     /// Latencies for joining a fully populated room.
     pub joins: Histogram,
     /// Latencies for leaving a fully populated room.
@@ -30,11 +30,11 @@ impl fmt::Display for RoomTimes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (name, millis) in [
             ("all joined ms", Some(self.fill_millis())),
-            ("last recipient ms", self.last_recipients.millis_at(500)),
+            ("last recipient ms", self.last_recipient_latency.millis_at(500)),
             ("join ms", self.joins.millis_at(500)),
             ("leave ms", self.leaves.millis_at(500)),
         ] {
-            line(f, name, millis.map(|millis| format!("{millis:.2}")))?;
+            write_line(f, name, millis.map(|millis| format!("{millis:.2}")))?;
         }
         Ok(())
     }

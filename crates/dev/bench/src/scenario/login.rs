@@ -4,7 +4,7 @@ use super::RunContext;
 use super::login_cycles::{Continue, LoginCycles};
 use super::meter::Meter;
 use crate::client::Goal;
-use crate::process::Server;
+use crate::process::ServerProcesses;
 use crate::report::Report;
 use std::time::{Duration, Instant};
 
@@ -46,8 +46,8 @@ impl Login {
         let server = context.server;
         let mut cycles = LoginCycles::new(context, self.accounts, self.goal())?;
         cycles.run(self.in_flight, |started| Continue::until(started, self.accounts))?;
-        cycles.fleet.traffic.latency.clear();
-        cycles.fleet.binds.clear();
+        cycles.fleet.handler.latency.clear();
+        cycles.fleet.bind_latencies.clear();
         self.measure(cycles, server)
     }
 
@@ -61,8 +61,8 @@ impl Login {
         }
     }
 
-    fn measure(&self, mut cycles: LoginCycles<'_>, server: &Server) -> anyhow::Result<Report> {
-        let reached = cycles.fleet.reached;
+    fn measure(&self, mut cycles: LoginCycles<'_>, server: &ServerProcesses) -> anyhow::Result<Report> {
+        let ready_before = cycles.fleet.ready_count;
         let meter = Meter::start(server)?;
         let start = Instant::now();
         cycles.run(self.in_flight, |started| {
@@ -78,10 +78,10 @@ impl Login {
         Ok(Report {
             scenario: "login".to_owned(),
             unit: Some("login"),
-            count: (cycles.fleet.reached - reached) as u64,
+            count: (cycles.fleet.ready_count - ready_before) as u64,
 
-            latency: cycles.fleet.traffic.latency.clone(),
-            binds: cycles.fleet.binds.clone(),
+            latency: cycles.fleet.handler.latency.clone(),
+            bind_latencies: cycles.fleet.bind_latencies.clone(),
             ..meter.stop()?
         })
     }

@@ -1,13 +1,13 @@
 //! Short-lived sessions that disconnect as soon as they reach their `Goal`, the last login step to perform.
 
-use super::{IN_FLIGHT, RunContext, TIMEOUT, ensure_no_failure};
-use crate::client::{Fleet, Goal, Sessions, Traffic};
+use super::{RunContext, SETUP_CONCURRENCY, TIMEOUT, ensure_no_failure};
+use crate::client::{Fleet, Goal, SessionHandler, Sessions};
 use crate::histogram::Histogram;
-use crate::wire::{Hub, Writers};
+use crate::wire::{EventLoop, Writers};
 use anyhow::bail;
 use std::time::{Duration, Instant};
 
-/// A [`Traffic`] that closes each session when it is ready.
+/// A [`SessionHandler`] that closes each session when it is ready.
 #[derive(Debug, Default)]
 pub(super) struct CloseWhenReady {
     /// Per account, the start time of its open session, if any.
@@ -16,7 +16,7 @@ pub(super) struct CloseWhenReady {
     pub(super) latency: Histogram,
 }
 
-impl Traffic for CloseWhenReady {
+impl SessionHandler for CloseWhenReady {
     fn on_ready(&mut self, account: usize, sessions: &mut Sessions, out: &mut Writers) {
         if let Some(started_at) = self.started_at[account] {
             self.latency.record_time(started_at.elapsed());
@@ -24,7 +24,7 @@ impl Traffic for CloseWhenReady {
         sessions.close(account, out);
     }
 
-    fn on_closed(&mut self, account: usize, _reached: bool) {
+    fn on_closed(&mut self, account: usize, _was_ready: bool) {
         self.started_at[account] = None;
     }
 }
@@ -49,25 +49,25 @@ impl Continue {
 
 /// Cycles through a fixed set of accounts, logging each one in and out.
 pub(super) struct LoginCycles<'a> {
-    hub: Hub,
+    event_loop: EventLoop,
     pub(super) fleet: Fleet<'a, CloseWhenReady>,
     goal: Goal,
     accounts: usize,
-    started: usize,
+    started_count: usize,
 }
 
 impl<'a> LoginCycles<'a> {
     pub(super) fn new(context: &'a mut RunContext<'_>, accounts: usize, goal: Goal) -> anyhow::Result<Self> {
-        let traffic = CloseWhenReady {
+        let handler = CloseWhenReady {
             started_at: vec![None; accounts],
             latency: Histogram::default(),
         };
         Ok(Self {
-            hub: Hub::new()?,
-            fleet: Fleet::new(context.target, context.keys, accounts, 1, traffic)?,
+            event_loop: EventLoop::new()?,
+            fleet: Fleet::new(context.target, context.keys, accounts, 1, handler)?,
             goal,
             accounts,
-            started: 0,
+            started_count: 0,
         })
     }
 
@@ -80,25 +80,29 @@ impl<'a> LoginCycles<'a> {
         in_flight: usize,
         mut should_continue: impl FnMut(usize) -> Continue,
     ) -> anyhow::Result<()> {
-        let first = self.started;
+        let first = self.started_count;
         let mut last_progress = Instant::now();
         let mut is_done = false;
-        while !is_done || self.fleet.ended < self.started {
-            while !is_done && self.started - self.fleet.ended < in_flight {
-                match should_continue(self.started - first) {
+        while !is_done || self.fleet.closed_count < self.started_count {
+            while !is_done && self.started_count - self.fleet.closed_count < in_flight {
+                match should_continue(self.started_count - first) {
                     Continue::Yes if self.is_next_free() => self.start_next()?,
                     Continue::Yes | Continue::NotYet => break,
                     Continue::No => is_done = true,
                 }
             }
-            let before = self.fleet.ended;
-            self.hub.run_once(&mut self.fleet, Some(Duration::from_millis(1)))?;
+            let before = self.fleet.closed_count;
+            self.event_loop
+                .run_once(&mut self.fleet, Some(Duration::from_millis(1)))?;
             ensure_no_failure(&self.fleet.failures)?;
-            if self.fleet.ended != before {
+            if self.fleet.closed_count != before {
                 last_progress = Instant::now();
             }
             if last_progress.elapsed() > TIMEOUT {
-                bail!("timed out waiting for {} sessions to finish", self.started - before);
+                bail!(
+                    "timed out waiting for {} sessions to finish",
+                    self.started_count - before
+                );
             }
         }
         Ok(())
@@ -106,19 +110,19 @@ impl<'a> LoginCycles<'a> {
 
     /// Returns whether the next account has no open session.
     fn is_next_free(&self) -> bool {
-        self.fleet.traffic.started_at[self.started % self.accounts].is_none()
+        self.fleet.handler.started_at[self.started_count % self.accounts].is_none()
     }
 
     fn start_next(&mut self) -> anyhow::Result<()> {
-        let account = self.started % self.accounts;
-        self.fleet.traffic.started_at[account] = Some(Instant::now());
-        self.fleet.connect(&mut self.hub, account, self.goal)?;
-        self.started += 1;
+        let account = self.started_count % self.accounts;
+        self.fleet.handler.started_at[account] = Some(Instant::now());
+        self.fleet.connect(&mut self.event_loop, account, self.goal)?;
+        self.started_count += 1;
         Ok(())
     }
 }
 
 /// Logs every account in and out once.
 pub(super) fn log_in_each_once(context: &mut RunContext<'_>, accounts: usize, goal: Goal) -> anyhow::Result<()> {
-    LoginCycles::new(context, accounts, goal)?.run(IN_FLIGHT, |started| Continue::until(started, accounts))
+    LoginCycles::new(context, accounts, goal)?.run(SETUP_CONCURRENCY, |started| Continue::until(started, accounts))
 }

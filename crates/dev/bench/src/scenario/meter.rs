@@ -1,13 +1,13 @@
 //! Measures the resources that the server and the load generator use over an interval.
 
-use crate::process::{Server, own_cpu};
+use crate::process::{ServerProcesses, own_cpu};
 use crate::report::Report;
 use std::time::{Duration, Instant};
 
 /// Resource counters captured at the start of a measurement.
 #[derive(Debug)]
 pub(super) struct Meter<'a> {
-    server: &'a Server,
+    server: &'a ServerProcesses,
     cpu: Vec<Duration>,
     database_cpu: Option<Duration>,
     wake_ups: Option<u64>,
@@ -16,7 +16,7 @@ pub(super) struct Meter<'a> {
 }
 
 impl<'a> Meter<'a> {
-    pub(super) fn start(server: &'a Server) -> anyhow::Result<Self> {
+    pub(super) fn start(server: &'a ServerProcesses) -> anyhow::Result<Self> {
         Ok(Self {
             server,
             cpu: server.cpu_per_process()?,

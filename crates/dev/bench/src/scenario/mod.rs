@@ -9,16 +9,16 @@ mod meter;
 pub mod room;
 mod send_timer;
 
-use crate::client::{Failures, Fleet, Goal, Target, Traffic};
-use crate::process::Server;
+use crate::client::{Failures, Fleet, Goal, SessionHandler, Target};
+use crate::process::ServerProcesses;
 use crate::report::Report;
 use crate::scram::client::KeyCache;
-use crate::wire::Hub;
+use crate::wire::EventLoop;
 use anyhow::{Context as _, bail};
 use std::time::{Duration, Instant};
 
 /// Number of concurrent logins during scenario setup.
-const IN_FLIGHT: usize = 32;
+const SETUP_CONCURRENCY: usize = 32;
 /// Maximum time to wait for the server to make progress.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for closing all sessions.
@@ -79,7 +79,7 @@ pub struct RunContext<'a> {
     /// Connection and login parameters.
     pub target: &'a Target,
     /// The processes whose resource usage is measured.
-    pub server: &'a Server,
+    pub server: &'a ServerProcesses,
     /// Cache of derived SCRAM keys.
     pub keys: &'a mut KeyCache,
 }
@@ -90,37 +90,44 @@ pub fn register(context: &mut RunContext<'_>, accounts: usize) -> anyhow::Result
 }
 
 /// Logs in accounts `0..accounts`, a few at a time, skipping those already logged in.
-pub(crate) fn log_in_all<T: Traffic>(
-    hub: &mut Hub,
+pub(crate) fn log_in_all<T: SessionHandler>(
+    event_loop: &mut EventLoop,
     fleet: &mut Fleet<'_, T>,
     accounts: usize,
     goal: Goal,
 ) -> anyhow::Result<()> {
-    let mut started = fleet.reached;
+    let mut started = fleet.ready_count;
     let mut last_progress = Instant::now();
-    while fleet.reached < accounts {
-        while started < accounts && started - fleet.reached < IN_FLIGHT {
-            fleet.connect(hub, started, goal)?;
+    while fleet.ready_count < accounts {
+        while started < accounts && started - fleet.ready_count < SETUP_CONCURRENCY {
+            fleet.connect(event_loop, started, goal)?;
             started += 1;
         }
-        let before = fleet.reached;
-        hub.run_once(fleet, Some(Duration::from_millis(100)))?;
+        let before = fleet.ready_count;
+        event_loop.run_once(fleet, Some(Duration::from_millis(100)))?;
         ensure_no_failure(&fleet.failures)?;
-        if fleet.reached != before {
+        if fleet.ready_count != before {
             last_progress = Instant::now();
         }
         if last_progress.elapsed() > TIMEOUT {
-            bail!("timed out with only {} of {accounts} sessions logged in", fleet.reached);
+            bail!(
+                "timed out with only {} of {accounts} sessions logged in",
+                fleet.ready_count
+            );
         }
     }
     Ok(())
 }
 
 /// Drives the event loop for `duration`.
-pub(crate) fn run_for<T: Traffic>(hub: &mut Hub, fleet: &mut Fleet<'_, T>, duration: Duration) -> anyhow::Result<()> {
+pub(crate) fn run_for<T: SessionHandler>(
+    event_loop: &mut EventLoop,
+    fleet: &mut Fleet<'_, T>,
+    duration: Duration,
+) -> anyhow::Result<()> {
     let deadline = Instant::now() + duration;
     while let Some(remaining) = deadline.checked_duration_since(Instant::now()) {
-        hub.run_once(fleet, Some(remaining))?;
+        event_loop.run_once(fleet, Some(remaining))?;
         if remaining.is_zero() {
             break;
         }
@@ -129,15 +136,19 @@ pub(crate) fn run_for<T: Traffic>(hub: &mut Hub, fleet: &mut Fleet<'_, T>, durat
 }
 
 /// Closes all streams gracefully so that the server's cleanup does not spill into the next scenario.
-pub(crate) fn close_all<T: Traffic>(hub: &mut Hub, fleet: &mut Fleet<'_, T>, accounts: usize) -> anyhow::Result<()> {
-    fleet.run_action(hub, |_, sessions, out| {
+pub(crate) fn close_all<T: SessionHandler>(
+    event_loop: &mut EventLoop,
+    fleet: &mut Fleet<'_, T>,
+    accounts: usize,
+) -> anyhow::Result<()> {
+    fleet.run_action(event_loop, |_, sessions, out| {
         for account in 0..accounts {
             sessions.close(account, out);
         }
     });
     let deadline = Instant::now() + CLOSE_TIMEOUT;
-    while hub.connections() > 0 && Instant::now() < deadline {
-        hub.run_once(fleet, Some(Duration::from_millis(50)))?;
+    while event_loop.connections() > 0 && Instant::now() < deadline {
+        event_loop.run_once(fleet, Some(Duration::from_millis(50)))?;
     }
     Ok(())
 }

@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use crate::wire::Hub;
+use crate::wire::EventLoop;
 
 /// Shortest timer interval. Messages that are due within one interval are sent together.
-const INTERVAL_MIN: Duration = Duration::from_micros(100);
+const MIN_INTERVAL: Duration = Duration::from_micros(100);
 
 /// An open-loop pacer that spaces messages evenly, regardless of how fast the server responds.
 #[derive(Debug)]
@@ -18,10 +18,10 @@ pub(super) struct SendTimer {
 
 impl SendTimer {
     /// Starts the timer, which wakes the event loop.
-    pub(super) fn start(hub: &mut Hub, per_second: u32) -> anyhow::Result<Self> {
-        let interval = (Duration::from_secs(1) / per_second).max(INTERVAL_MIN);
+    pub(super) fn start(event_loop: &mut EventLoop, per_second: u32) -> anyhow::Result<Self> {
+        let interval = (Duration::from_secs(1) / per_second).max(MIN_INTERVAL);
         Ok(Self {
-            ticker: Ticker::start(hub, interval)?,
+            ticker: Ticker::start(event_loop, interval)?,
             started: Instant::now(),
             per_second,
             sent: 0,
@@ -29,7 +29,7 @@ impl SendTimer {
     }
 
     /// Returns the number of messages that have become due since the last call.
-    pub(super) fn due(&mut self) -> u64 {
+    pub(super) fn take_due(&mut self) -> u64 {
         self.ticker.rearm();
         let nanos = self.started.elapsed().as_nanos() * u128::from(self.per_second);
         let due = u64::try_from(nanos / 1_000_000_000).unwrap_or(u64::MAX);
@@ -46,7 +46,7 @@ struct Ticker(nix::sys::timerfd::TimerFd);
 
 #[cfg(target_os = "linux")]
 impl Ticker {
-    fn start(hub: &mut Hub, interval: Duration) -> anyhow::Result<Self> {
+    fn start(event_loop: &mut EventLoop, interval: Duration) -> anyhow::Result<Self> {
         use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
         use std::os::fd::{AsFd, AsRawFd};
 
@@ -55,7 +55,7 @@ impl Ticker {
             TimerFlags::TFD_NONBLOCK | TimerFlags::TFD_CLOEXEC,
         )?;
         timer.set(Expiration::Interval(interval.into()), TimerSetTimeFlags::empty())?;
-        hub.watch(&mut mio::unix::SourceFd(&timer.as_fd().as_raw_fd()), 1)?;
+        event_loop.watch(&mut mio::unix::SourceFd(&timer.as_fd().as_raw_fd()), 1)?;
         Ok(Self(timer))
     }
 
@@ -72,7 +72,7 @@ enum Ticker {}
 
 #[cfg(not(target_os = "linux"))]
 impl Ticker {
-    fn start(_event_loop: &mut Hub, _interval: Duration) -> anyhow::Result<Self> {
+    fn start(_event_loop: &mut EventLoop, _interval: Duration) -> anyhow::Result<Self> {
         anyhow::bail!("fixed-rate sending requires Linux")
     }
 

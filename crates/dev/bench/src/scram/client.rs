@@ -34,7 +34,7 @@ pub struct ChallengeResponse {
     /// The `client-final-message` to send.
     pub message: String,
     /// The `server-final-message` that proves the server knows the password.
-    pub expected: String,
+    pub expected_server_final: String,
 }
 
 impl Exchange {
@@ -49,7 +49,7 @@ impl Exchange {
 
     /// Returns the `client-first-message`, without channel binding.
     #[must_use]
-    pub fn first(&self) -> String {
+    pub fn client_first(&self) -> String {
         format!("n,,{}", self.first_bare)
     }
 
@@ -61,10 +61,10 @@ impl Exchange {
         let keys = cache.keys(self.hash, password, salt, iterations);
         let without_proof = format!("c=biws,r={nonce}");
         let auth_message = format!("{},{challenge},{without_proof}", self.first_bare);
-        let proof = keys.mask(&keys.client, auth_message.as_bytes());
+        let proof = keys.mask(&keys.client_key, auth_message.as_bytes());
         Some(ChallengeResponse {
             message: format!("{without_proof},p={}", encode(&proof)),
-            expected: format!("v={}", encode(&keys.verifier(auth_message.as_bytes()))),
+            expected_server_final: format!("v={}", encode(&keys.server_signature(auth_message.as_bytes()))),
         })
     }
 }
@@ -73,14 +73,14 @@ impl Exchange {
 mod tests {
     use super::*;
 
-    fn check(hash: Hash, nonce: &str, challenge: &str, last: &str, verifier: &str) {
+    fn check(hash: Hash, nonce: &str, challenge: &str, client_final: &str, verifier: &str) {
         let exchange = Exchange::new(hash, "user", nonce);
-        assert_eq!(exchange.first(), format!("n,,n=user,r={nonce}"));
+        assert_eq!(exchange.client_first(), format!("n,,n=user,r={nonce}"));
         let response = exchange
             .respond(challenge, "pencil", &mut KeyCache::default())
             .expect("challenge should be valid");
-        assert_eq!(response.message, last);
-        assert_eq!(response.expected, verifier);
+        assert_eq!(response.message, client_final);
+        assert_eq!(response.expected_server_final, verifier);
     }
 
     #[test]

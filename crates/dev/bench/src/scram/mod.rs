@@ -12,9 +12,9 @@ pub use hash::Hash;
 #[derive(Debug)]
 pub struct Keys {
     hash: Hash,
-    client: Vec<u8>,
-    stored: Vec<u8>,
-    server: Vec<u8>,
+    client_key: Vec<u8>,
+    stored_key: Vec<u8>,
+    server_key: Vec<u8>,
 }
 
 impl Keys {
@@ -22,23 +22,23 @@ impl Keys {
     #[must_use]
     pub fn derive(hash: Hash, password: &[u8], salt: &[u8], iterations: u32) -> Self {
         let salted = hash.salted_password(password, salt, iterations);
-        let client = hash.sign(&salted, b"Client Key");
+        let client_key = hash.sign(&salted, b"Client Key");
         Self {
-            stored: hash.digest(&client),
-            server: hash.sign(&salted, b"Server Key"),
-            client,
+            stored_key: hash.digest(&client_key),
+            server_key: hash.sign(&salted, b"Server Key"),
+            client_key,
             hash,
         }
     }
 
     /// XORs `key` with `ClientSignature`, which turns `ClientKey` into `ClientProof` and vice versa.
     fn mask(&self, key: &[u8], auth_message: &[u8]) -> Vec<u8> {
-        let signature = self.hash.sign(&self.stored, auth_message);
+        let signature = self.hash.sign(&self.stored_key, auth_message);
         key.iter().zip(signature).map(|(k, s)| k ^ s).collect()
     }
 
     /// Computes `ServerSignature`.
-    fn verifier(&self, auth_message: &[u8]) -> Vec<u8> {
-        self.hash.sign(&self.server, auth_message)
+    fn server_signature(&self, auth_message: &[u8]) -> Vec<u8> {
+        self.hash.sign(&self.server_key, auth_message)
     }
 }

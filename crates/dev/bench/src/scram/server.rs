@@ -35,8 +35,8 @@ impl Password {
                 "\"{name}\":{{\"salt\":\"{}\",\"iterations\":{ITERATIONS},\
                  \"stored_key\":\"{}\",\"server_key\":\"{}\"}}",
                 self.salt,
-                encode(&keys.stored),
-                encode(&keys.server)
+                encode(&keys.stored_key),
+                encode(&keys.server_key)
             )
         };
         format!(
@@ -68,8 +68,8 @@ pub struct Exchange {
 impl Exchange {
     /// Parses the `client-first-message`. `nonce` is the server's part of the nonce.
     #[must_use]
-    pub fn new(hash: Hash, first: &str, nonce: &str, password: &Password) -> Option<Self> {
-        let bare = first.splitn(3, ',').nth(2)?;
+    pub fn new(hash: Hash, client_first: &str, nonce: &str, password: &Password) -> Option<Self> {
+        let bare = client_first.splitn(3, ',').nth(2)?;
         let user = field(bare, 'n')?.to_owned();
         let client_nonce = field(bare, 'r')?;
         let salt = &password.salt;
@@ -91,16 +91,16 @@ impl Exchange {
     /// Verifies the `client-final-message`. Returns the username and the `server-final-message`, or `None` if the proof
     /// is invalid.
     #[must_use]
-    pub fn finish(self, last: &str, password: &Password) -> Option<(String, String)> {
+    pub fn finish(self, client_final: &str, password: &Password) -> Option<(String, String)> {
         let keys = password.keys(self.hash);
-        let without_proof = &last[..last.rfind(",p=")?];
+        let without_proof = &client_final[..client_final.rfind(",p=")?];
         let auth_message = format!("{},{without_proof}", self.transcript);
-        let proof = decode(field(last, 'p')?)?;
+        let proof = decode(field(client_final, 'p')?)?;
         let client_key = keys.mask(&proof, auth_message.as_bytes());
-        if keys.hash.digest(&client_key) != keys.stored {
+        if keys.hash.digest(&client_key) != keys.stored_key {
             return None;
         }
-        let verifier = encode(&keys.verifier(auth_message.as_bytes()));
+        let verifier = encode(&keys.server_signature(auth_message.as_bytes()));
         Some((self.user, format!("v={verifier}")))
     }
 }
@@ -110,14 +110,14 @@ mod tests {
     use super::*;
     use crate::scram::client;
 
-    fn log_in(hash: Hash, typed: &str) -> Option<(String, bool)> {
+    fn log_in(hash: Hash, client_password: &str) -> Option<(String, bool)> {
         let password = Password::new("pencil");
         let client = client::Exchange::new(hash, "juliet", "abc");
-        let server = Exchange::new(hash, &client.first(), "xyz", &password)?;
+        let server = Exchange::new(hash, &client.client_first(), "xyz", &password)?;
         let mut cache = client::KeyCache::default();
-        let response = client.respond(server.challenge(), typed, &mut cache)?;
-        let (user, last) = server.finish(&response.message, &password)?;
-        Some((user, last == response.expected))
+        let response = client.respond(server.challenge(), client_password, &mut cache)?;
+        let (user, server_final) = server.finish(&response.message, &password)?;
+        Some((user, server_final == response.expected_server_final))
     }
 
     #[test]

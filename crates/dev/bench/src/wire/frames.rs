@@ -11,7 +11,7 @@ const MASKED: u8 = 0x80;
 /// The load generator's masking key. An all-zero key is a no-op, so both sides can skip masking.
 const MASK: [u8; 4] = [0; 4];
 /// Maximum header size: two fixed bytes, a 64-bit length and a masking key.
-const HEADER_MAX: usize = 14;
+const MAX_HEADER: usize = 14;
 
 /// The side of the connection that sends a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub enum Side {
 /// out.
 #[derive(Debug, Default)]
 pub(super) struct FrameReader {
-    header: [u8; HEADER_MAX],
+    header: [u8; MAX_HEADER],
     /// Header bytes received so far.
     header_len: usize,
     /// Payload bytes left in the current frame.
@@ -82,32 +82,32 @@ fn payload_length(header: &[u8]) -> Option<usize> {
 /// Writes each stream item as a text frame, adding the namespace declarations that make it a standalone document.
 pub(super) fn write(stream: &[u8], sender: Side, frames: &mut Vec<u8>) {
     let mut rest = stream;
-    while let Some(length) = scan::item(rest) {
+    while let Some(length) = scan::item_len(rest) {
         let (item, after) = rest.split_at(length);
         rest = after;
         match item {
-            _ if item.starts_with(b"<stream:stream") => frame(&[open(item).as_slice()], sender, frames),
+            _ if item.starts_with(b"<stream:stream") => write_frame(&[open_element(item).as_slice()], sender, frames),
             _ if item.starts_with(b"<stream:") => {
                 let declaration = b" xmlns:stream='http://etherx.jabber.org/streams'";
-                frame_with_namespace(item, declaration, sender, frames);
+                write_frame_with_namespace(item, declaration, sender, frames);
             }
             [b'<', b'/', ..] => {
                 let close = b"<close xmlns='urn:ietf:params:xml:ns:xmpp-framing'/>";
-                frame(&[close.as_slice()], sender, frames);
+                write_frame(&[close.as_slice()], sender, frames);
             }
             [b'<', b'm' | b'i' | b'p', ..] if scan::attribute(item, b"xmlns").is_none() => {
-                frame_with_namespace(item, b" xmlns='jabber:client'", sender, frames);
+                write_frame_with_namespace(item, b" xmlns='jabber:client'", sender, frames);
             }
             // Drop the XML declaration and whitespace.
             [b'<', b'?', ..] => {}
-            [b'<', ..] => frame(&[item], sender, frames),
+            [b'<', ..] => write_frame(&[item], sender, frames),
             _ => {}
         }
     }
 }
 
 /// Converts a stream header to an `<open/>` element (RFC 7395 §3.4).
-fn open(header: &[u8]) -> Vec<u8> {
+fn open_element(header: &[u8]) -> Vec<u8> {
     let mut open = b"<open xmlns='urn:ietf:params:xml:ns:xmpp-framing' version='1.0'".to_vec();
     for name in ["to", "id"] {
         if let Some(value) = scan::attribute(header, name.as_bytes()) {
@@ -121,12 +121,12 @@ fn open(header: &[u8]) -> Vec<u8> {
 }
 
 /// Frames an element, inserting a namespace declaration after its tag name.
-fn frame_with_namespace(element: &[u8], declaration: &[u8], sender: Side, frames: &mut Vec<u8>) {
+fn write_frame_with_namespace(element: &[u8], declaration: &[u8], sender: Side, frames: &mut Vec<u8>) {
     let end = memchr3(b' ', b'/', b'>', element).unwrap_or(element.len());
-    frame(&[&element[..end], declaration, &element[end..]], sender, frames);
+    write_frame(&[&element[..end], declaration, &element[end..]], sender, frames);
 }
 
-fn frame(parts: &[&[u8]], sender: Side, frames: &mut Vec<u8>) {
+fn write_frame(parts: &[&[u8]], sender: Side, frames: &mut Vec<u8>) {
     let length: usize = parts.iter().map(|part| part.len()).sum();
     let masked = if sender == Side::Client { MASKED } else { 0 };
     frames.push(TEXT);

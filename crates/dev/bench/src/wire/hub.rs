@@ -16,7 +16,7 @@ use std::time::Duration;
 /// Maximum bytes per read from a socket.
 const INPUT_LENGTH: usize = 256 << 10;
 /// Maximum number of events per round.
-const EVENTS: usize = 1024;
+const MAX_EVENTS: usize = 1024;
 /// First mio token used for listeners. All tokens below it are connection slots.
 const FIRST_LISTENER_TOKEN: usize = usize::MAX / 2;
 /// The highest tokens are reserved for timers and wakers.
@@ -24,7 +24,7 @@ const FIRST_SOURCE_TOKEN: usize = usize::MAX - 16;
 
 /// The action to take on a connection after a callback returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Next {
+pub enum NextAction {
     /// Keep reading.
     Continue,
     /// Flush pending output, then start TLS.
@@ -35,33 +35,33 @@ pub enum Next {
     Close,
 }
 
-/// Callbacks for [`Hub`] events.
+/// Callbacks for [`EventLoop`] events.
 pub trait Handler {
     /// Called when a connection is established. `listener` is the index of the accepting listener, or `None` for
-    /// connections from [`Hub::connect`].
-    fn on_connected(&mut self, slot: usize, listener: Option<usize>, out: &mut Writers) -> Next;
+    /// connections from [`EventLoop::connect`].
+    fn on_connected(&mut self, slot: usize, listener: Option<usize>, out: &mut Writers) -> NextAction;
 
-    /// Creates the connection's TLS state in response to [`Next::StartTls`].
-    fn tls(&mut self, slot: usize) -> Result<Tls, rustls::Error>;
+    /// Creates the connection's TLS state in response to [`NextAction::StartTls`].
+    fn create_tls(&mut self, slot: usize) -> Result<Tls, rustls::Error>;
 
     /// Called when the TLS handshake completes.
     fn on_tls_established(&mut self, slot: usize, out: &mut Writers);
 
-    /// Called once [`Next::StartWebSocket`] has taken effect.
+    /// Called once [`NextAction::StartWebSocket`] has taken effect.
     fn on_websocket_started(&mut self, _slot: usize, _out: &mut Writers) {}
 
     /// Called for each stream header, top-level element or run of whitespace.
-    fn on_item(&mut self, slot: usize, item: &[u8], out: &mut Writers) -> Next;
+    fn on_item(&mut self, slot: usize, item: &[u8], out: &mut Writers) -> NextAction;
 
     /// Called after a connection closes. Its slot may then be reused.
     fn on_closed(&mut self, slot: usize, out: &mut Writers);
 
-    /// Called when a source registered with [`Hub::watch`] becomes ready, with the ID it was registered under.
-    fn on_wake(&mut self, _number: usize, _out: &mut Writers) {}
+    /// Called when a source registered with [`EventLoop::watch`] becomes ready, with the ID it was registered under.
+    fn on_wake(&mut self, _source_id: usize, _out: &mut Writers) {}
 }
 
 /// An event loop that owns all of a thread's connections, each identified by a slot index.
-pub struct Hub {
+pub struct EventLoop {
     poll: Poll,
     events: Option<Events>,
     listeners: Vec<TcpListener>,
@@ -71,12 +71,12 @@ pub struct Hub {
     output: Scratch,
 }
 
-impl Hub {
+impl EventLoop {
     /// Creates an event loop with no listeners or connections.
     pub fn new() -> io::Result<Self> {
         Ok(Self {
             poll: Poll::new()?,
-            events: Some(Events::with_capacity(EVENTS)),
+            events: Some(Events::with_capacity(MAX_EVENTS)),
             listeners: Vec::new(),
             readers: Slab::new(),
             writers: Writers::default(),
@@ -87,24 +87,24 @@ impl Hub {
 
     /// Starts accepting connections on `listener` and returns its index.
     pub fn listen(&mut self, mut listener: TcpListener) -> io::Result<usize> {
-        let number = self.listeners.len();
-        let token = Token(FIRST_LISTENER_TOKEN + number);
+        let index = self.listeners.len();
+        let token = Token(FIRST_LISTENER_TOKEN + index);
         self.poll
             .registry()
             .register(&mut listener, token, Interest::READABLE)?;
         self.listeners.push(listener);
-        Ok(number)
+        Ok(index)
     }
 
-    /// Registers an additional event source, such as a timer. `number` must be less than 16.
-    pub fn watch(&mut self, source: &mut impl Source, number: usize) -> io::Result<()> {
-        let token = Token(FIRST_SOURCE_TOKEN + number);
+    /// Registers an additional event source, such as a timer. `source_id` must be less than 16.
+    pub fn watch(&mut self, source: &mut impl Source, source_id: usize) -> io::Result<()> {
+        let token = Token(FIRST_SOURCE_TOKEN + source_id);
         self.poll.registry().register(source, token, Interest::READABLE)
     }
 
     /// Creates a handle that wakes the event loop from another thread.
-    pub fn waker(&self, number: usize) -> io::Result<Waker> {
-        Waker::new(self.poll.registry(), Token(FIRST_SOURCE_TOKEN + number))
+    pub fn waker(&self, source_id: usize) -> io::Result<Waker> {
+        Waker::new(self.poll.registry(), Token(FIRST_SOURCE_TOKEN + source_id))
     }
 
     /// Registers a socket that is still connecting and returns its slot.
@@ -133,15 +133,15 @@ impl Hub {
     pub fn run_once(&mut self, handler: &mut impl Handler, timeout: Option<Duration>) -> io::Result<()> {
         self.flush(handler);
         let mut events = self.events.take().expect("event loop is not reentrant");
-        let polled = self.poll.poll(&mut events, timeout);
+        let poll_result = self.poll.poll(&mut events, timeout);
         for event in &events {
             match event.token().0 {
                 slot if slot < FIRST_LISTENER_TOKEN => {
                     if event.is_writable() {
-                        self.writable(handler, slot);
+                        self.on_writable(handler, slot);
                     }
                     if event.is_readable() {
-                        self.readable(handler, slot);
+                        self.on_readable(handler, slot);
                     }
                 }
                 token if token < FIRST_SOURCE_TOKEN => self.accept(handler, token - FIRST_LISTENER_TOKEN),
@@ -150,9 +150,9 @@ impl Hub {
         }
         self.events = Some(events);
         self.flush(handler);
-        match polled {
+        match poll_result {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => Ok(()),
-            polled => polled,
+            poll_result => poll_result,
         }
     }
 
@@ -176,7 +176,7 @@ impl Hub {
         }
     }
 
-    fn writable(&mut self, handler: &mut impl Handler, slot: usize) {
+    fn on_writable(&mut self, handler: &mut impl Handler, slot: usize) {
         let Some(reader) = self.readers.get_mut(slot) else {
             return;
         };
@@ -198,7 +198,7 @@ impl Hub {
     }
 
     /// Reads all available data.
-    fn readable(&mut self, handler: &mut impl Handler, slot: usize) {
+    fn on_readable(&mut self, handler: &mut impl Handler, slot: usize) {
         loop {
             let Some(reader) = self.readers.get_mut(slot) else {
                 return;
@@ -229,32 +229,32 @@ impl Hub {
             self.writers.mark_dirty(slot);
         }
         let reader = &mut self.readers[slot];
-        if reader.secured || reader.tls.as_ref().is_none_or(Tls::is_handshaking) {
+        if reader.is_tls_established || reader.tls.as_ref().is_none_or(Tls::is_handshaking) {
             return;
         }
-        reader.secured = true;
+        reader.is_tls_established = true;
         handler.on_tls_established(slot, &mut self.writers);
     }
 
-    fn apply_next(&mut self, handler: &mut impl Handler, slot: usize, next: Next) {
+    fn apply_next(&mut self, handler: &mut impl Handler, slot: usize, next: NextAction) {
         match next {
-            Next::Continue => {}
-            Next::Close => self.writers.close(slot),
-            Next::StartWebSocket(sender) => {
+            NextAction::Continue => {}
+            NextAction::Close => self.writers.close(slot),
+            NextAction::StartWebSocket(sender) => {
                 self.flush_one(handler, slot);
                 let Some(reader) = self.readers.get_mut(slot) else {
                     return;
                 };
                 reader.start_frames();
-                self.writers.get(slot).frames = Some(sender);
+                self.writers.get(slot).websocket_side = Some(sender);
                 handler.on_websocket_started(slot, &mut self.writers);
             }
-            Next::StartTls => {
+            NextAction::StartTls => {
                 self.flush_one(handler, slot);
                 let Some(reader) = self.readers.get_mut(slot) else {
                     return;
                 };
-                match handler.tls(slot) {
+                match handler.create_tls(slot) {
                     Ok(tls) => {
                         reader.start_tls(tls);
                         // The client sends the first TLS message.

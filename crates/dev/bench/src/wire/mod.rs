@@ -1,6 +1,6 @@
 //! A single-threaded event loop, shared by the relay and the load generator.
 //!
-//! In each round, the [`Hub`] polls for events, reads from every ready socket, passes each stanza to the handler, and
+//! In each round, the [`EventLoop`] polls for events, reads from every ready socket, passes each stanza to the handler, and
 //! finally writes once to every socket with pending output. There are no tasks, channels or locks.
 
 mod frames;
@@ -11,5 +11,5 @@ pub mod tls;
 mod writer;
 
 pub use frames::Side;
-pub use hub::{Handler, Hub, Next};
+pub use hub::{EventLoop, Handler, NextAction};
 pub use writer::Writers;

@@ -1,7 +1,7 @@
 //! Input side of a connection: reads from the socket, decrypts, and splits the stream into stanzas.
 
 use super::frames::FrameReader;
-use super::hub::Next;
+use super::hub::NextAction;
 use super::scratch::Scratch;
 use super::tls::Tls;
 use crate::scan;
@@ -17,11 +17,11 @@ pub(super) struct Reader {
     /// Whether the TCP connection is established.
     pub(super) connected: bool,
     /// Whether the handler has been notified that the TLS handshake completed.
-    pub(super) secured: bool,
+    pub(super) is_tls_established: bool,
     /// Buffered bytes of an incomplete TLS record.
-    record: Vec<u8>,
+    partial_record: Vec<u8>,
     /// Buffered bytes of an incomplete stanza.
-    stanza: Vec<u8>,
+    partial_stanza: Vec<u8>,
 }
 
 /// Outcome of one read.
@@ -43,79 +43,79 @@ impl Reader {
             tls,
             frames: None,
             connected,
-            secured: false,
-            record: Vec::new(),
-            stanza: Vec::new(),
+            is_tls_established: false,
+            partial_record: Vec::new(),
+            partial_stanza: Vec::new(),
         }
     }
 
     /// Performs one read into `input` and passes each complete item to `on_item`, stopping unless it returns
-    /// `Next::Continue`. TLS handshake messages are written to `output`.
+    /// `NextAction::Continue`. TLS handshake messages are written to `output`.
     pub(super) fn read(
         &mut self,
         input: &mut [u8],
         output: &mut Scratch,
-        mut on_item: impl FnMut(&[u8]) -> Next,
-    ) -> io::Result<(ReadOutcome, Next)> {
-        let buffered = self.record.len();
-        input[..buffered].copy_from_slice(&self.record);
+        mut on_item: impl FnMut(&[u8]) -> NextAction,
+    ) -> io::Result<(ReadOutcome, NextAction)> {
+        let buffered = self.partial_record.len();
+        input[..buffered].copy_from_slice(&self.partial_record);
         let bytes_read = match self.socket.read(&mut input[buffered..]) {
-            Ok(0) => return Ok((ReadOutcome::Eof, Next::Continue)),
+            Ok(0) => return Ok((ReadOutcome::Eof, NextAction::Continue)),
             Ok(bytes_read) => bytes_read,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                return Ok((ReadOutcome::WouldBlock, Next::Continue));
+                return Ok((ReadOutcome::WouldBlock, NextAction::Continue));
             }
             Err(error) => return Err(error),
         };
         let filled = buffered + bytes_read;
-        let mut read = if filled == input.len() {
+        let mut outcome = if filled == input.len() {
             ReadOutcome::BufferFull
         } else {
             ReadOutcome::Drained
         };
         let input = &mut input[..filled];
-        let stanza = &mut self.stanza;
+        let stanza = &mut self.partial_stanza;
         let frames = &mut self.frames;
-        let mut next = Next::Continue;
-        let mut plain = |bytes: &[u8]| {
-            let mut text = |bytes: &[u8]| {
-                if next == Next::Continue {
+        let mut next = NextAction::Continue;
+        let mut on_plaintext = |bytes: &[u8]| {
+            let mut on_text = |bytes: &[u8]| {
+                if next == NextAction::Continue {
                     next = split(stanza, bytes, &mut on_item);
                 }
             };
             match frames.as_mut() {
-                Some(frames) => frames.read(bytes, text),
-                None => text(bytes),
+                Some(frames) => frames.read(bytes, on_text),
+                None => on_text(bytes),
             }
         };
         match &mut self.tls {
-            None => plain(input),
+            None => on_plaintext(input),
             Some(tls) => {
-                let received = tls.receive(input, output, plain).map_err(io::Error::other)?;
+                let received = tls.receive(input, output, on_plaintext).map_err(io::Error::other)?;
                 if received.closed {
-                    read = ReadOutcome::Eof;
+                    outcome = ReadOutcome::Eof;
                 }
-                save_remainder(&mut self.record, &input[received.used..]);
+                save_remainder(&mut self.partial_record, &input[received.consumed..]);
             }
         }
-        Ok((read, next))
+        Ok((outcome, next))
     }
 
     /// Starts TLS, discarding any plaintext buffered before the handshake.
     pub(super) fn start_tls(&mut self, tls: Tls) {
-        self.stanza = Vec::new();
+        self.partial_stanza = Vec::new();
         self.tls = Some(tls);
     }
 
     /// Switches to WebSocket framing. No frames can be buffered yet, because the peer waits for us before sending any.
     pub(super) fn start_frames(&mut self) {
-        self.stanza = Vec::new();
+        self.partial_stanza = Vec::new();
         self.frames = Some(FrameReader::default());
     }
 }
 
 /// Splits `pending` followed by `bytes` into items, leaving any incomplete tail in `pending`.
-fn split(pending: &mut Vec<u8>, bytes: &[u8], on_item: &mut impl FnMut(&[u8]) -> Next) -> Next {
+fn split(pending: &mut Vec<u8>, bytes: &[u8], on_item: &mut impl FnMut(&[u8]) -> NextAction) -> NextAction {
     if pending.is_empty() {
         let (used, next) = dispatch_items(bytes, on_item);
         save_remainder(pending, &bytes[used..]);
@@ -128,16 +128,16 @@ fn split(pending: &mut Vec<u8>, bytes: &[u8], on_item: &mut impl FnMut(&[u8]) ->
     next
 }
 
-fn dispatch_items(bytes: &[u8], on_item: &mut impl FnMut(&[u8]) -> Next) -> (usize, Next) {
+fn dispatch_items(bytes: &[u8], on_item: &mut impl FnMut(&[u8]) -> NextAction) -> (usize, NextAction) {
     let mut used = 0;
-    while let Some(length) = scan::item(&bytes[used..]) {
+    while let Some(length) = scan::item_len(&bytes[used..]) {
         let next = on_item(&bytes[used..used + length]);
         used += length;
-        if next != Next::Continue {
+        if next != NextAction::Continue {
             return (used, next);
         }
     }
-    (used, Next::Continue)
+    (used, NextAction::Continue)
 }
 
 /// Stores `rest` for the next read. If it is empty, frees the buffer so that idle connections hold no memory.
@@ -165,7 +165,7 @@ mod tests {
             for chunk in stream.chunks(size) {
                 split(&mut pending, chunk, &mut |item| {
                     found.push(item.to_vec());
-                    Next::Continue
+                    NextAction::Continue
                 });
             }
             assert_eq!(found.len(), 5, "chunk size {size}");
@@ -179,8 +179,12 @@ mod tests {
         let mut found = 0;
         let next = split(&mut Vec::new(), b"<a/><b/><c/>", &mut |item| {
             found += 1;
-            if item == b"<b/>" { Next::Close } else { Next::Continue }
+            if item == b"<b/>" {
+                NextAction::Close
+            } else {
+                NextAction::Continue
+            }
         });
-        assert_eq!((found, next), (2, Next::Close));
+        assert_eq!((found, next), (2, NextAction::Close));
     }
 }

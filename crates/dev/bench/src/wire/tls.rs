@@ -23,9 +23,9 @@ pub enum Tls {
 }
 
 /// Result of processing input.
-pub(super) struct Received {
+pub(super) struct ReceiveOutcome {
     /// Bytes consumed. The remainder is an incomplete record.
-    pub(super) used: usize,
+    pub(super) consumed: usize,
     /// Whether the peer has closed the TLS connection.
     pub(super) closed: bool,
 }
@@ -50,36 +50,36 @@ impl Tls {
         }
     }
 
-    /// Decrypts `input`, passing application data to `plain` and writing handshake messages to `output`.
+    /// Decrypts `input`, passing application data to `on_plaintext` and writing handshake messages to `output`.
     pub(super) fn receive(
         &mut self,
         input: &mut [u8],
         output: &mut Scratch,
-        plain: impl FnMut(&[u8]),
-    ) -> Result<Received, rustls::Error> {
+        on_plaintext: impl FnMut(&[u8]),
+    ) -> Result<ReceiveOutcome, rustls::Error> {
         match self {
-            Self::Server(connection) => receive(connection.as_mut(), input, output, plain),
-            Self::Client(connection) => receive(connection.as_mut(), input, output, plain),
+            Self::Server(connection) => receive(connection.as_mut(), input, output, on_plaintext),
+            Self::Client(connection) => receive(connection.as_mut(), input, output, on_plaintext),
         }
     }
 
-    /// Writes any pending handshake messages to `output`, followed by the encryption of `plain`.
-    pub(super) fn send(&mut self, plain: &[u8], output: &mut Scratch) -> Result<(), rustls::Error> {
+    /// Writes any pending handshake messages to `output`, followed by the encryption of `plaintext`.
+    pub(super) fn send(&mut self, plaintext: &[u8], output: &mut Scratch) -> Result<(), rustls::Error> {
         match self {
-            Self::Server(connection) => send(connection.as_mut(), plain, output),
-            Self::Client(connection) => send(connection.as_mut(), plain, output),
+            Self::Server(connection) => send(connection.as_mut(), plaintext, output),
+            Self::Client(connection) => send(connection.as_mut(), plaintext, output),
         }
     }
 }
 
 /// Abstracts over client and server connections, since rustls has no shared trait for `process_tls_records`.
-trait Records {
+trait ProcessRecords {
     type Data;
 
     fn process<'c, 'i>(&'c mut self, input: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data>;
 }
 
-impl Records for UnbufferedServerConnection {
+impl ProcessRecords for UnbufferedServerConnection {
     type Data = ServerConnectionData;
 
     fn process<'c, 'i>(&'c mut self, input: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data> {
@@ -87,7 +87,7 @@ impl Records for UnbufferedServerConnection {
     }
 }
 
-impl Records for UnbufferedClientConnection {
+impl ProcessRecords for UnbufferedClientConnection {
     type Data = ClientConnectionData;
 
     fn process<'c, 'i>(&'c mut self, input: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data> {
@@ -95,22 +95,22 @@ impl Records for UnbufferedClientConnection {
     }
 }
 
-fn receive<R: Records>(
+fn receive<R: ProcessRecords>(
     records: &mut R,
     input: &mut [u8],
     output: &mut Scratch,
-    mut plain: impl FnMut(&[u8]),
-) -> Result<Received, rustls::Error> {
-    let mut used = 0;
+    mut on_plaintext: impl FnMut(&[u8]),
+) -> Result<ReceiveOutcome, rustls::Error> {
+    let mut consumed = 0;
     loop {
-        let UnbufferedStatus { mut discard, state } = records.process(&mut input[used..]);
+        let UnbufferedStatus { mut discard, state } = records.process(&mut input[consumed..]);
         // `None` if processing should continue; otherwise, whether the connection has been closed.
         let end_of_input = match state? {
             ConnectionState::ReadTraffic(mut traffic) => {
                 while let Some(record) = traffic.next_record() {
                     let record = record?;
                     discard += record.discard;
-                    plain(record.payload);
+                    on_plaintext(record.payload);
                 }
                 None
             }
@@ -125,14 +125,14 @@ fn receive<R: Records>(
             ConnectionState::PeerClosed | ConnectionState::Closed => Some(true),
             _ => Some(false),
         };
-        used += discard;
+        consumed += discard;
         if let Some(closed) = end_of_input {
-            return Ok(Received { used, closed });
+            return Ok(ReceiveOutcome { consumed, closed });
         }
     }
 }
 
-fn send<R: Records>(records: &mut R, plain: &[u8], output: &mut Scratch) -> Result<(), rustls::Error> {
+fn send<R: ProcessRecords>(records: &mut R, plaintext: &[u8], output: &mut Scratch) -> Result<(), rustls::Error> {
     loop {
         match records.process(&mut []).state? {
             ConnectionState::EncodeTlsData(mut handshake) => {
@@ -140,10 +140,10 @@ fn send<R: Records>(records: &mut R, plain: &[u8], output: &mut Scratch) -> Resu
             }
             ConnectionState::TransmitTlsData(transmit) => transmit.done(),
             ConnectionState::WriteTraffic(mut traffic) => {
-                let records = plain.len() / RECORD_LENGTH + 1;
-                let space = plain.len() + records * RECORD_OVERHEAD;
+                let records = plaintext.len() / RECORD_LENGTH + 1;
+                let space = plaintext.len() + records * RECORD_OVERHEAD;
                 return output
-                    .fill(space, |space| traffic.encrypt(plain, space))
+                    .fill(space, |space| traffic.encrypt(plaintext, space))
                     .map_err(|error| rustls::Error::General(format!("{error:?}")));
             }
             _ => return Ok(()),

@@ -17,7 +17,7 @@ pub(super) struct Writer {
     /// Whether the socket's send buffer is full.
     pub(super) is_blocked: bool,
     /// Our side of the WebSocket, or `None` if the connection is unframed.
-    pub(super) frames: Option<Side>,
+    pub(super) websocket_side: Option<Side>,
     pub(super) close_after_flush: bool,
     is_dirty: bool,
 }
@@ -36,7 +36,7 @@ pub struct Writers {
 
 impl Writers {
     /// Returns the output buffer for `slot`, which is flushed at the end of the round.
-    pub fn to(&mut self, slot: usize) -> &mut Vec<u8> {
+    pub fn outbox(&mut self, slot: usize) -> &mut Vec<u8> {
         self.mark_dirty(slot);
         let outbox = &mut self.by_slot[slot].outbox;
         if outbox.capacity() == 0
@@ -97,7 +97,7 @@ impl Writers {
         output: &mut Scratch,
     ) -> io::Result<()> {
         let writer = &mut self.by_slot[slot];
-        if let Some(sender) = writer.frames
+        if let Some(sender) = writer.websocket_side
             && !writer.outbox.is_empty()
         {
             self.framed.clear();

@@ -1,7 +1,7 @@
 //! Runs the room and file transfer scenarios against the relay. Checks correctness, not performance.
 
 use bench::client::{Accounts, Security, Target};
-use bench::process::Server;
+use bench::process::ServerProcesses;
 use bench::relay::Relay;
 use bench::report::Report;
 use bench::scenario::files::Files;
@@ -22,7 +22,7 @@ fn run_with_relay(scenario: &Scenario) -> anyhow::Result<Report> {
     let _running = relay.spawn().unwrap();
     scenario.run(&mut RunContext {
         target: &target,
-        server: &Server::default(),
+        server: &ServerProcesses::default(),
         keys: &mut KeyCache::default(),
     })
 }
@@ -43,9 +43,9 @@ fn occupants_receive_each_message_once() {
     assert!(deliveries.sent >= report.count && deliveries.sent.is_multiple_of(5));
     let anomalies = (deliveries.lost, deliveries.duplicated, deliveries.reordered);
     assert_eq!(anomalies, (0, 0, 0));
-    assert_eq!((report.sessions, report.failed), (10, 0));
+    assert_eq!((report.sessions, report.failed_sessions), (10, 0));
     let times = report.room.unwrap();
-    assert!(times.last_recipients.total() > 0 && times.joins.total() > 0);
+    assert!(times.last_recipient_latency.total() > 0 && times.joins.total() > 0);
     assert_eq!(times.joins.total(), times.leaves.total());
 }
 

@@ -2,8 +2,8 @@
 //! performance.
 
 use bench::client::{Accounts, Security, Target};
-use bench::process::Server;
-use bench::relay::{Relay, Running};
+use bench::process::ServerProcesses;
+use bench::relay::{Relay, RunningRelay};
 use bench::report::Report;
 use bench::scenario::chat::Chat;
 use bench::scenario::idle::Idle;
@@ -18,7 +18,7 @@ const TRANSPORTS: [Security; 4] = [
     Security::WebSocket,
 ];
 
-fn relay(security: Security) -> (Running, Target) {
+fn relay(security: Security) -> (RunningRelay, Target) {
     let any = "127.0.0.1:0".parse().unwrap();
     let relay = Relay::bind(any, any, "bench").unwrap();
     let address = match security {
@@ -39,7 +39,7 @@ fn run_scenario(target: &Target, scenario: &Scenario) -> anyhow::Result<Report> 
     let pid = i32::try_from(std::process::id()).unwrap();
     scenario.run(&mut RunContext {
         target,
-        server: &Server {
+        server: &ServerProcesses {
             pids: vec![pid],
             database: None,
         },
@@ -58,7 +58,7 @@ fn check_chat(security: Security, chat: &Chat) {
     assert_eq!((deliveries.lost, deliveries.duplicated), (0, 0), "{case}");
     assert_eq!((deliveries.reordered, deliveries.unacknowledged), (0, 0), "{case}");
     assert_eq!(report.sessions, if chat.carbons { 16 } else { 8 }, "{case}");
-    assert_eq!(report.failed, 0, "{case}");
+    assert_eq!(report.failed_sessions, 0, "{case}");
     assert!(report.cpu_per_op().unwrap() > 0.0, "{case}");
 }
 
@@ -155,7 +155,7 @@ fn idle_sessions_stay_connected() {
     };
     let report = run_scenario(&target, &Scenario::Idle(idle)).unwrap();
     assert_eq!(report.sessions, 20);
-    assert_eq!(report.failed, 0);
+    assert_eq!(report.failed_sessions, 0);
     assert!(report.bytes_per_session().is_some());
 }
 

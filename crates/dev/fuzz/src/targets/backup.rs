@@ -47,8 +47,8 @@ pub(crate) fn run(input: &[u8]) -> bool {
     });
     for entry in fs::read_dir(directory.path()).expect("failed to list the directory") {
         let name = entry.expect("failed to read a directory entry").file_name();
-        let is_known = ["backup", "database", "files"].iter().any(|known| name == *known);
-        assert!(is_known, "restore wrote unexpected file {name:?}");
+        let is_expected = ["backup", "database", "files"].iter().any(|expected| name == *expected);
+        assert!(is_expected, "restore wrote unexpected file {name:?}");
     }
     is_restored
 }
@@ -63,11 +63,11 @@ async fn restore(backup: &BackupFile, directory: &Path) -> bool {
         .expect("failed to seed the host");
     storage.close().await.expect("failed to close the database");
 
-    let restored = backup.restore_tables(&options, true).await;
+    let result = backup.restore_tables(&options, true).await;
     let storage = Storage::open(&options)
         .await
         .expect("failed to open the database after the restore");
-    let is_restored = if let Err(error) = restored {
+    let is_restored = if let Err(error) = result {
         let host = storage
             .hosts()
             .find(EXISTING_HOST)

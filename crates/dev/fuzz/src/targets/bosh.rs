@@ -13,7 +13,7 @@
 //! - Every request either gets a response or has its connection closed.
 //! - Response bodies are well-formed, and are sandboxed so that browsers run no scripts in them.
 
-use super::http::Web;
+use super::http::HttpFixture;
 use crate::{
     runtime::{self, Backoff},
     script::{self, find, substitute},
@@ -32,21 +32,21 @@ struct BoshClient {
 /// Returns whether a message was delivered.
 pub(crate) fn run(input: &[u8]) -> bool {
     runtime::run(async |time| {
-        let mut web = Web::start(time).await;
+        let mut fixture = HttpFixture::start(time).await;
         let mut client = BoshClient::default();
         for (command, argument) in script::steps(input) {
             match command {
-                "post" => client.post(&web, &argument),
+                "post" => client.post(&fixture, &argument),
                 "abort" if !client.pending.is_empty() => drop(client.pending.remove(0)),
                 "raw" => {
-                    let mut socket = web.connect();
+                    let mut socket = fixture.connect();
                     socket.send(&substitute(&argument, "$sid", &client.sid));
-                    web.settle().await;
+                    fixture.settle().await;
                     socket.close().await;
                 }
-                _ => web.step(command, &argument).await,
+                _ => fixture.step(command, &argument).await,
             }
-            web.settle().await;
+            fixture.settle().await;
             client.receive();
         }
         let mut backoff = Backoff::default();
@@ -56,13 +56,13 @@ pub(crate) fn run(input: &[u8]) -> bool {
         }
         // Let the session time out.
         runtime::wait(b"200").await;
-        web.settle().await;
-        web.has_delivered
+        fixture.settle().await;
+        fixture.has_delivered
     })
 }
 
 impl BoshClient {
-    fn post(&mut self, web: &Web, body: &[u8]) {
+    fn post(&mut self, fixture: &HttpFixture, body: &[u8]) {
         self.rid += u64::from(find(body, "$rid").is_some());
         let mut body = substitute(&substitute(body, "$sid", &self.sid), "$previd", &self.previd);
         for (name, rid) in [("$rid", self.rid), ("$same", self.rid), ("$ahead", self.rid + 2)] {
@@ -70,7 +70,7 @@ impl BoshClient {
         }
         let length = body.len();
         let head = format!("POST /http-bind HTTP/1.1\r\nConnection: close\r\nContent-Length: {length}\r\n");
-        self.pending.push(web.request(&head, &body));
+        self.pending.push(fixture.request(&head, &body));
     }
 
     fn receive(&mut self) {

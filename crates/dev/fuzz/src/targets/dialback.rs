@@ -26,14 +26,14 @@ use std::{
     sync::Arc,
 };
 
-use assembly::{Federation, Parts};
+use assembly::{S2sConfig, ServerParts};
 use protocol::{
     Element, Jid, MessageType, Stanza, ns,
     stream::{Frame, Limits, Tokenizer},
     xep::dialback::{Dialback, Outcome},
 };
 use s2s::{Route, SecretSource};
-use transport::{InvalidCertificate, ListenerSettings, TlsClient, TlsSettings, TrustAnchors};
+use transport::{InvalidCertificatePolicy, ListenerSettings, TlsClient, TlsSettings, TrustAnchors};
 
 use crate::{
     runtime::{self, settle},
@@ -76,9 +76,9 @@ struct Remotes {
 pub(crate) fn run(input: &[u8]) -> bool {
     runtime::run(async |time| {
         let mut remotes = Remotes::new();
-        let parts = Parts {
+        let parts = ServerParts {
             federation: Some(federation(&remotes)),
-            ..Parts::default()
+            ..ServerParts::default()
         };
         let server = Server::with_streams(time.open_database().await, parts).await;
         let listener = socket::listener(ListenerSettings::default());
@@ -109,7 +109,7 @@ pub(crate) fn run(input: &[u8]) -> bool {
     })
 }
 
-fn federation(remotes: &Remotes) -> Federation {
+fn federation(remotes: &Remotes) -> S2sConfig {
     let routes = vec![remotes.evil.route(EVIL), remotes.honest.route(HONEST)];
     let settings = s2s::Settings {
         is_tls_required: false,
@@ -120,13 +120,13 @@ fn federation(remotes: &Remotes) -> Federation {
     };
     let (certificates, tls) = server::tls();
     let timeout = TlsSettings::default().handshake_timeout;
-    let client = TlsClient::new(TrustAnchors::default(), InvalidCertificate::Report, timeout);
+    let client = TlsClient::new(TrustAnchors::default(), InvalidCertificatePolicy::Report, timeout);
     let tls = s2s::Tls {
         server: tls,
         client: client.expect("failed to configure TLS"),
     };
     let secret: SecretSource = Box::new(|| Box::pin(async { Some([7; 32]) }));
-    Federation {
+    S2sConfig {
         tls,
         certificates,
         settings: settings.live(),

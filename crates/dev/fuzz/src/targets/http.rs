@@ -14,7 +14,7 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use arc_swap::ArcSwap;
-use assembly::{Clients, Parts};
+use assembly::{C2sConfig, ServerParts};
 use http_server::{Bosh, ClientListener, ClientPages, DirectTlsPorts, HttpSettings};
 use protocol::{Kind, MessageType};
 use testkit::test_router::jid;
@@ -22,13 +22,13 @@ use tokio_util::sync::CancellationToken;
 use transport::{ConnectionLimiter, ConnectionLimits, ListenerSettings, Network};
 
 use crate::{
-    runtime::{self, Time, settle},
+    runtime::{self, SimulatedClock, settle},
     server::{self, Client, Server},
     socket::{self, Socket},
 };
 
 /// A server with an HTTP listener.
-pub(super) struct Web {
+pub(super) struct HttpFixture {
     _server: Server,
     pages: ClientPages,
     address: SocketAddr,
@@ -39,14 +39,14 @@ pub(super) struct Web {
     pub(super) has_delivered: bool,
 }
 
-impl Web {
-    pub(super) async fn start(time: &Time) -> Self {
-        let streams = Parts {
-            clients: Some(Clients {
+impl HttpFixture {
+    pub(super) async fn start(time: &SimulatedClock) -> Self {
+        let streams = ServerParts {
+            clients: Some(C2sConfig {
                 tls: server::tls().1,
                 settings: Arc::default(),
             }),
-            ..Parts::default()
+            ..ServerParts::default()
         };
         let server = Server::with_streams(time.open_database().await, streams).await;
         server.account(&jid("romeo@localhost")).await;
@@ -60,7 +60,7 @@ impl Web {
             })),
             direct_tls: DirectTlsPorts::default(),
             extra_routes: Default::default(),
-            for_browsers: Default::default(),
+            browser_routes: Default::default(),
         };
         Self {
             address: listen(&pages, ListenerSettings::default()),
@@ -107,9 +107,9 @@ impl Web {
         settle().await;
         for mut stanza in self.juliet.receive() {
             let from = stanza.from.take().expect("stanza has no sender");
-            let is_known = from.bare_str() == "romeo@localhost" || from.domain() != "localhost";
+            let is_expected = from.bare_str() == "romeo@localhost" || from.domain() != "localhost";
             assert!(
-                is_known,
+                is_expected,
                 "Juliet received a stanza from unexpected sender {from}: {}",
                 stanza.to_xml()
             );

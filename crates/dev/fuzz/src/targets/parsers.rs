@@ -8,10 +8,10 @@ use protocol::{
     stream::{Frame, Limits, Tokenizer, document, is_too_complex, tree},
 };
 
-const OPEN: &[u8] =
+const STREAM_HEADER: &[u8] =
     b"<stream:stream xmlns='jabber:client' xmlns:stream='http://etherx.jabber.org/streams' xmlns:a='urn:a'>";
 
-const SMALL: Limits = Limits {
+const SMALL_LIMITS: Limits = Limits {
     stanza_bytes: 200,
     skipped_bytes: 300,
     depth: 3,
@@ -33,33 +33,33 @@ pub(crate) fn tokenizer(input: &[u8]) -> bool {
         0 => (Limits::before_authentication(), ns::CLIENT),
         1 => (Limits::client(), ns::CLIENT),
         2 => (Limits::server(), ns::SERVER),
-        _ => (SMALL, ns::CLIENT),
+        _ => (SMALL_LIMITS, ns::CLIENT),
     };
-    let whole = read(bytes, bytes.len().max(1), content_ns, limits);
-    let parts = read(bytes, usize::from(control >> 2) + 1, content_ns, limits);
-    assert_eq!(whole, parts);
+    let whole = tokenize_in_chunks(bytes, bytes.len().max(1), content_ns, limits);
+    let chunked = tokenize_in_chunks(bytes, usize::from(control >> 2) + 1, content_ns, limits);
+    assert_eq!(whole, chunked);
     let _ = document(bytes, content_ns, limits);
     let _ = tree::parse_with_limits(bytes, "", limits);
     whole.len() > 1
 }
 
-fn read(bytes: &[u8], chunk: usize, content_ns: &'static str, limits: Limits) -> Vec<String> {
+fn tokenize_in_chunks(bytes: &[u8], chunk: usize, content_ns: &'static str, limits: Limits) -> Vec<String> {
     let mut tokenizer = Tokenizer::new(content_ns, limits);
-    let mut seen = Vec::new();
+    let mut events = Vec::new();
     for mut input in bytes.chunks(chunk) {
         loop {
             match tokenizer.next(&mut input) {
                 Ok(Some(frame)) => {
                     check(&frame, limits);
-                    seen.push(format!("{frame:?}"));
+                    events.push(format!("{frame:?}"));
                 }
                 Ok(None) => break,
-                Err(error) => seen.push(format!("{:?}", error.condition)),
+                Err(error) => events.push(format!("{:?}", error.condition)),
             }
         }
         assert!(input.is_empty());
     }
-    seen
+    events
 }
 
 fn check(frame: &Frame, limits: Limits) {
@@ -82,7 +82,7 @@ pub(crate) fn agreement(input: &[u8]) -> bool {
     let Some((control, bytes)) = input.split_first() else {
         return false;
     };
-    let stream = [if control & 1 == 1 { OPEN } else { b"" }, bytes].concat();
+    let stream = [if control & 1 == 1 { STREAM_HEADER } else { b"" }, bytes].concat();
     oracle::check(&stream);
     oracle::run_tokenizer(&stream, stream.len()).frames.len() > 1
 }

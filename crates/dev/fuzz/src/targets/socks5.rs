@@ -30,9 +30,9 @@ use crate::{
 const ROMEO: &str = "romeo@localhost/orchard";
 const JULIET: &str = "juliet@localhost/balcony";
 /// Prefix of the proxy's replies in a successful handshake.
-const ACCEPTED: [u8; 4] = [5, 0, 5, 0];
+const SUCCESS_PREFIX: [u8; 4] = [5, 0, 5, 0];
 /// Total length of those replies.
-const ACCEPTED_BYTES: usize = 49;
+const SUCCESS_REPLY_BYTES: usize = 49;
 
 /// Returns whether bytes were relayed.
 pub(crate) fn run(input: &[u8]) -> bool {
@@ -40,12 +40,12 @@ pub(crate) fn run(input: &[u8]) -> bool {
         let proxy = server::new_proxy();
         let listener = socket::listener(ListenerSettings::default());
         let address = listener.local_addr();
-        let serving = proxy.clone();
-        tokio::spawn(async move { serving.serve(listener).await });
+        let task_proxy = proxy.clone();
+        tokio::spawn(async move { task_proxy.serve(listener).await });
         // Start the rest of the server lazily, since only activation needs it.
-        let mut started = None;
+        let mut fixture = None;
         let mut connections = BTreeMap::new();
-        let mut activated = Vec::new();
+        let mut activated_hashes = Vec::new();
         for (command, argument) in script::steps(input) {
             let text = String::from_utf8_lossy(&argument);
             match command {
@@ -58,14 +58,14 @@ pub(crate) fn run(input: &[u8]) -> bool {
                 }
                 "close" => connections.get(&*text).iter().for_each(|(socket, _)| socket.finish()),
                 "activate" if text.chars().all(char::is_alphanumeric) => {
-                    if started.is_none() {
+                    if fixture.is_none() {
                         let server = Server::with_proxy(time.open_database().await, proxy.clone()).await;
-                        started = Some((server.online(ROMEO).await, server));
+                        fixture = Some((server.online(ROMEO).await, server));
                     }
-                    if let Some((romeo, _)) = &mut started {
+                    if let Some((romeo, _)) = &mut fixture {
                         romeo.send(activation(&text)).await;
                     }
-                    activated.push(destination(&text, ROMEO, JULIET).into_bytes());
+                    activated_hashes.push(destination(&text, ROMEO, JULIET).into_bytes());
                 }
                 "wait" => runtime::wait(&argument).await,
                 _ => continue,
@@ -76,7 +76,7 @@ pub(crate) fn run(input: &[u8]) -> bool {
         for (socket, _) in connections.values_mut() {
             socket.close().await;
         }
-        check(&connections, &activated)
+        check(&connections, &activated_hashes)
     })
 }
 
@@ -87,19 +87,22 @@ fn activation(sid: &str) -> Stanza {
 }
 
 /// Checks the bytes each connection received against those the others sent. Returns whether any were relayed.
-fn check(connections: &BTreeMap<&str, (Socket, Vec<u8>)>, activated: &[Vec<u8>]) -> bool {
+fn check(connections: &BTreeMap<&str, (Socket, Vec<u8>)>, activated_hashes: &[Vec<u8>]) -> bool {
     let mut has_relayed = false;
     for (name, (Socket { received, .. }, sent)) in connections {
-        if !received.starts_with(&ACCEPTED) {
+        if !received.starts_with(&SUCCESS_PREFIX) {
             assert!(received.len() <= 9, "{name} was rejected but received {received:?}");
             continue;
         }
         let (hash, _) = parse_request(sent).unwrap_or_else(|| panic!("proxy accepted an invalid request: {sent:?}"));
-        let relayed = received.get(ACCEPTED_BYTES..).unwrap_or_default();
+        let relayed = received.get(SUCCESS_REPLY_BYTES..).unwrap_or_default();
         if relayed.is_empty() {
             continue;
         }
-        assert!(activated.contains(&hash), "{name} received data without activation");
+        assert!(
+            activated_hashes.contains(&hash),
+            "{name} received data without activation"
+        );
         let others = connections.iter().filter(|(other, _)| *other != name);
         let mut requests = others.filter_map(|(_, (_, sent))| parse_request(sent));
         let has_source = requests.any(|(other, file)| other == hash && file.starts_with(relayed));

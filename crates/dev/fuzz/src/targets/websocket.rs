@@ -15,7 +15,7 @@
 //! - Each text message is a single well-formed element.
 //! - The server closes the connection once the client does.
 
-use super::http::Web;
+use super::http::HttpFixture;
 use crate::{
     runtime,
     script::{self, find, substitute},
@@ -34,13 +34,13 @@ const MASK: [u8; 4] = [1, 2, 3, 4];
 /// Returns whether a message was delivered.
 pub(crate) fn run(input: &[u8]) -> bool {
     runtime::run(async |time| {
-        let mut web = Web::start(time).await;
+        let mut fixture = HttpFixture::start(time).await;
         let mut connection = None::<Socket>;
         let mut previd = String::new();
         for (command, argument) in script::steps(input) {
             match (command, &mut connection) {
                 ("connect", _) => {
-                    if let Some(mut previous) = connection.replace(web.request(HANDSHAKE, b"")) {
+                    if let Some(mut previous) = connection.replace(fixture.request(HANDSHAKE, b"")) {
                         previous.receive();
                         previd = check(&previous.received).unwrap_or(previd);
                     }
@@ -48,16 +48,16 @@ pub(crate) fn run(input: &[u8]) -> bool {
                 ("text", Some(socket)) => socket.send(&frame(TEXT, &substitute(&argument, "$previd", &previd))),
                 ("frame", Some(socket)) if !argument.is_empty() => socket.send(&frame(argument[0], &argument[1..])),
                 ("raw", Some(socket)) => socket.send(&argument),
-                _ => web.step(command, &argument).await,
+                _ => fixture.step(command, &argument).await,
             }
-            web.settle().await;
+            fixture.settle().await;
         }
         if let Some(mut socket) = connection {
             socket.close().await;
             check(&socket.received);
         }
-        web.settle().await;
-        web.has_delivered
+        fixture.settle().await;
+        fixture.has_delivered
     })
 }
 

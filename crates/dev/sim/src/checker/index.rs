@@ -16,14 +16,14 @@ use crate::{
 };
 
 /// Time allowed for a revocation to take effect on every node (guarantee G4).
-const PROPAGATION: Duration = Duration::from_secs(5);
+const PROPAGATION_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(super) struct Index<'a> {
     pub(super) events: &'a [(Duration, Event)],
     pub(super) messages: BTreeMap<&'a str, Message<'a>>,
     pub(super) first_deliveries: BTreeMap<(Device, &'a str), Duration>,
-    pub(super) revocations: Vec<Episode>,
+    pub(super) revocations: Vec<RevocationPeriod>,
     archives: BTreeMap<Entity, BTreeMap<&'a str, Vec<Entry<'a>>>>,
     faults: Vec<(Fault, Range<Duration>)>,
     recoveries: Vec<Duration>,
@@ -34,8 +34,8 @@ pub(super) struct Message<'a> {
     pub(super) from: Device,
     pub(super) to: Entity,
     /// Time of the first transmission.
-    pub(super) sent: Duration,
-    pub(super) acknowledged: Option<Duration>,
+    pub(super) sent_at: Duration,
+    pub(super) acknowledged_at: Option<Duration>,
     pub(super) is_resent: bool,
     pub(super) is_bounced: bool,
     pub(super) event_ids: BTreeSet<&'a str>,
@@ -48,12 +48,12 @@ pub(super) struct Entry<'a> {
 }
 
 /// One revocation, from the request until access is restored.
-pub(super) struct Episode {
+pub(super) struct RevocationPeriod {
     pub(super) revocation: Revocation,
-    requested: Duration,
-    confirmed: Option<Duration>,
-    restoring: Duration,
-    restored: Duration,
+    requested_at: Duration,
+    confirmed_at: Option<Duration>,
+    restore_requested_at: Duration,
+    restored_at: Duration,
 }
 
 impl<'a> Index<'a> {
@@ -79,14 +79,14 @@ impl<'a> Index<'a> {
                 entry.or_insert(Message {
                     from: *from,
                     to: *to,
-                    sent: at,
-                    acknowledged: None,
+                    sent_at: at,
+                    acknowledged_at: None,
                     is_resent: false,
                     is_bounced: false,
                     event_ids: BTreeSet::new(),
                 });
             }
-            Event::Acknowledged(id) => self.messages.get_mut(id.as_str())?.acknowledged = Some(at),
+            Event::Acknowledged(id) => self.messages.get_mut(id.as_str())?.acknowledged_at = Some(at),
             Event::Bounced(id, _) => self.messages.get_mut(id.as_str())?.is_bounced = true,
             Event::Emitted { event_id, message } => {
                 self.messages.get_mut(message.as_str())?.event_ids.insert(event_id);
@@ -104,16 +104,16 @@ impl<'a> Index<'a> {
                 let archive = self.archives.entry(*archive).or_default();
                 archive.entry(message).or_default().push(Entry { position, stanza_id });
             }
-            Event::Revoking(revocation) => self.revocations.push(Episode {
+            Event::Revoking(revocation) => self.revocations.push(RevocationPeriod {
                 revocation: *revocation,
-                requested: at,
-                confirmed: None,
-                restoring: Duration::MAX,
-                restored: Duration::MAX,
+                requested_at: at,
+                confirmed_at: None,
+                restore_requested_at: Duration::MAX,
+                restored_at: Duration::MAX,
             }),
-            Event::Revoked(revocation) => self.latest(*revocation)?.confirmed = Some(at),
-            Event::Restoring(revocation) => self.latest(*revocation)?.restoring = at,
-            Event::Restored(revocation) => self.latest(*revocation)?.restored = at,
+            Event::Revoked(revocation) => self.latest_period(*revocation)?.confirmed_at = Some(at),
+            Event::Restoring(revocation) => self.latest_period(*revocation)?.restore_requested_at = at,
+            Event::Restored(revocation) => self.latest_period(*revocation)?.restored_at = at,
             Event::Injected(fault) => self.faults.push((*fault, at..Duration::MAX)),
             Event::Healed(fault) => self.faults.iter_mut().rfind(|(other, _)| other == fault)?.1.end = at,
             Event::Recovered => self.recoveries.push(at),
@@ -129,10 +129,10 @@ impl<'a> Index<'a> {
         Some(())
     }
 
-    fn latest(&mut self, revocation: Revocation) -> Option<&mut Episode> {
+    fn latest_period(&mut self, revocation: Revocation) -> Option<&mut RevocationPeriod> {
         self.revocations
             .iter_mut()
-            .rfind(|episode| episode.revocation == revocation)
+            .rfind(|period| period.revocation == revocation)
     }
 
     /// Iterates over all deliveries of known messages.
@@ -177,7 +177,10 @@ impl<'a> Index<'a> {
     /// Returns the faults that can explain a failure at `at`. A fault counts from its injection until shortly after the
     /// cluster recovers.
     pub(super) fn recent_faults(&self, at: Duration) -> Vec<Fault> {
-        let recovered = self.recoveries.iter().rfind(|recovered| **recovered + PROPAGATION < at);
+        let recovered = self
+            .recoveries
+            .iter()
+            .rfind(|recovered| **recovered + PROPAGATION_TIME < at);
         self.faults(self.round(at).start.max(recovered.copied().unwrap_or_default())..at)
     }
 
@@ -191,26 +194,29 @@ impl<'a> Index<'a> {
     pub(super) fn possible_revocations(&self, interval: Range<Duration>) -> impl Iterator<Item = Revocation> {
         self.revocations
             .iter()
-            .filter(move |it| it.requested <= interval.end && interval.start <= it.restored.saturating_add(PROPAGATION))
-            .map(|it| it.revocation)
+            .filter(move |period| {
+                period.requested_at <= interval.end
+                    && interval.start <= period.restored_at.saturating_add(PROPAGATION_TIME)
+            })
+            .map(|period| period.revocation)
     }
 
     /// Returns the interval in which every node must enforce the revocation, or `None` if it was never confirmed.
-    pub(super) fn enforcement(&self, episode: &Episode) -> Option<Range<Duration>> {
-        let mut start = episode.confirmed? + PROPAGATION;
+    pub(super) fn enforcement_interval(&self, period: &RevocationPeriod) -> Option<Range<Duration>> {
+        let mut start = period.confirmed_at? + PROPAGATION_TIME;
         for (fault, active) in &self.faults {
             // If a node is cut off before it learns of the revocation, the deadline restarts when the fault heals.
             let reaches_peers = matches!(self.faults(self.round(active.start))[..], [Fault::DatabasePartition(_)]);
             if fault.cuts_database() && !reaches_peers && active.start < start {
-                start = start.max(active.end.saturating_add(PROPAGATION));
+                start = start.max(active.end.saturating_add(PROPAGATION_TIME));
             }
         }
-        Some(start..episode.restoring)
+        Some(start..period.restore_requested_at)
     }
 
     /// Returns whether a revocation entitled the server to reject this message. The sender may have missed the bounce.
     pub(super) fn may_reject(&self, message: &Message<'_>) -> bool {
-        let in_flight = message.sent..message.acknowledged.unwrap_or(self.round(message.sent).end);
+        let in_flight = message.sent_at..message.acknowledged_at.unwrap_or(self.round(message.sent_at).end);
         self.possible_revocations(in_flight).any(|revocation| {
             let has_no_recipient = matches!(message.to, Entity::User(user) if revocation == Revocation::Deletion(user));
             has_no_recipient || revocation.forbids_sending(message.from.user, message.to)
@@ -224,7 +230,7 @@ impl<'a> Index<'a> {
             user: message.from.user,
             by,
         };
-        self.possible_revocations(message.sent..self.round(message.sent).end)
+        self.possible_revocations(message.sent_at..self.round(message.sent_at).end)
             .any(|revocation| revocation == block)
     }
 
@@ -234,8 +240,8 @@ impl<'a> Index<'a> {
         let mut deletions = self
             .revocations
             .iter()
-            .filter(|it| it.revocation == Revocation::Deletion(user));
-        deletions.any(|deletion| interval.contains(&deletion.restoring))
+            .filter(|period| period.revocation == Revocation::Deletion(user));
+        deletions.any(|deletion| interval.contains(&deletion.restore_requested_at))
     }
 }
 

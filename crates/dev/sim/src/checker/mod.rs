@@ -17,7 +17,7 @@ use std::{
 use crate::{
     Fault, History,
     cast::Entity,
-    history::{Event, Path, Subject},
+    history::{DeliveryPath, Event, Subject},
 };
 use index::Index;
 
@@ -28,14 +28,14 @@ pub fn check(history: &History) -> Vec<Violation> {
         index: &Index::new(history),
         violations: Vec::new(),
     };
-    checker.durable();
-    checker.complete();
-    checker.ordered();
-    checker.once();
-    checker.revoked();
-    checker.private();
-    checker.convergent();
-    checker.available();
+    checker.check_durability();
+    checker.check_completeness();
+    checker.check_ordering();
+    checker.check_exactly_once();
+    checker.check_revocations();
+    checker.check_privacy();
+    checker.check_convergence();
+    checker.check_availability();
 
     checker.violations.sort_by_key(|violation| violation.at);
     checker.violations
@@ -47,8 +47,8 @@ pub(crate) fn is_settled(round: &History) -> bool {
         index: &Index::new(round),
         violations: Vec::new(),
     };
-    checker.complete();
-    checker.convergent();
+    checker.check_completeness();
+    checker.check_convergence();
     checker.violations.is_empty()
 }
 
@@ -186,43 +186,47 @@ struct Checker<'a> {
 
 impl Checker<'_> {
     /// G1: an acknowledged message is in every archive that should hold it.
-    fn durable(&mut self) {
+    fn check_durability(&mut self) {
         let index = self.index;
         for (id, message) in &index.messages {
-            if message.acknowledged.is_none() || message.is_bounced || index.may_reject(message) {
+            if message.acknowledged_at.is_none() || message.is_bounced || index.may_reject(message) {
                 continue;
             }
             for archive in message.archives() {
                 let may_be_gone =
-                    index.is_recreated(archive, message.sent..Duration::MAX) || index.may_discard(message, archive);
+                    index.is_recreated(archive, message.sent_at..Duration::MAX) || index.may_discard(message, archive);
                 if index.entries(archive, id).is_empty() && !may_be_gone {
                     let anomaly = match archive {
                         Entity::User(_) => Anomaly::LostMessage,
                         Entity::Room(_) => Anomaly::LostRoomMessage,
                     };
-                    self.report(anomaly, message.sent, format!("{id} is not archived for {archive:?}"));
+                    self.report(
+                        anomaly,
+                        message.sent_at,
+                        format!("{id} is not archived for {archive:?}"),
+                    );
                 }
             }
         }
     }
 
     /// G2, first half: by the checkpoint, each device has all its messages, whether live or through catch-up.
-    fn complete(&mut self) {
+    fn check_completeness(&mut self) {
         let index = self.index;
         for (&id, message) in &index.messages {
             if message.is_bounced || index.may_reject(message) {
                 continue;
             }
-            let deadline = index.round(message.sent).end;
-            if message.acknowledged.is_none_or(|at| at > deadline) {
-                self.report(Anomaly::Stall, message.sent, format!("{id} was not acknowledged"));
+            let deadline = index.round(message.sent_at).end;
+            if message.acknowledged_at.is_none_or(|at| at > deadline) {
+                self.report(Anomaly::Stall, message.sent_at, format!("{id} was not acknowledged"));
                 continue;
             }
 
             for archive in message.archives() {
-                if index.is_recreated(archive, message.sent..deadline)
+                if index.is_recreated(archive, message.sent_at..deadline)
                     || index.may_discard(message, archive)
-                    || index.is_unclustered(message.sent)
+                    || index.is_unclustered(message.sent_at)
                 {
                     continue;
                 }
@@ -237,7 +241,7 @@ impl Checker<'_> {
                         .get(&(device, id))
                         .is_none_or(|at| *at > deadline)
                     {
-                        self.report(anomaly, message.sent, format!("{device:?} missed {id}"));
+                        self.report(anomaly, message.sent_at, format!("{device:?} missed {id}"));
                     }
                 }
             }
@@ -246,7 +250,7 @@ impl Checker<'_> {
 
     /// G2, second half: a session receives new messages in archive order. Messages fetched from the archive (catch-up)
     /// are exempt, because they arrive concurrently with live ones.
-    fn ordered(&mut self) {
+    fn check_ordering(&mut self) {
         let index = self.index;
         let mut seen = BTreeSet::new();
         // Per session and archive: the highest position received from each sending device.
@@ -256,7 +260,7 @@ impl Checker<'_> {
                 sessions.retain(|(receiver, _), _| receiver != device);
             }
             let Event::Received(delivery) = event else { continue };
-            if !seen.insert((delivery.device, &delivery.message)) || delivery.path == Path::CatchUp {
+            if !seen.insert((delivery.device, &delivery.message)) || delivery.path == DeliveryPath::CatchUp {
                 continue;
             }
             let Some((message, position)) = index.messages.get(&*delivery.message).zip(index.position(delivery)) else {
@@ -267,7 +271,7 @@ impl Checker<'_> {
             let is_overtaken = highest.values().any(|other| *other > position);
             let from_same_device = highest.entry(message.from).or_default();
             *from_same_device = position.max(*from_same_device);
-            if is_overtaken && !index.is_unclustered(message.sent) {
+            if is_overtaken && !index.is_unclustered(message.sent_at) {
                 let anomaly = match delivery.archive {
                     Entity::Room(_) => Anomaly::ReorderedRoomMessages,
                     Entity::User(_) if *from_same_device > position => Anomaly::ReorderedMessages,
@@ -279,7 +283,7 @@ impl Checker<'_> {
     }
 
     /// G3: each message has one entry per archive, one feed event and a consistent stanza ID.
-    fn once(&mut self) {
+    fn check_exactly_once(&mut self) {
         let index = self.index;
         for (id, message) in &index.messages {
             let copies = message
@@ -296,7 +300,7 @@ impl Checker<'_> {
             };
             self.report(
                 anomaly,
-                message.sent,
+                message.sent_at,
                 format!("{id} has {copies} archive entries and {events} events"),
             );
         }
@@ -305,9 +309,9 @@ impl Checker<'_> {
             // During a fault, a message may be delivered without being committed to the archive. When the sender
             // resends it, it is archived under a different stanza ID.
             let may_be_uncommitted = message.is_resent
-                && delivery.path != Path::CatchUp
+                && delivery.path != DeliveryPath::CatchUp
                 && delivery.stanza_id.is_some()
-                && !index.faults(index.round(message.sent)).is_empty();
+                && !index.faults(index.round(message.sent_at)).is_empty();
             let is_archived = !index.entries(delivery.archive, &delivery.message).is_empty();
             if is_archived && index.position(delivery).is_none() && !may_be_uncommitted {
                 self.report(Anomaly::WrongStanzaId, at, format!("{delivery:?}"));
@@ -316,17 +320,17 @@ impl Checker<'_> {
     }
 
     /// G4: while a revocation is in force, the logins, sends and reads that it forbids must fail.
-    fn revoked(&mut self) {
+    fn check_revocations(&mut self) {
         let index = self.index;
-        for episode in &index.revocations {
-            let revocation = episode.revocation;
-            let Some(enforced) = index.enforcement(episode) else {
+        for period in &index.revocations {
+            let revocation = period.revocation;
+            let Some(enforcement) = index.enforcement_interval(period) else {
                 continue;
             };
 
             for (at, event) in index.events {
                 if let Event::LoggedIn(device, _) | Event::Resumed(device, _) = event
-                    && enforced.contains(at)
+                    && enforcement.contains(at)
                     && revocation.forbids_login(device.user)
                 {
                     self.report(
@@ -339,12 +343,12 @@ impl Checker<'_> {
 
             for (id, message) in &index.messages {
                 if revocation.forbids_sending(message.from.user, message.to)
-                    && enforced.contains(&message.sent)
-                    && message.acknowledged.is_some_and(|at| enforced.contains(&at))
+                    && enforcement.contains(&message.sent_at)
+                    && message.acknowledged_at.is_some_and(|at| enforcement.contains(&at))
                     && !index.entries(message.to, id).is_empty()
                 {
                     let detail = format!("{id} was archived despite {revocation:?}");
-                    self.report(Anomaly::AccessAfterRevocation, message.sent, detail);
+                    self.report(Anomaly::AccessAfterRevocation, message.sent_at, detail);
                 }
             }
 
@@ -353,7 +357,7 @@ impl Checker<'_> {
                 let got_through =
                     reader != message.from.user && revocation.forbids_sending(message.from.user, message.to);
                 let is_forbidden = got_through || revocation.forbids_reading(reader, delivery.archive);
-                if is_forbidden && enforced.contains(&message.sent) && enforced.contains(&at) {
+                if is_forbidden && enforcement.contains(&message.sent_at) && enforcement.contains(&at) {
                     self.report(
                         Anomaly::AccessAfterRevocation,
                         at,
@@ -366,7 +370,7 @@ impl Checker<'_> {
 
     /// G5: a message reaches only the devices and archives it was meant for. An account that was deleted and recreated
     /// must not see its predecessor's messages.
-    fn private(&mut self) {
+    fn check_privacy(&mut self) {
         let index = self.index;
         for (at, event) in index.events {
             let (id, archive, may_read) = match event {
@@ -383,16 +387,16 @@ impl Checker<'_> {
             };
 
             let is_inherited = message
-                .acknowledged
+                .acknowledged_at
                 .is_some_and(|acknowledged| index.is_recreated(archive, acknowledged..*at));
             if !may_read || !message.archives().contains(&archive) || is_inherited {
-                self.report(Anomaly::Leak, message.sent, format!("{event:?}"));
+                self.report(Anomaly::Leak, message.sent_at, format!("{event:?}"));
             }
         }
     }
 
     /// G6: at each checkpoint, all devices and nodes agree on each piece of shared state, such as a roster.
-    fn convergent(&mut self) {
+    fn check_convergence(&mut self) {
         let mut references = BTreeMap::new();
         for (at, event) in self.index.events {
             if *event == Event::Checkpoint {
@@ -424,7 +428,7 @@ impl Checker<'_> {
     }
 
     /// Availability: every disconnect and bounce must be explained by a fault or a revocation.
-    fn available(&mut self) {
+    fn check_availability(&mut self) {
         let index = self.index;
         for (at, event) in index.events {
             match event {
@@ -435,7 +439,7 @@ impl Checker<'_> {
                     let is_victim = faults.len() > 1 || faults.iter().any(|fault| fault.victims().contains(node));
                     let is_revoked = index
                         .possible_revocations(*at..*at)
-                        .any(|it| it.forbids_login(device.user));
+                        .any(|revocation| revocation.forbids_login(device.user));
                     // When clustering is re-enabled, sessions on different nodes that have the same full JID conflict
                     // and are closed.
                     if !is_victim && !is_revoked && faults != [Fault::ClusteringDisabled] {

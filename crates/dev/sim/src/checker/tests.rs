@@ -73,8 +73,8 @@ impl Script {
             .collect();
         events.sort_by_key(|(at, _)| *at);
         let violations = check(&History { events });
-        let found: BTreeSet<_> = violations.iter().map(|violation| violation.anomaly).collect();
-        assert_eq!(Vec::from_iter(found), expected, "{violations:#?}");
+        let actual: BTreeSet<_> = violations.iter().map(|violation| violation.anomaly).collect();
+        assert_eq!(Vec::from_iter(actual), expected, "{violations:#?}");
         self
     }
 }
@@ -101,7 +101,7 @@ fn delivery(id: &str, device: Device, archive: Entity) -> Delivery {
         device,
         archive,
         stanza_id: Some(id.into()),
-        path: Path::Live,
+        path: DeliveryPath::Live,
     }
 }
 
@@ -145,7 +145,7 @@ fn every_device_must_receive_message_before_checkpoint() {
     ] {
         let live = delivery("a", device, archive);
         let catch_up = Delivery {
-            path: Path::CatchUp,
+            path: DeliveryPath::CatchUp,
             ..live.clone()
         };
         Script::one_message(to)
@@ -200,9 +200,9 @@ fn event_may_be_redelivered_but_not_omitted() {
 #[test]
 fn only_uncommitted_live_copy_may_change_stanza_id() {
     for (path, stanza_id, after_resend) in [
-        (Path::Live, Some("other"), &[][..]),
-        (Path::Live, None, &[WrongStanzaId]),
-        (Path::CatchUp, Some("other"), &[WrongStanzaId]),
+        (DeliveryPath::Live, Some("other"), &[][..]),
+        (DeliveryPath::Live, None, &[WrongStanzaId]),
+        (DeliveryPath::CatchUp, Some("other"), &[WrongStanzaId]),
     ] {
         let copy = Delivery {
             path,

@@ -15,7 +15,7 @@ use super::{
     RETRY_INTERVAL,
     cache::Cache,
     catch_up::Cursor,
-    session::{Outgoing, Session},
+    session::{OutgoingMessage, Session},
     xml,
 };
 use crate::{
@@ -40,7 +40,7 @@ pub(crate) struct App {
     is_connected: bool,
     session: Session,
     /// Messages waiting for a session or a room join.
-    outbox: Vec<Outgoing>,
+    outbox: Vec<OutgoingMessage>,
     cursors: BTreeMap<Entity, Cursor>,
     tasks: BTreeMap<Task, Attempt>,
     requests: BTreeMap<String, oneshot::Sender<Element>>,
@@ -62,13 +62,13 @@ enum Task {
 struct Attempt {
     /// ID of the latest request. Responses to earlier attempts are ignored.
     id: String,
-    next: Instant,
+    next_attempt_at: Instant,
 }
 
 impl App {
     /// MAM `queryid` for reading a whole archive at the end of the run. The results are recorded as the archive's final
     /// contents rather than as deliveries.
-    pub(crate) const AUDIT: &str = "audit";
+    pub(crate) const AUDIT_QUERY_ID: &str = "audit";
 
     pub(super) fn new(device: Device, recorder: Recorder, rng: Rng) -> Self {
         Self {
@@ -174,7 +174,7 @@ impl App {
     pub(super) fn tick(&mut self) {
         self.run_tasks();
         if self.is_active {
-            self.act();
+            self.perform_random_action();
         }
 
         for message in std::mem::take(&mut self.outbox) {
@@ -187,7 +187,7 @@ impl App {
     }
 
     /// Performs a random action, averaging two messages per second and one state change every three seconds.
-    fn act(&mut self) {
+    fn perform_random_action(&mut self) {
         let user = self.device.user;
         let id = self.next_id();
         let stranger = format!("stranger{}@{DOMAIN}", self.rng.u8(..4));
@@ -204,7 +204,7 @@ impl App {
                 let joined = user.rooms().filter(|room| !self.tasks.contains_key(&Task::Join(*room)));
                 let recipients: Vec<_> = others.chain(joined.map(Entity::Room)).collect();
                 self.outbox
-                    .extend(self.rng.choice(recipients).map(|to| Outgoing { id, to }));
+                    .extend(self.rng.choice(recipients).map(|to| OutgoingMessage { id, to }));
                 return;
             }
             _ => return,
@@ -218,7 +218,7 @@ impl App {
             task,
             Attempt {
                 id: id.clone(),
-                next: Instant::now() + delay,
+                next_attempt_at: Instant::now() + delay,
             },
         );
         id
@@ -226,16 +226,16 @@ impl App {
 
     fn run_tasks(&mut self) {
         let now = Instant::now();
-        while let Some((&task, _)) = self.tasks.iter().find(|(_, attempt)| attempt.next <= now) {
+        while let Some((&task, _)) = self.tasks.iter().find(|(_, attempt)| attempt.next_attempt_at <= now) {
             let id = self.schedule(task, TASK_TIMEOUT);
             let stanza = match task {
                 Task::FetchRoster => xml::get_roster(),
                 Task::FetchBlockList => xml::get_block_list(),
-                Task::EnableCarbons => xml::set(Element::new("enable", ns::CARBONS)),
+                Task::EnableCarbons => xml::iq_set(Element::new("enable", ns::CARBONS)),
                 Task::EnablePush => xml::enable_push(),
                 Task::Join(room) => xml::join(room, self.device),
-                Task::CatchUp(archive) => xml::query_archive(archive, &id, self.cursor(archive).after()),
-                Task::Keepalive => xml::get(Element::new("ping", ns::PING)).attr("to", DOMAIN),
+                Task::CatchUp(archive) => xml::query_archive(archive, &id, self.cursor(archive).latest_id()),
+                Task::Keepalive => xml::iq_get(Element::new("ping", ns::PING)).attr("to", DOMAIN),
             };
             self.send(&stanza.attr("id", id));
         }
@@ -292,7 +292,7 @@ impl App {
             return;
         }
         let id = bounce.get("id").unwrap_or_default().to_owned();
-        let reason = xml::descend(bounce, &["error"]).map(xml::describe);
+        let reason = xml::descend(bounce, &["error"]).map(xml::describe_error);
         self.recorder.record(Event::Bounced(id, reason.unwrap_or_default()));
 
         // XEP-0045 §7.4: the room does not consider this device an occupant.
@@ -308,11 +308,11 @@ impl App {
             let publisher = User::from_jid(xml::sender(message).0).unwrap_or(self.device.user);
             self.cache.apply_push(publisher, event);
         }
-        let Some(delivery) = xml::delivery(message, self.device) else {
+        let Some(delivery) = xml::parse_delivery(message, self.device) else {
             return;
         };
 
-        if message.find("result", ns::MAM).and_then(|result| result.get("queryid")) == Some(Self::AUDIT) {
+        if message.find("result", ns::MAM).and_then(|result| result.get("queryid")) == Some(Self::AUDIT_QUERY_ID) {
             self.recorder.record(Event::Archived {
                 archive: delivery.archive,
                 stanza_id: delivery.stanza_id.unwrap_or_default(),
@@ -345,8 +345,8 @@ impl App {
         self.tasks.remove(&task);
         let user = self.device.user;
         match task {
-            Task::FetchRoster => self.cache.replace(Subject::Roster(user), xml::view(&response)),
-            Task::FetchBlockList => self.cache.replace(Subject::BlockList(user), xml::view(&response)),
+            Task::FetchRoster => self.cache.replace(Subject::Roster(user), xml::parse_view(&response)),
+            Task::FetchBlockList => self.cache.replace(Subject::BlockList(user), xml::parse_view(&response)),
             // Query the archive only once carbons are enabled. Otherwise, a message sent between the two would be
             // missed.
             Task::EnableCarbons => _ = self.schedule(Task::CatchUp(Entity::User(user)), Duration::ZERO),
@@ -358,7 +358,7 @@ impl App {
     }
 
     fn on_task_error(&mut self, task: Task, error: &Element) {
-        let description = format!("{task:?}: {}", xml::describe(error));
+        let description = format!("{task:?}: {}", xml::describe_error(error));
         self.recorder.record(Event::RequestFailed(self.device, description));
         self.schedule(task, RETRY_INTERVAL);
 
@@ -372,7 +372,7 @@ impl App {
             Task::Join(room) if has_condition("forbidden") && self.is_active => {
                 self.probe_archive(room);
                 let id = self.next_id();
-                self.transmit(Outgoing {
+                self.transmit(OutgoingMessage {
                     id,
                     to: Entity::Room(room),
                 });
@@ -385,7 +385,7 @@ impl App {
     fn probe_archive(&mut self, room: Room) {
         let id = self.next_id();
         let archive = Entity::Room(room);
-        let query = xml::query_archive(archive, &id, self.cursor(archive).after());
+        let query = xml::query_archive(archive, &id, self.cursor(archive).latest_id());
         self.send(&query.attr("id", id));
     }
 
@@ -428,12 +428,12 @@ impl App {
         self.cursors.entry(archive).or_default()
     }
 
-    fn transmit(&mut self, message: Outgoing) {
+    fn transmit(&mut self, message: OutgoingMessage) {
         self.record_sent(&message);
         self.session.send(&xml::message(&message.id, message.to), Some(message));
     }
 
-    fn record_sent(&self, message: &Outgoing) {
+    fn record_sent(&self, message: &OutgoingMessage) {
         self.recorder.record(Event::Sent {
             message: message.id.clone(),
             from: self.device,

@@ -56,7 +56,7 @@ impl Cache {
 
         let view = self.views.entry(subject).or_default();
         for item in xml::items(payload) {
-            let (key, value) = xml::entry(item);
+            let (key, value) = xml::parse_entry(item);
             if payload.name == "unblock" || item.get("subscription") == Some("remove") {
                 view.remove(&key);
             } else {

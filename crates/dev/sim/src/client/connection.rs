@@ -47,7 +47,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Binds the resource and enables stream management. Returns the resumption ID.
     pub(super) async fn bind(&mut self, device: Device) -> Result<String> {
         let resource = Element::new("resource", ns::BIND).text(format!("{device:?}"));
-        let bind = xml::set(Element::new("bind", ns::BIND).child(resource)).attr("id", "bind");
+        let bind = xml::iq_set(Element::new("bind", ns::BIND).child(resource)).attr("id", "bind");
         let response = self.exchange(&bind).await?;
         ensure!(response.get("type") == Some("result"), "{}", response.to_xml());
 
@@ -84,7 +84,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             match frame.map_err(|error| anyhow!("invalid XML: {error:?}"))? {
                 None | Some(Frame::Open(_)) => {}
                 Some(Frame::Stanza(stanza)) => return Ok(stanza.to_element()),
-                Some(Frame::Element(error)) if error.is("error", ns::STREAM) => bail!("{}", xml::describe(&error)),
+                Some(Frame::Element(error)) if error.is("error", ns::STREAM) => {
+                    bail!("{}", xml::describe_error(&error))
+                }
                 Some(Frame::Element(element)) => return Ok(element),
                 Some(Frame::Malformed(malformed)) => bail!("{malformed:?}"),
                 Some(Frame::Close) => bail!("stream closed"),

@@ -9,7 +9,7 @@ use crate::{cast::Entity, history::MessageId};
 
 /// A chat message that the app resends, across sessions if necessary, until the server acknowledges it.
 #[derive(Clone)]
-pub(super) struct Outgoing {
+pub(super) struct OutgoingMessage {
     pub(super) id: MessageId,
     pub(super) to: Entity,
 }
@@ -19,10 +19,10 @@ pub(super) struct Outgoing {
 #[derive(Default)]
 pub(super) struct Session {
     resumption_id: Option<String>,
-    received: usize,
-    acknowledged: usize,
+    received_count: usize,
+    acked_count: usize,
     /// The XML of each unacknowledged stanza, along with its details if it is a chat message.
-    unacknowledged: VecDeque<(String, Option<Outgoing>)>,
+    unacknowledged: VecDeque<(String, Option<OutgoingMessage>)>,
     output: String,
     needs_ack: bool,
 }
@@ -35,7 +35,7 @@ impl Session {
         }
     }
 
-    pub(super) fn send(&mut self, stanza: &Element, message: Option<Outgoing>) {
+    pub(super) fn send(&mut self, stanza: &Element, message: Option<OutgoingMessage>) {
         let xml = stanza.to_xml();
         self.output += &xml;
         self.unacknowledged.push_back((xml, message));
@@ -50,20 +50,20 @@ impl Session {
     }
 
     pub(super) fn count_received(&mut self) {
-        self.received += 1;
+        self.received_count += 1;
     }
 
     pub(super) fn send_ack(&mut self) {
-        self.output += &self.with_count("a").to_xml();
+        self.output += &self.element_with_received_count("a").to_xml();
     }
 
     /// Applies the server's `h` attribute, and returns the messages that it newly covers.
-    pub(super) fn acknowledge(&mut self, handled: &str) -> Result<Vec<Outgoing>> {
-        let count = handled.parse::<usize>()?.checked_sub(self.acknowledged);
+    pub(super) fn acknowledge(&mut self, handled: &str) -> Result<Vec<OutgoingMessage>> {
+        let count = handled.parse::<usize>()?.checked_sub(self.acked_count);
         let count = count
             .filter(|count| *count <= self.unacknowledged.len())
-            .with_context(|| format!("invalid ack h={handled} after h={}", self.acknowledged))?;
-        self.acknowledged += count;
+            .with_context(|| format!("invalid ack h={handled} after h={}", self.acked_count))?;
+        self.acked_count += count;
         Ok(self
             .unacknowledged
             .drain(..count)
@@ -72,7 +72,10 @@ impl Session {
     }
 
     pub(super) fn resume_request(&self) -> Option<Element> {
-        Some(self.with_count("resume").attr("previd", self.resumption_id.as_ref()?))
+        Some(
+            self.element_with_received_count("resume")
+                .attr("previd", self.resumption_id.as_ref()?),
+        )
     }
 
     /// Queues all unacknowledged stanzas again after a resumption (XEP-0198 §5).
@@ -81,11 +84,11 @@ impl Session {
         self.needs_ack = true;
     }
 
-    pub(super) fn unacknowledged_messages(&self) -> impl Iterator<Item = &Outgoing> {
+    pub(super) fn unacknowledged_messages(&self) -> impl Iterator<Item = &OutgoingMessage> {
         self.unacknowledged.iter().filter_map(|(_, message)| message.as_ref())
     }
 
-    fn with_count(&self, name: &str) -> Element {
-        Element::new(name, ns::STREAM_MANAGEMENT).attr("h", self.received.to_string())
+    fn element_with_received_count(&self, name: &str) -> Element {
+        Element::new(name, ns::STREAM_MANAGEMENT).attr("h", self.received_count.to_string())
     }
 }

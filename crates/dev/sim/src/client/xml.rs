@@ -8,17 +8,17 @@ use protocol::{
 use crate::{
     Room, User,
     cast::{Device, Entity},
-    history::{Delivery, Path, View},
+    history::{Delivery, DeliveryPath, View},
 };
 
 /// The PEP node that devices publish to and follow (XEP-0172).
 const NICK: &str = "http://jabber.org/protocol/nick";
 
-pub(super) fn get(payload: Element) -> Element {
+pub(super) fn iq_get(payload: Element) -> Element {
     Element::new("iq", ns::CLIENT).attr("type", "get").child(payload)
 }
 
-pub(super) fn set(payload: Element) -> Element {
+pub(super) fn iq_set(payload: Element) -> Element {
     Element::new("iq", ns::CLIENT).attr("type", "set").child(payload)
 }
 
@@ -47,7 +47,7 @@ pub(super) fn presence(status: &str) -> Element {
     let caps = Caps {
         hash: Some("sha-1".to_owned()),
         node: "urn:example:sim".to_owned(),
-        ver: capabilities().verification().expect("the features are distinct"),
+        ver: capabilities().verification_string().expect("the features are distinct"),
     };
     Element::new("presence", ns::CLIENT)
         .child(Element::new("status", ns::CLIENT).text(status))
@@ -69,50 +69,52 @@ pub(crate) fn set_affiliation(room: Room, user: User, affiliation: &str) -> Elem
     let item = Element::new("item", ns::MUC_ADMIN)
         .attr("jid", user.jid())
         .attr("affiliation", affiliation);
-    set(Element::new("query", ns::MUC_ADMIN).child(item)).attr("to", room.jid())
+    iq_set(Element::new("query", ns::MUC_ADMIN).child(item)).attr("to", room.jid())
 }
 
 /// Builds a push registration (XEP-0357), which lets the session hibernate even though the service does not exist.
 pub(super) fn enable_push() -> Element {
-    set(Element::new("enable", ns::PUSH)
-        .attr("jid", "push.example")
-        .attr("node", "phone"))
+    iq_set(
+        Element::new("enable", ns::PUSH)
+            .attr("jid", "push.example")
+            .attr("node", "phone"),
+    )
 }
 
 pub(crate) fn get_roster() -> Element {
-    get(Element::new("query", ns::ROSTER))
+    iq_get(Element::new("query", ns::ROSTER))
 }
 
 pub(super) fn set_roster_name(jid: &str, name: &str) -> Element {
     let item = Element::new("item", ns::ROSTER).attr("jid", jid).attr("name", name);
-    set(Element::new("query", ns::ROSTER).child(item))
+    iq_set(Element::new("query", ns::ROSTER).child(item))
 }
 
 pub(crate) fn get_block_list() -> Element {
-    get(Element::new("blocklist", ns::BLOCKING))
+    iq_get(Element::new("blocklist", ns::BLOCKING))
 }
 
 pub(crate) fn set_blocked(jid: &str, is_blocked: bool) -> Element {
     let action = if is_blocked { "block" } else { "unblock" };
-    set(Element::new(action, ns::BLOCKING).child(Element::new("item", ns::BLOCKING).attr("jid", jid)))
+    iq_set(Element::new(action, ns::BLOCKING).child(Element::new("item", ns::BLOCKING).attr("jid", jid)))
 }
 
 pub(crate) fn get_nickname() -> Element {
-    get(Element::new("pubsub", ns::PUBSUB).child(Element::new("items", ns::PUBSUB).attr("node", NICK)))
+    iq_get(Element::new("pubsub", ns::PUBSUB).child(Element::new("items", ns::PUBSUB).attr("node", NICK)))
 }
 
 pub(crate) fn publish_nickname(nickname: &str) -> Element {
     let item = Element::new("item", ns::PUBSUB)
         .attr("id", "current")
         .child(Element::new("nick", NICK).text(nickname));
-    set(Element::new("pubsub", ns::PUBSUB).child(Element::new("publish", ns::PUBSUB).attr("node", NICK).child(item)))
+    iq_set(Element::new("pubsub", ns::PUBSUB).child(Element::new("publish", ns::PUBSUB).attr("node", NICK).child(item)))
 }
 
 pub(crate) fn query_archive(archive: Entity, query_id: &str, after: Option<&str>) -> Element {
     let page = Element::new("set", ns::RSM)
         .child(Element::new("max", ns::RSM).text("100"))
         .children_from(after.map(|id| Element::new("after", ns::RSM).text(id)));
-    set(Element::new("query", ns::MAM).attr("queryid", query_id).child(page)).attr("to", archive.jid())
+    iq_set(Element::new("query", ns::MAM).attr("queryid", query_id).child(page)).attr("to", archive.jid())
 }
 
 pub(crate) fn is_last_page(response: &Element) -> bool {
@@ -120,33 +122,36 @@ pub(crate) fn is_last_page(response: &Element) -> bool {
 }
 
 /// Unwraps a chat message, however it arrived. Returns `None` for messages without a body.
-pub(super) fn delivery(stanza: &Element, device: Device) -> Option<Delivery> {
+pub(super) fn parse_delivery(stanza: &Element, device: Device) -> Option<Delivery> {
     let archive = Room::from_jid(sender(stanza).0).map_or(Entity::User(device.user), Entity::Room);
     let result = stanza.find("result", ns::MAM);
     let carbon = stanza.elements().find(|child| child.ns == ns::CARBONS);
     let (message, path) = match (result, carbon) {
-        (Some(result), _) => (descend(result, &["forwarded", "message"])?, Path::CatchUp),
-        (_, Some(carbon)) => (descend(carbon, &["forwarded", "message"])?, Path::Carbon),
-        _ if stanza.find("delay", ns::DELAY).is_some() => (stanza, Path::Delayed),
-        _ => (stanza, Path::Live),
+        (Some(result), _) => (descend(result, &["forwarded", "message"])?, DeliveryPath::CatchUp),
+        (_, Some(carbon)) => (descend(carbon, &["forwarded", "message"])?, DeliveryPath::Carbon),
+        _ if stanza.find("delay", ns::DELAY).is_some() => (stanza, DeliveryPath::Delayed),
+        _ => (stanza, DeliveryPath::Live),
     };
 
-    let assigner = archive.jid();
-    let stamp = message
+    let archive_jid = archive.jid();
+    let id_element = message
         .elements()
-        .find(|it| it.is("stanza-id", ns::STANZA_IDS) && it.get("by") == Some(&assigner));
+        .find(|element| element.is("stanza-id", ns::STANZA_IDS) && element.get("by") == Some(&archive_jid));
     Some(Delivery {
         message: descend(message, &["body"])?.own_text(),
         device,
         archive,
-        stanza_id: result.or(stamp).and_then(|it| it.get("id")).map(str::to_owned),
+        stanza_id: result
+            .or(id_element)
+            .and_then(|element| element.get("id"))
+            .map(str::to_owned),
         path,
     })
 }
 
 /// Parses the response to a roster, blocklist or PEP query.
-pub(crate) fn view(response: &Element) -> View {
-    response.elements().flat_map(items).map(entry).collect()
+pub(crate) fn parse_view(response: &Element) -> View {
+    response.elements().flat_map(items).map(parse_entry).collect()
 }
 
 pub(super) fn items(payload: &Element) -> impl Iterator<Item = &Element> {
@@ -156,7 +161,7 @@ pub(super) fn items(payload: &Element) -> impl Iterator<Item = &Element> {
         .filter(|child| child.name == "item")
 }
 
-pub(super) fn entry(item: &Element) -> (String, String) {
+pub(super) fn parse_entry(item: &Element) -> (String, String) {
     let key = item.get("jid").or(item.get("id")).unwrap_or_default();
     let attributes: Vec<_> = ["subscription", "name"]
         .into_iter()
@@ -176,7 +181,7 @@ pub(super) fn sender(stanza: &Element) -> (&str, Option<&str>) {
 }
 
 /// Formats the condition and text of a stream or stanza error.
-pub(super) fn describe(error: &Element) -> String {
+pub(super) fn describe_error(error: &Element) -> String {
     let parts = error.elements().map(|child| match child.name.as_str() {
         "text" => child.own_text(),
         condition => condition.to_owned(),

@@ -67,8 +67,8 @@ async fn reset(connection: &mut MySqlConnection, server: &str, template: &str, s
         )?;
     }
     script += "COMMIT";
-    let generated = expected.iter().filter(|line| line.ends_with("auto_increment"));
-    for table in generated.filter_map(|line| line.split(' ').next()) {
+    let auto_increment_columns = expected.iter().filter(|line| line.ends_with("auto_increment"));
+    for table in auto_increment_columns.filter_map(|line| line.split(' ').next()) {
         write!(script, "; ALTER TABLE {slot}.{table} AUTO_INCREMENT = 1")?;
     }
     run(connection, script).await

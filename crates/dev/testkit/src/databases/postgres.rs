@@ -100,17 +100,17 @@ pub fn copy_postgres(from: &str, to: &str) -> Result<()> {
         .spawn()
         .context("failed to start pg_dump")?;
     let contents = dump.stdout.take().context("failed to capture pg_dump's stdout")?;
-    let restored = Command::new(binary_path("psql")?)
+    let restore_status = Command::new(binary_path("psql")?)
         .args(["--quiet", "--no-psqlrc", "--set=ON_ERROR_STOP=1"])
         .arg(format!("--dbname={to}"))
         .stdin(contents)
         .stdout(Stdio::null())
         .status()
         .context("failed to start psql")?;
-    let dumped = dump.wait()?;
+    let dump_status = dump.wait()?;
     ensure!(
-        dumped.success() && restored.success(),
-        "pg_dump: {dumped}, psql: {restored}"
+        dump_status.success() && restore_status.success(),
+        "pg_dump: {dump_status}, psql: {restore_status}"
     );
     Ok(())
 }

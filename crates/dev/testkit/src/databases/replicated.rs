@@ -99,7 +99,7 @@ impl PostgresPair {
         ]);
         copy.args(["--checkpoint=fast", "--no-sync", "-D"]).arg(&instance.data);
         Instance::run(copy)?;
-        standby.resume()?;
+        standby.restart()?;
         set_parameter(self.primary(), "synchronous_standby_names", "*")?;
         self.wait_for_standby()
     }
@@ -133,7 +133,7 @@ pub fn start_pgbouncer(port: u16, target: u16, mode: &str) -> Result<Server> {
     let mut command = instance.command(&pgbouncer);
     command.arg(file);
     let mut server = Server::supervise(Kind::Postgres, instance, &command)?;
-    server.resume()?;
+    server.restart()?;
     Ok(server)
 }
 
@@ -207,7 +207,7 @@ impl Galera {
              ist.recv_addr=127.0.0.1:{ist_port};gcache.size=16M;pc.recovery=false\"\n"
         );
         fs::write(instance.directory.join("my.cnf"), settings)?;
-        server.resume()?;
+        server.restart()?;
         server.wait_for(STATE, "Synced")
     }
 }

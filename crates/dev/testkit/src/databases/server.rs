@@ -82,20 +82,20 @@ rm -rf "$directory"
 impl Server {
     /// Initializes and starts an empty server, which takes a few seconds.
     pub fn start(kind: Kind, durability: Durability) -> Result<Self> {
-        Self::start_on(kind, durability, None, None)
+        Self::start_with(kind, durability, None, None)
     }
 
     /// Starts a PostgreSQL server that is also reachable in the test's own network.
     pub fn start_in_network(durability: Durability, network: Network) -> Result<Self> {
-        Self::start_on(Kind::Postgres, durability, None, Some(network))
+        Self::start_with(Kind::Postgres, durability, None, Some(network))
     }
 
     /// Starts a server with a persistent data directory, reusing any data from an earlier run.
-    pub fn start_in(kind: Kind, durability: Durability, data: &Path) -> Result<Self> {
-        Self::start_on(kind, durability, Some(data), None)
+    pub fn start_with_data_dir(kind: Kind, durability: Durability, data: &Path) -> Result<Self> {
+        Self::start_with(kind, durability, Some(data), None)
     }
 
-    fn start_on(kind: Kind, durability: Durability, data: Option<&Path>, network: Option<Network>) -> Result<Self> {
+    fn start_with(kind: Kind, durability: Durability, data: Option<&Path>, network: Option<Network>) -> Result<Self> {
         Self::launch(kind, Instance::new(kind, data, network)?, durability)
     }
 
@@ -106,7 +106,7 @@ impl Server {
             (_, None) => mariadb::prepare(&instance, durability)?,
         };
         let mut server = Self::supervise(kind, instance, &command)?;
-        server.resume()?;
+        server.restart()?;
         Ok(server)
     }
 
@@ -175,8 +175,8 @@ impl Server {
         }
     }
 
-    /// Stops the server abruptly, leaving it unreachable until [`Server::resume`].
-    pub fn pause(&mut self) -> Result<()> {
+    /// Stops the server abruptly, leaving it unreachable until [`Server::restart`].
+    pub fn stop(&mut self) -> Result<()> {
         self.command("stop", "stopped")
     }
 
@@ -215,7 +215,7 @@ impl Server {
     }
 
     /// Restarts the server with its committed data and waits until it accepts connections.
-    pub fn resume(&mut self) -> Result<()> {
+    pub fn restart(&mut self) -> Result<()> {
         self.command("start", "started")?;
         let deadline = Instant::now() + START_TIMEOUT;
         while !self.is_ready()? {
@@ -249,10 +249,10 @@ impl Server {
 
     /// Restarts the server without the commits since [`Server::save_snapshot`], like a failover to a lagging replica.
     pub fn revert_to_snapshot(&mut self) -> Result<()> {
-        self.pause()?;
+        self.stop()?;
         std::fs::remove_dir_all(&self.instance.data)?;
         copy_directory(&self.instance.directory.join("snapshot"), &self.instance.data)?;
-        self.resume()
+        self.restart()
     }
 
     fn command(&mut self, command: &str, expected: &str) -> Result<()> {
@@ -312,12 +312,12 @@ impl Instance {
         }
 
         let tools = testenv::programs::tools_directory();
-        let needed: Vec<&Path> = tools
+        let required_dirs: Vec<&Path> = tools
             .as_deref()
             .into_iter()
             .chain(data.and_then(Path::parent))
             .collect();
-        let user = UnprivilegedUser::if_root(&needed)?;
+        let user = UnprivilegedUser::if_root(&required_dirs)?;
         if let Some(user) = &user {
             for path in [Some(directory.as_path()), data].into_iter().flatten() {
                 user.take_ownership(path)?;

@@ -1,6 +1,6 @@
 //! Runs a multi-node cluster on this machine for manual testing. Started by `cargo xtask cluster`.
 //!
-//! `local_cluster HEARTH DIRECTORY NODES` runs `NODES` `hearth` processes against a private PostgreSQL server until
+//! `local_cluster HEARTH DIRECTORY NODES` runs `NODES` `run_cli` processes against a private PostgreSQL server until
 //! interrupted. All data is kept in `DIRECTORY` and reused by later runs.
 
 mod node;
@@ -55,10 +55,12 @@ async fn run() -> Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
 
     // Relaxed durability is enough, because the only failures exercised here are process crashes.
-    let database = Server::start_in(Kind::Postgres, Durability::Relaxed, &directory.join("postgres"))
+    let database = Server::start_with_data_dir(Kind::Postgres, Durability::Relaxed, &directory.join("postgres"))
         .with_context(|| format!("failed to start PostgreSQL in {}", directory.display()))?;
     let url = database.url();
-    let mut nodes: Vec<_> = (1..=count).map(|it| Node::new(it, &hearth, &directory, &url)).collect();
+    let mut nodes: Vec<_> = (1..=count)
+        .map(|number| Node::new(number, &hearth, &directory, &url))
+        .collect();
     let result = tokio::select! {
         result = run_cluster(&mut nodes) => result,
         _ = interrupt.recv() => Ok(()),
@@ -87,11 +89,11 @@ async fn run_cluster(nodes: &mut [Node]) -> Result<()> {
         .map(|name| format!("{{\"jid\":\"{name}@localhost\",\"password\":\"{PASSWORD}\"}}\n"))
         .collect();
     first
-        .hearth(&["account", "import", "--skip-existing"], &accounts)
+        .run_cli(&["account", "import", "--skip-existing"], &accounts)
         .await?;
 
     let started = Instant::now();
-    first.hearth(&["cluster", "enable"], "").await?;
+    first.run_cli(&["cluster", "enable"], "").await?;
     while member_count(first).await? < nodes.len() {
         ensure!(
             started.elapsed() < JOIN_TIMEOUT,
@@ -107,7 +109,7 @@ async fn run_cluster(nodes: &mut [Node]) -> Result<()> {
 
 /// Returns the number of cluster members that `node` reports.
 async fn member_count(node: &Node) -> Result<usize> {
-    let output = node.hearth(&["cluster", "nodes", "--json"], "").await?;
+    let output = node.run_cli(&["cluster", "nodes", "--json"], "").await?;
     let rows: Value = serde_json::from_str(&output)?;
     let rows = rows.as_array().context("expected a JSON array of nodes")?;
     let is_member = |row: &&Value| row["state"] == "member" && !row["sessions"].is_null();

@@ -27,10 +27,10 @@ pub(crate) struct Node {
     hearth: PathBuf,
     directory: PathBuf,
     database: String,
-    running: Option<Running>,
+    running: Option<RunningProcess>,
 }
 
-struct Running {
+struct RunningProcess {
     process: Child,
     /// A shell that terminates the node when this process exits, even if it is killed.
     watchdog: Child,
@@ -91,7 +91,7 @@ impl Node {
             .kill_on_drop(false)
             .spawn()
             .context("failed to start sh")?;
-        self.running = Some(Running { process, watchdog, pid });
+        self.running = Some(RunningProcess { process, watchdog, pid });
 
         let started = Instant::now();
         while !ready.exists() {
@@ -139,7 +139,7 @@ impl Node {
     }
 
     /// Runs a `hearth` subcommand against this node's data directory and returns its output.
-    pub(crate) async fn hearth(&self, arguments: &[&str], input: &str) -> Result<String> {
+    pub(crate) async fn run_cli(&self, arguments: &[&str], input: &str) -> Result<String> {
         let mut command = self.command();
         command.args(arguments).kill_on_drop(true);
         command

@@ -47,7 +47,7 @@ macro_rules! across_nodes {
 }
 
 /// Keeps a story that creates clients in a loop from exhausting threads and file descriptors.
-const NODES_MAX: u16 = 16;
+const MAX_NODES: u16 = 16;
 
 thread_local! {
     /// Set while this thread runs a story across nodes. `#[tokio::test]` polls the story on the calling thread.
@@ -68,12 +68,12 @@ struct Run {
 pub fn run(story: fn()) {
     RUN.set(Some(Run::default()));
     let outcome = std::panic::catch_unwind(story);
-    let finished = RUN.take();
+    let finished_run = RUN.take();
 
     if let Err(panic) = outcome {
         std::panic::resume_unwind(panic);
     }
-    let has_remote_client = finished.is_some_and(|run| run.has_remote_client);
+    let has_remote_client = finished_run.is_some_and(|run| run.has_remote_client);
     assert!(
         has_remote_client,
         "the story used only one node; remove it from `across_nodes!`"
@@ -99,7 +99,7 @@ pub(crate) struct StoryCluster {
     /// The client assigned to each node, indexed like `nodes`. The lock is held while a node starts.
     clients: AsyncMutex<Vec<Jid>>,
     /// Held while delivering frames, to preserve per-link ordering.
-    delivery: Arc<AsyncMutex<()>>,
+    delivery_lock: Arc<AsyncMutex<()>>,
     /// Delivers frames while the story waits for work that depends on them.
     delivery_task: JoinHandle<()>,
 }
@@ -132,8 +132,8 @@ impl StoryCluster {
             .await
             .expect("failed to copy the database template");
 
-        let delivery = Arc::new(AsyncMutex::new(()));
-        let delivery_task = tokio::spawn(deliver(cluster.clone(), delivery.clone()));
+        let delivery_lock = Arc::new(AsyncMutex::new(()));
+        let delivery_task = tokio::spawn(deliver(cluster.clone(), delivery_lock.clone()));
         let this = Arc::new(Self {
             cluster,
             settings,
@@ -143,7 +143,7 @@ impl StoryCluster {
             remote_servers: Mutex::default(),
             nodes: Mutex::default(),
             clients: AsyncMutex::default(),
-            delivery,
+            delivery_lock,
             delivery_task,
         });
         update_run(|run| run.clusters.push(Arc::downgrade(&this)));
@@ -157,7 +157,7 @@ impl StoryCluster {
         let mut clients = self.clients.lock().await;
         let index = clients
             .iter()
-            .position(|known| known == client)
+            .position(|assigned| assigned == client)
             .unwrap_or(clients.len());
         if index == clients.len() {
             clients.push(client.clone());
@@ -173,7 +173,7 @@ impl StoryCluster {
     async fn start_node(&self) -> Arc<Harness> {
         let number = u16::try_from(self.nodes.lock().len() + 1).expect("node number should fit in u16");
         assert!(
-            number <= NODES_MAX,
+            number <= MAX_NODES,
             "the story has too many clients for `across_nodes!`"
         );
 
@@ -219,7 +219,11 @@ impl StoryCluster {
             "{client} shares node {node}"
         );
         for router in self.routers() {
-            assert_eq!(router.context().node_of(client), Some(node), "wrong node for {client}");
+            assert_eq!(
+                router.context().session_node(client),
+                Some(node),
+                "wrong node for {client}"
+            );
         }
         update_run(|run| run.has_remote_client |= node > 1);
     }
@@ -240,12 +244,12 @@ impl StoryCluster {
 
     /// Waits until no frame is in flight, no node has work left, and all messages are stored.
     pub(crate) fn settle(&self) -> BoxFuture<'_, ()> {
-        settle_nodes(&self.cluster, &self.delivery, self.routers())
+        settle_nodes(&self.cluster, &self.delivery_lock, self.routers())
     }
 
     /// Returns `true` if no frame is queued or being handled.
     pub(crate) fn is_quiet(&self) -> bool {
-        is_quiet(&self.cluster, &self.delivery)
+        is_quiet(&self.cluster, &self.delivery_lock)
     }
 
     pub(crate) fn routers(&self) -> Vec<Arc<Router>> {
@@ -267,11 +271,11 @@ fn update_run(update: impl FnOnce(&mut Run)) {
 /// otherwise embed it.
 fn settle_nodes<'a>(
     cluster: &'a ClusterHarness,
-    delivery: &'a AsyncMutex<()>,
+    delivery_lock: &'a AsyncMutex<()>,
     routers: Vec<Arc<Router>>,
 ) -> BoxFuture<'a, ()> {
     Box::pin(async move {
-        let rounds = async { while !settle_once(cluster, delivery, &routers).await {} };
+        let rounds = async { while !settle_once(cluster, delivery_lock, &routers).await {} };
         timeout(DEADLINE, rounds)
             .await
             .expect("timed out waiting for the cluster to settle");
@@ -280,9 +284,9 @@ fn settle_nodes<'a>(
 
 /// Delivers the queued frames and waits for the resulting work. Returns `true` if that caused no further frames or
 /// work.
-async fn settle_once(cluster: &ClusterHarness, delivery: &AsyncMutex<()>, routers: &[Arc<Router>]) -> bool {
-    let sent = cluster.frames_sent();
-    deliver_queued(cluster, delivery).await;
+async fn settle_once(cluster: &ClusterHarness, delivery_lock: &AsyncMutex<()>, routers: &[Arc<Router>]) -> bool {
+    let sent_before = cluster.frames_sent();
+    deliver_queued(cluster, delivery_lock).await;
 
     for router in routers {
         router.settled().await;
@@ -292,21 +296,23 @@ async fn settle_once(cluster: &ClusterHarness, delivery: &AsyncMutex<()>, router
     // Let untracked tasks run.
     tokio::task::yield_now().await;
 
-    cluster.frames_sent() == sent && is_quiet(cluster, delivery) && routers.iter().all(|router| router.is_settled())
+    cluster.frames_sent() == sent_before
+        && is_quiet(cluster, delivery_lock)
+        && routers.iter().all(|router| router.is_settled())
 }
 
-fn is_quiet(cluster: &ClusterHarness, delivery: &AsyncMutex<()>) -> bool {
-    cluster.network.is_empty() && delivery.try_lock().is_ok()
+fn is_quiet(cluster: &ClusterHarness, delivery_lock: &AsyncMutex<()>) -> bool {
+    cluster.network.is_empty() && delivery_lock.try_lock().is_ok()
 }
 
-async fn deliver(cluster: Arc<ClusterHarness>, delivery: Arc<AsyncMutex<()>>) {
+async fn deliver(cluster: Arc<ClusterHarness>, delivery_lock: Arc<AsyncMutex<()>>) {
     loop {
         cluster.network.frame_sent.notified().await;
-        deliver_queued(&cluster, &delivery).await;
+        deliver_queued(&cluster, &delivery_lock).await;
     }
 }
 
-async fn deliver_queued(cluster: &ClusterHarness, delivery: &AsyncMutex<()>) {
-    let _delivering = delivery.lock().await;
+async fn deliver_queued(cluster: &ClusterHarness, delivery_lock: &AsyncMutex<()>) {
+    let _delivering = delivery_lock.lock().await;
     cluster.deliver_frames().await;
 }

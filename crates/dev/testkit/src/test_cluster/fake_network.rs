@@ -33,7 +33,7 @@ pub(super) struct State {
     /// Queued frames for each `(from, to)` link.
     pub(super) frames: BTreeMap<(u64, u64), VecDeque<Bytes>>,
     /// The `(from, to)` links that are currently cut.
-    pub(super) cuts: HashSet<(u64, u64)>,
+    pub(super) cut_links: HashSet<(u64, u64)>,
     pub(super) members: watch::Sender<HashSet<u64>>,
     /// Whether each node is active, i.e. not fenced.
     pub(super) active: HashMap<u64, watch::Sender<bool>>,
@@ -42,11 +42,11 @@ pub(super) struct State {
     pub(super) unsent: HashMap<u64, Vec<(u64, Vec<Bytes>)>>,
     /// Per node, how many upcoming attempts to publish a session fail with an unknown outcome
     /// (`PublishError::Undecided`).
-    pub(super) undecided: HashMap<u64, u32>,
+    pub(super) undecided_publishes: HashMap<u64, u32>,
     /// Number of upcoming requests to time out, per target node.
     pub(super) pending_timeouts: HashMap<u64, u32>,
     /// Total number of frames sent.
-    pub(super) sent: u64,
+    pub(super) frames_sent: u64,
     /// Maximum number of queued frames per link, or `None` for no limit.
     pub(super) window: Option<u32>,
     /// While set, moving a session to another node blocks.
@@ -69,7 +69,7 @@ impl State {
 
     /// Returns whether the node's next session publication should stay undecided, consuming one injected fault if so.
     pub(super) fn take_undecided(&mut self, node: u64) -> bool {
-        decrement(&mut self.undecided, node)
+        decrement(&mut self.undecided_publishes, node)
     }
 
     /// Returns whether a request from `me` to `node` times out.
@@ -79,7 +79,8 @@ impl State {
     fn take_timeout(&mut self, me: u64, node: u64) -> bool {
         me == node
             || !self.is_member(me)
-            || self.is_member(node) && (self.cuts.contains(&(me, node)) || decrement(&mut self.pending_timeouts, node))
+            || self.is_member(node)
+                && (self.cut_links.contains(&(me, node)) || decrement(&mut self.pending_timeouts, node))
     }
 
     fn withdraw(&mut self, me: u64, full: &Jid, generation: u64) {
@@ -113,14 +114,17 @@ fn decrement(remaining: &mut HashMap<u64, u32>, node: u64) -> bool {
 
 impl FakeNetwork {
     /// Pops a frame from an uncut link, returning `(from, to, target router, frame)`.
-    pub(super) fn next(&self) -> Option<(u64, u64, Arc<Router>, Bytes)> {
+    pub(super) fn pop_frame(&self) -> Option<(u64, u64, Arc<Router>, Bytes)> {
         let mut state = self.state.lock();
         let State {
-            frames, cuts, routers, ..
+            frames,
+            cut_links,
+            routers,
+            ..
         } = &mut *state;
         let ((from, to), queue) = frames
             .iter_mut()
-            .find(|(pair, queue)| !queue.is_empty() && !cuts.contains(pair))?;
+            .find(|(pair, queue)| !queue.is_empty() && !cut_links.contains(pair))?;
         let router = routers.get(to)?.upgrade()?;
         Some((*from, *to, router, queue.pop_front()?))
     }
@@ -136,13 +140,13 @@ impl FakeNetwork {
 
     pub(super) fn is_empty(&self) -> bool {
         let state = self.state.lock();
-        let mut waiting = state.frames.iter().filter(|(pair, _)| !state.cuts.contains(pair));
-        waiting.all(|(_, queue)| queue.is_empty())
+        let mut open_links = state.frames.iter().filter(|(pair, _)| !state.cut_links.contains(pair));
+        open_links.all(|(_, queue)| queue.is_empty())
     }
 }
 
 impl Peers for Endpoint {
-    fn writer_of(&self, _domain: &str) -> BoxFuture<Option<u64>> {
+    fn writer_node(&self, _domain: &str) -> BoxFuture<Option<u64>> {
         let first = self.nodes().into_iter().min();
         Box::pin(std::future::ready(first.filter(|first| *first < self.me())))
     }
@@ -196,9 +200,9 @@ impl Peers for Endpoint {
         })
     }
 
-    fn replace(&self, before: &SessionEntry, entry: SessionEntry) -> BoxFuture<Result<(), PublishError>> {
+    fn replace(&self, previous: &SessionEntry, entry: SessionEntry) -> BoxFuture<Result<(), PublishError>> {
         let network = self.network.clone();
-        let before = before.clone();
+        let previous = previous.clone();
         Box::pin(async move {
             tokio::task::yield_now().await;
             while network.state.lock().decisions_delayed {
@@ -210,8 +214,8 @@ impl Peers for Endpoint {
                     return Err(PublishError::Undecided);
                 }
                 match state.sessions.get(&entry.jid) {
-                    Some(known) if known.is_same(&before) => {}
-                    Some(known) => return Err(PublishError::Taken(Box::new(known.clone()))),
+                    Some(existing) if existing.is_same(&previous) => {}
+                    Some(existing) => return Err(PublishError::Taken(Box::new(existing.clone()))),
                     None => return Err(PublishError::Ended),
                 }
                 state.sessions.insert(entry.jid.clone(), entry.clone());
@@ -227,7 +231,7 @@ impl Peers for Endpoint {
     fn update(&self, entry: SessionEntry) {
         let mut state = self.network.state.lock();
         match state.sessions.get_mut(&entry.jid) {
-            Some(known) if known.is_same(&entry) => *known = entry.clone(),
+            Some(existing) if existing.is_same(&entry) => *existing = entry.clone(),
             _ => return,
         }
         for (_, router) in state.others(self.me) {
@@ -262,7 +266,7 @@ impl Peers for Endpoint {
             return Err(frame);
         };
         frames.push_back(frame);
-        state.sent += 1;
+        state.frames_sent += 1;
         self.network.frame_sent.notify_one();
         // As on real links, the backpressure delay grows from zero at half the window to one second when it is full.
         Ok(Duration::from_secs(1) * used.saturating_sub(window / 2) / window.div_ceil(2))

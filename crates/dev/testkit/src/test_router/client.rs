@@ -26,9 +26,9 @@ pub struct Client {
     unacked: Vec<Delivery>,
     /// Stanza ID of the most recently read stanza.
     stanza_id: Option<LogId>,
-    close: Option<StreamError>,
+    close_error: Option<StreamError>,
     /// Number of stanzas sent, or `None` if acks are disabled.
-    sent: Option<u32>,
+    sent_count: Option<u32>,
     /// Whether each action also waits for background tasks.
     waits_for_tasks: bool,
     /// The cluster that hosts this client when the test runs under `across_nodes!`, or `None` in a single-node run.
@@ -43,8 +43,8 @@ impl Client {
             unread: VecDeque::new(),
             unacked: Vec::new(),
             stanza_id: None,
-            close: None,
-            sent: None,
+            close_error: None,
+            sent_count: None,
             waits_for_tasks: false,
             cluster,
         }
@@ -53,7 +53,7 @@ impl Client {
     /// Enables stream management acks (XEP-0198).
     #[must_use]
     pub fn with_acknowledgements(mut self) -> Self {
-        self.sent = Some(0);
+        self.sent_count = Some(0);
         self
     }
 
@@ -83,10 +83,10 @@ impl Client {
     /// Sends a stanza and returns as soon as the router can accept another, even if processing is still pending.
     pub async fn sends_without_waiting(&mut self, xml: &str) {
         let stanza = stanza(xml).from(self.session.jid.clone());
-        if let Some(sent) = &mut self.sent {
+        if let Some(sent) = &mut self.sent_count {
             *sent += 1;
         }
-        self.router.accept(&self.session, stanza, self.sent).await;
+        self.router.accept(&self.session, stanza, self.sent_count).await;
     }
 
     /// Asserts that the next stanza matches `xml`, in which `*` stands for any attribute value or element content.
@@ -183,10 +183,10 @@ impl Client {
         // because they are delivered without a row of their own: a `<sent/>` carbon, whose ID refers to the sender's
         // archived copy, and a `<received/>` carbon of a message whose row is queued for another client.
         let is_queued_elsewhere = stanza.has("received", ns::CARBONS) && delivery.log_id.is_none();
-        let copied = protocol::xep::carbons::unwrap_carbon(&stanza);
-        let is_archivable = router::should_archive(copied.as_ref().map_or(&stanza, |(_, message)| message));
+        let carbon = protocol::xep::carbons::unwrap_carbon(&stanza);
+        let is_archivable = router::should_archive(carbon.as_ref().map_or(&stanza, |(_, message)| message));
         if !stanza.has("sent", ns::CARBONS) && !is_queued_elsewhere && (is_archivable || !ids.is_empty()) {
-            let row = delivery.log_id.or_else(|| requested_row(&stanza));
+            let row = delivery.log_id.or_else(|| retrieved_log_id(&stanza));
             let expected: Vec<LogId> = row.into_iter().collect();
             assert_eq!(ids, expected, "{}", delivery.stanza.to_xml());
         }
@@ -206,7 +206,7 @@ impl Client {
     /// Returns the stream error if the server has closed the client's stream.
     pub fn close_error(&mut self) -> Option<StreamError> {
         self.poll_inbox();
-        self.close.clone()
+        self.close_error.clone()
     }
 
     /// Waits until an unread stanza is available. Intended only for stanzas from a remote server.
@@ -237,7 +237,7 @@ impl Client {
             match event {
                 InboxEvent::Stanzas => {}
                 InboxEvent::Rows => self.router.read_overflow(&self.session),
-                InboxEvent::Close(error) => self.close = Some(error),
+                InboxEvent::Close(error) => self.close_error = Some(error),
             }
         }
     }
@@ -245,7 +245,7 @@ impl Client {
     /// Returns how many of the client's stanzas the server may acknowledge, that is, the `h` value of XEP-0198.
     #[must_use]
     pub fn handled(&self) -> u32 {
-        self.session.pending_acks.count(self.sent.unwrap_or_default())
+        self.session.pending_acks.count(self.sent_count.unwrap_or_default())
     }
 
     /// Acknowledges all stanzas that the test has read.
@@ -280,7 +280,7 @@ impl Client {
 }
 
 /// Returns the log ID of an offline message that the client explicitly retrieved (XEP-0013 §2.4).
-fn requested_row(stanza: &Stanza) -> Option<LogId> {
+fn retrieved_log_id(stanza: &Stanza) -> Option<LogId> {
     let mark = stanza.find("offline", ns::OFFLINE)?.to_element();
     mark.find("item", ns::OFFLINE)?.get("node")?.parse().ok()
 }

@@ -14,7 +14,7 @@ use std::{
     sync::Arc,
 };
 
-use assembly::{Parts, Platform, Server};
+use assembly::{Platform, Server, ServerParts};
 use auth::Authenticator;
 use im::{LiveSettings, Settings};
 use protocol::{Jid, Stanza};
@@ -45,11 +45,11 @@ pub struct Harness {
 impl Harness {
     /// Starts a router with default settings.
     pub async fn open() -> Self {
-        Self::with(Settings::default()).await
+        Self::with_settings(Settings::default()).await
     }
 
     /// Starts a router with custom feature settings.
-    pub async fn with(settings: Settings) -> Self {
+    pub async fn with_settings(settings: Settings) -> Self {
         Self::with_router_settings(settings, router::Settings::default()).await
     }
 
@@ -123,11 +123,11 @@ impl Harness {
             .await
             .expect("failed to create the authenticator");
 
-        let parts = Parts {
+        let parts = ServerParts {
             router: router_settings,
             features: settings,
             extra_features: extra_feature.into_iter().collect(),
-            ..Parts::default()
+            ..ServerParts::default()
         };
         let server = Server::assemble(storage, hosts, authenticator, parts).await;
         let server = server.expect("failed to assemble the server");
@@ -162,7 +162,7 @@ impl Harness {
     /// Notifies the features on all nodes that [`Self::settings`] has changed.
     pub async fn announce_settings(&self) {
         for router in self.routers() {
-            router.announce_settings().await;
+            router.notify_settings_changed().await;
         }
         self.settle_cluster().await;
     }
@@ -211,20 +211,20 @@ impl Harness {
         let registration = storage::NewRegistration {
             address: Ipv4Addr::LOCALHOST.into(),
             invited_by: None,
-            young_until: Some(jiff::Timestamp::MAX),
+            new_until: Some(jiff::Timestamp::MAX),
             quota: None,
             reserved_since: storage::time(0),
         };
-        let new = storage::NewAccount {
+        let new_account = storage::NewAccount {
             source: storage::OriginKind::OpenRegistration,
             registration: Some(&registration),
-            ..storage::NewAccount::open(
+            ..storage::NewAccount::new(
                 host,
                 jid.local().expect("account JID should have a localpart"),
                 &credentials,
             )
         };
-        let added = self.router.storage().accounts().add(&new).await;
+        let added = self.router.storage().accounts().add(&new_account).await;
         added.expect("database query failed");
         self.account(bare).await
     }

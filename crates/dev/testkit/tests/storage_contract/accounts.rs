@@ -110,7 +110,7 @@ async fn credentials_round_trip(fx: Fixture) {
         .await
         .unwrap()
         .unwrap();
-    let login = accounts.for_login(fx.host, "juliet", false).await.unwrap().unwrap();
+    let login = accounts.login_data(fx.host, "juliet", false).await.unwrap().unwrap();
     assert_eq!((login.account, &login.credentials), (id, &credentials(1)));
     for new in [
         credentials(2),
@@ -200,7 +200,7 @@ async fn password_change_with_stale_version_is_rejected(fx: Fixture) {
     let id = fx.account("juliet").await;
     let is_valid = async |version| {
         accounts
-            .valid_login(fx.host, "juliet", id, version)
+            .revalidate_login(fx.host, "juliet", id, version)
             .await
             .unwrap()
             .is_some()
@@ -233,7 +233,7 @@ async fn locking_or_deleting_account_invalidates_login(fx: Fixture) {
     let id = fx.account("juliet").await;
     let is_valid = async |account| {
         accounts
-            .valid_login(fx.host, "juliet", account, 0)
+            .revalidate_login(fx.host, "juliet", account, 0)
             .await
             .unwrap()
             .is_some()
@@ -277,11 +277,11 @@ async fn locked_accounts_are_listed_until_lock_expires(fx: Fixture) {
         };
         assert!(accounts.set_lock(id, Some(&lock)).await.unwrap());
     }
-    assert_eq!(accounts.locked(fx.host, 10).await.unwrap(), ["romeo", "tybalt"]);
-    assert_eq!(accounts.locked(fx.host, 1).await.unwrap(), ["romeo"]);
+    assert_eq!(accounts.list_locked(fx.host, 10).await.unwrap(), ["romeo", "tybalt"]);
+    assert_eq!(accounts.list_locked(fx.host, 1).await.unwrap(), ["romeo"]);
     assert_eq!(accounts.count_locked(fx.host).await.unwrap(), 2);
     fx.time.advance(10 * SECOND);
-    assert_eq!(accounts.locked(fx.host, 10).await.unwrap(), ["tybalt"]);
+    assert_eq!(accounts.list_locked(fx.host, 10).await.unwrap(), ["tybalt"]);
     assert_eq!(accounts.count_locked(fx.host).await.unwrap(), 1);
 }
 
@@ -383,9 +383,9 @@ async fn search_matches_vcard_name_and_email(fx: Fixture) {
     // Use more accounts than fit in a single query.
     let mut many = vec![without_vcard; 60];
     many.push(with_vcard);
-    let names = vcards.names_of(&many).await.unwrap();
+    let names = vcards.names_by_account(&many).await.unwrap();
     assert_eq!(names.into_iter().collect::<Vec<_>>(), [(id, juliet)]);
-    assert!(vcards.names_of(&[]).await.unwrap().is_empty());
+    assert!(vcards.names_by_account(&[]).await.unwrap().is_empty());
     assert!(vcards.with_avatars(&many).await.unwrap().is_empty());
     vcards.set(id, b"<BINVAL>AA==</BINVAL>", 100).await.unwrap();
     assert_eq!(vcards.with_avatars(&many).await.unwrap(), [(id, 21)].into());
@@ -582,7 +582,7 @@ async fn recreated_account_inherits_nothing(fx: Fixture) {
     };
     let old_version = s.roster().upsert(old, item, 10).await.unwrap();
     s.vcards().set(old, b"<vCard/>", 100).await.unwrap();
-    s.private()
+    s.private_xml()
         .set(old, "storage", "storage:bookmarks", b"<storage/>", 100)
         .await
         .unwrap();
@@ -605,7 +605,10 @@ async fn recreated_account_inherits_nothing(fx: Fixture) {
         assert!(s.roster().load(account).await.unwrap().0.is_empty());
         assert_eq!(s.vcards().get(account).await.unwrap(), None);
         assert_eq!(
-            s.private().get(account, "storage", "storage:bookmarks").await.unwrap(),
+            s.private_xml()
+                .get(account, "storage", "storage:bookmarks")
+                .await
+                .unwrap(),
             None
         );
         assert!(s.blocking().list(account).await.unwrap().is_empty());
@@ -619,8 +622,8 @@ async fn recreated_account_inherits_nothing(fx: Fixture) {
     assert_eq!(s.accounts().get(new).await.unwrap().unwrap().lock, None);
     // A client that cached the old account's roster version must get the full roster.
     assert_eq!(
-        s.roster().since(new, old_version).await.unwrap(),
-        storage::RosterSince::Full
+        s.roster().changes_since(new, old_version).await.unwrap(),
+        storage::RosterDelta::Full
     );
 }
 
@@ -676,7 +679,7 @@ async fn changes_to_missing_account_report_failure(fx: Fixture) {
             .await
             .map(|_| ()),
         fx.storage.vcards().set(id, b"<vCard/>", 100).await,
-        fx.storage.private().set(id, "a", "b", b"<a/>", 100).await,
+        fx.storage.private_xml().set(id, "a", "b", b"<a/>", 100).await,
         fx.storage.blocking().add(id, &["a@b"], 9).await,
     ] {
         assert!(matches!(result, Err(StorageError::Conflict(_))), "{result:?}");

@@ -38,7 +38,7 @@ async fn new_certificate_replaces_previous_and_notifies_nodes(fx: Fixture) {
         ("kept.test", "two")
     );
     assert_eq!(
-        (certificate.sealed_key.as_slice(), certificate.source),
+        (certificate.sealed_key.as_slice(), certificate.origin),
         (&b"other"[..], CertificateOrigin::Acme)
     );
     assert_eq!(fx.storage.acme().count_sealed().await.unwrap(), 1);
@@ -60,7 +60,7 @@ async fn only_one_concurrent_claim_wins_order(fx: Fixture) {
         !acme.claim(host, loser, MINUTE).await.unwrap(),
         "a claim can only be released by its owner"
     );
-    assert!(!acme.succeed(host, loser, "chain", b"key").await.unwrap());
+    assert!(!acme.record_success(host, loser, "chain", b"key").await.unwrap());
     assert!(fx.storage.stored_certificates().list().await.unwrap().is_empty());
     acme.release_claim(host, winner).await.unwrap();
     assert!(acme.claim(host, loser, MINUTE).await.unwrap());
@@ -71,10 +71,10 @@ async fn expired_claim_is_invalid(fx: Fixture) {
     let host = fx.storage.hosts().add("late.test").await.unwrap();
     assert!(acme.claim(host, "dead", Duration::ZERO).await.unwrap());
     assert!(acme.claim(host, "next", MINUTE).await.unwrap());
-    assert!(!acme.succeed(host, "dead", "chain", b"key").await.unwrap());
-    assert!(acme.succeed(host, "next", "chain", b"key").await.unwrap());
+    assert!(!acme.record_success(host, "dead", "chain", b"key").await.unwrap());
+    assert!(acme.record_success(host, "next", "chain", b"key").await.unwrap());
     assert_eq!(
-        fx.storage.stored_certificates().list().await.unwrap()[0].source,
+        fx.storage.stored_certificates().list().await.unwrap()[0].origin,
         CertificateOrigin::Acme
     );
 }
@@ -91,8 +91,11 @@ async fn failure_is_kept_until_order_succeeds(fx: Fixture) {
             next_at: storage::time(70),
             retry_after: storage::time(60),
         };
-        assert!(acme.fail(host, "it", &failure).await.unwrap());
-        assert!(!acme.fail(host, "it", &failure).await.unwrap(), "one failure per claim");
+        assert!(acme.record_failure(host, "it", &failure).await.unwrap());
+        assert!(
+            !acme.record_failure(host, "it", &failure).await.unwrap(),
+            "one failure per claim"
+        );
         let order = acme.orders().await.unwrap().pop().unwrap();
         assert_eq!(
             (order.failures, order.next_at, order.retry_after),
@@ -102,7 +105,7 @@ async fn failure_is_kept_until_order_succeeds(fx: Fixture) {
         assert!(order.failed_at.is_some() && order.requested_at.is_none() && !order.is_claimed);
     }
     assert!(acme.claim(host, "it", MINUTE).await.unwrap());
-    assert!(acme.succeed(host, "it", "chain", b"key").await.unwrap());
+    assert!(acme.record_success(host, "it", "chain", b"key").await.unwrap());
     let order = acme.orders().await.unwrap().pop().unwrap();
     assert_eq!((order.failures, order.failed_at, order.error), (0, None, None));
 }
@@ -151,7 +154,7 @@ async fn deleting_host_deletes_certificate_and_order(fx: Fixture) {
     let _other_host = fx.storage.hosts().add("stays.test").await.unwrap();
     let host = fx.storage.hosts().add("goes.test").await.unwrap();
     assert!(acme.claim(host, "it", MINUTE).await.unwrap());
-    assert!(acme.succeed(host, "it", "chain", b"key").await.unwrap());
+    assert!(acme.record_success(host, "it", "chain", b"key").await.unwrap());
     fx.storage.hosts().delete("goes.test").await.unwrap();
     assert!(acme.orders().await.unwrap().is_empty());
     assert!(fx.storage.stored_certificates().list().await.unwrap().is_empty());

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use storage::{ApiTokenAdded, Lock, NewApiToken, Role, RoleChange};
+use storage::{AddApiTokenOutcome, Lock, NewApiToken, Role, RoleChange};
 
 use crate::{Fixture, fixture::SECOND};
 
@@ -16,7 +16,7 @@ on_every_database!(
 fn token(name: &str, account: storage::AccountId, role: Role) -> NewApiToken {
     NewApiToken {
         name: name.to_owned(),
-        parent: storage::Parent::SERVER,
+        parent: storage::GrantParent::SERVER,
         account,
         role,
         expires_at: None,
@@ -33,9 +33,9 @@ async fn token_is_found_by_hash_until_revoked(fx: Fixture) {
     };
     assert_eq!(
         tokens.add(&[1; 32], &token("a", a, Role::Owner)).await.unwrap(),
-        ApiTokenAdded::Done
+        AddApiTokenOutcome::Done
     );
-    assert_eq!(tokens.add(&[2; 32], &expiring).await.unwrap(), ApiTokenAdded::Done);
+    assert_eq!(tokens.add(&[2; 32], &expiring).await.unwrap(), AddApiTokenOutcome::Done);
     assert!(tokens.find(&[3; 32]).await.unwrap().is_none());
     let found = tokens.find(&[2; 32]).await.unwrap().unwrap();
     assert_eq!(
@@ -105,9 +105,9 @@ async fn names_are_unique_and_case_sensitive(fx: Fixture) {
     let a = fx.account("a").await;
     let tokens = fx.storage.api_tokens();
     let add = async |hash: u8, name: &str| tokens.add(&[hash; 32], &token(name, a, Role::ReadOnly)).await;
-    assert_eq!(add(1, "backup").await.unwrap(), ApiTokenAdded::Done);
-    assert_eq!(add(2, "backup").await.unwrap(), ApiTokenAdded::Exists);
-    assert_eq!(add(3, "Backup").await.unwrap(), ApiTokenAdded::Done);
+    assert_eq!(add(1, "backup").await.unwrap(), AddApiTokenOutcome::Done);
+    assert_eq!(add(2, "backup").await.unwrap(), AddApiTokenOutcome::Exists);
+    assert_eq!(add(3, "Backup").await.unwrap(), AddApiTokenOutcome::Done);
     assert!(add(4, &"x".repeat(65)).await.is_err());
     assert!(tokens.by_name("backu_").await.unwrap().is_none());
 }

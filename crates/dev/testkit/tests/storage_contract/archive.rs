@@ -59,7 +59,7 @@ async fn page(
     limit: u32,
 ) -> Vec<LogId> {
     let log = fx.storage.log();
-    let rows = log.archived(owner.into(), filter, end, limit).await.unwrap();
+    let rows = log.archived_messages(owner.into(), filter, end, limit).await.unwrap();
     ids(&rows)
 }
 
@@ -80,7 +80,7 @@ async fn archive_is_paged_from_either_end(fx: Fixture) {
     let known = ids(&rows);
     let log = fx.storage.log();
     let first = log
-        .archived(juliet.into(), &ArchiveFilter::default(), PageEnd::Oldest, 3)
+        .archived_messages(juliet.into(), &ArchiveFilter::default(), PageEnd::Oldest, 3)
         .await
         .unwrap();
     assert_eq!(first, rows[..3]);
@@ -167,7 +167,7 @@ async fn archive_contains_only_owners_messages(fx: Fixture) {
     assert_eq!(archived_ids(&fx, room).await, [known[2]]);
 }
 
-/// Checks the query plans for the statements behind `Log::archived`.
+/// Checks the query plans for the statements behind `Log::archived_messages`.
 async fn page_query_uses_index_without_sorting(fx: Fixture) {
     let mut accounts = Vec::new();
     for number in 0..20 {
@@ -584,7 +584,7 @@ async fn retention_batches_deletes_across_accounts(fx: Fixture) {
         max_messages: 0,
     };
     assert_eq!(fx.storage.log().apply_archive_limits(limits).await.unwrap(), 99 * 45);
-    let counted = fx.storage.diagnostics().run().await.slow;
+    let counted = fx.storage.diagnostics().run().await.slow_statements;
     let log_statements = counted.iter().filter(|it| it.statement.contains("message_log"));
     let statements: u64 = log_statements.map(|it| it.count).sum();
     assert!((3..50).contains(&statements), "{statements} statements");
@@ -708,7 +708,7 @@ fn kilobyte_messages(
 ) -> Vec<StoredMessage> {
     let row = |_| StoredMessage {
         stanza: vec![b'x'; 488].into(),
-        stranger: origin.map(str::to_owned),
+        stranger_origin: origin.map(str::to_owned),
         ..archived_message(fx, account, from, "")
     };
     (0..count).map(row).collect()
@@ -782,9 +782,9 @@ async fn lookup_by_name_scans_each_message_once(fx: Fixture) {
             owner: juliet.into(),
             peer: ROMEO,
             end: log.next_id(),
-            name_of: &name_of,
+            extract_name: &name_of,
         };
-        let found = log.find_named(&conversation, name, conversation.end).await.unwrap();
+        let found = log.find_by_name(&conversation, name, conversation.end).await.unwrap();
         (found.map(|row| row.id), scanned.swap(0, Ordering::Relaxed))
     };
     assert_eq!(find("299").await, (Some(rows[299].id), 50));

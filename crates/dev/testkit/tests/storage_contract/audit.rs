@@ -5,7 +5,7 @@ use std::time::Duration;
 use std::pin::Pin;
 
 use storage::{
-    Audit, AuditFilter, AuditLog, Cutoff, GroupConfig, Lock, NewApiToken, NewAuditEntry, Role, RosterItem, Scope,
+    AuditFilter, AuditLog, Cutoff, GroupConfig, Lock, NewApiToken, NewAuditEntry, Redaction, Role, RosterItem, Scope,
     SessionLimits, StorageError, Subscription,
 };
 
@@ -74,7 +74,7 @@ fn changes<'a>(fx: &'a Fixture, juliet: storage::AccountId, group: storage::Grou
         s.hosts().set_disabled("verona.example", true),
         s.hosts().delete("verona.example"),
         s.groups().create(fx.host, "friends", &GroupConfig::default()),
-        s.groups().change(
+        s.groups().update(
             fx.host,
             "staff",
             &GroupConfig {
@@ -92,7 +92,7 @@ fn changes<'a>(fx: &'a Fixture, juliet: storage::AccountId, group: storage::Grou
             b"hash",
             &NewApiToken {
                 name: "t".into(),
-                parent: storage::Parent::SERVER,
+                parent: storage::GrantParent::SERVER,
                 account: juliet,
                 role: Role::Owner,
                 expires_at: None,
@@ -100,9 +100,9 @@ fn changes<'a>(fx: &'a Fixture, juliet: storage::AccountId, group: storage::Grou
             }
         ),
         s.api_tokens().remove("t"),
-        s.second_factors().begin(juliet, b"secret"),
+        s.second_factors().begin_enrollment(juliet, b"secret"),
         s.second_factors().confirm(juliet, b"secret", 5, &[[1; 32]]),
-        s.second_factors().replace_recovery(juliet, &[[2; 32], [3; 32]]),
+        s.second_factors().replace_recovery_codes(juliet, &[[2; 32], [3; 32]]),
         s.second_factors().remove(juliet),
         s.console_sessions()
             .add(b"one", login(s, juliet).await, "127.0.0.1", LIMITS),
@@ -110,8 +110,8 @@ fn changes<'a>(fx: &'a Fixture, juliet: storage::AccountId, group: storage::Grou
         s.console_sessions()
             .add(b"two", login(s, juliet).await, "127.0.0.1", LIMITS),
         s.console_sessions().remove_all(juliet),
-        s.properties().set(&SCOPE, "a.b", "1", "root", Audit::Plain),
-        s.properties().unset(&SCOPE, "a.b", "root", Audit::Plain),
+        s.properties().set(&SCOPE, "a.b", "1", "root", Redaction::Verbatim),
+        s.properties().unset(&SCOPE, "a.b", "root", Redaction::Verbatim),
         s.roster().upsert(
             juliet,
             RosterItem {
@@ -125,7 +125,7 @@ fn changes<'a>(fx: &'a Fixture, juliet: storage::AccountId, group: storage::Grou
         s.blocking().add(juliet, &["spam.example"], 10),
         s.blocking().remove(juliet, &["spam.example"]),
         s.vcards().set(juliet, b"<vCard/>", 100),
-        s.private().set(juliet, "a", "b", b"<a/>", 100),
+        s.private_xml().set(juliet, "a", "b", b"<a/>", 100),
         s.accounts().delete(juliet),
     )
 }
@@ -160,7 +160,7 @@ async fn snapshot(fx: &Fixture, juliet: storage::AccountId) -> String {
         s.roster().load(juliet).await.unwrap(),
         s.blocking().list(juliet).await.unwrap(),
         s.vcards().get(juliet).await.unwrap(),
-        s.private().all(juliet).await.unwrap(),
+        s.private_xml().all(juliet).await.unwrap(),
     )
 }
 
@@ -180,14 +180,14 @@ async fn unauditable_change_is_rolled_back(fx: Fixture) {
     for index in 0..count {
         let before = snapshot(&fx, juliet).await;
         let (name, change) = changes(&fx, juliet, group).swap_remove(index);
-        let rejected = audit.during(missing_entry, change).await;
+        let rejected = audit.in_scope(missing_entry, change).await;
         assert!(rejected.is_err(), "{name} succeeded without an audit entry");
         assert_eq!(snapshot(&fx, juliet).await, before, "{name} was not fully rolled back");
 
         // With a valid entry, the change succeeds and marks the entry even before an outcome is recorded.
         let (name, change) = changes(&fx, juliet, group).swap_remove(index);
         let id = audit.begin(&entry("test")).await.unwrap();
-        audit.during(id, change).await.unwrap();
+        audit.in_scope(id, change).await.unwrap();
         assert_ne!(snapshot(&fx, juliet).await, before, "{name} had no effect");
         assert_eq!(outcome(&fx, id).await.as_deref(), Some(AuditLog::CHANGED), "{name}");
     }
@@ -209,7 +209,7 @@ async fn entry_is_marked_changed_before_outcome_is_set(fx: Fixture) {
             fx.storage.accounts().set_lock(juliet, None).await.unwrap();
         }
     });
-    audit.during(id, operation).await;
+    audit.in_scope(id, operation).await;
     assert_eq!(outcome(&fx, id).await.as_deref(), Some(AuditLog::CHANGED));
     audit.end(id, "done").await.unwrap();
     audit.end(id, "something else").await.unwrap();
@@ -228,9 +228,9 @@ async fn no_op_action_does_not_mark_entry(fx: Fixture) {
     fx.storage.accounts().delete(juliet).await.unwrap();
     let audit = fx.storage.audit();
     let id = audit.begin(&entry("account.unlock")).await.unwrap();
-    let unlocked = audit.during(id, fx.storage.accounts().set_lock(juliet, None)).await;
+    let unlocked = audit.in_scope(id, fx.storage.accounts().set_lock(juliet, None)).await;
     assert!(!unlocked.unwrap());
-    let lookup = audit.during(id, fx.storage.accounts().find(fx.host, "juliet")).await;
+    let lookup = audit.in_scope(id, fx.storage.accounts().find(fx.host, "juliet")).await;
     assert!(lookup.unwrap().is_none());
     assert_eq!(outcome(&fx, id).await, None);
 }
@@ -240,7 +240,7 @@ async fn nested_actions_have_separate_entries(fx: Fixture) {
     let audit = fx.storage.audit();
     let outer = audit.begin(&entry("outer")).await.unwrap();
     let inner = audit
-        .during(
+        .in_scope(
             outer,
             Box::pin(async {
                 let inner = audit.begin(&entry("inner")).await.unwrap();
@@ -249,7 +249,7 @@ async fn nested_actions_have_separate_entries(fx: Fixture) {
                     until: None,
                 };
                 let locked = audit
-                    .during(inner, fx.storage.accounts().set_lock(juliet, Some(&lock)))
+                    .in_scope(inner, fx.storage.accounts().set_lock(juliet, Some(&lock)))
                     .await;
                 assert!(locked.unwrap());
                 audit.end(inner, "done").await.unwrap();

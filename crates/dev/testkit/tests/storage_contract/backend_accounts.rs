@@ -50,7 +50,7 @@ impl Fixture {
         let new = NewAccount {
             link: Some(&link),
             source: OriginKind::Directory,
-            ..NewAccount::open(self.host, localpart, &keys)
+            ..NewAccount::new(self.host, localpart, &keys)
         };
         self.storage.accounts().add_many(&[new]).await.unwrap()[0].unwrap()
     }
@@ -143,7 +143,7 @@ async fn relink_requires_current_link_and_revokes_affected_access(fx: Fixture) {
 
         assert!(accounts.relink(id, &staff, to, event).await.unwrap());
         assert_eq!(fx.remaining_access(id).await, expected, "{name}");
-        let login = accounts.for_login(fx.host, name, true).await.unwrap().unwrap();
+        let login = accounts.login_data(fx.host, name, true).await.unwrap().unwrap();
         assert_eq!((&login.link, &login.credentials), (to, &credentials(1)));
     }
     assert!(
@@ -162,12 +162,12 @@ async fn groups_track_backend_and_member_display_names(fx: Fixture) {
     };
     groups.create(fx.host, "friends", &config).await.unwrap();
     groups
-        .create_from(Some("removed"), fx.host, "team", &config)
+        .create_with_backend(Some("removed"), fx.host, "team", &config)
         .await
         .unwrap();
     assert!(
         !groups
-            .create_from(Some("staff"), fx.host, "friends", &config)
+            .create_with_backend(Some("staff"), fx.host, "friends", &config)
             .await
             .unwrap()
     );
@@ -185,7 +185,7 @@ async fn groups_track_backend_and_member_display_names(fx: Fixture) {
 
     let ann = fx.backend_account("ann").await;
     groups.add_members(team, &[ann, fx.account("ben").await]).await.unwrap();
-    let before = groups.shared(&[].into()).await.unwrap();
+    let before = groups.shared_snapshot(&[].into()).await.unwrap();
     let named = BackendLink {
         display_name: "Ann Archer".to_owned(),
         ..link("staff")
@@ -195,7 +195,7 @@ async fn groups_track_backend_and_member_display_names(fx: Fixture) {
         .relink(ann, &link("staff"), &named, None)
         .await
         .unwrap();
-    let after = groups.shared(&[].into()).await.unwrap();
+    let after = groups.shared_snapshot(&[].into()).await.unwrap();
     assert!(before.names.is_empty() && after.version > before.version);
     assert_eq!(
         after.names,
@@ -204,7 +204,10 @@ async fn groups_track_backend_and_member_display_names(fx: Fixture) {
 
     for (earlier, members) in [(&before, 2), (&after, 0)] {
         let known = earlier.groups.iter().map(|it| (it.number, it.version)).collect();
-        assert_eq!(groups.shared(&known).await.unwrap().groups[1].members.len(), members);
+        assert_eq!(
+            groups.shared_snapshot(&known).await.unwrap().groups[1].members.len(),
+            members
+        );
     }
 }
 
@@ -223,7 +226,7 @@ async fn import_fills_only_unused_backend_accounts(fx: Fixture) {
         contacts_quota: quota,
         blocked: &[],
         blocked_quota: quota,
-        card: Some(b"<vCard>imported</vCard>"),
+        vcard: Some(b"<vCard>imported</vCard>"),
         names: Some(&names),
     };
     let lock = Lock {
@@ -236,7 +239,7 @@ async fn import_fills_only_unused_backend_accounts(fx: Fixture) {
     accounts.set_lock(locked, Some(&lock)).await.unwrap();
     vcards.set(ann, b"<vCard/>", 100).await.unwrap();
     let profiles = async |after, limit| {
-        let page = accounts.for_sync(fx.host, after, limit).await.unwrap();
+        let page = accounts.list_for_sync(fx.host, after, limit).await.unwrap();
         page.into_iter()
             .map(|it| (it.account.id, it.has_profile))
             .collect::<Vec<_>>()
@@ -266,7 +269,7 @@ async fn import_fills_only_unused_backend_accounts(fx: Fixture) {
     );
     assert_eq!(accounts.get(local).await.unwrap().unwrap().lock, None);
     assert_eq!(accounts.get(ann).await.unwrap().unwrap().lock.as_ref(), Some(&lock));
-    assert_eq!(vcards.get(ann).await.unwrap().as_deref(), data.card);
+    assert_eq!(vcards.get(ann).await.unwrap().as_deref(), data.vcard);
     accounts.set_lock(ann, None).await.unwrap();
     assert!(!accounts.import_into_unused(ann, &data, &lock).await.unwrap());
 
@@ -288,7 +291,7 @@ async fn device_passwords_are_limited_expire_and_can_be_revoked(fx: Fixture) {
     assert!(!devices.add_password((id, 1), "Outdated", &browser).await.unwrap());
     let all: Vec<_> = [browser]
         .into_iter()
-        .chain((1..Devices::PASSWORDS_MAX).map(device))
+        .chain((1..Devices::MAX_PASSWORDS).map(device))
         .collect();
     for password in &all {
         assert!(devices.add_password((id, 0), "Phone", password).await.unwrap());
@@ -379,7 +382,10 @@ async fn portal_sessions_are_limited_expire_and_can_be_revoked(fx: Fixture) {
     assert_eq!([find(0).await, find(1).await], [None, None]);
     let session = find(2).await.unwrap();
     assert_eq!((session.account.id, &*session.domain), (id, "capulet.example"));
-    assert_eq!((session.source.as_deref(), session.expires_at), (Some("sso"), after(2)));
+    assert_eq!(
+        (session.provider.as_deref(), session.expires_at),
+        (Some("sso"), after(2))
+    );
 
     fx.time.advance(2 * SECOND);
     assert!(accounts.remove_user_session(&[3; 32]).await.unwrap());

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use storage::{
-    ArchiveFilter, Audit, BeginUploadOutcome, FILE_CHUNK_BYTES, FileLocation, FileQuota, GroupConfig, LogId, NewFile,
-    NodeOwner, NodeOwnerId, Options, PageEnd, Restore, RestoreError, Role, RosterItem, Scope, SearchTerms, ShownTo,
-    Snapshot, SnapshotInfo, Storage, StoredMessage, Subscription,
+    ArchiveFilter, BeginUploadOutcome, FILE_CHUNK_BYTES, FileLocation, FileQuota, GroupConfig, LogId, NewFile,
+    NodeOwner, NodeOwnerId, Options, PageEnd, Redaction, Restore, RestoreError, Role, RosterItem, Scope, SearchTerms,
+    ShownTo, Snapshot, SnapshotInfo, Storage, StoredMessage, Subscription,
 };
 use testkit::databases::{Kind, fresh};
 
@@ -68,7 +68,7 @@ async fn populate(fx: &Fixture) {
         jid: "juliet@capulet.example".to_owned(),
         id: NodeOwnerId::Account(juliet),
     };
-    let mut change = storage.pubsub().change(&owner).await.unwrap();
+    let mut change = storage.pubsub().begin(&owner).await.unwrap();
     let poems = change.create("poems", &owner.jid, "", None).await.unwrap().unwrap();
     // Make an earlier row reference a later one.
     let books = change.create("books", &owner.jid, "", None).await.unwrap().unwrap();
@@ -76,7 +76,11 @@ async fn populate(fx: &Fixture) {
     change.commit().await.unwrap();
 
     storage.administrators().grant(juliet, Role::Owner, "me").await.unwrap();
-    storage.second_factors().begin(juliet, &[0xff, 0, 1]).await.unwrap();
+    storage
+        .second_factors()
+        .begin_enrollment(juliet, &[0xff, 0, 1])
+        .await
+        .unwrap();
     set_property(storage, "Good night").await;
     storage.secrets().get_or_create("a", || vec![0x80; 40]).await.unwrap();
 
@@ -90,13 +94,13 @@ async fn populate(fx: &Fixture) {
         expires_at: storage::time(START * 2),
     };
     let quota = FileQuota {
-        day_files: 10,
-        day_bytes: u64::MAX,
+        files_per_day: 10,
+        bytes_per_day: u64::MAX,
         total_bytes: u64::MAX,
     };
     assert_eq!(
         storage.files().begin(&file, &quota).await.unwrap(),
-        BeginUploadOutcome::Done
+        BeginUploadOutcome::Accepted
     );
     for number in 0..16 {
         let piece = vec![0xe0 + number; FILE_CHUNK_BYTES];
@@ -107,7 +111,7 @@ async fn populate(fx: &Fixture) {
 
 async fn set_property(storage: &Storage, value: &str) {
     let properties = storage.properties();
-    let set = properties.set(&Scope::Cluster, "greeting", value, "admin", Audit::Plain);
+    let set = properties.set(&Scope::Cluster, "greeting", value, "admin", Redaction::Verbatim);
     set.await.unwrap();
 }
 

@@ -52,7 +52,7 @@ async fn late_renewal_does_not_revive_finished_backup(fx: Fixture) {
 
 async fn only_recent_restores_are_kept(fx: Fixture) {
     let backups = fx.storage.backups();
-    let last = storage::time(Backups::RESTORES_KEPT);
+    let last = storage::time(Backups::MAX_RESTORE_RECORDS);
     let record = |started_at| RestoreRecord {
         started_at,
         backup: "b".to_owned(),
@@ -60,7 +60,7 @@ async fn only_recent_restores_are_kept(fx: Fixture) {
         outcome: None,
         busy_until: started_at,
     };
-    for number in 0..=Backups::RESTORES_KEPT {
+    for number in 0..=Backups::MAX_RESTORE_RECORDS {
         backups.add_restore(&record(storage::time(number))).await.unwrap();
     }
     let outcome = Ok(RestoreReport::default());
@@ -133,7 +133,12 @@ async fn single_account_can_be_extracted_and_restored(fx: Fixture) {
     let extract = Storage::open(&options).await.unwrap();
     for (account, count) in [(a, 1), (b, 0)] {
         assert_eq!(
-            extract.log().undelivered(account.into(), None, 5).await.unwrap().len(),
+            extract
+                .log()
+                .undelivered_messages(account.into(), None, 5)
+                .await
+                .unwrap()
+                .len(),
             count
         );
     }

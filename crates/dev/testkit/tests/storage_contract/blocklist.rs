@@ -3,8 +3,8 @@
 use std::{collections::HashSet, sync::Mutex};
 
 use storage::{
-    AccountId, HeldFrom, HeldMessage, JidHash, NodeOwner, NodeOwnerId, PubsubSubscription, Removal, RosterItem,
-    RosterSince, SharedListState, StoredMessage,
+    AccountId, HeldMessage, HeldMessageSource, JidHash, NodeOwner, NodeOwnerId, PubsubSubscription, PurgeContext,
+    RosterDelta, RosterItem, SharedListState, StoredMessage,
 };
 
 use crate::Fixture;
@@ -51,20 +51,22 @@ async fn replacing_entry_preserves_hit_count(fx: Fixture) {
 async fn shared_list_size_is_limited(fx: Fixture) {
     let blocklist = fx.storage.blocklist();
     for (node, expected) in [("bans", true), ("bans", true), ("domains", false)] {
-        let followed = blocklist.follow("rtbl.example", node, "capulet.example", 1).await;
+        let followed = blocklist
+            .add_shared_list("rtbl.example", node, "capulet.example", 1)
+            .await;
         assert_eq!(followed.unwrap(), expected);
     }
     let id = blocklist.shared_lists().await.unwrap()[0].id;
     let [a, b, c, d]: [JidHash; 4] = [0, 1, 2, 255].map(|byte| [byte; 32]);
-    assert!(blocklist.change_shared(id, &[], &[a, b, a], 3).await.unwrap());
+    assert!(blocklist.update_shared_entries(id, &[], &[a, b, a], 3).await.unwrap());
     let version = blocklist.version().await.unwrap();
-    assert!(blocklist.change_shared(id, &[c], &[a], 3).await.unwrap());
+    assert!(blocklist.update_shared_entries(id, &[c], &[a], 3).await.unwrap());
     assert_eq!(
         blocklist.version().await.unwrap(),
         version,
         "a no-op should not bump the version"
     );
-    assert!(!blocklist.change_shared(id, &[a], &[d, c, a], 3).await.unwrap());
+    assert!(!blocklist.update_shared_entries(id, &[a], &[d, c, a], 3).await.unwrap());
     assert_eq!(blocklist.shared_entries(id).await.unwrap(), HashSet::from([b, c, d]));
 
     let failed = SharedListState::Failed;
@@ -89,8 +91,8 @@ async fn shared_list_size_is_limited(fx: Fixture) {
         (3, 2, failed, Some(storage::time(5)), storage::time(7))
     );
 
-    blocklist.unfollow(id).await.unwrap();
-    assert!(blocklist.change_shared(id, &[], &[a], 3).await.unwrap());
+    blocklist.remove_shared_list(id).await.unwrap();
+    assert!(blocklist.update_shared_entries(id, &[], &[a], 3).await.unwrap());
     assert!(blocklist.shared_entries(id).await.unwrap().is_empty());
 }
 
@@ -109,7 +111,7 @@ fn append_message(fx: &Fixture, account: AccountId, from: &str, is_delivered: bo
 async fn populate_from_sender(fx: &Fixture, account: AccountId, peer: &str, is_listed: bool) {
     append_message(fx, account, &format!("{peer}/phone"), false);
     append_message(fx, account, peer, true);
-    let from = HeldFrom {
+    let from = HeldMessageSource {
         peer,
         origin: peer,
         is_remote: true,
@@ -118,7 +120,7 @@ async fn populate_from_sender(fx: &Fixture, account: AccountId, peer: &str, is_l
         id: fx.storage.log().next_id(),
         stanza: b"<message/>".to_vec(),
     };
-    fx.storage.held().add(account, &from, &held, 1).await.unwrap();
+    fx.storage.held_messages().add(account, &from, &held, 1).await.unwrap();
     let item = RosterItem {
         jid: peer.to_owned(),
         pending_in: Some(b"<presence/>".to_vec()),
@@ -132,7 +134,7 @@ async fn populate_from_sender(fx: &Fixture, account: AccountId, peer: &str, is_l
 /// accounts whose rosters changed.
 async fn purge_spammer(fx: &Fixture, account: Option<AccountId>) -> ([u64; 4], Vec<String>) {
     let changed = Mutex::new(Vec::new());
-    let mut removal = Removal {
+    let mut removal = PurgeContext {
         is_blocked: &|sender| sender.starts_with(SPAMMER),
         roster_changed: &|account| changed.lock().unwrap().push(account.to_owned()),
         messages: 0,
@@ -144,7 +146,7 @@ async fn purge_spammer(fx: &Fixture, account: Option<AccountId>) -> ([u64; 4], V
         Some(account) => fx
             .storage
             .pending_deliveries()
-            .remove_for(account, &mut removal)
+            .remove_for_account(account, &mut removal)
             .await
             .unwrap(),
         None => fx
@@ -166,7 +168,7 @@ async fn purge_removes_only_pending_data_from_blocked_senders(fx: Fixture) {
         jid: "pubsub.capulet.example".to_owned(),
         id: NodeOwnerId::Service(fx.host),
     };
-    let mut change = fx.storage.pubsub().change(&owner).await.unwrap();
+    let mut change = fx.storage.pubsub().begin(&owner).await.unwrap();
     let node = change.create("news", NURSE, "<x/>", None).await.unwrap().unwrap();
     for peer in [SPAMMER, NURSE] {
         let subscription = PubsubSubscription {
@@ -198,7 +200,7 @@ async fn purge_removes_only_pending_data_from_blocked_senders(fx: Fixture) {
         let filter = storage::ArchiveFilter::default();
         let archived = fx.storage.log().count_archived(account.into(), &filter, 10).await;
         assert_eq!(archived.unwrap(), 3, "the spammer's delivered message should be kept");
-        assert_eq!(fx.storage.held().senders(account).await.unwrap().len(), 1);
+        assert_eq!(fx.storage.held_messages().senders(account).await.unwrap().len(), 1);
         let item = fx.storage.roster().get(account, SPAMMER).await.unwrap();
         assert_eq!(item.map(|item| item.pending_in), has_entry.then_some(None));
         assert!(
@@ -212,8 +214,8 @@ async fn purge_removes_only_pending_data_from_blocked_senders(fx: Fixture) {
                 .is_some()
         );
     }
-    let since = fx.storage.roster().since(juliet, version).await.unwrap();
-    assert_eq!(since, RosterSince::Changes(Vec::new()));
+    let since = fx.storage.roster().changes_since(juliet, version).await.unwrap();
+    assert_eq!(since, RosterDelta::Changes(Vec::new()));
     assert_eq!(fx.storage.pubsub().count_subscriptions(&node).await.unwrap(), 1);
 }
 

@@ -1,8 +1,8 @@
 //! Bulk creation of accounts and their data in a single transaction.
 
 use storage::{
-    AccountId, BackendLink, Creation, Credentials, InvitationPurpose, ListQuota, Lock, Lookalikes, NewAccount,
-    NewAccountData, NewInvitation, RosterItem, RosterSince, StorageError, VcardNames,
+    AccountId, BackendLink, CreateAccountOutcome, Credentials, InvitationPurpose, ListQuota, Lock, LookalikePolicy,
+    NewAccount, NewAccountData, NewInvitation, RosterDelta, RosterItem, StorageError, VcardNames,
 };
 
 use crate::Fixture;
@@ -19,7 +19,7 @@ const NO_DATA: NewAccountData<'_> = NewAccountData {
     contacts_quota: QUOTA,
     blocked: &[],
     blocked_quota: QUOTA,
-    card: None,
+    vcard: None,
     names: None,
 };
 const QUOTA: ListQuota = ListQuota { items: 60, bytes: 2600 };
@@ -51,7 +51,7 @@ async fn many_accounts_are_created_with_their_data(fx: Fixture) {
     let data = NewAccountData {
         contacts: &with_duplicate,
         blocked: &blocked,
-        card: Some(b"<vCard/>"),
+        vcard: Some(b"<vCard/>"),
         names: Some(&names),
         ..NO_DATA
     };
@@ -66,7 +66,7 @@ async fn many_accounts_are_created_with_their_data(fx: Fixture) {
         lock: Some(&lock),
         link: Some(&link),
         data: Some(&data),
-        ..NewAccount::open(fx.host, localpart, &keys)
+        ..NewAccount::new(fx.host, localpart, &keys)
     });
     let new: Vec<NewAccount<'_>> = new.collect();
     let ids = fx.storage.accounts().add_many(&new).await.unwrap();
@@ -77,7 +77,7 @@ async fn many_accounts_are_created_with_their_data(fx: Fixture) {
         let login = fx
             .storage
             .accounts()
-            .for_login(fx.host, localpart, false)
+            .login_data(fx.host, localpart, false)
             .await
             .unwrap()
             .unwrap();
@@ -85,8 +85,8 @@ async fn many_accounts_are_created_with_their_data(fx: Fixture) {
         assert_eq!((login.lock.as_ref(), &login.credentials), (Some(&lock), &keys));
         let (stored, version) = fx.storage.roster().load(id).await.unwrap();
         assert_eq!(stored, contacts);
-        let since = fx.storage.roster().since(id, version - 2).await.unwrap();
-        let RosterSince::Changes(last) = since else {
+        let since = fx.storage.roster().changes_since(id, version - 2).await.unwrap();
+        let RosterDelta::Changes(last) = since else {
             panic!("expected incremental roster changes");
         };
         let versions: Vec<i64> = last.iter().map(|(at, _)| *at).collect();
@@ -108,26 +108,26 @@ async fn unavailable_names_are_skipped(fx: Fixture) {
         token_hash: [1; 32],
         host: fx.host,
         created_by: "the test".to_owned(),
-        parent: storage::Parent::SERVER,
+        parent: storage::GrantParent::SERVER,
         purpose: InvitationPurpose::Account,
         localpart: Some("romeo".to_owned()),
         account: None,
         groups: Vec::new(),
         uses: 1,
         expires_at: storage::time(START + SECOND),
-        card: None,
+        vcard: None,
     };
     fx.storage.invitations().add(&invitation).await.unwrap();
     let no_keys = Credentials::default();
     // "paypa1" is confusable with "paypal", and "modem" with the existing account "modern".
     let names = ["paypal", "paypa1", "romeo", "modern", "juliet", "juliet", "modem"];
     for (lookalikes, expected) in [
-        (Lookalikes::Rejected, ["paypal", "juliet"]),
-        (Lookalikes::Allowed, ["paypa1", "modem"]),
+        (LookalikePolicy::Rejected, ["paypal", "juliet"]),
+        (LookalikePolicy::Allowed, ["paypa1", "modem"]),
     ] {
         let new = names.map(|name| NewAccount {
             lookalikes,
-            ..NewAccount::open(fx.host, name, &no_keys)
+            ..NewAccount::new(fx.host, name, &no_keys)
         });
         let ids = fx.storage.accounts().add_many(&new).await.unwrap();
         let created = names.iter().zip(&ids).filter(|(_, id)| id.is_some());
@@ -160,9 +160,9 @@ async fn oversized_account_fails_batch_and_is_rejected_individually(fx: Fixture)
     ] {
         let bad = NewAccount {
             data: Some(&data),
-            ..NewAccount::open(fx.host, "bad", &no_keys)
+            ..NewAccount::new(fx.host, "bad", &no_keys)
         };
-        let good = NewAccount::open(fx.host, "good", &no_keys);
+        let good = NewAccount::new(fx.host, "good", &no_keys);
         assert_eq!(accounts.add_many(&[good, bad]).await.unwrap(), [None::<AccountId>; 2]);
         let rejected = accounts.add(&bad).await;
         assert!(
@@ -171,6 +171,9 @@ async fn oversized_account_fails_batch_and_is_rejected_individually(fx: Fixture)
         );
         assert_eq!(accounts.count(fx.host).await.unwrap(), 0);
     }
-    let good = NewAccount::open(fx.host, "good", &no_keys);
-    assert!(matches!(accounts.add(&good).await.unwrap(), Creation::Created(_)));
+    let good = NewAccount::new(fx.host, "good", &no_keys);
+    assert!(matches!(
+        accounts.add(&good).await.unwrap(),
+        CreateAccountOutcome::Created(_)
+    ));
 }

@@ -129,7 +129,7 @@ impl Node {
     async fn write(&self) -> LogId {
         let id = self.storage.log().next_id();
         let row = StoredMessage {
-            expires_at: Some(self.storage.clock().time_of(id) + storage::days(30)),
+            expires_at: Some(self.storage.clock().id_to_time(id) + storage::days(30)),
             ..StoredMessage::archived(self.account, id, "romeo@localhost", "<message/>")
         };
         self.storage.log().append(row).unwrap().await.unwrap();
@@ -147,7 +147,9 @@ impl Node {
         .await
         .unwrap();
         let all = ArchiveFilter::default();
-        let rows = log.archived(self.account.into(), &all, PageEnd::Oldest, 100).await;
+        let rows = log
+            .archived_messages(self.account.into(), &all, PageEnd::Oldest, 100)
+            .await;
         rows.unwrap().iter().map(|row| row.id).collect()
     }
 
@@ -159,7 +161,7 @@ impl Node {
     }
 
     fn has_current_timestamp(&self, id: LogId) -> bool {
-        (self.storage.clock().time_of(id).as_microsecond() - SystemClock.now().as_microsecond()).abs() < HOUR
+        (self.storage.clock().id_to_time(id).as_microsecond() - SystemClock.now().as_microsecond()).abs() < HOUR
     }
 }
 
@@ -215,7 +217,7 @@ async fn timestamps_recover_and_order_is_kept() {
             let case = format!("{} hours, {change:?}", error / HOUR);
             let mut node = Node::new(Kind::Sqlite).await;
             let before = node.write().await;
-            let original_time = node.storage.clock().time_of(before);
+            let original_time = node.storage.clock().id_to_time(before);
             node.set_clock(error, change).await;
             let during = node.write().await;
             assert_eq!(node.set_clock(0, change).await, ClockStatus::Trusted, "{case}");
@@ -224,11 +226,11 @@ async fn timestamps_recover_and_order_is_kept() {
             node.restart().await;
             let clock = node.storage.clock();
             assert_eq!(node.retained().await, [before, during, after], "{case}");
-            assert_eq!(clock.time_of(before), original_time, "{case}");
+            assert_eq!(clock.id_to_time(before), original_time, "{case}");
             assert!(node.has_current_timestamp(after), "{case}");
             assert_eq!(node.has_current_timestamp(during), error.abs() > DAY, "{case}");
             for id in [before, during, after] {
-                let at = clock.time_of(id).as_microsecond();
+                let at = clock.id_to_time(id).as_microsecond();
                 let range = clock.first_id_at(storage::time(at))..clock.end_id_at(storage::time(at + 1));
                 assert!(range.contains(&id), "{case}");
             }
@@ -314,8 +316,8 @@ async fn correction_reaches_all_nodes_and_losing_it_never_reuses_ids() {
         peer.check().await;
         node.restart().await;
         assert_eq!(
-            node.storage.clock().time_of(poisoned),
-            peer.storage.clock().time_of(poisoned)
+            node.storage.clock().id_to_time(poisoned),
+            peer.storage.clock().id_to_time(poisoned)
         );
 
         let lost = node.storage.log().next_id();

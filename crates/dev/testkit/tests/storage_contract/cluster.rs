@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use sqlx::{AssertSqlSafe, Connection, Executor, MySqlConnection, PgConnection, SqliteConnection};
 use storage::{
-    ClusterRow, GroupId, HeartbeatState, ListedMember, NodeRegistration, NodeStatus, RegisteredNode, Scope, SlowCause,
-    Slowness, Storage, StorageError, Takeover, TakeoverReason,
+    ClusterRow, GroupId, HeartbeatState, ListedMember, NodeRegistration, NodeStatus, RegisteredNode, Scope, Slowdown,
+    SlowdownCause, Storage, StorageError, Takeover, TakeoverReason,
 };
 use testkit::databases::Kind;
 use tokio::sync::Barrier;
@@ -206,7 +206,12 @@ async fn renewal_can_add_and_remove_members(fx: Fixture) {
     cluster.add_member(group, listed(2)).await.unwrap();
     let before = cluster.read().await.unwrap();
     let list = [listed(1), listed(3)];
-    assert!(cluster.renew_with(group, 5_000, &list, &[2, 9]).await.unwrap());
+    assert!(
+        cluster
+            .renew_and_update_members(group, 5_000, &list, &[2, 9])
+            .await
+            .unwrap()
+    );
     let row = cluster.read().await.unwrap();
     assert_eq!(row.members, [listed(1), listed(3)]);
     assert_eq!(row.lease_seq, before.lease_seq + 1);
@@ -214,7 +219,7 @@ async fn renewal_can_add_and_remove_members(fx: Fixture) {
     let other = GroupId { id: 99, ..group };
     assert!(
         !cluster
-            .renew_with(other, LEASE_MILLIS, &[listed(4)], &[1])
+            .renew_and_update_members(other, LEASE_MILLIS, &[listed(4)], &[1])
             .await
             .unwrap()
     );
@@ -228,7 +233,7 @@ async fn listed_survivor_can_take_over_before_lease_expires(fx: Fixture) {
     assert!(cluster.add_member(group, listed(2)).await.unwrap());
     let seen = cluster.read().await.unwrap();
     assert!(seen.lease_left_millis > 0);
-    let early_takeover = |me, listed| takeover(me, TakeoverReason::AllDead { listed });
+    let early_takeover = |me, member_id| takeover(me, TakeoverReason::AllDead { member_id });
     assert_eq!(cluster.take_over(&seen, &early_takeover(3, 3)).await.unwrap(), None);
     // The survivor was listed as member 2 and takes over under its new ID, 4.
     let taken = cluster.take_over(&seen, &early_takeover(4, 2)).await.unwrap().unwrap();
@@ -378,7 +383,7 @@ async fn old_id_still_resolves_to_node(fx: Fixture) {
         .await
         .unwrap();
     cluster.leave(second).await.unwrap();
-    let key = async |id| cluster.server_key_of(id).await.unwrap();
+    let key = async |id| cluster.find_server_key(id).await.unwrap();
     for (id, expected) in [(first, "one"), (second, "one"), (other, "two")] {
         assert_eq!(key(id).await.as_deref(), Some(expected), "{id}");
     }
@@ -442,15 +447,15 @@ async fn node_stays_marked_slow_until_recovery_or_restart(fx: Fixture) {
     for key in ["fast", "slow"] {
         cluster.register(&node_registration(key, &[])).await.unwrap();
     }
-    let stored = async || Vec::from_iter(registered_nodes(&fx.storage).await.iter().map(|server| server.slowness));
+    let stored = async || Vec::from_iter(registered_nodes(&fx.storage).await.iter().map(|server| server.slowdown));
     let slow = |cause| {
-        Some(Slowness {
+        Some(Slowdown {
             cause,
             since: storage::time(1 << 50),
         })
     };
-    for slowness in [slow(SlowCause::Cpu), None, slow(SlowCause::Database)] {
-        cluster.set_slowness("slow", slowness).await.unwrap();
+    for slowness in [slow(SlowdownCause::Cpu), None, slow(SlowdownCause::Database)] {
+        cluster.set_slowdown("slow", slowness).await.unwrap();
         assert_eq!(stored().await, [None, slowness]);
     }
     cluster.register(&node_registration("slow", &[])).await.unwrap();
@@ -475,7 +480,7 @@ async fn heartbeat_age_uses_database_clock(fx: Fixture) {
     let nodes = registered_nodes(&fx.storage).await;
     assert!(nodes[0].silent_millis >= 600_000, "{nodes:?}");
     assert!((0..600_000).contains(&nodes[1].silent_millis), "{nodes:?}");
-    assert!((0..600_000).contains(&nodes[0].known_millis), "{nodes:?}");
+    assert!((0..600_000).contains(&nodes[0].age_millis), "{nodes:?}");
 }
 
 async fn node_with_recent_heartbeat_cannot_be_removed(fx: Fixture) {
@@ -548,7 +553,7 @@ async fn changes_are_reported_to_other_nodes(fx: Fixture) {
     assert_eq!(before, same);
 
     let properties = fx.storage.properties();
-    let set = properties.set(&Scope::Cluster, "a", "1", "x", storage::Audit::Plain);
+    let set = properties.set(&Scope::Cluster, "a", "1", "x", storage::Redaction::Verbatim);
     set.await.unwrap();
     for changes in [&mut local, &mut remote] {
         let after = changes.changed().await.unwrap();
@@ -641,7 +646,7 @@ async fn postgres_notifies_other_listeners_of_changes() {
         .unwrap();
     assert_eq!(listener.recv().await.unwrap().channel(), "hearth_changes");
     let properties = fx.storage.properties();
-    let set = properties.set(&Scope::Cluster, "a", "1", "x", storage::Audit::Plain);
+    let set = properties.set(&Scope::Cluster, "a", "1", "x", storage::Redaction::Verbatim);
     set.await.unwrap();
     assert_eq!(listener.recv().await.unwrap().channel(), "hearth_changes");
 }

@@ -36,7 +36,7 @@ async fn backdated_messages_are_added_and_copied_once(fx: Fixture) {
             .compliance
     };
     while let Some((copies, position)) = hosts.messages_to_copy(fx.host, "capulet.example").await.unwrap() {
-        assert!(state().await.is_copying);
+        assert!(state().await.is_backfilling);
         log.add_backdated(copies.into_iter().map(|copy| copy.row).collect())
             .await
             .unwrap();
@@ -51,7 +51,7 @@ async fn backdated_messages_are_added_and_copied_once(fx: Fixture) {
     assert!(again.is_none_or(|(copies, _)| copies.is_empty()));
 
     let all = async || {
-        log.archived(LogOwner::Host(fx.host), &ArchiveFilter::default(), PageEnd::Oldest, 9)
+        log.archived_messages(LogOwner::Host(fx.host), &ArchiveFilter::default(), PageEnd::Oldest, 9)
             .await
             .unwrap()
     };

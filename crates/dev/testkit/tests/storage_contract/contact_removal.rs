@@ -68,11 +68,14 @@ async fn assert_subscriptions_removed(fx: &Fixture, [juliet, nurse]: [AccountId;
     ];
     assert_eq!(items, expected);
     assert!(roster.load(nurse).await.unwrap().0.is_empty());
-    let owners = roster.owners_of_contact(ROMEO, None, AccountId::new(0)).await.unwrap();
+    let owners = roster
+        .accounts_with_contact(ROMEO, None, AccountId::new(0))
+        .await
+        .unwrap();
     assert!(owners.is_empty(), "{owners:?}");
     // The change bumps the roster version, so clients will pick it up.
-    let since = roster.since(juliet, version - 1).await.unwrap();
-    assert!(matches!(since, storage::RosterSince::Changes(changes) if changes.len() == 1));
+    let since = roster.changes_since(juliet, version - 1).await.unwrap();
+    assert!(matches!(since, storage::RosterDelta::Changes(changes) if changes.len() == 1));
 }
 
 async fn deleted_account_leaves_no_subscriptions_in_other_rosters(fx: Fixture) {
@@ -82,13 +85,13 @@ async fn deleted_account_leaves_no_subscriptions_in_other_rosters(fx: Fixture) {
     let found = fx
         .storage
         .roster()
-        .owners_of_contact(ROMEO, None, AccountId::new(0))
+        .accounts_with_contact(ROMEO, None, AccountId::new(0))
         .await;
     assert_eq!(found.unwrap(), [(juliet, jids[0].clone()), (nurse, jids[1].clone())]);
     let found = fx
         .storage
         .roster()
-        .owners_of_contact(ROMEO, Some(fx.host), juliet)
+        .accounts_with_contact(ROMEO, Some(fx.host), juliet)
         .await;
     assert!(
         found.unwrap().is_empty(),

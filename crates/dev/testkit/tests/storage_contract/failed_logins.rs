@@ -40,7 +40,7 @@ async fn latest_failure_and_hourly_count_are_kept(fx: Fixture) {
         LoginFailure::WrongPassword,
         LoginFailure::NoKey,
         LoginFailure::Locked,
-        LoginFailure::Mechanism,
+        LoginFailure::UnsupportedMechanism,
         LoginFailure::Blocked,
     ];
     for (minute, reason) in (0..).zip(reasons) {

@@ -124,7 +124,7 @@ async fn expect_recovery(kind: Kind) {
     let before = changes.changed().await.unwrap();
     let group = storage.cluster().read().await.unwrap().group;
 
-    server.pause().unwrap();
+    server.stop().unwrap();
     let during_outage = storage.log().append(message("meanwhile")).unwrap();
     // Each call waits for a connection until it times out.
     tokio::time::pause();
@@ -134,7 +134,11 @@ async fn expect_recovery(kind: Kind) {
         storage.blocking().add(juliet, &["paris@verona.example"], 9).await,
         storage.vcards().set(juliet, b"<vCard/>", 99).await,
         storage.log().flush().await,
-        storage.log().undelivered(juliet.into(), None, 9).await.map(|_| ()),
+        storage
+            .log()
+            .undelivered_messages(juliet.into(), None, 9)
+            .await
+            .map(|_| ()),
         storage.cluster().read().await.map(|_| ()),
         storage.cluster().renew(group, 1_000).await.map(|_| ()),
         storage.cluster().nodes().await.map(|_| ()),
@@ -144,7 +148,7 @@ async fn expect_recovery(kind: Kind) {
         assert!(matches!(result, Err(StorageError::Unavailable(_))), "{result:?}");
     }
 
-    server.resume().unwrap();
+    server.restart().unwrap();
     // Await the queued write first, because other calls fail fast until the database has responded once.
     during_outage.await.unwrap();
     storage.check().await.unwrap();
@@ -163,14 +167,18 @@ async fn expect_recovery(kind: Kind) {
             .unwrap()
     );
     assert_eq!(changes.changed().await.unwrap().cluster, before.cluster + 1);
-    let rows = storage.log().undelivered(juliet.into(), None, 9).await.unwrap();
+    let rows = storage
+        .log()
+        .undelivered_messages(juliet.into(), None, 9)
+        .await
+        .unwrap();
     assert_eq!(
         rows.iter().map(|row| &row.stanza[..]).collect::<Vec<_>>(),
         [b"before".as_slice(), b"meanwhile"]
     );
 
     // If the database never comes back, `close` still returns and the pending write fails.
-    server.pause().unwrap();
+    server.stop().unwrap();
     let lost = storage.log().append(message("lost")).unwrap();
     assert!(matches!(storage.close().await, Err(StorageError::Unavailable(_))));
     assert!(lost.await.is_err());
@@ -317,7 +325,11 @@ async fn queries_lost_in_outage_are_retried() {
         assert!(query.await.unwrap().unwrap().is_some());
     }
     appended.await.unwrap();
-    let rows = storage.log().undelivered(juliet.into(), None, 9).await.unwrap();
+    let rows = storage
+        .log()
+        .undelivered_messages(juliet.into(), None, 9)
+        .await
+        .unwrap();
     assert_eq!(
         rows.iter().map(|row| &row.stanza[..]).collect::<Vec<_>>(),
         [b"before".as_slice(), b"meanwhile"]

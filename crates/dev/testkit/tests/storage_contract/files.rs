@@ -20,8 +20,8 @@ on_every_database!(
 const DAY: i64 = 86_400 * SECOND;
 
 const QUOTA: FileQuota = FileQuota {
-    day_files: 3,
-    day_bytes: 1000,
+    files_per_day: 3,
+    bytes_per_day: 1000,
     total_bytes: 1500,
 };
 
@@ -44,7 +44,7 @@ async fn upload(fx: &Fixture, id: &str, account: AccountId, bytes: u64) -> Begin
         .begin(&file(id, account, bytes), &QUOTA)
         .await
         .unwrap();
-    if outcome == BeginUploadOutcome::Done {
+    if outcome == BeginUploadOutcome::Accepted {
         assert!(
             fx.storage
                 .files()
@@ -57,7 +57,7 @@ async fn upload(fx: &Fixture, id: &str, account: AccountId, bytes: u64) -> Begin
 }
 
 async fn expired(fx: &Fixture) -> Vec<String> {
-    let found = fx.storage.files().expired("").await.unwrap();
+    let found = fx.storage.files().list_expired("").await.unwrap();
     found.into_iter().map(|(id, _)| id).collect()
 }
 
@@ -65,11 +65,17 @@ async fn file_is_readable_from_completion_until_expiry(fx: Fixture) {
     let files = fx.storage.files();
     let juliet = fx.account("juliet").await;
     let new = file("a", juliet, 5);
-    assert_eq!(files.begin(&new, &QUOTA).await.unwrap(), BeginUploadOutcome::Done);
+    assert_eq!(files.begin(&new, &QUOTA).await.unwrap(), BeginUploadOutcome::Accepted);
     assert_eq!(files.get("a").await.unwrap(), None, "the upload is not complete");
-    assert_eq!(files.begin(&new, &QUOTA).await.unwrap(), BeginUploadOutcome::Exists);
+    assert_eq!(
+        files.begin(&new, &QUOTA).await.unwrap(),
+        BeginUploadOutcome::AlreadyExists
+    );
     assert!(files.complete("a", storage::time(START + DAY)).await.unwrap());
-    assert_eq!(files.begin(&new, &QUOTA).await.unwrap(), BeginUploadOutcome::Exists);
+    assert_eq!(
+        files.begin(&new, &QUOTA).await.unwrap(),
+        BeginUploadOutcome::AlreadyExists
+    );
     let stored = files.get("a").await.unwrap().unwrap();
     assert_eq!((stored.name.as_str(), stored.bytes), ("très cool.jpg", 5));
     assert_eq!(
@@ -80,13 +86,16 @@ async fn file_is_readable_from_completion_until_expiry(fx: Fixture) {
         (stored.location, stored.expires_at),
         (FileLocation::Database, storage::time(START + DAY))
     );
-    assert_eq!(files.id_of(&stored.handle).await.unwrap().as_deref(), Some("a"));
+    assert_eq!(
+        files.resolve_handle(&stored.handle).await.unwrap().as_deref(),
+        Some("a")
+    );
     assert_eq!(files.get("A").await.unwrap(), None, "IDs are case-sensitive");
 
     // Start an upload and let it time out.
     assert_eq!(
         files.begin(&file("b", juliet, 5), &QUOTA).await.unwrap(),
-        BeginUploadOutcome::Done
+        BeginUploadOutcome::Accepted
     );
     assert!(expired(&fx).await.is_empty());
     fx.time.advance(61 * SECOND);
@@ -99,7 +108,7 @@ async fn file_is_readable_from_completion_until_expiry(fx: Fixture) {
     assert_eq!(files.get("a").await.unwrap(), None);
     assert_eq!(expired(&fx).await, ["a", "b"]);
     assert_eq!(
-        files.expired("a").await.unwrap(),
+        files.list_expired("a").await.unwrap(),
         [("b".to_owned(), FileLocation::Database)]
     );
     files.remove("a").await.unwrap();
@@ -109,23 +118,23 @@ async fn file_is_readable_from_completion_until_expiry(fx: Fixture) {
 async fn account_and_server_quotas_are_enforced(fx: Fixture) {
     let juliet = fx.account("juliet").await;
     let romeo = fx.account("romeo").await;
-    let account_full = BeginUploadOutcome::OverQuota(FileQuotaCheck::AccountFull(storage::time(START + DAY)));
-    assert_eq!(upload(&fx, "a", juliet, 600).await, BeginUploadOutcome::Done);
+    let account_full = BeginUploadOutcome::OverQuota(FileQuotaCheck::DailyQuotaExceeded(storage::time(START + DAY)));
+    assert_eq!(upload(&fx, "a", juliet, 600).await, BeginUploadOutcome::Accepted);
     fx.time.advance(SECOND);
     assert_eq!(upload(&fx, "b", juliet, 401).await, account_full);
-    assert_eq!(upload(&fx, "b", juliet, 400).await, BeginUploadOutcome::Done);
+    assert_eq!(upload(&fx, "b", juliet, 400).await, BeginUploadOutcome::Accepted);
     assert_eq!(
         upload(&fx, "c", romeo, 501).await,
-        BeginUploadOutcome::OverQuota(FileQuotaCheck::Full)
+        BeginUploadOutcome::OverQuota(FileQuotaCheck::TotalQuotaExceeded)
     );
-    assert_eq!(upload(&fx, "c", romeo, 1).await, BeginUploadOutcome::Done);
-    assert_eq!(upload(&fx, "d", romeo, 1).await, BeginUploadOutcome::Done);
-    assert_eq!(upload(&fx, "e", romeo, 1).await, BeginUploadOutcome::Done);
+    assert_eq!(upload(&fx, "c", romeo, 1).await, BeginUploadOutcome::Accepted);
+    assert_eq!(upload(&fx, "d", romeo, 1).await, BeginUploadOutcome::Accepted);
+    assert_eq!(upload(&fx, "e", romeo, 1).await, BeginUploadOutcome::Accepted);
     let files = fx.storage.files();
     let capacity = files.check_quota(romeo, 1, &QUOTA).await.unwrap();
     assert_eq!(
         capacity,
-        FileQuotaCheck::AccountFull(storage::time(START + SECOND + DAY)),
+        FileQuotaCheck::DailyQuotaExceeded(storage::time(START + SECOND + DAY)),
         "the daily limit is three files"
     );
     fx.time.advance(DAY);
@@ -135,7 +144,7 @@ async fn account_and_server_quotas_are_enforced(fx: Fixture) {
     );
     assert_eq!(
         files.check_quota(romeo, 498, &QUOTA).await.unwrap(),
-        FileQuotaCheck::Full
+        FileQuotaCheck::TotalQuotaExceeded
     );
 }
 
@@ -168,7 +177,7 @@ async fn deleted_file_id_stays_reserved_until_expiry(fx: Fixture) {
     files.remove_chunks("a").await.unwrap();
     assert_eq!(files.read_chunk("a", 0, 0..1).await.unwrap(), None);
     assert_eq!(files.get("a").await.unwrap(), None);
-    assert_eq!(upload(&fx, "a", juliet, 1).await, BeginUploadOutcome::Exists);
+    assert_eq!(upload(&fx, "a", juliet, 1).await, BeginUploadOutcome::AlreadyExists);
     assert!(expired(&fx).await.is_empty());
     fx.time.advance(SECOND);
     assert_eq!(expired(&fx).await, ["a"]);
@@ -179,7 +188,7 @@ async fn largest_files_are_listed_first(fx: Fixture) {
     let juliet = fx.account("juliet").await;
     let romeo = fx.account("romeo").await;
     for (id, account, bytes) in [("a", juliet, 1), ("b", juliet, 3), ("c", romeo, 2), ("d", romeo, 3)] {
-        assert_eq!(upload(&fx, id, account, bytes).await, BeginUploadOutcome::Done);
+        assert_eq!(upload(&fx, id, account, bytes).await, BeginUploadOutcome::Accepted);
     }
     let ids = async |account, after: Option<(u64, &str)>, limit| {
         let after = after.map(|(bytes, id)| (bytes, id.to_owned()));

@@ -107,7 +107,11 @@ impl Fixture {
 
     /// Returns any log owner's undelivered messages, in order.
     pub(crate) async fn undelivered_for(&self, owner: LogOwner) -> Vec<StoredMessage> {
-        self.storage.log().undelivered(owner, None, 100_000).await.unwrap()
+        self.storage
+            .log()
+            .undelivered_messages(owner, None, 100_000)
+            .await
+            .unwrap()
     }
 }
 

@@ -31,7 +31,7 @@ async fn create_group(fx: &Fixture, name: &str, shown_to: ShownTo, viewers: &[&s
 }
 
 async fn shared(fx: &Fixture) -> SharedGroups {
-    fx.storage.groups().shared(&[].into()).await.unwrap()
+    fx.storage.groups().shared_snapshot(&[].into()).await.unwrap()
 }
 
 async fn group_round_trips(fx: Fixture) {
@@ -41,7 +41,7 @@ async fn group_round_trips(fx: Fixture) {
     let group = groups.get(fx.host, "a").await.unwrap().unwrap();
     assert_eq!(group.config, config(ShownTo::Groups, &["b"]));
     assert_eq!(
-        (group.members, group.created_at),
+        (group.member_count, group.created_at),
         (0, storage::time(crate::fixture::START))
     );
     let names: Vec<String> = groups
@@ -54,7 +54,7 @@ async fn group_round_trips(fx: Fixture) {
     assert_eq!(names, ["a", "b"]);
     assert_eq!(groups.list(fx.host).await.unwrap()[0], group);
     for shown_to in [ShownTo::Host, ShownTo::Members, ShownTo::Nobody] {
-        assert!(groups.change(fx.host, "a", &config(shown_to, &["b"])).await.unwrap());
+        assert!(groups.update(fx.host, "a", &config(shown_to, &["b"])).await.unwrap());
         let group = groups.get(fx.host, "a").await.unwrap().unwrap();
         assert_eq!(
             group.config,
@@ -64,7 +64,7 @@ async fn group_round_trips(fx: Fixture) {
     }
     assert!(
         !groups
-            .change(fx.host, "nowhere", &config(ShownTo::Host, &[]))
+            .update(fx.host, "nowhere", &config(ShownTo::Host, &[]))
             .await
             .unwrap()
     );
@@ -140,7 +140,7 @@ async fn every_change_bumps_version_and_notifies_nodes(fx: Fixture) {
             1 => assert_eq!(groups.add_members(group, &[account]).await.unwrap(), 1),
             2 => assert!(
                 groups
-                    .change(fx.host, "staff", &config(ShownTo::Host, &[]))
+                    .update(fx.host, "staff", &config(ShownTo::Host, &[]))
                     .await
                     .unwrap()
             ),
@@ -222,7 +222,13 @@ async fn groups_are_read_consistently(fx: Fixture) {
     let mut seen = std::collections::HashMap::new();
     let reading = async {
         loop {
-            let found = other.groups().shared(&[].into()).await.unwrap().groups.remove(0);
+            let found = other
+                .groups()
+                .shared_snapshot(&[].into())
+                .await
+                .unwrap()
+                .groups
+                .remove(0);
             let members = seen.entry(found.version).or_insert_with(|| found.members.clone());
             assert_eq!(*members, found.members, "version {}", found.version);
         }

@@ -43,7 +43,7 @@ async fn every_database_reports_its_state(fx: Fixture) {
     assert_eq!(health.shared.is_some(), is_shared);
     if let Some(shared) = health.shared {
         assert!(shared.connections.unwrap() >= 1);
-        assert!(shared.connections_max.unwrap() > 1 && shared.connections_ours > 1);
+        assert!(shared.connections_max.unwrap() > 1 && shared.node_max_connections > 1);
         assert_eq!(shared.is_read_only, Ok(false));
         assert!(
             shared.clock_ahead_millis.unwrap().abs() < 5_000,
@@ -56,7 +56,7 @@ async fn slow_statements_are_listed_without_their_values(fx: Fixture) {
     let diagnostics = fx.storage.diagnostics();
     diagnostics.set_slow_millis(60_000);
     fx.storage.hosts().find("quick.example").await.unwrap();
-    assert_eq!(diagnostics.run().await.slow, []);
+    assert_eq!(diagnostics.run().await.slow_statements, []);
     diagnostics.set_slow_millis(0);
     for _ in 0..3 {
         fx.storage.hosts().find("sesame.example").await.unwrap();
@@ -65,7 +65,7 @@ async fn slow_statements_are_listed_without_their_values(fx: Fixture) {
     let health = diagnostics.run().await;
     assert_eq!(health.slow_millis, 0);
     let found = health
-        .slow
+        .slow_statements
         .iter()
         .find(|it| it.statement == "SELECT id FROM hosts WHERE domain = ?");
     let found = found.unwrap();
@@ -74,12 +74,20 @@ async fn slow_statements_are_listed_without_their_values(fx: Fixture) {
         "{found:?}"
     );
     let includes_transactions = health
-        .slow
+        .slow_statements
         .iter()
         .any(|it| it.statement.starts_with("DELETE FROM hosts"));
-    assert!(includes_transactions, "{:?}", health.slow);
-    assert!(health.slow.is_sorted_by(|a, b| a.worst_micros >= b.worst_micros));
-    assert!(!format!("{:?}", health.slow).contains("sesame"), "{:?}", health.slow);
+    assert!(includes_transactions, "{:?}", health.slow_statements);
+    assert!(
+        health
+            .slow_statements
+            .is_sorted_by(|a, b| a.worst_micros >= b.worst_micros)
+    );
+    assert!(
+        !format!("{:?}", health.slow_statements).contains("sesame"),
+        "{:?}",
+        health.slow_statements
+    );
 }
 
 async fn unavailable_database_is_reported_with_reason(fx: Fixture) {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use storage::{AccountId, HELD_DAYS, HeldFrom, HeldMessage, LogId, StrangerPolicy};
+use storage::{AccountId, HELD_RETENTION_DAYS, HeldMessage, HeldMessageSource, LogId, StrangerPolicy};
 
 use crate::{Fixture, fixture::SECOND};
 
@@ -14,9 +14,9 @@ on_every_database!(
     messages_are_deleted_on_expiry_or_with_account,
 );
 
-fn held_from(peer: &str) -> HeldFrom<'_> {
+fn held_from(peer: &str) -> HeldMessageSource<'_> {
     let origin = peer.split('@').next_back().unwrap();
-    HeldFrom {
+    HeldMessageSource {
         peer,
         origin,
         is_remote: origin != "localhost",
@@ -28,13 +28,13 @@ async fn hold(fx: &Fixture, account: AccountId, peer: &str, cost: u64) -> HeldMe
         id: fx.storage.log().next_id(),
         stanza: format!("<message from='{peer}'>Ж</message>").into_bytes(),
     };
-    let held = fx.storage.held();
+    let held = fx.storage.held_messages();
     held.add(account, &held_from(peer), &message, cost).await.unwrap();
     message
 }
 
 async fn senders(fx: &Fixture, account: AccountId) -> Vec<String> {
-    let senders = fx.storage.held().senders(account).await.unwrap();
+    let senders = fx.storage.held_messages().senders(account).await.unwrap();
     senders
         .iter()
         .map(|it| format!("{} {}", it.peer, it.messages))
@@ -71,19 +71,30 @@ async fn usage_is_summed_by_sender_origin_and_kind(fx: Fixture) {
     }
     for (peer, expected) in [("a@spam", [2, 12, 112, 1112]), ("e@localhost", [0, 1000, 1000, 1112])] {
         assert_eq!(
-            fx.storage.held().usage(juliet, &held_from(peer)).await.unwrap(),
+            fx.storage
+                .held_messages()
+                .usage(juliet, &held_from(peer))
+                .await
+                .unwrap(),
             expected
         );
     }
-    assert_eq!(fx.storage.held().discard(juliet, Some("b@spam")).await.unwrap(), 1);
+    assert_eq!(
+        fx.storage
+            .held_messages()
+            .discard(juliet, Some("b@spam"))
+            .await
+            .unwrap(),
+        1
+    );
     assert_eq!(senders(&fx, juliet).await, ["d@localhost 1", "c@other 1", "a@spam 2"]);
-    assert_eq!(fx.storage.held().discard(juliet, None).await.unwrap(), 4);
+    assert_eq!(fx.storage.held_messages().discard(juliet, None).await.unwrap(), 4);
     assert_eq!(senders(&fx, nurse).await, ["a@spam 1"]);
 }
 
 async fn message_is_claimed_by_only_one_release(fx: Fixture) {
     let juliet = fx.account("juliet").await;
-    let held = fx.storage.held();
+    let held = fx.storage.held_messages();
     let claim = async |peer: Option<&str>| -> (LogId, Vec<HeldMessage>) {
         let id = fx.storage.log().next_id();
         (id, held.lock(juliet, peer, id).await.unwrap())
@@ -105,7 +116,7 @@ async fn notices_about_new_messages_are_rate_limited(fx: Fixture) {
     let juliet = fx.account("juliet").await;
     let is_due = async || {
         fx.storage
-            .held()
+            .held_messages()
             .claim_notification(juliet, Duration::from_mins(1))
             .await
             .unwrap()
@@ -115,7 +126,7 @@ async fn notices_about_new_messages_are_rate_limited(fx: Fixture) {
     assert!(is_due().await);
     hold(&fx, juliet, "b@x", 1).await;
     assert!(!is_due().await);
-    fx.storage.held().discard(juliet, Some("a@x")).await.unwrap();
+    fx.storage.held_messages().discard(juliet, Some("a@x")).await.unwrap();
     hold(&fx, juliet, "c@x", 1).await;
     assert!(
         !is_due().await,
@@ -132,8 +143,8 @@ async fn messages_are_deleted_on_expiry_or_with_account(fx: Fixture) {
     hold(&fx, juliet, "old@x", 1).await;
     fx.time.advance(10 * SECOND);
     hold(&fx, juliet, "new@x", 1).await;
-    fx.time.advance((i64::from(HELD_DAYS) * 86_400 - 5) * SECOND);
-    assert_eq!(fx.storage.held().delete_expired().await.unwrap(), 1);
+    fx.time.advance((i64::from(HELD_RETENTION_DAYS) * 86_400 - 5) * SECOND);
+    assert_eq!(fx.storage.held_messages().delete_expired().await.unwrap(), 1);
     assert_eq!(senders(&fx, juliet).await, ["new@x 1"]);
     fx.storage.accounts().delete(juliet).await.unwrap();
     assert!(senders(&fx, juliet).await.is_empty());

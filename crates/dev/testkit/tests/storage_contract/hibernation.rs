@@ -15,7 +15,7 @@ fn session(account: AccountId, stream: &str) -> PersistedSession {
         account,
         jid: format!("juliet@example.org/{resource}"),
         resource,
-        stream: stream.to_owned(),
+        stream_id: stream.to_owned(),
     }
 }
 
@@ -38,7 +38,7 @@ async fn record_belongs_to_one_stream_and_one_node(fx: Fixture) {
     ];
     hibernation.apply("a", &changes).await.unwrap();
     assert_eq!(hibernation.sessions("a").await.unwrap(), std::slice::from_ref(&new));
-    assert_eq!(hibernation.record(juliet, "new").await.unwrap(), Some(vec![2]));
+    assert_eq!(hibernation.find_record(juliet, "new").await.unwrap(), Some(vec![2]));
     assert_eq!(hibernation.progress("a").await.unwrap(), progress);
 
     assert!(hibernation.transfer(&new, "a", "b").await.unwrap());
@@ -66,8 +66,9 @@ async fn device_gets_messages_for_own_resource_and_resources_without_push(fx: Fi
             .unwrap();
     }
     let id = |number: u8| LogId::first_at(storage::time(i64::from(number) * 1_000_000 + 1_800_000_000_000_000));
-    let keep =
-        |(resource, number): (&str, u8)| HibernationChange::Keep(juliet, resource.to_owned(), id(number), vec![number]);
+    let keep = |(resource, number): (&str, u8)| {
+        HibernationChange::Buffer(juliet, resource.to_owned(), id(number), vec![number])
+    };
     let changes = [
         ("phone", 1),
         ("tablet", 2),
@@ -78,7 +79,11 @@ async fn device_gets_messages_for_own_resource_and_resources_without_push(fx: Fi
     ]
     .map(keep);
     let queued = async |resource| {
-        let messages = hibernation.buffered(juliet, resource).await.unwrap().into_iter();
+        let messages = hibernation
+            .buffered_messages(juliet, resource)
+            .await
+            .unwrap()
+            .into_iter();
         messages.map(|(_, stanza)| stanza[0]).collect::<Vec<u8>>()
     };
     hibernation.apply("a", &changes).await.unwrap();

@@ -1,7 +1,8 @@
 //! Disabling and deleting virtual hosts.
 
 use storage::{
-    AuditFilter, Credentials, GroupConfig, HostChange, HostDeleted, HostId, NewApiToken, NewAuditEntry, Role, ShownTo,
+    AuditFilter, Credentials, GroupConfig, HostChangeOutcome, HostDeletionCounts, HostId, NewApiToken, NewAuditEntry,
+    Role, ShownTo,
 };
 
 use crate::Fixture;
@@ -40,21 +41,24 @@ async fn disabled_host_keeps_data_and_last_host_stays_enabled(fx: Fixture) {
     let hosts = fx.storage.hosts();
     let version = fx.storage.properties().version().await.unwrap();
     let only = hosts.set_disabled("capulet.example", true).await.unwrap();
-    assert_eq!(only, HostChange::LastHost);
+    assert_eq!(only, HostChangeOutcome::LastHost);
     let montague = add_host(&fx).await;
     account(&fx, montague, "romeo").await;
     assert_eq!(
         hosts.set_disabled("montague.example", true).await.unwrap(),
-        HostChange::Done(())
+        HostChangeOutcome::Done(())
     );
     assert_eq!(
         hosts.set_disabled("capulet.example", true).await.unwrap(),
-        HostChange::LastHost
+        HostChangeOutcome::LastHost
     );
-    assert_eq!(hosts.delete("capulet.example").await.unwrap(), HostChange::LastHost);
+    assert_eq!(
+        hosts.delete("capulet.example").await.unwrap(),
+        HostChangeOutcome::LastHost
+    );
     assert_eq!(
         hosts.set_disabled("nowhere.example", true).await.unwrap(),
-        HostChange::NoHost
+        HostChangeOutcome::NotFound
     );
     let expected = [
         ("capulet.example".to_owned(), true),
@@ -68,7 +72,7 @@ async fn disabled_host_keeps_data_and_last_host_stays_enabled(fx: Fixture) {
     );
     assert_eq!(
         hosts.set_disabled("montague.example", false).await.unwrap(),
-        HostChange::Done(())
+        HostChangeOutcome::Done(())
     );
     assert!(host_states(&fx).await[1].1);
 }
@@ -92,7 +96,7 @@ async fn deleting_host_deletes_only_its_data(fx: Fixture) {
     ] {
         let token = NewApiToken {
             name: name.to_owned(),
-            parent: storage::Parent::SERVER,
+            parent: storage::GrantParent::SERVER,
             account,
             role,
             expires_at: None,
@@ -119,7 +123,10 @@ async fn deleting_host_deletes_only_its_data(fx: Fixture) {
     fx.storage.vcards().set(romeo, b"<vCard/>", 100).await.unwrap();
 
     let deleted = fx.storage.hosts().delete("montague.example").await.unwrap();
-    assert_eq!(deleted, HostChange::Done(HostDeleted { accounts: 2, groups: 1 }));
+    assert_eq!(
+        deleted,
+        HostChangeOutcome::Done(HostDeletionCounts { accounts: 2, groups: 1 })
+    );
     assert_eq!(host_states(&fx).await, [("capulet.example".to_owned(), true)]);
     let remaining: Vec<String> = admins
         .list()
@@ -131,7 +138,7 @@ async fn deleting_host_deletes_only_its_data(fx: Fixture) {
     assert_eq!(remaining, ["juliet"]);
     let remaining: Vec<String> = tokens.list().await.unwrap().into_iter().map(|it| it.name).collect();
     assert_eq!(remaining, ["a"]);
-    assert_eq!(groups.get(fx.host, "both").await.unwrap().unwrap().members, 1);
+    assert_eq!(groups.get(fx.host, "both").await.unwrap().unwrap().member_count, 1);
     assert_eq!(fx.undelivered(juliet).await.len(), 1);
     for deleted_account in [romeo, tybalt] {
         assert_eq!(fx.undelivered(deleted_account).await, []);
@@ -139,7 +146,7 @@ async fn deleting_host_deletes_only_its_data(fx: Fixture) {
     assert_eq!(fx.storage.accounts().count(fx.host).await.unwrap(), 2);
     assert_eq!(
         fx.storage.hosts().delete("montague.example").await.unwrap(),
-        HostChange::NoHost
+        HostChangeOutcome::NotFound
     );
     // The domain can be added again, without the old data.
     let again = add_host(&fx).await;
@@ -152,13 +159,19 @@ async fn host_holding_all_owners_cannot_be_deleted(fx: Fixture) {
     let admins = fx.storage.administrators();
     admins.grant(romeo, Role::Owner, "x").await.unwrap();
     let hosts = fx.storage.hosts();
-    assert_eq!(hosts.delete("montague.example").await.unwrap(), HostChange::LastOwner);
+    assert_eq!(
+        hosts.delete("montague.example").await.unwrap(),
+        HostChangeOutcome::LastOwner
+    );
     assert!(host_states(&fx).await[1].1, "the host is unchanged");
     assert_eq!(fx.storage.accounts().count(montague).await.unwrap(), 1);
     let juliet = fx.account("juliet").await;
     admins.grant(juliet, Role::Owner, "x").await.unwrap();
     let deleted = hosts.delete("montague.example").await.unwrap();
-    assert_eq!(deleted, HostChange::Done(HostDeleted { accounts: 1, groups: 0 }));
+    assert_eq!(
+        deleted,
+        HostChangeOutcome::Done(HostDeletionCounts { accounts: 1, groups: 0 })
+    );
 }
 
 async fn host_with_many_accounts_can_be_deleted(fx: Fixture) {
@@ -170,7 +183,7 @@ async fn host_with_many_accounts_can_be_deleted(fx: Fixture) {
     let deleted = fx.storage.hosts().delete("montague.example").await.unwrap();
     assert_eq!(
         deleted,
-        HostChange::Done(HostDeleted {
+        HostChangeOutcome::Done(HostDeletionCounts {
             accounts: 501,
             groups: 0
         })

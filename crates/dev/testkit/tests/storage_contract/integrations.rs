@@ -64,7 +64,7 @@ async fn events_are_numbered_in_id_order_and_expire(fx: Fixture) {
 
     let last_block = events.backlog(1001).await.unwrap();
     assert_eq!(
-        (last_block.since, last_block.expired),
+        (last_block.since, last_block.last_expired),
         (Some(storage::time(1002)), None)
     );
     assert_eq!(
@@ -74,7 +74,7 @@ async fn events_are_numbered_in_id_order_and_expire(fx: Fixture) {
             .unwrap(),
         1
     );
-    assert_eq!(events.backlog(1000).await.unwrap().expired, Some(1001));
+    assert_eq!(events.backlog(1000).await.unwrap().last_expired, Some(1001));
     assert_eq!(
         events
             .expire(Cutoff::for_test(storage::time(2000)), u64::MAX)
@@ -82,7 +82,7 @@ async fn events_are_numbered_in_id_order_and_expire(fx: Fixture) {
             .unwrap(),
         1
     );
-    assert_eq!(events.backlog(1001).await.unwrap().expired, Some(1002));
+    assert_eq!(events.backlog(1001).await.unwrap().last_expired, Some(1002));
     assert_eq!(events.backlog(1002).await.unwrap(), storage::Backlog::default());
 }
 
@@ -94,7 +94,7 @@ async fn event_is_written_with_its_cause_only_if_subscribed(fx: Fixture) {
     let account = fx.account("seen").await;
     let log = fx.storage.log();
     let row = StoredMessage::received(account, log.next_id(), "peer", b"<message/>".to_vec());
-    log.append_with(row, vec![event(events, "with its row")])
+    log.append_with_events(row, vec![event(events, "with its row")])
         .unwrap()
         .await
         .unwrap();
@@ -162,7 +162,7 @@ async fn idempotency_key_tracks_one_attempt_and_its_logged_message(fx: Fixture) 
         key_hash: vec![1; 32],
         request_hash: vec![2; 32],
         message_id: id.to_owned(),
-        claimed_at: log.clock().time_of(log.next_id()),
+        claimed_at: log.clock().id_to_time(log.next_id()),
         is_sent: false,
     };
     let first = attempt("first");

@@ -1,8 +1,8 @@
 //! Invitations and password reset links: usage limits, expiry and name reservation.
 
 use storage::{
-    AccountId, Creation, Credentials, GroupConfig, InvitationAdded, InvitationPurpose, Invitations, NewAccount,
-    NewInvitation, RecoveryChange, RecoveryOutcome, Role, RoleChange,
+    AccountId, AddInvitationOutcome, CreateAccountOutcome, Credentials, GroupConfig, InvitationPurpose, Invitations,
+    NewAccount, NewInvitation, RecoveryChange, RecoveryOutcome, Role, RoleChange,
 };
 use testkit::databases::Kind;
 
@@ -30,38 +30,38 @@ fn new_invitation(fx: &Fixture, token: u8) -> NewInvitation {
         token_hash: [token; 32],
         host: fx.host,
         created_by: "the test".to_owned(),
-        parent: storage::Parent::SERVER,
+        parent: storage::GrantParent::SERVER,
         purpose: InvitationPurpose::Account,
         localpart: None,
         account: None,
         groups: Vec::new(),
         uses: 1,
         expires_at: storage::time(START + HOUR),
-        card: None,
+        vcard: None,
     }
 }
 
 async fn add(fx: &Fixture, invitation: &NewInvitation) -> i64 {
     match fx.storage.invitations().add(invitation).await.unwrap() {
-        InvitationAdded::Done(id) => id,
+        AddInvitationOutcome::Added(id) => id,
         other => panic!("{other:?}"),
     }
 }
 
-async fn register(fx: &Fixture, name: &str, token: Option<u8>) -> Creation {
+async fn register(fx: &Fixture, name: &str, token: Option<u8>) -> CreateAccountOutcome {
     let credentials = Credentials::default();
     let hash = token.map(|token| [token; 32]);
     let account = NewAccount {
         invitation: hash.as_ref().map(<[u8; 32]>::as_slice),
-        ..NewAccount::open(fx.host, name, &credentials)
+        ..NewAccount::new(fx.host, name, &credentials)
     };
     fx.storage.accounts().add(&account).await.unwrap()
 }
 
 #[track_caller]
-fn expect_created(creation: &Creation) -> AccountId {
+fn expect_created(creation: &CreateAccountOutcome) -> AccountId {
     match creation {
-        Creation::Created(id) => *id,
+        CreateAccountOutcome::Created(id) => *id,
         other => panic!("{other:?}"),
     }
 }
@@ -74,13 +74,13 @@ async fn invitation_creates_one_account_per_use(fx: Fixture) {
     add(&fx, &two).await;
     let invitations = fx.storage.invitations();
     expect_created(&register(&fx, "juliet", Some(1)).await);
-    assert_eq!(register(&fx, "juliet", Some(1)).await, Creation::Taken);
+    assert_eq!(register(&fx, "juliet", Some(1)).await, CreateAccountOutcome::NameTaken);
     let remaining = invitations.find(&[1; 32]).await.unwrap().unwrap().uses;
     assert_eq!(remaining, 1, "a rejected registration should not consume a use");
     expect_created(&register(&fx, "romeo", Some(1)).await);
-    assert_eq!(register(&fx, "tybalt", Some(1)).await, Creation::NotInvited);
+    assert_eq!(register(&fx, "tybalt", Some(1)).await, CreateAccountOutcome::NotInvited);
     assert_eq!(invitations.find(&[1; 32]).await.unwrap(), None);
-    assert_eq!(register(&fx, "tybalt", Some(2)).await, Creation::NotInvited);
+    assert_eq!(register(&fx, "tybalt", Some(2)).await, CreateAccountOutcome::NotInvited);
 }
 
 async fn name_is_reserved_for_invitee(fx: Fixture) {
@@ -91,14 +91,14 @@ async fn name_is_reserved_for_invitee(fx: Fixture) {
     add(&fx, &named(1, "juliet")).await;
     let invitations = fx.storage.invitations();
     let again = invitations.add(&named(2, "juliet")).await.unwrap();
-    assert_eq!(again, InvitationAdded::NameTaken);
+    assert_eq!(again, AddInvitationOutcome::NameTaken);
     fx.account("romeo").await;
     let taken = invitations.add(&named(2, "romeo")).await.unwrap();
-    assert_eq!(taken, InvitationAdded::NameTaken);
-    assert_eq!(register(&fx, "juliet", None).await, Creation::Reserved);
+    assert_eq!(taken, AddInvitationOutcome::NameTaken);
+    assert_eq!(register(&fx, "juliet", None).await, CreateAccountOutcome::NameReserved);
     assert_eq!(
         register(&fx, "tybalt", Some(1)).await,
-        Creation::NotInvited,
+        CreateAccountOutcome::NotInvited,
         "the invitation is only valid for the name juliet"
     );
     expect_created(&register(&fx, "juliet", Some(1)).await);
@@ -116,7 +116,7 @@ async fn new_account_inherits_invitation_groups_and_vcard(fx: Fixture) {
     let family = groups.get(fx.host, "family").await.unwrap().unwrap().number;
     let invitation = NewInvitation {
         groups: vec![family],
-        card: Some(storage::NewCard {
+        vcard: Some(storage::InitialVcard {
             xml: b"<vCard/>".to_vec(),
             full_name: "Juliet".to_owned(),
             email: "j@example.org".to_owned(),
@@ -137,7 +137,7 @@ async fn new_account_inherits_invitation_groups_and_vcard(fx: Fixture) {
     let account = fx.storage.accounts().get(juliet).await.unwrap().unwrap();
     assert_eq!(vcards.get(juliet).await.unwrap().unwrap(), b"<vCard/>");
     assert_eq!(
-        vcards.names_of(&[account]).await.unwrap()[&juliet],
+        vcards.names_by_account(&[account]).await.unwrap()[&juliet],
         ["Juliet", "", "", "j@example.org"]
     );
 }
@@ -182,7 +182,7 @@ async fn contact_invitation_is_single_use(fx: Fixture) {
     add(&fx, &contact).await;
     assert_eq!(
         register(&fx, "tybalt", Some(1)).await,
-        Creation::NotInvited,
+        CreateAccountOutcome::NotInvited,
         "a contact invitation should not allow registration"
     );
     assert!(
@@ -198,7 +198,7 @@ async fn contact_invitation_is_single_use(fx: Fixture) {
     };
     add(&fx, &password).await;
     assert!(!invitations.use_for_contact(&[2; 32], juliet).await.unwrap());
-    assert_eq!(register(&fx, "tybalt", Some(2)).await, Creation::NotInvited);
+    assert_eq!(register(&fx, "tybalt", Some(2)).await, CreateAccountOutcome::NotInvited);
 }
 
 async fn invitations_per_account_are_limited(fx: Fixture) {
@@ -212,7 +212,7 @@ async fn invitations_per_account_are_limited(fx: Fixture) {
         add(&fx, &by_juliet(token)).await;
     }
     let over_limit = fx.storage.invitations().add(&by_juliet(limit)).await.unwrap();
-    assert_eq!(over_limit, InvitationAdded::TooMany);
+    assert_eq!(over_limit, AddInvitationOutcome::TooMany);
     add(&fx, &new_invitation(&fx, limit)).await;
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use storage::{Changed, JournalCursor, Lock};
+use storage::{Invalidation, JournalCursor, Lock};
 
 use crate::Fixture;
 
@@ -17,7 +17,7 @@ async fn each_reader_sees_committed_change_once(fx: Fixture) {
     let journal = other.journal();
     let mut eager = JournalCursor::default();
     let mut lagging = JournalCursor::default();
-    let expected = HashSet::from([Changed::Access(juliet), Changed::Profile(juliet)]);
+    let expected = HashSet::from([Invalidation::Access(juliet), Invalidation::Profile(juliet)]);
     for _ in 0..2 {
         fx.storage
             .accounts()
@@ -58,6 +58,6 @@ async fn compaction_deletes_only_expired_rows(fx: Fixture) {
     fx.database.execute(&unstamp).await.unwrap();
     assert_eq!(
         journal.read(&mut cursor).await.unwrap(),
-        HashSet::from([Changed::Profile(juliet)])
+        HashSet::from([Invalidation::Profile(juliet)])
     );
 }

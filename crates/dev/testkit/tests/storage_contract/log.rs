@@ -100,7 +100,7 @@ async fn archived_messages_are_marked_as_delivered(fx: Fixture) {
         log.acknowledge(juliet, [plain.id, in_archive.id]);
         assert_eq!(fx.undelivered(juliet).await, []);
         assert_eq!(log.usage(juliet.into()).await.unwrap(), LogUsage::default());
-        assert_eq!(log.with_undelivered(&[juliet]).await.unwrap(), []);
+        assert_eq!(log.accounts_with_undelivered(&[juliet]).await.unwrap(), []);
         assert_eq!(log.get(juliet.into(), plain.id).await.unwrap(), None);
         let found = log.get(juliet.into(), in_archive.id).await.unwrap();
         assert_eq!(found, Some(delivered(in_archive.clone())));
@@ -158,7 +158,7 @@ async fn sent_messages_are_never_undelivered(fx: Fixture) {
     assert_eq!(log.get(juliet.into(), in_archive.id).await.unwrap(), Some(in_archive));
 }
 
-/// Checks the query plan for the statement behind `Log::undelivered`.
+/// Checks the query plan for the statement behind `Log::undelivered_messages`.
 async fn undelivered_query_does_not_scan_archive(fx: Fixture) {
     let juliet = fx.account("juliet").await;
     let other = fx.account("rosaline").await;
@@ -197,7 +197,10 @@ async fn postgres_ack_does_not_scan_backlog() {
     let rows: Vec<_> = (0..BACKLOG).map(|_| archived(fx.message(juliet, "waits"))).collect();
     append(&fx, &rows).await;
     acknowledge(&rows[0]).await;
-    assert_eq!(log.undelivered(juliet.into(), None, 1).await.unwrap(), rows[1..2]);
+    assert_eq!(
+        log.undelivered_messages(juliet.into(), None, 1).await.unwrap(),
+        rows[1..2]
+    );
 
     fx.storage.close().await.unwrap();
     let read = rows_read_by_postgres(fx.database.url()).await;
@@ -261,20 +264,28 @@ async fn batch_lookup_finds_accounts_with_undelivered_messages(fx: Fixture) {
     for number in 0..35 {
         accounts.push(fx.account(&format!("guest-{number:02}")).await);
     }
-    assert_eq!(fx.storage.log().with_undelivered(&accounts).await.unwrap(), []);
+    assert_eq!(fx.storage.log().accounts_with_undelivered(&accounts).await.unwrap(), []);
     let rows: Vec<_> = [0, 15, 16, 34].map(|index| fx.message(accounts[index], "hi")).into();
     append(&fx, &[&rows[..], &[fx.message(accounts[0], "again")]].concat()).await;
-    let mut found = fx.storage.log().with_undelivered(&accounts).await.unwrap();
+    let mut found = fx.storage.log().accounts_with_undelivered(&accounts).await.unwrap();
     found.sort_unstable();
     assert_eq!(found, [0, 15, 16, 34].map(|index| accounts[index]));
     assert_eq!(
-        fx.storage.log().with_undelivered(&accounts[..15]).await.unwrap(),
+        fx.storage
+            .log()
+            .accounts_with_undelivered(&accounts[..15])
+            .await
+            .unwrap(),
         [accounts[0]]
     );
-    assert_eq!(fx.storage.log().with_undelivered(&[]).await.unwrap(), []);
+    assert_eq!(fx.storage.log().accounts_with_undelivered(&[]).await.unwrap(), []);
     fx.storage.log().acknowledge(accounts[15], [rows[1].id]);
     assert_eq!(
-        fx.storage.log().with_undelivered(&accounts[15..17]).await.unwrap(),
+        fx.storage
+            .log()
+            .accounts_with_undelivered(&accounts[15..17])
+            .await
+            .unwrap(),
         [accounts[16]]
     );
 }
@@ -286,7 +297,12 @@ async fn messages_are_read_in_pages(fx: Fixture) {
     let mut read = Vec::new();
     let mut after = None;
     loop {
-        let page = fx.storage.log().undelivered(juliet.into(), after, 3).await.unwrap();
+        let page = fx
+            .storage
+            .log()
+            .undelivered_messages(juliet.into(), after, 3)
+            .await
+            .unwrap();
         assert!(page.len() <= 3);
         let Some(last) = page.last() else { break };
         after = Some(last.id);
@@ -332,7 +348,7 @@ async fn page_size_is_limited_in_bytes(fx: Fixture) {
     assert!(log.archived_page(owner, &all, PageEnd::Newest, 100).await.unwrap() == page(2..7, Some(2)));
     let ids = rows.each_ref().map(|row| row.id);
     assert!(log.get_page(owner, &ids).await.unwrap() == (first.rows, ids[5..].to_vec()));
-    assert!(log.undelivered(owner, None, 100).await.unwrap() == rows);
+    assert!(log.undelivered_messages(owner, None, 100).await.unwrap() == rows);
 }
 
 async fn message_is_stored_byte_for_byte(fx: Fixture) {
@@ -534,7 +550,7 @@ async fn callback_receives_write_result(fx: Fixture) {
         let sender = sender.clone();
         fx.storage
             .log()
-            .append_then(fx.message(juliet, "x"), Vec::new(), move |result| {
+            .append_with_callback(fx.message(juliet, "x"), Vec::new(), move |result| {
                 sender.send((index, result)).unwrap();
             })
             .unwrap();

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use storage::{
-    Correspondent, HostChange, Lock, Login, PushDevice, RosterItem, SessionStart, Storage, StoredProfile,
+    Correspondent, HostChangeOutcome, Lock, Login, PushDevice, RosterItem, SessionStart, Storage, StoredProfile,
     StrangerPolicy,
 };
 use testkit::databases::Kind;
@@ -30,10 +30,14 @@ async fn with_cache(fx: &Fixture) -> Storage {
 async fn login(storage: &Storage, fx: &Fixture, name: &str) -> Option<Arc<Login>> {
     let accounts = storage.accounts();
     // Look the account up twice so that the second result can come from the cache.
-    let first = accounts.for_login(fx.host, name, true).await.unwrap();
-    let second = accounts.for_login(fx.host, name, true).await.unwrap();
+    let first = accounts.login_data(fx.host, name, true).await.unwrap();
+    let second = accounts.login_data(fx.host, name, true).await.unwrap();
     assert_eq!(first, second, "{name}");
-    assert_eq!(first, accounts.for_login(fx.host, name, false).await.unwrap(), "{name}");
+    assert_eq!(
+        first,
+        accounts.login_data(fx.host, name, false).await.unwrap(),
+        "{name}"
+    );
     second
 }
 
@@ -82,7 +86,7 @@ async fn every_account_change_applies_to_next_login(fx: Fixture) {
     storage.hosts().add("montague.example").await.unwrap();
     let deleted = storage.hosts().delete("capulet.example").await.unwrap();
     assert!(
-        matches!(deleted, HostChange::Done(deleted) if deleted.accounts == 1),
+        matches!(deleted, HostChangeOutcome::Done(deleted) if deleted.accounts == 1),
         "{deleted:?}"
     );
     assert_eq!(current_login().await, None);
@@ -114,7 +118,7 @@ async fn enabling_host_does_not_revive_earlier_sessions(fx: Fixture) {
         let before = login(&storage, &fx, "juliet").await.unwrap();
         for is_disabled in [was_disabled, false] {
             let change = hosts.set_disabled("capulet.example", is_disabled).await.unwrap();
-            assert_eq!(change, HostChange::Done(()));
+            assert_eq!(change, HostChangeOutcome::Done(()));
         }
         let after = login(&storage, &fx, "juliet").await.unwrap();
 
@@ -141,7 +145,7 @@ async fn cache_is_bypassed_on_shared_databases(fx: Fixture) {
     assert!(writer.accounts().set_lock(id, Some(&lock)).await.unwrap());
     let known = reader
         .accounts()
-        .for_login(fx.host, "juliet", true)
+        .login_data(fx.host, "juliet", true)
         .await
         .unwrap()
         .unwrap();

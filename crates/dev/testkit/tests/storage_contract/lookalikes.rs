@@ -1,6 +1,6 @@
 //! Detection of confusable (lookalike) account names, per UTS #39.
 
-use storage::{AccountId, Creation, Credentials, HostId, Lock, Lookalikes, NewAccount, Storage};
+use storage::{AccountId, CreateAccountOutcome, Credentials, HostId, Lock, LookalikePolicy, NewAccount, Storage};
 
 use crate::Fixture;
 use crate::cluster::execute_directly;
@@ -13,18 +13,18 @@ on_every_database!(
     account_can_be_created_locked,
 );
 
-async fn create_without_lookalikes(storage: &Storage, host: HostId, localpart: &str) -> Creation {
+async fn create_without_lookalikes(storage: &Storage, host: HostId, localpart: &str) -> CreateAccountOutcome {
     let no_keys = Credentials::default();
     let new = NewAccount {
-        lookalikes: Lookalikes::Rejected,
-        ..NewAccount::open(host, localpart, &no_keys)
+        lookalikes: LookalikePolicy::Rejected,
+        ..NewAccount::new(host, localpart, &no_keys)
     };
     storage.accounts().add(&new).await.unwrap()
 }
 
-fn created_id(creation: &Creation) -> AccountId {
+fn created_id(creation: &CreateAccountOutcome) -> AccountId {
     match creation {
-        Creation::Created(id) => *id,
+        CreateAccountOutcome::Created(id) => *id,
         other => panic!("{other:?}"),
     }
 }
@@ -32,13 +32,13 @@ fn created_id(creation: &Creation) -> AccountId {
 async fn lookalike_name_is_rejected_on_request(fx: Fixture) {
     let other = fx.storage.hosts().add("montague.example").await.unwrap();
     created_id(&create_without_lookalikes(&fx.storage, fx.host, "juliet").await);
-    let looks_like = |name: &str| Creation::LooksLike(name.to_owned());
+    let looks_like = |name: &str| CreateAccountOutcome::ConfusableWith(name.to_owned());
     for (name, expected) in [
         // Cyrillic і, Cyrillic е and Greek ι.
         ("jul\u{456}et", looks_like("juliet")),
         ("juli\u{435}t", looks_like("juliet")),
         ("jul\u{3b9}et", looks_like("juliet")),
-        ("juliet", Creation::Taken),
+        ("juliet", CreateAccountOutcome::NameTaken),
     ] {
         assert_eq!(
             create_without_lookalikes(&fx.storage, fx.host, name).await,
@@ -52,12 +52,12 @@ async fn lookalike_name_is_rejected_on_request(fx: Fixture) {
     assert_eq!(accounts.find_lookalike(other, "jul\u{456}et").await.unwrap(), None);
     // Names on different hosts never conflict.
     created_id(&create_without_lookalikes(&fx.storage, other, "jul\u{456}et").await);
-    // When lookalikes are allowed, both accounts can exist. An exact match is then still reported as `Taken`.
+    // When lookalikes are allowed, both accounts can exist. An exact match is then still reported as `NameTaken`.
     fx.account("jul\u{456}et").await;
     for name in ["juliet", "jul\u{456}et"] {
         assert_eq!(
             create_without_lookalikes(&fx.storage, fx.host, name).await,
-            Creation::Taken,
+            CreateAccountOutcome::NameTaken,
             "{name}"
         );
     }
@@ -77,7 +77,7 @@ async fn only_one_concurrent_lookalike_is_accepted(fx: Fixture) {
     });
     let mut count = 0;
     for attempt in attempts.collect::<Vec<_>>() {
-        count += u32::from(matches!(attempt.await.unwrap(), Creation::Created(_)));
+        count += u32::from(matches!(attempt.await.unwrap(), CreateAccountOutcome::Created(_)));
     }
     assert_eq!(count, 1);
     assert_eq!(fx.storage.accounts().count(fx.host).await.unwrap(), 1);
@@ -87,7 +87,7 @@ async fn name_becomes_available_after_lookalike_is_deleted(fx: Fixture) {
     let modern = created_id(&create_without_lookalikes(&fx.storage, fx.host, "modern").await);
     assert_eq!(
         create_without_lookalikes(&fx.storage, fx.host, "modem").await,
-        Creation::LooksLike("modern".to_owned())
+        CreateAccountOutcome::ConfusableWith("modern".to_owned())
     );
     fx.storage.accounts().delete(modern).await.unwrap();
     created_id(&create_without_lookalikes(&fx.storage, fx.host, "modem").await);
@@ -122,13 +122,13 @@ async fn lookalike_index_covers_existing_accounts(fx: Fixture) {
     }
     assert_eq!(
         create_without_lookalikes(&fx.storage, fx.host, "rn449").await,
-        Creation::LooksLike("m449".to_owned())
+        CreateAccountOutcome::ConfusableWith("m449".to_owned())
     );
     // Simulate an account created by an older node that does not store skeletons.
     execute_directly(&fx, "UPDATE accounts SET skeleton = NULL WHERE localpart = 'm17'").await;
     assert_eq!(
         create_without_lookalikes(&fx.storage, fx.host, "rn17").await,
-        Creation::LooksLike("m17".to_owned())
+        CreateAccountOutcome::ConfusableWith("m17".to_owned())
     );
 }
 
@@ -140,7 +140,7 @@ async fn account_can_be_created_locked(fx: Fixture) {
     let no_keys = Credentials::default();
     let new = NewAccount {
         lock: Some(&lock),
-        ..NewAccount::open(fx.host, "juliet", &no_keys)
+        ..NewAccount::new(fx.host, "juliet", &no_keys)
     };
     let id = created_id(&fx.storage.accounts().add(&new).await.unwrap());
     let juliet = fx.storage.accounts().get(id).await.unwrap().unwrap();

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use storage::{AccountId, Clock, HostId, LogId, Options, PushDevice, RosterItem, RosterSince, Storage, SystemClock};
+use storage::{AccountId, Clock, HostId, LogId, Options, PushDevice, RosterDelta, RosterItem, Storage, SystemClock};
 use testkit::databases::{Durability, Kind, Server};
 
 use crate::backup::restore;
@@ -63,10 +63,10 @@ async fn never_reuses_lost_ids(kind: Kind) {
         assert_ne!(issued["account"], previous["account"], "{nodes:?}");
         let since_lost = storage
             .roster()
-            .since(juliet, previous["roster version"])
+            .changes_since(juliet, previous["roster version"])
             .await
             .unwrap();
-        assert!(matches!(since_lost, RosterSince::Full), "{nodes:?}: {since_lost:?}");
+        assert!(matches!(since_lost, RosterDelta::Full), "{nodes:?}: {since_lost:?}");
         assert_eq!(storage.hosts().list().await.unwrap().len(), 1);
         previous = issued;
     }

@@ -26,7 +26,7 @@ fn sample(at_micros: i64) -> NodeSample {
         sessions: 7,
         stanzas_in: 8,
         stanzas_out: 9,
-        processor_wait_micros: 10,
+        cpu_wait_micros: 10,
         database_wait_micros: 11,
     }
 }
@@ -37,11 +37,11 @@ async fn samples_are_read_in_order_per_node(fx: Fixture) {
         history.add(key, &sample(at)).await.unwrap();
     }
     assert_eq!(
-        history.since("a", storage::time(2)).await.unwrap(),
+        history.samples_since("a", storage::time(2)).await.unwrap(),
         [sample(2), sample(3)]
     );
-    assert_eq!(history.since("A", storage::time(0)).await.unwrap(), [sample(2)]);
-    assert_eq!(history.since("' OR ''='", storage::time(0)).await.unwrap(), []);
+    assert_eq!(history.samples_since("A", storage::time(0)).await.unwrap(), [sample(2)]);
+    assert_eq!(history.samples_since("' OR ''='", storage::time(0)).await.unwrap(), []);
 }
 
 async fn duplicate_sample_is_ignored(fx: Fixture) {
@@ -49,7 +49,7 @@ async fn duplicate_sample_is_ignored(fx: Fixture) {
     history.add("a", &sample(1)).await.unwrap();
     let other = NodeSample { tasks: 99, ..sample(1) };
     history.add("a", &other).await.unwrap();
-    assert_eq!(history.since("a", storage::time(0)).await.unwrap(), [sample(1)]);
+    assert_eq!(history.samples_since("a", storage::time(0)).await.unwrap(), [sample(1)]);
 }
 
 async fn old_samples_are_pruned_for_all_nodes(fx: Fixture) {
@@ -58,8 +58,14 @@ async fn old_samples_are_pruned_for_all_nodes(fx: Fixture) {
         history.add(key, &sample(at)).await.unwrap();
     }
     assert_eq!(history.prune(Cutoff::for_test(storage::time(10))).await.unwrap(), 2);
-    assert_eq!(history.since("a", storage::time(0)).await.unwrap(), [sample(10)]);
-    assert_eq!(history.since("b", storage::time(0)).await.unwrap(), [sample(11)]);
+    assert_eq!(
+        history.samples_since("a", storage::time(0)).await.unwrap(),
+        [sample(10)]
+    );
+    assert_eq!(
+        history.samples_since("b", storage::time(0)).await.unwrap(),
+        [sample(11)]
+    );
 }
 
 async fn samples_are_averaged_per_node_and_interval(fx: Fixture) {
@@ -84,7 +90,7 @@ async fn samples_are_averaged_per_node_and_interval(fx: Fixture) {
     let averages = history.averages(from, until, Duration::from_mins(5)).await.unwrap();
     let expected = [("a", at(0, 15)), ("b", at(0, 100)), ("a", at(5, 7)), ("a", at(10, 1))];
     assert_eq!(averages, expected.map(|(key, sample)| (key.to_owned(), sample)));
-    let first = history.first_since(storage::time(2 * MINUTE)).await.unwrap();
+    let first = history.first_sample_time(storage::time(2 * MINUTE)).await.unwrap();
     assert_eq!(first, Some(storage::time(6 * MINUTE)));
 }
 
@@ -139,17 +145,17 @@ async fn outage_lasts_from_stop_or_failure_until_node_returns(fx: Fixture) {
             .await
             .unwrap();
         history
-            .record_outages(&[(partitioned, OutageCause::CutOff)], RECENT_MILLIS)
+            .record_outages(&[(partitioned, OutageCause::Partitioned)], RECENT_MILLIS)
             .await
             .unwrap();
     }
-    assert_eq!(outages_for("cut").await, [(OutageCause::CutOff, false)]);
+    assert_eq!(outages_for("cut").await, [(OutageCause::Partitioned, false)]);
     registry
         .heartbeat(partitioned, &state(NodeStatus::Member))
         .await
         .unwrap();
     history.record_outages(&[], RECENT_MILLIS).await.unwrap();
-    assert_eq!(outages_for("cut").await, [(OutageCause::CutOff, true)]);
+    assert_eq!(outages_for("cut").await, [(OutageCause::Partitioned, true)]);
 
     history.prune(Cutoff::for_test(jiff::Timestamp::MAX)).await.unwrap();
     assert_eq!(history.outages(storage::time(0)).await.unwrap(), []);

@@ -43,11 +43,14 @@ async fn inspecting_database_changes_nothing(fx: Fixture) {
     let options = Options::new(empty.url());
     for _ in 0..2 {
         let versions = Storage::inspect(&options).await.unwrap();
-        assert!(versions.found == 0 && versions.known > 0, "{versions:?}");
+        assert!(
+            versions.current_version == 0 && versions.latest_version > 0,
+            "{versions:?}"
+        );
     }
     Storage::open(&options).await.unwrap().close().await.unwrap();
     let versions = Storage::inspect(&options).await.unwrap();
-    assert_eq!(versions.found, versions.known);
+    assert_eq!(versions.current_version, versions.latest_version);
 }
 
 async fn concurrently_started_processes_migrate_once(fx: Fixture) {

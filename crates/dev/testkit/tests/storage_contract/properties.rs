@@ -1,6 +1,6 @@
 //! Properties, their change history, and stored secrets.
 
-use storage::{Audit, Cutoff, NewValue, Properties, Scope, StorageError};
+use storage::{Cutoff, NewValue, Properties, Redaction, Scope, StorageError};
 
 use crate::Fixture;
 use crate::fixture::START;
@@ -25,11 +25,11 @@ fn node(name: &str) -> Scope {
 async fn property_has_cluster_and_per_node_values(fx: Fixture) {
     let properties = fx.storage.properties();
     properties
-        .set(&Scope::Cluster, "greeting", "Good night", "admin", Audit::Plain)
+        .set(&Scope::Cluster, "greeting", "Good night", "admin", Redaction::Verbatim)
         .await
         .unwrap();
     properties
-        .set(&node("one"), "greeting", "Gute Nacht 🌙", "admin", Audit::Plain)
+        .set(&node("one"), "greeting", "Gute Nacht 🌙", "admin", Redaction::Verbatim)
         .await
         .unwrap();
     for (scope, expected) in [
@@ -45,7 +45,7 @@ async fn property_has_cluster_and_per_node_values(fx: Fixture) {
         );
     }
     properties
-        .unset(&node("one"), "greeting", "admin", Audit::Plain)
+        .unset(&node("one"), "greeting", "admin", Redaction::Verbatim)
         .await
         .unwrap();
     let all = properties.list().await.unwrap();
@@ -59,19 +59,19 @@ async fn property_has_cluster_and_per_node_values(fx: Fixture) {
 async fn every_change_is_recorded_with_its_actor(fx: Fixture) {
     let properties = fx.storage.properties();
     properties
-        .set(&Scope::Cluster, "a", "1", "nurse", Audit::Plain)
+        .set(&Scope::Cluster, "a", "1", "nurse", Redaction::Verbatim)
         .await
         .unwrap();
     properties
-        .set(&Scope::Cluster, "a", "2", "friar", Audit::Plain)
+        .set(&Scope::Cluster, "a", "2", "friar", Redaction::Verbatim)
         .await
         .unwrap();
     properties
-        .set(&node("one"), "key", "hunter2", "friar", Audit::Masked)
+        .set(&node("one"), "key", "hunter2", "friar", Redaction::Redacted)
         .await
         .unwrap();
     properties
-        .unset(&Scope::Cluster, "a", "prince", Audit::Plain)
+        .unset(&Scope::Cluster, "a", "prince", Redaction::Verbatim)
         .await
         .unwrap();
     let history = properties.history(None, None, 10).await.unwrap();
@@ -105,16 +105,22 @@ async fn version_increases_only_on_change(fx: Fixture) {
     let properties = fx.storage.properties();
     let start = properties.version().await.unwrap();
     properties
-        .set(&Scope::Cluster, "a", "1", "x", Audit::Plain)
+        .set(&Scope::Cluster, "a", "1", "x", Redaction::Verbatim)
         .await
         .unwrap();
     properties
-        .set(&Scope::Cluster, "a", "1", "x", Audit::Plain)
+        .set(&Scope::Cluster, "a", "1", "x", Redaction::Verbatim)
         .await
         .unwrap();
-    properties.unset(&Scope::Cluster, "b", "x", Audit::Plain).await.unwrap();
+    properties
+        .unset(&Scope::Cluster, "b", "x", Redaction::Verbatim)
+        .await
+        .unwrap();
     assert_eq!(properties.version().await.unwrap(), start + 1);
-    properties.unset(&Scope::Cluster, "a", "x", Audit::Plain).await.unwrap();
+    properties
+        .unset(&Scope::Cluster, "a", "x", Redaction::Verbatim)
+        .await
+        .unwrap();
     assert_eq!(properties.version().await.unwrap(), start + 2);
     assert_eq!(properties.history(None, None, 10).await.unwrap().len(), 2);
 }
@@ -127,7 +133,7 @@ async fn concurrent_changes_are_all_counted(fx: Fixture) {
                 for round in 0..5 {
                     let value = format!("{index}.{round}");
                     properties
-                        .set(&Scope::Cluster, "a", &value, "x", Audit::Plain)
+                        .set(&Scope::Cluster, "a", &value, "x", Redaction::Verbatim)
                         .await
                         .unwrap();
                 }
@@ -147,7 +153,7 @@ async fn value_size_is_limited(fx: Fixture) {
     let properties = fx.storage.properties();
     let longest = "ß".repeat(Properties::MAX_VALUE_BYTES / 2);
     properties
-        .set(&Scope::Cluster, "a", &longest, "x", Audit::Plain)
+        .set(&Scope::Cluster, "a", &longest, "x", Redaction::Verbatim)
         .await
         .unwrap();
     assert_eq!(
@@ -155,10 +161,12 @@ async fn value_size_is_limited(fx: Fixture) {
         Some(longest.clone())
     );
     let rejected = properties
-        .set(&Scope::Cluster, "a", &(longest + "x"), "x", Audit::Plain)
+        .set(&Scope::Cluster, "a", &(longest + "x"), "x", Redaction::Verbatim)
         .await;
     assert!(matches!(rejected, Err(StorageError::TooLarge { .. })), "{rejected:?}");
-    let nul = properties.set(&Scope::Cluster, "a", "\0", "x", Audit::Plain).await;
+    let nul = properties
+        .set(&Scope::Cluster, "a", "\0", "x", Redaction::Verbatim)
+        .await;
     assert!(matches!(nul, Err(StorageError::Nul)), "{nul:?}");
     assert_eq!(properties.version().await.unwrap(), 1);
 }
@@ -193,7 +201,7 @@ fn plain<'a>(name: &'a str, value: Option<&'a str>) -> NewValue<'a> {
         name,
         value,
         is_sealed: false,
-        audit: Audit::Plain,
+        redaction: Redaction::Verbatim,
     }
 }
 
@@ -216,13 +224,13 @@ async fn sealed_value_is_flagged_and_redacted_in_history(fx: Fixture) {
     assert!(!properties.is_sealed("ldap.user").await.unwrap());
     let all = properties.list().await.unwrap();
     assert_eq!((all[0].value.as_str(), all[0].is_sealed), ("c2VzYW1l", true));
-    properties.mask_history("ldap.password").await.unwrap();
+    properties.redact_history("ldap.password").await.unwrap();
     properties
         .set_all(&node("one"), &[plain("ldap.password", Some("c2VzYW1l"))], "x")
         .await
         .unwrap();
     properties
-        .unset(&Scope::Cluster, "ldap.password", "x", Audit::Plain)
+        .unset(&Scope::Cluster, "ldap.password", "x", Redaction::Verbatim)
         .await
         .unwrap();
     let history = properties.history(None, None, 10).await.unwrap();
@@ -230,7 +238,7 @@ async fn sealed_value_is_flagged_and_redacted_in_history(fx: Fixture) {
         .iter()
         .map(|change| (change.before.as_deref(), change.after.as_deref()))
         .collect();
-    let mask = Some(Audit::MASK);
+    let mask = Some(Redaction::MASK);
     let expected = [(mask, None), (None, Some("c2VzYW1l")), (mask, mask), (None, mask)];
     assert_eq!(values, expected, "only the unsealed per-node value should be visible");
     assert!(!properties.is_sealed("ldap.password").await.unwrap());
@@ -290,7 +298,7 @@ async fn history_can_be_filtered_by_property_and_pruned(fx: Fixture) {
     let properties = fx.storage.properties();
     for (name, value) in [("a", "1"), ("b", "2"), ("a", "3")] {
         properties
-            .set(&Scope::Cluster, name, value, "x", Audit::Plain)
+            .set(&Scope::Cluster, name, value, "x", Redaction::Verbatim)
             .await
             .unwrap();
         fx.time.advance(1_000_000);

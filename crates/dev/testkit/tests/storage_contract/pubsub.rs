@@ -47,28 +47,28 @@ fn service(fx: &Fixture) -> NodeOwner {
 }
 
 async fn create(fx: &Fixture, owner: &NodeOwner, name: &str) -> PubsubNode {
-    let mut change = fx.storage.pubsub().change(owner).await.unwrap();
+    let mut change = fx.storage.pubsub().begin(owner).await.unwrap();
     let node = change.create(name, JULIET, "<x/>", None).await.unwrap().unwrap();
     change.commit().await.unwrap();
     node
 }
 
 async fn publish(fx: &Fixture, owner: &NodeOwner, node: &PubsubNode, id: &str, lifetime: Option<Duration>) {
-    let mut change = fx.storage.pubsub().change(owner).await.unwrap();
+    let mut change = fx.storage.pubsub().begin(owner).await.unwrap();
     let item = NewPubsubItem {
         id,
         publisher: "juliet@capulet.example/balcony",
         payload: b"<p/>",
         lifetime,
     };
-    change.put(node, &item).await.unwrap();
+    change.put_item(node, &item).await.unwrap();
     change.commit().await.unwrap();
 }
 
 async fn find(fx: &Fixture, owner: &NodeOwner, name: &str) -> Option<PubsubNode> {
     let found = fx.storage.pubsub().node(&owner.jid, name, "").await.unwrap();
     if let Some((node, _)) = &found {
-        let by_number = fx.storage.pubsub().node_by_number(node.number(), "").await.unwrap();
+        let by_number = fx.storage.pubsub().node_by_id(node.id(), "").await.unwrap();
         assert_eq!(by_number, found);
     }
     found.map(|(node, _)| node)
@@ -88,16 +88,16 @@ async fn node_is_created_once_and_keeps_configuration(fx: Fixture) {
     let node = create(&fx, &juliet, "urn:example:mood").await;
     assert_eq!((node.name.as_str(), node.config.as_str()), ("urn:example:mood", "<x/>"));
     assert_eq!((node.created_at, node.items, node.bytes), (storage::time(START), 0, 0));
-    let mut change = fx.storage.pubsub().change(&juliet).await.unwrap();
+    let mut change = fx.storage.pubsub().begin(&juliet).await.unwrap();
     let again = change.create("urn:example:mood", JULIET, "", None).await.unwrap();
     assert_eq!(again, None);
     change.configure(&node, "<y>Ж</y>", None).await.unwrap();
     change.commit().await.unwrap();
     let found = find(&fx, &juliet, "urn:example:mood").await.unwrap();
-    assert_eq!((found.config.as_str(), found.number()), ("<y>Ж</y>", node.number()));
+    assert_eq!((found.config.as_str(), found.id()), ("<y>Ж</y>", node.id()));
     assert!(found.version > node.version);
     assert_eq!(find(&fx, &juliet, "urn:example:MOOD").await, None);
-    let mut change = fx.storage.pubsub().change(&juliet).await.unwrap();
+    let mut change = fx.storage.pubsub().begin(&juliet).await.unwrap();
     let long = change.create(&"n".repeat(1_024), JULIET, "", None).await;
     assert!(matches!(long, Err(StorageError::TooLarge { .. })), "{long:?}");
 }
@@ -144,17 +144,17 @@ async fn full_node_evicts_oldest_items(fx: Fixture) {
     for id in ["a", "b", "c", "d"] {
         publish(&fx, &juliet, &node, id, None).await;
     }
-    let mut change = fx.storage.pubsub().change(&juliet).await.unwrap();
+    let mut change = fx.storage.pubsub().begin(&juliet).await.unwrap();
     assert_eq!(change.trim(&node, 4).await.unwrap(), Vec::<String>::new());
     assert_eq!(change.trim(&node, 2).await.unwrap(), ["b", "a"]);
     let publisher = change.publisher(&node, "c").await.unwrap();
     assert_eq!(publisher.as_deref(), Some("juliet@capulet.example/balcony"));
-    assert!(change.remove(&node, "c").await.unwrap());
-    assert!(!change.remove(&node, "c").await.unwrap());
+    assert!(change.remove_item(&node, "c").await.unwrap());
+    assert!(!change.remove_item(&node, "c").await.unwrap());
     change.commit().await.unwrap();
     assert_eq!(all_item_ids(&fx, &node).await, ["d"]);
     assert_eq!(find(&fx, &juliet, "n").await.unwrap().items, 1);
-    let mut change = fx.storage.pubsub().change(&juliet).await.unwrap();
+    let mut change = fx.storage.pubsub().begin(&juliet).await.unwrap();
     change.purge(&node).await.unwrap();
     change.commit().await.unwrap();
     let found = find(&fx, &juliet, "n").await.unwrap();
@@ -167,9 +167,9 @@ async fn stale_node_version_returns_no_items(fx: Fixture) {
     let juliet = account_owner(fx.account("juliet").await, JULIET);
     let node = create(&fx, &juliet, "n").await;
     publish(&fx, &juliet, &node, "a", None).await;
-    let mut change = fx.storage.pubsub().change(&juliet).await.unwrap();
+    let mut change = fx.storage.pubsub().begin(&juliet).await.unwrap();
     change
-        .affiliate(&node, "romeo@montague.example", Some("outcast"))
+        .set_affiliation(&node, "romeo@montague.example", Some("outcast"))
         .await
         .unwrap();
     change.commit().await.unwrap();
@@ -193,11 +193,11 @@ async fn expired_items_are_hidden_and_deleted(fx: Fixture) {
     assert_eq!(fx.storage.pubsub().delete_expired().await.unwrap(), 0);
     let found = find(&fx, &juliet, "n").await.unwrap();
     assert_eq!((found.items, found.bytes), (2, 8));
-    let mut change = fx.storage.pubsub().change(&juliet).await.unwrap();
+    let mut change = fx.storage.pubsub().begin(&juliet).await.unwrap();
     change.set_lifetime(&node, Some(Duration::from_secs(1))).await.unwrap();
     change.commit().await.unwrap();
     assert!(all_item_ids(&fx, &node).await.is_empty());
-    let mut change = fx.storage.pubsub().change(&juliet).await.unwrap();
+    let mut change = fx.storage.pubsub().begin(&juliet).await.unwrap();
     change.set_lifetime(&node, None).await.unwrap();
     change.commit().await.unwrap();
     assert_eq!(all_item_ids(&fx, &node).await, ["long", "for ever"]);
@@ -209,7 +209,7 @@ async fn usage_is_tracked_per_creator(fx: Fixture) {
         let node = create(&fx, &service, name).await;
         publish(&fx, &service, &node, "a", None).await;
     }
-    let mut change = fx.storage.pubsub().change(&service).await.unwrap();
+    let mut change = fx.storage.pubsub().begin(&service).await.unwrap();
     change.create("three", "romeo@capulet.example", "", None).await.unwrap();
     let usage = change.usage(JULIET).await.unwrap();
     let expected = PubsubUsage {
@@ -224,7 +224,7 @@ async fn usage_is_tracked_per_creator(fx: Fixture) {
 
 async fn uncommitted_change_is_rolled_back(fx: Fixture) {
     let juliet = account_owner(fx.account("juliet").await, JULIET);
-    let mut change = fx.storage.pubsub().change(&juliet).await.unwrap();
+    let mut change = fx.storage.pubsub().begin(&juliet).await.unwrap();
     change.create("n", JULIET, "", None).await.unwrap();
     drop(change);
     assert_eq!(find(&fx, &juliet, "n").await, None);
@@ -246,12 +246,12 @@ async fn affiliations_and_subscriptions_are_per_node(fx: Fixture) {
     let romeo = "romeo@montague.example";
     let nurse = "nurse@capulet.example";
     let full = "romeo@montague.example/orchard";
-    let mut change = fx.storage.pubsub().change(&service).await.unwrap();
-    change.affiliate(&one, JULIET, Some("owner")).await.unwrap();
-    change.affiliate(&one, romeo, Some("member")).await.unwrap();
-    change.affiliate(&one, romeo, Some("publisher")).await.unwrap();
-    change.affiliate(&two, romeo, Some("member")).await.unwrap();
-    change.affiliate(&two, romeo, None).await.unwrap();
+    let mut change = fx.storage.pubsub().begin(&service).await.unwrap();
+    change.set_affiliation(&one, JULIET, Some("owner")).await.unwrap();
+    change.set_affiliation(&one, romeo, Some("member")).await.unwrap();
+    change.set_affiliation(&one, romeo, Some("publisher")).await.unwrap();
+    change.set_affiliation(&two, romeo, Some("member")).await.unwrap();
+    change.set_affiliation(&two, romeo, None).await.unwrap();
     change
         .subscribe(&one, romeo, &subscription(romeo, "pending"))
         .await
@@ -272,8 +272,8 @@ async fn affiliations_and_subscriptions_are_per_node(fx: Fixture) {
     assert_eq!((found.state.as_str(), found.node.as_str()), ("subscribed", "one"));
     assert!(!change.unsubscribe(&two, romeo).await.unwrap());
     assert_eq!(change.count_subscriptions(&one).await.unwrap(), 2);
-    assert_eq!(change.count_subscriptions_of(&one, romeo).await.unwrap(), 2);
-    assert_eq!(change.count_subscriptions_of(&one, nurse).await.unwrap(), 0);
+    assert_eq!(change.count_entity_subscriptions(&one, romeo).await.unwrap(), 2);
+    assert_eq!(change.count_entity_subscriptions(&one, nurse).await.unwrap(), 0);
     change.commit().await.unwrap();
 
     let pubsub = fx.storage.pubsub();
@@ -297,10 +297,10 @@ async fn affiliations_and_subscriptions_are_per_node(fx: Fixture) {
         (&service.jid, Some("other"), 0),
         ("other.example", None, 0),
     ] {
-        let found = pubsub.subscriptions_of(owner, romeo, node).await.unwrap();
+        let found = pubsub.entity_subscriptions(owner, romeo, node).await.unwrap();
         assert_eq!(found.len(), count, "{owner} {node:?}");
     }
-    assert_eq!(pubsub.affiliations_of(&service.jid, romeo).await.unwrap().len(), 1);
+    assert_eq!(pubsub.entity_affiliations(&service.jid, romeo).await.unwrap().len(), 1);
 
     let (_, relation) = pubsub.node(&service.jid, "one", romeo).await.unwrap().unwrap();
     assert_eq!(relation.affiliation.as_deref(), Some("publisher"));
@@ -323,7 +323,7 @@ async fn collection_lists_children_and_deleting_it_keeps_them(fx: Fixture) {
     let service = service(&fx);
     let leaf = create(&fx, &service, "leaf").await;
     let collection = create(&fx, &service, "collection").await;
-    let mut change = fx.storage.pubsub().change(&service).await.unwrap();
+    let mut change = fx.storage.pubsub().begin(&service).await.unwrap();
     change.configure(&leaf, "", Some(&collection)).await.unwrap();
     assert_eq!(change.count_children(&collection).await.unwrap(), 1);
     change.commit().await.unwrap();
@@ -331,7 +331,7 @@ async fn collection_lists_children_and_deleting_it_keeps_them(fx: Fixture) {
     assert_eq!(found.collection.as_deref(), Some("collection"));
     let children = fx.storage.pubsub().children(&collection, 10).await.unwrap();
     assert_eq!(children, std::slice::from_ref(&found));
-    let mut change = fx.storage.pubsub().change(&service).await.unwrap();
+    let mut change = fx.storage.pubsub().begin(&service).await.unwrap();
     let parent = change.parent(&found).await.unwrap().unwrap();
     assert_eq!(parent.name, "collection");
     change.delete(&parent).await.unwrap();
@@ -356,10 +356,10 @@ fn last_items_query<'a>(owners: LastItemOwners<'a>, names: &'a [String]) -> Last
     LastItemsQuery {
         jid: JULIET,
         domain: "capulet.example",
-        full: "juliet@capulet.example/balcony",
+        full_jid: "juliet@capulet.example/balcony",
         owners,
         names,
-        service_config: "often",
+        service_config_filter: "often",
     }
 }
 
@@ -416,18 +416,18 @@ async fn last_items_come_from_own_account_and_subscriptions(fx: Fixture) {
     );
 
     // An explicit subscription applies regardless of the requested names, but a service's PubSub node is included only
-    // if its configuration contains the `service_config` marker.
+    // if its configuration contains the `service_config_filter` marker.
     let service = service(&fx);
     let node = create(&fx, &service, "news").await;
     publish(&fx, &service, &node, "news", None).await;
-    let mut change = fx.storage.pubsub().change(&service).await.unwrap();
+    let mut change = fx.storage.pubsub().begin(&service).await.unwrap();
     change
         .subscribe(&node, JULIET, &subscription(JULIET, "subscribed"))
         .await
         .unwrap();
     change.commit().await.unwrap();
     assert!(last_item_ids(&fx, seen, &[]).await.is_empty());
-    let mut change = fx.storage.pubsub().change(&service).await.unwrap();
+    let mut change = fx.storage.pubsub().begin(&service).await.unwrap();
     change.configure(&node, "<often/>", None).await.unwrap();
     change.commit().await.unwrap();
     let found = fx
@@ -497,14 +497,14 @@ async fn large_last_items_omit_payload(fx: Fixture) {
     let names = ["large".to_owned(), "small".to_owned()];
     for (name, bytes) in [("large", 4_097), ("small", 4_096)] {
         let node = create(&fx, &juliet, name).await;
-        let mut change = fx.storage.pubsub().change(&juliet).await.unwrap();
+        let mut change = fx.storage.pubsub().begin(&juliet).await.unwrap();
         let item = NewPubsubItem {
             id: "i",
             publisher: JULIET,
             payload: &vec![b'x'; bytes],
             lifetime: None,
         };
-        change.put(&node, &item).await.unwrap();
+        change.put_item(&node, &item).await.unwrap();
         change.commit().await.unwrap();
     }
     let owners = LastItemOwners::VisibleTo(account, &[]);
@@ -529,8 +529,8 @@ async fn deleting_account_removes_nodes_and_permissions(fx: Fixture) {
     let own = create(&fx, &juliet, "own").await;
     publish(&fx, &juliet, &own, "a", None).await;
     let node = create(&fx, &service, "shared").await;
-    let mut change = fx.storage.pubsub().change(&service).await.unwrap();
-    change.affiliate(&node, JULIET, Some("owner")).await.unwrap();
+    let mut change = fx.storage.pubsub().begin(&service).await.unwrap();
+    change.set_affiliation(&node, JULIET, Some("owner")).await.unwrap();
     change
         .subscribe(&node, JULIET, &subscription(JULIET, "subscribed"))
         .await
@@ -560,7 +560,7 @@ async fn deleting_host_removes_its_nodes(fx: Fixture) {
 async fn origin_usage_includes_subdomains(fx: Fixture) {
     let owner = service(&fx);
     let node = create(&fx, &owner, "n").await;
-    let mut change = fx.storage.pubsub().change(&owner).await.unwrap();
+    let mut change = fx.storage.pubsub().begin(&owner).await.unwrap();
     let matching = ["a@spam.example", "spam.example", "b@c.spam.example"];
     for jid in matching.into_iter().chain(["a@nospam.example", "x.a@spam.example.org"]) {
         let subscription = PubsubSubscription {
@@ -576,7 +576,7 @@ async fn origin_usage_includes_subdomains(fx: Fixture) {
             payload: b"<p/>",
             lifetime: None,
         };
-        change.put(&node, &item).await.unwrap();
+        change.put_item(&node, &item).await.unwrap();
     }
     for (origin, count) in [
         ("spam.example", 3),

@@ -100,7 +100,7 @@ async fn registration_is_removed_after_repeated_rejections_or_week_of_failures(f
         }
         list(&fx, juliet).await.pop()
     };
-    let max = PushServices::FAILURES_MAX;
+    let max = PushServices::MAX_FAILURES;
     let state = async || {
         let state = services.states(juliet).await.unwrap().remove(0);
         (state.notified_at, state.error, state.failures.cast_signed())
@@ -112,7 +112,7 @@ async fn registration_is_removed_after_repeated_rejections_or_week_of_failures(f
         (Some(fx.storage.now()), Some("forbidden".to_owned()), max)
     );
     fx.time
-        .advance_by(PushServices::FAILING_MAX.saturating_sub(Duration::from_micros(1)));
+        .advance_by(PushServices::MAX_OUTAGE.saturating_sub(Duration::from_micros(1)));
     services
         .record_success(fail(max - 1, true).await.unwrap().id)
         .await
@@ -123,7 +123,7 @@ async fn registration_is_removed_after_repeated_rejections_or_week_of_failures(f
     // The success has reset both the failure counters and the one-week timer.
     fx.time.advance(1);
     assert!(fail(1, true).await.is_some());
-    fx.time.advance_by(PushServices::FAILING_MAX);
+    fx.time.advance_by(PushServices::MAX_OUTAGE);
     assert!(fail(max - 2, false).await.is_some());
     assert_eq!(fail(1, false).await, None);
     services

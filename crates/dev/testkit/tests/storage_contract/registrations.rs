@@ -6,8 +6,8 @@ use std::time::Duration;
 use std::net::IpAddr;
 
 use storage::{
-    AccountId, Creation, Credentials, Cutoff, HostId, Lock, Lookalikes, NewAccount, NewAccountCharge, NewRegistration,
-    Options, OriginKind, RegistrationFilter, RegistrationLimit, RegistrationQuota, Storage,
+    AccountId, CreateAccountOutcome, Credentials, Cutoff, HostId, Lock, LookalikePolicy, NewAccount, NewAccountCharge,
+    NewRegistration, Options, OriginKind, RegistrationFilter, RegistrationLimit, RegistrationQuota, Storage,
 };
 
 use crate::Fixture;
@@ -35,32 +35,38 @@ fn registration_from(address: &str) -> NewRegistration<'static> {
     NewRegistration {
         address: address.parse().unwrap(),
         invited_by: None,
-        young_until: Some(storage::time(START + HOUR)),
+        new_until: Some(storage::time(START + HOUR)),
         quota: Some(QUOTA),
         reserved_since: storage::time(0),
     }
 }
 
-async fn add(storage: &Storage, host: HostId, name: &str, how: &NewRegistration<'_>, lock: Option<&Lock>) -> Creation {
+async fn add(
+    storage: &Storage,
+    host: HostId,
+    name: &str,
+    how: &NewRegistration<'_>,
+    lock: Option<&Lock>,
+) -> CreateAccountOutcome {
     let no_keys = Credentials::default();
     let new = NewAccount {
         lock,
-        lookalikes: Lookalikes::Rejected,
+        lookalikes: LookalikePolicy::Rejected,
         source: OriginKind::OpenRegistration,
         registration: Some(how),
-        ..NewAccount::open(host, name, &no_keys)
+        ..NewAccount::new(host, name, &no_keys)
     };
     storage.accounts().add(&new).await.unwrap()
 }
 
-async fn register(fx: &Fixture, name: &str, address: &str) -> Creation {
+async fn register(fx: &Fixture, name: &str, address: &str) -> CreateAccountOutcome {
     add(&fx.storage, fx.host, name, &registration_from(address), None).await
 }
 
 #[track_caller]
-fn expect_created(creation: &Creation) -> AccountId {
+fn expect_created(creation: &CreateAccountOutcome) -> AccountId {
     match creation {
-        Creation::Created(id) => *id,
+        CreateAccountOutcome::Created(id) => *id,
         other => panic!("{other:?}"),
     }
 }
@@ -86,7 +92,7 @@ async fn registrations_are_limited_per_ip_network_and_server(fx: Fixture) {
     for (number, (address, limit)) in steps.into_iter().enumerate() {
         let creation = register(&fx, &format!("user{number}"), address).await;
         match limit {
-            Some(limit) => assert_eq!(creation, Creation::TooMany(limit), "{address}"),
+            Some(limit) => assert_eq!(creation, CreateAccountOutcome::LimitReached(limit), "{address}"),
             // Deleting the account does not free up quota.
             None => assert!(fx.storage.accounts().delete(expect_created(&creation)).await.unwrap()),
         }
@@ -123,7 +129,7 @@ async fn quarter_of_each_limit_is_reserved_for_invitees_and_trusted_networks() {
     let no_keys = Credentials::default();
     for (limit, per_server, total) in [
         (RegistrationLimit::Server, 100, 100),
-        (RegistrationLimit::Waiting, u32::MAX, storage::Accounts::PENDING_MAX),
+        (RegistrationLimit::Pending, u32::MAX, storage::Accounts::MAX_PENDING),
     ] {
         let storage = Storage::open(&Options::new("sqlite::memory:")).await.unwrap();
         let host = storage.hosts().add("one.example").await.unwrap();
@@ -137,7 +143,7 @@ async fn quarter_of_each_limit_is_reserved_for_invitees_and_trusted_networks() {
                 lock: Some(&lock),
                 source,
                 registration: Some(&how),
-                ..NewAccount::open(host, &name, &no_keys)
+                ..NewAccount::new(host, &name, &no_keys)
             };
             storage.accounts().add(&new).await.unwrap()
         };
@@ -145,7 +151,10 @@ async fn quarter_of_each_limit_is_reserved_for_invitees_and_trusted_networks() {
         for number in 0..open {
             expect_created(&register(number, OpenRegistration, true).await);
         }
-        assert_eq!(register(open, OpenRegistration, true).await, Creation::TooMany(limit));
+        assert_eq!(
+            register(open, OpenRegistration, true).await,
+            CreateAccountOutcome::LimitReached(limit)
+        );
         expect_created(&register(open, UserInvitation, true).await);
         expect_created(&register(open + 1, OpenRegistration, false).await);
     }
@@ -198,7 +207,10 @@ async fn concurrent_registrations_do_not_exceed_quota(fx: Fixture) {
         });
     }
     let creations = attempts.join_all().await;
-    let count = creations.iter().filter(|it| matches!(it, Creation::Created(_))).count();
+    let count = creations
+        .iter()
+        .filter(|it| matches!(it, CreateAccountOutcome::Created(_)))
+        .count();
     assert_eq!(count, 2, "{creations:?}");
 }
 
@@ -212,7 +224,7 @@ async fn registration_ip_is_searchable_until_pruned(fx: Fixture) {
         let filter = RegistrationFilter {
             host: Some(fx.host),
             addresses: Some(first.parse().unwrap()..=last.parse().unwrap()),
-            is_waiting: false,
+            pending_only: false,
             before,
         };
         let found = accounts.registrations(&filter, 10).await.unwrap();
@@ -240,11 +252,11 @@ async fn registration_ip_is_searchable_until_pruned(fx: Fixture) {
     );
     let restricted_until = async || {
         accounts
-            .for_login(fx.host, "juliet", true)
+            .login_data(fx.host, "juliet", true)
             .await
             .unwrap()
             .unwrap()
-            .young_until
+            .new_until
     };
     assert_eq!(restricted_until().await, Some(storage::time(START + HOUR)));
     accounts.lift_new_account_limits(juliet).await.unwrap();
@@ -257,14 +269,14 @@ async fn approval_queue_holds_accounts_and_is_limited_per_network(fx: Fixture) {
     let register_pending =
         async |name: &str, address| add(&fx.storage, fx.host, name, &registration_from(address), Some(&lock)).await;
     let mut ids = Vec::new();
-    for number in 0..storage::Accounts::PENDING_PER_NETWORK {
+    for number in 0..storage::Accounts::MAX_PENDING_PER_NETWORK {
         ids.push(expect_created(
             &register_pending(&format!("bot{number}"), "192.0.2.1").await,
         ));
         fx.time.advance(HOUR);
     }
     let rejected = register_pending("more", "192.0.2.2").await;
-    assert_eq!(rejected, Creation::TooMany(RegistrationLimit::Waiting));
+    assert_eq!(rejected, CreateAccountOutcome::LimitReached(RegistrationLimit::Pending));
     let juliet = expect_created(&register_pending("juliet", "198.51.100.1").await);
     assert_eq!(accounts.take_newly_pending().await.unwrap().len(), ids.len() + 1);
     assert_eq!(accounts.take_newly_pending().await.unwrap(), []);
@@ -295,7 +307,7 @@ async fn approval_queue_holds_accounts_and_is_limited_per_network(fx: Fixture) {
         .unwrap();
     assert_eq!(old.iter().map(|it| it.account).collect::<Vec<_>>(), [ids[1]]);
     let pending = RegistrationFilter {
-        is_waiting: true,
+        pending_only: true,
         ..RegistrationFilter::default()
     };
     assert_eq!(accounts.registrations(&pending, 99).await.unwrap().len(), ids.len() - 1);
@@ -309,10 +321,14 @@ async fn deleted_account_name_is_reserved(fx: Fixture) {
         accounts.delete(fx.account(name).await).await.unwrap();
     }
     for name in ["romeo", "r\u{43e}meo"] {
-        assert_eq!(register(&fx, name, "192.0.2.1").await, Creation::Reserved, "{name}");
+        assert_eq!(
+            register(&fx, name, "192.0.2.1").await,
+            CreateAccountOutcome::NameReserved,
+            "{name}"
+        );
     }
     let recreated = fx.account("juliet").await;
-    let deleted = accounts.deleted(fx.host, storage::time(0), "", 10).await.unwrap();
+    let deleted = accounts.list_deleted(fx.host, storage::time(0), "", 10).await.unwrap();
     assert_eq!(deleted, [("nurse".to_owned(), START), ("romeo".to_owned(), START)]);
     assert!(accounts.release_name(fx.host, "romeo").await.unwrap());
     expect_created(&register(&fx, "romeo", "192.0.2.1").await);
@@ -333,7 +349,7 @@ async fn deleted_account_name_is_reserved(fx: Fixture) {
     );
     assert_eq!(
         add(&fx.storage, fx.host, "juliet", &later, None).await,
-        Creation::Reserved
+        CreateAccountOutcome::NameReserved
     );
 }
 

@@ -34,7 +34,7 @@ async fn outdated_group_bookmarks_are_detected(fx: Fixture) {
 
     let room = GroupRoom {
         subdomain: String::new(),
-        number: hall,
+        id: hall,
         name: "hall".to_owned(),
         host: "capulet.example".to_owned(),
         title: "Säle".to_owned(),
@@ -52,14 +52,14 @@ async fn outdated_group_bookmarks_are_detected(fx: Fixture) {
         assert_eq!(read, (vec![room.clone()], vec![record(title, false)]));
         assert_eq!(outdated().await, expected);
     }
-    rooms.release_group_bookmark(nurse, hall).await.unwrap();
+    rooms.mark_bookmark_user_managed(nurse, hall).await.unwrap();
     rooms.configure(hall, &titled("SÄLE")).await.unwrap();
     assert_eq!(outdated().await, [nurse]);
 
     let version = groups.version().await.unwrap();
-    rooms.announce_to_groups(hall).await.unwrap();
+    rooms.notify_group_room_changed(hall).await.unwrap();
     rooms.destroy(hall, false, None).await.unwrap();
-    rooms.announce_to_groups(hall).await.unwrap();
+    rooms.notify_group_room_changed(hall).await.unwrap();
     assert_eq!(groups.version().await.unwrap(), version + 2);
     rooms.clear(hall).await.unwrap();
     let read = rooms.group_bookmarks(nurse).await.unwrap();

@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use storage::{
-    AccountId, ArchiveFilter, Credentials, Cutoff, FoundRoom, GroupAffiliations, GroupConfig, HostId, LogDirection,
-    LogOwner, OccupantsChange, PageEnd, RoomAffiliation, RoomConfig, RoomFilter, RoomHat, RoomList, RoomNumber,
-    RoomOccupant, RoomOrder, RoomVisitor, RoomVisitors, StoredMessage, VisitFilter, VisitorsChange,
+    AccountId, ArchiveFilter, Credentials, Cutoff, GroupAffiliations, GroupConfig, HostId, LogDirection, LogOwner,
+    OccupancyChange, OccupancyEvent, OccupantsChange, PageEnd, RoomAffiliation, RoomConfig, RoomFilter, RoomHat,
+    RoomId, RoomList, RoomOccupant, RoomOrder, RoomSearchResult, RoomVisitor, StoredMessage, VisitFilter,
 };
 
 use crate::Fixture;
@@ -46,7 +46,7 @@ fn config(title: &str) -> RoomConfig {
     }
 }
 
-async fn create_room(fx: &Fixture, name: &str) -> RoomNumber {
+async fn create_room(fx: &Fixture, name: &str) -> RoomId {
     let rooms = fx.storage.rooms();
     let created = rooms
         .create(fx.host, name, "juliet@capulet.example", &config(name))
@@ -54,11 +54,11 @@ async fn create_room(fx: &Fixture, name: &str) -> RoomNumber {
     created.unwrap().unwrap()
 }
 
-async fn room_number(fx: &Fixture, name: &str) -> RoomNumber {
-    fx.storage.rooms().find(fx.host, name).await.unwrap().unwrap().number
+async fn room_number(fx: &Fixture, name: &str) -> RoomId {
+    fx.storage.rooms().find(fx.host, name).await.unwrap().unwrap().id
 }
 
-fn message(fx: &Fixture, room: RoomNumber, text: &str) -> StoredMessage {
+fn message(fx: &Fixture, room: RoomId, text: &str) -> StoredMessage {
     StoredMessage {
         owner: LogOwner::Room(room.get()),
         id: fx.storage.log().next_id(),
@@ -69,14 +69,17 @@ fn message(fx: &Fixture, room: RoomNumber, text: &str) -> StoredMessage {
         is_archived: true,
         is_delivered: true,
         expires_at: None,
-        stranger: None,
+        stranger_origin: None,
     }
 }
 
-async fn recent_stanzas(fx: &Fixture, room: RoomNumber, limit: u32) -> Vec<String> {
+async fn recent_stanzas(fx: &Fixture, room: RoomId, limit: u32) -> Vec<String> {
     let log = fx.storage.log();
     let all = ArchiveFilter::default();
-    let rows = log.archived(room.into(), &all, PageEnd::Newest, limit).await.unwrap();
+    let rows = log
+        .archived_messages(room.into(), &all, PageEnd::Newest, limit)
+        .await
+        .unwrap();
     let text = |row: &StoredMessage| String::from_utf8(row.stanza.to_vec()).unwrap();
     rows.iter().map(text).collect()
 }
@@ -87,7 +90,7 @@ async fn room_round_trips(fx: Fixture) {
     let number = create_room(&fx, "hall").await;
     let stored = rooms.find(fx.host, "hall").await.unwrap().unwrap();
     assert_eq!(
-        (stored.number, stored.config, stored.created_at),
+        (stored.id, stored.config, stored.created_at),
         (number, config("hall"), storage::time(START))
     );
     assert_eq!((stored.subject, stored.avatar, stored.destroyed), (None, None, None));
@@ -284,7 +287,7 @@ async fn rooms_are_found_by_name_and_title(fx: Fixture) {
     ] {
         rooms.create(host, name, owner, &config(title)).await.unwrap().unwrap();
     }
-    let gone = rooms.find(other, "gone").await.unwrap().unwrap().number;
+    let gone = rooms.find(other, "gone").await.unwrap().unwrap().id;
     rooms.destroy(gone, true, None).await.unwrap();
     for (host, text, skip, limit, expected) in [
         (None, "arde", 0, 9, "garden garden"),
@@ -315,7 +318,7 @@ async fn rooms_are_found_by_name_and_title(fx: Fixture) {
     assert_eq!(names(&rooms.search(&renamed, 0, 9).await.unwrap()), "hall");
 }
 
-fn names(found: &[FoundRoom]) -> String {
+fn names(found: &[RoomSearchResult]) -> String {
     let names: Vec<_> = found.iter().map(|found| found.room.name.as_str()).collect();
     names.join(" ")
 }
@@ -360,7 +363,7 @@ async fn search_sorts_rooms_and_filters_ownerless(fx: Fixture) {
     assert_eq!((found[0].owners, found[0].last_message), (0, last));
     let c = rooms.get(fx.host, "c").await.unwrap().unwrap();
     assert_eq!((c.owners, c.last_message), (1, None));
-    rooms.destroy(c.room.number, true, None).await.unwrap();
+    rooms.destroy(c.room.id, true, None).await.unwrap();
     assert_eq!(rooms.get(fx.host, "c").await.unwrap(), None);
 }
 
@@ -416,24 +419,24 @@ async fn destroyed_room_name_can_be_released(fx: Fixture) {
         rooms.destroy(number, name != "park", None).await.unwrap();
     }
     let reserved = async |after: &str| {
-        let found = rooms.destroyed(fx.host, after, 1).await.unwrap();
+        let found = rooms.tombstones(fx.host, after, 1).await.unwrap();
         found.into_iter().map(|(name, _)| name).collect::<String>()
     };
     assert_eq!(
         (reserved("").await, reserved("garden").await),
         ("garden".into(), "hall".into())
     );
-    assert!(rooms.release(fx.host, "garden").await.unwrap());
-    assert!(!rooms.release(fx.host, "garden").await.unwrap());
+    assert!(rooms.release_jid(fx.host, "garden").await.unwrap());
+    assert!(!rooms.release_jid(fx.host, "garden").await.unwrap());
     assert!(
-        !rooms.release(fx.host, "park").await.unwrap(),
+        !rooms.release_jid(fx.host, "park").await.unwrap(),
         "the name was never reserved"
     );
     assert_eq!(rooms.find(fx.host, "garden").await.unwrap(), None);
     assert_eq!(reserved("").await, "hall");
     create_room(&fx, "garden").await;
     assert!(
-        !rooms.release(fx.host, "garden").await.unwrap(),
+        !rooms.release_jid(fx.host, "garden").await.unwrap(),
         "the name is in use again"
     );
 }
@@ -488,17 +491,17 @@ async fn admin_group_owns_all_rooms_on_its_host(fx: Fixture) {
     let staff = groups.get(fx.host, "staff").await.unwrap().unwrap().number;
     groups.add_members(staff, &[nurse]).await.unwrap();
     for _ in 0..2 {
-        rooms.set_administrators(staff, true).await.unwrap();
+        rooms.set_administrator_group(staff, true).await.unwrap();
     }
     let owner = RoomAffiliation::new("nurse@capulet.example", "owner");
     assert_eq!(rooms.group_members(hall).await.unwrap(), std::slice::from_ref(&owner));
     let all_rooms = rooms.group_affiliations().await.unwrap().administrators;
     assert_eq!(all_rooms, BTreeMap::from([(fx.host, vec![owner])]));
     assert!(rooms.group_members(elsewhere).await.unwrap().is_empty());
-    assert_eq!(rooms.administrators(fx.host).await.unwrap(), ["staff"]);
-    rooms.set_administrators(staff, false).await.unwrap();
+    assert_eq!(rooms.administrator_groups(fx.host).await.unwrap(), ["staff"]);
+    rooms.set_administrator_group(staff, false).await.unwrap();
     assert!(rooms.group_members(hall).await.unwrap().is_empty());
-    assert!(rooms.administrators(fx.host).await.unwrap().is_empty());
+    assert!(rooms.administrator_groups(fx.host).await.unwrap().is_empty());
     assert_eq!(rooms.group_affiliations().await.unwrap(), GroupAffiliations::default());
 }
 
@@ -525,7 +528,7 @@ async fn destroyed_room_leaves_temporary_tombstone(fx: Fixture) {
     assert!(recent_stanzas(&fx, hall, 9).await.is_empty());
     assert_eq!(recent_stanzas(&fx, garden, 9).await.len(), 1);
 
-    let reserved = rooms.destroyed(fx.host, "", 9).await.unwrap();
+    let reserved = rooms.tombstones(fx.host, "", 9).await.unwrap();
     assert_eq!(reserved, [("hall".to_owned(), tombstone)]);
     assert_eq!(
         rooms
@@ -616,7 +619,7 @@ async fn deleting_account_removes_affiliations_and_hats(fx: Fixture) {
     assert_eq!(rooms.affiliations(hall).await.unwrap(), []);
     assert_eq!(rooms.affiliations(garden).await.unwrap(), [nurse]);
     let ownerless = rooms.list(fx.host, RoomList::WithoutOwner, "", 9).await.unwrap();
-    assert_eq!(ownerless.iter().map(|room| room.number).collect::<Vec<_>>(), [hall]);
+    assert_eq!(ownerless.iter().map(|room| room.id).collect::<Vec<_>>(), [hall]);
 }
 
 async fn deleting_host_removes_its_rooms_and_affiliations_elsewhere(fx: Fixture) {
@@ -679,11 +682,11 @@ async fn visits_track_joins_and_leaves(fx: Fixture) {
         jid: format!("{name}@capulet.example"),
         nick: name.to_owned(),
     };
-    let record = async |second: i64, users| {
-        let change = VisitorsChange {
+    let record = async |second: i64, event| {
+        let change = OccupancyChange {
             room: hall,
             at: storage::time(START + second * SECOND),
-            users,
+            event,
         };
         rooms.record_visits(&[change]).await.unwrap();
     };
@@ -693,16 +696,16 @@ async fn visits_track_joins_and_leaves(fx: Fixture) {
         let second = |at: jiff::Timestamp| (at.as_microsecond() - START) / SECOND;
         let visits = found
             .into_iter()
-            .map(|visit| (visit.visitor.nick, second(visit.entered_at), visit.left_at.map(second)));
+            .map(|visit| (visit.visitor.nick, second(visit.joined_at), visit.left_at.map(second)));
         visits.collect::<Vec<_>>()
     };
 
-    record(1, RoomVisitors::Joined(visitor("juliet"))).await;
-    record(2, RoomVisitors::Joined(visitor("nurse"))).await;
-    record(3, RoomVisitors::Left(visitor("juliet"))).await;
+    record(1, OccupancyEvent::Joined(visitor("juliet"))).await;
+    record(2, OccupancyEvent::Joined(visitor("nurse"))).await;
+    record(3, OccupancyEvent::Left(visitor("juliet"))).await;
     // The room has moved to another node. In the meantime, the nurse has left and Juliet has rejoined.
-    record(4, RoomVisitors::Present(vec![visitor("juliet")])).await;
-    record(5, RoomVisitors::Present(vec![visitor("juliet")])).await;
+    record(4, OccupancyEvent::Present(vec![visitor("juliet")])).await;
+    record(5, OccupancyEvent::Present(vec![visitor("juliet")])).await;
     let first = ("juliet".to_owned(), 1, Some(3));
     let nurse = ("nurse".to_owned(), 2, Some(2));
     let second = ("juliet".to_owned(), 4, None);
@@ -735,9 +738,9 @@ async fn visits_track_joins_and_leaves(fx: Fixture) {
         1
     );
     rooms.destroy(hall, false, None).await.unwrap();
-    record(6, RoomVisitors::Left(visitor("juliet"))).await;
+    record(6, OccupancyEvent::Left(visitor("juliet"))).await;
     rooms.clear(hall).await.unwrap();
-    record(7, RoomVisitors::Joined(visitor("nurse"))).await;
+    record(7, OccupancyEvent::Joined(visitor("nurse"))).await;
     let kept = [("juliet".to_owned(), 4, Some(6)), ("juliet".to_owned(), 1, Some(3))];
     assert_eq!(visits(VisitFilter::default()).await, kept);
     let past = rooms.past_rooms(fx.host, "al", 9).await.unwrap();
@@ -750,16 +753,16 @@ async fn visits_track_joins_and_leaves(fx: Fixture) {
     // Pagination continues from the recreated room into its predecessor's visits.
     let room = create_room(&fx, "hall").await;
     let at = storage::time(START + 8 * SECOND);
-    let users = RoomVisitors::Joined(visitor("romeo"));
+    let event = OccupancyEvent::Joined(visitor("romeo"));
     rooms
-        .record_visits(&[VisitorsChange { room, at, users }])
+        .record_visits(&[OccupancyChange { room, at, event }])
         .await
         .unwrap();
     let mut filter = VisitFilter::default();
     let mut ended = Vec::new();
     while let Some(visit) = rooms.visits(fx.host, "hall", &filter, 1).await.unwrap().pop() {
         filter.before = Some(visit.id);
-        ended.push(visit.has_room_ended);
+        ended.push(visit.is_room_destroyed);
     }
     assert_eq!(ended, [false, true, true]);
     assert_eq!(rooms.delete_visits(Cutoff::for_test(at)).await.unwrap(), 2);
@@ -774,21 +777,21 @@ async fn rejoin_closes_unterminated_visit(fx: Fixture) {
     };
     let at = |second: i64| START + second * SECOND;
     let changes = [
-        (1, RoomVisitors::Joined(juliet.clone())),
-        (3, RoomVisitors::Joined(juliet.clone())),
-        (4, RoomVisitors::Left(juliet)),
+        (1, OccupancyEvent::Joined(juliet.clone())),
+        (3, OccupancyEvent::Joined(juliet.clone())),
+        (4, OccupancyEvent::Left(juliet)),
     ];
-    let changes = changes.map(|(second, users)| VisitorsChange {
+    let changes = changes.map(|(second, event)| OccupancyChange {
         room: hall,
         at: storage::time(at(second)),
-        users,
+        event,
     });
     rooms.record_visits(&changes).await.unwrap();
     let visits = rooms
         .visits(fx.host, "hall", &VisitFilter::default(), 10)
         .await
         .unwrap();
-    let times: Vec<_> = visits.iter().map(|visit| (visit.entered_at, visit.left_at)).collect();
+    let times: Vec<_> = visits.iter().map(|visit| (visit.joined_at, visit.left_at)).collect();
     let at = |n| storage::time(at(n));
     assert_eq!(times, [(at(3), Some(at(4))), (at(1), Some(at(1)))]);
 }
@@ -796,23 +799,23 @@ async fn rejoin_closes_unterminated_visit(fx: Fixture) {
 /// Both operations update the same users' visits, and must not deadlock.
 async fn concurrent_room_deletion_and_visit_recording_do_not_deadlock(fx: Fixture) {
     let rooms = fx.storage.rooms();
-    let users = (0..100).map(|number| RoomVisitor {
+    let event = (0..100).map(|number| RoomVisitor {
         jid: format!("{number}@capulet.example"),
         nick: number.to_string(),
     });
-    let users: Vec<RoomVisitor> = users.collect();
+    let event: Vec<RoomVisitor> = event.collect();
     for round in 1..=3 {
         let hall = create_room(&fx, "hall").await;
-        let change = |users| VisitorsChange {
+        let change = |event| OccupancyChange {
             room: hall,
             at: storage::time(START),
-            users,
+            event,
         };
-        let present = change(RoomVisitors::Present(users.clone()));
+        let present = change(OccupancyEvent::Present(event.clone()));
         rooms.record_visits(&[present]).await.unwrap();
         // Deletion starts with the earliest visit, so record the departures in the opposite order.
-        let departures = users.iter().rev().cloned().map(RoomVisitors::Left);
-        let departures: Vec<VisitorsChange> = departures.map(change).collect();
+        let departures = event.iter().rev().cloned().map(OccupancyEvent::Left);
+        let departures: Vec<OccupancyChange> = departures.map(change).collect();
         let (recorded, deleted) = tokio::join!(rooms.record_visits(&departures), async {
             rooms.destroy(hall, false, None).await?;
             rooms.clear(hall).await
@@ -825,7 +828,7 @@ async fn concurrent_room_deletion_and_visit_recording_do_not_deadlock(fx: Fixtur
             .unwrap();
         assert_eq!(
             visits.len(),
-            round * users.len(),
+            round * event.len(),
             "each visit should be stored exactly once"
         );
     }
@@ -867,7 +870,7 @@ async fn occupants_are_removed_with_account_host_or_room(fx: Fixture) {
     assert!(rooms.has_occupants(fx.host, "hall").await.unwrap());
     assert!(!rooms.has_occupants(fx.host, "garden").await.unwrap());
     let occupied = rooms.list(fx.host, RoomList::Occupied, "", 9).await.unwrap();
-    assert_eq!(occupied.iter().map(|room| room.number).collect::<Vec<_>>(), [hall]);
+    assert_eq!(occupied.iter().map(|room| room.id).collect::<Vec<_>>(), [hall]);
 
     let renamed = [occupant("remy@far.example/a", "rémy")];
     change(&renamed, &["remy@far.example/A"]).await;

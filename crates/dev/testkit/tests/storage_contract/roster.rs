@@ -1,7 +1,7 @@
 //! Roster storage, versioning and quotas.
 
 use storage::{
-    AccountId, ListQuota, Roster, RosterChange, RosterEdit, RosterItem, RosterSince, StorageError, Subscription,
+    AccountId, ListQuota, Roster, RosterChange, RosterDelta, RosterEdit, RosterItem, StorageError, Subscription,
 };
 
 use crate::Fixture;
@@ -28,9 +28,9 @@ fn item(jid: &str) -> RosterItem {
 }
 
 async fn changes(fx: &Fixture, account: AccountId, version: i64) -> Vec<(i64, RosterChange)> {
-    match fx.storage.roster().since(account, version).await.unwrap() {
-        RosterSince::Changes(changes) => changes,
-        RosterSince::Full => panic!("the changes since {version} should be known"),
+    match fx.storage.roster().changes_since(account, version).await.unwrap() {
+        RosterDelta::Changes(changes) => changes,
+        RosterDelta::Full => panic!("the changes since {version} should be known"),
     }
 }
 
@@ -108,7 +108,7 @@ async fn client_gets_changes_since_its_version(fx: Fixture) {
         (start + 3, RosterChange::Put(item("c@x")))
     );
     assert_eq!(changes(&fx, juliet, last).await, []);
-    assert_eq!(roster.since(juliet, last + 1).await.unwrap(), RosterSince::Full);
+    assert_eq!(roster.changes_since(juliet, last + 1).await.unwrap(), RosterDelta::Full);
     // Re-add the removed contact.
     roster.upsert(juliet, item("b@x"), MAX).await.unwrap();
     assert_eq!(
@@ -121,14 +121,17 @@ async fn client_with_too_old_version_gets_full_roster(fx: Fixture) {
     let roster = fx.storage.roster();
     let juliet = fx.account("juliet").await;
     let start = roster.load(juliet).await.unwrap().1;
-    for index in 0..=Roster::MAX_REMOVED {
+    for index in 0..=Roster::MAX_TOMBSTONES {
         let jid = format!("{index}@x");
         roster.upsert(juliet, item(&jid), MAX).await.unwrap();
         roster.remove(juliet, &jid).await.unwrap();
     }
-    assert_eq!(roster.since(juliet, start).await.unwrap(), RosterSince::Full);
-    assert_eq!(roster.since(juliet, start + 1).await.unwrap(), RosterSince::Full);
-    let removed = usize::try_from(Roster::MAX_REMOVED).unwrap();
+    assert_eq!(roster.changes_since(juliet, start).await.unwrap(), RosterDelta::Full);
+    assert_eq!(
+        roster.changes_since(juliet, start + 1).await.unwrap(),
+        RosterDelta::Full
+    );
+    let removed = usize::try_from(Roster::MAX_TOMBSTONES).unwrap();
     assert_eq!(changes(&fx, juliet, start + 2).await.len(), removed);
 }
 

@@ -67,7 +67,7 @@ async fn newer_schema_is_usable_until_it_requires_newer_binary(fx: Fixture) {
 
 async fn edited_migration_is_rejected(fx: Fixture) {
     run(&fx, "UPDATE schema_checksums SET checksum = 'other' WHERE version = 1").await;
-    assert_eq!(schema_error(&fx).await, SchemaError::Edited { version: 1 });
+    assert_eq!(schema_error(&fx).await, SchemaError::ChecksumMismatch { version: 1 });
 }
 
 async fn checksums_are_added_to_older_database(fx: Fixture) {
@@ -79,7 +79,7 @@ async fn checksums_are_added_to_older_database(fx: Fixture) {
 
 async fn unreleased_schema_is_rejected(fx: Fixture) {
     let fx = with_initial_schema(fx).await;
-    let unreleased = |table: &str| SchemaError::Unreleased { table: table.into() };
+    let unreleased = |table: &str| SchemaError::UnreleasedSchema { table: table.into() };
     let edited_in_place = "DROP TABLE schema_checksums; ALTER TABLE cluster_node DROP COLUMN slow_cause";
     run(&fx, edited_in_place).await;
     assert_eq!(schema_error(&fx).await, unreleased("cluster_node"));
@@ -92,7 +92,7 @@ async fn foreign_tables_are_left_untouched(fx: Fixture) {
     let foreign = "DROP TABLE schema_checksums; DROP TABLE schema_versions; ALTER TABLE accounts ADD COLUMN iban text";
     run(&fx, foreign).await;
     let table = "accounts".to_owned();
-    assert_eq!(schema_error(&fx).await, SchemaError::Foreign { table });
+    assert_eq!(schema_error(&fx).await, SchemaError::ConflictingTable { table });
 }
 
 /// Checks that a migration blocked by a backup does not in turn block queries from running nodes.

@@ -28,19 +28,19 @@ async fn secret_is_usable_only_after_confirmation(fx: Fixture) {
     let a = fx.account("a").await;
     let factors = fx.storage.second_factors();
     assert!(factors.get(a).await.unwrap().is_none());
-    assert!(factors.begin(a, b"first").await.unwrap());
+    assert!(factors.begin_enrollment(a, b"first").await.unwrap());
     assert!(
-        factors.begin(a, b"second").await.unwrap(),
+        factors.begin_enrollment(a, b"second").await.unwrap(),
         "an unconfirmed secret can be replaced"
     );
     assert!(
         !factors.use_step(a, 5).await.unwrap(),
         "an unconfirmed secret should not be usable"
     );
-    assert!(!factors.replace_recovery(a, &[[1; 32]]).await.unwrap());
+    assert!(!factors.replace_recovery_codes(a, &[[1; 32]]).await.unwrap());
     assert!(!factors.confirm(a, b"first", 5, &[]).await.unwrap());
     assert!(factors.confirm(a, b"second", 5, &[[1; 32], [2; 32]]).await.unwrap());
-    assert!(!factors.begin(a, b"third").await.unwrap());
+    assert!(!factors.begin_enrollment(a, b"third").await.unwrap());
     let found = factors.get(a).await.unwrap().unwrap();
     assert_eq!(
         (found.secret.as_slice(), found.last_step, found.recovery_codes),
@@ -48,7 +48,7 @@ async fn secret_is_usable_only_after_confirmation(fx: Fixture) {
     );
     assert!(factors.remove(a).await.unwrap() && !factors.remove(a).await.unwrap());
     assert!(
-        !factors.use_recovery(a, &[1; 32]).await.unwrap(),
+        !factors.use_recovery_code(a, &[1; 32]).await.unwrap(),
         "the recovery codes should also be deleted"
     );
 }
@@ -56,7 +56,7 @@ async fn secret_is_usable_only_after_confirmation(fx: Fixture) {
 async fn replayed_or_earlier_time_step_is_rejected(fx: Fixture) {
     let a = fx.account("a").await;
     let factors = fx.storage.second_factors();
-    factors.begin(a, b"x").await.unwrap();
+    factors.begin_enrollment(a, b"x").await.unwrap();
     factors.confirm(a, b"x", 10, &[]).await.unwrap();
     assert!(
         !factors.use_step(a, 10).await.unwrap(),
@@ -75,36 +75,42 @@ async fn recovery_code_is_single_use(fx: Fixture) {
     let a = fx.account("a").await;
     let b = fx.account("b").await;
     let factors = fx.storage.second_factors();
-    factors.begin(a, b"x").await.unwrap();
+    factors.begin_enrollment(a, b"x").await.unwrap();
     factors.confirm(a, b"x", 10, &[[1; 32], [2; 32]]).await.unwrap();
-    assert!(!factors.use_recovery(b, &[1; 32]).await.unwrap());
-    assert!(factors.use_recovery(a, &[1; 32]).await.unwrap());
-    assert!(!factors.use_recovery(a, &[1; 32]).await.unwrap());
-    assert!(factors.replace_recovery(a, &[[3; 32]]).await.unwrap());
-    assert!(!factors.use_recovery(a, &[2; 32]).await.unwrap());
-    assert!(factors.use_recovery(a, &[3; 32]).await.unwrap());
+    assert!(!factors.use_recovery_code(b, &[1; 32]).await.unwrap());
+    assert!(factors.use_recovery_code(a, &[1; 32]).await.unwrap());
+    assert!(!factors.use_recovery_code(a, &[1; 32]).await.unwrap());
+    assert!(factors.replace_recovery_codes(a, &[[3; 32]]).await.unwrap());
+    assert!(!factors.use_recovery_code(a, &[2; 32]).await.unwrap());
+    assert!(factors.use_recovery_code(a, &[3; 32]).await.unwrap());
 }
 
 async fn attempts_are_rate_limited(fx: Fixture) {
     let a = fx.account("a").await;
     let factors = fx.storage.second_factors();
-    factors.begin(a, b"x").await.unwrap();
+    factors.begin_enrollment(a, b"x").await.unwrap();
     factors.confirm(a, b"x", 10, &[]).await.unwrap();
     for _ in 0..SecondFactors::MAX_ATTEMPTS {
-        assert!(factors.attempt(a).await.unwrap());
+        assert!(factors.record_attempt(a).await.unwrap());
     }
-    assert!(!factors.attempt(a).await.unwrap());
+    assert!(!factors.record_attempt(a).await.unwrap());
     fx.time.advance_by(SecondFactors::LOCKOUT);
     assert!(
-        factors.attempt(a).await.unwrap(),
+        factors.record_attempt(a).await.unwrap(),
         "one attempt should be allowed after the wait"
     );
-    assert!(!factors.attempt(a).await.unwrap(), "a second attempt should be denied");
+    assert!(
+        !factors.record_attempt(a).await.unwrap(),
+        "a second attempt should be denied"
+    );
     fx.time.advance_by(SecondFactors::LOCKOUT);
-    assert!(factors.attempt(a).await.unwrap());
+    assert!(factors.record_attempt(a).await.unwrap());
     assert!(factors.use_step(a, 20).await.unwrap());
     for _ in 0..SecondFactors::MAX_ATTEMPTS {
-        assert!(factors.attempt(a).await.unwrap(), "a correct code resets the counter");
+        assert!(
+            factors.record_attempt(a).await.unwrap(),
+            "a correct code resets the counter"
+        );
     }
 }
 

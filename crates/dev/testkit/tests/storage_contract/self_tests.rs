@@ -34,8 +34,8 @@ async fn self_test_file_is_unlisted_and_expires(fx: Fixture) {
     files.add_for_self_test(&file).await.unwrap();
     assert_eq!(files.get_for_self_test(id).await.unwrap().unwrap().bytes, 7);
     assert_eq!(files.list(fx.host, &FileFilter::default(), 9).await.unwrap(), []);
-    assert_eq!(files.expired("").await.unwrap(), []);
+    assert_eq!(files.list_expired("").await.unwrap(), []);
     fx.time.advance(1_000_000);
     assert_eq!(files.get_for_self_test(id).await.unwrap(), None);
-    assert_eq!(files.expired("").await.unwrap(), [(file.id, file.location)]);
+    assert_eq!(files.list_expired("").await.unwrap(), [(file.id, file.location)]);
 }

@@ -80,7 +80,7 @@ async fn replayed_counter_is_rejected(fx: Fixture) {
     let attempts: Vec<_> = (0..8)
         .map(|_| {
             let tokens = fx.storage.tokens().clone();
-            tokio::spawn(async move { tokens.advance(juliet, id, 5).await.unwrap() })
+            tokio::spawn(async move { tokens.advance_counter(juliet, id, 5).await.unwrap() })
         })
         .collect();
     let mut accepted = 0;
@@ -95,7 +95,7 @@ async fn replayed_counter_is_rejected(fx: Fixture) {
         (juliet, 6, true),
     ] {
         assert_eq!(
-            fx.storage.tokens().advance(account, id, counter).await.unwrap(),
+            fx.storage.tokens().advance_counter(account, id, counter).await.unwrap(),
             expected,
             "{counter}"
         );

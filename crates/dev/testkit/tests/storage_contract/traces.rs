@@ -22,7 +22,7 @@ async fn blocks_are_evicted_by_age_and_per_part_quota(fx: Fixture) {
     let traces = fx.storage.traces();
     let block = |at: i64| TraceBlock {
         id: LogId::first_at(storage::time(START + at)),
-        part: at % 2,
+        partition: at % 2,
         bucket: 7,
         steps: vec![0xff; 100_000],
     };

@@ -116,7 +116,7 @@ async fn users_are_found_by_partial_name(fx: Fixture) {
 }
 
 async fn private_xml_is_stored_by_name_and_namespace(fx: Fixture) {
-    let private = fx.storage.private();
+    let private = fx.storage.private_xml();
     let juliet = fx.account("juliet").await;
     let other = fx.account("rosaline").await;
     private
@@ -146,7 +146,7 @@ async fn private_xml_is_stored_by_name_and_namespace(fx: Fixture) {
 }
 
 async fn private_xml_total_size_is_limited(fx: Fixture) {
-    let private = fx.storage.private();
+    let private = fx.storage.private_xml();
     let juliet = fx.account("juliet").await;
     private.set(juliet, "a", "n", b"12345", 10).await.unwrap();
     private.set(juliet, "b", "n", b"12345", 10).await.unwrap();
@@ -161,7 +161,7 @@ async fn private_xml_total_size_is_limited(fx: Fixture) {
 }
 
 async fn private_elements_are_stored_atomically(fx: Fixture) {
-    let private = fx.storage.private();
+    let private = fx.storage.private_xml();
     let juliet = fx.account("juliet").await;
     let elements: [(&str, &str, &[u8]); 3] = [("a", "n", b"1"), ("b", "n", b"22"), ("a", "n", b"333")];
     assert!(matches!(

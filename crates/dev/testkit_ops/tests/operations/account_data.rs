@@ -61,7 +61,7 @@ async fn juliet(fixture: &Fixture) -> AccountId {
     storage.blocking().add(id, &blocked, 10).await.unwrap();
     let notes = b"<notes xmlns='urn:x'><a/>text</notes>";
     storage
-        .private()
+        .private_xml()
         .set(id, "notes", "urn:x", notes, 10_000)
         .await
         .unwrap();
@@ -79,7 +79,7 @@ async fn publish_news(fixture: &Fixture, id: AccountId) {
         jid: "juliet@one.example".to_owned(),
         id: NodeOwnerId::Account(id),
     };
-    let mut change = fixture.storage.pubsub().change(&owner).await.unwrap();
+    let mut change = fixture.storage.pubsub().begin(&owner).await.unwrap();
     let field = |name: &str, value: &str| format!("<field var='pubsub#{name}'><value>{value}</value></field>");
     let fields = field("access_model", "open") + &field("max_items", "5");
     let config = format!("<x xmlns='jabber:x:data' type='submit'>{fields}</x>");
@@ -92,10 +92,10 @@ async fn publish_news(fixture: &Fixture, id: AccountId) {
             payload: b"<entry xmlns='http://www.w3.org/2005/Atom'>&lt;</entry>",
             lifetime: None,
         };
-        change.put(&node, &item).await.unwrap();
+        change.put_item(&node, &item).await.unwrap();
     }
     let romeo = "romeo@montague.example";
-    change.affiliate(&node, romeo, Some("publisher")).await.unwrap();
+    change.set_affiliation(&node, romeo, Some("publisher")).await.unwrap();
     let nurse = PubsubSubscription {
         node: "news".to_owned(),
         jid: "nurse@capulet.example/home".to_owned(),
@@ -194,7 +194,7 @@ async fn xep0227_round_trip_preserves_all_account_data() {
     let subscriptions = to
         .storage
         .pubsub()
-        .subscriptions_of("juliet@one.example", "nurse@capulet.example", None);
+        .entity_subscriptions("juliet@one.example", "nurse@capulet.example", None);
     assert_eq!(subscriptions.await.unwrap().len(), 1);
     for part in [
         "<value>open</value>",
@@ -333,7 +333,10 @@ async fn xep0227_import_skips_unknown_and_invalid_data() {
         "<server-data xmlns='urn:xmpp:pie:0'><host jid='one.example'/></server-data>",
     ] {
         let rejected = check(invalid).await;
-        assert!(matches!(rejected, Err(OpsError::Record(_))), "{invalid}: {rejected:?}");
+        assert!(
+            matches!(rejected, Err(OpsError::InvalidRecord(_))),
+            "{invalid}: {rejected:?}"
+        );
     }
 }
 
@@ -362,7 +365,12 @@ async fn import_skips_data_that_cannot_be_stored() {
         notes.len() == 1 && notes[0].1.contains("the element namespace"),
         "{notes:?}"
     );
-    let private = fixture.storage.private().all(id(&fixture, "a").await).await.unwrap();
+    let private = fixture
+        .storage
+        .private_xml()
+        .all(id(&fixture, "a").await)
+        .await
+        .unwrap();
     assert_eq!(private.len(), 1);
 }
 
@@ -478,7 +486,10 @@ async fn only_owners_can_read_offline_message_bodies() {
             },
         )
         .await;
-    assert!(matches!(rejected, Err(OpsError::Denied { .. })), "{rejected:?}");
+    assert!(
+        matches!(rejected, Err(OpsError::PermissionDenied { .. })),
+        "{rejected:?}"
+    );
     assert_eq!(
         fixture
             .call(&host_admin, DeleteOfflineMessages { jid: jid.to_owned() })
@@ -727,11 +738,11 @@ async fn account_deletion_removes_all_data_except_audit_entry() {
     assert!(storage.roster().load(old).await.unwrap().0.is_empty());
     assert!(storage.vcards().get(old).await.unwrap().is_none());
     assert!(storage.blocking().list(old).await.unwrap().is_empty());
-    assert!(storage.private().all(old).await.unwrap().is_empty());
+    assert!(storage.private_xml().all(old).await.unwrap().is_empty());
     assert!(
         storage
             .log()
-            .undelivered(old.into(), None, 10)
+            .undelivered_messages(old.into(), None, 10)
             .await
             .unwrap()
             .is_empty()

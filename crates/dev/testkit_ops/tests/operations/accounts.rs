@@ -350,9 +350,9 @@ async fn account_search_covers_hosts_visible_to_actor() {
     let host_admin = actor(Role::Host("two.example".into()));
     assert_eq!(find(&host_admin, "petra", None).await.unwrap(), both[1..]);
     let denied = find(&host_admin, "petra", Some("one.example")).await;
-    assert!(matches!(denied, Err(OpsError::Denied { .. })), "{denied:?}");
+    assert!(matches!(denied, Err(OpsError::PermissionDenied { .. })), "{denied:?}");
     let denied = find(&actor(Role::User), "petra", None).await;
-    assert!(matches!(denied, Err(OpsError::Denied { .. })), "{denied:?}");
+    assert!(matches!(denied, Err(OpsError::PermissionDenied { .. })), "{denied:?}");
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use std::{
 
 use auth::{
     LoginAttempt, LoginKind, PolicyRejection, Screening,
-    admission::{AllowedNetworks, Arrival, Barrier, EntryPoint},
+    admission::{AllowedNetworks, Barrier, EntryPoint, PendingAdmission},
 };
 use auth_backends::SsoLogin;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
@@ -161,12 +161,12 @@ async fn http_logins_need_no_additional_sql_statements() {
                     .await
                     .unwrap();
             }
-            _ => _ = fixture.token_actor(&token, FROM).await.unwrap(),
+            _ => _ = fixture.authenticate_token(&token, FROM).await.unwrap(),
         }
 
         // The log writer stores login times in batches, in the background.
         let is_batched = |sql: &str| sql.contains("message log") || sql.contains("UPDATE accounts");
-        let mut statements = diagnostics.run().await.slow;
+        let mut statements = diagnostics.run().await.slow_statements;
         statements.retain(|it| it.last_at >= start && !is_batched(it.statement));
         let count: u64 = statements.iter().map(|it| it.count).sum();
         assert!((1..=limit).contains(&count), "{entry:?}: {statements:#?}");
@@ -178,10 +178,16 @@ async fn request_racing_with_revocation_gets_no_chat_ticket() {
     let fixture = console_fixture().await;
     fixture.grant("a@one.example", Role::Owner).await;
     let (cookie, actor) = fixture.log_in("a").await;
-    logins::chat_ticket(&fixture, &actor, &cookie).await.unwrap();
+    logins::issue_web_client_ticket(&fixture, &actor, &cookie)
+        .await
+        .unwrap();
 
     logins::log_out_everywhere(&fixture, &actor, &cookie).await.unwrap();
-    assert!(logins::chat_ticket(&fixture, &actor, &cookie).await.is_err());
+    assert!(
+        logins::issue_web_client_ticket(&fixture, &actor, &cookie)
+            .await
+            .is_err()
+    );
 }
 
 #[tokio::test]
@@ -190,7 +196,14 @@ async fn password_link_is_charged_and_does_not_bypass_login_rules() {
     let services = world.portal.services();
     let jid = world.account().await.to_string();
     let secret = password(PASSWORD);
-    assert!(world.portal.hand_over(&jid, &secret, FROM).await.unwrap().is_some());
+    assert!(
+        world
+            .portal
+            .start_web_client_login(&jid, &secret, FROM)
+            .await
+            .unwrap()
+            .is_some()
+    );
     let request = CreatePasswordLink {
         jid: jid.clone(),
         days: None,
@@ -198,13 +211,13 @@ async fn password_link_is_charged_and_does_not_bypass_login_rules() {
     let token = last_segment(&services.call(&local(), request).await.unwrap().page);
 
     let pending = world.raise(Barrier::AddressBudget, &[]).await;
-    services.invitations.open(&token, OFFICE).await.unwrap();
-    assert!(services.invitations.open(&token, FROM).await.is_err());
+    services.invitations.look_up(&token, OFFICE).await.unwrap();
+    assert!(services.invitations.look_up(&token, FROM).await.is_err());
     drop(pending);
 
     world.raise(Barrier::Rules, &[]).await;
     services.invitations.set_password(&token, &secret, FROM).await.unwrap();
-    assert!(world.portal.hand_over(&jid, &secret, FROM).await.is_err());
+    assert!(world.portal.start_web_client_login(&jid, &secret, FROM).await.is_err());
 }
 
 struct World {
@@ -268,7 +281,9 @@ impl World {
             }
             EntryPoint::ChatTicket => {
                 let (cookie, actor) = self.console_login(&jid).await;
-                let ticket = logins::chat_ticket(services, &actor, &cookie).await.unwrap();
+                let ticket = logins::issue_web_client_ticket(services, &actor, &cookie)
+                    .await
+                    .unwrap();
                 Box::pin(async move { matches!(portal.redeem_ticket(&ticket, None, FROM).await, Ok(Some(_))) })
             }
             EntryPoint::ConsolePassword => Box::pin(async move {
@@ -296,7 +311,7 @@ impl World {
             }
             EntryPoint::Rest => {
                 let token = self.api_token(&jid).await;
-                Box::pin(async move { services.token_actor(&token, FROM).await.is_ok() })
+                Box::pin(async move { services.authenticate_token(&token, FROM).await.is_ok() })
             }
             EntryPoint::OpenfirePassword => {
                 let header = format!("Basic {}", encode(format!("{name}:{PASSWORD}").as_bytes()));
@@ -454,14 +469,14 @@ impl World {
             host: HOST.to_owned(),
             ..OpenfireApiSettings::default()
         };
-        logins::openfire_caller(self.portal.services(), &settings, Credential::Header(&header), FROM)
+        logins::authenticate_openfire_caller(self.portal.services(), &settings, Credential::Header(&header), FROM)
             .await
             .is_ok()
     }
 
     /// Raises a barrier against all clients. Returns the pending requests that exhaust the per-IP budget, which the
     /// caller must keep alive.
-    async fn raise(&self, barrier: Barrier, accounts: &[Jid]) -> Vec<Arrival> {
+    async fn raise(&self, barrier: Barrier, accounts: &[Jid]) -> Vec<PendingAdmission> {
         let services = self.portal.services();
         let authenticator = &services.authenticator;
         let office = vec!["10.0.0.0/8".parse().unwrap()];
@@ -473,7 +488,7 @@ impl World {
                     pending.extend(
                         CLIENTS
                             .iter()
-                            .filter_map(|&client| authenticator.arrive(entry, client).ok()),
+                            .filter_map(|&client| authenticator.begin_admission(entry, client).ok()),
                     );
                 }
             }

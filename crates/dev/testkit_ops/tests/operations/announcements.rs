@@ -1,7 +1,7 @@
 //! Announcements, session inspection, log access and session list pagination.
 
 use ops::{
-    server::{LEVEL_MINUTES_MAX, LogFilter, LogLevel, ReadLog, SetLogLevel},
+    server::{LogFilter, LogLevel, MAX_LEVEL_MINUTES, ReadLog, SetLogLevel},
     sessions::{
         Announce, Audience, EndInspection, InspectSession, InspectionCommand, ReadInspection, SessionFilter,
         SessionOrder,
@@ -281,7 +281,7 @@ async fn reading_log_needs_server_access_and_changing_level_needs_owner() {
         (reader(), "c2s", 5),
         (local(), "sqlx", 5),
         (local(), "c2s", 0),
-        (local(), "c2s", LEVEL_MINUTES_MAX + 1),
+        (local(), "c2s", MAX_LEVEL_MINUTES + 1),
     ] {
         let result = fixture
             .call(

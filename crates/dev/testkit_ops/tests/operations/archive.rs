@@ -83,7 +83,7 @@ async fn archive_search_filters_by_jid_and_text() {
             },
         )
         .await;
-    assert!(matches!(invalid, Err(OpsError::Field(_))), "{invalid:?}");
+    assert!(matches!(invalid, Err(OpsError::InvalidInput(_))), "{invalid:?}");
 
     let entries = fixture
         .storage
@@ -185,7 +185,10 @@ async fn host_administrator_can_delete_but_not_read_archive() {
             },
         )
         .await;
-    assert!(matches!(rejected, Err(OpsError::Denied { .. })), "{rejected:?}");
+    assert!(
+        matches!(rejected, Err(OpsError::PermissionDenied { .. })),
+        "{rejected:?}"
+    );
     let limits = ArchiveLimits {
         keep_days: Some(7),
         max_messages: None,
@@ -234,7 +237,10 @@ async fn only_owners_set_host_archive_limits() {
             },
         )
         .await;
-    assert!(matches!(rejected, Err(OpsError::Denied { .. })), "{rejected:?}");
+    assert!(
+        matches!(rejected, Err(OpsError::PermissionDenied { .. })),
+        "{rejected:?}"
+    );
     fixture
         .call(
             &local(),
@@ -265,7 +271,7 @@ async fn only_owners_set_host_archive_limits() {
             },
         )
         .await;
-    assert!(matches!(hidden, Err(OpsError::Denied { .. })), "{hidden:?}");
+    assert!(matches!(hidden, Err(OpsError::PermissionDenied { .. })), "{hidden:?}");
     let unknown = fixture
         .call(
             &local(),

@@ -139,7 +139,7 @@ async fn invalid_changes_are_rejected_before_being_stored() {
         expires_at: Some(jiff::Timestamp::MAX),
     };
     let rejected = fixture.call(&token, set("one.example", "ldap", None)).await;
-    assert!(matches!(rejected, Err(OpsError::TokenExpires)), "{rejected:?}");
+    assert!(matches!(rejected, Err(OpsError::ExpiringToken)), "{rejected:?}");
     let unknown = fixture.call(&local(), set("three.example", "ldap", None)).await;
     assert!(matches!(unknown, Err(OpsError::NoHost { .. })), "{unknown:?}");
     assert_eq!(order(&fixture).await, "");

@@ -95,12 +95,12 @@ impl World {
             expires_at: jiff::Timestamp::MAX,
         };
         let quota = FileQuota {
-            day_files: 10,
-            day_bytes: u64::MAX,
+            files_per_day: 10,
+            bytes_per_day: u64::MAX,
             total_bytes: u64::MAX,
         };
         let files = self.fixture.storage.files();
-        assert_eq!(files.begin(&new, &quota).await.unwrap(), BeginUploadOutcome::Done);
+        assert_eq!(files.begin(&new, &quota).await.unwrap(), BeginUploadOutcome::Accepted);
         store(&self.uploads, id, content).await;
         assert!(files.complete(id, jiff::Timestamp::MAX).await.unwrap());
     }
@@ -207,7 +207,7 @@ impl World {
     async fn archived(&self, owner: LogOwner) -> Vec<String> {
         let log = self.fixture.storage.log();
         let all = ArchiveFilter::default();
-        let rows = log.archived(owner, &all, PageEnd::Oldest, 400).await.unwrap();
+        let rows = log.archived_messages(owner, &all, PageEnd::Oldest, 400).await.unwrap();
         rows.iter()
             .map(|row| String::from_utf8_lossy(&row.stanza).into_owned())
             .collect()
@@ -380,11 +380,11 @@ async fn restored_pubsub_node_grants_nothing_to_reused_jid() {
         jid: "a@one.example".to_owned(),
         id: NodeOwnerId::Account(world.id("a").await),
     };
-    let mut change = pubsub.change(&owner).await.unwrap();
+    let mut change = pubsub.begin(&owner).await.unwrap();
     let config = "<x xmlns='jabber:x:data' type='submit'/>";
     let node = change.create("diary", &owner.jid, config, None).await.unwrap().unwrap();
     for reader in ["b@one.example", "c@one.example"] {
-        change.affiliate(&node, reader, Some("member")).await.unwrap();
+        change.set_affiliation(&node, reader, Some("member")).await.unwrap();
     }
     change.commit().await.unwrap();
     world.back_up_now().await;
@@ -434,12 +434,12 @@ async fn restored_room_grants_nothing_to_reused_jid() {
     assert_eq!(report(&world.restore(address, false).await), expected);
     let room = rooms.find(host, "garden").await.unwrap().unwrap();
     assert_eq!((room.config, room.destroyed), (config, None));
-    let affiliations = rooms.affiliations(room.number).await.unwrap();
+    let affiliations = rooms.affiliations(room.id).await.unwrap();
     assert_eq!(
         affiliations,
         [RoomAffiliation::new("a@one.example", "owner"), others[1].clone()]
     );
-    assert_eq!(world.archived(room.number.into()).await, ["roses"]);
+    assert_eq!(world.archived(room.id.into()).await, ["roses"]);
     let plan = PlanRestore {
         address: "b@one.example".into(),
         backup: None,
@@ -550,7 +550,10 @@ async fn backups_are_owner_only_and_audited() {
             .call(&actor, CreateBackup { files: Some(true) })
             .await
             .err();
-        assert!(matches!(rejected, Some(OpsError::Denied { .. })), "{rejected:?}");
+        assert!(
+            matches!(rejected, Some(OpsError::PermissionDenied { .. })),
+            "{rejected:?}"
+        );
     }
     world.back_up(true).await;
     let page = ListAuditLog {

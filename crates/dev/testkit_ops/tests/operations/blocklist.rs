@@ -143,7 +143,7 @@ async fn block_applies_immediately_closes_connections_and_reports_removals() {
                 }
             )
             .await,
-        Err(OpsError::Field(_))
+        Err(OpsError::InvalidInput(_))
     ));
 }
 
@@ -216,7 +216,7 @@ async fn bulk_block_stops_at_first_invalid_entry() {
             },
         )
         .await;
-    assert!(matches!(rejected, Err(OpsError::Field(_))));
+    assert!(matches!(rejected, Err(OpsError::InvalidInput(_))));
     for (address, expected) in [("eve@a.example", true), ("eve@b.example", false), ("a@b.com", false)] {
         assert_eq!(harness.router.blocklist().blocks(&jid(address)), expected, "{address}");
     }
@@ -338,7 +338,7 @@ async fn blocklist_changes_are_owner_only_and_attempts_are_audited() {
                 .map(drop),
             fixture.call(&host_admin, ListSharedBlocklists {}).await.map(drop),
         ] {
-            assert!(matches!(outcome, Err(OpsError::Denied { .. })), "{outcome:?}");
+            assert!(matches!(outcome, Err(OpsError::PermissionDenied { .. })), "{outcome:?}");
         }
     }
     let entries = harness.router.storage().audit().list(&AuditFilter::default(), 50).await;
@@ -458,7 +458,7 @@ async fn check_names_shared_list_that_blocks_jid() {
     let list = stored.shared_lists().await.unwrap().remove(0);
     assert_eq!(list.host, "localhost");
     let entry = antispam::rtbl::hash("spam.example");
-    stored.change_shared(list.id, &[], &[entry], 9).await.unwrap();
+    stored.update_shared_entries(list.id, &[], &[entry], 9).await.unwrap();
     let check = fixture
         .call(
             &reader(),

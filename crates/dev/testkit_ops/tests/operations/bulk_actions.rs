@@ -142,7 +142,7 @@ async fn new_account_keeps_full_name_and_only_safe_avatars_are_served() {
     };
     let rejected = fixture.call(&local(), new("maria")).await;
     assert!(
-        matches!(rejected, Err(OpsError::Invalid { field: "email", .. })),
+        matches!(rejected, Err(OpsError::InvalidField { field: "email", .. })),
         "{rejected:?}"
     );
     let account = fixture.call(&local(), new("m@example.org")).await.unwrap();

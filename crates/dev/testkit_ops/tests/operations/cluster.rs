@@ -15,10 +15,10 @@ use ops::{
         AfterDrain, CLUSTER_ENABLED, ClusterMember, DrainNode, FindNode, ListCaches, ListNodes, LocalClusterState,
         NoCluster, Node, NodeState, RestartNode, SetClustering, ShowCluster,
     },
-    properties::{Pinned, Pins, SetProperty, ValueScope},
+    properties::{PinnedValue, PinnedValues, SetProperty, ValueScope},
     sessions::{FilterSessions, ListSessions, SessionFilter, SessionPage, Silent},
 };
-use storage::{Audit, HeartbeatState, NodeRegistration, NodeStatus, Options, Scope, Storage};
+use storage::{HeartbeatState, NodeRegistration, NodeStatus, Options, Redaction, Scope, Storage};
 use testkit::databases::{self, TestDatabase};
 
 use crate::{local, permissions};
@@ -31,10 +31,10 @@ pub(crate) struct ClusterFixture {
 }
 
 pub(crate) async fn fixture(kind: databases::Kind) -> ClusterFixture {
-    fixture_with(kind, Pins::new()).await
+    fixture_with(kind, PinnedValues::new()).await
 }
 
-async fn fixture_with(kind: databases::Kind, pins: Pins) -> ClusterFixture {
+async fn fixture_with(kind: databases::Kind, pins: PinnedValues) -> ClusterFixture {
     let database = databases::migrated(kind).await.unwrap();
     let storage = Storage::open(&Options::new(database.url())).await.unwrap();
     let live = Arc::new(FakeCluster::default());
@@ -148,7 +148,7 @@ async fn clustering_on_sqlite_is_rejected_with_reason() {
 async fn stored_value_does_not_enable_clustering_on_sqlite() {
     let fixture = fixture(databases::Kind::Sqlite).await;
     let properties = fixture.storage.properties();
-    let set = properties.set(&Scope::Cluster, CLUSTER_ENABLED, "true", "x", Audit::Plain);
+    let set = properties.set(&Scope::Cluster, CLUSTER_ENABLED, "true", "x", Redaction::Verbatim);
     set.await.unwrap();
     assert!(!fixture.is_enabled().await);
 }
@@ -219,11 +219,15 @@ async fn enabling_reports_why_node_did_not_join() {
 #[tokio::test]
 #[ignore = "needs a database server"]
 async fn pinned_clustering_cannot_be_enabled() {
-    let pin = Pinned {
+    let pin = PinnedValue {
         value: Value::Bool(false),
         by: "hearth.toml:7".into(),
     };
-    let fixture = fixture_with(databases::Kind::Postgres, Pins::from([(CLUSTER_ENABLED.into(), pin)])).await;
+    let fixture = fixture_with(
+        databases::Kind::Postgres,
+        PinnedValues::from([(CLUSTER_ENABLED.into(), pin)]),
+    )
+    .await;
     let rejected = fixture
         .call(&local(), SetClustering { enabled: true })
         .await
@@ -292,7 +296,7 @@ async fn node_list_combines_database_and_cluster_state() {
     fixture.set_states([LocalClusterState {
         node: Some(one),
         leader: Some(two),
-        group: Some("1-abc".into()),
+        cluster_id: Some("1-abc".into()),
         members: vec![member],
         ..local_state(NodeStatus::Member)
     }]);
@@ -419,7 +423,7 @@ async fn host_administrator_cannot_access_cluster() {
     let fixture = fixture(databases::Kind::Postgres).await;
     fixture.register("two", "chat2", NodeStatus::Member).await;
     let actor = permissions::one_example_admin();
-    let denied = |error: OpsError| assert!(matches!(error, OpsError::Denied { .. }), "{error}");
+    let denied = |error: OpsError| assert!(matches!(error, OpsError::PermissionDenied { .. }), "{error}");
     denied(fixture.call(&actor, ShowCluster {}).await.unwrap_err());
     denied(fixture.call(&actor, ListNodes {}).await.unwrap_err());
     denied(fixture.call(&actor, ListCaches { node: 1 }).await.unwrap_err());
@@ -573,7 +577,7 @@ async fn node_is_found_by_name_and_by_current_or_former_id() {
             },
         )
         .await;
-    assert!(matches!(denied, Err(OpsError::Denied { .. })), "{denied:?}");
+    assert!(matches!(denied, Err(OpsError::PermissionDenied { .. })), "{denied:?}");
 }
 
 #[tokio::test]
@@ -612,8 +616,8 @@ async fn cluster_summary_names_failed_nodes() {
     // This node still knows its own name after rejoining with a new ID.
     fixture.set_states([LocalClusterState {
         node: Some(other + 1),
-        slowness: Some(storage::Slowness {
-            cause: storage::SlowCause::Database,
+        slowness: Some(storage::Slowdown {
+            cause: storage::SlowdownCause::Database,
             since: ops::time(0),
         }),
         ..local_state(NodeStatus::Member)

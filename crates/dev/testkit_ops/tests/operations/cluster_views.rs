@@ -5,8 +5,8 @@ use std::{sync::atomic::Ordering, time::Duration};
 use ops::{
     OpsError, Page, Services,
     cluster::{
-        ClearCache, ClusterMember, History, ListCacheEntries, ListNodes, LocalClusterState, NodeMetrics, RemoveNode,
-        ShowNodeHistory, WatchCluster,
+        ClearCache, ClusterMember, HistoryRecorder, ListCacheEntries, ListNodes, LocalClusterState, NodeMetrics,
+        RemoveNode, ShowNodeHistory, WatchCluster,
     },
 };
 use storage::NodeStatus;
@@ -70,7 +70,7 @@ async fn all_receivers_share_one_cluster_snapshot() {
     }
     assert!(matches!(
         fixture.call(&one_example_admin(), WatchCluster).await,
-        Err(OpsError::Denied { .. })
+        Err(OpsError::PermissionDenied { .. })
     ));
 }
 
@@ -245,7 +245,7 @@ async fn cache_entries_are_paginated() {
 #[tokio::test]
 async fn metrics_history_covers_one_day_and_survives_restart() {
     let fixture = fixture(Kind::Sqlite).await;
-    let history = History::new(fixture.storage.clone(), "one".into());
+    let history = HistoryRecorder::new(fixture.storage.clone(), "one".into());
     let day = 24 * 3_600_000_000;
     let now = fixture.storage.now().as_microsecond();
     let hour = day / 24;
@@ -257,7 +257,7 @@ async fn metrics_history_covers_one_day_and_survives_restart() {
     for moment in [now - day - 1, now - day + hour, now - 1] {
         history.add(&at(moment)).await.unwrap();
     }
-    let other = History::new(fixture.storage.clone(), "two".into());
+    let other = HistoryRecorder::new(fixture.storage.clone(), "two".into());
     other.add(&at(now)).await.unwrap();
     let first = fixture.register("one", "chat1", NodeStatus::Standalone).await;
     let second = fixture.register("one", "chat1", NodeStatus::Standalone).await;

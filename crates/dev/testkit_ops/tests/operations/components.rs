@@ -17,7 +17,7 @@ const GATEWAY: &str = "gateway.example.org";
 struct FakeComponents;
 
 impl ComponentControl for FakeComponents {
-    fn node_of(&self, domain: &str) -> Option<u64> {
+    fn connected_node(&self, domain: &str) -> Option<u64> {
         (domain == GATEWAY).then_some(7)
     }
 }
@@ -95,7 +95,7 @@ async fn each_component_has_own_rotatable_secret() {
             },
         )
         .await;
-    assert!(matches!(again, Err(OpsError::Field(_))), "{again:?}");
+    assert!(matches!(again, Err(OpsError::InvalidInput(_))), "{again:?}");
 
     // The audit log must not contain the secret.
     let filter = AuditFilter {

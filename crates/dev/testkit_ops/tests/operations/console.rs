@@ -10,7 +10,9 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use logins::{Applied, CheckResults, CurrentConfig, Install, LoginError, LoginStep, Logins, Setup, WriteOutcome};
+use logins::{
+    ApplyOutcome, CheckResults, CurrentConfig, Installer, LoginError, LoginStep, Logins, Setup, WriteOutcome,
+};
 use ops::{
     Actor, OpsError, Page, Role, Services,
     access::{ConsoleSettings, ListAdministrators, RevokeRole, RoleName, Token},
@@ -79,12 +81,12 @@ pub(crate) struct TestInstall {
     pub(crate) database_by: Option<String>,
 }
 
-impl Install for TestInstall {
-    fn configured(&self) -> CurrentConfig {
+impl Installer for TestInstall {
+    fn current_config(&self) -> CurrentConfig {
         CurrentConfig {
             database: "sqlite:".into(),
-            database_by: self.database_by.clone(),
-            domains_by: None,
+            database_pinned_by: self.database_by.clone(),
+            domains_pinned_by: None,
         }
     }
 
@@ -92,11 +94,11 @@ impl Install for TestInstall {
         Box::pin(std::future::ready(Vec::new()))
     }
 
-    fn try_database<'a>(&'a self, _: &'a str) -> CheckResults<'a> {
+    fn test_database<'a>(&'a self, _: &'a str) -> CheckResults<'a> {
         Box::pin(std::future::ready(Vec::new()))
     }
 
-    fn write(&self, _: &str, _: &str) -> WriteOutcome {
+    fn write_config(&self, _: &str, _: &str) -> WriteOutcome {
         panic!("unexpected attempt to write the database configuration")
     }
 
@@ -268,7 +270,7 @@ async fn only_owners_grant_roles_and_only_for_existing_hosts() {
     for role in [Role::Host("one.example".into()), Role::ReadOnly] {
         let actor = administrator("b@one.example", role);
         let granted = fixture.call(&actor, grant("b@one.example", &Role::Owner)).await;
-        assert!(matches!(granted, Err(OpsError::Denied { .. })), "{granted:?}");
+        assert!(matches!(granted, Err(OpsError::PermissionDenied { .. })), "{granted:?}");
         let revoked = fixture
             .call(
                 &actor,
@@ -278,7 +280,7 @@ async fn only_owners_grant_roles_and_only_for_existing_hosts() {
                 },
             )
             .await;
-        assert!(matches!(revoked, Err(OpsError::Denied { .. })), "{revoked:?}");
+        assert!(matches!(revoked, Err(OpsError::PermissionDenied { .. })), "{revoked:?}");
     }
     let role = Role::Host("nowhere.example".into());
     let granted = fixture.call(&local(), grant("a@one.example", &role)).await.unwrap_err();
@@ -302,11 +304,11 @@ async fn setup_requires_token_and_works_once() {
     };
     assert!(matches!(
         create_owner("x".into(), "d@one.example").await,
-        Err(OpsError::WrongToken)
+        Err(OpsError::WrongSetupToken)
     ));
     assert!(matches!(
         create_owner(token.clone(), "a@one.example").await,
-        Err(OpsError::Exists(_))
+        Err(OpsError::AccountExists(_))
     ));
     assert!(fixture.setup.is_open().await.unwrap());
     create_owner(token.clone(), "d@one.example").await.unwrap();
@@ -328,12 +330,12 @@ async fn setup_can_choose_domain_but_not_override_configured_database() {
             Err(OpsError::InvalidDomain(_))
         ));
     }
-    assert_eq!(setup.apply(&token).await.unwrap(), Applied::Unchanged);
+    assert_eq!(setup.apply(&token).await.unwrap(), ApplyOutcome::Unchanged);
     let fixed = setup.choose_database(&token, Some("postgres://db/x"), true).await;
-    assert!(matches!(fixed, Err(OpsError::Fixed { .. })), "{fixed:?}");
+    assert!(matches!(fixed, Err(OpsError::SetupValuePinned { .. })), "{fixed:?}");
     setup.choose_domain(&token, "Chat.Example").await.unwrap();
     assert_eq!(setup.info().await.unwrap().domain, "chat.example");
-    assert_eq!(setup.apply(&token).await.unwrap(), Applied::Restarting);
+    assert_eq!(setup.apply(&token).await.unwrap(), ApplyOutcome::Restarting);
     // The other hosts are kept because they have accounts.
     assert_eq!(
         setup.domains().await.unwrap(),
@@ -428,7 +430,7 @@ async fn audit_log_is_listed_newest_first_and_filtered() {
     );
     let host_admin = crate::permissions::one_example_admin();
     let denied = fixture.call(&host_admin, page("", 10, None)).await.map(|it| it.entries);
-    assert!(matches!(denied, Err(OpsError::Denied { .. })));
+    assert!(matches!(denied, Err(OpsError::PermissionDenied { .. })));
 }
 
 #[tokio::test]

@@ -32,12 +32,12 @@ async fn world() -> Fixture {
             expires_at: jiff::Timestamp::MAX,
         };
         let quota = FileQuota {
-            day_files: 10,
-            day_bytes: 1000,
+            files_per_day: 10,
+            bytes_per_day: 1000,
             total_bytes: 1000,
         };
         let begun = fixture.storage.files().begin(&new, &quota).await.unwrap();
-        assert_eq!(begun, BeginUploadOutcome::Done);
+        assert_eq!(begun, BeginUploadOutcome::Accepted);
         assert!(
             fixture
                 .storage
@@ -96,7 +96,10 @@ async fn host_administrators_delete_only_own_files() {
         world.call(&other, page("", "", 10)).await.err(),
     ];
     for rejected in rejected {
-        assert!(matches!(rejected, Some(OpsError::Denied { .. })), "{rejected:?}");
+        assert!(
+            matches!(rejected, Some(OpsError::PermissionDenied { .. })),
+            "{rejected:?}"
+        );
     }
     let own = administrator_of("one.example");
     world.call(&own, DeleteFile { id: "f10".to_owned() }).await.unwrap();

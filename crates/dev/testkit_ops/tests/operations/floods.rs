@@ -42,7 +42,7 @@ async fn flood_from_one_ip_does_not_block_slow_backend() {
 /// The connection pool is FIFO, so every queued query delays logins from all other IP addresses.
 #[tokio::test]
 async fn one_ip_cannot_fill_database_queue() {
-    const QUEUED_MAX: u64 = 8;
+    const MAX_QUEUED: u64 = 8;
 
     let mut peaks = Vec::new();
     for &via in EntryPoint::ALL {
@@ -66,7 +66,7 @@ async fn one_ip_cannot_fill_database_queue() {
     }
     assert!(peaks.iter().any(|&(_, peak)| peak > 0), "no query had to wait");
     // The margin is for background tasks.
-    assert!(peaks.iter().all(|&(_, peak)| peak <= 2 * QUEUED_MAX), "{peaks:?}");
+    assert!(peaks.iter().all(|&(_, peak)| peak <= 2 * MAX_QUEUED), "{peaks:?}");
 }
 
 async fn check_flood(backend: Option<Box<dyn AuthBackend>>) {
@@ -193,7 +193,10 @@ async fn attempt(portal: &SelfService, host: HostId, via: EntryPoint, name: &str
             services.subsystem::<Logins>().find(&cookie, from, true).await,
             Ok(Some(_))
         ),
-        EntryPoint::Rest => services.token_actor(&format!("hearth_{token}"), from).await.is_ok(),
+        EntryPoint::Rest => services
+            .authenticate_token(&format!("hearth_{token}"), from)
+            .await
+            .is_ok(),
         EntryPoint::OpenfirePassword => {
             let header = format!("Basic {}", encode(format!("{name}:{secret}").as_bytes()));
             call_openfire(services, Credential::Header(&header), from).await
@@ -235,7 +238,9 @@ async fn call_openfire(services: &Services, proof: Credential<'_>, from: IpAddr)
         host: HOST.to_owned(),
         ..OpenfireApiSettings::default()
     };
-    logins::openfire_caller(services, &settings, proof, from).await.is_ok()
+    logins::authenticate_openfire_caller(services, &settings, proof, from)
+        .await
+        .is_ok()
 }
 
 /// Knows only `juliet`, and takes 200 ms per request.

@@ -2,7 +2,7 @@ use ops::{
     OpsError, Page, Role,
     audit::ListAuditLog,
     groups::{
-        AddMembers, BULK_LINES_MAX, ChangeGroup, CreateGroup, DeleteGroup, GrantGroupAdmin, ListGroups, ListMembers,
+        AddMembers, ChangeGroup, CreateGroup, DeleteGroup, GrantGroupAdmin, ListGroups, ListMembers, MAX_BULK_LINES,
         RemoveMember, Sharing, ShowGroup, Shown,
     },
 };
@@ -80,7 +80,7 @@ async fn invalid_member_lines_are_reported_and_valid_ones_added() {
         changes, 2,
         "clients should be notified once for the group and once for its members"
     );
-    let too_many = "a\n".repeat(BULK_LINES_MAX + 1);
+    let too_many = "a\n".repeat(MAX_BULK_LINES + 1);
     let rejected = fixture
         .call(&local(), AddMembers::from_lines("one.example", "staff", &too_many))
         .await;
@@ -230,7 +230,7 @@ async fn group_can_be_created_found_changed_and_deleted() {
     assert!(
         matches!(
             &rejected,
-            Err(OpsError::Invalid {
+            Err(OpsError::InvalidField {
                 field: "sharing.viewers",
                 ..
             })
@@ -403,7 +403,7 @@ async fn groups_are_protected_from_other_hosts_and_read_only_administrators() {
         ];
         for (index, rejected) in rejected.iter().enumerate() {
             assert!(
-                matches!(rejected, Some(OpsError::Denied { .. })),
+                matches!(rejected, Some(OpsError::PermissionDenied { .. })),
                 "{actor}, {index}: {rejected:?}"
             );
         }

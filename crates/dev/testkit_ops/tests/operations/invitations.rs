@@ -89,7 +89,7 @@ async fn invitee_registers_once_and_gets_contact_and_groups() {
         ..default_invitation()
     };
     let token = world.token(&invitation).await;
-    let open = world.invitations.open(&token, FROM).await.unwrap();
+    let open = world.invitations.look_up(&token, FROM).await.unwrap();
     assert_eq!(open.info.account.as_deref(), Some("a@one.example"));
     let uri = open.uri.unwrap();
     assert_eq!(uri, format!("xmpp:a@one.example?roster;preauth={token};ibr=y"));
@@ -97,7 +97,7 @@ async fn invitee_registers_once_and_gets_contact_and_groups() {
     let friends = ("juliet@one.example".to_owned(), "a@one.example".to_owned());
     assert_eq!(*world.fixture.live.new_contacts.lock().unwrap(), [friends]);
     let family = groups.get(host, "Family").await.unwrap().unwrap();
-    assert_eq!(family.members, 1);
+    assert_eq!(family.member_count, 1);
     for (token, name) in [(token.as_str(), "romeo"), ("", "romeo"), ("x", "romeo")] {
         let rejected = world.register(token, name).await;
         assert!(matches!(rejected, Err(OpsError::NoInvitation)), "{rejected:?}");
@@ -145,7 +145,7 @@ async fn named_invitation_reserves_name() {
             },
         )
         .await;
-    assert!(matches!(created, Err(OpsError::Reserved(_))), "{created:?}");
+    assert!(matches!(created, Err(OpsError::NameReserved(_))), "{created:?}");
     // The invitation's name overrides the requested one.
     assert_eq!(world.register(&token, "nurse").await.unwrap(), "juliet@one.example");
 }
@@ -242,7 +242,7 @@ async fn creating_and_revoking_invitations_requires_host_access() {
         ];
         for rejected in rejected {
             assert!(
-                matches!(rejected, Some(OpsError::Denied { .. })),
+                matches!(rejected, Some(OpsError::PermissionDenied { .. })),
                 "{actor}: {rejected:?}"
             );
         }
@@ -264,7 +264,7 @@ async fn creating_and_revoking_invitations_requires_host_access() {
         .call(&host_admin, RevokeInvitation { id: links.id.clone() })
         .await
         .unwrap();
-    let opened = world.invitations.open(&token(&links.page), FROM).await;
+    let opened = world.invitations.look_up(&token(&links.page), FROM).await;
     assert!(matches!(opened, Err(OpsError::NoInvitation)), "{opened:?}");
 }
 
@@ -295,7 +295,10 @@ async fn invalid_parameters_are_rejected() {
         },
     ] {
         let rejected = world.call(&local(), invalid.clone()).await;
-        assert!(matches!(rejected, Err(OpsError::Field(_))), "{invalid:?}: {rejected:?}");
+        assert!(
+            matches!(rejected, Err(OpsError::InvalidInput(_))),
+            "{invalid:?}: {rejected:?}"
+        );
     }
     world.fixture.add("c@two.example").await;
     let contact = CreateInvitation {

@@ -5,7 +5,7 @@ use std::{net::IpAddr, sync::Arc};
 use ops::{
     OpsError,
     access::{ClearLockout, GuessedAccount, ListLockouts, Lockout, LockoutKind},
-    cluster::ClusterLive,
+    cluster::ClusterControl,
 };
 
 use crate::{
@@ -16,7 +16,7 @@ use crate::{
 
 const OFFICE: &str = "2001:db8::7";
 
-fn lockouts(fixture: &ConsoleFixture, cluster: Arc<dyn ClusterLive>) -> crate::Fixture {
+fn lockouts(fixture: &ConsoleFixture, cluster: Arc<dyn ClusterControl>) -> crate::Fixture {
     fixture.base.with(|parts| parts.cluster = cluster)
 }
 
@@ -73,7 +73,7 @@ async fn clearing_lockout_is_owner_only_and_cluster_wide() {
             },
         )
         .await;
-    assert!(matches!(denied, Err(OpsError::Denied { .. })), "{denied:?}");
+    assert!(matches!(denied, Err(OpsError::PermissionDenied { .. })), "{denied:?}");
     let invalid = fixture
         .call(
             &local(),
@@ -82,7 +82,7 @@ async fn clearing_lockout_is_owner_only_and_cluster_wide() {
             },
         )
         .await;
-    assert!(matches!(invalid, Err(OpsError::Field(_))), "{invalid:?}");
+    assert!(matches!(invalid, Err(OpsError::InvalidInput(_))), "{invalid:?}");
     fixture
         .call(
             &local(),

@@ -18,7 +18,7 @@ pub(super) fn configure_smtp(fixture: &Fixture, port: u16) {
         port,
         encryption: Encryption::None,
         sender: "chat@example.org".to_owned(),
-        warn: vec!["one@example.org".to_owned(), "nobody@example.org".to_owned()],
+        warning_recipients: vec!["one@example.org".to_owned(), "nobody@example.org".to_owned()],
         ..Settings::default()
     });
 }
@@ -110,7 +110,7 @@ async fn warning_is_delivered_despite_unknown_recipient() {
     let fixture = fixture().await;
     let (port, mut received) = mail_server().await;
     configure_smtp(&fixture, port);
-    let recipients = fixture.mailer.settings().warn.clone();
+    let recipients = fixture.mailer.settings().warning_recipients.clone();
     fixture
         .mailer
         .send(&recipients, "Warning", "Warning: the disk is full\n")
@@ -155,7 +155,10 @@ async fn only_owners_send_test_emails() {
             },
         )
         .await;
-    assert!(matches!(rejected, Err(OpsError::Denied { .. })), "{rejected:?}");
+    assert!(
+        matches!(rejected, Err(OpsError::PermissionDenied { .. })),
+        "{rejected:?}"
+    );
     fixture
         .call(
             &local(),

@@ -52,7 +52,7 @@ use import::accounts::ExportAccount;
 use ops::{
     Actor, Role, Services,
     accounts::{AccountLock, AddAccount, LockAccount, Password},
-    sessions::{Change, Notified, SessionControl, SessionInfo},
+    sessions::{ControlFuture, SessionControl, SessionInfo, TryControlFuture},
 };
 use protocol::{Element, Jid};
 use router::SharedSubscription;
@@ -93,7 +93,7 @@ impl SessionControl for FakeSessions {
         session.status = Some(format!("{} is here", session.jid));
     }
 
-    fn senders(&self) -> Change<'_, antispam::SenderList> {
+    fn senders(&self) -> TryControlFuture<'_, antispam::SenderList> {
         Box::pin(std::future::ready(Ok(Default::default())))
     }
 
@@ -106,17 +106,17 @@ impl SessionControl for FakeSessions {
         1
     }
 
-    fn access_changed<'a>(&'a self, account: &'a Jid, _: AccountId) -> Notified<'a, usize> {
+    fn access_changed<'a>(&'a self, account: &'a Jid, _: AccountId) -> ControlFuture<'a, usize> {
         self.revoked.lock().unwrap().push(account.to_string());
         Box::pin(std::future::ready(1))
     }
 
-    fn announce_deletion<'a>(&'a self, account: &'a Jid, _: AccountId) -> Notified<'a> {
+    fn announce_deletion<'a>(&'a self, account: &'a Jid, _: AccountId) -> ControlFuture<'a> {
         self.announced_deletions.lock().unwrap().push(account.to_string());
         Box::pin(std::future::ready(()))
     }
 
-    fn announce_host_deletion<'a>(&'a self, _: HostId, domain: &'a str) -> Notified<'a> {
+    fn announce_host_deletion<'a>(&'a self, _: HostId, domain: &'a str) -> ControlFuture<'a> {
         self.announced_deletions.lock().unwrap().push(domain.to_owned());
         Box::pin(std::future::ready(()))
     }
@@ -125,13 +125,13 @@ impl SessionControl for FakeSessions {
         self.evicted.lock().unwrap().push(account.to_string());
     }
 
-    fn make_contacts<'a>(&'a self, new: (AccountId, &'a Jid), inviter: (AccountId, &'a Jid)) -> Notified<'a> {
+    fn make_contacts<'a>(&'a self, new: (AccountId, &'a Jid), inviter: (AccountId, &'a Jid)) -> ControlFuture<'a> {
         let pair = (new.1.to_string(), inviter.1.to_string());
         self.new_contacts.lock().unwrap().push(pair);
         Box::pin(std::future::ready(()))
     }
 
-    fn sharing_changed(&self) -> Notified<'_> {
+    fn sharing_changed(&self) -> ControlFuture<'_> {
         *self.sharing_changes.lock().unwrap() += 1;
         Box::pin(async {
             if let Some(storage) = self.storage.get() {
@@ -141,7 +141,7 @@ impl SessionControl for FakeSessions {
         })
     }
 
-    fn change<'a>(&'a self, account: &'a Jid, _: AccountId, payload: Element) -> Change<'a> {
+    fn request_as_account<'a>(&'a self, account: &'a Jid, _: AccountId, payload: Element) -> TryControlFuture<'a> {
         self.changed
             .lock()
             .unwrap()
@@ -149,7 +149,7 @@ impl SessionControl for FakeSessions {
         Box::pin(std::future::ready(Ok(())))
     }
 
-    fn change_service<'a>(&'a self, host: &'a str, payload: Element) -> Change<'a> {
+    fn request_as_host<'a>(&'a self, host: &'a str, payload: Element) -> TryControlFuture<'a> {
         self.changed.lock().unwrap().push((host.to_owned(), payload.to_xml()));
         Box::pin(std::future::ready(Ok(())))
     }

@@ -70,7 +70,7 @@ async fn minimum_password_length_is_higher_for_administrators() {
         )
         .await;
     assert!(
-        matches!(taken, Err(OpsError::Exists(_))),
+        matches!(taken, Err(OpsError::AccountExists(_))),
         "the name should be checked before the password: {taken:?}"
     );
 }
@@ -87,10 +87,13 @@ async fn name_and_password_can_be_validated_before_creation() {
         fixture.call(&local(), check).await.unwrap()
     };
     let taken = errors("b@one.example", "").await.name;
-    assert!(matches!(taken, Some(OpsError::Exists(_))), "{taken:?}");
+    assert!(matches!(taken, Some(OpsError::AccountExists(_))), "{taken:?}");
     // U+0430 is a Cyrillic lookalike of `a`.
     let lookalike = errors("\u{430}@one.example", "").await.name;
-    assert!(matches!(lookalike, Some(OpsError::LooksLike { .. })), "{lookalike:?}");
+    assert!(
+        matches!(lookalike, Some(OpsError::LookalikeName { .. })),
+        "{lookalike:?}"
+    );
     assert!(errors("d@one.example", "").await.name.is_none());
     let check = async |jid: &str, text: &str| min_length(errors(jid, text).await.password.map_or(Ok(()), Err));
     assert_eq!(check("d@one.example", "short").await, Some(8));

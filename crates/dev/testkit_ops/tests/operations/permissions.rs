@@ -21,7 +21,7 @@ pub(crate) fn one_example_admin() -> Actor {
 
 fn assert_denied<T: std::fmt::Debug>(result: Result<T, OpsError>) {
     match result {
-        Err(OpsError::Denied { .. }) => {}
+        Err(OpsError::PermissionDenied { .. }) => {}
         other => panic!("expected access to be denied, got {other:?}"),
     }
 }

@@ -4,15 +4,15 @@ use base::settings::{Kind, Value};
 use ops::{
     Actor, OpsError, Page, Role,
     properties::{
-        ListPropertyChanges, Pinned, Pins, PropertyEdit, PropertySource, SetProperties, SetProperty, ShowProperty,
-        UndoPropertyChange, UnsetProperty, ValueScope,
+        ListPropertyChanges, PinnedValue, PinnedValues, PropertyEdit, PropertySource, SetProperties, SetProperty,
+        ShowProperty, UndoPropertyChange, UnsetProperty, ValueScope,
     },
 };
-use storage::{Audit, Scope};
+use storage::{Redaction, Scope};
 
 use crate::{Fixture, fixture, local};
 
-async fn with_properties(pins: Pins) -> Fixture {
+async fn with_properties(pins: PinnedValues) -> Fixture {
     let definitions = vec![
         definition("sm.resume_secs", Kind::Int { min: 0, max: 600 }, Value::Int(300)),
         definition(
@@ -30,9 +30,9 @@ async fn with_properties(pins: Pins) -> Fixture {
 
 #[tokio::test]
 async fn shortening_archive_retention_requires_confirmation() {
-    let fixture = with_properties(Pins::new()).await;
+    let fixture = with_properties(PinnedValues::new()).await;
     let name = "archive.retention_days";
-    let deletes = async |edit| match fixture.properties.require_no_loss(edit).await {
+    let deletes = async |edit| match fixture.properties.require_no_data_loss(edit).await {
         Err(OpsError::DeletesMessages(days)) => Some(days),
         other => {
             other.unwrap();
@@ -92,7 +92,7 @@ async fn shortening_archive_retention_requires_confirmation() {
 
 #[tokio::test]
 async fn node_value_overrides_cluster_value_and_default() {
-    let fixture = with_properties(Pins::new()).await;
+    let fixture = with_properties(PinnedValues::new()).await;
     let assert_effective = async |expected: i64, source: PropertySource| {
         let property = fixture
             .call(
@@ -150,7 +150,7 @@ async fn node_value_overrides_cluster_value_and_default() {
 
 #[tokio::test]
 async fn property_names_and_values_are_validated() {
-    let fixture = with_properties(Pins::new()).await;
+    let fixture = with_properties(PinnedValues::new()).await;
     for (name, value, expected) in [
         (
             "sm.resume_secs",
@@ -181,15 +181,15 @@ async fn property_names_and_values_are_validated() {
 
 #[tokio::test]
 async fn pinned_property_cannot_be_changed() {
-    let pinned = Pinned {
+    let pinned = PinnedValue {
         value: Value::Int(10),
         by: "hearth.toml:7".into(),
     };
-    let fixture = with_properties(Pins::from([("sm.resume_secs".to_owned(), pinned)])).await;
+    let fixture = with_properties(PinnedValues::from([("sm.resume_secs".to_owned(), pinned)])).await;
     fixture
         .storage
         .properties()
-        .set(&Scope::Cluster, "sm.resume_secs", "5", "x", Audit::Plain)
+        .set(&Scope::Cluster, "sm.resume_secs", "5", "x", Redaction::Verbatim)
         .await
         .unwrap();
     let property = fixture
@@ -226,11 +226,11 @@ async fn pinned_property_cannot_be_changed() {
 
 #[tokio::test]
 async fn invalid_stored_value_is_ignored() {
-    let fixture = with_properties(Pins::new()).await;
+    let fixture = with_properties(PinnedValues::new()).await;
     fixture
         .storage
         .properties()
-        .set(&Scope::Cluster, "sm.resume_secs", "9999", "x", Audit::Plain)
+        .set(&Scope::Cluster, "sm.resume_secs", "9999", "x", Redaction::Verbatim)
         .await
         .unwrap();
     let property = fixture
@@ -250,7 +250,7 @@ async fn invalid_stored_value_is_ignored() {
 
 #[tokio::test]
 async fn property_history_records_actor() {
-    let fixture = with_properties(Pins::new()).await;
+    let fixture = with_properties(PinnedValues::new()).await;
     fixture
         .call(&local(), SetProperty::new("registration.enabled", "true"))
         .await
@@ -270,14 +270,14 @@ fn pairs(values: &[(&str, &str)]) -> Vec<(String, String)> {
 
 #[tokio::test]
 async fn multiple_properties_are_set_atomically() {
-    let fixture = with_properties(Pins::new()).await;
+    let fixture = with_properties(PinnedValues::new()).await;
     let errors = pairs(&[
         ("sm.resume_secs", "601"),
         ("registration.enabled", "true"),
         ("zzz", "1"),
     ]);
     let rejected = fixture.call(&local(), SetProperties::new(errors)).await;
-    let Err(OpsError::Values(errors)) = rejected else {
+    let Err(OpsError::InvalidProperties(errors)) = rejected else {
         panic!("{rejected:?}");
     };
     let mut names: Vec<_> = errors.keys().map(String::as_str).collect();
@@ -294,7 +294,7 @@ async fn multiple_properties_are_set_atomically() {
             SetProperties::new(valid.clone()),
         )
         .await;
-    assert!(matches!(denied, Err(OpsError::Denied { .. })), "{denied:?}");
+    assert!(matches!(denied, Err(OpsError::PermissionDenied { .. })), "{denied:?}");
     assert_eq!(
         fixture.storage.properties().version().await.unwrap(),
         0,
@@ -306,7 +306,7 @@ async fn multiple_properties_are_set_atomically() {
 
 #[tokio::test]
 async fn owners_can_undo_change_once_except_for_secrets() {
-    let fixture = with_properties(Pins::new()).await;
+    let fixture = with_properties(PinnedValues::new()).await;
     let set = async |value: &str| {
         let set = fixture
             .call(
@@ -355,20 +355,23 @@ async fn owners_can_undo_change_once_except_for_secrets() {
             },
         )
         .await;
-    assert!(matches!(denied, Err(OpsError::Denied { .. })), "{denied:?}");
-    assert!(matches!(undo(&first.id).await, Err(OpsError::ChangedSince(_))));
+    assert!(matches!(denied, Err(OpsError::PermissionDenied { .. })), "{denied:?}");
+    assert!(matches!(undo(&first.id).await, Err(OpsError::ChangeSuperseded(_))));
     assert_eq!(undo(&second.id).await.unwrap().value, Value::Int(1));
     assert!(
-        matches!(undo(&second.id).await, Err(OpsError::ChangedSince(_))),
+        matches!(undo(&second.id).await, Err(OpsError::ChangeSuperseded(_))),
         "a change cannot be undone twice"
     );
     assert_eq!(undo(&first.id).await.unwrap().source, PropertySource::Default);
-    assert!(matches!(undo(&i64::MAX.to_string()).await, Err(OpsError::NoChange(_))));
+    assert!(matches!(
+        undo(&i64::MAX.to_string()).await,
+        Err(OpsError::NoPropertyChange(_))
+    ));
 
     let stored = fixture.storage.properties();
     let scope = Scope::Cluster;
     let name = "sm.resume_secs";
-    stored.set(&scope, name, "7", "x", Audit::Masked).await.unwrap();
+    stored.set(&scope, name, "7", "x", Redaction::Redacted).await.unwrap();
     let secret = &stored.history(Some(name), None, 1).await.unwrap()[0];
     assert!(matches!(
         undo(&secret.id.to_string()).await,
@@ -379,7 +382,7 @@ async fn owners_can_undo_change_once_except_for_secrets() {
 
 #[tokio::test]
 async fn property_change_cannot_lock_out_actor() {
-    let fixture = with_properties(Pins::new()).await;
+    let fixture = with_properties(PinnedValues::new()).await;
     let owner = Actor::Account {
         jid: "juliet@one.example".parse().unwrap(),
         role: Role::Owner,
@@ -392,7 +395,9 @@ async fn property_change_cannot_lock_out_actor() {
     assert!(matches!(set(office).await, Err(OpsError::WouldLockOut(_))));
     let form = [(name.to_owned(), office.to_owned())];
     let batch = fixture.call(&owner, SetProperties::new(form)).await;
-    assert!(matches!(batch, Err(OpsError::Values(errors)) if matches!(errors[name], OpsError::WouldLockOut(_))));
+    assert!(
+        matches!(batch, Err(OpsError::InvalidProperties(errors)) if matches!(errors[name], OpsError::WouldLockOut(_)))
+    );
     // The local CLI may set this value, but the owner must not be able to restore it through undo.
     for text in [office, own] {
         fixture.call(&local(), SetProperty::new(name, text)).await.unwrap();

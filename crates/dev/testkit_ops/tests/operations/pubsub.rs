@@ -26,7 +26,7 @@ async fn publish(fixture: &Fixture, owner: &str, node: &str) {
         jid: owner.to_owned(),
         id,
     };
-    let mut change = fixture.storage.pubsub().change(&owner).await.unwrap();
+    let mut change = fixture.storage.pubsub().begin(&owner).await.unwrap();
     let config = "<x xmlns='jabber:x:data' type='submit'><field var='pubsub#title'><value>T</value></field></x>";
     let created = change
         .create(node, "a@one.example", config, None)
@@ -40,7 +40,7 @@ async fn publish(fixture: &Fixture, owner: &str, node: &str) {
             payload: b"<p xmlns='urn:p'/>",
             lifetime: None,
         };
-        change.put(&created, &item).await.unwrap();
+        change.put_item(&created, &item).await.unwrap();
     }
     change.commit().await.unwrap();
 }
@@ -115,7 +115,7 @@ async fn lists_pep_and_service_nodes() {
         )
         .await
         .map(|it| (it.nodes, it.next));
-    assert!(matches!(hidden, Err(OpsError::Denied { .. })), "{hidden:?}");
+    assert!(matches!(hidden, Err(OpsError::PermissionDenied { .. })), "{hidden:?}");
 }
 
 #[tokio::test]
@@ -134,7 +134,10 @@ async fn node_deletion_goes_through_running_server() {
                 },
             )
             .await;
-        assert!(matches!(rejected, Err(OpsError::Denied { .. })), "{rejected:?}");
+        assert!(
+            matches!(rejected, Err(OpsError::PermissionDenied { .. })),
+            "{rejected:?}"
+        );
         let missing = fixture
             .call(
                 &local(),
@@ -182,7 +185,10 @@ async fn only_owners_export_pubsub_nodes() {
         )
         .await
         .map(|it| it.xml);
-    assert!(matches!(rejected, Err(OpsError::Denied { .. })), "{rejected:?}");
+    assert!(
+        matches!(rejected, Err(OpsError::PermissionDenied { .. })),
+        "{rejected:?}"
+    );
     let xml = fixture
         .call(
             &local(),

@@ -7,7 +7,7 @@ use std::sync::{
 
 use ops::{
     Page,
-    accounts::{APPROVAL_DAYS, ListRegistrations, ShowAccount, UnlockAccount},
+    accounts::{APPROVAL_TIMEOUT_DAYS, ListRegistrations, ShowAccount, UnlockAccount},
 };
 use storage::{Clock, Credentials, Lock, NewAccount, NewRegistration, Options, OriginKind, Storage, SystemClock};
 
@@ -36,11 +36,11 @@ async fn unapproved_accounts_and_old_ip_addresses_expire() {
     let host = storage.hosts().add("one.example").await.unwrap();
     let lock = Lock::pending_approval();
     let no_keys = Credentials::default();
-    let days = i64::from(APPROVAL_DAYS);
+    let days = i64::from(APPROVAL_TIMEOUT_DAYS);
     let registration = NewRegistration {
         address: [192, 0, 2, 1].into(),
         invited_by: None,
-        young_until: None,
+        new_until: None,
         quota: None,
         reserved_since: storage::time(0),
     };
@@ -55,7 +55,7 @@ async fn unapproved_accounts_and_old_ip_addresses_expire() {
             lock: is_pending.then_some(&lock),
             source: OriginKind::OpenRegistration,
             registration: Some(&registration),
-            ..NewAccount::open(host, name, &no_keys)
+            ..NewAccount::new(host, name, &no_keys)
         };
         storage.accounts().add(&new).await.unwrap();
     }
@@ -97,7 +97,7 @@ async fn new_account_period_starts_on_approval() {
     let registration = NewRegistration {
         address: [192, 0, 2, 1].into(),
         invited_by: None,
-        young_until: Some(storage::time(1)),
+        new_until: Some(storage::time(1)),
         quota: None,
         reserved_since: storage::time(0),
     };
@@ -105,7 +105,7 @@ async fn new_account_period_starts_on_approval() {
         lock: Some(&lock),
         source: OriginKind::OpenRegistration,
         registration: Some(&registration),
-        ..NewAccount::open(host, "bot", &no_keys)
+        ..NewAccount::new(host, "bot", &no_keys)
     };
     fixture.storage.accounts().add(&new).await.unwrap();
     let bot = "bot@one.example";

@@ -69,7 +69,7 @@ async fn test_and_close_require_owner_and_valid_domain() {
         servers.call(&reader(), test("spam.example")).await.map(drop),
         servers.call(&reader(), close("spam.example")).await.map(drop),
     ] {
-        assert!(matches!(outcome, Err(OpsError::Denied { .. })), "{outcome:?}");
+        assert!(matches!(outcome, Err(OpsError::PermissionDenied { .. })), "{outcome:?}");
     }
     for invalid in ["", "bob@spam.example", "spam.example/x", "two words"] {
         let outcome = servers.call(&local(), close(invalid)).await;

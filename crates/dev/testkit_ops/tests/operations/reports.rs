@@ -50,7 +50,10 @@ async fn host_administrators_see_and_dismiss_only_own_users_reports() {
             },
         )
         .await;
-    assert!(matches!(rejected, Err(OpsError::Denied { .. })), "{rejected:?}");
+    assert!(
+        matches!(rejected, Err(OpsError::PermissionDenied { .. })),
+        "{rejected:?}"
+    );
     let hidden = fixture
         .call(
             &one_example_admin(),

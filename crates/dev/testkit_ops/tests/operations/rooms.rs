@@ -39,14 +39,14 @@ impl LiveRooms {
 
 impl RoomControl for LiveRooms {
     fn domain(&self, host: &str) -> Option<String> {
-        self.0.settings.load().domain_of(host)
+        self.0.settings.load().service_domain(host)
     }
 
     fn request<'a>(&'a self, room: &'a Jid, kind: IqType, payload: Element) -> RoomResponse<'a, Option<Element>> {
         Box::pin(async move {
             self.0
                 .rooms
-                .administer(&self.cx(), room, kind, &payload)
+                .send_admin_request(&self.cx(), room, kind, &payload)
                 .await
                 .map_err(OpsError::from)
         })
@@ -84,7 +84,7 @@ impl RoomControl for LiveRooms {
 
     fn busiest(&self, max: usize) -> RoomFuture<'_, Occupancy> {
         Box::pin(async move {
-            let fullest = self.0.rooms.fullest(&self.cx(), max).await;
+            let fullest = self.0.rooms.largest_rooms(&self.cx(), max).await;
             Occupancy {
                 rooms: fullest.rooms,
                 is_complete: fullest.is_complete,
@@ -256,9 +256,9 @@ async fn room_search_covers_hosts_visible_to_actor() {
     assert_eq!(fixture.listed(&host_admin, text("")).await.unwrap(), OTHER);
     assert_eq!(fixture.listed(&local(), on_host("example.net")).await.unwrap(), OTHER);
     let denied = fixture.listed(&host_admin, on_host("localhost")).await;
-    assert!(matches!(denied, Err(OpsError::Denied { .. })), "{denied:?}");
+    assert!(matches!(denied, Err(OpsError::PermissionDenied { .. })), "{denied:?}");
     let denied = fixture.listed(&with_role(Role::User), text("")).await;
-    assert!(matches!(denied, Err(OpsError::Denied { .. })), "{denied:?}");
+    assert!(matches!(denied, Err(OpsError::PermissionDenied { .. })), "{denied:?}");
 
     let list = |page| ListRooms {
         page,
@@ -475,7 +475,7 @@ async fn occupants_can_be_kicked_and_banned() {
             },
         )
         .await;
-    assert!(matches!(unreadable, Err(OpsError::Field(_))), "{unreadable:?}");
+    assert!(matches!(unreadable, Err(OpsError::InvalidInput(_))), "{unreadable:?}");
     fixture
         .call(
             &local(),
@@ -586,7 +586,7 @@ async fn group_can_have_room_affiliation() {
     let unknown = set("nobody", Affiliation::Admin).await;
     assert!(matches!(unknown, Err(OpsError::NoGroup(_))), "{unknown:?}");
     let banned = set("staff", Affiliation::Outcast).await;
-    assert!(matches!(banned, Err(OpsError::Field(_))), "{banned:?}");
+    assert!(matches!(banned, Err(OpsError::InvalidInput(_))), "{banned:?}");
     set("staff", Affiliation::None).await.unwrap();
     assert!(list().await.is_empty());
 }
@@ -652,7 +652,7 @@ async fn server_owners_can_read_retract_and_delete_room_messages() {
                 },
             )
             .await;
-        assert!(matches!(denied, Err(OpsError::Denied { .. })), "{denied:?}");
+        assert!(matches!(denied, Err(OpsError::PermissionDenied { .. })), "{denied:?}");
     }
     let texts = async || {
         let found = fixture
@@ -856,7 +856,7 @@ async fn only_owners_and_host_administrators_modify_rooms() {
         ];
         for (number, result) in results.iter().enumerate() {
             assert!(
-                matches!(result, Err(OpsError::Denied { .. })),
+                matches!(result, Err(OpsError::PermissionDenied { .. })),
                 "{actor:?} {number}: {result:?}"
             );
         }
@@ -970,7 +970,7 @@ async fn server_owners_can_search_room_visits() {
             },
         )
         .await;
-    assert!(matches!(denied, Err(OpsError::Denied { .. })), "{denied:?}");
+    assert!(matches!(denied, Err(OpsError::PermissionDenied { .. })), "{denied:?}");
     let filter = AuditFilter {
         operation: "room.visits.search".to_owned(),
         ..AuditFilter::default()
@@ -1008,7 +1008,7 @@ async fn visits_outlive_temporary_room() {
     assert_eq!(fixture.call(&local(), find).await.unwrap()[0].jid, PARK);
     let as_room_owner = fixture.call(&administrator(ALICE, Role::User), search(PARK)).await;
     assert!(
-        matches!(as_room_owner, Err(OpsError::Denied { .. })),
+        matches!(as_room_owner, Err(OpsError::PermissionDenied { .. })),
         "{as_room_owner:?}"
     );
     let unknown = fixture.call(&local(), search(OTHER)).await;

@@ -325,7 +325,7 @@ async fn required_second_factor_must_be_set_up_first() {
         .await
         .unwrap()
         .unwrap();
-    assert!(login.is_factor_required && !login.has_second_factor);
+    assert!(login.is_second_factor_required && !login.has_second_factor);
     fixture.enroll(&actor).await;
     assert!(
         fixture
@@ -355,7 +355,7 @@ async fn only_owners_remove_second_factor_of_others() {
             },
         )
         .await;
-    assert!(matches!(denied, Err(OpsError::Denied { .. })), "{denied:?}");
+    assert!(matches!(denied, Err(OpsError::PermissionDenied { .. })), "{denied:?}");
     fixture
         .call(
             &owner,
@@ -451,7 +451,7 @@ async fn logging_out_everywhere_revokes_only_own_logins() {
     let (foreign, _) = fixture.log_in("b").await;
     let logins = fixture.subsystem::<Logins>().list(&one).await.unwrap();
     assert_eq!(
-        (logins.len(), logins.iter().filter(|login| login.is_this).count()),
+        (logins.len(), logins.iter().filter(|login| login.is_current).count()),
         (2, 1)
     );
     fixture

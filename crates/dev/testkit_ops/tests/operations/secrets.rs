@@ -4,7 +4,7 @@ use std::sync::Arc;
 use testkit_ops::MemoryKeyStore;
 
 use base::settings::{Check, Kind, Value};
-use cluster::secrets::{KeyStore, Sealing, SecretKey};
+use cluster::secrets::{KeyStore, SecretCipher, SecretKey};
 use i18n::StaticText;
 use ops::{
     OpsError, Page,
@@ -14,7 +14,7 @@ use ops::{
         UndoPropertyChange, UnsetProperty, ValueScope,
     },
 };
-use storage::{Audit, HeartbeatState, NodeRegistration, NodeStatus, Scope};
+use storage::{HeartbeatState, NodeRegistration, NodeStatus, Redaction, Scope};
 
 use crate::{Fixture, fixture, local};
 
@@ -124,7 +124,7 @@ async fn secret_property_takes_effect_but_is_never_shown() {
     assert!(matches!(rejected, Err(OpsError::NoProperty { .. })), "{rejected:?}");
     // Simulate a form submitted with the redaction placeholder unchanged.
     let rejected = fixture
-        .call(&local(), SetProperty::new("ldap.password", Audit::MASK))
+        .call(&local(), SetProperty::new("ldap.password", Redaction::MASK))
         .await;
     assert!(
         matches!(rejected, Err(OpsError::Placeholder("ldap.password"))),
@@ -133,7 +133,7 @@ async fn secret_property_takes_effect_but_is_never_shown() {
 
     let all = visible_text(&fixture).await;
     assert!(!all.contains("sesame"), "{all}");
-    assert!(all.contains("hearth") && all.contains(Audit::MASK), "{all}");
+    assert!(all.contains("hearth") && all.contains(Redaction::MASK), "{all}");
     let last = fixture
         .call(
             &local(),
@@ -182,7 +182,7 @@ async fn encrypted_property_stays_secret_until_unset() {
             },
         )
         .await;
-    assert!(matches!(rejected, Err(OpsError::NothingToSeal(_))), "{rejected:?}");
+    assert!(matches!(rejected, Err(OpsError::NothingToEncrypt(_))), "{rejected:?}");
     fixture
         .call(&local(), SetProperty::new("ldap.user", SECRET))
         .await
@@ -206,7 +206,7 @@ async fn encrypted_property_stays_secret_until_unset() {
         )
         .await
         .unwrap();
-    assert_eq!((info.is_secret, info.value), (true, text(Audit::MASK)));
+    assert_eq!((info.is_secret, info.value), (true, text(Redaction::MASK)));
     let stored = fixture.storage.properties();
     assert!(!format!("{:?}", stored.list().await.unwrap()).contains("sesame"));
     assert!(!format!("{:?}", stored.history(None, None, 100).await.unwrap()).contains("sesame"));
@@ -300,7 +300,7 @@ async fn undecryptable_values_are_reported_and_replaced_by_defaults() {
         );
         assert_eq!((info.value, info.source), (text(""), PropertySource::Default));
         let rejected = fixture.call(&local(), SetProperty::new("ldap.password", "x")).await;
-        assert!(matches!(rejected, Err(OpsError::Sealed(_))), "{rejected:?}");
+        assert!(matches!(rejected, Err(OpsError::Encryption(_))), "{rejected:?}");
         // The administrator copies the correct key to the node.
         other.store(&key).unwrap();
         assert_eq!(effective_value(&fixture, "ldap.password").await, text(SECRET));
@@ -313,7 +313,7 @@ async fn undecryptable_values_are_reported_and_replaced_by_defaults() {
         name,
         value: Some(value),
         is_sealed: true,
-        audit: Audit::Masked,
+        redaction: Redaction::Redacted,
     };
     let tampered = format!("{}AAAA", &sealed[..sealed.len() - 4]);
     let changes = [
@@ -335,10 +335,10 @@ async fn undecryptable_values_are_reported_and_replaced_by_defaults() {
 async fn concurrent_first_use_creates_one_key() {
     let fixture = fixture().await;
     let key_store = MemoryKeyStore::default();
-    let sealing = Sealing::new(fixture.storage.clone(), Arc::new(key_store.clone()));
+    let cipher = SecretCipher::new(fixture.storage.clone(), Arc::new(key_store.clone()));
     let tasks: Vec<_> = (0..8)
-        .map(|_| sealing.clone())
-        .map(|sealing| tokio::spawn(async move { sealing.find_or_create().await.unwrap() }))
+        .map(|_| cipher.clone())
+        .map(|cipher| tokio::spawn(async move { cipher.find_or_create_key().await.unwrap() }))
         .collect();
     for task in tasks {
         let key = task.await.unwrap();
@@ -367,19 +367,19 @@ fn new_server() -> NodeRegistration {
 #[tokio::test]
 async fn lost_key_is_replaced_only_if_no_data_or_node_needs_it() {
     let fixture = fixture().await;
-    let sealing = |key_store: &MemoryKeyStore| Sealing::new(fixture.storage.clone(), Arc::new(key_store.clone()));
-    sealing(&MemoryKeyStore::default()).find_or_create().await.unwrap();
+    let cipher = |key_store: &MemoryKeyStore| SecretCipher::new(fixture.storage.clone(), Arc::new(key_store.clone()));
+    cipher(&MemoryKeyStore::default()).find_or_create_key().await.unwrap();
     let next = MemoryKeyStore::default();
-    let missing = sealing(&next).find_or_create().await;
+    let missing = cipher(&next).find_or_create_key().await;
     assert!(
         matches!(missing, Err(cluster::secrets::SealError::Key(_))),
         "the key must not be replaced implicitly, since another node may have it"
     );
     let registry = fixture.storage.cluster();
     let running = registry.register(&new_server()).await.unwrap();
-    assert!(sealing(&next).replace_unused_key().await.unwrap().is_none());
+    assert!(cipher(&next).replace_unused_key().await.unwrap().is_none());
     registry.leave(running).await.unwrap();
-    let replaced = sealing(&next).replace_unused_key().await.unwrap();
+    let replaced = cipher(&next).replace_unused_key().await.unwrap();
     assert!(replaced.is_some() && replaced == next.load().unwrap());
 
     let fixture = node_with(&fixture, &next);
@@ -388,7 +388,7 @@ async fn lost_key_is_replaced_only_if_no_data_or_node_needs_it() {
         .await
         .unwrap();
     let third = MemoryKeyStore::default();
-    assert!(sealing(&third).replace_unused_key().await.unwrap().is_none());
+    assert!(cipher(&third).replace_unused_key().await.unwrap().is_none());
     assert!(third.load().unwrap().is_none());
     assert_eq!(effective_value(&fixture, "ldap.password").await, text(SECRET));
 }

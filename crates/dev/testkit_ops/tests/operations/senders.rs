@@ -30,7 +30,7 @@ async fn domain_that_keeps_hitting_limits_raises_warning_until_blocked() {
     };
     let expected = ["a.example keeps hitting limits", "b.example keeps hitting limits"];
     assert_eq!(warnings().await, expected);
-    router.blocklist().set_configured(vec!["a.example".to_owned()]);
+    router.blocklist().set_configured_domains(vec!["a.example".to_owned()]);
     assert_eq!(warnings().await, expected[1..]);
 
     let list = fixture.call(&reader(), ListSenders {}).await.unwrap();
@@ -75,7 +75,7 @@ fn lock_and_purge() -> LockAccount {
 async fn offline_count_for_juliet(harness: &Harness) -> usize {
     let juliet = harness.account("juliet@localhost").await;
     let log = harness.router.storage().log();
-    log.undelivered(juliet.id.into(), None, 9).await.unwrap().len()
+    log.undelivered_messages(juliet.id.into(), None, 9).await.unwrap().len()
 }
 
 #[tokio::test]
@@ -91,7 +91,10 @@ async fn purging_lock_removes_pending_stanzas_that_plain_lock_keeps() {
         let other_host_admin = administrator("chief@example.net", Role::Host("example.net".to_owned()));
         for actor in [reader(), other_host_admin] {
             let rejected = fixture.call(&actor, lock_and_purge()).await;
-            assert!(matches!(rejected, Err(OpsError::Denied { .. })), "{rejected:?}");
+            assert!(
+                matches!(rejected, Err(OpsError::PermissionDenied { .. })),
+                "{rejected:?}"
+            );
         }
         let own = fixture.call(&administrator(EVE, Role::Owner), lock_and_purge()).await;
         assert!(matches!(own, Err(OpsError::Rejected(_))), "{own:?}");
@@ -139,8 +142,8 @@ async fn deleted_spammers_messages_can_be_removed() {
 async fn slow_removal_continues_in_background() {
     let harness = flooded().await;
     let eve = jid(EVE);
-    let mut removed = antispam::Removed::default();
-    let removal = Antispam::of(&harness.router)
+    let mut removed = antispam::RemovalCounts::default();
+    let removal = Antispam::from_router(&harness.router)
         .blocklist
         .remove_sent_by(&eve, &mut removed, Duration::ZERO);
     assert!(!removal.await.unwrap());

@@ -87,7 +87,7 @@ async fn token_expires_and_cannot_create_longer_lived_token() {
         (info.owner.as_str(), info.current_role()),
         ("a@one.example", Some(Role::Owner))
     );
-    let actor = fixture.token_actor(&token, FROM).await.unwrap();
+    let actor = fixture.authenticate_token(&token, FROM).await.unwrap();
     assert_eq!(actor.to_string(), "token short of a@one.example");
     assert_eq!((actor.role(), actor.address()), (&Role::Owner, Some(FROM)));
     for (expires_at, is_allowed) in [
@@ -104,16 +104,16 @@ async fn token_expires_and_cannot_create_longer_lived_token() {
             if is_allowed {
                 created.is_ok()
             } else {
-                matches!(created, Err(OpsError::TokenOutlives))
+                matches!(created, Err(OpsError::TokenOutlivesParent))
             },
             "{expires_at:?}"
         );
     }
     clock.0.store(NOW + 10 * SECOND - 1, Ordering::Relaxed);
-    assert!(fixture.token_actor(&token, FROM).await.is_ok());
+    assert!(fixture.authenticate_token(&token, FROM).await.is_ok());
     clock.0.store(NOW + 10 * SECOND, Ordering::Relaxed);
     assert!(matches!(
-        fixture.token_actor(&token, FROM).await,
+        fixture.authenticate_token(&token, FROM).await,
         Err(TokenError::Invalid)
     ));
     assert!(
@@ -171,7 +171,7 @@ async fn expiring_token_cannot_grant_access_that_outlives_it() {
     ];
     for (index, rejected) in rejected.iter().enumerate() {
         assert!(
-            matches!(rejected, Some(OpsError::TokenExpires)),
+            matches!(rejected, Some(OpsError::ExpiringToken)),
             "{index}: {rejected:?}"
         );
     }
@@ -208,15 +208,15 @@ async fn owners_create_tokens_only_for_themselves() {
         let actor = administrator("b@one.example", role);
         assert!(matches!(
             fixture.call(&actor, token_request("x", None)).await,
-            Err(OpsError::Denied { .. })
+            Err(OpsError::PermissionDenied { .. })
         ));
         assert!(matches!(
             fixture.call(&actor, RevokeToken { name: "x".to_owned() }).await,
-            Err(OpsError::Denied { .. })
+            Err(OpsError::PermissionDenied { .. })
         ));
     }
     let other = fixture.call(&owner(), token_request("x", Some("b@one.example"))).await;
-    assert!(matches!(other, Err(OpsError::Denied { .. })));
+    assert!(matches!(other, Err(OpsError::PermissionDenied { .. })));
     assert!(matches!(
         fixture.call(&local(), token_request("x", None)).await,
         Err(OpsError::TokenWithoutOwner)
@@ -226,7 +226,10 @@ async fn owners_create_tokens_only_for_themselves() {
         .call(&local(), token_request("x", Some("b@one.example")))
         .await
         .unwrap();
-    assert_eq!(fixture.token_actor(&token, FROM).await.unwrap().role(), &Role::ReadOnly);
+    assert_eq!(
+        fixture.authenticate_token(&token, FROM).await.unwrap().role(),
+        &Role::ReadOnly
+    );
     let again = fixture.call(&owner(), token_request("x", None)).await;
     assert!(matches!(again, Err(OpsError::TokenExists(_))));
     fixture
@@ -234,7 +237,7 @@ async fn owners_create_tokens_only_for_themselves() {
         .await
         .unwrap();
     assert!(matches!(
-        fixture.token_actor(&token, FROM).await,
+        fixture.authenticate_token(&token, FROM).await,
         Err(TokenError::Invalid)
     ));
 }
@@ -246,7 +249,7 @@ async fn twenty_wrong_tokens_block_further_guesses_from_ip_for_one_hour() {
     let wrong = |number: u32| format!("hearth_{number:0>43}");
     // An API client that keeps retrying one stale token counts as a single failure.
     for _ in 0..100 {
-        let old = fixture.token_actor(&wrong(0), FROM).await;
+        let old = fixture.authenticate_token(&wrong(0), FROM).await;
         assert!(matches!(old, Err(TokenError::Invalid)), "{old:?}");
     }
     let others = (1..17).map(wrong);
@@ -255,22 +258,25 @@ async fn twenty_wrong_tokens_block_further_guesses_from_ip_for_one_hour() {
         .into_iter()
         .chain(others)
     {
-        let guessed = fixture.token_actor(&guess, FROM).await;
+        let guessed = fixture.authenticate_token(&guess, FROM).await;
         assert!(matches!(guessed, Err(TokenError::Invalid)), "{guess}: {guessed:?}");
     }
-    let guessed = fixture.token_actor(&wrong(17), FROM).await;
+    let guessed = fixture.authenticate_token(&wrong(17), FROM).await;
     assert!(matches!(guessed, Err(TokenError::TooManyAttempts)), "{guessed:?}");
     assert!(
-        fixture.token_actor(&token, FROM).await.is_ok(),
+        fixture.authenticate_token(&token, FROM).await.is_ok(),
         "a valid token should still work"
     );
     let elsewhere = "192.0.2.8".parse().unwrap();
     assert!(matches!(
-        fixture.token_actor("x", elsewhere).await,
+        fixture.authenticate_token("x", elsewhere).await,
         Err(TokenError::Invalid)
     ));
     clock.0.store(NOW + 3_601 * SECOND, Ordering::Relaxed);
-    assert!(matches!(fixture.token_actor("x", FROM).await, Err(TokenError::Invalid)));
+    assert!(matches!(
+        fixture.authenticate_token("x", FROM).await,
+        Err(TokenError::Invalid)
+    ));
 }
 
 #[tokio::test]
@@ -282,7 +288,7 @@ async fn link_expires_with_token_and_cannot_be_created_after_revocation() {
         ..token_request("short", None)
     };
     let token = fixture.call(&owner(), request).await.unwrap().token;
-    let actor = fixture.token_actor(&token, FROM).await.unwrap();
+    let actor = fixture.authenticate_token(&token, FROM).await.unwrap();
     let invitation = CreateInvitation {
         host: "one.example".to_owned(),
         ..CreateInvitation::default()

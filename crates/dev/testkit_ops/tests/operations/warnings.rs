@@ -10,8 +10,8 @@ use ops::{
     Actor, OpsError, Role, Services,
     cluster::LocalClusterState,
     server::{
-        Certificate, DismissWarning, Finding, HealthWarnings, ReadWarnings, RerunChecks, RestoreWarning, Server,
-        ServerLive, ShowServer, ThisNode,
+        Certificate, DismissWarning, Finding, HealthWarnings, LocalNodeHandle, ReadWarnings, RerunChecks,
+        RestoreWarning, Server, ServerControl, ShowServer,
     },
 };
 use storage::{Credentials, HeartbeatState, NodeStatus};
@@ -32,7 +32,7 @@ struct FakeServer {
     checks: AtomicUsize,
 }
 
-impl ServerLive for FakeServer {
+impl ServerControl for FakeServer {
     fn info(&self) -> Server {
         Server {
             version: String::new(),
@@ -51,7 +51,7 @@ impl ServerLive for FakeServer {
         self.health.lock().unwrap().clone()
     }
 
-    fn check_again(&self) {
+    fn rerun_checks(&self) {
         self.checks.fetch_add(1, Ordering::Relaxed);
     }
 
@@ -78,7 +78,7 @@ impl FakeServer {
 }
 
 fn services_with(fixture: &ClusterFixture, live: &Arc<FakeServer>) -> Services {
-    let server = ThisNode::new(fixture.storage.clone(), Arc::clone(live) as _, Arc::default());
+    let server = LocalNodeHandle::new(fixture.storage.clone(), Arc::clone(live) as _, Arc::default());
     Services {
         server,
         ..Services::clone(fixture)
@@ -182,7 +182,10 @@ async fn read_only_token_cannot_dismiss_warnings() {
         services.call(&reader, DismissWarning { warning: id.clone() }).await,
         services.call(&reader, RestoreWarning { warning: id.clone() }).await,
     ] {
-        assert!(matches!(rejected, Err(OpsError::Denied { .. })), "{rejected:?}");
+        assert!(
+            matches!(rejected, Err(OpsError::PermissionDenied { .. })),
+            "{rejected:?}"
+        );
     }
     assert_eq!(visible_warnings(&services, &olga).await.len(), 1);
     services
@@ -261,7 +264,7 @@ async fn host_administrator_cannot_access_warnings() {
     let (id, _) = visible_warnings(&services, &local()).await.remove(0);
     assert!(matches!(
         services.call(&one_example_admin(), ReadWarnings).await,
-        Err(OpsError::Denied { .. })
+        Err(OpsError::PermissionDenied { .. })
     ));
     for rejected in [
         services
@@ -272,7 +275,10 @@ async fn host_administrator_cannot_access_warnings() {
             .await,
         services.call(&one_example_admin(), RerunChecks {}).await,
     ] {
-        assert!(matches!(rejected, Err(OpsError::Denied { .. })), "{rejected:?}");
+        assert!(
+            matches!(rejected, Err(OpsError::PermissionDenied { .. })),
+            "{rejected:?}"
+        );
     }
     assert_eq!(live.checks.load(Ordering::Relaxed), 0);
     services.call(&local(), RerunChecks {}).await.unwrap();

@@ -245,7 +245,7 @@ async fn accounts_with_and_without_other_data_are_imported_in_order() {
     for (name, elements) in [("nurse", 0), ("romeo", 1), ("juliet", 0)] {
         let id = fixture.storage.accounts().find(host, name).await.unwrap().unwrap().id;
         let (contacts, _) = fixture.storage.roster().load(id).await.unwrap();
-        let private = fixture.storage.private().all(id).await.unwrap();
+        let private = fixture.storage.private_xml().all(id).await.unwrap();
         assert_eq!((contacts.len(), private.len()), (1, elements), "{name}");
     }
 }

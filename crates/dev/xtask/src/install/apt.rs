@@ -22,7 +22,7 @@ pub(crate) enum Consent {
 ///
 /// Each entry in `needed` pairs an executable name or absolute file path with the package that provides it.
 pub(crate) fn apt(needed: &[(&str, &str)], consent: Consent) -> Result<()> {
-    apt_packages(&missing_packages(needed), consent)
+    install_packages(&missing_packages(needed), consent)
 }
 
 /// Returns the packages whose executable or file is missing.
@@ -31,7 +31,7 @@ pub(super) fn missing_packages<'a>(needed: &[(&str, &'a str)]) -> Vec<&'a str> {
     missing.map(|(_, package)| *package).collect()
 }
 
-pub(super) fn apt_packages(packages: &[&str], consent: Consent) -> Result<()> {
+pub(super) fn install_packages(packages: &[&str], consent: Consent) -> Result<()> {
     if packages.is_empty() {
         return Ok(());
     }
@@ -68,17 +68,17 @@ fn confirm(names: &str) -> Result<()> {
 /// Returns whether `program` exists on `PATH` or in `/usr/sbin`, which holds daemons but is only on root's `PATH`. An
 /// absolute path is checked directly.
 fn is_installed(program: &str) -> bool {
-    command::on_path(program).is_some() || Path::new("/usr/sbin").join(program).exists()
+    command::find_on_path(program).is_some() || Path::new("/usr/sbin").join(program).exists()
 }
 
 /// Builds a root shell command, or returns `None` if apt or sudo is needed but missing. sudo may prompt for a password
 /// only on a terminal.
 fn root_shell() -> Option<Command> {
-    command::on_path("apt-get")?;
+    command::find_on_path("apt-get")?;
     if command::output(Command::new("id").arg("-u")).ok()?.trim() == "0" {
         return Some(Command::new("sh"));
     }
-    let mut sudo = Command::new(command::on_path("sudo")?);
+    let mut sudo = Command::new(command::find_on_path("sudo")?);
     if !std::io::stdin().is_terminal() {
         sudo.arg("-n");
     }

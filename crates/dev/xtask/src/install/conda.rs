@@ -21,7 +21,7 @@ pub(crate) fn conda(target: &Path, needed: &[(&str, &str)]) -> Result<PathBuf> {
     let environment = target.join("tools/conda").join(name);
     let packages: Vec<&str> = needed.iter().map(|(_, package)| *package).collect();
     install_once(&environment, &packages, || {
-        let micromamba = command::on_path("micromamba");
+        let micromamba = command::find_on_path("micromamba");
         let micromamba = micromamba.context("micromamba not found; install it and add it to PATH")?;
         // micromamba rejects an existing directory that is not an environment.
         std::fs::remove_dir(&environment)?;

@@ -32,7 +32,7 @@ const PACKAGES: &[&str] = &[
 pub(super) fn install(target: &Path) -> Result<()> {
     let clients = target.join("tools/clients");
     install_once(&clients, PACKAGES, || {
-        let node = Node::on_host()
+        let node = Node::find_system()
             .filter(Node::is_new_enough)
             .map_or_else(|| Node::download(target), Ok)?;
         let mut install = node.npm()?;
@@ -61,7 +61,7 @@ pub(crate) struct Node {
 impl Node {
     /// Returns the system Node.js regardless of its version, or installs one under `target` if there is none.
     pub(crate) fn provide(target: &Path) -> Result<Self> {
-        Self::on_host().map_or_else(|| Self::download(target), Ok)
+        Self::find_system().map_or_else(|| Self::download(target), Ok)
     }
 
     pub(crate) fn command(&self) -> Command {
@@ -77,8 +77,8 @@ impl Node {
         Ok(npm)
     }
 
-    fn on_host() -> Option<Self> {
-        let bin = command::on_path("node")?.parent()?.to_owned();
+    fn find_system() -> Option<Self> {
+        let bin = command::find_on_path("node")?.parent()?.to_owned();
         bin.join("npm").exists().then_some(Self { bin })
     }
 
@@ -88,7 +88,7 @@ impl Node {
     }
 
     fn download(target: &Path) -> Result<Self> {
-        if command::on_path("micromamba").is_some() {
+        if command::find_on_path("micromamba").is_some() {
             match conda(target, &[("node", CONDA_NODE)]) {
                 Ok(bin) => return Ok(Self { bin }),
                 Err(error) => println!("warning: {error:#}"),

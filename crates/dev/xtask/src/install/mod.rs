@@ -32,7 +32,7 @@ const INSTALLED_LIST: &str = "installed.txt";
 
 /// Installs the extra dependencies of `cargo xtask test --full`: system packages, large Python packages and Java
 /// libraries.
-pub(crate) fn full_tier(target: &Path, consent: Consent) -> Result<()> {
+pub(crate) fn install_full_tier(target: &Path, consent: Consent) -> Result<()> {
     system::install(consent)?;
     python::install_full_tier(target)?;
     java::install(&target.join("tools/java"))

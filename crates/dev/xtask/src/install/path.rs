@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-const WRAPPERS: &str = "tools/bin";
+const WRAPPER_DIR: &str = "tools/bin";
 
 /// Returns the `PATH` for tests and the local cluster, with the wrappers ahead of the system directories.
 pub(crate) fn search_path(target: &Path) -> Result<OsString> {
-    let directories = std::iter::once(target.join(WRAPPERS)).chain(host_directories(target));
+    let directories = std::iter::once(target.join(WRAPPER_DIR)).chain(host_directories(target));
     Ok(std::env::join_paths(directories)?)
 }
 
@@ -30,7 +30,7 @@ pub(super) fn find_all(target: &Path, name: &str) -> impl Iterator<Item = PathBu
 
 fn host_directories(target: &Path) -> Vec<PathBuf> {
     let mut directories = testenv::programs::host_directories();
-    directories.retain(|directory| *directory != target.join(WRAPPERS));
+    directories.retain(|directory| *directory != target.join(WRAPPER_DIR));
     directories
 }
 
@@ -80,9 +80,9 @@ esac
 
     /// Makes `name` resolve to the program on [`search_path`], removing a stale wrapper if none is needed.
     pub(super) fn expose(&self, target: &Path, name: &str) -> Result<()> {
-        let file = target.join(WRAPPERS).join(name);
+        let file = target.join(WRAPPER_DIR).join(name);
         if !self.setup.is_empty() || find(target, name).as_ref() != Some(&self.program) {
-            fs::create_dir_all(target.join(WRAPPERS))?;
+            fs::create_dir_all(target.join(WRAPPER_DIR))?;
             return self.write(&file);
         }
         if file.exists() {

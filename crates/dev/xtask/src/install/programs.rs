@@ -9,10 +9,10 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 use super::path::{Wrapper, entries, find, find_all};
-use super::unpack::Unpacked;
+use super::unpack::UnpackedPackages;
 use crate::command;
 
-const POSTGRES: &[&str] = &["postgres", "initdb", "pg_isready", "psql", "pg_dump", "pg_basebackup"];
+const POSTGRES_BINARIES: &[&str] = &["postgres", "initdb", "pg_isready", "psql", "pg_dump", "pg_basebackup"];
 /// Parent directory and name prefix of the per-version directories used by the PGDG RPMs and Homebrew.
 const POSTGRES_LOCATIONS: &[(&str, &str)] = &[
     ("/usr", "pgsql-"),
@@ -42,12 +42,12 @@ const CHROMIUM_PACKAGES: &[&str] = &[
 
 pub(super) fn postgres(target: &Path) -> Result<()> {
     if let Some(directory) = host_postgres(target) {
-        return POSTGRES
+        return POSTGRES_BINARIES
             .iter()
             .try_for_each(|name| Wrapper::new(directory.join(name)).expose(target, name));
     }
 
-    let unpacked = Unpacked::install(target, "postgresql", &["postgresql"])?;
+    let unpacked = UnpackedPackages::install(target, "postgresql", &["postgresql"])?;
     ensure!(
         Path::new("/usr/share/zoneinfo/UTC").exists(),
         "PostgreSQL requires the system time zone database; install tzdata"
@@ -61,7 +61,7 @@ pub(super) fn postgres(target: &Path) -> Result<()> {
         fs::remove_file(jit)?;
     }
 
-    for name in POSTGRES {
+    for name in POSTGRES_BINARIES {
         let mut program = directory.join("bin").join(name);
         if !program.exists() {
             // apt skipped the client package because this version is already installed.
@@ -86,7 +86,7 @@ fn host_postgres(target: &Path) -> Option<PathBuf> {
     on_path
         .chain(configured)
         .chain(packaged)
-        .find(|directory| POSTGRES.iter().all(|name| directory.join(name).is_file()))
+        .find(|directory| POSTGRES_BINARIES.iter().all(|name| directory.join(name).is_file()))
 }
 
 /// Returns the directory with the highest version number after `prefix`.
@@ -104,7 +104,7 @@ pub(super) fn mariadb(target: &Path) -> Result<()> {
     }
 
     let packages = ["mariadb-server-core", "mariadb-client-core", "mariadb-client"];
-    let unpacked = Unpacked::install(target, "mariadb", &packages)?;
+    let unpacked = UnpackedPackages::install(target, "mariadb", &packages)?;
     // The server derives its plugin, message and character set directories from this one.
     let basedir = format!("--basedir={}", unpacked.root.join("usr").display());
     unpacked
@@ -136,7 +136,7 @@ pub(super) fn chromium(target: &Path) -> Result<()> {
         return Wrapper::new(driver).expose(target, "chromedriver");
     }
 
-    let unpacked = Unpacked::install(target, "chromium", CHROMIUM_PACKAGES)?;
+    let unpacked = UnpackedPackages::install(target, "chromium", CHROMIUM_PACKAGES)?;
     fs::write(unpacked.root.join("fonts.conf"), include_str!("fonts.conf"))?;
     // Bypass Debian's launcher script in `usr/bin`, which hardcodes absolute paths.
     unpacked
@@ -159,7 +159,7 @@ pub(super) fn utility(target: &Path, name: &str, package: &str) -> Result<()> {
     if expose_from_host(target, &[name])? {
         return Ok(());
     }
-    let unpacked = Unpacked::install(target, name, &[package])?;
+    let unpacked = UnpackedPackages::install(target, name, &[package])?;
     unpacked.wrapper(format!("usr/bin/{name}"))?.expose(target, name)
 }
 

@@ -7,19 +7,19 @@ use anyhow::{Context, Result};
 
 use super::install_once;
 use super::path::{Wrapper, entries, find};
-use super::unpack::Unpacked;
+use super::unpack::UnpackedPackages;
 use crate::command;
 
 const ENVIRONMENT: &str = "tools/python";
 /// Packages for the default test tier (`cargo xtask test`).
-const DEFAULT_TIER: &[&str] = &["openfire-restapi==1.0.0", "slixmpp==1.17.0", "standardwebhooks==1.4.2"];
+const DEFAULT_TIER_PACKAGES: &[&str] = &["openfire-restapi==1.0.0", "slixmpp==1.17.0", "standardwebhooks==1.4.2"];
 /// Additional packages for the full test tier (`cargo xtask test --full`).
-const FULL_TIER: &[&str] = &["aioice==0.15.1", "aiortc==1.17.2", "slidge==0.4.2"];
+const FULL_TIER_PACKAGES: &[&str] = &["aioice==0.15.1", "aiortc==1.17.2", "slidge==0.4.2"];
 
 /// Installs the default tier's client libraries, and provides `python3` if the system lacks it.
 pub(super) fn install(target: &Path) -> Result<()> {
     let environment = target.join(ENVIRONMENT);
-    install_environment(target, &environment, DEFAULT_TIER)?;
+    install_environment(target, &environment, DEFAULT_TIER_PACKAGES)?;
     let python = find(target, "python3").unwrap_or_else(|| environment.join("bin/python"));
     Wrapper::new(python).expose(target, "python3")
 }
@@ -28,8 +28,8 @@ pub(super) fn install(target: &Path) -> Result<()> {
 pub(super) fn install_full_tier(target: &Path) -> Result<()> {
     install(target)?;
     let environment = target.join(ENVIRONMENT);
-    install_once(&environment.join("full-tier"), FULL_TIER, || {
-        pip_install(&environment, &[DEFAULT_TIER, FULL_TIER].concat())
+    install_once(&environment.join("full-tier"), FULL_TIER_PACKAGES, || {
+        pip_install(&environment, &[DEFAULT_TIER_PACKAGES, FULL_TIER_PACKAGES].concat())
     })
 }
 
@@ -58,7 +58,7 @@ fn create_from_debian(target: &Path, environment: &Path) -> Result<()> {
     if let Some(host) = find(target, "python3") {
         command::output(Command::new(host).args(venv).arg(environment))?;
     } else {
-        let unpacked = Unpacked::install(target, "python", &["python3"])?;
+        let unpacked = UnpackedPackages::install(target, "python", &["python3"])?;
         let base = unpacked.root.join("python3");
         unpacked.wrapper("usr/bin/python3")?.write(&base)?;
         command::output(Command::new(base).args(venv).arg(environment))?;
@@ -67,7 +67,7 @@ fn create_from_debian(target: &Path, environment: &Path) -> Result<()> {
     }
 
     // Debian's ensurepip is not relocatable, but pip can run directly from its wheel.
-    let unpacked = Unpacked::install(target, "pip", &["python3-pip-whl"])?;
+    let unpacked = UnpackedPackages::install(target, "pip", &["python3-pip-whl"])?;
     let wheel = entries(&unpacked.root.join("usr/share/python-wheels"))
         .pop()
         .context("python3-pip-whl contains no wheel")?;

@@ -8,7 +8,7 @@ use super::apt::{self, Consent};
 use super::python;
 
 /// Required executables and paths, each with the package that provides it.
-const NEEDED: &[(&str, &str)] = &[
+const REQUIRED_PACKAGES: &[(&str, &str)] = &[
     ("/usr/lib/galera/libgalera_smm.so", "galera-4"),
     ("/usr/lib/python3/dist-packages/aioxmpp", "python3-aioxmpp"),
     ("/usr/lib/python3/dist-packages/slixmpp", "python3-slixmpp"),
@@ -47,14 +47,14 @@ const NEEDED: &[(&str, &str)] = &[
 
 /// Installs whichever required packages are missing.
 pub(super) fn install(consent: Consent) -> Result<()> {
-    let mut missing = apt::missing_packages(NEEDED);
+    let mut missing = apt::missing_packages(REQUIRED_PACKAGES);
     if !has_postgresql() {
         missing.push("postgresql");
     }
     if !python::has_venv() {
         missing.push("python3-venv");
     }
-    apt::apt_packages(&missing, consent)
+    apt::install_packages(&missing, consent)
 }
 
 /// Looks for PostgreSQL in Debian's per-version directories, which are not on `PATH`.

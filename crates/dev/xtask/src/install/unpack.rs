@@ -28,15 +28,15 @@ const EXCLUDED_PREFIXES: &[&str] = &[
 ];
 
 /// A directory tree containing unpacked packages and their missing dependencies.
-pub(super) struct Unpacked {
+pub(super) struct UnpackedPackages {
     pub(super) root: PathBuf,
 }
 
-impl Unpacked {
+impl UnpackedPackages {
     /// Unpacks the packages in `target/tools/debian/NAME`, unless they are already there.
     pub(super) fn install(target: &Path, name: &str, packages: &[&str]) -> Result<Self> {
         ensure!(
-            command::on_path("apt-get").is_some(),
+            command::find_on_path("apt-get").is_some(),
             "{name} is missing or incomplete, and can only be downloaded on apt-based systems"
         );
         let root = target.join("tools/debian").join(name);

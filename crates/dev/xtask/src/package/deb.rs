@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use super::{Stage, copy, create_empty};
+use super::{Stage, copy, create_empty_dir};
 use crate::command::{self, cargo};
 use crate::install;
 
@@ -28,7 +28,7 @@ mv zsh/site-functions zsh/vendor-completions
 /// Builds the package and returns its path.
 pub(super) fn build(stage: &Stage) -> Result<PathBuf> {
     let directory = stage.target.join("packaging/deb");
-    create_empty(&directory)?;
+    create_empty_dir(&directory)?;
     copy(&command::root().join("docker/debian/."), &directory)?;
     copy(&stage.directory, &directory.join("usr"))?;
     command::output(Command::new("sh").args(["-ec", APPLY_POLICY]).current_dir(&directory))?;

@@ -9,11 +9,11 @@ use std::process::Command;
 use anyhow::{Context, Result};
 
 use super::stage::Stage;
-use super::{copy, create_empty};
+use super::{copy, create_empty_dir};
 use crate::command;
 
 /// Staged paths to include in the image. Man pages and shell completions are omitted.
-const STAGED: &[&str] = &["bin/hearth", "share/hearth", "share/doc/hearth"];
+const STAGED_PATHS: &[&str] = &["bin/hearth", "share/hearth", "share/doc/hearth"];
 /// Public root CAs. We avoid the machine's own bundle, which may also contain private CAs.
 const ROOT_CERTIFICATES: &str = "/usr/share/ca-certificates/mozilla";
 /// Paths and contents of the image's system files. The UID must match the Dockerfile and the Helm chart.
@@ -29,7 +29,7 @@ const STATIC_FILES: &[(&str, &str)] = &[
 /// Builds the image and exports it as an archive for `docker load` or `podman load`.
 pub(super) fn build(stage: &Stage) -> Result<PathBuf> {
     let work = stage.target.join("packaging/image");
-    create_empty(&work)?;
+    create_empty_dir(&work)?;
     collect_files(stage, &work.join("files"))?;
     let buildah = || {
         let mut buildah = Command::new("buildah");
@@ -59,7 +59,7 @@ pub(super) fn build(stage: &Stage) -> Result<PathBuf> {
 pub(super) fn collect_files(stage: &Stage, directory: &Path) -> Result<()> {
     let root = directory.join("system");
     fs::create_dir_all(directory.join("data"))?;
-    for path in STAGED {
+    for path in STAGED_PATHS {
         copy(&stage.directory.join(path), &root.join("usr").join(path))?;
     }
     let libraries = command::output(Command::new("ldd").arg(stage.binary()))?;

@@ -17,7 +17,7 @@ use crate::command::{self, cargo};
 use crate::install;
 
 const PREFACE: &str = include_str!("../../../../../docker/licenses/preface.txt");
-const JAVASCRIPT: &str = include_str!("../../../../../docker/licenses/javascript.txt");
+const JAVASCRIPT_PACKAGE_LIST: &str = include_str!("../../../../../docker/licenses/javascript.txt");
 /// Debian's copy of the license for libomemo.js, which Converse.js bundles without the license text.
 const GPL: &str = "/usr/share/common-licenses/GPL-3";
 
@@ -38,8 +38,8 @@ pub(super) fn render(target: &Path, manual: &Path) -> Result<String> {
     files.extend(fonts.map(|file| ("fonts used in the manual".to_owned(), file)));
     for component in crates()?.into_iter().chain(npm_packages(target)?) {
         writeln!(list, "{}: {}", component.name, component.license)?;
-        let own = license_files(&component.directory)?.into_iter();
-        files.extend(own.map(|file| (component.name.clone(), file)));
+        let component_files = license_files(&component.directory)?.into_iter();
+        files.extend(component_files.map(|file| (component.name.clone(), file)));
     }
     let mut users_by_text: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for (name, file) in files {
@@ -80,7 +80,7 @@ fn crates() -> Result<Vec<Component>> {
 
 /// Returns the packages listed in `javascript.txt`, downloading them on first use.
 fn npm_packages(target: &Path) -> Result<Vec<Component>> {
-    let packages: Vec<&str> = javascript().collect();
+    let packages: Vec<&str> = javascript_packages().collect();
     let directory = target.join("tools/licenses");
     let unpacked = |package: &str| directory.join(package.replace('/', "-"));
     install::install_once(&directory, &packages, || {
@@ -105,8 +105,8 @@ fn npm_packages(target: &Path) -> Result<Vec<Component>> {
     packages.iter().map(read).collect()
 }
 
-fn javascript() -> impl Iterator<Item = &'static str> {
-    let lines = JAVASCRIPT.lines();
+fn javascript_packages() -> impl Iterator<Item = &'static str> {
+    let lines = JAVASCRIPT_PACKAGE_LIST.lines();
     lines.filter(|line| !line.is_empty() && !line.starts_with('#'))
 }
 
@@ -153,7 +153,7 @@ fn is_license_file(lowercase_name: &str) -> bool {
 mod tests {
     #[test]
     fn package_list_matches_bundled_web_client() {
-        let listed = super::javascript().next().expect("package list is empty");
+        let listed = super::javascript_packages().next().expect("package list is empty");
         let bundled = include_str!("../../../../../web/converse.js.txt");
         assert!(
             bundled.contains(&format!("\n{listed} ")),

@@ -78,7 +78,7 @@ pub(crate) fn package(options: &Options) -> Result<bool> {
     if options.suites.is_empty() || options.suites.iter().any(|suite| suite.needs_artifacts) {
         install::apt(PACKAGING_TOOLS, options.consent)?;
         let stage = Stage::build(&target, binary.as_deref())?;
-        pack(&stage)?;
+        build_artifacts(&stage)?;
         binary = Some(stage.binary());
     }
     if options.suites.is_empty() {
@@ -88,8 +88,8 @@ pub(crate) fn package(options: &Options) -> Result<bool> {
 }
 
 /// Builds all artifacts and writes their checksums to `SHA256SUMS`.
-fn pack(stage: &Stage) -> Result<()> {
-    create_empty(&stage.output)?;
+fn build_artifacts(stage: &Stage) -> Result<()> {
+    create_empty_dir(&stage.output)?;
     let mut checksums = Command::new("sha256sum");
     for build in ARTIFACT_BUILDERS {
         let file = build(stage)?;
@@ -101,7 +101,7 @@ fn pack(stage: &Stage) -> Result<()> {
 }
 
 /// Creates an empty directory, deleting any existing contents.
-fn create_empty(directory: &Path) -> Result<()> {
+fn create_empty_dir(directory: &Path) -> Result<()> {
     if directory.exists() {
         fs::remove_dir_all(directory).with_context(|| format!("failed to remove {}", directory.display()))?;
     }

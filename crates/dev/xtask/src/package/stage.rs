@@ -6,12 +6,12 @@ use std::process::Command;
 
 use anyhow::{Result, bail, ensure};
 
-use super::{copy, create_empty, licenses};
+use super::{copy, create_empty_dir, licenses};
 use crate::command::{self, cargo};
 use crate::{manual, web_client};
 
 /// The `strip` options that Debian's tools use.
-const STRIP: [&str; 2] = ["--remove-section=.comment", "--remove-section=.note"];
+const STRIP_ARGS: [&str; 2] = ["--remove-section=.comment", "--remove-section=.note"];
 /// Shell completion locations, as `(shell, directory under share, file name)`.
 const COMPLETIONS: [(&str, &str, &str); 3] = [
     ("bash", "bash-completion/completions", "hearth"),
@@ -54,7 +54,7 @@ impl Stage {
             target: target.to_owned(),
             output: target.join("package"),
         };
-        create_empty(&stage.directory)?;
+        create_empty_dir(&stage.directory)?;
         stage.add_web_client_and_docs()?;
         match binary {
             Some(binary) => stage.add_binary(binary)?,
@@ -86,8 +86,8 @@ impl Stage {
             copy(&example, &documents.join("examples").join(name))?;
         }
         let mut rustc = Command::new("rustc");
-        let rust = command::output(rustc.args(["--print", "sysroot"]).current_dir(command::root()))?;
-        let library = Path::new(rust.trim_end()).join("share/doc/rust/COPYRIGHT-library.html");
+        let sysroot = command::output(rustc.args(["--print", "sysroot"]).current_dir(command::root()))?;
+        let library = Path::new(sysroot.trim_end()).join("share/doc/rust/COPYRIGHT-library.html");
         copy(&library, &documents.join("rust-library-licenses.html"))?;
         let licenses = licenses::render(&self.target, &manual)?;
         Ok(fs::write(documents.join("third-party-licenses.txt"), licenses)?)
@@ -96,7 +96,7 @@ impl Stage {
     /// Adds the stripped binary, along with the man pages and shell completions it generates.
     fn add_binary(&self, binary: &Path) -> Result<()> {
         copy(binary, &self.binary())?;
-        command::output(Command::new("strip").args(STRIP).arg(self.binary()))?;
+        command::output(Command::new("strip").args(STRIP_ARGS).arg(self.binary()))?;
         let pages = self.directory.join("share/man/man1");
         command::output(Command::new(self.binary()).arg("man-pages").arg(pages))?;
         for (shell, directory, name) in COMPLETIONS {

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use super::{Stage, copy, create_empty};
+use super::{Stage, copy, create_empty_dir};
 use crate::command;
 
 /// Builds the tarball and returns its path.
@@ -15,7 +15,7 @@ pub(super) fn build(stage: &Stage) -> Result<PathBuf> {
     let parent = stage.target.join("packaging/tarball");
     let directory = parent.join(&name);
     let debian = command::root().join("docker/debian");
-    create_empty(&parent)?;
+    create_empty_dir(&parent)?;
     copy(&stage.directory, &directory)?;
     copy(&debian.join("hearth.toml"), &directory.join("share/hearth/hearth.toml"))?;
     let unit = fs::read_to_string(debian.join("hearth.service"))?.replace("/usr/bin/", "/usr/local/bin/");

@@ -81,12 +81,12 @@ pub(crate) fn test(options: &Options) -> Result<bool> {
     }
     runner.run(phases::MAIN, &mut summary)?;
     if options.filters.is_empty() {
-        summary.expect(phases::CORE_TESTS);
+        summary.require_tests(phases::CORE_TESTS);
     }
     if options.tier == Tier::Full {
         match use_newer_databases(&mut runner) {
             Ok(()) => runner.run(phases::NEWER_DATABASES, &mut summary)?,
-            Err(error) => summary.skip(format!("all tests on MySQL 8.4 and PostgreSQL 18: {error:#}")),
+            Err(error) => summary.skip_phases(format!("all tests on MySQL 8.4 and PostgreSQL 18: {error:#}")),
         }
     }
     runner.finish(summary)

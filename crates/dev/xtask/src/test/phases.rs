@@ -38,10 +38,10 @@ const ON_MYSQL: &[(&str, &str)] = &[("HEARTH_STORY_DATABASE", "mysql")];
 
 /// The phases of `cargo xtask test`, ordered for fastest feedback.
 pub(super) const MAIN: &[Phase] = &[
-    Phase::new("cargo test", concat!("not ", e2e!())).with(&[(testenv::HERMETIC_VARIABLE, "1")]),
+    Phase::new("cargo test", concat!("not ", e2e!())).with_env(&[(testenv::HERMETIC_VARIABLE, "1")]),
     Phase::new("databases and simulation", concat!("not ", e2e!())).only_ignored(),
-    Phase::new("stories on PostgreSQL", STORIES).with(ON_POSTGRES),
-    Phase::new("stories on MariaDB", STORIES).with(ON_MYSQL),
+    Phase::new("stories on PostgreSQL", STORIES).with_env(ON_POSTGRES),
+    Phase::new("stories on MariaDB", STORIES).with_env(ON_MYSQL),
     Phase::new(
         "end to end",
         concat!(e2e!(), " - binary_id(tests::cluster) - ", other_clusters!()),
@@ -53,8 +53,8 @@ pub(super) const MAIN: &[Phase] = &[
 /// Phases that `cargo xtask test --full` repeats on MySQL 8.4 and PostgreSQL 18.
 pub(super) const NEWER_DATABASES: &[Phase] = &[
     Phase::new("MySQL 8.4, PostgreSQL 18", "package(testkit)").only_ignored(),
-    Phase::new("stories on PostgreSQL 18", STORIES).with(ON_POSTGRES),
-    Phase::new("stories on MySQL 8.4", STORIES).with(ON_MYSQL),
+    Phase::new("stories on PostgreSQL 18", STORIES).with_env(ON_POSTGRES),
+    Phase::new("stories on MySQL 8.4", STORIES).with_env(ON_MYSQL),
     Phase::new(
         "faults on MySQL 8.4 and PostgreSQL 18",
         "binary_id(tests::cluster) & test(/^(pause|paused_writer|database_setup)::/)",
@@ -94,7 +94,7 @@ impl Phase {
         }
     }
 
-    const fn with(self, environment: &'static [(&'static str, &'static str)]) -> Self {
+    const fn with_env(self, environment: &'static [(&'static str, &'static str)]) -> Self {
         Self { environment, ..self }
     }
 }

@@ -5,7 +5,7 @@ use std::{fmt, fs, path::Path};
 use anyhow::{Context, Result};
 
 /// Number of slowest tests to list in the summary.
-const SLOWEST: usize = 10;
+const SLOWEST_TEST_COUNT: usize = 10;
 /// Number of lines from each failure message to repeat in the summary.
 const FAILURE_LINES: usize = 8;
 
@@ -112,7 +112,7 @@ impl Report {
     pub(super) fn slowest(&self) -> String {
         let mut tests: Vec<&Test> = self.tests.iter().collect();
         tests.sort_by(|one, other| other.seconds.total_cmp(&one.seconds));
-        let lines = tests.iter().take(SLOWEST);
+        let lines = tests.iter().take(SLOWEST_TEST_COUNT);
         lines
             .map(|test| format!("{:8.1} s  {}\n", test.seconds, test.name))
             .collect()

@@ -23,8 +23,8 @@ const TESTS_PER_CORE: usize = 2;
 /// Keeps the total connection count within the shared database servers' limits.
 const MAX_PARALLEL_TESTS: usize = 24;
 
-const BINARIES: &str = "binaries.json";
-const METADATA: &str = "metadata.json";
+const BINARIES_FILE: &str = "binaries.json";
+const METADATA_FILE: &str = "metadata.json";
 
 /// Runs test phases once the tests are built and their prerequisites are installed.
 pub(super) struct Runner {
@@ -55,7 +55,7 @@ impl Runner {
                 !filters.is_empty() || command::output(Command::new("id").arg("-u"))?.trim() == "0",
                 "this tier creates network namespaces; run it as root, preferably in a virtual machine"
             );
-            install::full_tier(&target, consent)?;
+            install::install_full_tier(&target, consent)?;
         }
 
         // Keep the path short, because tests create Unix sockets in it.
@@ -121,10 +121,10 @@ impl Runner {
         list.args(["nextest", "list", "--list-type=binaries-only", "--message-format=json"])
             .args(self.targets());
         list.current_dir(command::root()).envs(self.environment.iter().cloned());
-        fs::write(self.scratch.path().join(BINARIES), command::output(&mut list)?)?;
+        fs::write(self.scratch.path().join(BINARIES_FILE), command::output(&mut list)?)?;
 
         let metadata = command::output(&mut cargo(["metadata", "--format-version=1"]))?;
-        Ok(fs::write(self.scratch.path().join(METADATA), metadata)?)
+        Ok(fs::write(self.scratch.path().join(METADATA_FILE), metadata)?)
     }
 
     fn cargo_test(&self) -> Command {
@@ -189,8 +189,10 @@ impl Runner {
         nextest.args(["nextest", "run", "--no-tests", "pass"]);
         nextest
             .arg("--binaries-metadata")
-            .arg(self.scratch.path().join(BINARIES));
-        nextest.arg("--cargo-metadata").arg(self.scratch.path().join(METADATA));
+            .arg(self.scratch.path().join(BINARIES_FILE));
+        nextest
+            .arg("--cargo-metadata")
+            .arg(self.scratch.path().join(METADATA_FILE));
         nextest.args(["--profile", self.profile(phase), "--run-ignored", phase.ignored]);
         nextest
             .arg("-E")
@@ -258,10 +260,10 @@ fn filterset(filters: &[&str], crates: &[Crate]) -> String {
     }
     let terms = filters.iter().map(|filter| {
         // nextest rejects `package` and `binary` predicates that match nothing.
-        let is_crate = crates.iter().any(|known| known.name.contains(filter));
+        let is_crate = crates.iter().any(|member| member.name.contains(filter));
         let is_binary = crates
             .iter()
-            .flat_map(|known| &known.targets)
+            .flat_map(|member| &member.targets)
             .any(|target| target.contains(filter));
         let package = is_crate.then(|| format!(" | package(~{filter})"));
         let binary = is_binary.then(|| format!(" | binary(~{filter})"));

@@ -16,7 +16,7 @@ const MIXED_VERSION_TESTS: &str = "binary_id(tests::upgrade) & test(/^mixed_vers
 const MIXED_VERSION_FILTER: &str = "mixed_versions";
 
 /// Environment variables that scale the tests up, unless the user has already set them.
-const LONG_SIZES: &[(&str, &str)] = &[
+const SCALE_ENV: &[(&str, &str)] = &[
     ("HEARTH_CLUSTER_AWAY_SECS", "120"),
     ("HEARTH_CLUSTER_BINDS", "1000"),
     ("HEARTH_CLUSTER_FAILOVERS", "10"),
@@ -42,7 +42,7 @@ pub(crate) fn soak(earlier: Option<&str>, options: &Options) -> Result<bool> {
     let target = Metadata::read(&[])?.target_directory;
     let earlier_binary = earlier.map(|commit| earlier::build(commit, &target)).transpose()?;
     let mut runner = Runner::prepare(Tier::Soak, options.consent, &options.filters)?;
-    for (name, value) in LONG_SIZES {
+    for (name, value) in SCALE_ENV {
         if std::env::var_os(name).is_none() {
             runner.set_env(name, value);
         }

@@ -10,24 +10,24 @@ use super::report::Report;
 use crate::install;
 
 /// Maximum number of skipped tests to list per prerequisite. The JUnit report contains all of them.
-const LISTED_SKIPS: usize = 20;
+const MAX_LISTED_SKIPS: usize = 20;
 
 #[derive(Default)]
 pub(super) struct Summary {
-    preparation: Duration,
-    testing: Duration,
+    preparation_time: Duration,
+    test_time: Duration,
     report: Report,
-    phases: Vec<String>,
+    phase_lines: Vec<String>,
     skipped_tests: Vec<(Prerequisite, String)>,
     skipped_phases: Vec<String>,
     problems: Vec<String>,
 }
 
 impl Summary {
-    /// Creates an empty summary. `preparation` is the time spent installing and building.
-    pub(super) fn new(preparation: Duration) -> Self {
+    /// Creates an empty summary. `preparation_time` is the time spent installing and building.
+    pub(super) fn new(preparation_time: Duration) -> Self {
         Self {
-            preparation,
+            preparation_time,
             ..Self::default()
         }
     }
@@ -36,9 +36,9 @@ impl Summary {
         if !succeeded {
             self.problems.push(format!("phase \"{phase}\" failed"));
         }
-        self.phases
+        self.phase_lines
             .push(format!("{:6} s  {phase}: {report}", duration.as_secs()));
-        self.testing += duration;
+        self.test_time += duration;
         self.report.add(report);
     }
 
@@ -47,12 +47,12 @@ impl Summary {
     }
 
     /// Records that whole phases were skipped.
-    pub(super) fn skip(&mut self, explanation: String) {
+    pub(super) fn skip_phases(&mut self, explanation: String) {
         self.skipped_phases.push(explanation);
     }
 
     /// Fails the run unless these tests were part of it.
-    pub(super) fn expect(&mut self, tests: &[&str]) {
+    pub(super) fn require_tests(&mut self, tests: &[&str]) {
         let missing = tests.iter().filter(|test| !self.report.contains(test));
         self.problems
             .extend(missing.map(|test| format!("the core test {test} did not run")));
@@ -68,7 +68,7 @@ impl Summary {
         );
         // Repeat the failures, because CI logs are read from the end.
         print!("{}", self.report.failures());
-        println!("{}", self.phases.join("\n"));
+        println!("{}", self.phase_lines.join("\n"));
         self.print_skips();
 
         let problems = self.problems(is_ci);
@@ -79,8 +79,8 @@ impl Summary {
             "\n{}: {}; {} s, after {} s of setup and build",
             if problems.is_empty() { "ok" } else { "FAILED" },
             self.report,
-            self.testing.as_secs(),
-            self.preparation.as_secs()
+            self.test_time.as_secs(),
+            self.preparation_time.as_secs()
         );
         Ok(problems.is_empty())
     }
@@ -96,11 +96,11 @@ impl Summary {
                 continue;
             }
             println!("\nskipped {} tests that need {prerequisite}:", tests.len());
-            for (_, test) in tests.iter().take(LISTED_SKIPS) {
+            for (_, test) in tests.iter().take(MAX_LISTED_SKIPS) {
                 println!("    {test}");
             }
-            if tests.len() > LISTED_SKIPS {
-                println!("    and {} more", tests.len() - LISTED_SKIPS);
+            if tests.len() > MAX_LISTED_SKIPS {
+                println!("    and {} more", tests.len() - MAX_LISTED_SKIPS);
             }
             println!("to install: {}", install::hint(prerequisite));
         }
@@ -140,7 +140,7 @@ mod tests {
     fn skips_fail_only_in_ci() {
         let skips: [fn(&mut Summary); 2] = [
             |summary| summary.skip_test(Prerequisite::Browser, "console wizard".to_owned()),
-            |summary| summary.skip("MySQL".to_owned()),
+            |summary| summary.skip_phases("MySQL".to_owned()),
         ];
         for skip in skips {
             let mut summary = after_one_phase(true);
@@ -164,7 +164,7 @@ mod tests {
     #[test]
     fn missing_core_test_fails_run() {
         let mut summary = after_one_phase(true);
-        summary.expect(&["tests::kill renamed"]);
+        summary.require_tests(&["tests::kill renamed"]);
         assert_eq!(
             summary.problems(false),
             ["the core test tests::kill renamed did not run"]

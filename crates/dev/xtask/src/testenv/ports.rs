@@ -22,7 +22,7 @@ const BLOCK_SIZE: u16 = 32;
 /// # Errors
 ///
 /// Fails if every block is taken.
-pub fn free() -> Result<u16> {
+pub fn reserve() -> Result<u16> {
     static RESERVATIONS: Mutex<Reservations> = Mutex::new(Reservations::new());
     RESERVATIONS.lock().unwrap_or_else(PoisonError::into_inner).take()
 }

@@ -32,7 +32,7 @@ struct XepEntry {
 }
 
 /// A generated file's current and expected contents.
-struct Generated {
+struct GeneratedFile {
     path: &'static str,
     current: String,
     expected: String,
@@ -64,7 +64,7 @@ pub(crate) fn violations() -> Result<Vec<String>> {
 }
 
 /// Renders both files in memory, and returns them along with any errors in the declarations.
-fn generate() -> Result<(Vec<Generated>, Vec<String>)> {
+fn generate() -> Result<(Vec<GeneratedFile>, Vec<String>)> {
     // The files do not exist before the first run.
     let read = |path: &str| std::fs::read_to_string(command::root().join(path)).unwrap_or_default();
     let doap = read(DOAP);
@@ -72,14 +72,14 @@ fn generate() -> Result<(Vec<Generated>, Vec<String>)> {
     for (file, source) in sources::rust_files("crates/*/src/*.rs")? {
         declared.extend(declarations(&source).map(|(number, version)| (number, version.to_owned(), file.clone())));
     }
-    let (entries, errors) = list(&declared, &render::releases(&doap));
+    let (entries, errors) = build_entries(&declared, &render::parse_releases(&doap));
     let files = vec![
-        Generated {
+        GeneratedFile {
             path: PAGE,
             expected: render::page(&entries),
             current: read(PAGE),
         },
-        Generated {
+        GeneratedFile {
             path: DOAP,
             expected: render::doap(&entries),
             current: doap,
@@ -93,10 +93,10 @@ fn declarations(source: &str) -> impl Iterator<Item = (u16, &str)> {
     const START: &str = "Xep(";
     let code = source.lines().filter(|line| !line.trim_start().starts_with("//"));
     let occurrences = code.flat_map(|line| line.match_indices(START).map(move |(at, _)| &line[at + START.len()..]));
-    occurrences.filter_map(declaration)
+    occurrences.filter_map(parse_declaration)
 }
 
-fn declaration(arguments: &str) -> Option<(u16, &str)> {
+fn parse_declaration(arguments: &str) -> Option<(u16, &str)> {
     let (number, rest) = arguments.split_once(", \"")?;
     let (version, _) = rest.split_once("\")")?;
     Some((number.parse().ok()?, version))
@@ -106,7 +106,7 @@ fn declaration(arguments: &str) -> Option<(u16, &str)> {
 ///
 /// `declared` holds `(number, version, source file)` tuples. `releases` maps each previously listed XEP to the first
 /// Hearth release that supported it. All other XEPs are attributed to the current release.
-fn list(declared: &[(u16, String, String)], releases: &BTreeMap<u16, String>) -> (Vec<XepEntry>, Vec<String>) {
+fn build_entries(declared: &[(u16, String, String)], releases: &BTreeMap<u16, String>) -> (Vec<XepEntry>, Vec<String>) {
     let mut versions: BTreeMap<u16, Option<String>> = CLIENT_ONLY.iter().map(|number| (*number, None)).collect();
     let mut errors = Vec::new();
     for (number, version, file) in declared {
@@ -119,13 +119,13 @@ fn list(declared: &[(u16, String, String)], releases: &BTreeMap<u16, String>) ->
     }
     let mut entries = Vec::new();
     for (number, version) in versions {
-        let Some(&(_, name)) = NAMES.iter().find(|(known, _)| *known == number) else {
+        let Some(&(_, name)) = NAMES.iter().find(|(candidate, _)| *candidate == number) else {
             errors.push(format!(
                 "crates/dev/xtask/src/xeps/names.rs: XEP-{number:04} has no name"
             ));
             continue;
         };
-        let note = NOTES.iter().find(|(known, _, _)| *known == number);
+        let note = NOTES.iter().find(|(candidate, _, _)| *candidate == number);
         let (status, note) = match note {
             Some((_, status, note)) => (*status, *note),
             None if version.is_none() => (Status::Complete, "No server support required."),
@@ -166,7 +166,7 @@ mod tests {
     #[test]
     fn keeps_known_releases_and_assigns_current_to_new_xeps() {
         let releases = BTreeMap::from([(30, "0.0.1".to_owned())]);
-        let (entries, errors) = list(&declared(&[(199, "2.0.1"), (30, "2.5.0")]), &releases);
+        let (entries, errors) = build_entries(&declared(&[(199, "2.0.1"), (30, "2.5.0")]), &releases);
         assert!(errors.is_empty(), "{errors:?}");
         let entry = |number| entries.iter().find(|xep| xep.number == number);
         assert_eq!(entry(30).map(|xep| xep.since.as_str()), Some("0.0.1"));
@@ -184,9 +184,9 @@ mod tests {
 
     #[test]
     fn reports_missing_names_and_conflicting_versions() {
-        let (_, errors) = list(&declared(&[(30, "2.5.0"), (30, "2.4"), (9999, "1")]), &BTreeMap::new());
+        let (_, errors) = build_entries(&declared(&[(30, "2.5.0"), (30, "2.4"), (9999, "1")]), &BTreeMap::new());
         assert_eq!(errors.len(), 2, "{errors:?}");
-        let (_, errors) = list(&declared(&[(30, "2.5.0"), (30, "2.5.0")]), &BTreeMap::new());
+        let (_, errors) = build_entries(&declared(&[(30, "2.5.0"), (30, "2.5.0")]), &BTreeMap::new());
         assert!(errors.is_empty(), "{errors:?}");
     }
 

@@ -56,12 +56,12 @@ pub(super) fn doap(entries: &[XepEntry]) -> String {
         doap += &format!("    <implements rdf:resource=\"https://www.rfc-editor.org/info/rfc{rfc}\"/>\n");
     }
     for xep in entries {
-        doap += &implements(xep);
+        doap += &implements_element(xep);
     }
     doap + DOAP_FOOTER
 }
 
-fn implements(xep: &XepEntry) -> String {
+fn implements_element(xep: &XepEntry) -> String {
     let status = match xep.status {
         Status::Complete => "complete",
         Status::Partial => "partial",
@@ -82,7 +82,7 @@ fn implements(xep: &XepEntry) -> String {
 }
 
 /// Extracts each XEP's first supporting release from an existing DOAP file.
-pub(super) fn releases(doap: &str) -> BTreeMap<u16, String> {
+pub(super) fn parse_releases(doap: &str) -> BTreeMap<u16, String> {
     let parse = |xep: &str| {
         let number = xep.get(..4)?.parse().ok()?;
         let (_, since) = xep.split_once(SINCE_TAG)?;
@@ -115,7 +115,7 @@ mod tests {
             ..ping()
         };
         let expected = BTreeMap::from([(199, "0.1.0".to_owned()), (357, "0.2.0".to_owned())]);
-        assert_eq!(releases(&doap(&[ping(), later])), expected);
-        assert!(releases("").is_empty());
+        assert_eq!(parse_releases(&doap(&[ping(), later])), expected);
+        assert!(parse_releases("").is_empty());
     }
 }

@@ -16,7 +16,7 @@ use router::{Context, Flow, Router, Service};
 use serde::{Deserialize, Serialize};
 use storage::StorageError;
 
-use super::{Hits, Removed, Rules};
+use super::{HitCounts, RemovalCounts, Rules};
 use crate::{Antispam, ServerBlocklist};
 
 /// Service name for inter-node messages.
@@ -24,15 +24,15 @@ const NAME: &str = "blocklist";
 /// How long to wait for a peer to apply a change.
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often hit counts are flushed to the database.
-const HITS_INTERVAL: Duration = Duration::from_secs(10);
+const HIT_FLUSH_INTERVAL: Duration = Duration::from_secs(10);
 /// Delay before retrying a failed reload.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The rules that were last applied to this node's sessions and rooms, and how much they removed.
 #[derive(Default)]
-pub(super) struct Applied {
+pub(super) struct LastRefresh {
     rules: Arc<Rules>,
-    removed: Removed,
+    removed: RemovalCounts,
 }
 
 impl ServerBlocklist {
@@ -53,7 +53,7 @@ impl ServerBlocklist {
     /// # Errors
     /// Fails if the database is unavailable.
     pub async fn refresh(&self, router: &Arc<Router>) -> Result<(), StorageError> {
-        let mut applied = self.applied.lock().await;
+        let mut applied = self.last_refresh.lock().await;
         let stored = self.rules.load().stored.clone();
         let version = self.storage.blocklist().version().await?;
         if version != stored.version {
@@ -63,10 +63,10 @@ impl ServerBlocklist {
         let rules = self.rules.load_full();
         if !Arc::ptr_eq(&rules, &applied.rules) {
             let removed = match rules.is_empty() {
-                true => Removed::default(),
-                false => self.remove_live(router, &applied.rules).await,
+                true => RemovalCounts::default(),
+                false => self.evict_newly_blocked(router, &applied.rules).await,
             };
-            *applied = Applied { rules, removed };
+            *applied = LastRefresh { rules, removed };
         }
         Ok(())
     }
@@ -82,7 +82,7 @@ impl ServerBlocklist {
         &self,
         router: &Arc<Router>,
         version: Option<i64>,
-    ) -> Result<(Removed, bool), StorageError> {
+    ) -> Result<(RemovalCounts, bool), StorageError> {
         let version = version.unwrap_or(i64::MAX);
         let peer_calls = self.forwarder.call_others(&Apply { version }, NODE_TIMEOUT);
         let (local, responses) = tokio::join!(self.apply_locally(router, version), peer_calls);
@@ -101,16 +101,16 @@ impl ServerBlocklist {
     }
 
     /// Applies blocklist changes and periodically flushes hit counts until storage is closed.
-    pub async fn follow(&self, router: &Arc<Router>) {
+    pub async fn watch_changes(&self, router: &Arc<Router>) {
         let mut changes = self.storage.cluster().changes();
-        let mut ticks = tokio::time::interval(HITS_INTERVAL);
+        let mut ticks = tokio::time::interval(HIT_FLUSH_INTERVAL);
         loop {
             tokio::select! {
                 _ = ticks.tick() => self.flush_hits().await,
                 versions = changes.changed() => {
                     let Some(versions) = versions else { return };
                     if versions.blocklist != self.rules.load().stored.version {
-                        self.apply(router).await;
+                        self.refresh_with_retry(router).await;
                     }
                 }
             }
@@ -118,7 +118,7 @@ impl ServerBlocklist {
     }
 
     /// Like [`Self::refresh`], but retries until the database is available.
-    pub async fn apply(&self, router: &Arc<Router>) {
+    pub async fn refresh_with_retry(&self, router: &Arc<Router>) {
         while let Err(error) = self.refresh(router).await {
             if matches!(error, StorageError::Closed) {
                 return;
@@ -130,20 +130,20 @@ impl ServerBlocklist {
 
     /// Refreshes this node and returns the removal counts for the change that produced `version`. The counts are kept
     /// from the last refresh, because this node may already have noticed the change in the database and applied it.
-    async fn apply_locally(&self, router: &Arc<Router>, version: i64) -> Result<Removed, StorageError> {
+    async fn apply_locally(&self, router: &Arc<Router>, version: i64) -> Result<RemovalCounts, StorageError> {
         self.refresh(router).await?;
         self.flush_hits().await;
-        let mut applied = self.applied.lock().await;
-        let is_for_change = applied.rules.stored.version >= version;
-        Ok(if is_for_change {
+        let mut applied = self.last_refresh.lock().await;
+        let includes_change = applied.rules.stored.version >= version;
+        Ok(if includes_change {
             mem::take(&mut applied.removed)
         } else {
-            Removed::default()
+            RemovalCounts::default()
         })
     }
 
     async fn flush_hits(&self) {
-        let Hits { entries, lists } = mem::take(&mut *self.hits.lock());
+        let HitCounts { entries, lists } = mem::take(&mut *self.hits.lock());
         if entries.is_empty() && lists.is_empty() {
             return;
         }
@@ -169,7 +169,7 @@ base::rpc::requests! {
 pub(crate) fn register_rpc(router: &Arc<Router>) {
     let handlers = router.services().rpc();
     handlers.register_weak(router, |router, _, Apply { version }| async move {
-        let blocklist = &Antispam::of(&router).blocklist;
+        let blocklist = &Antispam::from_router(&router).blocklist;
         let removed = blocklist.apply_locally(&router, version).await.ok();
         removed.map(|removed| (removed.occupants, removed.presences))
     });
@@ -178,9 +178,9 @@ pub(crate) fn register_rpc(router: &Arc<Router>) {
 /// Warns a peer that a sender's stored messages are about to be deleted, so that the peer does not mistake them for
 /// lost messages.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Removing;
+pub(super) struct RemovalNotice;
 
-base::rpc::message!(NAME, Removing);
+base::rpc::message!(NAME, RemovalNotice);
 
 /// Receives messages from peers. This service has no domain of its own.
 pub(crate) struct BlocklistService;
@@ -197,6 +197,6 @@ impl Service for BlocklistService {
 
     /// Handles a peer's announcement that it is removing a sender's stored messages.
     async fn node_message(&self, cx: &Context, _node: u64, _message: Bytes) {
-        Antispam::of(cx.router()).blocklist.record_block();
+        Antispam::from_router(cx.router()).blocklist.record_block();
     }
 }

@@ -33,7 +33,7 @@ use router::{
 use storage::{LogId, Storage, StoredMessage};
 
 pub(crate) use changes::{BlocklistService, register_rpc};
-pub use removal::Removed;
+pub use removal::RemovalCounts;
 pub use rules::BlockRule;
 use rules::Rules;
 
@@ -42,7 +42,7 @@ const IN_FLIGHT_WINDOW: Duration = Duration::from_secs(5);
 
 /// How often each rule has matched since the counts were last written to the database.
 #[derive(Default)]
-struct Hits {
+struct HitCounts {
     /// Keyed by the blocked bare JID or domain.
     entries: HashMap<String, u32>,
     /// Keyed by shared list ID.
@@ -62,13 +62,13 @@ pub struct ServerBlocklist {
     /// Fast path for the per-stanza check, since most servers have no rules.
     has_rules: AtomicBool,
     /// The result of the last refresh. The lock also serializes refreshes.
-    applied: tokio::sync::Mutex<changes::Applied>,
-    hits: Mutex<Hits>,
+    last_refresh: tokio::sync::Mutex<changes::LastRefresh>,
+    hits: Mutex<HitCounts>,
     /// Whether the rules have changed since this node last deleted undelivered stanzas from blocked senders.
     needs_cleanup: AtomicBool,
     /// When a sender was last blocked by an administrator, a shared list or a user. Blocking deletes the sender's
     /// undelivered messages, so a message stored before this time may legitimately be missing from the message log.
-    blocked_at: Mutex<Timestamp>,
+    last_blocked_at: Mutex<Timestamp>,
 }
 
 impl ServerBlocklist {
@@ -83,10 +83,10 @@ impl ServerBlocklist {
             tracer: core.tracer.clone(),
             rules: ArcSwap::default(),
             has_rules: AtomicBool::default(),
-            applied: tokio::sync::Mutex::default(),
+            last_refresh: tokio::sync::Mutex::default(),
             hits: Mutex::default(),
             needs_cleanup: AtomicBool::default(),
-            blocked_at: Mutex::default(),
+            last_blocked_at: Mutex::default(),
         }
     }
 
@@ -195,19 +195,19 @@ impl Blocklist for ServerBlocklist {
         self.has_rules() && !is_error_or_unavailable(stanza) && self.rule_for_sender(stanza).is_some()
     }
 
-    fn rejects_row(&self, row: &StoredMessage) -> bool {
+    fn rejects_stored_message(&self, row: &StoredMessage) -> bool {
         self.has_rules() && !row.is_delivered && Stanza::parse(&row.stanza).is_ok_and(|stanza| self.rejects(&stanza))
     }
 
-    fn set_configured(&self, domains: Vec<String>) {
+    fn set_configured_domains(&self, domains: Vec<String>) {
         let configured = Arc::new(domains.into_iter().collect::<HashSet<_>>());
         if configured != self.rules.load().configured {
             self.update_rules(|rules| rules.configured = configured.clone());
         }
     }
 
-    fn may_be_removed(&self, row: LogId) -> bool {
-        row.timestamp() <= *self.blocked_at.lock() + IN_FLIGHT_WINDOW
+    fn may_have_deleted(&self, row: LogId) -> bool {
+        row.timestamp() <= *self.last_blocked_at.lock() + IN_FLIGHT_WINDOW
     }
 }
 
@@ -226,8 +226,10 @@ fn authors(stanza: &Stanza) -> Vec<Jid> {
     let mut authors = inviters(stanza);
     for addresses in stanza.children.iter().filter(|child| child.is_in(ns::ADDRESSES)) {
         let addresses = addresses.to_element();
-        let origins = addresses.elements().filter(|it| it.get("type") == Some("ofrom"));
-        authors.extend(origins.filter_map(|it| it.get("jid")?.parse::<Jid>().ok()));
+        let origins = addresses
+            .elements()
+            .filter(|address| address.get("type") == Some("ofrom"));
+        authors.extend(origins.filter_map(|address| address.get("jid")?.parse::<Jid>().ok()));
     }
     authors
 }

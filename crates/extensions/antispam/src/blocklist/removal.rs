@@ -10,14 +10,14 @@ use std::{
 
 use protocol::{Jid, PresenceType, Stanza};
 use router::{Account, Accounts, Blocklist as _, Router, Session, removed_from_room};
-use storage::{Removal, Storage, StorageError};
+use storage::{PurgeContext, Storage, StorageError};
 
-use super::{Rules, changes::Removing};
+use super::{Rules, changes::RemovalNotice};
 use crate::ServerBlocklist;
 
 /// Counts of the data that was removed when a sender was blocked.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Removed {
+pub struct RemovalCounts {
     /// Undelivered messages, which are also deleted from the archives.
     pub messages: u64,
     /// Messages that were being held for the recipient's review.
@@ -34,19 +34,23 @@ pub struct Removed {
 
 impl ServerBlocklist {
     /// Removes stored messages, contact requests and subscriptions from blocked JIDs across all accounts, adding the
-    /// counts to `removed`. Returns `false` if it did not finish within `limit`.
+    /// counts to `removed`. Returns `false` if it did not finish within `time_limit`.
     ///
     /// # Errors
     /// Fails if the database is unavailable.
-    pub async fn remove_blocked(&self, removed: &mut Removed, limit: Duration) -> Result<bool, StorageError> {
+    pub async fn remove_blocked(
+        &self,
+        removed: &mut RemovalCounts,
+        time_limit: Duration,
+    ) -> Result<bool, StorageError> {
         let is_blocked = |sender: &str| sender.parse().is_ok_and(|sender| self.blocks(&sender));
         let roster_changed = |account: &str| self.accounts.reload_profile(account);
         removed
-            .sweep(&self.storage, removal(&is_blocked, &roster_changed), limit)
+            .sweep(&self.storage, new_removal(&is_blocked, &roster_changed), time_limit)
             .await
     }
 
-    /// Like [`Self::remove_blocked`], but for the bare JID of a locked or deleted local account. If `limit` elapses
+    /// Like [`Self::remove_blocked`], but for the bare JID of a locked or deleted local account. If `time_limit` elapses
     /// first, the cleanup continues in the background for as long as this node is running.
     ///
     /// # Errors
@@ -54,19 +58,19 @@ impl ServerBlocklist {
     pub async fn remove_sent_by(
         &self,
         sender: &Jid,
-        removed: &mut Removed,
-        limit: Duration,
+        removed: &mut RemovalCounts,
+        time_limit: Duration,
     ) -> Result<bool, StorageError> {
         self.announce_removal(self.cluster_state.peers().nodes());
         let is_finished = removed
-            .sweep_sender(&self.storage, Some(self.accounts.as_ref()), sender, limit)
+            .sweep_sender(&self.storage, Some(self.accounts.as_ref()), sender, time_limit)
             .await?;
         if !is_finished {
             let storage = self.storage.clone();
             let accounts = self.accounts.clone();
             let sender = sender.clone();
             tokio::spawn(async move {
-                let mut rest = Removed::default();
+                let mut rest = RemovalCounts::default();
                 let sweep = rest.sweep_sender(&storage, Some(accounts.as_ref()), &sender, Duration::MAX);
                 if let Err(error) = sweep.await {
                     tracing::warn!(target: "router", %error, %sender, "failed to remove pending stanzas sent by account");
@@ -86,21 +90,21 @@ impl ServerBlocklist {
     /// Records that a sender was just blocked, which means that any message stored up to now may get deleted.
     pub(super) fn record_block(&self) {
         let now = self.storage.log().next_id().timestamp();
-        let mut blocked_at = self.blocked_at.lock();
+        let mut blocked_at = self.last_blocked_at.lock();
         *blocked_at = now.max(*blocked_at);
     }
 
     /// Updates this node's in-memory state for JIDs that are blocked now but were not under the `before` rules: removes
     /// them from rooms, and reports them as unavailable to local sessions.
-    pub(super) async fn remove_live(&self, router: &Arc<Router>, before: &Rules) -> Removed {
+    pub(super) async fn evict_newly_blocked(&self, router: &Arc<Router>, before: &Rules) -> RemovalCounts {
         let cx = router.context();
-        let mut removed = Removed::default();
+        let mut removed = RemovalCounts::default();
         for feature in router.features().iter() {
             removed.occupants += feature.blocklist_grown(&cx).await;
         }
         let is_newly_blocked = |jid: &Jid| self.blocks(jid) && !before.blocks(jid.bare_str());
         for session in self.directory.all() {
-            for presence in unavailable_for(&session, is_newly_blocked) {
+            for presence in unavailable_presences(&session, is_newly_blocked) {
                 self.forwarder
                     .send_to_session(&session, presence.to(session.jid.clone()));
                 removed.presences += 1;
@@ -119,15 +123,15 @@ impl ServerBlocklist {
         &self,
         account: &Account,
         is_blocked: &(dyn Fn(&Jid) -> bool + Sync),
-    ) -> Result<Removed, StorageError> {
+    ) -> Result<RemovalCounts, StorageError> {
         let is_blocked = |sender: &str| sender.parse().is_ok_and(|sender| is_blocked(&sender));
         let roster_changed = |account: &str| self.accounts.reload_profile(account);
-        let mut removal = removal(&is_blocked, &roster_changed);
-        let mut removed = Removed::default();
-        self.announce_removal(self.cluster_state.nodes_of(&account.jid));
+        let mut removal = new_removal(&is_blocked, &roster_changed);
+        let mut removed = RemovalCounts::default();
+        self.announce_removal(self.cluster_state.nodes_with_sessions(&account.jid));
         self.storage
             .pending_deliveries()
-            .remove_for(account.id, &mut removal)
+            .remove_for_account(account.id, &mut removal)
             .await?;
         removed.add(&removal);
         Ok(removed)
@@ -141,14 +145,14 @@ impl ServerBlocklist {
         self.record_block();
         for node in nodes {
             // Best effort. At worst, a node that misses the notice closes such a session, and the client reconnects.
-            let _ = self.forwarder.send_to_service(node, &Removing);
+            let _ = self.forwarder.send_to_service(node, &RemovalNotice);
         }
     }
 }
 
-impl Removed {
+impl RemovalCounts {
     /// Removes everything the bare JID `sender` has left pending for any account, adding the counts to `self`. Returns
-    /// `false` if it did not finish within `limit`.
+    /// `false` if it did not finish within `time_limit`.
     ///
     /// `accounts` is `None` when no server is running.
     ///
@@ -159,25 +163,26 @@ impl Removed {
         storage: &Storage,
         accounts: Option<&Accounts>,
         sender: &Jid,
-        limit: Duration,
+        time_limit: Duration,
     ) -> Result<bool, StorageError> {
         let is_sender = |peer: &str| peer.split('/').next() == Some(sender.as_str());
         let roster_changed = |account: &str| accounts.iter().for_each(|accounts| accounts.reload_profile(account));
-        self.sweep(storage, removal(&is_sender, &roster_changed), limit).await
+        self.sweep(storage, new_removal(&is_sender, &roster_changed), time_limit)
+            .await
     }
 
     async fn sweep(
         &mut self,
         storage: &Storage,
-        mut removal: Removal<'_>,
-        limit: Duration,
+        mut removal: PurgeContext<'_>,
+        time_limit: Duration,
     ) -> Result<bool, StorageError> {
-        let outcome = tokio::time::timeout(limit, storage.pending_deliveries().remove_for_all(&mut removal)).await;
+        let outcome = tokio::time::timeout(time_limit, storage.pending_deliveries().remove_for_all(&mut removal)).await;
         self.add(&removal);
         outcome.map_or(Ok(false), |outcome| outcome.map(|()| true))
     }
 
-    fn add(&mut self, removal: &Removal<'_>) {
+    fn add(&mut self, removal: &PurgeContext<'_>) {
         self.messages += removal.messages;
         self.held += removal.held;
         self.requests += removal.requests;
@@ -185,11 +190,11 @@ impl Removed {
     }
 }
 
-fn removal<'a>(
+fn new_removal<'a>(
     is_blocked: &'a (dyn Fn(&str) -> bool + Sync),
     roster_changed: &'a (dyn Fn(&str) + Sync),
-) -> Removal<'a> {
-    Removal {
+) -> PurgeContext<'a> {
+    PurgeContext {
         is_blocked,
         roster_changed,
         messages: 0,
@@ -202,17 +207,18 @@ fn removal<'a>(
 /// Builds unavailable presence on behalf of a session's blocked contacts and rooms.
 ///
 /// The server does not track which of a contact's resources are online, so it sends that presence from the bare JID.
-fn unavailable_for(session: &Session, is_blocked: impl Fn(&Jid) -> bool) -> Vec<Stanza> {
-    let Some(profile) = session.account.loaded() else {
+fn unavailable_presences(session: &Session, is_blocked: impl Fn(&Jid) -> bool) -> Vec<Stanza> {
+    let Some(profile) = session.account.loaded_profile() else {
         return Vec::new();
     };
     let unavailable = |from: Jid| Stanza::presence(PresenceType::Unavailable).from(from);
     let contacts = profile.contacts();
-    let seen = contacts.iter().map(|(jid, _)| jid);
-    let seen = seen.filter(|jid| session.priority().is_some() && contacts.sees(jid.as_str()) && is_blocked(jid));
-    let mut presences: Vec<Stanza> = seen.cloned().map(unavailable).collect();
+    let visible_contacts = contacts.iter().map(|(jid, _)| jid);
+    let visible_contacts = visible_contacts
+        .filter(|jid| session.priority().is_some() && contacts.has_subscription_to(jid.as_str()) && is_blocked(jid));
+    let mut presences: Vec<Stanza> = visible_contacts.cloned().map(unavailable).collect();
     for to in session
-        .directed()
+        .directed_recipients()
         .into_iter()
         .filter(|to| !to.is_bare() && is_blocked(to))
     {

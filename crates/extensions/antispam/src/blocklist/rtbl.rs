@@ -15,7 +15,7 @@ pub fn hash(text: &str) -> JidHash {
 
 /// Parses an item ID into a list entry. Returns `None` unless the ID is a hash, bare JID or domain.
 #[must_use]
-pub fn entry(id: &str) -> Option<JidHash> {
+pub fn parse_entry(id: &str) -> Option<JidHash> {
     let plain = || id.parse::<Jid>().ok().filter(Jid::is_bare);
     from_hex(id).or_else(|| plain().map(|jid| hash(jid.as_str())))
 }
@@ -80,11 +80,11 @@ mod tests {
             ("co.uk".to_owned(), "eve@example.co.uk", false),
         ] {
             let jid: Jid = sender.parse().unwrap();
-            let is_blocked = entries_for(jid.local(), jid.domain()).contains(&entry(&id).unwrap());
+            let is_blocked = entries_for(jid.local(), jid.domain()).contains(&parse_entry(&id).unwrap());
             assert_eq!(is_blocked, expected, "{id} {sender}");
         }
         for id in ["", "two words", "eve@example.org/phone"] {
-            assert_eq!(entry(id), None, "{id}");
+            assert_eq!(parse_entry(id), None, "{id}");
         }
     }
 }

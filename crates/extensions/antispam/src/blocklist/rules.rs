@@ -24,20 +24,20 @@ pub enum BlockRule {
 /// A snapshot of all rules, replaced as a whole on every change.
 #[derive(Default, Clone)]
 pub(super) struct Rules {
-    pub(super) stored: Arc<Stored>,
+    pub(super) stored: Arc<StoredRules>,
     /// Domains that are blocked by the router's `blocked_domains` setting.
     pub(super) configured: Arc<HashSet<String>>,
 }
 
 /// Rules loaded from the database.
 #[derive(Default)]
-pub(super) struct Stored {
+pub(super) struct StoredRules {
     pub(super) version: i64,
     /// Entries added by administrators. The value is `true` for an exemption and `false` for a block.
     entries: HashMap<String, bool>,
     /// Domains with at least one exempt JID, whose servers must still be able to connect.
     domains_with_exemptions: HashSet<String>,
-    shared: Vec<(SharedBlocklist, Arc<HashSet<JidHash>>)>,
+    shared_lists: Vec<(SharedBlocklist, Arc<HashSet<JidHash>>)>,
 }
 
 impl BlockRule {
@@ -50,7 +50,7 @@ impl BlockRule {
 
 impl Rules {
     pub(super) fn is_empty(&self) -> bool {
-        self.stored.entries.is_empty() && self.stored.shared.is_empty() && self.configured.is_empty()
+        self.stored.entries.is_empty() && self.stored.shared_lists.is_empty() && self.configured.is_empty()
     }
 
     /// Finds the rule for a normalized bare JID or domain. The most specific entry wins, and shared lists are consulted
@@ -71,27 +71,27 @@ impl Rules {
     }
 }
 
-impl Stored {
+impl StoredRules {
     /// Loads the rules from the database, reusing unchanged shared lists from `self`.
     pub(super) async fn reload(&self, storage: &Storage, version: i64) -> Result<Self, StorageError> {
         let blocklist = storage.blocklist();
         let entries: HashMap<String, bool> = blocklist.jids().await?.into_iter().collect();
         let exempt = entries.iter().filter(|(_, is_exempt)| **is_exempt);
         let domains_with_exemptions = exempt.map(|(jid, _)| split(jid).1.to_owned()).collect();
-        let mut shared = Vec::new();
+        let mut shared_lists = Vec::new();
         for list in blocklist.shared_lists().await? {
-            let mut known = self.shared.iter();
-            let hashes = match known.find(|(old, _)| (old.id, old.version) == (list.id, list.version)) {
+            let mut cached_lists = self.shared_lists.iter();
+            let hashes = match cached_lists.find(|(old, _)| (old.id, old.version) == (list.id, list.version)) {
                 Some((_, hashes)) => hashes.clone(),
                 None => Arc::new(blocklist.shared_entries(list.id).await?),
             };
-            shared.push((list, hashes));
+            shared_lists.push((list, hashes));
         }
         Ok(Self {
             version,
             entries,
             domains_with_exemptions,
-            shared,
+            shared_lists,
         })
     }
 
@@ -100,19 +100,19 @@ impl Stored {
     }
 
     pub(super) fn lists(&self) -> impl Iterator<Item = &SharedBlocklist> {
-        self.shared.iter().map(|(list, _)| list)
+        self.shared_lists.iter().map(|(list, _)| list)
     }
 
     fn find_shared(&self, bare: &str) -> Option<BlockRule> {
         // A shared list must never block a service that publishes one of the lists. Otherwise, this server could not
         // receive the update that removes the entry again.
         let is_service = |list: &SharedBlocklist| bare == list.service || bare == split(&list.service).1;
-        if self.shared.is_empty() || self.lists().any(is_service) {
+        if self.shared_lists.is_empty() || self.lists().any(is_service) {
             return None;
         }
         let (local, domain) = split(bare);
         let candidates = rtbl::entries_for(local, domain);
-        let mut lists = self.shared.iter();
+        let mut lists = self.shared_lists.iter();
         let found = lists.find(|(_, hashes)| candidates.iter().any(|hash| hashes.contains(hash)));
         found.map(|(list, _)| BlockRule::SharedList(list.id))
     }

@@ -7,18 +7,18 @@ use protocol::Jid;
 use serde::{Deserialize, Serialize};
 
 /// Number of distinct strangers contacted that makes a sender suspicious. No human starts this many chats in an hour.
-const STRANGERS_MIN: u64 = 100;
+const STRANGER_THRESHOLD: u64 = 100;
 /// Threshold for messages and contact requests from a remote domain. Local accounts are exempt, since a bot may
 /// legitimately send this many to one user.
-const MESSAGES_MIN: u64 = 1_000;
+const MESSAGE_THRESHOLD: u64 = 1_000;
 /// Threshold for limit violations by a remote domain.
-const DOMAIN_VIOLATIONS_MIN: u64 = 50;
+const DOMAIN_VIOLATION_THRESHOLD: u64 = 50;
 /// Threshold for limit violations by a local account. It is higher because an innocent roster import can hit limits.
-const ACCOUNT_VIOLATIONS_MIN: u64 = 500;
+const ACCOUNT_VIOLATION_THRESHOLD: u64 = 500;
 /// Size of the recipient bitmap in 64-bit words. The estimate is accurate up to about 10,000 recipients.
 const BITMAP_WORDS: usize = 32;
 /// JIDs longer than this are not tracked individually.
-const JID_BYTES_MAX: usize = 255;
+const MAX_JID_BYTES: usize = 255;
 
 /// The kind of sender that a set of counters describes.
 ///
@@ -98,9 +98,9 @@ impl SenderCounts {
     )]
     pub fn strangers(&self) -> u64 {
         let count = |bits: fn(u64) -> u32| self.recipients.iter().copied().map(bits).sum::<u32>();
-        let free = count(u64::count_zeros);
-        let all = f64::from(free + count(u64::count_ones));
-        let estimate = (all * (all / f64::from(free.max(1))).ln()).round() as u64;
+        let zero_bits = count(u64::count_zeros);
+        let total_bits = f64::from(zero_bits + count(u64::count_ones));
+        let estimate = (total_bits * (total_bits / f64::from(zero_bits.max(1))).ln()).round() as u64;
         estimate.min(self.messages + self.requests)
     }
 
@@ -114,17 +114,17 @@ impl SenderCounts {
     /// Returns the reason this sender warrants a warning, if any.
     #[must_use]
     pub fn suspicion(&self) -> Option<Suspicion> {
-        let (messages_min, violations_min) = match self.kind {
-            SenderKind::Domain | SenderKind::Guests => (MESSAGES_MIN, DOMAIN_VIOLATIONS_MIN),
-            SenderKind::Account => (u64::MAX, ACCOUNT_VIOLATIONS_MIN),
+        let (message_threshold, violation_threshold) = match self.kind {
+            SenderKind::Domain | SenderKind::Guests => (MESSAGE_THRESHOLD, DOMAIN_VIOLATION_THRESHOLD),
+            SenderKind::Account => (u64::MAX, ACCOUNT_VIOLATION_THRESHOLD),
             SenderKind::Trusted => return None,
         };
-        if self.strangers() >= STRANGERS_MIN {
+        if self.strangers() >= STRANGER_THRESHOLD {
             Some(Suspicion::ManyStrangers)
-        } else if self.total_violations() >= violations_min {
+        } else if self.total_violations() >= violation_threshold {
             Some(Suspicion::LimitViolations)
         } else {
-            (self.messages + self.requests >= messages_min).then_some(Suspicion::ManyMessages)
+            (self.messages + self.requests >= message_threshold).then_some(Suspicion::ManyMessages)
         }
     }
 
@@ -161,7 +161,7 @@ impl SenderCounts {
     /// Casts a vote for `sender` as the domain's dominant JID.
     pub(super) fn vote(&mut self, sender: &Jid) {
         if self.kind == SenderKind::Domain {
-            let is_tracked = sender.local().is_some() && sender.bare_str().len() <= JID_BYTES_MAX;
+            let is_tracked = sender.local().is_some() && sender.bare_str().len() <= MAX_JID_BYTES;
             self.add_votes(if is_tracked { sender.bare_str() } else { "" }, 1);
         }
     }
@@ -204,13 +204,13 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    fn sample_counts(kind: SenderKind, recipients: std::ops::Range<u64>, times: u64, excesses: u64) -> SenderCounts {
+    fn sample_counts(kind: SenderKind, recipients: std::ops::Range<u64>, times: u64, violations: u64) -> SenderCounts {
         let mut counts = SenderCounts::new("spam.example", kind);
         for number in recipients {
             let to = format!("user{number}@localhost").parse().unwrap();
             (0..times).for_each(|_| counts.add_message(&to));
         }
-        (0..excesses).for_each(|_| counts.add_violation("limit"));
+        (0..violations).for_each(|_| counts.add_violation("limit"));
         counts
     }
 
@@ -227,7 +227,7 @@ mod tests {
     #[test]
     fn floods_are_suspicious_but_normal_traffic_is_not() {
         use SenderKind::{Account, Domain, Trusted};
-        for (kind, strangers, times, excesses, expected) in [
+        for (kind, strangers, times, violations, expected) in [
             (Domain, 300, 10, 0, Some(Suspicion::ManyStrangers)),
             (Account, 300, 1, 0, Some(Suspicion::ManyStrangers)),
             (Domain, 1, 1_000, 0, Some(Suspicion::ManyMessages)),
@@ -239,8 +239,12 @@ mod tests {
             (Domain, 60, 10, 20, None),
             (Trusted, 2_000, 2, 2_000, None),
         ] {
-            let counts = sample_counts(kind, 0..strangers, times, excesses);
-            assert_eq!(counts.suspicion(), expected, "{kind:?} {strangers} {times} {excesses}");
+            let counts = sample_counts(kind, 0..strangers, times, violations);
+            assert_eq!(
+                counts.suspicion(),
+                expected,
+                "{kind:?} {strangers} {times} {violations}"
+            );
         }
     }
 

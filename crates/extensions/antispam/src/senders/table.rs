@@ -16,7 +16,7 @@ const PERIOD_SECONDS: u64 = 1800;
 /// Number of independently locked shards.
 const SHARDS: u8 = 16;
 /// Maximum number of origins per shard. A full table uses about 5 MB.
-const SHARD_ORIGINS_MAX: usize = 256;
+const MAX_SHARD_ORIGINS: usize = 256;
 
 /// Counters keyed by origin.
 pub(super) struct Table {
@@ -55,7 +55,7 @@ impl Table {
             return change(&mut entry.current);
         }
 
-        if shard.len() >= SHARD_ORIGINS_MAX {
+        if shard.len() >= MAX_SHARD_ORIGINS {
             evict_least_active(&mut shard, period);
         }
         let mut entry = Entry {
@@ -87,7 +87,7 @@ impl Table {
 fn evict_least_active(shard: &mut HashMap<String, Entry>, period: u64) {
     let mut entries: Vec<_> = shard.drain().collect();
     entries.sort_by_cached_key(|(_, entry)| entry.recent(period).map(|counts| counts.weight()));
-    shard.extend(entries.into_iter().skip(SHARD_ORIGINS_MAX / 2));
+    shard.extend(entries.into_iter().skip(MAX_SHARD_ORIGINS / 2));
 }
 
 impl Entry {
@@ -138,8 +138,12 @@ mod tests {
             }
         }
         let all = table.list(now);
-        assert!(all.len() <= usize::from(SHARDS) * SHARD_ORIGINS_MAX);
-        let stanzas = |origin: &str| all.iter().find(|it| it.origin == origin).map(|it| it.stanzas);
+        assert!(all.len() <= usize::from(SHARDS) * MAX_SHARD_ORIGINS);
+        let stanzas = |origin: &str| {
+            all.iter()
+                .find(|counts| counts.origin == origin)
+                .map(|counts| counts.stanzas)
+        };
         assert_eq!(stanzas("earlier.example"), Some(20));
         assert!(stanzas("later.example") > Some(900));
     }

@@ -8,7 +8,7 @@ use router::{Context, Session};
 use storage::{ArchiveEnds, LogId, StorageError};
 use tokio::time::timeout;
 
-use super::archive_of;
+use super::archive_reader;
 use crate::ArchiveSettings;
 
 /// Maximum time a login waits for archive metadata. After a timeout, the client can still request it separately.
@@ -46,7 +46,7 @@ async fn prepare_catch_up(
     let account = &session.account;
     let ends = match cx.recent_archive_ends(session) {
         Some(ends) => ends,
-        None => archive_of(settings, account.id.into(), &|_| None).ends(cx).await?,
+        None => archive_reader(settings, account.id.into(), &|_| None).ends(cx).await?,
     };
     if let Some(ArchiveEnds {
         last, last_delivered, ..
@@ -56,8 +56,8 @@ async fn prepare_catch_up(
         // The client will only query for messages after the newest one it has seen, so only messages after
         // `last_delivered` can be left to that query. Older messages that no client has acked must still be delivered
         // as offline messages, or the client would never see them.
-        let first = last_delivered.map_or(0, |known| known.raw() + 1);
-        session.leave_to_archive(LogId::from_raw(first)..=last);
+        let first = last_delivered.map_or(0, |id| id.raw() + 1);
+        session.expect_archive_reads(LogId::from_raw(first)..=last);
     }
     Ok(ends)
 }

@@ -109,7 +109,7 @@ impl Feature for Archives {
         match (request.payload.name.as_str(), request.is_set()) {
             ("prefs", true) => preferences::set(request, account).await,
             ("prefs", false) => preferences::get(request, account, settings.default).await,
-            ("metadata", false) => match archive_of(&settings, account.id.into(), &|_| None)
+            ("metadata", false) => match archive_reader(&settings, account.id.into(), &|_| None)
                 .ends(&request.cx)
                 .await
             {
@@ -147,11 +147,12 @@ impl router::Archive for Archives {
             LogDirection::Sent => &message.to,
         };
         let other = other.as_ref().unwrap_or(&account.jid);
-        let preferences = account.loaded().map(Profile::archive);
+        let preferences = account.loaded_profile().map(Profile::archive_preferences);
         let preferences = preferences.as_ref().and_then(|preferences| preferences.as_deref());
-        let listed = preferences.and_then(|preferences| preferences.listed(other.as_str(), other.bare_str()));
+        let per_jid_override =
+            preferences.and_then(|preferences| preferences.explicit_preference(other.as_str(), other.bare_str()));
         let rule = preferences.map_or(settings.default, |preferences| preferences.default);
-        listed.unwrap_or_else(|| match rule {
+        per_jid_override.unwrap_or_else(|| match rule {
             ArchiveRule::Always => true,
             ArchiveRule::Never => false,
             ArchiveRule::Roster => is_contact(account, other),
@@ -174,36 +175,36 @@ impl router::Archive for Archives {
 /// Returns whether `other` is in the account's roster or is the account itself.
 fn is_contact(account: &Account, other: &Jid) -> bool {
     let bare = other.bare_str();
-    let share = account.shared_subscription(bare);
+    let group_subscription = account.shared_subscription(bare);
     let is_listed = |item: &Arc<storage::RosterItem>| item.listed;
     bare == account.jid.as_str()
-        || share.to
-        || share.from
+        || group_subscription.to
+        || group_subscription.from
         || account
-            .loaded()
+            .loaded_profile()
             .is_some_and(|profile| profile.contacts().get(bare).is_some_and(is_listed))
 }
 
 /// Creates a reader for an account or room archive. The callback converts a row to the message sent to clients.
-fn archive_of<'a>(
+fn archive_reader<'a>(
     settings: &ArchiveSettings,
     owner: LogOwner,
-    message_of: &'a (dyn Fn(&StoredMessage) -> Option<Stanza> + Send + Sync),
+    row_to_message: &'a (dyn Fn(&StoredMessage) -> Option<Stanza> + Send + Sync),
 ) -> Archive<'a> {
     Archive {
         owner,
-        page_max: settings.page_messages,
-        text_of: settings
+        max_page_size: settings.max_page_size,
+        extract_text: settings
             .has_full_text
             .then_some(full_text::searchable_text as TextExtractor),
-        message_of,
+        row_to_message,
     }
 }
 
 /// Returns the maximum page size for `session`, capped at a quarter of its inbox capacity.
-fn page_max(settings: &ArchiveSettings, session: &Session) -> u32 {
+fn max_page_size(settings: &ArchiveSettings, session: &Session) -> u32 {
     let space = u32::try_from(session.inbox.capacity() / 4).unwrap_or(u32::MAX);
-    settings.page_messages.min(space)
+    settings.max_page_size.min(space)
 }
 
 /// Sends the client a page of its archive, after waiting for its inbox to drain enough to hold the results.
@@ -212,17 +213,17 @@ async fn query(settings: &ArchiveSettings, request: &Request, account: &Account)
         return Err(Condition::ServiceUnavailable.into());
     };
     let permit = session.inbox.reserve_response(request.stanza.size()).await;
-    let _permit = permit.ok_or_else(too_slow)?;
+    let _permit = permit.ok_or_else(slow_client_error)?;
 
-    let message_of = |row: &StoredMessage| {
+    let row_to_message = |row: &StoredMessage| {
         read_message(account, row).inspect(|message| request.cx.tracer().trace_fetched(session, message, row.id))
     };
-    let mut archive = archive_of(settings, account.id.into(), &message_of);
-    archive.page_max = page_max(settings, session);
+    let mut archive = archive_reader(settings, account.id.into(), &row_to_message);
+    archive.max_page_size = max_page_size(settings, session);
     let page = archive.query(&request.cx, &account.jid, &request.payload).await?;
     // Offline delivery has not started for this session, so remember which undelivered messages it has already read.
     if !session.accepts_messages() {
-        session.note_archive_read(page.undelivered);
+        session.record_archive_reads(page.undelivered);
     }
 
     for result in page.results {
@@ -233,7 +234,7 @@ async fn query(settings: &ArchiveSettings, request: &Request, account: &Account)
 }
 
 /// Returns the error for a client that sends queries faster than it reads the results.
-fn too_slow() -> StanzaError {
+fn slow_client_error() -> StanzaError {
     StanzaError::with_text(
         Condition::ResourceConstraint,
         "the client must read pending stanzas first",

@@ -10,9 +10,9 @@ use router::{Account, IqResult, Request};
 use storage::{ArchivePreferences, ArchiveRule};
 
 /// Maximum number of JIDs in the `always` and `never` lists combined.
-const JIDS_MAX: usize = 1000;
+const MAX_JIDS: usize = 1000;
 /// Maximum total size of the listed JIDs.
-const JID_BYTES_MAX: usize = 64 * 1024;
+const MAX_JID_BYTES: usize = 64 * 1024;
 
 const RULES: [(ArchiveRule, DefaultRule); 3] = [
     (ArchiveRule::Always, DefaultRule::Always),
@@ -24,7 +24,7 @@ const RULES: [(ArchiveRule, DefaultRule); 3] = [
 pub(super) async fn get(request: &Request, account: &Account, default: ArchiveRule) -> IqResult {
     let profile = account.profile(request.cx.storage()).await;
     let profile = profile.map_err(|error| request.cx.unavailable("reading archive preferences", &error))?;
-    let preferences = profile.archive().as_deref().cloned();
+    let preferences = profile.archive_preferences().as_deref().cloned();
     let preferences = preferences.unwrap_or_else(|| ArchivePreferences {
         default,
         ..ArchivePreferences::default()
@@ -37,7 +37,7 @@ pub(super) async fn set(request: &Request, account: &Account) -> IqResult {
     let parsed = Preferences::parse(&request.payload)?;
     let jids = || parsed.always.iter().chain(&parsed.never);
     let bytes: usize = jids().map(|jid| jid.as_str().len()).sum();
-    if jids().count() > JIDS_MAX || bytes > JID_BYTES_MAX {
+    if jids().count() > MAX_JIDS || bytes > MAX_JID_BYTES {
         return Err(StanzaError::with_text(
             Condition::NotAcceptable,
             "too many JIDs in the lists; the maximum is 1000",

@@ -3,7 +3,7 @@
 //! The caller is responsible for authorization and for sending the results. Full-text search lives in `search`.
 //!
 //! Invariant: a page never skips a message that has already been delivered to anyone. A message can be delivered before
-//! it is committed, so each query first waits for pending writes (see `Context::complete_log`).
+//! it is committed, so each query first waits for pending writes (see `Context::flush_cluster_log`).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use protocol::{
         rsm::{PageInfo, PageStart},
     },
 };
-use router::{Context, INBOX_BYTES_OWN};
+use router::{Context, GUARANTEED_INBOX_BYTES};
 use storage::{
     ArchiveFilter, Log, LogId, LogOwner, LogPage, PageEnd, ServerClock, StorageError, StoredMessage, TextExtractor,
 };
@@ -24,19 +24,19 @@ use storage::{
 use super::{Archives, search::Search};
 
 /// Page size, in messages, when the client does not specify one.
-const PAGE_DEFAULT: u32 = 50;
+const DEFAULT_PAGE_SIZE: u32 = 50;
 /// Soft limit on the size of a page, chosen so that a page always fits in a session's inbox (its queue of outgoing
 /// stanzas) once that has mostly drained. The last message may exceed the limit.
-const PAGE_BYTES_MAX: usize = INBOX_BYTES_OWN / 2;
+const MAX_PAGE_BYTES: usize = GUARANTEED_INBOX_BYTES / 2;
 /// Maximum number of rows fetched per database query.
 pub(super) const CHUNK_ROWS: usize = 64;
 /// Maximum number of messages that a query may request by ID.
-const IDS_MAX: usize = 50;
+const MAX_IDS: usize = 50;
 /// Largest result count reported to a client. For larger result sets, the response omits the count.
-const COUNT_MAX: u32 = 1000;
+const MAX_COUNT: u32 = 1000;
 
 /// Maximum number of concurrent page reads, which bounds memory use.
-const READS_MAX: usize = 8;
+const MAX_READS: usize = 8;
 /// Maximum number of concurrent page reads for one account or remote domain.
 const READS_PER_ORIGIN: usize = 4;
 
@@ -45,7 +45,7 @@ pub(crate) const READS: Limit = Limit {
     subject: "Concurrent archive page reads",
     unit: Unit::Count,
     bounds: &[
-        ("server", Bound::Fixed(READS_MAX)),
+        ("server", Bound::Fixed(MAX_READS)),
         ("account or remote domain", Bound::Fixed(READS_PER_ORIGIN)),
     ],
     when_exceeded: "The query waits.",
@@ -53,18 +53,18 @@ pub(crate) const READS: Limit = Limit {
 
 /// Creates the budget that enforces [`READS`].
 pub(super) fn read_budget() -> Budget<String> {
-    Budget::new(&READS, READS_MAX, READS_PER_ORIGIN)
+    Budget::new(&READS, MAX_READS, READS_PER_ORIGIN)
 }
 
 /// Read access to an account's or room's archive.
 pub(super) struct Archive<'a> {
     pub(super) owner: LogOwner,
     /// Maximum number of messages in a page.
-    pub(super) page_max: u32,
+    pub(super) max_page_size: u32,
     /// Extracts a message's text for full-text search (XEP-0431). `None` if search is disabled.
-    pub(super) text_of: Option<TextExtractor>,
+    pub(super) extract_text: Option<TextExtractor>,
     /// Converts a row to the message sent to clients, or returns `None` to skip the row.
-    pub(super) message_of: &'a (dyn Fn(&StoredMessage) -> Option<Stanza> + Send + Sync),
+    pub(super) row_to_message: &'a (dyn Fn(&StoredMessage) -> Option<Stanza> + Send + Sync),
 }
 
 /// One page of query results.
@@ -83,7 +83,7 @@ struct Selection {
     filter: ArchiveFilter,
     /// The end of the range at which reading starts.
     end: PageEnd,
-    max: usize,
+    page_size: usize,
     /// Whether the client requested the first or last page, as opposed to paging on from a known message.
     is_initial_page: bool,
 }
@@ -116,7 +116,7 @@ struct PageRows {
 impl PageRows {
     /// Appends `row`, or returns `false` if the page is full.
     fn try_push(&mut self, row: StoredMessage, max: usize) -> bool {
-        let has_space = self.rows.len() < max && self.bytes < PAGE_BYTES_MAX;
+        let has_space = self.rows.len() < max && self.bytes < MAX_PAGE_BYTES;
         if has_space {
             self.bytes += row.stanza.len();
             self.rows.push(row);
@@ -139,16 +139,16 @@ impl Archive<'_> {
     ) -> Result<ArchivePage, StanzaError> {
         let query = Query::parse(payload)?;
         let unavailable = |error| cx.unavailable("reading an archive", &error);
-        cx.complete_log().await.map_err(unavailable)?;
+        cx.flush_cluster_log().await.map_err(unavailable)?;
         let archives = cx.features().find::<Archives>().ok_or(Condition::ServiceUnavailable)?;
         let _permit = archives
             .reads
-            .take(cx.trust_policy().origin(reader).to_owned(), 1)
+            .acquire(cx.trust_policy().origin(reader).to_owned(), 1)
             .await;
 
         let log = cx.storage().log();
         let selection = self.select(cx, &query).await?;
-        if selection.max == 0 {
+        if selection.page_size == 0 {
             let count = self.count(log, &query, &selection).await.map_err(unavailable)?;
             return Ok(self.build_page(log.clock(), &query, &[], count == Some(0), false, count));
         }
@@ -180,14 +180,14 @@ impl Archive<'_> {
     /// # Errors
     /// Fails if the database is unavailable.
     pub(super) async fn ends(&self, cx: &Context) -> Result<Option<storage::ArchiveEnds>, StorageError> {
-        cx.complete_log().await?;
+        cx.flush_cluster_log().await?;
         cx.storage().log().archive_ends(self.owner).await
     }
 
     /// Builds the `<metadata/>` element from the result of [`Self::ends`].
     pub(super) fn metadata(cx: &Context, ends: Option<storage::ArchiveEnds>) -> Element {
         let clock = cx.storage().clock();
-        let ends = ends.map(|ends| [ends.first, ends.last].map(|id| (id.to_string(), clock.time_of(id))));
+        let ends = ends.map(|ends| [ends.first, ends.last].map(|id| (id.to_string(), clock.id_to_time(id))));
         let ends = ends
             .as_ref()
             .map(|ends| ends.each_ref().map(|(id, at)| (id.as_str(), *at)));
@@ -235,7 +235,7 @@ impl Archive<'_> {
         Ok(Selection {
             filter,
             end,
-            max: max.unwrap_or(PAGE_DEFAULT).min(self.page_max) as usize,
+            page_size: max.unwrap_or(DEFAULT_PAGE_SIZE).min(self.max_page_size) as usize,
             is_initial_page,
         })
     }
@@ -261,13 +261,17 @@ impl Archive<'_> {
         let mut page = PageRows::default();
         loop {
             // Fetch one extra row to find out whether another page follows.
-            let missing = CHUNK_ROWS.min(selection.max + 1 - page.rows.len());
+            let rows_wanted = CHUNK_ROWS.min(selection.page_size + 1 - page.rows.len());
             let chunk = match &mut search {
-                Some(search) => self.search(log, &filter, selection.end, search, missing).await?,
-                None => self.read_chunk(log, &filter, selection.end, missing).await?,
+                Some(search) => self.search(log, &filter, selection.end, search, rows_wanted).await?,
+                None => self.read_chunk(log, &filter, selection.end, rows_wanted).await?,
             };
-            for row in chunk.rows.into_iter().filter(|row| !blocklist.rejects_row(row)) {
-                if !page.try_push(row, selection.max) {
+            for row in chunk
+                .rows
+                .into_iter()
+                .filter(|row| !blocklist.rejects_stored_message(row))
+            {
+                if !page.try_push(row, selection.page_size) {
                     return Ok((page.rows, false));
                 }
             }
@@ -299,7 +303,7 @@ impl Archive<'_> {
         query: &Query,
         selection: &Selection,
     ) -> Result<(Vec<StoredMessage>, bool), StanzaError> {
-        if query.ids.len() > IDS_MAX {
+        if query.ids.len() > MAX_IDS {
             return Err(StanzaError::with_text(
                 Condition::PolicyViolation,
                 "at most 50 messages can be requested by ID",
@@ -324,8 +328,8 @@ impl Archive<'_> {
             }
             let mut matching = found
                 .into_iter()
-                .filter(|row| matches(&selection.filter, row) && !cx.blocklist().rejects_row(row));
-            is_complete = is_complete && matching.all(|row| page.try_push(row, selection.max));
+                .filter(|row| matches(&selection.filter, row) && !cx.blocklist().rejects_stored_message(row));
+            is_complete = is_complete && matching.all(|row| page.try_push(row, selection.page_size));
             ids = rest;
         }
         Ok((page.rows, is_complete))
@@ -337,8 +341,8 @@ impl Archive<'_> {
         if query.text.is_some() || !query.ids.is_empty() {
             return Ok(None);
         }
-        let counted = log.count_archived(self.owner, &selection.filter, COUNT_MAX + 1);
-        Ok(Some(counted.await?).filter(|counted| *counted <= COUNT_MAX))
+        let count = log.count_archived(self.owner, &selection.filter, MAX_COUNT + 1);
+        Ok(Some(count.await?).filter(|count| *count <= MAX_COUNT))
     }
 
     /// Builds the response from `rows`, which must be ordered oldest first. `is_complete` means that this is the last
@@ -353,10 +357,10 @@ impl Archive<'_> {
         count: Option<u32>,
     ) -> ArchivePage {
         let result = |row: &StoredMessage| {
-            let message = (self.message_of)(row)?;
+            let message = (self.row_to_message)(row)?;
             let mut stanza = Stanza::message(MessageType::Normal);
             let id = row.id.to_string();
-            let at = clock.time_of(row.id);
+            let at = clock.id_to_time(row.id);
             stanza
                 .children
                 .push(mam::result(query.id.as_deref(), &id, at, &message));
@@ -366,7 +370,7 @@ impl Archive<'_> {
         if query.is_flipped {
             results.reverse();
         }
-        let end = Fin {
+        let fin = Fin {
             is_complete,
             page: PageInfo {
                 first: rows.first().map(|row| (row.id.to_string(), is_first.then_some(0))),
@@ -378,7 +382,7 @@ impl Archive<'_> {
         ArchivePage {
             results,
             undelivered: undelivered.map(|row| row.id).collect(),
-            fin: end.to_element(),
+            fin: fin.to_element(),
         }
     }
 }

@@ -22,9 +22,9 @@ const ORIGIN_DIVISOR: usize = 4;
 /// Number of times an archive is checked while it grows by one full quota.
 const CHECKS_PER_QUOTA: u64 = 32;
 /// Maximum number of archives whose growth is tracked. An untracked archive is checked when its next message arrives.
-const ARCHIVES_MAX: usize = 100_000;
+const MAX_ARCHIVES: usize = 100_000;
 /// Maximum number of concurrent trims. Applies separately to account archives and room archives.
-const TRIMS_MAX: usize = 4;
+const MAX_TRIMS: usize = 4;
 
 pub(crate) const ACCOUNT_BYTES: Limit = Limit {
     name: "archive_bytes",
@@ -80,7 +80,7 @@ pub(crate) const TRIMS: Limit = Limit {
     name: "archive_trims",
     subject: "Concurrent archive size checks, counted separately for accounts and rooms",
     unit: Unit::Count,
-    bounds: &[("server", Bound::Fixed(TRIMS_MAX))],
+    bounds: &[("server", Bound::Fixed(MAX_TRIMS))],
     when_exceeded: "The check waits.",
 };
 
@@ -112,7 +112,7 @@ impl Quotas {
         Arc::new(Self {
             settings: settings.clone(),
             growth: Mutex::default(),
-            trims: Budget::new(&TRIMS, TRIMS_MAX, TRIMS_MAX / 2),
+            trims: Budget::new(&TRIMS, MAX_TRIMS, MAX_TRIMS / 2),
         })
     }
 
@@ -126,9 +126,11 @@ impl Quotas {
         bytes: usize,
         is_stranger: bool,
     ) {
-        let part = Partition { owner, is_stranger };
-        let Some(max_bytes) = self.max_bytes(part) else { return };
-        if !self.record_growth(part, StoredMessage::archived_bytes(bytes), max_bytes) {
+        let partition = Partition { owner, is_stranger };
+        let Some(max_bytes) = self.max_bytes(partition) else {
+            return;
+        };
+        if !self.record_growth(partition, StoredMessage::archived_bytes(bytes), max_bytes) {
             return;
         }
 
@@ -136,9 +138,9 @@ impl Quotas {
         let context = cx.clone();
         let account = account.cloned();
         cx.spawn(async move {
-            while let Some(max_bytes) = quotas.begin_trim(part) {
-                let _permit = quotas.trims.take(is_stranger, 1).await;
-                if let Err(error) = trim(&context, part, account.as_ref(), max_bytes).await {
+            while let Some(max_bytes) = quotas.begin_trim(partition) {
+                let _permit = quotas.trims.acquire(is_stranger, 1).await;
+                if let Err(error) = trim(&context, partition, account.as_ref(), max_bytes).await {
                     tracing::warn!(target: "archive", %error, "failed to trim archive; will retry when it grows");
                 }
             }
@@ -147,42 +149,42 @@ impl Quotas {
 
     /// Returns the partition's quota, or `None` if it is unlimited. The stranger quota is capped at a quarter of the
     /// main quota.
-    fn max_bytes(&self, part: Partition) -> Option<u64> {
+    fn max_bytes(&self, partition: Partition) -> Option<u64> {
         let settings = self.settings.load();
         let archive = &settings.archive;
-        let (others, strangers) = match part.owner {
+        let (main_quota, stranger_quota) = match partition.owner {
             LogOwner::Account(_) => (archive.max_bytes, archive.stranger_bytes),
             LogOwner::Room(_) => (archive.room_max_bytes, archive.room_stranger_bytes),
             LogOwner::Host(_) => (0, archive.compliance_stranger_bytes),
         };
-        let others = Some(others).filter(|bytes| *bytes > 0);
-        match part.is_stranger {
-            true => Some(others.map_or(strangers, |others| strangers.min(others / 4))),
-            false => others,
+        let main_quota = Some(main_quota).filter(|bytes| *bytes > 0);
+        match partition.is_stranger {
+            true => Some(main_quota.map_or(stranger_quota, |main_quota| stranger_quota.min(main_quota / 4))),
+            false => main_quota,
         }
     }
 
     /// Adds `bytes` to the partition's growth. Returns `true` if the caller must spawn a trim task.
-    fn record_growth(&self, part: Partition, bytes: u64, max_bytes: u64) -> bool {
-        let mut all = self.growth.lock();
-        if all.len() >= ARCHIVES_MAX {
-            all.retain(|_, growth| growth.has_task);
+    fn record_growth(&self, partition: Partition, bytes: u64, max_bytes: u64) -> bool {
+        let mut partitions = self.growth.lock();
+        if partitions.len() >= MAX_ARCHIVES {
+            partitions.retain(|_, growth| growth.has_task);
         }
         // The size of an untracked partition is unknown, so make its first check due immediately.
-        let unknown = Growth {
+        let untracked = Growth {
             bytes: u64::MAX,
             has_task: false,
         };
-        let growth = all.entry(part).or_insert(unknown);
+        let growth = partitions.entry(partition).or_insert(untracked);
         growth.bytes = growth.bytes.saturating_add(bytes);
         growth.is_due(max_bytes) && !std::mem::replace(&mut growth.has_task, true)
     }
 
     /// Returns the partition's quota if a trim is due. On `None`, the calling task must exit.
-    fn begin_trim(&self, part: Partition) -> Option<u64> {
-        let mut all = self.growth.lock();
-        let growth = all.get_mut(&part)?;
-        let due = self.max_bytes(part).filter(|max_bytes| growth.is_due(*max_bytes));
+    fn begin_trim(&self, partition: Partition) -> Option<u64> {
+        let mut partitions = self.growth.lock();
+        let growth = partitions.get_mut(&partition)?;
+        let due = self.max_bytes(partition).filter(|max_bytes| growth.is_due(*max_bytes));
         match due {
             Some(_) => growth.bytes = 0,
             None => growth.has_task = false,
@@ -198,16 +200,16 @@ impl Growth {
 }
 
 /// Deletes the partition's oldest messages until it fits in `max_bytes`.
-async fn trim(cx: &Context, part: Partition, account: Option<&Jid>, max_bytes: u64) -> Result<(), StorageError> {
+async fn trim(cx: &Context, partition: Partition, account: Option<&Jid>, max_bytes: u64) -> Result<(), StorageError> {
     let log = cx.storage().log();
-    let limit = match part.owner {
+    let limit = match partition.owner {
         LogOwner::Account(_) => &ACCOUNT_BYTES,
         LogOwner::Room(_) => &ROOM_BYTES,
         LogOwner::Host(host) if cx.storage().hosts().legal_holds(host).await?.is_empty() => &COMPLIANCE_BYTES,
         LogOwner::Host(_) => return Ok(()),
     };
-    if !part.is_stranger {
-        if log.trim_archive(part.owner, max_bytes).await? > 0 {
+    if !partition.is_stranger {
+        if log.trim_archive(partition.owner, max_bytes).await? > 0 {
             limit.count_rejection();
         }
         return Ok(());
@@ -221,7 +223,7 @@ async fn trim(cx: &Context, part: Partition, account: Option<&Jid>, max_bytes: u
         account.profile(cx.storage()).await?;
     }
     // Once a stranger becomes a contact, their earlier messages count as part of the user's regular history.
-    let is_known = |peer: &str| {
+    let has_become_contact = |peer: &str| {
         let parties = account.as_ref().zip(peer.parse::<Jid>().ok());
         // A local room is trusted, but that trust does not extend to the occupants who send messages through it.
         parties.is_some_and(|(account, peer)| {
@@ -230,7 +232,7 @@ async fn trim(cx: &Context, part: Partition, account: Option<&Jid>, max_bytes: u
         })
     };
     let bounds = (max_bytes, max_bytes / ORIGIN_DIVISOR as u64);
-    for origin in log.trim_strangers(part.owner, bounds, &is_known).await? {
+    for origin in log.trim_strangers(partition.owner, bounds, &has_become_contact).await? {
         limit.count_rejection();
         if let Ok(origin) = origin.parse() {
             cx.record_limit_hit(&origin, limit);

@@ -20,14 +20,14 @@ use storage::{ArchiveFilter, Conversation, Log, LogDirection, LogId, LogOwner, P
 /// Maximum number of rows fetched per database query.
 const PAGE_ROWS: u32 = 100;
 /// Maximum number of accounts whose retractions are applied concurrently.
-const RUNNING_MAX: usize = 4;
+const MAX_CONCURRENT_RETRACTIONS: usize = 4;
 
-pub(crate) const RUNNING: Limit = Limit {
+pub(crate) const CONCURRENT_RETRACTIONS: Limit = Limit {
     name: "archive_retractions",
     subject: "Archives in which retractions are applied concurrently",
     unit: Unit::Count,
     bounds: &[
-        ("server", Bound::Fixed(RUNNING_MAX)),
+        ("server", Bound::Fixed(MAX_CONCURRENT_RETRACTIONS)),
         ("account or remote domain", Bound::Fixed(1)),
     ],
     when_exceeded: "The retraction waits.",
@@ -36,12 +36,12 @@ pub(crate) const RUNNING: Limit = Limit {
 /// Tracks archived retractions until they have been applied.
 pub(super) struct Retractions {
     /// One entry per archive with a running task. The value covers the retractions that the task has yet to pick up.
-    pending: Mutex<HashMap<LogOwner, Option<Range>>>,
-    running: Budget<String>,
+    pending: Mutex<HashMap<LogOwner, Option<ScanRange>>>,
+    permits: Budget<String>,
 }
 
 /// An inclusive range of archive rows to scan for retractions.
-struct Range {
+struct ScanRange {
     first: LogId,
     last: LogId,
     /// The local account or remote domain that sent the first retraction. The scan counts against its concurrency
@@ -53,7 +53,7 @@ impl Retractions {
     pub(super) fn new() -> Arc<Self> {
         Arc::new(Self {
             pending: Mutex::default(),
-            running: Budget::new(&RUNNING, RUNNING_MAX, 1),
+            permits: Budget::new(&CONCURRENT_RETRACTIONS, MAX_CONCURRENT_RETRACTIONS, 1),
         })
     }
 
@@ -64,7 +64,7 @@ impl Retractions {
         }
 
         let owner = account.id.into();
-        let new = Range {
+        let new_range = ScanRange {
             first: row,
             last: row,
             origin: cx
@@ -73,9 +73,9 @@ impl Retractions {
                 .to_owned(),
         };
         match self.pending.lock().entry(owner) {
-            Entry::Vacant(entry) => _ = entry.insert(Some(new)),
+            Entry::Vacant(entry) => _ = entry.insert(Some(new_range)),
             Entry::Occupied(entry) => {
-                let range = entry.into_mut().get_or_insert(new);
+                let range = entry.into_mut().get_or_insert(new_range);
                 (range.first, range.last) = (range.first.min(row), range.last.max(row));
                 return;
             }
@@ -93,18 +93,18 @@ impl Retractions {
     }
 
     /// Takes the archive's pending range. On `None`, the calling task must exit.
-    fn take_pending(&self, owner: LogOwner) -> Option<Range> {
-        let mut waiting = self.pending.lock();
-        let range = waiting.get_mut(&owner)?.take();
+    fn take_pending(&self, owner: LogOwner) -> Option<ScanRange> {
+        let mut pending = self.pending.lock();
+        let range = pending.get_mut(&owner)?.take();
         if range.is_none() {
-            waiting.remove(&owner);
+            pending.remove(&owner);
         }
         range
     }
 
-    async fn apply_all(&self, cx: &Context, owner: LogOwner, range: &Range) -> Result<(), StorageError> {
+    async fn apply_all(&self, cx: &Context, owner: LogOwner, range: &ScanRange) -> Result<(), StorageError> {
         // Another node may still be writing the message that is being retracted.
-        cx.complete_log().await?;
+        cx.flush_cluster_log().await?;
         let log = cx.storage().log();
         let mut filter = ArchiveFilter {
             after: Some(LogId::from_raw(range.first.raw() - 1)),
@@ -112,7 +112,7 @@ impl Retractions {
             ..ArchiveFilter::default()
         };
         while filter.after.is_some() {
-            let _permit = self.running.take(range.origin.clone(), 1).await;
+            let _permit = self.permits.acquire(range.origin.clone(), 1).await;
             let page = log.archived_page(owner, &filter, PageEnd::Oldest, PAGE_ROWS).await?;
             for row in &page.rows {
                 // Retry once: the first attempt fails if it races with the deletion of old messages in the
@@ -142,10 +142,10 @@ async fn apply(log: &Log, row: &StoredMessage, end: LogId) -> Result<(), Storage
         owner: row.owner,
         peer: &row.peer,
         end,
-        name_of: &row_key,
+        extract_name: &row_key,
     };
     let Some(found) = log
-        .find_named(&conversation, &lookup_key(row, &message, &target), row.id)
+        .find_by_name(&conversation, &lookup_key(row, &message, &target), row.id)
         .await?
     else {
         return Ok(());
@@ -154,7 +154,7 @@ async fn apply(log: &Log, row: &StoredMessage, end: LogId) -> Result<(), Storage
     let original = Stanza::parse(&found.stanza).ok();
     if let Some(original) = original.filter(|original| !is_tombstone(original)) {
         let mut bytes = Vec::new();
-        retraction::tombstone(&original, &message, log.clock().time_of(row.id)).write_standalone(&mut bytes);
+        retraction::tombstone(&original, &message, log.clock().id_to_time(row.id)).write_standalone(&mut bytes);
         log.replace_archived(row.owner, found.id, &bytes).await?;
     }
     Ok(())
@@ -167,8 +167,8 @@ fn is_tombstone(message: &Stanza) -> bool {
 /// Returns an archived message's lookup key, or an empty string if the message has no ID.
 fn row_key(row: &StoredMessage) -> String {
     let message = Stanza::parse(&row.stanza).ok();
-    let named = message.and_then(|message| Some(lookup_key(row, &message, message.id.as_deref()?)));
-    named.unwrap_or_default()
+    let key = message.and_then(|message| Some(lookup_key(row, &message, message.id.as_deref()?)));
+    key.unwrap_or_default()
 }
 
 /// Returns the lookup key for the message with `id`. The key includes the author of `row`, so that users can only

@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use super::query::Archive;
-use base::limits::{Bound, Budget, Full, Limit, Unit};
+use base::limits::{Bound, Budget, BudgetExceeded, Limit, Unit};
 use muc::{ArchivedRoom, RoomArchive, archived_message};
 use protocol::{
     Condition, Element, ErrorType, IqType, Kind, Stanza, StanzaError, ns,
@@ -14,33 +14,33 @@ use protocol::{
     },
 };
 use router::{Context, InboxPermit, Session, async_trait};
-use storage::{RoomNumber, StoredMessage};
+use storage::{RoomId, StoredMessage};
 use tokio::time::timeout;
 
-use super::{Quotas, archive_of, page_max, too_slow};
+use super::{Quotas, archive_reader, max_page_size, slow_client_error};
 use crate::LiveSettings;
 
 /// Maximum page size for a client on another node or a remote server, whose inbox capacity is unknown.
-const REMOTE_PAGE_MAX: u32 = 100;
+const MAX_REMOTE_PAGE_SIZE: u32 = 100;
 /// Maximum time to wait for the client to read earlier stanzas. On a slow connection, that backlog may include results
 /// from many rooms.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Maximum total size of running and waiting queries from other nodes and remote servers. Local sessions have their own
 /// limit.
-const QUERY_BYTES_MAX: usize = 16 << 20;
+const MAX_QUERY_BYTES: usize = 16 << 20;
 /// Estimated memory overhead of a query's task.
 const TASK_BYTES: usize = 1024;
 /// Maximum number of concurrent page reads for non-local clients. A page can be as large as a megabyte.
-const READS_MAX: usize = 16;
+const MAX_READS: usize = 16;
 
 pub(crate) const REMOTE_QUERIES: Limit = Limit {
     name: "archive_remote_queries",
     subject: "Pending room archive queries from other nodes and remote servers",
     unit: Unit::Bytes,
     bounds: &[
-        ("server", Bound::Fixed(QUERY_BYTES_MAX)),
-        ("account or remote domain", Bound::Fixed(QUERY_BYTES_MAX / 8)),
+        ("server", Bound::Fixed(MAX_QUERY_BYTES)),
+        ("account or remote domain", Bound::Fixed(MAX_QUERY_BYTES / 8)),
     ],
     when_exceeded: "The query is rejected.",
 };
@@ -50,8 +50,8 @@ pub(crate) const REMOTE_READS: Limit = Limit {
     subject: "Room archive pages sent concurrently to other nodes and remote servers",
     unit: Unit::Count,
     bounds: &[
-        ("server", Bound::Fixed(READS_MAX)),
-        ("account or remote domain", Bound::Fixed(READS_MAX / 4)),
+        ("server", Bound::Fixed(MAX_READS)),
+        ("account or remote domain", Bound::Fixed(MAX_READS / 4)),
     ],
     when_exceeded: "The query waits.",
 };
@@ -71,8 +71,8 @@ impl RoomArchives {
         Self {
             settings: settings.clone(),
             quotas: Quotas::new(settings),
-            remote_queries: Budget::new(&REMOTE_QUERIES, QUERY_BYTES_MAX, QUERY_BYTES_MAX / 8),
-            remote_reads: Budget::new(&REMOTE_READS, READS_MAX, READS_MAX / 4),
+            remote_queries: Budget::new(&REMOTE_QUERIES, MAX_QUERY_BYTES, MAX_QUERY_BYTES / 8),
+            remote_reads: Budget::new(&REMOTE_READS, MAX_READS, MAX_READS / 4),
         }
     }
 }
@@ -97,7 +97,7 @@ impl RoomArchive for RoomArchives {
         }
     }
 
-    fn message_archived(&self, cx: &Context, room: RoomNumber, bytes: usize, is_stranger: bool) {
+    fn message_archived(&self, cx: &Context, room: RoomId, bytes: usize, is_stranger: bool) {
         self.quotas.add(cx, room.into(), None, bytes, is_stranger);
     }
 }
@@ -112,8 +112,8 @@ async fn run_query(
     let all_settings = archives.settings.load_full();
     let settings = &all_settings.archive;
     let payload = query.children.first().ok_or(Condition::BadRequest)?;
-    let message_of = |row: &StoredMessage| room_message(room, row);
-    let mut archive = archive_of(settings, room.number.into(), &message_of);
+    let row_to_message = |row: &StoredMessage| room_message(room, row);
+    let mut archive = archive_reader(settings, room.number.into(), &row_to_message);
     let client = query.from.as_ref().ok_or(Condition::BadRequest)?;
     let sessions = cx.local_sessions(client);
     let session = sessions.iter().find(|session| session.jid == *client);
@@ -121,18 +121,21 @@ async fn run_query(
     // Each query runs in its own task, so these permits also bound the number of tasks. They are held until the results
     // have been sent.
     let (_inbox_permit, _query_permit, _response_permit, _reading_permit);
-    archive.page_max = match session {
+    archive.max_page_size = match session {
         Some(session) => {
             _inbox_permit = wait_for_client(session, query).await?;
             // Prevent a client from piling up queries by repeatedly logging in, querying and disconnecting.
-            let has_moved = || cx.node_of(client).is_some_and(|node| node != cx.node());
+            let has_moved = || cx.session_node(client).is_some_and(|node| node != cx.node());
             if session.has_ended() && !has_moved() {
                 return Err(Condition::RecipientUnavailable.into());
             }
-            page_max(settings, session)
+            max_page_size(settings, session)
         }
         // The requester is a local user whose session has already ended.
-        None if cx.hosts().contains(client.domain()) && client.resource().is_some() && cx.node_of(client).is_none() => {
+        None if cx.hosts().contains(client.domain())
+            && client.resource().is_some()
+            && cx.session_node(client).is_none() =>
+        {
             return Err(Condition::RecipientUnavailable.into());
         }
         // The requester is on another node or a remote server.
@@ -140,17 +143,17 @@ async fn run_query(
             let origin = cx.trust_policy().origin(client).to_owned();
             let permit = archives
                 .remote_queries
-                .try_take(origin.clone(), query.size() + TASK_BYTES);
+                .try_acquire(origin.clone(), query.size() + TASK_BYTES);
             _query_permit = permit.map_err(|full| {
-                if full == Full::Quota {
+                if full == BudgetExceeded::Quota {
                     cx.record_limit_hit(client, &REMOTE_QUERIES);
                 }
                 too_many_queries()
             })?;
             let permit = timeout(CLIENT_TIMEOUT, cx.reserve_response(&room.jid, client)).await;
-            _response_permit = permit.map_err(|_| too_slow())?;
-            _reading_permit = archives.remote_reads.take(origin, 1).await;
-            settings.page_messages.min(REMOTE_PAGE_MAX)
+            _response_permit = permit.map_err(|_| slow_client_error())?;
+            _reading_permit = archives.remote_reads.acquire(origin, 1).await;
+            settings.max_page_size.min(MAX_REMOTE_PAGE_SIZE)
         }
     };
 
@@ -196,7 +199,7 @@ fn check_jid_filter(room: &ArchivedRoom, payload: &Element) -> Result<(), Stanza
 /// Waits until a local session's inbox has space for the results.
 async fn wait_for_client<'a>(session: &'a Session, query: &Stanza) -> Result<InboxPermit<'a>, StanzaError> {
     let permit = timeout(CLIENT_TIMEOUT, session.inbox.reserve_response(query.size())).await;
-    permit.ok().flatten().ok_or_else(too_slow)
+    permit.ok().flatten().ok_or_else(slow_client_error)
 }
 
 /// Converts a row to a message, adding the sender's real JID if the client is allowed to see it (XEP-0313 §6.1.2).

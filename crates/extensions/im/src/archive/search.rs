@@ -7,17 +7,17 @@ use storage::{ArchiveFilter, Log, PageEnd, SearchTerms, StorageError, StoredMess
 use super::query::{Archive, CHUNK_ROWS, Chunk};
 
 /// Maximum number of messages to add to the full-text index before a search.
-const INDEXED_MAX: u64 = 5000;
+const MAX_MESSAGES_TO_INDEX: u64 = 5000;
 /// Number of bytes to scan before switching to the index. Scanning finds common words quickly, whereas the index has to
 /// collect every match before it can return the first.
-const SCANNED_BYTES_MAX: usize = 1024 * 1024;
+const MAX_SCANNED_BYTES: usize = 1024 * 1024;
 /// Minimum cost charged per scanned message, which also bounds the number of messages scanned.
-const SCANNED_BYTES_MIN: usize = 1024;
+const MIN_SCAN_COST: usize = 1024;
 
 /// The state of a search in progress.
 pub(super) struct Search {
     words: SearchTerms,
-    text_of: TextExtractor,
+    extract_text: TextExtractor,
     /// Bytes left to scan before switching to the index.
     scan_budget: usize,
 }
@@ -27,7 +27,7 @@ impl Search {
     fn scan(&mut self, chunk: &mut Chunk) {
         let scanned = chunk.rows.iter().take_while(|row| {
             let has_space = self.scan_budget > 0;
-            let bytes = row.stanza.len().max(SCANNED_BYTES_MIN);
+            let bytes = row.stanza.len().max(MIN_SCAN_COST);
             self.scan_budget = self.scan_budget.saturating_sub(bytes);
             has_space
         });
@@ -40,7 +40,7 @@ impl Search {
     }
 
     fn retain_matches(&self, rows: &mut Vec<StoredMessage>) {
-        rows.retain(|row| (self.text_of)(&row.stanza).is_some_and(|text| self.words.matches(&text)));
+        rows.retain(|row| (self.extract_text)(&row.stanza).is_some_and(|text| self.words.matches(&text)));
     }
 }
 
@@ -48,18 +48,22 @@ impl Archive<'_> {
     /// Brings the full-text index up to date and starts a search. Fails with a temporary error if the index is too far
     /// behind.
     pub(super) async fn begin_search(&self, cx: &Context, text: &str) -> Result<Search, StanzaError> {
-        let Some(text_of) = self.text_of else {
+        let Some(extract_text) = self.extract_text else {
             return Err(StanzaError::with_text(
                 Condition::FeatureNotImplemented,
                 "full-text search is disabled on this server",
             ));
         };
-        let indexed = cx.storage().log().index_words(text_of, INDEXED_MAX).await;
+        let indexed = cx
+            .storage()
+            .log()
+            .index_words(extract_text, MAX_MESSAGES_TO_INDEX)
+            .await;
         match indexed.map_err(|error| cx.unavailable("searching an archive", &error))? {
             true => Ok(Search {
                 words: SearchTerms::parse(text),
-                text_of,
-                scan_budget: SCANNED_BYTES_MAX,
+                extract_text,
+                scan_budget: MAX_SCANNED_BYTES,
             }),
             false => Err(StanzaError::with_text(
                 Condition::ResourceConstraint,
@@ -115,8 +119,8 @@ mod tests {
             };
             let mut search = Search {
                 words: SearchTerms::parse("xxx"),
-                text_of: |stanza| String::from_utf8(stanza.to_vec()).ok(),
-                scan_budget: SCANNED_BYTES_MAX,
+                extract_text: |stanza| String::from_utf8(stanza.to_vec()).ok(),
+                scan_budget: MAX_SCANNED_BYTES,
             };
             search.scan(&mut chunk);
             let found = chunk.rows.iter().map(|row| row.id.raw());

@@ -13,15 +13,19 @@ const COPY_COST_DIVISOR: usize = 16;
 
 /// Returns whether `other` may see the account's presence. An account can always see its own.
 pub(crate) fn may_see(account: &Account, other: &Jid) -> bool {
-    let is_blocked = || account.loaded().is_none_or(|profile| profile.blocked().matches(other));
-    other.bare_str() == account.jid.as_str() || (account.may_be_seen_by(other.bare_str()) && !is_blocked())
+    let is_blocked = || {
+        account
+            .loaded_profile()
+            .is_none_or(|profile| profile.blocked().matches(other))
+    };
+    other.bare_str() == account.jid.as_str() || (account.shares_presence_with(other.bare_str()) && !is_blocked())
 }
 
 /// Returns whether `reader` may read the account's vCard. Does not check blocklists.
 pub(crate) fn may_read_vcard(account: &Account, audience: VcardAudience, reader: &Jid) -> bool {
     let reader = reader.bare_str();
     let is_contact = || {
-        let profile = account.loaded();
+        let profile = account.loaded_profile();
         profile.is_some_and(|profile| profile.contacts().get(reader).is_some_and(|item| item.listed))
             || account.shared_subscription(reader).to
     };
@@ -62,18 +66,19 @@ pub(crate) fn broadcast_cost(presence: &Stanza, copies: usize) -> usize {
 }
 
 /// Name of the feature that handles presence probes between nodes.
-pub(crate) const PRESENCE: &str = "presence";
+pub(crate) const PRESENCE_FEATURE: &str = "presence";
 
 /// Sends the presence of the account's available sessions to `to`.
-pub(crate) async fn show(cx: &Context, account: &Account, to: &Jid) {
-    cx.send_to_account_nodes(PRESENCE, &account.jid, probe(to)).await;
+pub(crate) async fn show_presence(cx: &Context, account: &Account, to: &Jid) {
+    cx.send_to_account_nodes(PRESENCE_FEATURE, &account.jid, probe(to))
+        .await;
 }
 
-/// Performs [`show`] for the sessions on this node.
-pub(crate) async fn show_local(cx: &Context, account: &Account, to: &Jid) {
+/// Performs [`show_presence`] for the sessions on this node.
+pub(crate) async fn show_local_presence(cx: &Context, account: &Account, to: &Jid) {
     for session in available_sessions(cx, &account.jid) {
         if let Some(presence) = presence_for(&session, to) {
-            cx.send(addressed(&presence, to)).await;
+            cx.send(copy_addressed_to(&presence, to)).await;
         }
     }
 }
@@ -82,7 +87,7 @@ pub(crate) async fn show_local(cx: &Context, account: &Account, to: &Jid) {
 fn presence_for(session: &Session, viewer: &Jid) -> Option<Arc<Stanza>> {
     match viewer.bare_str() == session.account.jid.as_str() {
         true => session.presence(),
-        false => session.shown_presence(),
+        false => session.visible_presence(),
     }
 }
 
@@ -92,13 +97,13 @@ fn presence_for(session: &Session, viewer: &Jid) -> Option<Arc<Stanza>> {
 /// Each node is asked to do this for its own sessions, for two reasons. It keeps the stanza in order with the session's
 /// earlier presence. In addition, a receiving node discards unavailable presence if the session is available on a node
 /// other than the one that sent the stanza.
-pub(crate) async fn hide(cx: &Context, account: &Account, to: &Jid) {
+pub(crate) async fn hide_presence(cx: &Context, account: &Account, to: &Jid) {
     let request = Stanza::presence(PresenceType::Unavailable).to(to.clone());
-    cx.send_to_account_nodes(PRESENCE, &account.jid, request).await;
+    cx.send_to_account_nodes(PRESENCE_FEATURE, &account.jid, request).await;
 }
 
-/// Performs [`hide`] for the sessions on this node.
-pub(crate) async fn hide_local(cx: &Context, account: &Account, to: &Jid) {
+/// Performs [`hide_presence`] for the sessions on this node.
+pub(crate) async fn hide_local_presence(cx: &Context, account: &Account, to: &Jid) {
     // Another node may have restored access while the request was in flight.
     if may_see(account, to) {
         return;
@@ -113,12 +118,12 @@ pub(crate) async fn hide_local(cx: &Context, account: &Account, to: &Jid) {
 /// Hides this node's sessions from contacts who have lost access to the account's presence since `before`, and shows them
 /// to those who have gained it (RFC 6121 §3.1.5, §3.2.2; XEP-0191 §3.3).
 pub(crate) async fn update_watchers(cx: &Context, account: &Account, before: &Profile) {
-    let old = cx.watchers_by(account, before);
+    let old = cx.watchers_for_profile(account, before);
     let new = cx.watchers(account);
     let hidden: Vec<Jid> = old.difference(&new).cloned().collect();
     let shown: Vec<Jid> = new.difference(&old).cloned().collect();
     for session in available_sessions(cx, &account.jid) {
-        if let Some(presence) = session.shown_presence() {
+        if let Some(presence) = session.visible_presence() {
             cx.broadcast_presence(&unavailable(&session.jid), hidden.clone()).await;
             cx.broadcast_presence(&presence, shown.clone()).await;
         }
@@ -137,11 +142,11 @@ pub(crate) async fn fetch_presence(cx: &Context, session: &Session, contacts: &H
             if may_see(&other.account, &session.jid)
                 && let Some(presence) = presence_for(&other, &session.jid)
             {
-                send_to_session(session, addressed(&presence, &session.jid));
+                send_to_session(session, copy_addressed_to(&presence, &session.jid));
             }
         }
     }
-    cx.send_to_nodes(PRESENCE, contacts, &probe(&session.jid));
+    cx.send_to_nodes(PRESENCE_FEATURE, contacts, &probe(&session.jid));
 }
 
 /// Builds a presence probe with no recipient.
@@ -150,7 +155,7 @@ pub(crate) fn probe(from: &Jid) -> Stanza {
 }
 
 /// Returns a copy of `presence` addressed to `to`.
-pub(crate) fn addressed(presence: &Stanza, to: &Jid) -> Stanza {
+pub(crate) fn copy_addressed_to(presence: &Stanza, to: &Jid) -> Stanza {
     presence.clone().to(to.clone())
 }
 

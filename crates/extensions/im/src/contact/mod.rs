@@ -11,13 +11,13 @@ use router::{Account, Context};
 use storage::{ListQuota, RosterItem};
 
 use crate::RosterSettings;
-pub(crate) use state::{Outcome, SharedContactRule, State};
+pub(crate) use state::{SharedContactRule, State, Transition};
 
 /// Cancels subscriptions and pending requests in both directions when a contact is removed from the roster (RFC 6121
 /// §2.5.2).
 pub(crate) async fn end_subscriptions(cx: &Context, account: &Account, contact: &Jid, before: State) {
     if before.from && !account.shared_subscription(contact.as_str()).from {
-        audience::hide(cx, account, contact).await;
+        audience::hide_presence(cx, account, contact).await;
     }
     let cancellations = [
         (before.to || before.pending_out, PresenceType::Unsubscribe),
@@ -35,7 +35,9 @@ pub(crate) fn check_roster_limit(
     contact: &Jid,
     settings: &RosterSettings,
 ) -> Result<(), StanzaError> {
-    let Some(profile) = account.loaded() else { return Ok(()) };
+    let Some(profile) = account.loaded_profile() else {
+        return Ok(());
+    };
     let contacts = profile.contacts();
     let is_listed = contacts.get(contact.as_str()).is_some_and(|item| item.listed);
     if is_listed || contacts.iter().filter(|(_, item)| item.listed).count() < settings.max_items {
@@ -63,6 +65,6 @@ pub(crate) fn roster_quota(settings: &RosterSettings) -> ListQuota {
 }
 
 /// Returns whether `item` exists only to hold a stranger's subscription request.
-pub(crate) fn is_stranger(item: &RosterItem) -> bool {
+pub(crate) fn is_stranger_request(item: &RosterItem) -> bool {
     !item.listed && item.pending_in.is_some()
 }

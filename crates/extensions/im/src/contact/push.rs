@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use protocol::{Element, IqType, Jid, Stanza, ns};
 use router::{Account, Context, Session, SharedSubscription};
-use storage::{RosterEdited, RosterItem, Subscription};
+use storage::{RosterEditOutcome, RosterItem, Subscription};
 
 use super::State;
 
 /// Returns the account's local sessions that have requested the roster (RFC 6121 §2.2).
-pub(crate) fn interested(cx: &Context, account: &Account) -> impl Iterator<Item = Arc<Session>> + use<> {
+pub(crate) fn interested_sessions(cx: &Context, account: &Account) -> impl Iterator<Item = Arc<Session>> + use<> {
     let sessions = cx.local_sessions(&account.jid);
     sessions.into_iter().filter(|session| session.is_interested())
 }
@@ -26,10 +26,10 @@ pub(crate) fn copy_for(push: &Stanza, to: &Jid) -> Stanza {
 }
 
 /// Returns the item to push for an edit, or `None` if the change is not visible to clients.
-pub(crate) fn visible_change(account: &Account, edited: &RosterEdited) -> Option<Element> {
+pub(crate) fn visible_change(account: &Account, edited: &RosterEditOutcome) -> Option<Element> {
     let jid = edited.before.as_ref().or(edited.after.as_ref())?.jid.clone();
-    let share = account.shared_subscription(&jid);
-    let [before, after] = [&edited.before, &edited.after].map(|item| item_for_client(&jid, item.as_ref(), &share));
+    let shared = account.shared_subscription(&jid);
+    let [before, after] = [&edited.before, &edited.after].map(|item| item_for_client(&jid, item.as_ref(), &shared));
     match (before, after) {
         (before, Some(after)) => (before.as_ref() != Some(&after)).then_some(after),
         (Some(_), None) => Some(removed_item(&jid)),
@@ -39,33 +39,33 @@ pub(crate) fn visible_change(account: &Account, edited: &RosterEdited) -> Option
 
 /// Builds a contact's roster item by merging the user's own data with that from shared groups. Returns `None` if the
 /// contact is not in the roster.
-pub(crate) fn item_for_client(jid: &str, item: Option<&RosterItem>, share: &SharedSubscription) -> Option<Element> {
-    let own = item.filter(|item| item.listed);
-    if own.is_none() && !share.to {
+pub(crate) fn item_for_client(jid: &str, item: Option<&RosterItem>, shared: &SharedSubscription) -> Option<Element> {
+    let personal_item = item.filter(|item| item.listed);
+    if personal_item.is_none() && !shared.to {
         return None;
     }
-    let mut shown = own.cloned().unwrap_or_else(|| RosterItem {
+    let mut merged = personal_item.cloned().unwrap_or_else(|| RosterItem {
         jid: jid.to_owned(),
         ..RosterItem::default()
     });
-    let state = State::from_item(Some(&shown)).with_shared(share);
-    shown.subscription = state.subscription();
-    if shown.name.is_empty() {
-        shown.name.clone_from(&share.name);
+    let state = State::from_item(Some(&merged)).with_shared(shared);
+    merged.subscription = state.subscription();
+    if merged.name.is_empty() {
+        merged.name.clone_from(&shared.name);
     }
-    shown.ask = state.pending_out;
-    let added = share.groups.iter().filter(|group| !shown.groups.contains(group));
+    merged.ask = state.pending_out;
+    let added = shared.groups.iter().filter(|group| !merged.groups.contains(group));
     let added: Vec<String> = added.cloned().collect();
-    shown.groups.extend(added);
-    Some(item_element(&shown))
+    merged.groups.extend(added);
+    Some(item_element(&merged))
 }
 
 /// Formats the roster version sent to clients (RFC 6121 §2.6), which combines the personal roster's version with the
 /// shared groups' fingerprint.
-pub(crate) fn version(own: i64, fingerprint: u64) -> String {
+pub(crate) fn format_version(personal_version: i64, fingerprint: u64) -> String {
     match fingerprint {
-        0 => own.to_string(),
-        fingerprint => format!("{own}.{fingerprint:x}"),
+        0 => personal_version.to_string(),
+        fingerprint => format!("{personal_version}.{fingerprint:x}"),
     }
 }
 
@@ -73,11 +73,14 @@ pub(crate) fn version(own: i64, fingerprint: u64) -> String {
 /// incremental updates, so a client that disconnects before the next push reloads the full roster.
 pub(crate) const PARTIAL_VERSION: &str = "half-way";
 
-/// Parses a string produced by [`version`]. Returns `None` if it is invalid.
+/// Parses a string produced by [`format_version`]. Returns `None` if it is invalid.
 pub(crate) fn parse_version(text: &str) -> Option<(i64, u64)> {
     match text.split_once('.') {
         None => Some((text.parse().ok()?, 0)),
-        Some((own, fingerprint)) => Some((own.parse().ok()?, u64::from_str_radix(fingerprint, 16).ok()?)),
+        Some((personal_version, fingerprint)) => Some((
+            personal_version.parse().ok()?,
+            u64::from_str_radix(fingerprint, 16).ok()?,
+        )),
     }
 }
 
@@ -97,7 +100,7 @@ fn item_element(item: &RosterItem) -> Element {
     Element::new("item", ns::ROSTER)
         .attr("jid", &item.jid)
         .maybe_attr("name", (!item.name.is_empty()).then_some(&item.name))
-        .attr("subscription", subscription(item.subscription))
+        .attr("subscription", subscription_attribute(item.subscription))
         .maybe_attr("ask", item.ask.then_some("subscribe"))
         .maybe_attr("approved", item.approved.then_some("true"))
         .children_from(
@@ -114,7 +117,7 @@ pub(crate) fn removed_item(jid: &str) -> Element {
         .attr("subscription", "remove")
 }
 
-fn subscription(subscription: Subscription) -> &'static str {
+fn subscription_attribute(subscription: Subscription) -> &'static str {
     match subscription {
         Subscription::None => "none",
         Subscription::To => "to",

@@ -11,20 +11,20 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use protocol::{Child, Element, Jid, Stanza, StreamCondition, StreamError, ns};
 use router::{Account, Context, Profile, PushLock, Session};
-use storage::{ListQuota, RosterChange, RosterEdit, RosterEdited, RosterItem, RosterSince, StorageError};
+use storage::{ListQuota, RosterChange, RosterDelta, RosterEdit, RosterEditOutcome, RosterItem, StorageError};
 
 use super::{
     State,
     audience::send_to_session,
     push::{
-        PARTIAL_VERSION, interested, item_for_client, item_push, new_push, parse_version, removed_item, version,
-        visible_change,
+        PARTIAL_VERSION, format_version, interested_sessions, item_for_client, item_push, new_push, parse_version,
+        removed_item, visible_change,
     },
 };
 
 /// Maximum number of missed changes to push in one batch. Beyond this, clients reload the full roster at their next
 /// login.
-const CATCH_UP_MAX: usize = 100;
+const MAX_CATCH_UP_CHANGES: usize = 100;
 
 /// A roster edit that has been stored but not yet pushed.
 ///
@@ -32,9 +32,9 @@ const CATCH_UP_MAX: usize = 100;
 /// to, because handling the reply may need the same lock.
 #[must_use = "the edit must be pushed to clients"]
 pub(crate) struct StoredEdit {
-    edited: RosterEdited,
+    edited: RosterEditOutcome,
     /// The account's push lock, which guards the last roster version pushed to this node's sessions.
-    pushed: PushLock,
+    pushed_version: PushLock,
 }
 
 /// Takes the push lock and stores the edit that `decide` returns for the contact's current item.
@@ -48,9 +48,9 @@ pub(crate) async fn edit(
     quota: impl Into<ListQuota>,
     decide: impl FnOnce(Option<&RosterItem>) -> RosterEdit + Send,
 ) -> Result<StoredEdit, StorageError> {
-    let pushed = account.push_lock().await;
+    let pushed_version = account.push_lock().await;
     let edited = account.edit_contact(cx.storage(), contact, quota, decide).await?;
-    Ok(StoredEdit { edited, pushed })
+    Ok(StoredEdit { edited, pushed_version })
 }
 
 /// Takes the push lock and removes the contact stored under `address`.
@@ -58,9 +58,9 @@ pub(crate) async fn edit(
 /// # Errors
 /// See [`Account::remove_contact`].
 pub(crate) async fn remove(cx: &Context, account: &Account, address: &str) -> Result<StoredEdit, StorageError> {
-    let pushed = account.push_lock().await;
+    let pushed_version = account.push_lock().await;
     let edited = account.remove_contact(cx.storage(), address).await?;
-    Ok(StoredEdit { edited, pushed })
+    Ok(StoredEdit { edited, pushed_version })
 }
 
 impl StoredEdit {
@@ -76,20 +76,23 @@ impl StoredEdit {
             && let Some(item) = &self.edited.after
         {
             let item = item_for_client(&item.jid, Some(item), &account.shared_subscription(&item.jid));
-            push_item(cx, account, item, self.pushed.unwrap_or(self.edited.version));
+            push_item(cx, account, item, self.pushed_version.unwrap_or(self.edited.version));
         }
         self.push(cx, account).await;
     }
 
     /// Pushes the edit to the interested sessions on all nodes and returns it.
-    pub(crate) async fn push(self, cx: &Context, account: &Account) -> RosterEdited {
-        let Self { edited, mut pushed } = self;
+    pub(crate) async fn push(self, cx: &Context, account: &Account) -> RosterEditOutcome {
+        let Self {
+            edited,
+            mut pushed_version,
+        } = self;
         if edited.before != edited.after {
             let item = visible_change(account, &edited);
             let query = Element::new("query", ns::ROSTER)
-                .attr("ver", version(edited.version, account.shared_fingerprint()))
+                .attr("ver", format_version(edited.version, account.shared_fingerprint()))
                 .children_from(item.clone());
-            push_in_order(cx, account, &mut pushed, edited.version, item).await;
+            push_in_order(cx, account, &mut pushed_version, edited.version, item).await;
             // Announce every version to peers, even if the change is not visible to clients, so that they see no gap.
             cx.send_to_nodes("roster", [&account.jid], &new_push(&account.jid).child(&query));
         }
@@ -105,9 +108,9 @@ pub(crate) async fn push_peer_change(cx: &Context, account: &Account, notice: &S
     let Some((version, _)) = query.get("ver").and_then(parse_version) else {
         return;
     };
-    let mut pushed = account.push_lock().await;
+    let mut pushed_version = account.push_lock().await;
     let item = query.elements().next().map(|item| current_item(account, item, version));
-    push_in_order(cx, account, &mut pushed, version, item).await;
+    push_in_order(cx, account, &mut pushed_version, version, item).await;
 }
 
 /// Pushes the items that differ from `before` after the roster has been reloaded from the database.
@@ -116,7 +119,9 @@ pub(crate) async fn push_peer_change(cx: &Context, account: &Account, notice: &S
 /// rollback, so the pushes carry [`PARTIAL_VERSION`].
 pub(crate) async fn push_differences(cx: &Context, account: &Account, before: &Profile) {
     let _push_lock = account.push_lock().await;
-    let Some(profile) = account.loaded() else { return };
+    let Some(profile) = account.loaded_profile() else {
+        return;
+    };
     let old = before.contacts();
     let new = profile.contacts();
     let jids: BTreeSet<&str> = old.iter().chain(new.iter()).map(|(jid, _)| jid.as_str()).collect();
@@ -128,8 +133,8 @@ pub(crate) async fn push_differences(cx: &Context, account: &Account, before: &P
         }
     }
 
-    if items.len() > CATCH_UP_MAX {
-        for session in interested(cx, account) {
+    if items.len() > MAX_CATCH_UP_CHANGES {
+        for session in interested_sessions(cx, account) {
             let text = "too many roster changes; log in again to reload the roster";
             session.close(StreamError::with_text(StreamCondition::Reset, text));
         }
@@ -142,7 +147,7 @@ pub(crate) async fn push_differences(cx: &Context, account: &Account, before: &P
 
 /// Rebuilds an announced item from local state where possible, because shared groups may have changed in the meantime.
 fn current_item(account: &Account, announced: &Element, version: i64) -> Element {
-    let contacts = account.loaded().map(Profile::contacts);
+    let contacts = account.loaded_profile().map(Profile::contacts);
     match (contacts, announced.get("jid")) {
         (Some(contacts), Some(jid)) if contacts.version() >= version => {
             item_or_removal(account, jid, contacts.get(jid).map(Arc::as_ref))
@@ -164,51 +169,57 @@ pub(crate) fn changed_item(account: &Account, change: &RosterChange) -> Element 
 }
 
 /// Records that `session` is about to receive the roster at `version`, so that all later changes are pushed to it.
-pub(crate) fn set_baseline(cx: &Context, session: &Session, pushed: &mut Option<i64>, version: i64) {
-    let mut others = interested(cx, &session.account).filter(|other| other.generation != session.generation);
-    if pushed.is_none() || others.next().is_none() {
-        *pushed = Some(version);
+pub(crate) fn set_baseline(cx: &Context, session: &Session, pushed_version: &mut Option<i64>, version: i64) {
+    let mut others = interested_sessions(cx, &session.account).filter(|other| other.generation != session.generation);
+    if pushed_version.is_none() || others.next().is_none() {
+        *pushed_version = Some(version);
     }
 }
 
 /// Pushes the change with `version` to local sessions, preceded by any they have missed. `item` is `None` if the change
 /// is not visible to clients.
-async fn push_in_order(cx: &Context, account: &Account, pushed: &mut Option<i64>, version: i64, item: Option<Element>) {
-    if interested(cx, account).next().is_none() {
-        *pushed = None;
+async fn push_in_order(
+    cx: &Context,
+    account: &Account,
+    pushed_version: &mut Option<i64>,
+    version: i64,
+    item: Option<Element>,
+) {
+    if interested_sessions(cx, account).next().is_none() {
+        *pushed_version = None;
         return;
     }
-    let last = pushed.unwrap_or(version - 1);
+    let last = pushed_version.unwrap_or(version - 1);
     if version <= last {
         return;
     }
     if version == last + 1 {
         push_item(cx, account, item, version);
-        *pushed = Some(version);
+        *pushed_version = Some(version);
         return;
     }
 
-    if let Ok(RosterSince::Changes(changes)) = cx.storage().roster().since(account.id, last).await
-        && changes.len() <= CATCH_UP_MAX
+    if let Ok(RosterDelta::Changes(changes)) = cx.storage().roster().changes_since(account.id, last).await
+        && changes.len() <= MAX_CATCH_UP_CHANGES
     {
         for (version, change) in changes {
             push_item(cx, account, Some(changed_item(account, &change)), version);
-            *pushed = Some(version);
+            *pushed_version = Some(version);
         }
         return;
     }
-    // Catching up failed. Leave `pushed` unchanged so that the next change retries.
+    // Catching up failed. Leave `pushed_version` unchanged so that the next change retries.
     push_with_version(cx, account, item, PARTIAL_VERSION);
 }
 
 fn push_item(cx: &Context, account: &Account, item: Option<Element>, own_version: i64) {
-    let version = version(own_version, account.shared_fingerprint());
+    let version = format_version(own_version, account.shared_fingerprint());
     push_with_version(cx, account, item, &version);
 }
 
 fn push_with_version(cx: &Context, account: &Account, item: Option<Element>, version: &str) {
     let Some(item) = item else { return };
-    for session in interested(cx, account) {
+    for session in interested_sessions(cx, account) {
         send_to_session(&session, item_push(&session.jid, item.clone(), version));
     }
 }

@@ -10,7 +10,7 @@ use base::limits::{Bound, Limit, Unit};
 use protocol::{Condition, ErrorType, Jid, PresenceType, StanzaError};
 use router::{Account, Context, Trust};
 
-use super::is_stranger;
+use super::is_stranger_request;
 use crate::RosterSettings;
 
 /// A quarter of the quota is reserved for local senders.
@@ -56,7 +56,7 @@ impl MissingAccountRequests {
         settings: &RosterSettings,
     ) -> bool {
         let placeholder = Account::anonymous(to.clone());
-        self.0.take(to, from, |pending| match kind {
+        self.0.try_charge(to, from, |pending| match kind {
             PresenceType::Subscribe if !pending.contains(from) => {
                 fits_quota(cx, &placeholder, from, pending.iter(), settings) && pending.insert(from.clone())
             }
@@ -72,9 +72,11 @@ impl MissingAccountRequests {
 /// Returns whether the account's quota allows a request from the bare JID `from`. If remote domains have exhausted it,
 /// records a limit violation against them.
 pub(crate) fn has_capacity(cx: &Context, account: &Account, from: &Jid, settings: &RosterSettings) -> bool {
-    let Some(profile) = account.loaded() else { return true };
+    let Some(profile) = account.loaded_profile() else {
+        return true;
+    };
     let contacts = profile.contacts();
-    let pending = contacts.iter().filter(|(_, item)| is_stranger(item));
+    let pending = contacts.iter().filter(|(_, item)| is_stranger_request(item));
     contacts.get(from.as_str()).is_some() || fits_quota(cx, account, from, pending.map(|(jid, _)| jid), settings)
 }
 

@@ -33,7 +33,7 @@ pub(crate) enum SharedContactRule {
 
 /// The result of applying a subscription stanza to a state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Outcome {
+pub(crate) struct Transition {
     /// The new state.
     pub(crate) state: State,
     /// Whether an outbound stanza is routed to the contact, or an inbound one delivered to the account's clients.
@@ -65,22 +65,22 @@ impl State {
     }
 
     /// Adds the subscriptions that come from shared groups.
-    pub(crate) fn with_shared(self, share: &SharedSubscription) -> Self {
-        let to = self.to || share.to;
+    pub(crate) fn with_shared(self, shared: &SharedSubscription) -> Self {
+        let to = self.to || shared.to;
         Self {
             to,
-            from: self.from || share.from,
+            from: self.from || shared.from,
             pending_out: self.pending_out && !to,
             ..self
         }
     }
 
     /// Decides how shared groups affect an outbound stanza of type `kind`.
-    pub(crate) fn shared_contact_rule(self, share: &SharedSubscription, kind: PresenceType) -> SharedContactRule {
+    pub(crate) fn shared_contact_rule(self, shared: &SharedSubscription, kind: PresenceType) -> SharedContactRule {
         match kind {
-            PresenceType::Subscribe if share.to => SharedContactRule::AlreadySubscribed,
-            PresenceType::Unsubscribe if share.to && !self.to && !self.pending_out => SharedContactRule::Reject,
-            PresenceType::Unsubscribed if share.from && !self.from && !self.pending_in && !self.pre_approved => {
+            PresenceType::Subscribe if shared.to => SharedContactRule::AlreadySubscribed,
+            PresenceType::Unsubscribe if shared.to && !self.to && !self.pending_out => SharedContactRule::Reject,
+            PresenceType::Unsubscribed if shared.from && !self.from && !self.pending_in && !self.pre_approved => {
                 SharedContactRule::Reject
             }
             _ => SharedContactRule::Normal,
@@ -88,7 +88,7 @@ impl State {
     }
 
     /// Applies an outbound stanza from the account to the contact (A.2).
-    pub(crate) fn sent(self, kind: PresenceType) -> Outcome {
+    pub(crate) fn apply_outbound(self, kind: PresenceType) -> Transition {
         match kind {
             PresenceType::Subscribe => self.routed(Self {
                 pending_out: !self.to,
@@ -124,7 +124,7 @@ impl State {
     }
 
     /// Applies an inbound stanza from the contact to the account (A.3).
-    pub(crate) fn received(self, kind: PresenceType) -> Outcome {
+    pub(crate) fn apply_inbound(self, kind: PresenceType) -> Transition {
         match kind {
             PresenceType::Subscribe if self.from => self.auto_approved(self),
             PresenceType::Subscribe if self.pre_approved => self.auto_approved(Self {
@@ -156,7 +156,7 @@ impl State {
     }
 
     /// Applies an inbound subscription request that carries a valid invitation (XEP-0379 §3.5).
-    pub(crate) fn received_invited(self) -> Outcome {
+    pub(crate) fn apply_invited_request(self) -> Transition {
         self.auto_approved(Self {
             from: true,
             pending_in: false,
@@ -164,24 +164,24 @@ impl State {
         })
     }
 
-    fn routed(self, state: Self) -> Outcome {
-        Outcome {
+    fn routed(self, state: Self) -> Transition {
+        Transition {
             state,
             is_routed: true,
             is_auto_approved: false,
         }
     }
 
-    fn not_routed(self, state: Self) -> Outcome {
-        Outcome {
+    fn not_routed(self, state: Self) -> Transition {
+        Transition {
             state,
             is_routed: false,
             is_auto_approved: false,
         }
     }
 
-    fn auto_approved(self, state: Self) -> Outcome {
-        Outcome {
+    fn auto_approved(self, state: Self) -> Transition {
+        Transition {
             state,
             is_routed: false,
             is_auto_approved: true,
@@ -211,21 +211,21 @@ mod tests {
 
     /// Checks one row of a transition table. Each cell is the new state (or `-` if unchanged), followed by `!` if the
     /// stanza is routed or `a` if it is approved automatically.
-    fn check(kind: PresenceType, change: fn(State, PresenceType) -> Outcome, cells: [&str; 9]) {
+    fn check(kind: PresenceType, change: fn(State, PresenceType) -> Transition, cells: [&str; 9]) {
         for (name, cell) in STATES.into_iter().zip(cells) {
             let before = state(name);
             let after = match cell.trim_end_matches(['!', 'a']) {
                 "-" => before,
                 changed => state(changed),
             };
-            let expected = Outcome {
+            let expected = Transition {
                 state: after,
                 is_routed: cell.ends_with('!'),
                 is_auto_approved: cell.ends_with('a'),
             };
             let actual = change(before, kind);
             // Pre-approval is not one of the states in A.1, and is tested separately.
-            let actual = Outcome {
+            let actual = Transition {
                 state: State {
                     pre_approved: false,
                     ..actual.state
@@ -241,22 +241,22 @@ mod tests {
         // Each array has one cell per state, in the order of `STATES`.
         check(
             Subscribe,
-            State::sent,
+            State::apply_outbound,
             ["N+o!", "-!", "N+oi!", "-!", "-!", "-!", "F+o!", "-!", "-!"],
         );
         check(
             Unsubscribe,
-            State::sent,
+            State::apply_outbound,
             ["-!", "N!", "-!", "N+i!", "N!", "N+i!", "-!", "F!", "F!"],
         );
         check(
             Subscribed,
-            State::sent,
+            State::apply_outbound,
             ["-", "-", "F!", "F+o!", "-", "B!", "-", "-", "-"],
         );
         check(
             Unsubscribed,
-            State::sent,
+            State::apply_outbound,
             ["-", "-", "N!", "N+o!", "-", "T!", "N!", "N+o!", "T!"],
         );
     }
@@ -266,22 +266,22 @@ mod tests {
         // Each array has one cell per state, in the order of `STATES`.
         check(
             Subscribe,
-            State::received,
+            State::apply_inbound,
             ["N+i!", "N+oi!", "-", "-", "T+i!", "-", "-a", "-a", "-a"],
         );
         check(
             Unsubscribe,
-            State::received,
+            State::apply_inbound,
             ["-", "-", "N!", "N+o!", "-", "T!", "N!", "N+o!", "T!"],
         );
         check(
             Subscribed,
-            State::received,
+            State::apply_inbound,
             ["-", "T!", "-", "T+i!", "-", "-", "-", "B!", "-"],
         );
         check(
             Unsubscribed,
-            State::received,
+            State::apply_inbound,
             ["-", "N!", "-", "N+i!", "N!", "N+i!", "-", "F!", "F!"],
         );
     }
@@ -289,14 +289,14 @@ mod tests {
     #[test]
     fn pre_approval_applies_to_later_request_unless_canceled() {
         for (name, subscribed) in [("N", "F"), ("N+o", "F+o"), ("T", "B")] {
-            let approving = state(name).sent(Subscribed);
+            let approving = state(name).apply_outbound(Subscribed);
             let expected = State {
                 pre_approved: true,
                 ..state(name)
             };
             assert_eq!(
                 approving,
-                Outcome {
+                Transition {
                     state: expected,
                     is_routed: false,
                     is_auto_approved: false
@@ -304,8 +304,8 @@ mod tests {
                 "{name}"
             );
 
-            let requested = expected.received(Subscribe);
-            let expected = Outcome {
+            let requested = expected.apply_inbound(Subscribe);
+            let expected = Transition {
                 state: State {
                     pre_approved: true,
                     ..state(subscribed)
@@ -315,10 +315,10 @@ mod tests {
             };
             assert_eq!(requested, expected, "{name}, after the request");
 
-            let canceled = approving.state.sent(Unsubscribed);
+            let canceled = approving.state.apply_outbound(Unsubscribed);
             assert_eq!(
                 canceled,
-                Outcome {
+                Transition {
                     state: state(name),
                     is_routed: false,
                     is_auto_approved: false
@@ -328,7 +328,7 @@ mod tests {
         }
         for name in ["F", "F+o", "B"] {
             assert_eq!(
-                state(name).sent(Subscribed).state,
+                state(name).apply_outbound(Subscribed).state,
                 state(name),
                 "{name} needs no pre-approval"
             );
@@ -345,12 +345,12 @@ mod tests {
         ] {
             for name in STATES {
                 assert_eq!(
-                    state(name).sent(kind),
+                    state(name).apply_outbound(kind),
                     state(name).not_routed(state(name)),
                     "{kind:?} in {name}"
                 );
                 assert_eq!(
-                    state(name).received(kind),
+                    state(name).apply_inbound(kind),
                     state(name).not_routed(state(name)),
                     "{kind:?} in {name}"
                 );

@@ -13,13 +13,13 @@ use protocol::{Condition, Kind, MessageType, Stanza, StanzaError, ns};
 use push::mark_replayed;
 use router::{
     Account, AckGuard, Context, Delivery, Disco, Feature, FilterResult, LockError, LogCursor, MessageStore, Ports,
-    ReplayEnd, Session, Step, UndeliveredMessage, Xep, async_trait, read_stored, should_store,
+    ReplayOutcome, Session, Step, UndeliveredMessage, Xep, async_trait, read_stored, should_store,
 };
 use storage::{LogId, StoredMessage};
 
 use crate::{LiveSettings, OfflinePolicy, OfflineSettings};
-pub(crate) use partitions::STORED;
-pub(crate) use quota::Quota;
+pub(crate) use partitions::OFFLINE_MESSAGES;
+pub(crate) use quota::OfflineQuota;
 
 /// Maximum number of messages replayed to a session before it requests more. This is well below the capacity of its
 /// inbox, the queue of stanzas waiting to be written to the client.
@@ -27,16 +27,16 @@ const PAGE_ROWS: usize = 200;
 /// Maximum total size of one page of replayed messages.
 const PAGE_BYTES: usize = 1024 * 1024;
 /// Maximum per-message delay imposed on a sender when the recipient's clients are slow to ack.
-const BACKPRESSURE_DELAY_MAX: Duration = Duration::from_millis(100);
+const MAX_BACKPRESSURE_DELAY: Duration = Duration::from_millis(100);
 
 /// Stores messages for offline accounts, and replays them when a session becomes available.
 pub(crate) struct Offline {
     settings: LiveSettings,
-    quota: Arc<Quota>,
+    quota: Arc<OfflineQuota>,
 }
 
 impl Offline {
-    pub(crate) fn new(settings: &LiveSettings, quota: &Arc<Quota>) -> Arc<Self> {
+    pub(crate) fn new(settings: &LiveSettings, quota: &Arc<OfflineQuota>) -> Arc<Self> {
         Arc::new(Self {
             settings: settings.clone(),
             quota: quota.clone(),
@@ -100,11 +100,11 @@ impl MessageStore for Offline {
                 base::metrics::OFFLINE_MESSAGES_DROPPED.increment();
                 FilterResult::Drop
             }
-            _ => FilterResult::Reject(quota_full(message)),
+            _ => FilterResult::Reject(quota_full_error(message)),
         }
     }
 
-    async fn replay_messages(&self, cx: &Context, session: &Arc<Session>, after: Option<LogId>) -> ReplayEnd {
+    async fn replay_messages(&self, cx: &Context, session: &Arc<Session>, after: Option<LogId>) -> ReplayOutcome {
         self.send_page(cx, session, after).await
     }
 }
@@ -117,7 +117,7 @@ fn backpressure_delay(account: &Account, settings: &OfflineSettings) -> Duration
     let excess = used.saturating_sub(quarter).min(quarter);
     match quarter {
         0 => Duration::ZERO,
-        _ => BACKPRESSURE_DELAY_MAX.mul_f64(excess as f64 / quarter as f64),
+        _ => MAX_BACKPRESSURE_DELAY.mul_f64(excess as f64 / quarter as f64),
     }
 }
 
@@ -171,7 +171,7 @@ async fn handle_undelivered(
         (Decision::Drop, _) => return drop_message(message.ack_guard),
         (_, Some(account)) if account.is_anonymous => return Err(bounce()),
         (Decision::Store, _) => true,
-        (_, Some(account)) => message.is_counted || quota.reserve(cx, account, stanza, &settings).await?,
+        (_, Some(account)) => message.is_quota_charged || quota.reserve(cx, account, stanza, &settings).await?,
         (_, None) => (stanza.to.as_ref()).is_none_or(|to| quota.reserve_for_missing_account(cx, to, stanza, &settings)),
     };
     if !fits && account.is_some() {
@@ -181,7 +181,7 @@ async fn handle_undelivered(
     match account {
         Some(account) if fits => feature.store(cx, account, message).await,
         _ if fits || settings.policy == OfflinePolicy::StoreOrDrop => drop_message(message.ack_guard),
-        _ => Err(quota_full(stanza)),
+        _ => Err(quota_full_error(stanza)),
     }
 }
 
@@ -201,7 +201,7 @@ fn bounce() -> StanzaError {
 
 /// Like [`bounce`], but for an over-quota message. Rooms get a different error, because the usual one would make them
 /// kick the occupant.
-fn quota_full(message: &Stanza) -> StanzaError {
+fn quota_full_error(message: &Stanza) -> StanzaError {
     base::metrics::OFFLINE_MESSAGES_BOUNCED.increment();
     let is_from_occupant = message.from.as_ref().is_some_and(|from| !from.is_bare());
     let is_private = is_from_occupant && message.kind != Kind::Message(MessageType::Groupchat);
@@ -227,17 +227,17 @@ impl Offline {
         let row = cx.append(account, message)?;
         account.mark_waiting(row);
         base::metrics::OFFLINE_MESSAGES_STORED.increment();
-        cx.replay_again(account).await;
+        cx.trigger_replay(account).await;
         Ok(Some(row))
     }
 
     /// Replays up to one page of the messages following `after`, in order.
-    async fn send_page(&self, cx: &Context, session: &Session, after: Option<LogId>) -> ReplayEnd {
+    async fn send_page(&self, cx: &Context, session: &Session, after: Option<LogId>) -> ReplayOutcome {
         let replay = session.begin_replay(after);
         let account = &session.account;
         if account.is_anonymous {
             session.replay_done_up_to(&replay, None);
-            return ReplayEnd::Complete;
+            return ReplayOutcome::Complete;
         }
 
         self.quota.invalidate(account.id);
@@ -261,19 +261,19 @@ impl Offline {
                     SendResult::Skipped => {}
                     SendResult::SessionEnded => {
                         unlock_messages(cx, session, rows);
-                        return ReplayEnd::Complete;
+                        return ReplayOutcome::Complete;
                     }
                 }
                 if sent >= page_rows || bytes >= PAGE_BYTES {
                     unlock_messages(cx, session, rows);
                     session.replay_done_up_to(&replay, Some(id));
-                    return ReplayEnd::Partial(id);
+                    return ReplayOutcome::Partial(id);
                 }
             }
             session.replay_done_up_to(&replay, cursor.last_read());
         }
         session.replay_done_up_to(&replay, None);
-        ReplayEnd::Complete
+        ReplayOutcome::Complete
     }
 }
 
@@ -284,16 +284,16 @@ fn unlock_messages(cx: &Context, session: &Session, rows: impl Iterator<Item = (
 }
 
 /// Handles a failure to lock rows. The rows stay in the log for the next replay.
-fn lock_failed(session: &Session, error: &LockError) -> ReplayEnd {
+fn lock_failed(session: &Session, error: &LockError) -> ReplayOutcome {
     match error {
         LockError::Later(flush_status) => {
             session.note_flush_status(*flush_status);
-            ReplayEnd::Later
+            ReplayOutcome::AwaitingPeer
         }
         LockError::Storage(error) => {
             tracing::warn!(target: "offline", %error, "failed to read offline messages; retrying in 2 s");
             base::metrics::DATABASE_ERRORS.increment();
-            ReplayEnd::Failed
+            ReplayOutcome::Failed
         }
     }
 }
@@ -346,7 +346,7 @@ fn is_from_blocked(cx: &Context, account: &Account, stanza: &Stanza) -> bool {
     let mut senders = stanza.from.iter().chain(author.as_deref());
     senders.any(|sender| {
         account
-            .loaded()
+            .loaded_profile()
             .is_some_and(|profile| profile.blocked().matches(sender))
     })
 }

@@ -15,28 +15,28 @@ use storage::{LogUsage, StorageError};
 use crate::OfflineSettings;
 
 /// The full quota. This and the following constants are measured in twentieths of the quota, so one unit is 5%.
-const WHOLE: u16 = 20;
+const FULL_QUOTA: u16 = 20;
 /// Limit for one contact or one established local account.
-const SENDER: u16 = 10;
+const SENDER_QUOTA: u16 = 10;
 /// Limit for the strangers from one remote domain, or for one newly registered account.
-const DOMAIN: u16 = 1;
-const REMOTE_STRANGERS: u16 = 5;
-const LOCAL_STRANGERS: u16 = 11;
-/// Limit for all newly registered accounts. This and `RELAYS` are part of `LOCAL_STRANGERS`, and together still leave
+const DOMAIN_QUOTA: u16 = 1;
+const REMOTE_STRANGERS_QUOTA: u16 = 5;
+const LOCAL_STRANGERS_QUOTA: u16 = 11;
+/// Limit for all newly registered accounts. This and `RELAYS_QUOTA` are part of `LOCAL_STRANGERS_QUOTA`, and together still leave
 /// room for other local strangers.
-const NEW_ACCOUNTS: u16 = 3;
+const NEW_ACCOUNTS_QUOTA: u16 = 3;
 /// Limit for strangers' messages that local rooms and services relay, such as invitations.
-const RELAYS: u16 = 5;
+const RELAYS_QUOTA: u16 = 5;
 /// Groupchat messages are accepted only while total usage from all senders is below this level, so that busy rooms
 /// cannot crowd out direct messages.
-const ROOMS: u16 = 5;
+const GROUPCHAT_THRESHOLD: u16 = 5;
 /// Trusted senders get a separate allowance of ten times the quota, because a gateway may send a long history in one
 /// burst.
-const TRUSTED: u16 = 10 * WHOLE;
+const TRUSTED_QUOTA: u16 = 10 * FULL_QUOTA;
 
 const PROPERTY: &str = "offline.quota_messages";
 
-pub(crate) const STORED: Limit = Limit {
+pub(crate) const OFFLINE_MESSAGES: Limit = Limit {
     name: "offline_messages",
     subject: "Messages in a user's offline queue",
     unit: Unit::Count,
@@ -44,15 +44,15 @@ pub(crate) const STORED: Limit = Limit {
         ("account", Bound::Property(PROPERTY)),
         (
             "contact or local sender",
-            Bound::FractionOf(PROPERTY, (WHOLE / SENDER) as usize),
+            Bound::FractionOf(PROPERTY, (FULL_QUOTA / SENDER_QUOTA) as usize),
         ),
         (
             "all remote strangers",
-            Bound::FractionOf(PROPERTY, (WHOLE / REMOTE_STRANGERS) as usize),
+            Bound::FractionOf(PROPERTY, (FULL_QUOTA / REMOTE_STRANGERS_QUOTA) as usize),
         ),
         (
             "remote domain or new account",
-            Bound::FractionOf(PROPERTY, (WHOLE / DOMAIN) as usize),
+            Bound::FractionOf(PROPERTY, (FULL_QUOTA / DOMAIN_QUOTA) as usize),
         ),
     ],
     when_exceeded: "The message is bounced, unless offline.policy specifies otherwise. Local strangers may use 55% in total, \
@@ -67,7 +67,7 @@ pub(super) enum Partition {
     /// Messages from trusted senders.
     Trusted,
     /// All other messages, which count against the regular quota.
-    Quota,
+    Regular,
     RemoteStrangers,
     LocalStrangers,
     /// Messages from local strangers with new accounts.
@@ -80,7 +80,7 @@ pub(super) enum Partition {
 }
 
 /// A request for space in the offline queue for one message.
-pub(super) struct Demand {
+pub(super) struct QuotaRequest {
     /// The JID held accountable for the message.
     pub(super) sender: Jid,
     pub(super) trust: Trust,
@@ -93,36 +93,36 @@ pub(super) struct Demand {
     pub(super) partitions: Vec<(Partition, LogUsage)>,
 }
 
-impl Demand {
+impl QuotaRequest {
     pub(super) fn for_message(cx: &Context, account: &Account, message: &Stanza, settings: &OfflineSettings) -> Self {
-        let sender = cx.trust_policy().sender_of(account, message);
+        let sender = cx.trust_policy().effective_sender(account, message);
         let from = message.from.as_ref().unwrap_or(&account.jid);
         let is_new_account = sender.trust == Trust::LocalStranger && cx.is_new_account_sender(&sender.jid);
         let is_relayed = cx.trust_policy().is_relay(from);
         let is_low_trust = is_new_account || sender.trust == Trust::RemoteStranger;
         let is_groupchat = message.kind == Kind::Message(MessageType::Groupchat);
 
-        let twentieths = |part| match (part, sender.trust.is_stranger()) {
-            (Partition::Trusted, _) => TRUSTED,
-            (Partition::Quota, _) if is_groupchat => ROOMS,
-            (Partition::Quota, true) => REMOTE_STRANGERS + LOCAL_STRANGERS,
-            (Partition::Quota | Partition::LocalStrangers, false) => WHOLE,
-            (Partition::RemoteStrangers, _) => REMOTE_STRANGERS,
-            (Partition::LocalStrangers, true) => LOCAL_STRANGERS,
-            (Partition::NewAccounts, _) => NEW_ACCOUNTS,
+        let twentieths = |partition| match (partition, sender.trust.is_stranger()) {
+            (Partition::Trusted, _) => TRUSTED_QUOTA,
+            (Partition::Regular, _) if is_groupchat => GROUPCHAT_THRESHOLD,
+            (Partition::Regular, true) => REMOTE_STRANGERS_QUOTA + LOCAL_STRANGERS_QUOTA,
+            (Partition::Regular | Partition::LocalStrangers, false) => FULL_QUOTA,
+            (Partition::RemoteStrangers, _) => REMOTE_STRANGERS_QUOTA,
+            (Partition::LocalStrangers, true) => LOCAL_STRANGERS_QUOTA,
+            (Partition::NewAccounts, _) => NEW_ACCOUNTS_QUOTA,
             // The message log records only the room that relayed an invitation, not its author, so all authors share
             // this partition. Stopping low-trust authors at a lower level leaves room for the others.
-            (Partition::Relays, true) if is_low_trust => NEW_ACCOUNTS,
-            (Partition::Relays, true) => RELAYS,
-            (Partition::Sender(_), true) if is_low_trust => DOMAIN,
-            (Partition::Sender(_), true) if is_relayed => RELAYS - DOMAIN,
-            (Partition::Relays | Partition::Sender(_), _) => SENDER,
+            (Partition::Relays, true) if is_low_trust => NEW_ACCOUNTS_QUOTA,
+            (Partition::Relays, true) => RELAYS_QUOTA,
+            (Partition::Sender(_), true) if is_low_trust => DOMAIN_QUOTA,
+            (Partition::Sender(_), true) if is_relayed => RELAYS_QUOTA - DOMAIN_QUOTA,
+            (Partition::Relays | Partition::Sender(_), _) => SENDER_QUOTA,
         };
 
         let parts = partitions_for(cx, account, from, is_new_account).into_iter();
         Self {
             partitions: parts
-                .map(|part| (part, quota_fraction(twentieths(part), settings)))
+                .map(|partition| (partition, quota_fraction(twentieths(partition), settings)))
                 .collect(),
             is_relayed,
             size: message.size() as u64,
@@ -138,22 +138,22 @@ impl Demand {
 
     /// Returns whether the message would put a stranger over their own per-sender quota.
     pub(super) fn exceeds_sender_quota(&self, usage: impl Fn(Partition) -> LogUsage) -> bool {
-        let is_own = |part| matches!(part, Partition::Sender(_));
+        let is_own = |partition| matches!(partition, Partition::Sender(_));
         self.trust.is_stranger() && !self.is_relayed && self.full_partitions(usage).any(is_own)
     }
 
     /// Returns the partitions that cannot accommodate the message.
     pub(super) fn full_partitions(&self, usage: impl Fn(Partition) -> LogUsage) -> impl Iterator<Item = Partition> {
-        let is_full = move |(part, max): &&(Partition, LogUsage)| {
-            let used = usage(*part);
+        let is_full = move |(partition, max): &&(Partition, LogUsage)| {
+            let used = usage(*partition);
             used.rows >= max.rows || used.bytes.saturating_add(self.size) > max.bytes
         };
-        self.partitions.iter().filter(is_full).map(|(part, _)| *part)
+        self.partitions.iter().filter(is_full).map(|(partition, _)| *partition)
     }
 }
 
 fn quota_fraction(twentieths: u16, settings: &OfflineSettings) -> LogUsage {
-    let scale = |whole: u64| whole.saturating_mul(twentieths.into()).div_ceil(WHOLE.into());
+    let scale = |whole: u64| whole.saturating_mul(twentieths.into()).div_ceil(FULL_QUOTA.into());
     LogUsage {
         rows: scale(settings.max_messages),
         bytes: scale(settings.max_bytes),
@@ -161,14 +161,14 @@ fn quota_fraction(twentieths: u16, settings: &OfflineSettings) -> LogUsage {
 }
 
 /// Returns whether a stranger is using more than half of their per-sender quota, which legitimate senders rarely do.
-pub(super) fn is_heavy_sender(parts: &[Partition], used: LogUsage, settings: &OfflineSettings) -> bool {
-    let quota = match parts {
+pub(super) fn is_heavy_sender(partitions: &[Partition], used: LogUsage, settings: &OfflineSettings) -> bool {
+    let quota = match partitions {
         [
             ..,
             Partition::RemoteStrangers | Partition::NewAccounts,
             Partition::Sender(_),
-        ] => quota_fraction(DOMAIN, settings),
-        [.., Partition::LocalStrangers, Partition::Sender(_)] => quota_fraction(SENDER, settings),
+        ] => quota_fraction(DOMAIN_QUOTA, settings),
+        [.., Partition::LocalStrangers, Partition::Sender(_)] => quota_fraction(SENDER_QUOTA, settings),
         _ => return false,
     };
     used.rows > quota.rows / 2 || used.bytes > quota.bytes / 2
@@ -189,9 +189,9 @@ pub(super) async fn stored_partitions(
         // that all guests of its host share, or each login would get a fresh quota.
         None if peer.local().is_some_and(is_guest_name) => {
             return Ok(vec![
-                Partition::Quota,
+                Partition::Regular,
                 Partition::RemoteStrangers,
-                sender(peer.domain()),
+                sender_partition(peer.domain()),
             ]);
         }
         // Treat deleted accounts as new, or a spammer could delete each account to free up quota for the next.
@@ -203,26 +203,36 @@ pub(super) async fn stored_partitions(
 /// Returns the partitions for a message, ending with the per-sender one. Uses only `from`, because that is all the log
 /// records about the sender.
 fn partitions_for(cx: &Context, account: &Account, from: &Jid, is_new_account: bool) -> Vec<Partition> {
-    let own = sender(from.bare_str());
+    let per_sender = sender_partition(from.bare_str());
     match cx.trust_policy().trust(account, from) {
         Trust::Trusted if from.bare_str() != account.jid.as_str() => vec![Partition::Trusted],
         Trust::RemoteStranger => vec![
-            Partition::Quota,
+            Partition::Regular,
             Partition::RemoteStrangers,
-            sender(cx.trust_policy().origin(from)),
+            sender_partition(cx.trust_policy().origin(from)),
         ],
         _ if cx.trust_policy().is_relay(from) => {
-            vec![Partition::Quota, Partition::LocalStrangers, Partition::Relays, own]
+            vec![
+                Partition::Regular,
+                Partition::LocalStrangers,
+                Partition::Relays,
+                per_sender,
+            ]
         }
         Trust::LocalStranger if is_new_account => {
-            vec![Partition::Quota, Partition::LocalStrangers, Partition::NewAccounts, own]
+            vec![
+                Partition::Regular,
+                Partition::LocalStrangers,
+                Partition::NewAccounts,
+                per_sender,
+            ]
         }
-        Trust::LocalStranger => vec![Partition::Quota, Partition::LocalStrangers, own],
-        Trust::Trusted | Trust::Contact => vec![Partition::Quota, own],
+        Trust::LocalStranger => vec![Partition::Regular, Partition::LocalStrangers, per_sender],
+        Trust::Trusted | Trust::Contact => vec![Partition::Regular, per_sender],
     }
 }
 
-fn sender(name: &str) -> Partition {
+fn sender_partition(name: &str) -> Partition {
     let mut hasher = DefaultHasher::new();
     name.hash(&mut hasher);
     Partition::Sender(hasher.finish())

@@ -18,7 +18,7 @@ use router::{Account, Context, Trust};
 use storage::{AccountId, LogUsage, StorageError};
 use tokio::time::Instant;
 
-use super::partitions::{Demand, Partition, STORED, is_heavy_sender, stored_partitions};
+use super::partitions::{OFFLINE_MESSAGES, Partition, QuotaRequest, is_heavy_sender, stored_partitions};
 use crate::OfflineSettings;
 
 const CACHE_TTL: Duration = Duration::from_secs(10);
@@ -26,15 +26,15 @@ const CACHE_TTL: Duration = Duration::from_secs(10);
 const RECOUNT_INTERVAL: Duration = Duration::from_millis(200);
 /// In a cluster, how many recounts in quick succession must find the quota full before [`RECOUNT_INTERVAL`] applies.
 ///
-/// [`Quota::invalidate`] only affects this node, so the cache may still report a full queue after a peer has drained
-/// it. Messages are therefore rejected without a fresh recount only during a flood.
+/// [`OfflineQuota::invalidate`] only affects this node, so the cache may still report a full queue after a peer has
+/// drained it. Messages are therefore rejected without a fresh recount only during a flood.
 const CLUSTER_RECOUNTS: usize = 8;
 /// Maximum number of recount intervals that a stranger's message waits for client acks to free up quota.
-const WAITS_MAX: usize = 8;
+const MAX_ACK_WAITS: usize = 8;
 /// Timeout for the usage query.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of accounts with cached counts.
-const MAX_COUNTS: usize = 10_000;
+const MAX_CACHED_ACCOUNTS: usize = 10_000;
 /// Messages to an online user skip the quota check while in-flight messages use less than an eighth of the quota and no
 /// offline messages are waiting.
 const UNCHECKED_DIVISOR: u64 = 8;
@@ -44,22 +44,22 @@ const CLUSTER_RECOUNT_DIVISOR: u64 = 100;
 
 /// Cache of each account's offline queue usage.
 #[derive(Default)]
-pub(crate) struct Quota {
+pub(crate) struct OfflineQuota {
     accounts: Mutex<HashMap<AccountId, Arc<CacheEntry>>>,
     /// Simulated usage for nonexistent accounts, so that quota errors do not reveal which accounts exist.
-    missing: MissingAccounts<Count>,
+    missing_accounts: MissingAccounts<AccountUsage>,
 }
 
 #[derive(Default)]
 struct CacheEntry {
-    count: Mutex<Count>,
+    usage: Mutex<AccountUsage>,
     /// Held during a recount, so that concurrent senders cannot all claim the same free space.
-    counting: Arc<tokio::sync::Mutex<()>>,
+    recount_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// One account's usage, by partition.
 #[derive(Default)]
-struct Count {
+struct AccountUsage {
     /// Usage reported by the last recount.
     counted: HashMap<Partition, LogUsage>,
     /// Fallback usage for every partition until the database has responded.
@@ -70,14 +70,14 @@ struct Count {
     /// Number of recounts that found the quota full since the last quiet period of [`RECOUNT_INTERVAL`].
     full_recounts: usize,
     /// The account's available sessions at the last check, as `(node ID, session generation)`.
-    readers: HashSet<(u64, u64)>,
+    available_sessions: HashSet<(u64, u64)>,
     /// Strangers using more than half of their per-sender quota, with their partitions.
     heavy_senders: Vec<(Jid, Vec<Partition>)>,
     /// Per-sender partitions in which a message has timed out waiting for acks. Later messages fail fast.
-    stalled: HashSet<Partition>,
+    stalled_senders: HashSet<Partition>,
 }
 
-impl Quota {
+impl OfflineQuota {
     /// Reserves quota for a message that no session accepted. Returns `false` if the message does not fit.
     ///
     /// Fails open if the database does not respond in time. The message then waits in the write queue, which has its
@@ -92,10 +92,10 @@ impl Quota {
         message: &Stanza,
         settings: &OfflineSettings,
     ) -> Result<bool, StanzaError> {
-        let demand = Demand::for_message(cx, account, message, settings);
+        let request = QuotaRequest::for_message(cx, account, message, settings);
         let cached = self.entry(account.id);
-        match cached.reserve(cx, account, &demand, settings).await {
-            Ok(has_room) => Ok(cached.count.lock().report(cx, &demand, has_room)),
+        match cached.reserve(cx, account, &request, settings).await {
+            Ok(has_room) => Ok(cached.usage.lock().record_outcome(cx, &request, has_room)),
             Err(StorageError::Unavailable(_)) => Ok(true),
             Err(error) => Err(cx.unavailable("counting stored messages", &error)),
         }
@@ -117,31 +117,31 @@ impl Quota {
             return true;
         }
 
-        let demand = Demand::for_message(cx, account, message, settings);
+        let request = QuotaRequest::for_message(cx, account, message, settings);
         let cached = self.entry(account.id);
         let (has_room, is_expired) = {
-            let mut count = cached.count.lock();
-            if count.counted_at.is_none() {
-                count.estimate = in_flight;
+            let mut usage = cached.usage.lock();
+            if usage.counted_at.is_none() {
+                usage.estimate = in_flight;
             }
-            let has_room = !count.may_be_stale(cx, &demand, settings) && count.reserve(&demand);
-            (has_room, !count.is_newer_than(CACHE_TTL))
+            let has_room = !usage.may_be_stale(cx, &request, settings) && usage.reserve(&request);
+            (has_room, !usage.is_newer_than(CACHE_TTL))
         };
         if !has_room {
-            let taken = cached.reserve_after_acks(cx, account, &demand, settings).await;
-            let mut count = cached.count.lock();
-            let has_room = taken.unwrap_or_else(|_| count.reserve(&demand));
-            return count.report(cx, &demand, has_room);
+            let reservation = cached.reserve_after_acks(cx, account, &request, settings).await;
+            let mut usage = cached.usage.lock();
+            let has_room = reservation.unwrap_or_else(|_| usage.reserve(&request));
+            return usage.record_outcome(cx, &request, has_room);
         }
 
-        if is_expired && let Ok(counting) = cached.counting.clone().try_lock_owned() {
+        if is_expired && let Ok(recount_guard) = cached.recount_lock.clone().try_lock_owned() {
             let cx = cx.clone();
             let account = account.clone();
             let settings = settings.clone();
             tokio::spawn(async move {
                 // On failure, the estimate is used until the next recount.
                 let _ = cached.recount(&cx, &account, &settings).await;
-                drop(counting);
+                drop(recount_guard);
             });
         }
         true
@@ -156,11 +156,12 @@ impl Quota {
         settings: &OfflineSettings,
     ) -> bool {
         let placeholder = Account::anonymous(to.to_bare());
-        let demand = Demand::for_message(cx, &placeholder, message, settings);
-        self.missing.take(&placeholder.jid, &demand.sender, |count| {
-            let has_room = count.reserve(&demand);
-            count.report(cx, &demand, has_room)
-        })
+        let request = QuotaRequest::for_message(cx, &placeholder, message, settings);
+        self.missing_accounts
+            .try_charge(&placeholder.jid, &request.sender, |usage| {
+                let has_room = usage.reserve(&request);
+                usage.record_outcome(cx, &request, has_room)
+            })
     }
 
     /// Evicts an account's cached usage. Call this when its messages are being delivered or deleted.
@@ -171,9 +172,9 @@ impl Quota {
     /// Returns the account's cache entry, or a temporary one if the cache is full.
     fn entry(&self, account: AccountId) -> Arc<CacheEntry> {
         let mut accounts = self.accounts.lock();
-        if accounts.len() >= MAX_COUNTS && !accounts.contains_key(&account) {
-            accounts.retain(|_, cached| cached.count.lock().is_newer_than(CACHE_TTL));
-            if accounts.len() >= MAX_COUNTS {
+        if accounts.len() >= MAX_CACHED_ACCOUNTS && !accounts.contains_key(&account) {
+            accounts.retain(|_, cached| cached.usage.lock().is_newer_than(CACHE_TTL));
+            if accounts.len() >= MAX_CACHED_ACCOUNTS {
                 return Arc::default();
             }
         }
@@ -188,28 +189,28 @@ impl CacheEntry {
         &self,
         cx: &Context,
         account: &Account,
-        demand: &Demand,
+        request: &QuotaRequest,
         settings: &OfflineSettings,
     ) -> Result<bool, StorageError> {
-        let (Trust::RemoteStranger, Some((partition, _))) = (demand.trust, demand.partitions.last()) else {
-            return self.reserve(cx, account, demand, settings).await;
+        let (Trust::RemoteStranger, Some((partition, _))) = (request.trust, request.partitions.last()) else {
+            return self.reserve(cx, account, request, settings).await;
         };
-        for _ in 0..WAITS_MAX {
-            let has_room = self.reserve(cx, account, demand, settings).await?;
+        for _ in 0..MAX_ACK_WAITS {
+            let has_room = self.reserve(cx, account, request, settings).await?;
             {
-                let mut count = self.count.lock();
+                let mut usage = self.usage.lock();
                 if has_room {
-                    count.stalled.remove(partition);
+                    usage.stalled_senders.remove(partition);
                 }
                 // If the partition is empty, the message is simply too large and waiting will not help.
-                let is_full = demand.exceeds_sender_quota(|part| count.used(part)) && count.used(*partition).rows > 0;
-                if has_room || !is_full || count.stalled.contains(partition) {
+                let is_full = request.exceeds_sender_quota(|part| usage.used(part)) && usage.used(*partition).rows > 0;
+                if has_room || !is_full || usage.stalled_senders.contains(partition) {
                     return Ok(has_room);
                 }
             }
             tokio::time::sleep(RECOUNT_INTERVAL).await;
         }
-        self.count.lock().stalled.insert(*partition);
+        self.usage.lock().stalled_senders.insert(*partition);
         Ok(false)
     }
 
@@ -218,36 +219,36 @@ impl CacheEntry {
         &self,
         cx: &Context,
         account: &Account,
-        demand: &Demand,
+        request: &QuotaRequest,
         settings: &OfflineSettings,
     ) -> Result<bool, StorageError> {
-        let try_take = || self.count.lock().try_reserve(cx, account, demand, settings);
-        if let Some(has_room) = try_take() {
+        let try_cached = || self.usage.lock().try_reserve(cx, account, request, settings);
+        if let Some(has_room) = try_cached() {
             return Ok(has_room);
         }
-        let _counting = self.counting.lock().await;
-        if let Some(has_room) = try_take() {
+        let _recount_guard = self.recount_lock.lock().await;
+        if let Some(has_room) = try_cached() {
             return Ok(has_room);
         }
-        let is_burst = self.count.lock().is_newer_than(RECOUNT_INTERVAL);
+        let is_burst = self.usage.lock().is_newer_than(RECOUNT_INTERVAL);
         self.recount(cx, account, settings).await?;
 
-        let mut count = self.count.lock();
-        let has_room = count.reserve(demand);
+        let mut usage = self.usage.lock();
+        let has_room = usage.reserve(request);
         if !is_burst {
-            count.full_recounts = 0;
+            usage.full_recounts = 0;
         }
         if !has_room {
-            count.full_recounts += 1;
+            usage.full_recounts += 1;
         }
         Ok(has_room)
     }
 
     /// Refreshes the usage from the database. On failure, in-flight usage stands in for the total until the next
-    /// recount. The caller must hold `counting`.
+    /// recount. The caller must hold `recount_lock`.
     async fn recount(&self, cx: &Context, account: &Account, settings: &OfflineSettings) -> Result<(), StorageError> {
         // The query will include the messages added so far. Those that arrive while it runs must stay in `added`.
-        let included = self.count.lock().added.clone();
+        let included = self.usage.lock().added.clone();
         let counted = tokio::time::timeout(COUNT_TIMEOUT, count_stored(cx, account, settings)).await;
         let timed_out = |_| {
             Err(StorageError::timed_out(
@@ -256,17 +257,17 @@ impl CacheEntry {
         };
         let (stored, estimate, result) = match counted.unwrap_or_else(timed_out) {
             Ok(stored) => (stored, LogUsage::default(), Ok(())),
-            Err(error) => (Count::default(), account.in_flight_usage(), Err(error)),
+            Err(error) => (AccountUsage::default(), account.in_flight_usage(), Err(error)),
         };
 
-        let mut count = self.count.lock();
-        (count.counted, count.estimate, count.counted_at) = (stored.counted, estimate, Some(Instant::now()));
-        count.heavy_senders = stored.heavy_senders;
+        let mut usage = self.usage.lock();
+        (usage.counted, usage.estimate, usage.counted_at) = (stored.counted, estimate, Some(Instant::now()));
+        usage.heavy_senders = stored.heavy_senders;
         if result.is_err() {
             // Start rate-limiting recounts now, so that not every queued sender has to wait for a failing database.
-            count.full_recounts = CLUSTER_RECOUNTS;
+            usage.full_recounts = CLUSTER_RECOUNTS;
         }
-        count.added.retain(|part, added| {
+        usage.added.retain(|part, added| {
             let included = included.get(part).copied().unwrap_or_default();
             (added.rows, added.bytes) = (added.rows - included.rows, added.bytes - included.bytes);
             added.rows > 0
@@ -275,14 +276,18 @@ impl CacheEntry {
     }
 }
 
-async fn count_stored(cx: &Context, account: &Account, settings: &OfflineSettings) -> Result<Count, StorageError> {
-    let mut count = Count::default();
+async fn count_stored(
+    cx: &Context,
+    account: &Account,
+    settings: &OfflineSettings,
+) -> Result<AccountUsage, StorageError> {
+    let mut totals = AccountUsage::default();
     let mut senders = HashMap::new();
     for (peer, usage) in cx.storage().log().usage_by_peer(account.id.into()).await? {
         let peer = peer.parse::<Jid>().unwrap_or_else(|_| account.jid.clone());
         let parts = stored_partitions(cx, account, &peer).await?;
         for part in &parts {
-            add(count.counted.entry(*part).or_default(), usage);
+            add(totals.counted.entry(*part).or_default(), usage);
         }
         if let Some(&partition) = parts.last() {
             // If several JIDs share the partition, attribute it to their domain rather than to any one of them.
@@ -290,27 +295,27 @@ async fn count_stored(cx: &Context, account: &Account, settings: &OfflineSetting
             sender.or_insert((peer, parts));
         }
     }
-    senders.retain(|partition, (_, parts)| is_heavy_sender(parts, count.counted(*partition), settings));
-    count.heavy_senders = senders.into_values().collect();
-    Ok(count)
+    senders.retain(|partition, (_, parts)| is_heavy_sender(parts, totals.counted(*partition), settings));
+    totals.heavy_senders = senders.into_values().collect();
+    Ok(totals)
 }
 
-impl Count {
+impl AccountUsage {
     /// Records a rejection in the metrics and sender statistics if `has_room` is `false`, and returns `has_room`
     /// unchanged. If the sender is within their own quota, the rejection is attributed to the heavy senders in the full
     /// partition.
-    fn report(&self, cx: &Context, demand: &Demand, has_room: bool) -> bool {
+    fn record_outcome(&self, cx: &Context, request: &QuotaRequest, has_room: bool) -> bool {
         if has_room {
             return true;
         }
-        STORED.count_rejection();
-        if demand.exceeds_sender_quota(|part| self.used(part)) {
-            cx.record_limit_hit(&demand.sender, &STORED);
-        } else if let Some(full) = demand.full_partitions(|part| self.used(part)).last() {
+        OFFLINE_MESSAGES.count_rejection();
+        if request.exceeds_sender_quota(|part| self.used(part)) {
+            cx.record_limit_hit(&request.sender, &OFFLINE_MESSAGES);
+        } else if let Some(full) = request.full_partitions(|part| self.used(part)).last() {
             // Contacts alone can fill the overall quota, so do not blame strangers for that.
-            let fills = |parts: &[Partition]| full != Partition::Quota && parts.contains(&full);
+            let fills = |parts: &[Partition]| full != Partition::Regular && parts.contains(&full);
             for (sender, _) in self.heavy_senders.iter().filter(|(_, parts)| fills(parts)) {
-                cx.record_limit_hit(sender, &STORED);
+                cx.record_limit_hit(sender, &OFFLINE_MESSAGES);
             }
         }
         false
@@ -321,41 +326,41 @@ impl Count {
         &mut self,
         cx: &Context,
         account: &Account,
-        demand: &Demand,
+        request: &QuotaRequest,
         settings: &OfflineSettings,
     ) -> Option<bool> {
-        if self.is_newer_than(CACHE_TTL) && !self.may_be_stale(cx, demand, settings) && self.reserve(demand) {
+        if self.is_newer_than(CACHE_TTL) && !self.may_be_stale(cx, request, settings) && self.reserve(request) {
             return Some(true);
         }
         if !cx.is_standalone() {
-            self.update_readers(cx, account);
+            self.track_session_changes(cx, account);
             if self.full_recounts < CLUSTER_RECOUNTS {
                 return None;
             }
         }
-        let is_full = self.is_newer_than(RECOUNT_INTERVAL) && !demand.fits(|part| self.counted(part));
+        let is_full = self.is_newer_than(RECOUNT_INTERVAL) && !request.fits(|part| self.counted(part));
         is_full.then_some(false)
     }
 
     /// Allows new recounts after a login or logout, because that session may have drained the queue on another node.
     /// Senders cannot trigger this, so a flood still causes few queries.
-    fn update_readers(&mut self, cx: &Context, account: &Account) {
+    fn track_session_changes(&mut self, cx: &Context, account: &Account) {
         let resources = cx.resources(&account.jid);
         let available = resources.iter().filter(|entry| entry.priority.is_some());
-        let readers: HashSet<_> = available.map(|entry| (entry.node, entry.generation)).collect();
-        if readers != self.readers {
-            self.readers = readers;
+        let sessions: HashSet<_> = available.map(|entry| (entry.node, entry.generation)).collect();
+        if sessions != self.available_sessions {
+            self.available_sessions = sessions;
             self.full_recounts = 0;
         }
     }
 
     /// Adds a message if it fits, conservatively assuming that nothing has been delivered since the last recount.
-    fn reserve(&mut self, demand: &Demand) -> bool {
-        let has_room = demand.fits(|part| self.used(part));
+    fn reserve(&mut self, request: &QuotaRequest) -> bool {
+        let has_room = request.fits(|part| self.used(part));
         if has_room {
             let rows = 1;
-            let bytes = demand.size;
-            for (part, _) in &demand.partitions {
+            let bytes = request.size;
+            for (part, _) in &request.partitions {
                 add(self.added.entry(*part).or_default(), LogUsage { rows, bytes });
             }
         }
@@ -363,8 +368,8 @@ impl Count {
     }
 
     /// Returns whether a flood arriving through several nodes may have made the count too stale to use for this sender.
-    fn may_be_stale(&self, cx: &Context, demand: &Demand, settings: &OfflineSettings) -> bool {
-        if demand.trust != Trust::RemoteStranger || cx.is_standalone() {
+    fn may_be_stale(&self, cx: &Context, request: &QuotaRequest, settings: &OfflineSettings) -> bool {
+        if request.trust != Trust::RemoteStranger || cx.is_standalone() {
             return false;
         }
         let added = self.added(Partition::RemoteStrangers);
@@ -391,7 +396,7 @@ impl Count {
     }
 }
 
-fn add(usage: &mut LogUsage, more: LogUsage) {
-    usage.rows += more.rows;
-    usage.bytes += more.bytes;
+fn add(usage: &mut LogUsage, additional: LogUsage) {
+    usage.rows += additional.rows;
+    usage.bytes += additional.bytes;
 }

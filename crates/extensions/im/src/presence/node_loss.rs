@@ -12,20 +12,20 @@ use router::{Account, Context, Flow, Session, SessionEntry};
 
 use crate::contact::{
     State,
-    audience::{addressed, available_sessions, may_see, send_to_session, unavailable},
+    audience::{available_sessions, copy_addressed_to, may_see, send_to_session, unavailable},
 };
 
 /// Maximum number of sessions on other nodes whose directed presence is tracked. Each session's own node already limits
 /// its number of recipients. If an untracked session is lost, it appears online to its recipients until they probe it.
-const SESSIONS_MAX: usize = 10_000;
+const MAX_SESSIONS: usize = 10_000;
 
 /// Maps each session on another node to the local users that it has sent directed presence to (RFC 6121 §4.6),
 /// excluding contacts who can see it anyway. The session's own node has the same list, but that list is lost if the
 /// node fails.
 #[derive(Default)]
-pub(super) struct RemoteDirected(Mutex<HashMap<Jid, HashSet<Jid>>>);
+pub(super) struct PeerDirectedPresence(Mutex<HashMap<Jid, HashSet<Jid>>>);
 
-impl RemoteDirected {
+impl PeerDirectedPresence {
     /// Records directed available presence, and clears the record on unavailable presence.
     pub(super) fn observe(&self, flow: &Flow<'_>) {
         let (Kind::Presence(kind), true) = (flow.stanza.kind, flow.local_only()) else {
@@ -37,8 +37,8 @@ impl RemoteDirected {
         let mut recipients = self.0.lock();
         match kind {
             PresenceType::Available => {
-                let is_contact = from.bare_str() == account.jid.as_str() || account.sees(from.bare_str());
-                if !is_contact && (recipients.len() < SESSIONS_MAX || recipients.contains_key(from)) {
+                let is_contact = from.bare_str() == account.jid.as_str() || account.can_see_presence(from.bare_str());
+                if !is_contact && (recipients.len() < MAX_SESSIONS || recipients.contains_key(from)) {
                     recipients.entry(from.clone()).or_default().insert(to.clone());
                 }
             }
@@ -61,14 +61,14 @@ impl RemoteDirected {
 
 /// Sends unavailable presence for the `lost` sessions to everyone on this node who could see them, and to contacts on
 /// remote servers.
-pub(super) async fn announce(directed: &RemoteDirected, cx: &Context, lost: &[Arc<SessionEntry>]) {
+pub(super) async fn announce(directed: &PeerDirectedPresence, cx: &Context, lost: &[Arc<SessionEntry>]) {
     announce_to_remote_servers(cx, lost);
     announce_locally(directed, cx, lost).await;
 }
 
 /// Sends unavailable presence for sessions that went offline just before their node failed, and whose own unavailable
 /// presence never reached this node. Skips any full JID that has become available again.
-pub(super) async fn announce_departed(directed: &RemoteDirected, cx: &Context, departed: &[Arc<SessionEntry>]) {
+pub(super) async fn announce_departed(directed: &PeerDirectedPresence, cx: &Context, departed: &[Arc<SessionEntry>]) {
     let mut departed = departed.to_vec();
     departed.retain(|entry| {
         let resources = cx.resources(&entry.jid);
@@ -79,17 +79,17 @@ pub(super) async fn announce_departed(directed: &RemoteDirected, cx: &Context, d
     announce_locally(directed, cx, &departed).await;
 }
 
-async fn announce_locally(directed: &RemoteDirected, cx: &Context, lost: &[Arc<SessionEntry>]) {
+async fn announce_locally(directed: &PeerDirectedPresence, cx: &Context, lost: &[Arc<SessionEntry>]) {
     for entry in lost {
         for to in directed.take(&entry.jid) {
             cx.send(unavailable(&entry.jid).to(to)).await;
         }
     }
     for (account, viewers) in viewers(cx, lost) {
-        let viewers = permitted(cx, &account, viewers).await;
+        let viewers = filter_authorized(cx, &account, viewers).await;
         for entry in lost.iter().filter(|entry| entry.jid.bare_str() == account.as_str()) {
             for viewer in viewers.iter().filter(|viewer| entry.is_shown_to(&viewer.jid)) {
-                send_to_session(viewer, addressed(&unavailable(&entry.jid), &viewer.account.jid));
+                send_to_session(viewer, copy_addressed_to(&unavailable(&entry.jid), &viewer.account.jid));
             }
         }
     }
@@ -147,10 +147,10 @@ fn viewers(cx: &Context, lost: &[Arc<SessionEntry>]) -> HashMap<Jid, Vec<Arc<Ses
     let sharing = cx.sharing();
     for account in accounts {
         for watcher in cx.shared_watchers(&sharing, &account) {
-            let known = viewers.entry(account.clone()).or_default();
+            let sessions = viewers.entry(account.clone()).or_default();
             for session in available_sessions(cx, &watcher) {
-                if known.iter().all(|other| other.generation != session.generation) {
-                    known.push(session);
+                if sessions.iter().all(|other| other.generation != session.generation) {
+                    sessions.push(session);
                 }
             }
         }
@@ -160,17 +160,17 @@ fn viewers(cx: &Context, lost: &[Arc<SessionEntry>]) -> HashMap<Jid, Vec<Arc<Ses
 
 /// Returns the account's own JID and the contacts it subscribes to through its personal roster.
 fn watched_by_roster(account: &Account) -> impl Iterator<Item = Jid> + use<> {
-    let contacts = account.loaded().map(|profile| {
+    let contacts = account.loaded_profile().map(|profile| {
         let contacts = profile.contacts();
-        let seen = contacts.iter().filter(|(_, item)| State::from_item(Some(item)).to);
-        seen.map(|(jid, _)| jid.clone()).collect::<Vec<_>>()
+        let subscriptions = contacts.iter().filter(|(_, item)| State::from_item(Some(item)).to);
+        subscriptions.map(|(jid, _)| jid.clone()).collect::<Vec<_>>()
     });
     contacts.into_iter().flatten().chain([account.jid.clone()])
 }
 
 /// Filters `viewers` to those allowed to see the account. Keeps them all if the database is unavailable, so that no one
 /// is left with stale presence.
-async fn permitted(cx: &Context, account: &Jid, viewers: Vec<Arc<Session>>) -> Vec<Arc<Session>> {
+async fn filter_authorized(cx: &Context, account: &Jid, viewers: Vec<Arc<Session>>) -> Vec<Arc<Session>> {
     let Ok(Some(account)) = cx.find_account(account).await else {
         return viewers;
     };

@@ -19,7 +19,7 @@ use arc_swap::ArcSwap;
 use protocol::xep::Xep;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
-use transport::{Accepted, Listener};
+use transport::{AcceptedConnection, Listener};
 
 pub use settings::Settings;
 
@@ -77,8 +77,8 @@ impl Proxy {
 }
 
 /// Performs the handshake, then parks the connection until it is activated or times out.
-async fn serve_client(proxy: Arc<Proxy>, accepted: Accepted) {
-    let Accepted { mut socket, permit, .. } = accepted;
+async fn serve_client(proxy: Arc<Proxy>, accepted: AcceptedConnection) {
+    let AcceptedConnection { mut socket, permit, .. } = accepted;
     let Ok(Ok(destination)) = timeout(HANDSHAKE_TIMEOUT, socks::accept(&mut socket)).await else {
         return;
     };

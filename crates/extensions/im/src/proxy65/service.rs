@@ -24,7 +24,7 @@ impl Proxy {
             ("query", ns::DISCO_ITEMS) if !is_set => Ok(Some(Items::default().to_element())),
             ("query", ns::BYTESTREAMS) => match ProxyRequest::parse(&payload.to_element(), is_set)? {
                 ProxyRequest::Address => self.streamhost(flow).map(Some),
-                ProxyRequest::Activate { stream, target } => self.activate(flow, &stream, &target).map(|()| None),
+                ProxyRequest::Activate { stream_id, target } => self.activate(flow, &stream_id, &target).map(|()| None),
             },
             _ => Err(Condition::ServiceUnavailable.into()),
         }

@@ -11,7 +11,7 @@ pub struct Settings {
     /// Hostname or IP address that clients use to reach the proxy (XEP-0065). Leave empty to use their host's domain.
     /// In a cluster, each node needs its own value. To enable the proxy, set proxy65.listen.
     #[property("proxy65.address", "File transfer proxy hostname", text = HOSTNAME_OR_IP)]
-    #[effects(RevealsContent, LastingAccess)]
+    #[effects(RevealsContent, PersistentAccess)]
     pub address: String,
     /// Bandwidth limit per transfer, in bytes per second.
     #[property(

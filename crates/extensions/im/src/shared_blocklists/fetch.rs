@@ -7,7 +7,7 @@ use protocol::{Child, Condition, Element, IqType, Jid, Stanza, StanzaError, ns};
 use router::{Context, RequestError};
 use storage::{JidHash, SharedBlocklist, SharedListState, StorageError};
 
-use super::{ENTRIES, ENTRIES_MAX, FETCH_INTERVAL, RETRY_DELAY};
+use super::{ENTRIES, FETCH_INTERVAL, MAX_ENTRIES, RETRY_DELAY};
 
 /// Number of items requested per page. A page fits in a 256 KiB stanza even if each item carries a spam report as its
 /// payload.
@@ -17,7 +17,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for fetching an entire list.
 const LIST_TIMEOUT: Duration = Duration::from_secs(600);
 /// Maximum stored length of an error returned by a service.
-const DETAIL_CHARS_MAX: usize = 200;
+const MAX_DETAIL_CHARS: usize = 200;
 
 /// Fetches the shared blocklists that are due. Called periodically on one node in the cluster.
 ///
@@ -61,7 +61,10 @@ async fn update(cx: &Context, list: &SharedBlocklist) -> Result<(), StorageError
         before.difference(&fetched.entries).copied().collect()
     };
     let added: Vec<JidHash> = fetched.entries.difference(&before).copied().collect();
-    if !blocklist.change_shared(list.id, &removed, &added, ENTRIES_MAX).await? {
+    if !blocklist
+        .update_shared_entries(list.id, &removed, &added, MAX_ENTRIES)
+        .await?
+    {
         fetched.state = SharedListState::TooLong;
     }
 
@@ -78,7 +81,7 @@ async fn update(cx: &Context, list: &SharedBlocklist) -> Result<(), StorageError
 }
 
 /// The result of fetching a list.
-struct Fetched {
+struct FetchedList {
     entries: HashSet<JidHash>,
     /// One of `Current`, `Incomplete` or `TooLong`.
     state: SharedListState,
@@ -88,7 +91,7 @@ struct Fetched {
 async fn subscribe_and_fetch(
     cx: &Context,
     list: &SharedBlocklist,
-) -> Result<(Fetched, Option<RequestError>), RequestError> {
+) -> Result<(FetchedList, Option<RequestError>), RequestError> {
     let rejection = match subscribe(cx, list).await {
         Ok(()) => None,
         Err(rejection @ RequestError::Rejected(_)) => Some(rejection),
@@ -136,7 +139,7 @@ fn may_be_too_large(error: &RequestError) -> bool {
     }
 }
 
-async fn fetch(cx: &Context, list: &SharedBlocklist, query: Query) -> Result<Fetched, RequestError> {
+async fn fetch(cx: &Context, list: &SharedBlocklist, query: Query) -> Result<FetchedList, RequestError> {
     let mut entries = HashSet::new();
     let mut seen = HashSet::new();
     let mut after = None;
@@ -148,9 +151,9 @@ async fn fetch(cx: &Context, list: &SharedBlocklist, query: Query) -> Result<Fet
 
         let before = seen.len();
         let mut ids = page.ids.iter();
-        for id in ids.by_ref().take(ENTRIES_MAX as usize - before) {
+        for id in ids.by_ref().take(MAX_ENTRIES as usize - before) {
             seen.insert(rtbl::hash(id));
-            entries.extend(rtbl::entry(id));
+            entries.extend(rtbl::parse_entry(id));
         }
         if ids.next().is_some() {
             break SharedListState::TooLong;
@@ -166,7 +169,7 @@ async fn fetch(cx: &Context, list: &SharedBlocklist, query: Query) -> Result<Fet
         }
         after = page.last;
     };
-    Ok(Fetched { entries, state })
+    Ok(FetchedList { entries, state })
 }
 
 /// The kind of request used to list a PubSub node's items.
@@ -253,5 +256,5 @@ fn summarize(error: &RequestError) -> String {
     let condition = error.condition.as_str();
     let text = error.text.as_deref().map(|text| format!("{condition}: {text}"));
     let text = text.unwrap_or_else(|| condition.to_owned());
-    text.chars().take(DETAIL_CHARS_MAX).collect()
+    text.chars().take(MAX_DETAIL_CHARS).collect()
 }

@@ -17,13 +17,13 @@ use storage::{JidHash, SharedListState, StorageError};
 pub use fetch::fetch_shared_blocklists;
 
 /// Maximum number of entries per list. Each entry uses about 50 bytes on every node.
-const ENTRIES_MAX: u32 = 100_000;
+const MAX_ENTRIES: u32 = 100_000;
 
 pub(crate) const ENTRIES: Limit = Limit {
     name: "blocklist_shared_entries",
     subject: "Entries in a shared blocklist",
     unit: Unit::Count,
-    bounds: &[("list", Bound::Fixed(ENTRIES_MAX as usize))],
+    bounds: &[("list", Bound::Fixed(MAX_ENTRIES as usize))],
     when_exceeded: "Further entries are ignored, and the list's state reports that it is too long.",
 };
 
@@ -56,7 +56,7 @@ impl Feature for SharedBlocklists {
         // Accept changes only from the service that publishes the list.
         let list = change
             .get("node")
-            .and_then(|node| Antispam::of(cx.router()).blocklist.shared_list(from, node));
+            .and_then(|node| Antispam::from_router(cx.router()).blocklist.shared_list(from, node));
         let Some(list) = list else { return false };
         if let Err(error) = apply(cx, list, change).await {
             tracing::warn!(target: "features", %error, "failed to update shared blocklist; the next fetch will pick up the change");
@@ -69,8 +69,10 @@ impl Feature for SharedBlocklists {
 async fn apply(cx: &Context, list: i64, change: &Element) -> Result<(), StorageError> {
     let blocklist = cx.storage().blocklist();
     let entries = |name: &str| -> Vec<JidHash> {
-        let named = change.elements().filter(|child| child.is(name, ns::PUBSUB_EVENT));
-        named.filter_map(|child| rtbl::entry(child.get("id")?)).collect()
+        let children = change.elements().filter(|child| child.is(name, ns::PUBSUB_EVENT));
+        children
+            .filter_map(|child| rtbl::parse_entry(child.get("id")?))
+            .collect()
     };
     let (removed, added) = match change.name.as_str() {
         "items" => (entries("retract"), entries("item")),
@@ -78,7 +80,9 @@ async fn apply(cx: &Context, list: i64, change: &Element) -> Result<(), StorageE
         _ => return Ok(()),
     };
 
-    let has_room = blocklist.change_shared(list, &removed, &added, ENTRIES_MAX).await?;
+    let has_room = blocklist
+        .update_shared_entries(list, &removed, &added, MAX_ENTRIES)
+        .await?;
     let state = if change.name == "delete" {
         SharedListState::Deleted
     } else if has_room {

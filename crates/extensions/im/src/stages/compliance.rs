@@ -20,7 +20,7 @@ use router::{
 use storage::{HostId, LogOwner, Storage, StoredMessage};
 
 /// Capacity of [`RecentMessages`] and of [`Replays`].
-const RECENT_MAX: usize = 10_000;
+const DEDUP_CAPACITY: usize = 10_000;
 
 /// Deduplicates room messages, which a room sends separately to each of a user's devices. Maps the hash of each recent
 /// message to the first device that received it.
@@ -33,7 +33,7 @@ struct RecentMessages(Mutex<HashMap<u64, Option<Jid>>>);
 struct Replays(Mutex<HashSet<u64>>);
 
 /// State shared by the compliance archive stages.
-pub(crate) struct Compliance {
+pub(crate) struct ComplianceRecorder {
     storage: Storage,
     hosts: Arc<Hosts>,
     trust_policy: Arc<TrustPolicy>,
@@ -41,7 +41,7 @@ pub(crate) struct Compliance {
     recorded_replays: Replays,
 }
 
-impl Compliance {
+impl ComplianceRecorder {
     pub(crate) fn new(core: &Core) -> Self {
         Self {
             storage: core.storage.clone(),
@@ -64,7 +64,7 @@ impl Compliance {
     fn record_sent(&self, router: &Arc<Router>, flow: &Flow<'_>) -> Result<(), StanzaError> {
         match flow
             .sender
-            .and_then(|it| self.hosts.compliance_host_id(it.jid.domain()))
+            .and_then(|session| self.hosts.compliance_host_id(session.jid.domain()))
         {
             Some(host) if is_recordable(&flow.stanza) => self.add_record(router, host, flow, Trust::Trusted),
             _ => Ok(()),
@@ -97,10 +97,10 @@ impl Compliance {
         let is_new = if is_wrapped && self.trust_policy.is_generated(flow) {
             // Content retrieved from local archives and PubSub nodes is not recorded, but an item pushed to a user who
             // never subscribed counts as a message.
-            let is_unrequested = flow.initiator().is_some_and(|cause| *cause != account.jid);
+            let is_unrequested = flow.initiator().is_some_and(|initiator| *initiator != account.jid);
             is_unrequested && is_first_hop(flow)
         } else {
-            self.is_arrival(flow, from, domain) || is_private && is_first_hop(flow)
+            self.is_entering_host(flow, from, domain) || is_private && is_first_hop(flow)
         };
         if !is_new || view.is_notification() && view.content() == Content::Metadata {
             return Ok(());
@@ -115,7 +115,12 @@ impl Compliance {
         if replay.is_some_and(|key| self.recorded_replays.contains(key)) {
             return Ok(());
         }
-        self.add_record(router, host, flow, self.trust_policy.sender_of(account, message).trust)?;
+        self.add_record(
+            router,
+            host,
+            flow,
+            self.trust_policy.effective_sender(account, message).trust,
+        )?;
         if let Some(key) = replay {
             self.recorded_replays.insert(key);
         }
@@ -135,10 +140,10 @@ impl Compliance {
         let domain = self
             .trust_policy
             .is_relay(to)
-            .then(|| self.hosts.parent_of(to.domain()))
+            .then(|| self.hosts.parent_host(to.domain()))
             .flatten();
         match domain.and_then(|domain| self.hosts.compliance_host_id(domain).zip(Some(domain))) {
-            Some((host, domain)) if self.is_arrival(flow, from, domain) => {
+            Some((host, domain)) if self.is_entering_host(flow, from, domain) => {
                 self.add_record(router, host, flow, self.trust_policy.trust_for_server(from))
             }
             _ => Ok(()),
@@ -147,9 +152,9 @@ impl Compliance {
 
     /// Returns whether a recordable message is entering `host` from outside. Messages from the host's own users and
     /// rooms have already been recorded.
-    fn is_arrival(&self, flow: &Flow<'_>, from: &Jid, host: &str) -> bool {
+    fn is_entering_host(&self, flow: &Flow<'_>, from: &Jid, host: &str) -> bool {
         let is_own = from.domain() == host
-            || self.trust_policy.is_relay(from) && self.hosts.parent_of(from.domain()) == Some(host);
+            || self.trust_policy.is_relay(from) && self.hosts.parent_host(from.domain()) == Some(host);
         !is_own && is_first_hop(flow)
     }
 
@@ -163,12 +168,12 @@ impl Compliance {
         let view = self.trust_policy.view(message);
         let sender = flow.publisher.as_ref().or(view.author()).map_or("", Jid::as_str);
         let row = StoredMessage {
-            stranger: stranger.map(|from| self.trust_policy.origin(from).to_owned()),
+            stranger_origin: stranger.map(|from| self.trust_policy.origin(from).to_owned()),
             ..StoredMessage::archived(LogOwner::Host(host), id, sender, stored_bytes(message))
         };
 
         router.message_log().queue(row, Vec::new(), flow.ack_guard())?;
-        flow.keep_commit();
+        flow.keep_commit_on_bounce();
         router.message_log().throttle_sender(flow);
         if stranger.is_some()
             && let Some(archive) = router.features().ports().archive.as_deref()
@@ -183,7 +188,7 @@ impl RecentMessages {
     /// Remembers the message. Returns `false` if another of the account's devices has just received it.
     fn add(&self, message: &Stanza, account: &Account) -> bool {
         let mut hashes = self.0.lock();
-        if hashes.len() >= RECENT_MAX {
+        if hashes.len() >= DEDUP_CAPACITY {
             hashes.clear();
         }
         let content: Vec<_> = message.children.iter().map(Child::bytes).collect();
@@ -217,7 +222,7 @@ impl Replays {
 
     fn insert(&self, key: u64) {
         let mut keys = self.0.lock();
-        if keys.len() >= RECENT_MAX {
+        if keys.len() >= DEDUP_CAPACITY {
             keys.clear();
         }
         keys.insert(key);

@@ -97,7 +97,7 @@ async fn archived_texts(client: &mut Client) -> Vec<String> {
 async fn harness_with(change: impl FnOnce(&mut ArchiveSettings)) -> Harness {
     let mut settings = Settings::default();
     change(&mut settings.archive);
-    Harness::with(settings).await
+    Harness::with_settings(settings).await
 }
 
 #[tokio::test]
@@ -187,7 +187,7 @@ async fn paging_returns_whole_conversation_in_order() {
 
 #[tokio::test]
 async fn page_size_is_capped() {
-    let harness = harness_with(|archive| archive.page_messages = 10).await;
+    let harness = harness_with(|archive| archive.max_page_size = 10).await;
     let mut romeo = harness.online(ROMEO).await;
     harness.account("juliet@localhost").await;
     for _ in 0..11 {
@@ -618,7 +618,9 @@ async fn archive_contains(harness: &Harness, client: &Client, text: &str) -> boo
     let log = harness.router.storage().log();
     let owner = client.session.account.id.into();
     let everything = storage::ArchiveFilter::default();
-    let rows = log.archived(owner, &everything, storage::PageEnd::Oldest, 10_000).await;
+    let rows = log
+        .archived_messages(owner, &everything, storage::PageEnd::Oldest, 10_000)
+        .await;
     let rows = rows.expect("database call should succeed");
     rows.iter()
         .any(|row| String::from_utf8_lossy(&row.stanza).contains(text))
@@ -687,7 +689,7 @@ async fn flood_from_one_domain_is_limited_to_its_quota() {
     settings.archive.stranger_bytes = 1 << 20;
     // The client never acks, so raise the offline quota to keep it from rejecting the flood.
     settings.offline.max_bytes = 1 << 30;
-    let harness = Harness::with(settings).await;
+    let harness = Harness::with_settings(settings).await;
     let mut romeo = harness.online(ROMEO).await;
     let mut juliet = harness.online(JULIET).await;
     harness.make_contacts("juliet@localhost", "romeo@localhost").await;

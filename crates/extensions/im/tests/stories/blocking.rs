@@ -98,7 +98,7 @@ async fn invalid_blocking_commands_are_rejected() {
         max_items: 2,
         max_bytes: 1000,
     };
-    let harness = Harness::with(Settings {
+    let harness = Harness::with_settings(Settings {
         blocking: limits,
         ..Settings::default()
     })
@@ -205,7 +205,7 @@ async fn large_blocklist_is_stored_completely() {
         max_items: MANY,
         ..BlockingSettings::default()
     };
-    let harness = Harness::with(Settings {
+    let harness = Harness::with_settings(Settings {
         blocking,
         ..Settings::default()
     })
@@ -512,7 +512,7 @@ async fn spam_report_is_stored_only_if_block_succeeds() {
         max_items: 1,
         ..BlockingSettings::default()
     };
-    let harness = Harness::with(Settings {
+    let harness = Harness::with_settings(Settings {
         blocking,
         ..Settings::default()
     })

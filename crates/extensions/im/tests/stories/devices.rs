@@ -98,7 +98,7 @@ async fn revoking_token_logs_client_out() {
     let reason = phone.close_error().expect("the stream should be closed");
     assert_eq!(reason.condition, StreamCondition::NotAuthorized);
     let profile = account.profile(storage).await.expect("database call should succeed");
-    assert!(profile.push().is_empty());
+    assert!(profile.push_registrations().is_empty());
     let remaining = storage.tokens().find(account.id, "agent").await;
     assert!(remaining.expect("database call should succeed").is_empty());
     assert_eq!(
@@ -140,8 +140,8 @@ async fn other_users_cannot_list_clients() {
 
 #[tokio::test]
 async fn client_list_can_be_disabled() {
-    let harness = Harness::with(Settings {
-        devices: DeviceSettings { keep_days: 0 },
+    let harness = Harness::with_settings(Settings {
+        devices: DeviceSettings { retention_days: 0 },
         ..Settings::default()
     })
     .await;

@@ -165,7 +165,7 @@ async fn stream_caps_hash_matches_disco_info() {
         let published = info(&mut romeo, "localhost", "").await.expect("a response");
         let offered = harness.router.features().stream_features("localhost");
         let caps = offered.iter().filter_map(Caps::parse).next().expect("capabilities");
-        assert_eq!(published.verification(), Some(caps.ver.clone()));
+        assert_eq!(published.verification_string(), Some(caps.ver.clone()));
         assert_eq!(caps.hash.as_deref(), Some("sha-1"));
 
         let node = format!("{}#{}", caps.node, caps.ver);

@@ -22,7 +22,7 @@ async fn harness(secret: Option<&str>) -> Harness {
         secret: secret.map(str::to_owned),
         ..ExternalServiceSettings::default()
     };
-    Harness::with(Settings {
+    Harness::with_settings(Settings {
         external_services,
         ..Settings::default()
     })

@@ -7,7 +7,7 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
-use antispam::{Antispam, Released};
+use antispam::{Antispam, ReleaseCounts};
 use protocol::{Kind, MessageType, Stanza, StanzaError, ns, xep::delay::Delay};
 use push::Devices;
 use router::{Account, Alert, Context, Feature, Flow, Ports, Service, async_trait};
@@ -55,13 +55,13 @@ async fn send_from(harness: &Harness, from: &str) {
 
 async fn held(harness: &Harness) -> u64 {
     let id = harness.account(JULIET).await.id;
-    let senders = harness.router.storage().held().senders(id).await.unwrap();
+    let senders = harness.router.storage().held_messages().senders(id).await.unwrap();
     senders.iter().map(|sender| sender.messages).sum()
 }
 
-async fn release(harness: &Harness) -> Released {
+async fn release(harness: &Harness) -> ReleaseCounts {
     let account = harness.account(JULIET).await;
-    Antispam::of(&harness.router)
+    Antispam::from_router(&harness.router)
         .quarantine
         .release_held(&harness.router, &account, None)
         .await
@@ -78,7 +78,13 @@ fn messages(client: &mut Client) -> (Vec<Stanza>, Vec<Stanza>) {
 /// Determines whether the last message was "delivered", "held", "refused" or "dropped".
 async fn outcome(harness: &Harness, juliet: &mut Client, errors: &[Stanza]) -> &'static str {
     let id = juliet.session.account.id;
-    let held = harness.router.storage().held().discard(id, None).await.unwrap();
+    let held = harness
+        .router
+        .storage()
+        .held_messages()
+        .discard(id, None)
+        .await
+        .unwrap();
     let errors = errors
         .iter()
         .filter(|it| it.to_xml().contains("only accepts messages from contacts"));
@@ -284,9 +290,9 @@ async fn held_message_is_not_pushed_or_archived_and_keeps_its_timestamp() {
     let services = storage.push_services();
     let device = PushDevice::default();
     let enable = services.enable(id, "push.example", "n", &device, None);
-    Devices::of(&harness.router)
+    Devices::from_router(&harness.router)
         .registrations
-        .change_push(&harness.router, &*harness.account(JULIET).await, enable)
+        .apply_change(&harness.router, &*harness.account(JULIET).await, enable)
         .await
         .unwrap();
     let is_archived = async || {
@@ -295,12 +301,18 @@ async fn held_message_is_not_pushed_or_archived_and_keeps_its_timestamp() {
     };
     let headline = format!("<message type='headline' from='{SELLER}' to='{JULIET}/gone'>{BODY}</message>");
     harness.inject(&headline).await;
-    let at = storage.held().senders(id).await.unwrap()[0].last_at;
+    let at = storage.held_messages().senders(id).await.unwrap()[0].last_at;
     assert_eq!((pushes.0.load(Ordering::Relaxed), is_archived().await), (0, false));
 
-    assert_eq!(release(&harness).await, Released { delivered: 1, kept: 0 });
+    assert_eq!(
+        release(&harness).await,
+        ReleaseCounts {
+            delivered: 1,
+            still_held: 0
+        }
+    );
     assert_eq!((pushes.0.load(Ordering::Relaxed), is_archived().await), (1, true));
-    assert_eq!(release(&harness).await, Released::default());
+    assert_eq!(release(&harness).await, ReleaseCounts::default());
     let mut juliet = harness.client(BALCONY).await;
     juliet.sends("<presence/>").await;
     let got = messages(&mut juliet).1;
@@ -373,7 +385,7 @@ async fn floods_leave_room_for_other_senders_other_domains_and_colleagues() {
     assert_eq!(flood(1, &|_| "paris@localhost".to_owned()).await, (1, 0));
     // Messages that the user releases are exempt from the offline quota for strangers.
     let released = release(&harness).await;
-    assert_eq!((released.delivered, released.kept), (376, 0));
+    assert_eq!((released.delivered, released.still_held), (376, 0));
 }
 
 #[tokio::test]
@@ -422,6 +434,6 @@ async fn new_accounts_share_held_quota_without_being_flagged() {
     }
     send_from(&harness, "paris@localhost").await;
     assert_eq!(held(&harness).await, 100 + 1);
-    let senders = Antispam::of(&harness.router).senders.list().await.senders;
+    let senders = Antispam::from_router(&harness.router).senders.list().await.senders;
     assert!(senders.iter().all(|sender| sender.excesses.is_empty()));
 }

@@ -1,7 +1,7 @@
 //! Invalid, oversized and unauthorized archive requests, and clients that never read.
 
 use protocol::{Condition, Element, MessageType, Stanza, ns};
-use router::{Delivery, INBOX_BYTES_OWN, INBOX_BYTES_SHARED};
+use router::{Delivery, GUARANTEED_INBOX_BYTES, SHARED_INBOX_BYTES};
 use testkit::{stanza_errors::response_error, test_router::Harness};
 
 use crate::offline::ROMEO;
@@ -96,11 +96,11 @@ async fn stalled_clients_of_one_account_share_memory_budget() {
     for number in 0..10 {
         let client = harness.client(&format!("romeo@localhost/{number}")).await;
         while client.session.inbox.push(message()).is_ok() {}
-        let bytes = client.session.inbox.waiting_bytes();
-        assert!(bytes >= INBOX_BYTES_OWN, "client {number} has {bytes}");
+        let bytes = client.session.inbox.queued_bytes();
+        assert!(bytes >= GUARANTEED_INBOX_BYTES, "client {number} has {bytes}");
         waiting += bytes;
         clients.push(client);
     }
     // The last message of each client may exceed the limit.
-    assert!(waiting < INBOX_BYTES_SHARED + 11 * INBOX_BYTES_OWN, "{waiting}");
+    assert!(waiting < SHARED_INBOX_BYTES + 11 * GUARANTEED_INBOX_BYTES, "{waiting}");
 }

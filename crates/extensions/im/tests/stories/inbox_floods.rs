@@ -37,7 +37,7 @@ async fn read_all(harness: &Harness, client: &mut Client) -> Vec<String> {
         assert_eq!(client.close_error(), None);
         match client.next_stanza() {
             Some(stanza) => all.push(stanza.to_xml()),
-            None if client.session.inbox.waiting() == 0 => return all,
+            None if client.session.inbox.queued_count() == 0 => return all,
             None => {}
         }
     }
@@ -89,7 +89,7 @@ async fn other_senders_get_through_while_domains_and_room_flood_client() {
     juliet
         .sends("<iq type='get' id='v' to='asked@junk0.example'><vCard xmlns='vcard-temp'/></iq>")
         .await;
-    others.skip();
+    others.clear();
     let headline = |from: &str, text: &str| {
         format!("<message type='headline' from='{from}' to='{JULIET}'><body>{text}</body></message>")
     };
@@ -167,7 +167,7 @@ async fn client_that_would_miss_room_message_is_removed_and_notified() {
     const ROOM: &str = "all@rooms.example";
     let (harness, others, mut juliet) = victim(320).await;
     juliet.sends(&join(&format!("{ROOM}/juliet"))).await;
-    others.skip();
+    others.clear();
     for number in 0..400 {
         let presence = format!("<presence from='{ROOM}/n{number}' to='{JULIET}'/>");
         harness.inject(&presence).await;
@@ -199,7 +199,7 @@ async fn repeated_iq_responses_cannot_force_client_out_of_room() {
         let request = format!("<iq type='get' id='v' to='{stranger}'><vCard xmlns='vcard-temp'/></iq>");
         juliet.sends(&request).await;
     }
-    others.skip();
+    others.clear();
     for stranger in strangers.cycle().take(400) {
         let response = format!("<iq type='result' id='v' from='{stranger}' to='{JULIET}'/>");
         harness.inject(&response).await;
@@ -224,7 +224,7 @@ async fn stranger_backlog_acked_by_another_client_does_not_close_session() {
             desktop.acknowledges();
         }
     }
-    assert!(juliet.session.inbox.waiting_bytes() <= router::INBOX_BYTES_MAX / 2);
+    assert!(juliet.session.inbox.queued_bytes() <= router::MAX_INBOX_BYTES / 2);
     harness.router.storage().log().flush().await.unwrap();
     harness
         .inject(&format!(

@@ -94,7 +94,7 @@ async fn presence_recipients_are_notified_when_client_leaves() {
 #[tokio::test]
 async fn invalid_recipient_rejects_whole_stanza() {
     let max_recipients = 2;
-    let harness = Harness::with(Settings {
+    let harness = Harness::with_settings(Settings {
         multicast: MulticastSettings { max_recipients },
         ..Settings::default()
     })
@@ -144,7 +144,7 @@ async fn remote_servers_cannot_discover_or_use_multicast() {
 
 #[tokio::test]
 async fn multicast_can_be_disabled() {
-    let harness = Harness::with(Settings {
+    let harness = Harness::with_settings(Settings {
         multicast: MulticastSettings { max_recipients: 0 },
         ..Settings::default()
     })

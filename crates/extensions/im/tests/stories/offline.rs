@@ -9,7 +9,7 @@ pub(crate) const ROMEO: &str = "romeo@localhost/orchard";
 pub(crate) const JULIET: &str = "juliet@localhost/balcony";
 
 pub(crate) async fn harness_with(offline: OfflineSettings) -> Harness {
-    Harness::with(Settings {
+    Harness::with_settings(Settings {
         offline,
         ..Settings::default()
     })

@@ -30,7 +30,7 @@ fn count_result(number: usize) -> String {
 }
 
 /// Fetches the message headers as `(node, sender)` pairs.
-async fn headers(client: &mut Client) -> Vec<(String, String)> {
+async fn headers_response(client: &mut Client) -> Vec<(String, String)> {
     client
         .sends(
             "<iq type='get' id='h'><query xmlns='http://jabber.org/protocol/disco#items' \
@@ -85,7 +85,7 @@ async fn client_views_and_removes_individual_messages() {
     let harness = with_messages(&["one", "two"]).await;
     let mut juliet = harness.client(JULIET).await;
     juliet.requests(GET_COUNT, &count_result(2)).await;
-    let listed = headers(&mut juliet).await;
+    let listed = headers_response(&mut juliet).await;
     assert!(listed.iter().all(|(_, sender)| sender == ROMEO), "{listed:?}");
     let [(one, _), (two, _)] = listed.as_slice() else {
         panic!("expected two messages: {listed:?}");
@@ -196,7 +196,7 @@ async fn messages_from_blocked_senders_are_not_listed() {
         .sends("<iq type='set' id='b'><block xmlns='urn:xmpp:blocking'><item jid='tybalt@localhost'/></block></iq>")
         .await;
     juliet.skips();
-    let listed = headers(&mut juliet).await;
+    let listed = headers_response(&mut juliet).await;
     assert_eq!(listed.len(), 1, "{listed:?}");
     assert_eq!(listed[0].1, ROMEO);
 }

@@ -331,7 +331,7 @@ async fn probes_to_remote_servers_are_sent_from_bare_jid() {
         .inject("<presence type='subscribed' from='rosaline@elsewhere.example' to='romeo@localhost'/>")
         .await;
     romeo.sends("<presence type='unavailable'/>").await;
-    others.skip();
+    others.clear();
     romeo.sends("<presence/>").await;
     others.receive("<presence type='probe' from='romeo@localhost' to='rosaline@elsewhere.example'/>");
     others.receive_nothing();

@@ -65,9 +65,9 @@ struct Notification {
 async fn with_texts() -> Harness {
     let push = PushSettings {
         message_text: PushText::Full,
-        has_sender: true,
+        include_sender: true,
     };
-    Harness::with(Settings {
+    Harness::with_settings(Settings {
         push,
         ..Settings::default()
     })
@@ -139,7 +139,10 @@ async fn registered(harness: &Harness) -> Vec<PushService> {
 /// Waits until Juliet's cached registrations satisfy `is_stored`. The cache is updated after the database.
 async fn until(harness: &Harness, is_stored: impl Fn(&[Arc<PushService>]) -> bool) {
     let account = harness.account("juliet@localhost").await;
-    while !account.loaded().is_some_and(|profile| is_stored(&profile.push())) {
+    while !account
+        .loaded_profile()
+        .is_some_and(|profile| is_stored(&profile.push_registrations()))
+    {
         tokio::task::yield_now().await;
     }
 }
@@ -276,7 +279,7 @@ async fn registration_is_removed_only_after_repeated_rejections() {
     }
     for condition in ["item-not-found", "feature-not-implemented", "not-allowed"] {
         enables(&mut juliet, "n", "").await;
-        for _ in 0..PushServices::FAILURES_MAX {
+        for _ in 0..PushServices::MAX_FAILURES {
             says(&mut romeo, "juliet@localhost", "three").await;
             notification(&mut app).await.reject(&app, "cancel", condition).await;
         }
@@ -314,9 +317,9 @@ async fn local_accounts_and_rooms_cannot_be_push_services() {
         // Simulate a registration stored by an earlier version.
         let device = PushDevice::default();
         let stored = services.enable(account.id, service, "n", &device, None);
-        let stored = Devices::of(&harness.router)
+        let stored = Devices::from_router(&harness.router)
             .registrations
-            .change_push(&harness.router, &account, stored)
+            .apply_change(&harness.router, &account, stored)
             .await;
         stored.expect("database call should succeed");
     }

@@ -396,9 +396,11 @@ async fn own_messages_history_and_moderation_do_not_wake_phone() {
         assert_eq!(story.woken().len(), usize::from(wakes), "{from} {inside}");
         let missed = format!("<message type='groupchat' from='{ROOM}{from}'>{inside}</message>");
         let missed = Stanza::parse(missed.as_bytes()).unwrap();
-        Devices::of(&story.harness.router)
-            .waker
-            .wake_session(&story.harness.router, &phone.session, &missed);
+        Devices::from_router(&story.harness.router).waker.wake_for_history(
+            &story.harness.router,
+            &phone.session,
+            &missed,
+        );
         assert_eq!(story.woken().len(), usize::from(wakes_if_missed), "{from} {inside}");
     }
 }

@@ -209,7 +209,7 @@ async fn password_changes_and_account_removal_can_be_disabled() {
         password_change: false,
         account_removal: false,
     };
-    let harness = Harness::with(Settings {
+    let harness = Harness::with_settings(Settings {
         registration,
         ..Settings::default()
     })

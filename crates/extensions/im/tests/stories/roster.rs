@@ -102,7 +102,7 @@ async fn invalid_roster_sets_are_rejected_and_change_nothing() {
         name_bytes: 10,
         ..RosterSettings::default()
     };
-    let harness = Harness::with(Settings {
+    let harness = Harness::with_settings(Settings {
         roster,
         ..Settings::default()
     })
@@ -161,7 +161,7 @@ async fn roster_size_is_limited() {
         max_bytes: 1000,
         ..RosterSettings::default()
     };
-    let harness = Harness::with(Settings {
+    let harness = Harness::with_settings(Settings {
         roster,
         ..Settings::default()
     })

@@ -196,7 +196,7 @@ async fn search_respects_contacts_only_vcard_audience() {
         audience: VcardAudience::Contacts,
         ..VcardSettings::default()
     };
-    let harness = Harness::with(Settings {
+    let harness = Harness::with_settings(Settings {
         vcard,
         ..Settings::default()
     })

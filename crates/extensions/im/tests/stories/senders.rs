@@ -16,9 +16,12 @@ async fn counts_include_subdomains_and_exclude_contacts() {
     let harness = Harness::open().await;
     harness.make_contacts("juliet@localhost", "romeo@localhost").await;
     let _juliet = harness.online("juliet@localhost/x").await;
-    let before = Antispam::of(&harness.router).senders.list().await.senders;
+    let before = Antispam::from_router(&harness.router).senders.list().await.senders;
     harness.inject(&chat("romeo@localhost/x", "juliet@localhost")).await;
-    assert_eq!(Antispam::of(&harness.router).senders.list().await.senders, before);
+    assert_eq!(
+        Antispam::from_router(&harness.router).senders.list().await.senders,
+        before
+    );
 
     for xml in [
         chat("a@spam.example", "juliet@localhost"),
@@ -29,7 +32,7 @@ async fn counts_include_subdomains_and_exclude_contacts() {
     ] {
         harness.inject(&xml).await;
     }
-    let counts = &Antispam::of(&harness.router).senders.list().await.senders[0];
+    let counts = &Antispam::from_router(&harness.router).senders.list().await.senders[0];
     assert_eq!(
         (counts.origin.as_str(), counts.kind),
         ("spam.example", SenderKind::Domain)
@@ -63,7 +66,7 @@ async fn flooders_are_flagged_but_colleagues_and_gateways_are_not() {
         let from = format!("u{number}@deep.example");
         harness.inject(&chat(&from, "juliet@localhost")).await;
     }
-    let senders = Antispam::of(&harness.router).senders.list().await.senders;
+    let senders = Antispam::from_router(&harness.router).senders.list().await.senders;
     let suspicion = |origin: &str| senders.iter().find(|it| it.origin == origin).unwrap().suspicion();
     assert!(senders.iter().all(|it| it.origin != "gateway.localhost"));
     assert_eq!(suspicion("paris@localhost"), None);

@@ -4,7 +4,7 @@
 
 use std::{collections::VecDeque, task::Poll, time::Duration};
 
-use antispam::{Antispam, Removed};
+use antispam::{Antispam, RemovalCounts};
 use protocol::{Condition, StanzaError};
 use router::InboxEvent;
 use testkit::{
@@ -18,10 +18,10 @@ const SELLER: &str = "seller@spam.example";
 const NURSE: &str = "nurse@verona.example";
 
 /// Adds a blocklist entry without cleaning up stored data, as if the server had crashed immediately afterward.
-pub(crate) async fn add_entry(harness: &Harness, address: &str, is_exempt: bool) -> Removed {
+pub(crate) async fn add_entry(harness: &Harness, address: &str, is_exempt: bool) -> RemovalCounts {
     let blocklist = harness.router.storage().blocklist();
     let version = blocklist.put(address, is_exempt, "", "test", 100).await.unwrap();
-    Antispam::of(&harness.router)
+    Antispam::from_router(&harness.router)
         .blocklist
         .refresh_all_nodes(&harness.router, version)
         .await
@@ -29,10 +29,10 @@ pub(crate) async fn add_entry(harness: &Harness, address: &str, is_exempt: bool)
         .0
 }
 
-async fn block(harness: &Harness, address: &str) -> Removed {
+async fn block(harness: &Harness, address: &str) -> RemovalCounts {
     let mut removed = add_entry(harness, address, false).await;
     assert!(
-        Antispam::of(&harness.router)
+        Antispam::from_router(&harness.router)
             .blocklist
             .remove_blocked(&mut removed, Duration::MAX)
             .await
@@ -78,7 +78,7 @@ async fn most_specific_entry_wins_and_local_hosts_are_never_blocked() {
         add_entry(&harness, address, is_exempt).await;
     }
     let blocklist = harness.router.blocklist();
-    blocklist.set_configured(vec!["old.example".to_owned()]);
+    blocklist.set_configured_domains(vec!["old.example".to_owned()]);
     for (address, expected) in [
         ("Seller@SPAM.example./phone", true),
         ("a.b.spam.example", true),
@@ -143,7 +143,7 @@ async fn blocked_jid_cannot_reach_accounts_or_services() {
     }
     harness.inject(&chat("neighbour@spam.example")).await;
     assert!(drain(&mut juliet).contains("neighbour"));
-    Antispam::of(&harness.router)
+    Antispam::from_router(&harness.router)
         .blocklist
         .refresh_all_nodes(&harness.router, None)
         .await
@@ -211,7 +211,7 @@ async fn block_deletes_pending_messages_and_requests() {
         .remove("spam.example")
         .await
         .unwrap();
-    Antispam::of(&harness.router)
+    Antispam::from_router(&harness.router)
         .blocklist
         .refresh(&harness.router)
         .await
@@ -268,7 +268,7 @@ async fn slow_client_keeps_session_when_its_backlog_is_deleted() {
     assert!(juliet.session.inbox.is_overflowing());
     assert_eq!(block(&harness, SELLER).await.messages, 40);
     let mut taken = VecDeque::new();
-    while juliet.session.inbox.waiting() > 0 {
+    while juliet.session.inbox.queued_count() > 0 {
         match std::future::poll_fn(|cx| Poll::Ready(juliet.session.inbox.poll(cx, &mut taken))).await {
             Poll::Ready(InboxEvent::Rows) => harness.router.read_overflow(&juliet.session),
             Poll::Ready(InboxEvent::Close(reason)) => panic!("{reason:?}"),
@@ -318,5 +318,5 @@ async fn blocked_contacts_rooms_and_occupants_become_unavailable() {
             "shop@rooms.spam.example/Juliet"
         ]
     );
-    assert_eq!(block(harness, "other.example").await, Removed::default());
+    assert_eq!(block(harness, "other.example").await, RemovalCounts::default());
 }

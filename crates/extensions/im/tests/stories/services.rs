@@ -105,7 +105,7 @@ async fn host_lists_its_services() {
         service: String::new(),
         ..PubsubSettings::default()
     };
-    let harness = Harness::with(Settings {
+    let harness = Harness::with_settings(Settings {
         pubsub,
         search: SearchSettings { is_enabled: false },
         ..Settings::default()

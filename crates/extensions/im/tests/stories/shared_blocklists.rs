@@ -23,14 +23,14 @@ fn hashed(address: &str) -> String {
 /// Adds the list, or marks it as due if it already exists, and then fetches it.
 async fn fetch(harness: &Harness, service: &str) -> SharedBlocklist {
     let blocklist = harness.router.storage().blocklist();
-    assert!(blocklist.follow(service, NODE, "localhost", 1).await.unwrap());
+    assert!(blocklist.add_shared_list(service, NODE, "localhost", 1).await.unwrap());
     im::fetch_shared_blocklists(&harness.router.context()).await.unwrap();
     blocklist.shared_lists().await.unwrap().remove(0)
 }
 
 async fn is_blocked(harness: &Harness, address: &str) -> bool {
     harness.settled().await;
-    Antispam::of(&harness.router)
+    Antispam::from_router(&harness.router)
         .blocklist
         .refresh(&harness.router)
         .await
@@ -107,7 +107,7 @@ async fn multi_page_list_is_fetched_completely() {
     harness.settled().await;
     let blocklist = harness.router.storage().blocklist();
     blocklist
-        .unfollow(blocklist.shared_lists().await.unwrap()[0].id)
+        .remove_shared_list(blocklist.shared_lists().await.unwrap()[0].id)
         .await
         .unwrap();
     assert!(!is_blocked(&harness, SELLER).await);

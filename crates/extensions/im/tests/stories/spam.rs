@@ -119,7 +119,12 @@ async fn contacts_and_local_users_get_through_any_remote_flood() {
 
 /// Returns the origins that have been reported for exceeding a limit.
 async fn reported_origins(harness: &Harness) -> Vec<String> {
-    let senders = Antispam::of(&harness.router).senders.list().await.senders.into_iter();
+    let senders = Antispam::from_router(&harness.router)
+        .senders
+        .list()
+        .await
+        .senders
+        .into_iter();
     let mut origins: Vec<_> = senders
         .filter(|it| !it.excesses.is_empty())
         .map(|it| it.origin)

@@ -46,7 +46,7 @@ async fn stage_verdict_controls_what_next_stage_sees() {
     let mut extensions = im::extensions(&core, Vec::new());
     extensions.stages.extend([
         Stage::new(Point::Dispatch, decide_by_id),
-        Stage::of(Point::Dispatch, &recorder, Recorder::record),
+        Stage::from_method(Point::Dispatch, &recorder, Recorder::record),
     ]);
     let router = Router::new(core, extensions);
 

@@ -55,7 +55,7 @@ async fn all_clients_get_same_id() {
 async fn unstored_message_has_no_id() {
     let mut settings = Settings::default();
     settings.archive.is_enabled = false;
-    let harness = Harness::with(settings).await;
+    let harness = Harness::with_settings(settings).await;
     let mut romeo = harness.online(ROMEO).await;
     let mut juliet = harness.online(JULIET).await;
     says(&mut romeo, "juliet@localhost", "nobody was promised anything").await;

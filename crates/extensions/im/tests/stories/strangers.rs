@@ -10,7 +10,7 @@ async fn iq_responses_do_not_reveal_whether_account_exists() {
         audience: VcardAudience::Contacts,
         ..VcardSettings::default()
     };
-    let harness = Harness::with(Settings {
+    let harness = Harness::with_settings(Settings {
         vcard,
         ..Settings::default()
     })

@@ -151,7 +151,7 @@ async fn oversized_request_is_stored_without_its_content() {
         request_bytes: 256,
         ..RosterSettings::default()
     };
-    let harness = Harness::with(Settings {
+    let harness = Harness::with_settings(Settings {
         roster: limits,
         ..Settings::default()
     })
@@ -176,7 +176,7 @@ async fn inbound_requests_over_limit_are_rejected() {
         max_items: 1,
         ..RosterSettings::default()
     };
-    let harness = Harness::with(Settings {
+    let harness = Harness::with_settings(Settings {
         roster: limits,
         ..Settings::default()
     })
@@ -206,10 +206,10 @@ async fn inbound_requests_over_limit_are_rejected() {
 #[tokio::test]
 async fn outbound_requests_over_limit_are_rejected() {
     let limits = RosterSettings {
-        max_asks: 2,
+        max_outgoing_requests: 2,
         ..RosterSettings::default()
     };
-    let harness = Harness::with(Settings {
+    let harness = Harness::with_settings(Settings {
         roster: limits,
         ..Settings::default()
     })

@@ -34,14 +34,14 @@ fn chat(from: &str, to: &str, id: &str) -> String {
 async fn trace_records_why_message_was_stopped() {
     let mut settings = Settings::default();
     settings.offline.max_messages = 1;
-    let harness = Harness::with(settings).await;
+    let harness = Harness::with_settings(settings).await;
     let router = &harness.router;
     let _others = FakeRemoteServers::attach(&harness.router);
     let mut juliet = harness.online("juliet@localhost/balcony").await;
     let block = "<block xmlns='urn:xmpp:blocking'><item jid='tybalt@verona.example'/></block>";
     juliet.sends(&format!("<iq type='set' id='b'>{block}</iq>")).await;
     let blocked = router.storage().blocklist().put("spam.example", false, "", "test", 9);
-    Antispam::of(router)
+    Antispam::from_router(router)
         .blocklist
         .refresh_all_nodes(router, blocked.await.unwrap())
         .await
@@ -76,7 +76,7 @@ async fn trace_records_why_message_was_stopped() {
         );
     }
     let nurse = harness.account("nurse@localhost").await;
-    Antispam::of(router)
+    Antispam::from_router(router)
         .quarantine
         .release_held(router, &nurse, None)
         .await

@@ -86,7 +86,7 @@ async fn only_deliberate_user_actions_create_contacts() {
 async fn correspondents_persist_without_cache_or_archive() {
     let mut settings = im::Settings::default();
     settings.archive.is_enabled = false;
-    let harness = Harness::with(settings).await;
+    let harness = Harness::with_settings(settings).await;
     let _others = FakeRemoteServers::attach(&harness.router);
     harness.make_contacts("juliet@localhost", "romeo@localhost").await;
     let mut juliet = harness.online(JULIET).await;
@@ -182,7 +182,7 @@ async fn stranger_gains_no_trust_via_local_service() {
         let sender = harness
             .router
             .trust_policy()
-            .sender_of(&juliet.session.account, &message);
+            .effective_sender(&juliet.session.account, &message);
         assert_eq!(sender.trust, expected, "{xml}");
     }
 }

@@ -35,7 +35,7 @@ async fn oversized_vcard_is_rejected_and_old_one_kept() {
         max_bytes: 200,
         ..VcardSettings::default()
     };
-    let harness = Harness::with(Settings {
+    let harness = Harness::with_settings(Settings {
         vcard,
         ..Settings::default()
     })
@@ -63,7 +63,7 @@ async fn vcards_are_visible_only_to_contacts_if_configured() {
         audience: VcardAudience::Contacts,
         ..VcardSettings::default()
     };
-    let harness = Harness::with(Settings {
+    let harness = Harness::with_settings(Settings {
         vcard,
         ..Settings::default()
     })
@@ -170,7 +170,7 @@ async fn private_xml_is_stored_by_element_name_and_namespace() {
 
 #[tokio::test]
 async fn invalid_private_xml_is_rejected() {
-    let harness = Harness::with(Settings {
+    let harness = Harness::with_settings(Settings {
         private: PrivateSettings { max_bytes: 100 },
         ..Settings::default()
     })

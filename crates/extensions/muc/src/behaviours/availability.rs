@@ -35,7 +35,7 @@ pub(super) fn set_presence(request: &mut RoomRequest<'_>, occupant: &Occupant, p
         .remove(position.expect("occupant was looked up by this session"));
     session.presence = presence;
     updated.sessions.push(session);
-    let updated = request.put(updated);
+    let updated = request.upsert_occupant(updated);
     request.notify_others(&updated, PresenceType::Available, &Cause::default());
     updated
 }

@@ -10,11 +10,11 @@ use crate::{
 };
 
 /// Maximum size of the vCard in bytes.
-const MAX_BYTES: usize = 128 * 1024;
+const MAX_VCARD_BYTES: usize = 128 * 1024;
 
 /// Responds with the room's vCard.
 pub(super) fn read(request: &RoomRequest<'_>) -> Result<Reply, StanzaError> {
-    let vcard = request.facts.vcard.clone().map(Reply::Result);
+    let vcard = request.inputs.vcard.clone().map(Reply::Result);
     vcard.ok_or_else(|| StanzaError::with_text(Condition::ItemNotFound, "this room has no vCard"))
 }
 
@@ -26,7 +26,7 @@ pub(super) fn set(request: &mut RoomRequest<'_>, vcard: Element) -> Result<(), S
             "only owners may change the room's avatar",
         ));
     }
-    if vcard.to_xml().len() > MAX_BYTES {
+    if vcard.to_xml().len() > MAX_VCARD_BYTES {
         return Err(StanzaError::with_text(
             Condition::NotAcceptable,
             "the avatar is too large",

@@ -17,14 +17,14 @@ use crate::{
     config::{Config, add_validation},
     notification::{Cause, configuration_message, status},
     occupants::Occupant,
-    request::Destruction,
+    request::DestroyRequest,
     rights::Right,
     room_request::{Reply, RoomRequest},
 };
 
 /// Name, label and affiliation of each form field that holds an entire affiliation list. Owners are applied first so
 /// that no user ends up on both lists.
-const LISTS: [(&str, StaticText, Affiliation); 2] = [
+const LIST_FIELDS: [(&str, StaticText, Affiliation); 2] = [
     ("muc#roomconfig_roomowners", StaticText("Owners"), Affiliation::Owner),
     (
         "muc#roomconfig_roomadmins",
@@ -36,7 +36,7 @@ const LISTS: [(&str, StaticText, Affiliation); 2] = [
 /// Responds with the configuration form.
 pub(super) fn read(request: &RoomRequest<'_>) -> Result<Reply, StanzaError> {
     request.require(Right::Configure)?;
-    let lists = LISTS.iter().map(|(var, label, affiliation)| {
+    let lists = LIST_FIELDS.iter().map(|(var, label, affiliation)| {
         let users = request.room.affiliations.list(*affiliation);
         let users = users.map(|(jid, _)| jid.as_str());
         Field::new(var, FieldKind::JidMulti).label(label.0).values_from(users)
@@ -56,11 +56,11 @@ pub(super) fn configure(request: &mut RoomRequest<'_>, form: &Form) -> Result<()
     }
 
     let before = Arc::clone(&request.room.config);
-    let changed = before.with_form(form)?;
+    let new_config = before.with_form(form)?;
     request.room.is_locked = false;
-    let codes = status_codes(&before, &changed);
-    if changed != *before {
-        request.room.config = Arc::new(changed);
+    let codes = status_codes(&before, &new_config);
+    if new_config != *before {
+        request.room.config = Arc::new(new_config);
     }
     change_lists(request, form)?;
 
@@ -81,7 +81,7 @@ pub(super) fn configure(request: &mut RoomRequest<'_>, form: &Form) -> Result<()
 
 /// Rejects unknown form fields, to catch a server administrator's typos. Clients are allowed to send unknown fields.
 fn check_field_names(form: &Form) -> Result<(), StanzaError> {
-    let is_list = |var: &str| LISTS.iter().any(|(list, ..)| *list == var);
+    let is_list = |var: &str| LIST_FIELDS.iter().any(|(list, ..)| *list == var);
     let is_known = |var: &str| var == "FORM_TYPE" || is_list(var) || Config::has_setting(var);
     let mut names = form.fields.iter().filter_map(|field| field.var.as_deref());
     match names.find(|var| !is_known(var)) {
@@ -118,7 +118,7 @@ pub(super) fn create(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), S
 pub(super) fn cancel(request: &mut RoomRequest<'_>) -> Result<(), StanzaError> {
     request.require(Right::Configure)?;
     if request.room.is_locked {
-        destruction::destroy(request, &Destruction::default());
+        destruction::destroy(request, &DestroyRequest::default());
     }
     Ok(())
 }
@@ -146,7 +146,7 @@ fn status_codes(before: &Config, after: &Config) -> Vec<u16> {
 /// Replaces the owner and admin lists with those in `form`, if it includes them.
 fn change_lists(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), StanzaError> {
     let before = Arc::clone(&request.room.affiliations);
-    for (var, _, affiliation) in LISTS {
+    for (var, _, affiliation) in LIST_FIELDS {
         let Some(field) = form.find(var) else { continue };
         let jids = field.values.iter().filter(|jid| !jid.trim().is_empty());
         let jids = jids.map(|jid| jid.trim().parse::<Jid>().map(|jid| jid.to_bare()));
@@ -169,8 +169,8 @@ fn remove_non_members(request: &mut RoomRequest<'_>) {
     let is_non_member =
         |occupant: &&Arc<Occupant>| request.room.affiliations.effective(&occupant.user) < Affiliation::Member;
     let non_members: Vec<_> = request.room.occupants.iter().filter(is_non_member).cloned().collect();
-    for stranger in non_members {
-        leave::remove(request, &stranger, &Cause::code(status::NOW_MEMBERS_ONLY));
+    for non_member in non_members {
+        leave::remove(request, &non_member, &Cause::with_code(status::NOW_MEMBERS_ONLY));
     }
 }
 

@@ -24,12 +24,12 @@ use crate::{
 const ASSIGN: &str = "urn:xmpp:hats:commands:don";
 /// Command node for removing a hat.
 const REMOVE: &str = "urn:xmpp:hats:commands:doff";
-const FORM: &str = "urn:xmpp:hats:commands";
-const USER: &str = "accountjid";
-const URI: &str = "hat";
-const TITLE: &str = "hat_title";
+const FORM_TYPE: &str = "urn:xmpp:hats:commands";
+const USER_FIELD: &str = "accountjid";
+const URI_FIELD: &str = "hat";
+const TITLE_FIELD: &str = "hat_title";
 /// Maximum length of a hat's URI or title.
-const TEXT_MAX_BYTES: usize = 300;
+const MAX_TEXT_BYTES: usize = 300;
 
 /// Lists the commands available to the sender.
 pub(super) fn commands(request: &RoomRequest<'_>) -> Reply {
@@ -78,7 +78,7 @@ pub(super) fn run(request: &mut RoomRequest<'_>, command: &Command) -> Result<Re
     };
     let response = Response {
         node: command.node.clone(),
-        session: command.session.clone().unwrap_or_else(|| request.now.to_string()),
+        session: command.session.clone().unwrap_or_else(|| request.sequence.to_string()),
         status,
         notes: Vec::new(),
         form,
@@ -92,26 +92,26 @@ fn may_manage(request: &RoomRequest<'_>) -> bool {
 
 fn form(node: &str) -> Form {
     let text = |var, label| Field::new(var, FieldKind::TextSingle).label(label);
-    let form = Form::with_form_type(FormKind::Form, FORM)
+    let form = Form::with_form_type(FormKind::Form, FORM_TYPE)
         .field(
-            Field::new(USER, FieldKind::JidSingle)
+            Field::new(USER_FIELD, FieldKind::JidSingle)
                 .label("User's chat address")
                 .required(),
         )
-        .field(text(URI, "Hat URI").required());
+        .field(text(URI_FIELD, "Hat URI").required());
     if node == REMOVE {
         return form.title("Remove a hat");
     }
     form.title("Assign a hat")
-        .field(text(TITLE, "Title (optional if the hat is already in use)"))
+        .field(text(TITLE_FIELD, "Title (optional if the hat is already in use)"))
 }
 
 fn submit(request: &mut RoomRequest<'_>, node: &str, form: &Form) -> Result<(), StanzaError> {
-    let user = form.get(USER).and_then(|user| user.trim().parse::<Jid>().ok());
+    let user = form.get(USER_FIELD).and_then(|user| user.trim().parse::<Jid>().ok());
     let user = user.filter(|user| user.local().is_some()).map(|user| user.to_bare());
     let user = user.ok_or_else(|| not_acceptable("the user's chat address is missing or invalid"))?;
-    let uri = form.get(URI).unwrap_or_default().trim().to_owned();
-    if uri.is_empty() || uri.len() > TEXT_MAX_BYTES || uri.contains(char::is_whitespace) {
+    let uri = form.get(URI_FIELD).unwrap_or_default().trim().to_owned();
+    if uri.is_empty() || uri.len() > MAX_TEXT_BYTES || uri.contains(char::is_whitespace) {
         return Err(not_acceptable("the hat URI is missing or invalid"));
     }
 
@@ -124,9 +124,9 @@ fn submit(request: &mut RoomRequest<'_>, node: &str, form: &Form) -> Result<(), 
             ));
         }
     } else {
-        let title = form.get(TITLE).map(str::trim).filter(|title| !title.is_empty());
+        let title = form.get(TITLE_FIELD).map(str::trim).filter(|title| !title.is_empty());
         let title = title.or_else(|| hats.title(&uri)).map(str::to_owned);
-        let title = title.filter(|title| title.len() <= TEXT_MAX_BYTES);
+        let title = title.filter(|title| title.len() <= MAX_TEXT_BYTES);
         let title = title.ok_or_else(|| not_acceptable("the hat title is missing or too long"))?;
         let user = user.clone();
         if !hats.assign(Hat { user, uri, title }) {
@@ -145,7 +145,7 @@ fn not_acceptable(text: &'static str) -> StanzaError {
 fn broadcast_presence(request: &mut RoomRequest<'_>, user: &Jid) {
     let occupants = request.room.occupants.iter().filter(|occupant| occupant.user == *user);
     for occupant in occupants.cloned().collect::<Vec<_>>() {
-        let occupant = request.put(Occupant::clone(&occupant));
+        let occupant = request.upsert_occupant(Occupant::clone(&occupant));
         request.notify_others(&occupant, PresenceType::Available, &Cause::default());
         request.notify_self(&occupant, PresenceType::Available, &Cause::default(), &[]);
     }

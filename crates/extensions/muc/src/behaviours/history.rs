@@ -16,12 +16,12 @@ use crate::{
 
 /// Sends recent messages to the joining session, subject to both the room's and the client's limits.
 pub(super) fn send(request: &mut RoomRequest<'_>, limits: HistoryLimits) {
-    let clock = &request.facts.clock;
-    let (count, earliest) = range(request.room, limits, clock.time_of(request.now));
+    let clock = &request.inputs.clock;
+    let (count, earliest) = effective_limits(request.room, limits, clock.id_to_time(request.sequence));
     let mut bytes_left = limits.bytes.unwrap_or(usize::MAX);
     let messages: Vec<Stanza> = newest_first(request.room)
         .take(count)
-        .take_while(|message| clock.time_of(message.id) >= earliest)
+        .take_while(|message| clock.id_to_time(message.id) >= earliest)
         .map(|message| message.to_delayed(&request.room.jid, clock))
         .take_while(|message| {
             let rest = bytes_left.checked_sub(message.to_xml().len());
@@ -35,20 +35,20 @@ pub(super) fn send(request: &mut RoomRequest<'_>, limits: HistoryLimits) {
 }
 
 /// Returns whether a join with these limits may need messages older than those in the history cache.
-pub(crate) fn needs_older(room: &RoomState, limits: HistoryLimits, now: LogId, clock: &ServerClock) -> bool {
-    let (count, earliest) = range(room, limits, clock.time_of(now));
-    let has_earlier = newest_first(room).any(|message| clock.time_of(message.id) < earliest);
+pub(crate) fn needs_older_history(room: &RoomState, limits: HistoryLimits, now: LogId, clock: &ServerClock) -> bool {
+    let (count, earliest) = effective_limits(room, limits, clock.id_to_time(now));
+    let has_earlier = newest_first(room).any(|message| clock.id_to_time(message.id) < earliest);
     limits.bytes != Some(0) && !has_earlier && newest_first(room).count() < count
 }
 
 /// Returns the maximum number of messages to send and the earliest timestamp to include.
-fn range(room: &RoomState, limits: HistoryLimits, now: Timestamp) -> (usize, Timestamp) {
-    let room_max = usize::try_from(room.config.history_max).unwrap_or(usize::MAX);
+fn effective_limits(room: &RoomState, limits: HistoryLimits, now: Timestamp) -> (usize, Timestamp) {
+    let room_max = usize::try_from(room.config.max_history).unwrap_or(usize::MAX);
     let count = limits.stanzas.map_or(room_max, |stanzas| stanzas.min(room_max));
-    let within_secs = limits
+    let age_cutoff = limits
         .secs
         .map(|secs| storage::earlier(now, Duration::from_secs(u64::from(secs))));
-    (count, within_secs.max(limits.since).unwrap_or(Timestamp::MIN))
+    (count, age_cutoff.max(limits.since).unwrap_or(Timestamp::MIN))
 }
 
 fn newest_first(room: &RoomState) -> impl Iterator<Item = &Arc<LoggedMessage>> {

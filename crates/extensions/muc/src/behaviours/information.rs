@@ -38,8 +38,8 @@ const FEATURES: [&str; 17] = [
     ns::RETRACT,
     "urn:xmpp:message-retract:1#tombstone",
     ns::MODERATE,
-    ns::OLD_RETRACT,
-    ns::OLD_MODERATE,
+    ns::LEGACY_RETRACT,
+    ns::LEGACY_MODERATE,
     OFFLINE_FEATURE,
 ];
 
@@ -73,12 +73,12 @@ pub(super) fn items(request: &RoomRequest<'_>, node: Option<&str>) -> Result<Rep
             })
             .collect(),
     };
-    directory::truncate_to_size(&mut items.items, request.facts.list_bytes_max);
+    directory::truncate_to_size(&mut items.items, request.inputs.max_list_bytes);
     Ok(Reply::Result(items.to_element()))
 }
 
 fn own_nickname(request: &RoomRequest<'_>) -> Info {
-    let nick = request.room.affiliations.nick_of(request.sender);
+    let nick = request.room.affiliations.reserved_nick(request.sender);
     Info {
         node: Some(OWN_NICKNAME.to_owned()),
         identities: nick.map(|nick| identity(nick.as_str())).into_iter().collect(),
@@ -91,23 +91,23 @@ fn identity(name: &str) -> Identity {
 }
 
 fn room_info(request: &RoomRequest<'_>) -> Info {
-    let room = &request.room.config;
+    let config = &request.room.config;
     let kinds = [
-        (room.is_public, "muc_public", "muc_hidden"),
-        (room.is_persistent, "muc_persistent", "muc_temporary"),
-        (room.is_members_only, "muc_membersonly", "muc_open"),
-        (room.is_moderated, "muc_moderated", "muc_unmoderated"),
-        (room.is_password_protected, "muc_passwordprotected", "muc_unsecured"),
-        (room.is_non_anonymous(), "muc_nonanonymous", "muc_semianonymous"),
+        (config.is_public, "muc_public", "muc_hidden"),
+        (config.is_persistent, "muc_persistent", "muc_temporary"),
+        (config.is_members_only, "muc_membersonly", "muc_open"),
+        (config.is_moderated, "muc_moderated", "muc_unmoderated"),
+        (config.is_password_protected, "muc_passwordprotected", "muc_unsecured"),
+        (config.is_non_anonymous(), "muc_nonanonymous", "muc_semianonymous"),
     ];
     let kinds = kinds.map(|(is_enabled, yes, no)| if is_enabled { yes } else { no });
-    let registration = room.allows_registration.then_some(ns::REGISTER);
-    let archive: &[&str] = if room.is_archived {
-        request.facts.archive_features
+    let registration = config.allows_registration.then_some(ns::REGISTER);
+    let archive: &[&str] = if config.is_archived {
+        request.inputs.archive_features
     } else {
         &[]
     };
-    let name = match room.title.as_str() {
+    let name = match config.title.as_str() {
         "" => request.room.jid.local().unwrap_or_default(),
         title => title,
     };
@@ -127,28 +127,31 @@ fn room_info(request: &RoomRequest<'_>) -> Info {
 
 /// Builds the extended info form. The subject is included only if the sender may read the room's messages.
 fn form(request: &RoomRequest<'_>) -> Form {
-    let room = &request.room.config;
+    let config = &request.room.config;
     let subject = request.may(Right::ReadArchive).then(|| subject(request.room)).flatten();
     let flag = |value: bool| Some(if value { "1" } else { "0" }.to_owned());
     let avatar_hash = request.room.avatar_hash.as_deref().map(str::to_owned);
     let fields = [
         ("muc#roominfo_subject", subject),
-        ("muc#roominfo_subjectmod", flag(room.participants_may_change_subject)),
+        ("muc#roominfo_subjectmod", flag(config.participants_may_change_subject)),
         ("muc#roominfo_occupants", Some(request.room.occupants.len().to_string())),
-        ("muc#roominfo_lang", Some(room.language.clone())),
+        ("muc#roominfo_lang", Some(config.language.clone())),
         ("muc#roominfo_avatarhash", avatar_hash.clone()),
         // Gajim still expects this field name, which predates XEP-0486.
         ("{http://modules.prosody.im/mod_vcard_muc}avatar#sha1", avatar_hash),
-        ("muc#roominfo_slow_mode_duration", Some(room.slow_mode_secs.to_string())),
-        ("muc#maxhistoryfetch", Some(room.history_max.to_string())),
-        ("muc#roomconfig_pubsub", Some(room.pubsub_node.clone())),
-        ("muc#roomconfig_allowinvites", flag(room.members_may_invite)),
+        (
+            "muc#roominfo_slow_mode_duration",
+            Some(config.slow_mode_secs.to_string()),
+        ),
+        ("muc#maxhistoryfetch", Some(config.max_history.to_string())),
+        ("muc#roomconfig_pubsub", Some(config.pubsub_node.clone())),
+        ("muc#roomconfig_allowinvites", flag(config.members_may_invite)),
     ];
     // Include the name and description even if empty, so that clients can detect an unnamed room.
     let text = |var, value: &String| Field::new(var, FieldKind::TextSingle).value(value.clone());
     let mut form = Form::with_form_type(FormKind::Result, INFO_FORM)
-        .field(text("muc#roomconfig_roomname", &room.title))
-        .field(text("muc#roominfo_description", &room.description));
+        .field(text("muc#roomconfig_roomname", &config.title))
+        .field(text("muc#roominfo_description", &config.description));
     let non_empty = fields
         .into_iter()
         .filter_map(|(var, value)| Some((var, value.filter(|value| !value.is_empty())?)));

@@ -7,7 +7,7 @@ use crate::{
     notification::Cause,
     request::Invitation,
     rights::Right,
-    room_request::{Invitee, RoomRequest},
+    room_request::{InviteeStatus, RoomRequest},
     trust_level::TrustLevel,
 };
 
@@ -20,7 +20,7 @@ pub(super) fn invite(request: &mut RoomRequest<'_>, invitations: &[Invitation]) 
             "you may not invite others to this room",
         ));
     }
-    if request.facts.trust_level == TrustLevel::Stranger && request.privileges().affiliation < Affiliation::Member {
+    if request.inputs.trust_level == TrustLevel::Stranger && request.privileges().affiliation < Affiliation::Member {
         check_stranger(request, invitations)?;
     }
     admission::unlock(request);
@@ -36,7 +36,7 @@ pub(super) fn invite(request: &mut RoomRequest<'_>, invitations: &[Invitation]) 
 /// server for the spam and could not block the real sender.
 fn check_stranger(request: &RoomRequest<'_>, invitations: &[Invitation]) -> Result<(), StanzaError> {
     let is_at_third_domain = |Invitation { to, .. }: &Invitation| {
-        !request.facts.invitees.contains_key(to.bare_str())
+        !request.inputs.invitees.contains_key(to.bare_str())
             && to.registrable_domain() != request.sender.registrable_domain()
     };
     // Invitations reveal the password, which the owner may have set precisely to get rid of this occupant.
@@ -52,8 +52,8 @@ fn check_stranger(request: &RoomRequest<'_>, invitations: &[Invitation]) -> Resu
 
 fn invite_one(request: &mut RoomRequest<'_>, invitation: &Invitation) -> Result<(), StanzaError> {
     let invitee = invitation.to.to_bare();
-    let account = request.facts.invitees.get(&invitee).copied();
-    if account == Some(Invitee::Unknown) {
+    let status = request.inputs.invitees.get(&invitee).copied();
+    if status == Some(InviteeStatus::Unknown) {
         let text = "account not found";
         return Err(StanzaError::with_text(Condition::ItemNotFound, text));
     }
@@ -71,7 +71,7 @@ fn invite_one(request: &mut RoomRequest<'_>, invitation: &Invitation) -> Result<
         _ => {}
     }
     // Drop the invitation silently so that the inviter cannot detect the block.
-    if account != Some(Invitee::Blocking) {
+    if status != Some(InviteeStatus::Blocking) {
         send(request, invitation);
     }
     Ok(())
@@ -101,7 +101,7 @@ fn send(request: &mut RoomRequest<'_>, invitation: &Invitation) {
 pub(super) fn decline(request: &mut RoomRequest<'_>, response: &Invitation) -> Result<(), StanzaError> {
     // Only users who may join can have been invited. Without this check, anyone could message the occupants.
     admission::check(request)?;
-    if request.facts.is_blocked {
+    if request.inputs.is_blocked {
         return Ok(());
     }
     let inviters = request.room.occupants.by_user(&response.to);

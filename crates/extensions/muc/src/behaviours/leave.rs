@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// Maximum payload size of an exit presence. Larger payloads are dropped, because leaving is not rate limited.
-const EXIT_PAYLOAD_BYTES_MAX: usize = 1024;
+const MAX_EXIT_PAYLOAD_BYTES: usize = 1024;
 
 /// Removes the sender's session. A room that is still locked is destroyed when its creator's last session leaves
 /// (§10.1.3).
@@ -29,7 +29,7 @@ pub(super) fn leave(request: &mut RoomRequest<'_>) {
 
     let sender = request.sender;
     let mut presence = join::sanitized_presence(request, request.privileges());
-    if presence.iter().map(|child| child.bytes().len()).sum::<usize>() > EXIT_PAYLOAD_BYTES_MAX {
+    if presence.iter().map(|child| child.bytes().len()).sum::<usize>() > MAX_EXIT_PAYLOAD_BYTES {
         presence.clear();
     }
     remove_session(request, sender, &presence, &Cause::default());
@@ -48,33 +48,34 @@ pub(crate) fn remove_session(request: &mut RoomRequest<'_>, jid: &Jid, presence:
     leaving
         .iter_mut()
         .for_each(|session| session.presence.clone_from(presence));
-    let left = Occupant {
+    let departing_occupant = Occupant {
         sessions: leaving,
         ..Occupant::clone(&occupant)
     };
 
     if staying.is_empty() {
-        request.remove(&occupant);
-        request.notify_self(&left, PresenceType::Unavailable, cause, &[]);
-        return request.notify_others(&left, PresenceType::Unavailable, cause);
+        request.remove_occupant(&occupant);
+        request.notify_self(&departing_occupant, PresenceType::Unavailable, cause, &[]);
+        return request.notify_others(&departing_occupant, PresenceType::Unavailable, cause);
     }
-    request.notify_self(&left, PresenceType::Unavailable, cause, &[]);
-    let rest = request.put(Occupant {
+    request.notify_self(&departing_occupant, PresenceType::Unavailable, cause, &[]);
+    let remaining_occupant = request.upsert_occupant(Occupant {
         sessions: staying,
         ..Occupant::clone(&occupant)
     });
-    request.notify_others(&rest, PresenceType::Available, &Cause::default());
+    request.notify_others(&remaining_occupant, PresenceType::Available, &Cause::default());
 }
 
 /// Removes an occupant along with all its sessions, and announces the removal.
 pub(super) fn remove(request: &mut RoomRequest<'_>, occupant: &Occupant, cause: &Cause) {
-    let mut left = occupant.clone();
-    left.sessions
+    let mut departing_occupant = occupant.clone();
+    departing_occupant
+        .sessions
         .iter_mut()
         .for_each(|session| session.presence = Children::new());
-    request.remove(occupant);
-    request.notify_self(&left, PresenceType::Unavailable, cause, &[]);
-    request.notify_others(&left, PresenceType::Unavailable, cause);
+    request.remove_occupant(occupant);
+    request.notify_self(&departing_occupant, PresenceType::Unavailable, cause, &[]);
+    request.notify_others(&departing_occupant, PresenceType::Unavailable, cause);
 }
 
 /// Sends a kick presence to a client that wrongly believes it is still in the room (§7.2.18).

@@ -34,8 +34,8 @@ fn list_by_affiliation(request: &RoomRequest<'_>, affiliation: Affiliation) -> R
     let occupants: BTreeMap<&Jid, _> = occupants.map(|occupant| (&occupant.user, occupant)).collect();
     let list = request.room.affiliations.list_with_groups(affiliation);
     let items = list.map(|(address, entry)| {
-        let present = occupants.get(address);
-        let nick = entry.nick.as_ref().or(present.map(|occupant| &occupant.nick));
+        let joined_occupant = occupants.get(address);
+        let nick = entry.nick.as_ref().or(joined_occupant.map(|occupant| &occupant.nick));
         Item {
             affiliation: Some(affiliation),
             // COMPAT(Converse.js, 14): omit the optional role, which this client misreads so that it stops treating

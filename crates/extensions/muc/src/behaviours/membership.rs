@@ -13,11 +13,11 @@ use storage::RoomAffiliation;
 
 use super::{leave, nicknames, roles};
 use crate::{
-    affiliations::{AffiliationEntry, Affiliations, LISTS},
+    affiliations::{AFFILIATION_LISTS, AffiliationEntry, Affiliations},
     nickname::Nickname,
     notification::{Cause, Notification, status},
     occupants::Occupant,
-    request::CHANGES_MAX,
+    request::MAX_CHANGES,
     rights::check_affiliation_change,
     room_request::RoomRequest,
 };
@@ -34,7 +34,7 @@ pub(super) fn change_lists(request: &mut RoomRequest<'_>, items: &[Item]) -> Res
     for item in items {
         match (item.affiliation, item.role) {
             (Some(affiliation), None) => change_affiliation(request, item, affiliation)?,
-            (Some(affiliation), Some(role)) => change_both(request, item, affiliation, role)?,
+            (Some(affiliation), Some(role)) => change_affiliation_and_role(request, item, affiliation, role)?,
             (None, Some(role)) => {
                 let nick = item.nick.as_deref().ok_or(Condition::BadRequest)?;
                 roles::change(request, nick, role, item.reason.as_deref())?;
@@ -61,23 +61,23 @@ pub(super) fn check_owners(request: &RoomRequest<'_>, before: &Affiliations) -> 
 ///
 /// Clients echo the roles when they resubmit a list, so the role is ignored unless it is a demotion, such as a kick or
 /// a revocation of voice.
-fn change_both(
+fn change_affiliation_and_role(
     request: &mut RoomRequest<'_>,
     item: &Item,
     affiliation: Affiliation,
     role: Role,
 ) -> Result<(), StanzaError> {
     let nick = item.nick.as_deref().unwrap_or_default();
-    let is_lowered = |request: &RoomRequest<'_>| {
+    let is_demotion = |request: &RoomRequest<'_>| {
         request
             .room
             .occupants
             .by_nick(nick)
             .is_some_and(|occupant| role < occupant.role)
     };
-    let was_lowered = is_lowered(request);
+    let was_demotion = is_demotion(request);
     change_affiliation(request, item, affiliation)?;
-    match was_lowered && is_lowered(request) {
+    match was_demotion && is_demotion(request) {
         true => roles::change(request, nick, role, item.reason.as_deref()),
         false => Ok(()),
     }
@@ -123,11 +123,12 @@ fn change_affiliation(request: &mut RoomRequest<'_>, item: &Item, affiliation: A
             item.reason.clone()
         },
         is_granted: true,
-        gets_messages: affiliation >= Affiliation::Member && request.room.affiliations.gets_messages(&jid),
+        wants_offline_delivery: affiliation >= Affiliation::Member
+            && request.room.affiliations.wants_offline_delivery(&jid),
     };
     let cause = Cause {
         reason: item.reason.clone(),
-        actor: request.actor(),
+        actor: request.sender_nick(),
         ..Cause::default()
     };
     // §9.3 recommends inviting a new member, but clients such as Gajim and Dino already do, so the room does not.
@@ -164,7 +165,7 @@ fn reserved_nick(
     // Without a JID, the nickname only identifies the occupant.
     let requested = if item.jid.is_some() { item.nick.as_deref() } else { None };
     match requested {
-        None => Ok(request.room.affiliations.nick_of(jid).cloned()),
+        None => Ok(request.room.affiliations.reserved_nick(jid).cloned()),
         // §9.5: an empty nickname clears the reservation.
         Some("") => Ok(None),
         Some(nick) => {
@@ -184,7 +185,7 @@ pub(super) fn set(
 ) -> Result<(), StanzaError> {
     let affiliations = &request.room.affiliations;
     if !affiliations.has_space(jid, &entry) {
-        LISTS.count_rejection();
+        AFFILIATION_LISTS.count_rejection();
         return Err(StanzaError::with_text(
             Condition::ResourceConstraint,
             "this room's affiliation lists are full",
@@ -198,17 +199,17 @@ pub(super) fn set(
     let before = affiliations.effective(jid);
     Arc::make_mut(&mut request.room.affiliations).set(jid, entry);
     if request.room.affiliations.effective(jid) != before {
-        announce_absent(request, jid);
+        announce_non_occupant_change(request, jid);
     }
 
     // A domain ban can hit hundreds of occupants. Remove them all first so that they do not see each other leave.
     for (_, occupant) in &affected {
         if request.room.affiliations.effective(&occupant.user) == Affiliation::Outcast {
-            request.remove(occupant);
+            request.remove_occupant(occupant);
         }
     }
     for (before, occupant) in affected {
-        apply(request, &occupant, before, cause);
+        apply_affiliation_change(request, &occupant, before, cause);
     }
     Ok(())
 }
@@ -217,14 +218,14 @@ pub(super) fn set(
 ///
 /// Clients need a private room's member list for end-to-end encryption. Only occupants who can see real JIDs are
 /// notified.
-fn announce_absent(request: &mut RoomRequest<'_>, address: &Jid) {
+fn announce_non_occupant_change(request: &mut RoomRequest<'_>, user: &Jid) {
     let room = &*request.room;
-    if room.is_locked || !room.occupants.by_user(address).is_empty() {
+    if room.is_locked || !room.occupants.by_user(user).is_empty() {
         return;
     }
     let item = Item {
-        affiliation: Some(room.affiliations.effective(address)),
-        jid: Some(address.to_bare()),
+        affiliation: Some(room.affiliations.effective(user)),
+        jid: Some(user.to_bare()),
         ..Item::default()
     };
     let should_notify = |viewer: &&Arc<Occupant>| room.sees_real_jids(viewer);
@@ -244,7 +245,7 @@ fn announce_absent(request: &mut RoomRequest<'_>, address: &Jid) {
 /// Kicks occupants who are on the server's blocklist, and removes blocked users' affiliations unless an admin granted
 /// them.
 pub(crate) fn remove_blocked(request: &mut RoomRequest<'_>, is_blocked: impl Fn(&Jid) -> bool) {
-    let entries = request.room.affiliations.not_granted().filter(|jid| is_blocked(jid));
+    let entries = request.room.affiliations.ungranted_jids().filter(|jid| is_blocked(jid));
     for jid in entries.cloned().collect::<Vec<_>>() {
         Arc::make_mut(&mut request.room.affiliations).set(&jid, AffiliationEntry::default());
     }
@@ -256,11 +257,11 @@ pub(crate) fn remove_blocked(request: &mut RoomRequest<'_>, is_blocked: impl Fn(
         .filter(|occupant| is_blocked(&occupant.user));
     let occupants: Vec<_> = occupants.cloned().collect();
     for occupant in &occupants {
-        request.remove(occupant);
+        request.remove_occupant(occupant);
     }
     let cause = Cause {
         reason: Some("This chat address has been blocked by the server.".to_owned()),
-        ..Cause::code(status::KICKED)
+        ..Cause::with_code(status::KICKED)
     };
     for occupant in &occupants {
         leave::remove(request, occupant, &cause);
@@ -280,28 +281,28 @@ pub(crate) fn change_groups(request: &mut RoomRequest<'_>, members: &[RoomAffili
     let changed = members
         .into_iter()
         .filter(|user| before.effective(user) != after.effective(user));
-    for user in changed.take(CHANGES_MAX) {
-        announce_absent(request, user);
+    for user in changed.take(MAX_CHANGES) {
+        announce_non_occupant_change(request, user);
     }
     for (before, occupant) in occupants {
-        apply(request, &occupant, before, &Cause::default());
+        apply_affiliation_change(request, &occupant, before, &Cause::default());
     }
 }
 
 /// Updates an occupant's role after an affiliation change, or removes the occupant if no longer admitted.
-fn apply(request: &mut RoomRequest<'_>, occupant: &Occupant, old: Affiliation, cause: &Cause) {
+fn apply_affiliation_change(request: &mut RoomRequest<'_>, occupant: &Occupant, old: Affiliation, cause: &Cause) {
     let new = request.room.affiliations.effective(&occupant.user);
     if old == new {
         return;
     }
-    let removed = |code| Cause {
+    let cause_with_code = |code| Cause {
         codes: vec![code],
         ..cause.clone()
     };
     if new == Affiliation::Outcast {
-        leave::remove(request, occupant, &removed(status::BANNED));
+        leave::remove(request, occupant, &cause_with_code(status::BANNED));
     } else if new < Affiliation::Member && request.room.config.is_members_only {
-        leave::remove(request, occupant, &removed(status::NO_LONGER_AFFILIATED));
+        leave::remove(request, occupant, &cause_with_code(status::NO_LONGER_AFFILIATED));
     } else {
         let role = request.room.role_after(occupant.role, old, new);
         request.set_role(occupant, role, cause);
@@ -330,8 +331,8 @@ pub(super) fn replace_list(
     let removed = removed.map(|jid| (jid, Affiliation::Member));
     for (jid, affiliation) in added.chain(removed).collect::<Vec<_>>() {
         let entry = AffiliationEntry {
-            nick: request.room.affiliations.nick_of(jid).cloned(),
-            gets_messages: request.room.affiliations.gets_messages(jid),
+            nick: request.room.affiliations.reserved_nick(jid).cloned(),
+            wants_offline_delivery: request.room.affiliations.wants_offline_delivery(jid),
             ..AffiliationEntry::new(affiliation)
         };
         set(request, jid, entry, &Cause::default())?;

@@ -52,20 +52,21 @@ pub(super) fn send_from(request: &mut RoomRequest<'_>, jid: Jid, id: &str, retra
 /// logged may still produce an event for integrations.
 pub(super) fn publish(request: &mut RoomRequest<'_>, stanza: Stanza) {
     let is_message = matches!(request.stanza.kind, Kind::Message(_));
-    let origin = if is_message { request.facts.origin } else { None };
-    request.output.broadcast_origin = origin;
-    let logged = |stanza| LoggedMessage {
-        id: request.now,
+    let request_id = if is_message { request.inputs.request_id } else { None };
+    request.output.broadcast_request_id = request_id;
+    let to_logged_message = |stanza| LoggedMessage {
+        id: request.sequence,
         stanza,
         sender: request.sender.clone(),
-        origin,
+        request_id,
     };
     if !should_log(&stanza) {
-        request.output.unstored = router::warrants_event(&stanza).then(|| Box::new(logged(stanza.clone())));
+        request.output.ephemeral_message =
+            router::warrants_event(&stanza).then(|| Box::new(to_logged_message(stanza.clone())));
         return request.output.notifications.push(Notification::broadcast(stanza));
     }
 
-    let message = Arc::new(logged(stanza));
+    let message = Arc::new(to_logged_message(stanza));
     let stanza = message.to_live(&request.room.jid);
     request.output.notifications.push(Notification::broadcast(stanza));
     request.room.add_message(message.clone());

@@ -32,7 +32,7 @@ use protocol::{
     xep::muc::{REGISTER_FORM, REQUEST_FORM},
 };
 
-pub(crate) use history::needs_older;
+pub(crate) use history::needs_older_history;
 pub(crate) use leave::remove_session;
 pub(crate) use membership::{change_groups, remove_blocked};
 pub(crate) use retraction::moderate;
@@ -51,7 +51,7 @@ use crate::{
 /// Returns the stanza error to bounce to the sender.
 pub(crate) fn handle(request: &mut RoomRequest<'_>, parsed: Request) -> Result<Reply, StanzaError> {
     match parsed {
-        Request::Ignore | Request::Undelivered => {}
+        Request::Ignore | Request::Bounce => {}
         Request::Rejection(nick) => private_messages::forward_rejection(request, &nick),
         Request::Presence(parsed) => handle_presence(request, parsed)?,
         Request::Message(parsed) => handle_message(request, parsed)?,

@@ -54,9 +54,9 @@ fn request_voice(request: &mut RoomRequest<'_>, visitor: &Occupant, form: &Form)
 
     let cooldown_secs = request.room.config.voice_request_interval_secs;
     let cooldowns = Arc::make_mut(&mut request.room.voice_request_cooldowns);
-    if !cooldowns.try_start(request.sender, request.now.timestamp(), cooldown_secs) {
-        let pause = counted(cooldown_secs, "second", "seconds");
-        let text = format!("you can request voice only once every {pause}");
+    if !cooldowns.try_start(request.sender, request.sequence.timestamp(), cooldown_secs) {
+        let interval = counted(cooldown_secs, "second", "seconds");
+        let text = format!("you can request voice only once every {interval}");
         return Err(StanzaError::with_text(Condition::PolicyViolation, text).with_type(ErrorType::Wait));
     }
 

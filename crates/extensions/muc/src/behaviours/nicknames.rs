@@ -4,7 +4,7 @@ use protocol::{Children, Condition, Jid, PresenceType, StanzaError};
 
 use crate::{
     nickname::Nickname,
-    notification::{Announcement, Cause, status},
+    notification::{Cause, PresenceAnnouncement, status},
     occupants::{Occupant, OccupantSession},
     rights::Right,
     room_request::RoomRequest,
@@ -13,7 +13,7 @@ use crate::{
 
 /// Returns the nickname for a joining user, and whether the room overrode the requested nickname with the reserved one.
 pub(super) fn choose(request: &RoomRequest<'_>, requested: &Nickname) -> Result<(Nickname, bool), StanzaError> {
-    if let Some(reserved) = required(request.room, request.sender)
+    if let Some(reserved) = required_nick(request.room, request.sender)
         && reserved != requested
     {
         return Ok((reserved.clone(), true));
@@ -23,9 +23,9 @@ pub(super) fn choose(request: &RoomRequest<'_>, requested: &Nickname) -> Result<
 }
 
 /// Returns the user's reserved nickname if the room requires its use.
-pub(super) fn required<'a>(room: &'a RoomState, user: &Jid) -> Option<&'a Nickname> {
+pub(super) fn required_nick<'a>(room: &'a RoomState, user: &Jid) -> Option<&'a Nickname> {
     if room.config.requires_reserved_nickname {
-        room.affiliations.nick_of(user)
+        room.affiliations.reserved_nick(user)
     } else {
         None
     }
@@ -52,7 +52,7 @@ pub(super) fn change(
     check_change(request, new)?;
     let session = OccupantSession {
         jid: request.sender.clone(),
-        node: request.facts.node,
+        node: request.inputs.node,
         presence,
     };
     let remaining = Occupant {
@@ -70,13 +70,13 @@ pub(super) fn change(
     };
     let is_vacated = remaining.sessions.is_empty();
     match is_vacated {
-        true => request.remove(old),
-        false => _ = request.put(remaining),
+        true => request.remove_occupant(old),
+        false => _ = request.upsert_occupant(remaining),
     }
     announce_new_nickname(request, &moved, new, is_vacated);
 
     let mut renamed = match request.room.occupants.by_nick(new.as_str()) {
-        Some(present) => Occupant::clone(present),
+        Some(existing) => Occupant::clone(existing),
         None => Occupant {
             nick: new.clone(),
             occupant_jid: occupant_jid(request.room, new)?,
@@ -85,15 +85,15 @@ pub(super) fn change(
         },
     };
     renamed.sessions.push(session);
-    let renamed = request.put(renamed);
+    let renamed = request.upsert_occupant(renamed);
     request.notify_others(&renamed, PresenceType::Available, &Cause::default());
     request.notify_self(&renamed, PresenceType::Available, &Cause::default(), &[]);
     Ok(())
 }
 
 fn check_change(request: &RoomRequest<'_>, new: &Nickname) -> Result<(), StanzaError> {
-    let is_locked_down = required(request.room, request.sender).is_some_and(|reserved| reserved != new);
-    if is_locked_down || !request.may(Right::ChangeNickname) {
+    let violates_reservation = required_nick(request.room, request.sender).is_some_and(|reserved| reserved != new);
+    if violates_reservation || !request.may(Right::ChangeNickname) {
         return Err(StanzaError::with_text(
             Condition::NotAcceptable,
             "you may not change your nickname in this room",
@@ -106,24 +106,24 @@ fn check_change(request: &RoomRequest<'_>, new: &Nickname) -> Result<(), StanzaE
 fn announce_new_nickname(request: &mut RoomRequest<'_>, moved: &Occupant, new: &Nickname, is_vacated: bool) {
     let cause = Cause {
         new_nick: Some(new.clone()),
-        ..Cause::code(status::NICKNAME_CHANGED)
+        ..Cause::with_code(status::NICKNAME_CHANGED)
     };
     request.notify_self(moved, PresenceType::Unavailable, &cause, &[]);
     if is_vacated {
         return request.notify_others(moved, PresenceType::Unavailable, &cause);
     }
     // The user's other sessions keep the old nickname, so this session now sees them as a separate occupant.
-    let Some(rest) = request.room.occupants.by_nick(moved.nick.as_str()).cloned() else {
+    let Some(remaining) = request.room.occupants.by_nick(moved.nick.as_str()).cloned() else {
         return;
     };
-    let announcement = Announcement {
-        occupant: &rest,
+    let announcement = PresenceAnnouncement {
+        occupant: &remaining,
         kind: PresenceType::Available,
         cause: &Cause::default(),
     };
     let notification = announcement.to_one(request.room, moved, request.sender);
     request.output.notifications.extend(notification);
-    request.notify_others(&rest, PresenceType::Available, &Cause::default());
+    request.notify_others(&remaining, PresenceType::Available, &Cause::default());
 }
 
 /// Returns the occupant JID (`room@service/nick`) for a nickname.

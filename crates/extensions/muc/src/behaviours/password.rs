@@ -23,7 +23,7 @@ pub(super) fn check(request: &RoomRequest<'_>, join: &Join) -> Result<(), Stanza
 /// Protects a new room with the password that its creator joined with, as the creator would expect. Prosody does the
 /// same.
 pub(super) fn protect_new_room(request: &mut RoomRequest<'_>, join: &Join) -> Result<(), StanzaError> {
-    if request.facts.is_new_room
+    if request.inputs.is_new_room
         && let Some(password) = join.password.as_deref()
     {
         request.room.config = Arc::new(request.room.config.with_password(password)?);

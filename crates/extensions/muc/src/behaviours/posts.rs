@@ -12,7 +12,7 @@ use crate::{nickname::Nickname, room_request::RoomRequest};
 ///
 /// Unless a nickname is requested, an account posts under its current nickname, its reserved nickname or its username,
 /// in that order of preference.
-pub(super) fn post(request: &mut RoomRequest<'_>, wanted: Option<&Nickname>) -> Result<(), StanzaError> {
+pub(super) fn post(request: &mut RoomRequest<'_>, requested_nick: Option<&Nickname>) -> Result<(), StanzaError> {
     if request.stanza.has("subject", ns::CLIENT) {
         return Err(StanzaError::with_text(
             Condition::Forbidden,
@@ -22,20 +22,25 @@ pub(super) fn post(request: &mut RoomRequest<'_>, wanted: Option<&Nickname>) -> 
     let jid = match request.sender.local() {
         Some(name) => {
             check_rights(request)?;
-            let present = request.room.occupants.by_user(request.sender);
-            let present = present.first().map(|occupant| &occupant.nick);
-            let wanted = match wanted.or(present).or(request.room.affiliations.nick_of(request.sender)) {
-                Some(wanted) => wanted.clone(),
+            let joined = request.room.occupants.by_user(request.sender);
+            let joined = joined.first().map(|occupant| &occupant.nick);
+            let requested_nick = match requested_nick
+                .or(joined)
+                .or(request.room.affiliations.reserved_nick(request.sender))
+            {
+                Some(requested_nick) => requested_nick.clone(),
                 None => Nickname::parse(name, &request.room.jid)?,
             };
-            nicknames::occupant_jid(request.room, &nicknames::choose(request, &wanted)?.0)?
+            nicknames::occupant_jid(request.room, &nicknames::choose(request, &requested_nick)?.0)?
         }
         // The sender is a host, so this comes from a webhook that an administrator set up. If a user has taken the
         // webhook's nickname, post as the room itself, so that users cannot silence the webhook.
-        None => match wanted.filter(|nick| nicknames::check_available(request.room, nick, request.sender).is_ok()) {
-            Some(nick) => nicknames::occupant_jid(request.room, nick)?,
-            None => request.room.jid.clone(),
-        },
+        None => {
+            match requested_nick.filter(|nick| nicknames::check_available(request.room, nick, request.sender).is_ok()) {
+                Some(nick) => nicknames::occupant_jid(request.room, nick)?,
+                None => request.room.jid.clone(),
+            }
+        }
     };
     messages::send_from(request, jid, &request.occupant_id(request.sender), &[]);
     Ok(())
@@ -50,8 +55,8 @@ fn check_rights(request: &mut RoomRequest<'_>) -> Result<(), StanzaError> {
         let text = "the room is password-protected; make the sender a member";
         return Err(StanzaError::with_text(Condition::NotAuthorized, text));
     }
-    let present = room.occupants.by_user(request.sender).into_iter();
-    let role = present.map(|occupant| occupant.role).max();
+    let occupants = room.occupants.by_user(request.sender).into_iter();
+    let role = occupants.map(|occupant| occupant.role).max();
     if role.unwrap_or_else(|| room.default_role(affiliation)) < Role::Participant {
         let text = "visitors may not speak in this room; make the sender a member";
         return Err(StanzaError::with_text(Condition::Forbidden, text));

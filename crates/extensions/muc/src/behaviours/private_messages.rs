@@ -25,7 +25,7 @@ pub(super) fn send(request: &mut RoomRequest<'_>, nick: &str) -> Result<(), Stan
         ));
     }
     // Drop the message silently so that the sender cannot detect the block.
-    if request.facts.is_blocked {
+    if request.inputs.is_blocked {
         return Ok(());
     }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use protocol::{
     Child, Condition, Element, IqType, Jid, Kind, Stanza, StanzaError, element::Node, ns, sasl::scram::Hash,
-    stream::ID_BYTES,
+    stream::MAX_ID_BYTES,
 };
 
 use crate::{
@@ -46,7 +46,7 @@ pub(super) fn forward_request(request: &mut RoomRequest<'_>, nick: &str) -> Resu
 
     let id = request.stanza.id.as_deref().unwrap_or_default();
     // Leave space for the tag, or the parser on a peer or remote server would reject the ID.
-    if id.len() > ID_BYTES - 2 * TAG_BYTES {
+    if id.len() > MAX_ID_BYTES - 2 * TAG_BYTES {
         return Err(StanzaError::with_text(Condition::PolicyViolation, "the ID is too long"));
     }
     let tag = tag(request, request.sender, &target, id);
@@ -114,13 +114,15 @@ pub(super) fn forward_response(request: &mut RoomRequest<'_>, nick: &str) {
 /// only in stored data (vCards and PEP items). Error details and `disco#items` JIDs are always removed or replaced.
 fn redact_real_jid(response: &mut Stanza, target: &Occupant, is_from_server: bool) {
     if let Some(error) = StanzaError::from_stanza(response) {
-        let plain = StanzaError {
+        let stripped_error = StanzaError {
             text: None,
             application: (error.application).map(|detail| Box::new(Element::new(&detail.name, &detail.ns))),
             ..error
         };
         response.children.clear();
-        response.children.push(Child::from_element(&plain.to_element()));
+        response
+            .children
+            .push(Child::from_element(&stripped_error.to_element()));
         return;
     }
     for child in &mut response.children {
@@ -175,6 +177,6 @@ fn tag(request: &RoomRequest<'_>, requester: &Jid, target: &Occupant, id: &str) 
         b"\0",
         id.as_bytes(),
     ];
-    let hash = Hash::Sha256.hmac(&request.facts.key, &parts);
+    let hash = Hash::Sha256.hmac(&request.inputs.key, &parts);
     data_encoding::HEXLOWER.encode(&hash[..TAG_BYTES])
 }

@@ -29,8 +29,8 @@ pub(super) fn read(request: &RoomRequest<'_>) -> Result<Reply, StanzaError> {
     check_may_register(request)?;
     let query = Element::new("query", ns::REGISTER);
     let affiliations = &request.room.affiliations;
-    let named = |name| Element::new(name, ns::REGISTER);
-    let nick = affiliations.nick_of(request.sender).map(Nickname::as_str);
+    let element = |name| Element::new(name, ns::REGISTER);
+    let nick = affiliations.reserved_nick(request.sender).map(Nickname::as_str);
     let nickname = Field::new(NICKNAME, FieldKind::TextSingle).label("Nickname").required();
     let mut form = Form::with_form_type(FormKind::Form, REGISTER_FORM)
         .title("Room registration")
@@ -40,15 +40,15 @@ pub(super) fn read(request: &RoomRequest<'_>) -> Result<Reply, StanzaError> {
     // field from non-members, since each submission would send a membership request to the admins.
     if request.may(Right::ReadWhileAbsent) {
         let offline = Field::new(REGISTER_OFFLINE, FieldKind::Boolean).label("Receive messages while not in the room");
-        form = form.field(offline.value(if affiliations.gets_messages(request.sender) {
+        form = form.field(offline.value(if affiliations.wants_offline_delivery(request.sender) {
             "1"
         } else {
             "0"
         }));
     }
     let query = match nick {
-        Some(nick) => query.child(named("registered")).child(named("username").text(nick)),
-        None => query.child(named("instructions").text("Choose a nickname.")),
+        Some(nick) => query.child(element("registered")).child(element("username").text(nick)),
+        None => query.child(element("instructions").text("Choose a nickname.")),
     };
     Ok(Reply::Result(query.child(form.to_element())))
 }
@@ -90,7 +90,8 @@ pub(super) fn register(request: &mut RoomRequest<'_>, form: &Form) -> Result<(),
     // Leave the direct affiliation unchanged, so that an inherited one still ends with the group membership.
     let entry = AffiliationEntry {
         nick: Some(nick),
-        gets_messages: gets_messages.unwrap_or(request.room.affiliations.gets_messages(request.sender)),
+        wants_offline_delivery: gets_messages
+            .unwrap_or(request.room.affiliations.wants_offline_delivery(request.sender)),
         ..request
             .room
             .affiliations
@@ -109,17 +110,17 @@ pub(super) fn unregister(request: &mut RoomRequest<'_>) -> Result<(), StanzaErro
     if request.privileges().affiliation == Affiliation::Outcast {
         return Err(Condition::Forbidden.into());
     }
-    let Some(own) = request.room.affiliations.get(request.sender) else {
+    let Some(current_entry) = request.room.affiliations.get(request.sender) else {
         return Ok(());
     };
-    let affiliation = match own.affiliation {
+    let affiliation = match current_entry.affiliation {
         // COMPAT(Siskin, 7): this client unregisters in order to disable notifications, which must not lock the user
         // out of a members-only room.
-        Affiliation::Member if !own.gets_messages => Affiliation::None,
+        Affiliation::Member if !current_entry.wants_offline_delivery => Affiliation::None,
         other => other,
     };
     let entry = AffiliationEntry {
-        is_granted: own.is_granted,
+        is_granted: current_entry.is_granted,
         ..AffiliationEntry::new(affiliation)
     };
     membership::set(request, request.sender, entry, &Cause::default())

@@ -19,7 +19,7 @@ pub(super) fn change(
     let target = request.room.occupants.by_nick(nick).cloned();
     let target =
         target.ok_or_else(|| StanzaError::with_text(Condition::ItemNotFound, "no occupant has this nickname"))?;
-    check_role_change(request.privileges(), request.room.privileges_of(&target), role)?;
+    check_role_change(request.privileges(), request.room.occupant_privileges(&target), role)?;
     if role == Role::None && target.sessions.iter().any(|session| session.jid == *request.sender) {
         return Err(StanzaError::with_text(
             Condition::NotAllowed,
@@ -29,7 +29,7 @@ pub(super) fn change(
 
     let cause = Cause {
         reason: reason.map(str::to_owned),
-        actor: request.actor(),
+        actor: request.sender_nick(),
         ..Cause::default()
     };
     if role == Role::None {

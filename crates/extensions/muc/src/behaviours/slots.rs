@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// Maximum number of sessions per user in a room. Remote servers may not limit their users' sessions at all.
-const SESSIONS_MAX: usize = 100;
+const MAX_SESSIONS: usize = 100;
 /// Size of JID and presence that one slot covers. A session takes an additional slot for each multiple of this size.
 const SLOT_BYTES: usize = 1024;
 
@@ -35,7 +35,7 @@ pub(crate) const SLOTS: Limit = Limit {
     unit: Unit::Count,
     bounds: &[
         ("room", Bound::Property("muc.max_occupants")),
-        ("sessions per user", Bound::Fixed(SESSIONS_MAX)),
+        ("sessions per user", Bound::Fixed(MAX_SESSIONS)),
     ],
     when_exceeded: "The join is rejected. Strangers share three quarters of the slots, and a remote domain may use only as \
          many as it leaves free. In a full room, members and local users displace strangers.",
@@ -50,7 +50,7 @@ pub(crate) struct StrangerSlots {
     used_by_domain: usize,
     /// Occupant to kick if the room is full, taken from the domain with the most strangers. `None` if no domain has
     /// more than one.
-    displaceable: Option<Arc<Occupant>>,
+    eviction_candidate: Option<Arc<Occupant>>,
 }
 
 impl StrangerSlots {
@@ -88,31 +88,36 @@ impl StrangerSlots {
         Self {
             used: domains.values().map(slots).sum(),
             used_by_domain: domains.get(cx.trust_policy().origin(sender)).map_or(0, slots),
-            displaceable: candidates.max_by_key(|occupant| occupant.version).copied().cloned(),
+            eviction_candidate: candidates.max_by_key(|occupant| occupant.version).copied().cloned(),
         }
     }
 }
 
 /// Makes room for the sender's new session, displacing a stranger if necessary. Admins may join a full room.
 pub(super) fn acquire(request: &mut RoomRequest<'_>) -> Result<(), StanzaError> {
-    let own = request.room.occupants.by_user(request.sender);
-    if own.iter().map(|occupant| occupant.sessions.len()).sum::<usize>() >= SESSIONS_MAX {
+    let sender_occupants = request.room.occupants.by_user(request.sender);
+    if sender_occupants
+        .iter()
+        .map(|occupant| occupant.sessions.len())
+        .sum::<usize>()
+        >= MAX_SESSIONS
+    {
         return Err(StanzaError::with_text(
             Condition::ResourceConstraint,
             "you have joined this room from too many devices",
         ));
     }
-    let is_full = request.room.occupants.len() >= capacity(request.room, &request.facts.settings);
-    if !is_full || request.may(Right::JoinFullRoom) || !own.is_empty() {
+    let is_full = request.room.occupants.len() >= capacity(request.room, &request.inputs.settings);
+    if !is_full || request.may(Right::JoinFullRoom) || !sender_occupants.is_empty() {
         return Ok(());
     }
-    let stranger = match request.facts.strangers.displaceable.as_ref() {
-        Some(stranger) if request.facts.trust_level != TrustLevel::Stranger => stranger,
+    let stranger = match request.inputs.stranger_slots.eviction_candidate.as_ref() {
+        Some(stranger) if request.inputs.trust_level != TrustLevel::Stranger => stranger,
         _ => return Err(room_full("the room is full")),
     };
     let cause = Cause {
         reason: Some("The room is full, and members have priority.".to_owned()),
-        ..Cause::code(status::KICKED)
+        ..Cause::with_code(status::KICKED)
     };
     leave::remove(request, stranger, &cause);
     Ok(())
@@ -122,14 +127,14 @@ pub(super) fn acquire(request: &mut RoomRequest<'_>) -> Result<(), StanzaError> 
 pub(super) fn check_quota(request: &RoomRequest<'_>, presence: &Children) -> Result<(), StanzaError> {
     let sessions = request.room.occupants.by_session(request.sender).into_iter();
     let mut sessions = sessions.flat_map(|occupant| &occupant.sessions);
-    let present = sessions.find(|session| session.jid == *request.sender);
-    let taken = present.map_or(0, |session| slots_for(&session.jid, &session.presence));
-    let additional = slots_for(request.sender, presence).saturating_sub(taken);
-    let capacity = capacity(request.room, &request.facts.settings);
-    let strangers = &request.facts.strangers;
+    let current_session = sessions.find(|session| session.jid == *request.sender);
+    let current_slots = current_session.map_or(0, |session| slots_for(&session.jid, &session.presence));
+    let additional = slots_for(request.sender, presence).saturating_sub(current_slots);
+    let capacity = capacity(request.room, &request.inputs.settings);
+    let strangers = &request.inputs.stranger_slots;
     let quota = capacity - capacity / 4;
     let free = quota.saturating_sub(strangers.used);
-    if request.facts.trust_level != TrustLevel::Stranger
+    if request.inputs.trust_level != TrustLevel::Stranger
         || additional == 0
         || strangers.used_by_domain + additional <= free
     {
@@ -140,7 +145,7 @@ pub(super) fn check_quota(request: &RoomRequest<'_>, presence: &Children) -> Res
     // Record an abuse signal against the domain only if it would be over quota even with no other strangers in the
     // room. A domain must leave as many slots free as it uses, so its usage counts twice.
     if 2 * strangers.used_by_domain + additional > quota {
-        let _ = request.facts.exceeded.set(&SLOTS);
+        let _ = request.inputs.exceeded_limit.set(&SLOTS);
     }
     Err(room_full(
         "the room cannot admit more users from your server; ask a room owner to make you a member",
@@ -148,7 +153,11 @@ pub(super) fn check_quota(request: &RoomRequest<'_>, presence: &Children) -> Res
 }
 
 fn capacity(room: &RoomState, settings: &Settings) -> usize {
-    let max = room.config.occupants_max.unwrap_or(u32::MAX).min(settings.occupants);
+    let max = room
+        .config
+        .max_occupants
+        .unwrap_or(u32::MAX)
+        .min(settings.max_occupants);
     usize::try_from(max).unwrap_or(usize::MAX)
 }
 

@@ -32,11 +32,11 @@ pub(super) fn check(request: &mut RoomRequest<'_>) -> Result<(), StanzaError> {
         return Ok(());
     }
     let cooldowns = Arc::make_mut(&mut request.room.message_cooldowns);
-    if cooldowns.try_start(request.sender, request.now.timestamp(), cooldown_secs) {
+    if cooldowns.try_start(request.sender, request.sequence.timestamp(), cooldown_secs) {
         return Ok(());
     }
-    let pause = counted(cooldown_secs, "second", "seconds");
-    let text = format!("this room allows one message every {pause}");
+    let interval = counted(cooldown_secs, "second", "seconds");
+    let text = format!("this room allows one message every {interval}");
     Err(StanzaError::with_text(Condition::PolicyViolation, text).with_type(ErrorType::Wait))
 }
 

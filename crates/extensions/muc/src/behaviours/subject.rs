@@ -6,7 +6,7 @@ use super::messages;
 use crate::{rights::Right, room_request::RoomRequest};
 
 /// Maximum size of a subject change message, which the room keeps in memory.
-const MESSAGE_BYTES_MAX: usize = 16 * 1024;
+const MAX_MESSAGE_BYTES: usize = 16 * 1024;
 
 /// Changes the subject by broadcasting the sender's message.
 pub(super) fn change(request: &mut RoomRequest<'_>) -> Result<(), StanzaError> {
@@ -17,8 +17,8 @@ pub(super) fn change(request: &mut RoomRequest<'_>) -> Result<(), StanzaError> {
             "you may not change the subject of this room",
         ));
     }
-    if request.stanza.size() > MESSAGE_BYTES_MAX {
-        let text = format!("the subject must not exceed {} KiB", MESSAGE_BYTES_MAX / 1024);
+    if request.stanza.size() > MAX_MESSAGE_BYTES {
+        let text = format!("the subject must not exceed {} KiB", MAX_MESSAGE_BYTES / 1024);
         return Err(StanzaError::with_text(Condition::NotAcceptable, text));
     }
     messages::send_to_all(request, &occupant, &[]);
@@ -36,7 +36,7 @@ pub(super) fn send(request: &mut RoomRequest<'_>) {
     let message = match &request.room.subject {
         // Strip the IDs, or clients would drop the message as a duplicate or mistake it for the end of the archive.
         Some(subject) => {
-            let mut message = subject.to_delayed(&request.room.jid, &request.facts.clock);
+            let mut message = subject.to_delayed(&request.room.jid, &request.inputs.clock);
             stanza_id::strip(&mut message, &request.room.jid);
             Stanza { id: None, ..message }
         }

@@ -8,11 +8,11 @@ use protocol::xep::muc::Role;
 use super::{Audience, Config};
 
 /// Maximum length of a text setting.
-pub(super) const TEXT_MAX_BYTES: usize = 1000;
+pub(super) const MAX_TEXT_BYTES: usize = 1000;
 /// Upper bound for durations: one day.
-const SECS_MAX: u32 = 86_400;
+const MAX_SECS: u32 = 86_400;
 /// Upper bound for the number of history messages sent on join.
-const HISTORY_MAX: u32 = 200;
+const MAX_HISTORY: u32 = 200;
 
 /// Describes one field of the room configuration form.
 pub(super) struct Setting {
@@ -20,11 +20,11 @@ pub(super) struct Setting {
     pub(super) var: &'static str,
     pub(super) label: StaticText,
     /// Borrows the `Config` field that holds this setting.
-    pub(super) slot: fn(&mut Config) -> Slot<'_>,
+    pub(super) value_mut: fn(&mut Config) -> ValueMut<'_>,
 }
 
 /// Mutable reference to a setting in [`Config`]. The variant determines the form field type.
-pub(super) enum Slot<'a> {
+pub(super) enum ValueMut<'a> {
     Flag(&'a mut bool),
     Text(&'a mut String),
     Password(&'a mut String),
@@ -71,7 +71,7 @@ macro_rules! settings {
         &[$(Setting {
             var: $var,
             label: $label,
-            value_mut: |config| Slot::$kind(&mut config.$field $(, $more)?),
+            value_mut: |config| ValueMut::$kind(&mut config.$field $(, $more)?),
         },)+]
     };
 }
@@ -90,12 +90,12 @@ pub(super) const SETTINGS: &[Setting] = settings! {
     "public_list" StaticText("Show the occupant list to users outside the room") => Flag(lists_occupants),
     "muc#roomconfig_passwordprotectedroom" StaticText("Require a password") => Flag(is_password_protected),
     "muc#roomconfig_roomsecret" StaticText("Password") => Password(password),
-    "muc#roomconfig_maxusers" StaticText("Maximum number of occupants") => Limit(occupants_max),
+    "muc#roomconfig_maxusers" StaticText("Maximum number of occupants") => Limit(max_occupants),
     "muc#roomconfig_whois" StaticText("Who can see real chat addresses") => Audience(real_jids_visible_to, REAL_JID_AUDIENCES),
     "muc#roomconfig_presencebroadcast" StaticText("Roles that are visible to other occupants")
         => Roles(visible_roles),
     "muc#roomconfig_getmemberlist" StaticText("Roles that may read the lists of members, administrators and owners")
-        => Roles(list_roles),
+        => Roles(member_list_roles),
     "muc#roomconfig_membersonly" StaticText("Only members may join") => Flag(is_members_only),
     "muc#roomconfig_allowinvites" StaticText("Members may invite others to a members-only room")
         => Flag(members_may_invite),
@@ -103,7 +103,7 @@ pub(super) const SETTINGS: &[Setting] = settings! {
     "members_by_default" StaticText("Give voice to everyone who joins") => Flag(has_default_voice),
     "muc#roomconfig_allowvoicerequests" StaticText("Visitors may request voice") => Flag(visitors_may_request_voice),
     "muc#roomconfig_voicerequestmininterval" StaticText("Minimum seconds between voice requests")
-        => Number(voice_request_interval_secs, SECS_MAX),
+        => Number(voice_request_interval_secs, MAX_SECS),
     "muc#roomconfig_changesubject" StaticText("Everyone with voice may change the subject")
         => Flag(participants_may_change_subject),
     "muc#roomconfig_allowpm" StaticText("Who may send private messages")
@@ -119,8 +119,8 @@ pub(super) const SETTINGS: &[Setting] = settings! {
     "x-muc#roomconfig_reservednick" StaticText("Registered users must use their reserved nicknames")
         => Flag(requires_reserved_nickname),
     "x-muc#roomconfig_registration" StaticText("Users may register with the room") => Flag(allows_registration),
-    "muc#maxhistoryfetch" StaticText("Recent messages shown on joining") => Number(history_max, HISTORY_MAX),
+    "muc#maxhistoryfetch" StaticText("Recent messages shown on joining") => Number(max_history, MAX_HISTORY),
     "muc#roomconfig_enablearchiving" StaticText("Archive messages") => Flag(is_archived),
     "muc#roomconfig_slow_mode_duration" StaticText("Seconds each user must wait between messages (0 for no limit)")
-        => Number(slow_mode_secs, SECS_MAX),
+        => Number(slow_mode_secs, MAX_SECS),
 };

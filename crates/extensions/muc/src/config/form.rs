@@ -17,7 +17,7 @@ use storage::RoomConfig;
 
 use super::{
     Config,
-    fields::{ROLES, SETTINGS, Setting, Slot, TEXT_MAX_BYTES},
+    fields::{MAX_TEXT_BYTES, ROLES, SETTINGS, Setting, ValueMut},
 };
 
 /// XEP-0122: Data Forms Validation.
@@ -137,12 +137,12 @@ impl Setting {
 
     fn field(&self, config: &mut Config) -> Field {
         let field = |kind| Field::new(self.var, kind).label(self.label.0);
-        match (self.slot)(config) {
-            Slot::Flag(flag) => field(FieldKind::Boolean).value(if *flag { "1" } else { "0" }),
-            Slot::Text(text) => field(FieldKind::TextSingle).value(text.as_str()),
-            Slot::Password(text) => field(FieldKind::TextPrivate).value(text.as_str()),
-            Slot::Number(number, _) => field(FieldKind::TextSingle).value(number.to_string()),
-            Slot::Limit(limit) => SUGGESTED_LIMITS
+        match (self.value_mut)(config) {
+            ValueMut::Flag(flag) => field(FieldKind::Boolean).value(if *flag { "1" } else { "0" }),
+            ValueMut::Text(text) => field(FieldKind::TextSingle).value(text.as_str()),
+            ValueMut::Password(text) => field(FieldKind::TextPrivate).value(text.as_str()),
+            ValueMut::Number(number, _) => field(FieldKind::TextSingle).value(number.to_string()),
+            ValueMut::Limit(limit) => SUGGESTED_LIMITS
                 .iter()
                 .fold(field(FieldKind::ListSingle), |field, number| {
                     let number = number.to_string();
@@ -151,13 +151,13 @@ impl Setting {
                 .option(StaticText("No limit").0, NO_LIMIT)
                 .value(limit.map_or(NO_LIMIT.to_owned(), |limit| limit.to_string()))
                 .with_values_as_options(),
-            Slot::Roles(roles) => ROLES
+            ValueMut::Roles(roles) => ROLES
                 .iter()
                 .fold(field(FieldKind::ListMulti), |field, (role, label)| {
                     field.option(label.0, role.as_str())
                 })
                 .values_from(roles.iter().map(|role| role.as_str())),
-            Slot::Audience(audience, options) => {
+            ValueMut::Audience(audience, options) => {
                 let chosen = options.iter().filter(|(option, ..)| *option == *audience);
                 let chosen = chosen.map(|(_, value, _)| *value);
                 options
@@ -173,28 +173,28 @@ impl Setting {
     fn set(&self, config: &mut Config, values: &[String]) -> Result<(), StanzaError> {
         let value = values.first().map_or("", String::as_str).trim();
         let invalid = || not_acceptable(&format!("invalid value for \"{}\"", self.label));
-        match (self.slot)(config) {
-            Slot::Flag(flag) => {
+        match (self.value_mut)(config) {
+            ValueMut::Flag(flag) => {
                 *flag = match value {
                     "1" | "true" => true,
                     "0" | "false" => false,
                     _ => return Err(invalid()),
                 }
             }
-            Slot::Text(text) | Slot::Password(text) if value.len() <= TEXT_MAX_BYTES => value.clone_into(text),
-            Slot::Text(_) | Slot::Password(_) => return Err(invalid()),
-            Slot::Number(number, max) => {
+            ValueMut::Text(text) | ValueMut::Password(text) if value.len() <= MAX_TEXT_BYTES => value.clone_into(text),
+            ValueMut::Text(_) | ValueMut::Password(_) => return Err(invalid()),
+            ValueMut::Number(number, max) => {
                 let chosen = value.parse::<u32>().ok().filter(|chosen| *chosen <= max);
                 *number = chosen.ok_or_else(invalid)?;
             }
             // Openfire writes 0 for no limit.
-            Slot::Limit(limit) if matches!(value, NO_LIMIT | "" | "0") => *limit = None,
-            Slot::Limit(limit) => *limit = Some(value.parse().map_err(|_| invalid())?),
-            Slot::Roles(roles) => {
+            ValueMut::Limit(limit) if matches!(value, NO_LIMIT | "" | "0") => *limit = None,
+            ValueMut::Limit(limit) => *limit = Some(value.parse().map_err(|_| invalid())?),
+            ValueMut::Roles(roles) => {
                 let chosen = values.iter().map(|value| parse_role(value).ok_or_else(invalid));
                 *roles = chosen.collect::<Result<BTreeSet<Role>, _>>()?;
             }
-            Slot::Audience(audience, options) => {
+            ValueMut::Audience(audience, options) => {
                 let chosen = options.iter().find(|(_, option, _)| *option == value);
                 *audience = chosen.ok_or_else(invalid)?.0;
             }
@@ -235,13 +235,13 @@ mod tests {
     fn non_default_config() -> Config {
         let submitted = SETTINGS.iter().fold(Form::new(FormKind::Submit), |form, setting| {
             let mut config = Config::default();
-            let value = match (setting.slot)(&mut config) {
-                Slot::Flag(flag) => if *flag { "0" } else { "1" }.to_owned(),
-                Slot::Text(_) | Slot::Password(_) => "<&> 'ä'".to_owned(),
-                Slot::Number(number, _) => (*number + 7).to_string(),
-                Slot::Limit(_) => "33".to_owned(),
-                Slot::Roles(_) => "moderator".to_owned(),
-                Slot::Audience(audience, options) => {
+            let value = match (setting.value_mut)(&mut config) {
+                ValueMut::Flag(flag) => if *flag { "0" } else { "1" }.to_owned(),
+                ValueMut::Text(_) | ValueMut::Password(_) => "<&> 'ä'".to_owned(),
+                ValueMut::Number(number, _) => (*number + 7).to_string(),
+                ValueMut::Limit(_) => "33".to_owned(),
+                ValueMut::Roles(_) => "moderator".to_owned(),
+                ValueMut::Audience(audience, options) => {
                     let other = options.iter().find(|(option, ..)| *option != *audience);
                     other.unwrap().1.to_owned()
                 }
@@ -253,15 +253,15 @@ mod tests {
 
     #[test]
     fn settings_round_trip_through_form_and_storage() {
-        let usual = Config::default();
-        let unusual = non_default_config();
+        let defaults = Config::default();
+        let custom = non_default_config();
         for setting in SETTINGS {
             let values = |config: &Config| setting.field(&mut config.clone()).values;
-            assert_ne!(values(&usual), values(&unusual), "{}", setting.var);
+            assert_ne!(values(&defaults), values(&custom), "{}", setting.var);
         }
-        assert_eq!(usual.with_form(&unusual.form()), Ok(unusual.clone()));
-        assert_eq!(Config::from_stored(&unusual.to_stored()), unusual);
-        assert_eq!(Config::from_stored(&usual.to_stored()), usual);
+        assert_eq!(defaults.with_form(&custom.form()), Ok(custom.clone()));
+        assert_eq!(Config::from_stored(&custom.to_stored()), custom);
+        assert_eq!(Config::from_stored(&defaults.to_stored()), defaults);
     }
 
     #[test]
@@ -286,7 +286,7 @@ mod tests {
             ("muc#maxhistoryfetch", "201"),
             ("muc#maxhistoryfetch", "-1"),
             ("muc#roomconfig_presencebroadcast", "none"),
-            ("muc#roomconfig_roomname", "x".repeat(TEXT_MAX_BYTES + 1).as_str()),
+            ("muc#roomconfig_roomname", "x".repeat(MAX_TEXT_BYTES + 1).as_str()),
             ("muc#roomconfig_passwordprotectedroom", "1"),
             ("captcha_protected", "1"),
         ] {

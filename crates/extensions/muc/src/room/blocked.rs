@@ -10,11 +10,11 @@ use super::Room;
 use crate::{
     behaviours::{moderate, remove_blocked},
     logged::LoggedMessage,
-    room_request::{Facts, RoomRequest},
+    room_request::{RequestInputs, RoomRequest},
 };
 
 /// Maximum age of messages to retract. Limited because a block can also hit users who wrote in good faith.
-const RETRACTED_AGE_MAX: Duration = Duration::from_secs(3_600);
+const MAX_RETRACTION_AGE: Duration = Duration::from_secs(3_600);
 
 impl Room {
     /// Kicks blocked occupants, revokes their memberships unless granted by an admin, and retracts their recent cached
@@ -23,7 +23,7 @@ impl Room {
     /// Does nothing while this node is still taking over the room from another node. The takeover calls this method
     /// when it completes.
     pub(super) async fn remove_blocked(&mut self) -> u64 {
-        if self.takeover.is_some() || self.number.is_none() {
+        if self.takeover.is_some() || self.room_number.is_none() {
             return 0;
         }
         let before = self.state.occupants.len();
@@ -36,8 +36,8 @@ impl Room {
     async fn try_remove_blocked(&mut self) -> Result<(), StanzaError> {
         let cx = self.cx.clone();
         let is_blocked = |jid: &Jid| cx.blocklist().blocks(jid);
-        let has_occupants = self.state.occupants.iter().any(|occupant| is_blocked(&occupant.user));
-        if has_occupants || self.state.affiliations.not_granted().any(is_blocked) {
+        let has_blocked_occupants = self.state.occupants.iter().any(|occupant| is_blocked(&occupant.user));
+        if has_blocked_occupants || self.state.affiliations.ungranted_jids().any(is_blocked) {
             self.request_as_service(|request| {
                 remove_blocked(request, is_blocked);
                 Ok(())
@@ -45,7 +45,7 @@ impl Room {
             .await?;
         }
 
-        let since = cx.storage().log().next_id().timestamp() - RETRACTED_AGE_MAX;
+        let since = cx.storage().log().next_id().timestamp() - MAX_RETRACTION_AGE;
         let is_spam = |message: &LoggedMessage| {
             message.id.timestamp() >= since
                 && is_blocked(&message.sender)
@@ -66,13 +66,13 @@ impl Room {
         &mut self,
         change: impl FnOnce(&mut RoomRequest<'_>) -> Result<(), StanzaError>,
     ) -> Result<(), StanzaError> {
-        let facts = Facts::new(&self.shared, &self.cx);
+        let inputs = RequestInputs::new(&self.shared, &self.cx);
         let stanza = Stanza::presence(PresenceType::Available).from(self.state.jid.to_domain());
         let mut after = self.state.clone();
-        let now = self.cx.storage().log().next_id();
-        let mut request = RoomRequest::internal(&mut after, &stanza, now, &facts);
+        let sequence = self.cx.storage().log().next_id();
+        let mut request = RoomRequest::internal(&mut after, &stanza, sequence, &inputs);
         change(&mut request)?;
         let output = request.output;
-        self.commit(after, now, output, None).await
+        self.commit(after, sequence, output, None).await
     }
 }

@@ -5,20 +5,20 @@
 //! module, a `(u64, i64)` pair is the node ID and request number to ack.
 
 use protocol::{Children, Condition, Jid, PresenceType, Stanza, StanzaError};
-use storage::{LogId, RoomNumber, StorageError};
+use storage::{LogId, RoomId, StorageError};
 
 use super::{Room, requests::no_such_room};
 use crate::{
     behaviours::remove_session,
     fan_out::FanOut,
-    ghosts::{self, Verdict},
-    logged::Origin,
+    ghosts::{self, Liveness},
+    logged::RequestId,
     notification::{Cause, Notification, status},
     persist,
     record::push_recent,
     relays::RelayEvent,
     room_events,
-    room_request::{Facts, Output, RoomRequest},
+    room_request::{Output, RequestInputs, RoomRequest},
     slow_readers,
     state::RoomState,
     wire::{Content, Update},
@@ -35,7 +35,7 @@ impl Room {
         output: Output,
         request: Option<(u64, i64)>,
     ) -> Result<(), StanzaError> {
-        let number = self.number.ok_or_else(no_such_room)?;
+        let number = self.room_number.ok_or_else(no_such_room)?;
         let settings = self.shared.settings.load_full();
         let stranger = persist::stranger_origin(&self.cx, &after, &output);
         let saved = persist::save(&self.cx, number, (&self.state, &after), &output, &settings, stranger).await;
@@ -45,16 +45,16 @@ impl Room {
         }
 
         let before = std::mem::replace(&mut self.state, after);
-        if output.destroyed.is_some() {
-            self.number = None;
+        if output.destruction.is_some() {
+            self.room_number = None;
             self.spawn_cleanup(number);
         }
-        (self.absent).send(&self.cx, &self.shared.absent, &self.state, &output.notifications);
+        (self.absent_queue).send(&self.cx, &self.shared.absent_budget, &self.state, &output.notifications);
         self.publish(
             &before,
             sequence,
             output.notifications,
-            output.broadcast_origin.as_slice(),
+            output.broadcast_request_id.as_slice(),
             request.as_slice(),
         );
         Ok(())
@@ -85,7 +85,7 @@ impl Room {
     }
 
     /// Deletes a destroyed room's messages in the background, since there may be millions.
-    fn spawn_cleanup(&mut self, number: RoomNumber) {
+    fn spawn_cleanup(&mut self, number: RoomId) {
         let storage = self.cx.storage().clone();
         let visits_written = self.visits.end(&self.cx, number);
         self.cx.spawn(async move {
@@ -109,22 +109,22 @@ impl Room {
 
     /// Sends the effects of a change to the nodes.
     ///
-    /// `new_messages` identifies the messages being broadcast, and `done` holds the node and number of each request to
+    /// `new_request_ids` identifies the messages being broadcast, and `acks` holds the node and number of each request to
     /// ack.
     pub(super) fn publish(
         &mut self,
         before: &RoomState,
         sequence: LogId,
         notifications: Vec<Notification>,
-        new_messages: &[Origin],
-        done: &[(u64, i64)],
+        new_request_ids: &[RequestId],
+        acks: &[(u64, i64)],
     ) {
-        for message in new_messages {
-            push_recent(&mut self.recent_origins, *message);
+        for request_id in new_request_ids {
+            push_recent(&mut self.recent_request_ids, *request_id);
         }
         // A destroyed room's leave events were already written when it was destroyed.
-        if self.number.is_some() {
-            let visits = room_events::visits(&self.cx, before, &self.state);
+        if self.room_number.is_some() {
+            let visits = room_events::joins_and_leaves(&self.cx, before, &self.state);
             visits
                 .into_iter()
                 .for_each(|event| self.cx.storage().log().publish(Some(event)));
@@ -134,15 +134,15 @@ impl Room {
             before,
             after: &self.state,
             sequence: sequence.raw(),
-            messages: &self.recent_origins,
-            new_messages,
-            fallback_node: done.first().map_or_else(|| self.cx.node(), |(node, _)| *node),
+            recent_request_ids: &self.recent_request_ids,
+            new_request_ids,
+            fallback_node: acks.first().map_or_else(|| self.cx.node(), |(node, _)| *node),
         };
         let mut updates = fan_out.updates(notifications);
-        for (node, number) in done.iter().copied() {
+        for (node, number) in acks.iter().copied() {
             let updates = updates.entry(node).or_insert_with(|| vec![Update::default()]);
             if let Some(last) = updates.last_mut() {
-                last.done = Some(number);
+                last.acked_up_to = Some(number);
             }
             self.last_requests.insert(node, number);
         }
@@ -161,10 +161,10 @@ impl Room {
         }
         if node != self.cx.node() && !self.cx.nodes().contains(&node) {
             let deliveries = updates.iter().flat_map(|update| &update.deliveries);
-            self.missed.add_unsent(node, deliveries.cloned());
+            self.missed_deliveries.add_unsent(node, deliveries.cloned());
         }
         for update in &mut updates {
-            update.knowledge.room = self.number.map(RoomNumber::get);
+            update.delta.room = self.room_number.map(RoomId::get);
         }
 
         let was_lagging = self.lagging_nodes.contains(&node);
@@ -194,12 +194,12 @@ impl Room {
 
     /// Acks a request that had no effect.
     pub(super) fn send_ack(&mut self, node: u64, number: i64) {
-        let done = self.last_requests.get(&node).map_or(number, |last| number.max(*last));
+        let acked_up_to = self.last_requests.get(&node).map_or(number, |last| number.max(*last));
         let update = Update {
-            done: Some(done),
+            acked_up_to: Some(acked_up_to),
             ..Update::default()
         };
-        self.last_requests.insert(node, done);
+        self.last_requests.insert(node, acked_up_to);
         self.send_updates(node, vec![update]);
     }
 
@@ -207,17 +207,19 @@ impl Room {
     ///
     /// `request` is the node and number of the request that carried the bounce.
     pub(super) async fn check_ghost(&mut self, client: &Jid, error: &Stanza, request: (u64, i64)) {
-        let verdict = match self.cx.hosts().contains(client.domain()) {
-            _ if self.state.occupants.by_session(client).is_none() => Verdict::Present,
-            true if slow_readers::is_removal(error) => Verdict::Gone,
-            true if self.shared.is_gone(&self.cx, client) && !self.durable.await_adoption(client) => Verdict::Gone,
-            true => Verdict::Present,
+        let liveness = match self.cx.hosts().contains(client.domain()) {
+            _ if self.state.occupants.by_session(client).is_none() => Liveness::Present,
+            true if slow_readers::is_removal_request(error) => Liveness::Gone,
+            true if self.shared.is_gone(&self.cx, client) && !self.durable_occupants.await_adoption(client) => {
+                Liveness::Gone
+            }
+            true => Liveness::Present,
             false => ghosts::classify_bounce(&self.shared.key, &self.state.jid, client, error),
         };
-        match verdict {
-            Verdict::Present => {}
-            Verdict::Gone => self.remove_sessions(std::slice::from_ref(client)).await,
-            Verdict::Unknown => {
+        match liveness {
+            Liveness::Present => {}
+            Liveness::Gone => self.remove_sessions(std::slice::from_ref(client)).await,
+            Liveness::Unknown => {
                 let probe = ghosts::probe(&self.shared.key, &self.state.jid, client);
                 return self.respond(vec![Notification::directed(probe, vec![client.clone()])], request);
             }
@@ -227,14 +229,14 @@ impl Room {
 
     /// Removes sessions that disappeared without leaving the room.
     pub(super) async fn remove_sessions(&mut self, sessions: &[Jid]) {
-        let facts = Facts::new(&self.shared, &self.cx);
+        let inputs = RequestInputs::new(&self.shared, &self.cx);
         for session in sessions {
             self.start_grace_period();
             let sequence = self.cx.storage().log().next_id();
             let stanza = Stanza::presence(PresenceType::Unavailable).from(session.clone());
             let mut after = self.state.clone();
-            let mut removal = RoomRequest::internal(&mut after, &stanza, sequence, &facts);
-            let cause = Cause::code(status::TECHNICAL_PROBLEM);
+            let mut removal = RoomRequest::internal(&mut after, &stanza, sequence, &inputs);
+            let cause = Cause::with_code(status::TECHNICAL_PROBLEM);
             remove_session(&mut removal, session, &Children::new(), &cause);
             let output = removal.output;
             if let Err(error) = self.commit(after, sequence, output, None).await {
@@ -251,9 +253,9 @@ impl Room {
         if !is_abandoned {
             return;
         }
-        let Some(number) = self.number else { return };
+        let Some(number) = self.room_number else { return };
 
-        let event = room_events::destroyed(&self.cx, &self.state.jid);
+        let event = room_events::room_destroyed(&self.cx, &self.state.jid);
         match self
             .cx
             .storage()
@@ -263,7 +265,7 @@ impl Room {
             .await
         {
             Ok(()) => {
-                self.number = None;
+                self.room_number = None;
                 self.spawn_cleanup(number);
             }
             // The deletion is retried the next time the room is loaded.

@@ -13,7 +13,7 @@ use super::Room;
 use crate::{
     durable::{DurableOccupants, is_remote, password_digest},
     merge::add_session,
-    notification::{Announcement, Cause, Notification, status},
+    notification::{Cause, Notification, PresenceAnnouncement, status},
     occupants::Occupant,
     record::Record,
     wire::{Delivery, SessionRecord},
@@ -24,25 +24,27 @@ const SHUTDOWN_PRESENCE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time to wait for the final occupant write when this node stops.
 const STORE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of stanzas buffered between a node's failure and the room being notified of it.
-const UNSENT_MAX: usize = 10_000;
+const MAX_UNSENT: usize = 10_000;
 
 /// Stanzas that failed nodes never received, each paired with its destination node.
 #[derive(Default)]
-pub(super) struct Missed {
+pub(super) struct MissedDeliveries {
     /// Stanzas that were in flight when the node failed. The capacity of the link to that node bounds their number.
     undelivered: Vec<(u64, Delivery)>,
     /// Stanzas produced after the node failed.
     unsent: Vec<(u64, Delivery)>,
 }
 
-impl Missed {
+impl MissedDeliveries {
     pub(super) fn add_undelivered(&mut self, node: u64, deliveries: Vec<Delivery>) {
-        self.undelivered.extend(deliveries.into_iter().map(|it| (node, it)));
+        self.undelivered
+            .extend(deliveries.into_iter().map(|delivery| (node, delivery)));
     }
 
     pub(super) fn add_unsent(&mut self, node: u64, deliveries: impl Iterator<Item = Delivery>) {
-        let free = UNSENT_MAX - self.unsent.len();
-        self.unsent.extend(deliveries.take(free).map(|it| (node, it)));
+        let free = MAX_UNSENT - self.unsent.len();
+        self.unsent
+            .extend(deliveries.take(free).map(|delivery| (node, delivery)));
     }
 }
 
@@ -53,32 +55,35 @@ impl Room {
     /// sessions from now on, so they are added to its own record. When the caller later compares that record with the
     /// room, sessions that could not be restored are notified of their removal, and the others learn who has left.
     pub(super) fn restore_occupants(&mut self, records: &mut BTreeMap<u64, Record>) {
-        let me = self.cx.node();
+        let local_node = self.cx.node();
         let stored = mem::take(&mut self.stored_sessions);
-        self.durable = DurableOccupants::resume(&self.cx, self.number, &stored);
+        self.durable_occupants = DurableOccupants::resume(&self.cx, self.room_number, &stored);
         let is_visible =
             |session: &SessionRecord| Role::parse(&session.role).is_some_and(|role| self.state.is_visible(role));
-        let visible = stored.iter().map(|stored| &stored.session).filter(|session| is_visible(session));
+        let visible = stored
+            .iter()
+            .map(|stored| &stored.session)
+            .filter(|session| is_visible(session));
         let visible: BTreeMap<_, _> = visible.map(|session| (session.nick.clone(), session.version)).collect();
         // Determine which occupants the restored sessions last saw. The database lags slightly behind the nodes, so
         // prefer the most recent record if there is one.
-        let known = records.values().filter(|record| !record.sessions.is_empty());
-        let (seen, last_sequence) = match known.max_by_key(|record| record.last_sequence) {
-            Some(record) => (record.visible.clone(), record.last_sequence),
+        let non_empty_records = records.values().filter(|record| !record.sessions.is_empty());
+        let (seen_versions, last_sequence) = match non_empty_records.max_by_key(|record| record.last_sequence) {
+            Some(record) => (record.visible_occupants.clone(), record.last_sequence),
             None => (visible.clone(), 0),
         };
 
         let mut unreported = Vec::new();
         let password = password_digest(&self.state);
-        for mut session in stored.into_iter().filter(|it| it.is_durable).map(|it| it.session) {
+        for mut session in stored.into_iter().filter(|row| row.is_durable).map(|row| row.session) {
             let is_reported = self.state.occupants.by_session(&session.jid).is_some();
             if !is_reported || self.shared.is_gone(&self.cx, &session.jid) {
-                self.durable.await_adoption(&session.jid);
+                self.durable_occupants.await_adoption(&session.jid);
             }
             if is_reported {
                 continue;
             }
-            let version = seen.get(&session.nick).copied();
+            let version = seen_versions.get(&session.nick).copied();
             // The row is stale if the occupant should be visible but is missing from a more recent record.
             let has_left = version.is_none() && last_sequence > session.version && visible.contains_key(&session.nick);
             session.version = session.version.max(version.unwrap_or_default());
@@ -87,43 +92,43 @@ impl Room {
             // of writing.
             let is_locked_out = password.is_some() && session.presence.id.as_deref() != password.as_deref();
             if !has_left && !is_locked_out && session.role != Role::None.as_str() {
-                add_session(&mut self.state, me, &session, &self.shared.key);
+                add_session(&mut self.state, local_node, &session, &self.shared.key);
             }
             unreported.push((session.jid.clone(), session));
         }
 
-        let own = records.entry(me).or_default();
-        if own.sessions.is_empty() {
-            (own.visible, own.last_sequence) = (seen, last_sequence);
+        let local_record = records.entry(local_node).or_default();
+        if local_record.sessions.is_empty() {
+            (local_record.visible_occupants, local_record.last_sequence) = (seen_versions, last_sequence);
         }
-        own.sessions.extend(unreported);
+        local_record.sessions.extend(unreported);
     }
 
     /// Starts writing any changes to the durable occupants.
     pub(super) fn store_occupants(&mut self) {
         if self.takeover.is_none()
-            && let Some(number) = self.number
+            && let Some(number) = self.room_number
         {
-            self.durable
-                .store(&self.cx, &self.shared.occupants, number, &self.state);
+            self.durable_occupants
+                .store(&self.cx, &self.shared.occupant_store, number, &self.state);
         }
     }
 
     /// Writes the durable occupants' current state for the next owner node, and waits briefly for completion.
     pub(super) async fn flush_occupants(&mut self) {
-        self.durable.include_presence();
-        let writing = async {
+        self.durable_occupants.include_presence();
+        let flush = async {
             self.store_occupants();
-            while self.durable.is_writing() && self.durable.finish_write().await {
+            while self.durable_occupants.is_writing() && self.durable_occupants.finish_write().await {
                 self.store_occupants();
             }
         };
-        let _ = timeout(STORE_TIMEOUT, writing).await;
+        let _ = timeout(STORE_TIMEOUT, flush).await;
     }
 
     /// Removes sessions whose node failed and that no other node restored in time.
-    pub(super) async fn remove_overdue(&mut self) {
-        let overdue = self.durable.take_overdue();
+    pub(super) async fn remove_unadopted_sessions(&mut self) {
+        let overdue = self.durable_occupants.take_overdue();
         if !overdue.is_empty() {
             self.remove_sessions(&overdue).await;
             self.delete_if_abandoned().await;
@@ -135,7 +140,7 @@ impl Room {
     /// Call this before moving those nodes' occupants to other nodes, because the recipients of a broadcast are found
     /// by their node.
     pub(super) fn take_missed(&mut self) -> Vec<Notification> {
-        let Missed { undelivered, unsent } = mem::take(&mut self.missed);
+        let MissedDeliveries { undelivered, unsent } = mem::take(&mut self.missed_deliveries);
         let notifications = undelivered.into_iter().chain(unsent).filter_map(|(node, delivery)| {
             let mut to = delivery.to;
             if to.is_empty() {
@@ -159,13 +164,13 @@ impl Room {
     ///
     /// If an occupant's unavailable presence cannot be sent in time, it is lost along with the outgoing queue. Such
     /// occupants are stored with the role `None`, so that the room notifies them after the next start.
-    pub(super) async fn dismiss_remote(&mut self) {
-        let cause = Cause::code(status::SHUTDOWN);
+    pub(super) async fn remove_remote_occupants(&mut self) {
+        let cause = Cause::with_code(status::SHUTDOWN);
         let before = Arc::clone(&self.state.occupants);
         let remote = before.iter().filter(|occupant| is_remote(&self.cx, &occupant.user));
         let remote: Vec<&Arc<Occupant>> = remote.collect();
         for occupant in &remote {
-            let announcement = Announcement {
+            let announcement = PresenceAnnouncement {
                 occupant,
                 kind: PresenceType::Unavailable,
                 cause: &cause,
@@ -184,7 +189,7 @@ impl Room {
             if is_notified {
                 occupants.remove(occupant.nick.as_str());
             } else {
-                occupants.put(Occupant {
+                occupants.upsert(Occupant {
                     role: Role::None,
                     ..Occupant::clone(occupant)
                 });
@@ -194,7 +199,7 @@ impl Room {
 
     /// Moves a remote occupant's session to this node because the node `from` is shutting down.
     pub(super) fn adopt_remote_session(&mut self, session: &Jid, from: u64) {
-        if from != self.cx.node() && self.state.occupants.node_of(session) == Some(from) {
+        if from != self.cx.node() && self.state.occupants.session_node(session) == Some(from) {
             self.move_session(session, self.cx.node());
         }
     }

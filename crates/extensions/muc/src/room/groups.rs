@@ -9,7 +9,7 @@ use storage::{GroupAffiliations, RoomAffiliation};
 use super::Room;
 use crate::{
     behaviours::change_groups,
-    room_request::{Facts, RoomRequest},
+    room_request::{RequestInputs, RoomRequest},
 };
 
 impl Room {
@@ -28,11 +28,11 @@ impl Room {
     /// Returns the inherited affiliations from the prefetched data, or `None` if they must be read from the database.
     /// The prefetched data covers only the host-wide groups, so it is not enough for a room with groups of its own.
     fn prefetched_members<'a>(&self, groups: &'a GroupAffiliations) -> Option<&'a [RoomAffiliation]> {
-        let number = self.number?;
+        let number = self.room_number?;
         if self.takeover.is_some() || groups.rooms.contains(&number) {
             return None;
         }
-        let host = self.shared.host_of(&self.cx, &self.state.jid)?;
+        let host = self.shared.room_host(&self.cx, &self.state.jid)?;
         Some(groups.administrators.get(&host).map(Vec::as_slice).unwrap_or_default())
     }
 
@@ -49,18 +49,18 @@ impl Room {
     }
 
     async fn try_refresh_groups(&mut self) -> Result<(), StanzaError> {
-        let Some(number) = self.number else { return Ok(()) };
+        let Some(number) = self.room_number else { return Ok(()) };
         let members = self.cx.storage().rooms().group_members(number).await;
         let members = members.map_err(|error| self.cx.unavailable("reading a room's groups", &error))?;
         self.apply_groups(&members).await
     }
 
     async fn apply_groups(&mut self, members: &[RoomAffiliation]) -> Result<(), StanzaError> {
-        let facts = Facts::new(&self.shared, &self.cx);
+        let inputs = RequestInputs::new(&self.shared, &self.cx);
         let sequence = self.cx.storage().log().next_id();
         let stanza = Stanza::presence(PresenceType::Available).from(self.state.jid.clone());
         let mut after = self.state.clone();
-        let mut change = RoomRequest::internal(&mut after, &stanza, sequence, &facts);
+        let mut change = RoomRequest::internal(&mut after, &stanza, sequence, &inputs);
         change_groups(&mut change, members);
         let output = change.output;
         if after.affiliations == self.state.affiliations {

@@ -8,7 +8,7 @@ use super::Room;
 use crate::{
     logged::LoggedMessage,
     persist,
-    record::{RECENT_MAX, Record},
+    record::{MAX_RECENT_REQUESTS, Record},
     state::HistoryCache,
 };
 
@@ -17,7 +17,7 @@ impl Room {
     pub(super) fn trim_history(&mut self) {
         let total = self.shared.settings.load().history_bytes;
         let bytes = self.state.messages.bytes();
-        let max = self.memory.reserve(bytes, total);
+        let max = self.history_reservation.reserve(bytes, total);
         if max < bytes {
             Arc::make_mut(&mut self.state.messages).trim(max);
         }
@@ -27,43 +27,45 @@ impl Room {
     /// shows how far one node got.
     ///
     /// Even a short outage can cause such a gap, because a busy room can turn over its entire cache within a second.
-    pub(super) async fn read_missed(&self, records: &[&Record]) -> Vec<Arc<LoggedMessage>> {
-        let seen = records
+    pub(super) async fn load_missed_messages(&self, records: &[&Record]) -> Vec<Arc<LoggedMessage>> {
+        let last_sequences = records
             .iter()
             .map(|record| record.last_sequence)
             .filter(|last| *last > 0);
         let filter = ArchiveFilter {
-            after: seen.min().map(LogId::from_raw),
+            after: last_sequences.min().map(LogId::from_raw),
             before: self.state.messages.iter().next().map(|oldest| oldest.id),
             ..ArchiveFilter::default()
         };
-        let Some(number) = self.number else { return Vec::new() };
+        let Some(number) = self.room_number else {
+            return Vec::new();
+        };
         let has_gap = filter.after.is_some() && filter.after < filter.before;
         if !has_gap {
             return Vec::new();
         }
 
-        let read = persist::newest_messages(self.cx.storage(), number, filter, RECENT_MAX).await;
-        if !matches!(read, Ok((_, true))) {
+        let result = persist::newest_messages(self.cx.storage(), number, filter, MAX_RECENT_REQUESTS).await;
+        if !matches!(result, Ok((_, true))) {
             tracing::warn!(
-                target: "muc", room = %self.state.jid, error = read.as_ref().err().map(tracing::field::display),
+                target: "muc", room = %self.state.jid, error = result.as_ref().err().map(tracing::field::display),
                 "failed to replay all missed room messages to a node; they remain in the archive"
             );
         }
-        read.map(|(messages, _)| messages.into()).unwrap_or_default()
+        result.map(|(messages, _)| messages.into()).unwrap_or_default()
     }
 
     /// Refills the history cache from the database if it was trimmed.
-    pub(super) async fn restore_messages(&mut self) {
-        let Some(number) = self.number else { return };
+    pub(super) async fn refill_history(&mut self) {
+        let Some(number) = self.room_number else { return };
         if !self.state.messages.is_trimmed() {
             return;
         }
 
         match persist::load_history(self.cx.storage(), number).await {
-            Ok(read) => {
+            Ok(history) => {
                 let mut messages = HistoryCache::default();
-                read.into_iter().for_each(|message| messages.push(message));
+                history.into_iter().for_each(|message| messages.push(message));
                 self.state.messages = Arc::new(messages);
             }
             Err(error) => tracing::warn!(

@@ -16,67 +16,67 @@ use std::{
 
 use protocol::{Kind, MessageType, Stanza, StanzaError};
 use router::WorkGuard;
-use storage::{Appended, LogId, RoomNumber, StorageError};
+use storage::{AppendFuture, LogId, RoomId, StorageError};
 
 use super::Room;
 use crate::{
     fan_out::UPDATE_BYTES,
-    logged::{LoggedMessage, Origin},
+    logged::{LoggedMessage, RequestId},
     notification::Notification,
     persist,
     room_request::Output,
-    state::{MESSAGES_MAX, MESSAGES_MAX_BYTES, RoomState},
+    state::{MAX_CACHED_BYTES, MAX_CACHED_MESSAGES, RoomState},
 };
 
 /// Maximum number of pending messages.
 ///
 /// After a failover, the senders' nodes resend all pending messages, some of which may already be stored. The node that
 /// takes over the room recognizes these duplicates only if they fit in the history that it loads.
-const PENDING_MAX: usize = MESSAGES_MAX / 3;
+const MAX_PENDING: usize = MAX_CACHED_MESSAGES / 3;
 /// Total size at which the pipeline stops accepting messages.
-const PENDING_BYTES_MAX: usize = MESSAGES_MAX_BYTES / 8;
+const MAX_PENDING_BYTES: usize = MAX_CACHED_BYTES / 8;
 
 /// Maximum size of the messages sent to the nodes as one batch.
 ///
 /// A batch, including the elements that the room adds, must fit in a single node-to-node update. If it were split, a
 /// node would mark the whole batch as seen after receiving only the first part.
-const BATCH_BYTES_MAX: usize = UPDATE_BYTES / 4;
+const MAX_BATCH_BYTES: usize = UPDATE_BYTES / 4;
 
 /// A room's accepted but not yet delivered messages, oldest first.
 #[derive(Default)]
-pub(super) struct Pending {
+pub(super) struct PendingMessages {
     messages: VecDeque<PendingMessage>,
     bytes: usize,
 }
 
 struct PendingMessage {
-    commit: Commit,
+    commit: CommitState,
     /// The original stanza, as received from the sender.
     stanza: Stanza,
     sequence: LogId,
     /// Node and number of the request to ack.
     request: (u64, i64),
-    origin: Option<Origin>,
+    request_id: Option<RequestId>,
     notifications: Vec<Notification>,
     /// The logged message, and whether it counts against the archive quota for strangers.
-    stored: Option<(Arc<LoggedMessage>, bool)>,
+    log_entry: Option<(Arc<LoggedMessage>, bool)>,
     /// Keeps `Router::settled` waiting until the message has been sent.
     work: WorkGuard,
 }
 
 /// Progress of a message's database write.
-enum Commit {
-    Waiting(Appended),
+enum CommitState {
+    Waiting(AppendFuture),
     Done(Result<(), StorageError>),
 }
 
-impl Pending {
+impl PendingMessages {
     pub(super) fn is_empty(&self) -> bool {
         self.messages.is_empty()
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.messages.len() >= PENDING_MAX || self.bytes >= PENDING_BYTES_MAX
+        self.messages.len() >= MAX_PENDING || self.bytes >= MAX_PENDING_BYTES
     }
 
     /// Waits until the oldest message's commit completes, or forever if the queue is empty. Cancel-safe.
@@ -88,8 +88,8 @@ impl Pending {
         let Some(first) = self.messages.front_mut() else {
             return Poll::Pending;
         };
-        if let Commit::Waiting(appended) = &mut first.commit {
-            first.commit = Commit::Done(ready!(Pin::new(appended).poll(cx)));
+        if let CommitState::Waiting(appended) = &mut first.commit {
+            first.commit = CommitState::Done(ready!(Pin::new(appended).poll(cx)));
         }
         Poll::Ready(())
     }
@@ -108,15 +108,16 @@ impl Pending {
 impl Room {
     /// Returns whether a request can be handled without draining the pipeline. It must be an occupant's groupchat
     /// message and not a duplicate of a pending one.
-    pub(super) fn can_pipeline(&self, node: u64, origin: Origin, stanza: &Stanza) -> bool {
+    pub(super) fn can_pipeline(&self, node: u64, request_id: RequestId, stanza: &Stanza) -> bool {
         let is_duplicate = |message: &PendingMessage| {
-            message.origin == Some(origin) || message.request.0 == node && message.request.1 >= origin.number
+            message.request_id == Some(request_id)
+                || message.request.0 == node && message.request.1 >= request_id.number
         };
         stanza.kind == Kind::Message(MessageType::Groupchat)
             && stanza
                 .from
                 .as_ref()
-                .is_some_and(|sender| self.state.occupants.node_of(sender) == Some(node))
+                .is_some_and(|sender| self.state.occupants.session_node(sender) == Some(node))
             && !self.pending.is_full()
             && !self.pending.messages.iter().any(is_duplicate)
     }
@@ -124,7 +125,7 @@ impl Room {
     /// Queues a message for commit and makes `after` the current state.
     pub(super) fn add_pending(
         &mut self,
-        number: RoomNumber,
+        number: RoomId,
         (after, output): (RoomState, Output),
         (stanza, sequence): (&Stanza, LogId),
         request: (u64, i64),
@@ -140,7 +141,7 @@ impl Room {
             stranger,
         );
         let appended = appended.map_err(|error| self.storage_error(error))?;
-        let commit = appended.map_or(Commit::Done(Ok(())), Commit::Waiting);
+        let commit = appended.map_or(CommitState::Done(Ok(())), CommitState::Waiting);
         let is_stranger = stranger.is_some();
 
         self.state = after;
@@ -150,9 +151,9 @@ impl Room {
             stanza: stanza.clone(),
             sequence,
             request,
-            origin: output.broadcast_origin,
+            request_id: output.broadcast_request_id,
             notifications: output.notifications,
-            stored: output.message.map(|message| (message, is_stranger)),
+            log_entry: output.message.map(|message| (message, is_stranger)),
             work: self.cx.begin_work(),
         });
         if self.pending.is_full() {
@@ -163,61 +164,68 @@ impl Room {
 
     /// Waits for all pending commits and sends the messages. Returns the IDs of those that could not be stored.
     pub(super) async fn flush_pending(&mut self) -> Vec<LogId> {
-        let mut rejected = Vec::new();
+        let mut failed_ids = Vec::new();
         while !self.pending.is_empty() {
             self.pending.ready().await;
-            rejected.extend(self.send_finished().await);
+            failed_ids.extend(self.send_committed().await);
         }
-        rejected
+        failed_ids
     }
 
     /// Sends the committed messages at the front of the queue, in batches. Returns the IDs of those that could not be
     /// stored.
-    pub(super) async fn send_finished(&mut self) -> Vec<LogId> {
+    pub(super) async fn send_committed(&mut self) -> Vec<LogId> {
         self.has_lost_claim |= !self.wait_until_active().await;
-        let mut stored = Vec::new();
+        let mut batch = Vec::new();
         let mut bytes = 0;
-        let mut rejected = Vec::new();
+        let mut failed_ids = Vec::new();
         while let Some(message) = self.pending.take_finished() {
             bytes += message.stanza.size();
-            if bytes > BATCH_BYTES_MAX || matches!(message.commit, Commit::Done(Err(_))) {
-                self.send_batch(std::mem::take(&mut stored));
+            if bytes > MAX_BATCH_BYTES || matches!(message.commit, CommitState::Done(Err(_))) {
+                self.send_batch(std::mem::take(&mut batch));
                 bytes = message.stanza.size();
             }
-            if let Commit::Done(Err(error)) = &message.commit {
+            if let CommitState::Done(Err(error)) = &message.commit {
                 let error = self.storage_error(error.clone());
                 self.roll_back(&message, &error);
-                rejected.push(message.sequence);
+                failed_ids.push(message.sequence);
             } else {
-                stored.push(message);
+                batch.push(message);
             }
         }
-        self.send_batch(stored);
+        self.send_batch(batch);
         if self.pending.is_empty() {
             // Free the buffer while the room is idle.
-            self.pending = Pending::default();
+            self.pending = PendingMessages::default();
         }
-        rejected
+        failed_ids
     }
 
     fn send_batch(&mut self, messages: Vec<PendingMessage>) {
         let Some(sequence) = messages.last().map(|last| last.sequence) else {
             return;
         };
-        let origins: Vec<_> = messages.iter().filter_map(|message| message.origin).collect();
+        let origins: Vec<_> = messages.iter().filter_map(|message| message.request_id).collect();
         let requests: Vec<_> = messages.iter().map(|message| message.request).collect();
         let mut notifications = Vec::new();
         let mut work_guards = Vec::new();
         for message in messages {
-            if let Some(((stored, is_stranger), number)) = message.stored.as_ref().zip(self.number)
+            if let Some(((stored, is_stranger), number)) = message.log_entry.as_ref().zip(self.room_number)
                 && let Some(archive) = self.shared.archive.get()
             {
                 archive.message_archived(&self.cx, number, stored.stanza.size(), *is_stranger);
             }
-            (self.absent).send(&self.cx, &self.shared.absent, &self.state, &message.notifications);
-            self.cx
-                .tracer()
-                .trace_distribution(&message.stanza, self.state.occupants.len(), message.stored.is_some());
+            (self.absent_queue).send(
+                &self.cx,
+                &self.shared.absent_budget,
+                &self.state,
+                &message.notifications,
+            );
+            self.cx.tracer().trace_distribution(
+                &message.stanza,
+                self.state.occupants.len(),
+                message.log_entry.is_some(),
+            );
             notifications.extend(message.notifications);
             work_guards.push(message.work);
         }

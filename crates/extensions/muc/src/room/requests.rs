@@ -12,12 +12,12 @@ use tokio::time::Instant;
 use super::{Room, UNLOCK_TIMEOUT};
 use crate::{
     administration::is_service,
-    arrival::{is_arrival, is_departure, is_recorded},
-    behaviours::needs_older,
+    arrival::{is_arrival, is_departure, marks_persisted},
+    behaviours::needs_older_history,
     creation::{self, NewRoom},
     durable::is_remote,
     list_quota,
-    logged::Origin,
+    logged::RequestId,
     lookups,
     notification::Recipients,
     persist,
@@ -34,7 +34,7 @@ impl Room {
     /// Handles a request unless it is a duplicate, and acks it either way.
     pub(super) async fn handle_request(&mut self, node: u64, request: wire::Request) {
         let wire::Request {
-            origin,
+            request_id,
             stanza,
             is_node_closing,
             screened_recipients,
@@ -42,46 +42,50 @@ impl Room {
         if is_node_closing {
             self.start_grace_period();
         }
-        if !self.can_pipeline(node, origin, &stanza) {
+        if !self.can_pipeline(node, request_id, &stanza) {
             self.flush_pending().await;
         }
 
-        let is_duplicate = self.last_requests.get(&node).is_some_and(|last| origin.number <= *last);
+        let is_duplicate = self
+            .last_requests
+            .get(&node)
+            .is_some_and(|last| request_id.number <= *last);
         let sender = match &stanza.from {
-            Some(sender) if !is_duplicate && !self.recent_origins.contains(&origin) => sender.clone(),
+            Some(sender) if !is_duplicate && !self.recent_request_ids.contains(&request_id) => sender.clone(),
             _ => {
                 self.flush_pending().await;
-                return self.send_ack(node, origin.number);
+                return self.send_ack(node, request_id.number);
             }
         };
 
         // Departures and arrivals are internal stanzas that move a session between nodes; see the `arrival` module.
         if is_departure(&stanza) {
             self.adopt_remote_session(&sender, node);
-            return self.send_ack(node, origin.number);
+            return self.send_ack(node, request_id.number);
         }
         if is_arrival(&stanza) || is_join(&stanza) {
-            self.durable.mark_adopted(&sender);
+            self.durable_occupants.mark_adopted(&sender);
         }
         // Trust an arrival over the local session table: the new node may learn of a move before this node does.
-        let is_on_node = is_arrival(&stanza) || self.cx.node_of(&sender) == Some(node);
-        let known_node = self.state.occupants.node_of(&sender);
-        if is_on_node && known_node.is_some_and(|known_node| known_node != node) {
+        let is_on_node = is_arrival(&stanza) || self.cx.session_node(&sender) == Some(node);
+        let recorded_node = self.state.occupants.session_node(&sender);
+        if is_on_node && recorded_node.is_some_and(|recorded_node| recorded_node != node) {
             self.move_session(&sender, node);
         }
         if is_arrival(&stanza) {
-            if known_node.is_some() && is_recorded(&stanza) && !is_remote(&self.cx, &sender) {
-                self.durable.add_session(&sender);
+            if recorded_node.is_some() && marks_persisted(&stanza) && !is_remote(&self.cx, &sender) {
+                self.durable_occupants.add_session(&sender);
             }
-            return self.send_ack(node, origin.number);
+            return self.send_ack(node, request_id.number);
         }
 
         // Respond even after a panic, or the stanza would be resent to the next node that runs the room.
-        if let Err(error) = catch_panic(self.try_handle(node, origin, &sender, &stanza, &screened_recipients)).await {
+        if let Err(error) = catch_panic(self.try_handle(node, request_id, &sender, &stanza, &screened_recipients)).await
+        {
             self.flush_pending().await;
             // Clean up first: the sender may retry immediately and must not find a half-created room.
             self.delete_if_abandoned().await;
-            self.reject(&stanza, &error, (node, origin.number));
+            self.reject(&stanza, &error, (node, request_id.number));
         }
         self.refresh_groups().await;
         self.delete_if_abandoned().await;
@@ -90,7 +94,7 @@ impl Room {
     async fn try_handle(
         &mut self,
         node: u64,
-        origin: Origin,
+        request_id: RequestId,
         sender: &Jid,
         stanza: &Stanza,
         screened_recipients: &[Jid],
@@ -104,22 +108,22 @@ impl Room {
         let class = request
             .as_ref()
             .map(|request| TrafficClass::classify(request, &self.state, sender));
-        let payer = match &request {
-            Ok(request) => screening::payer(request, sender).clone(),
+        let charged_jid = match &request {
+            Ok(request) => screening::charged_jid(request, sender).clone(),
             Err(_) => sender.clone(),
         };
         let traffic = Traffic {
             cx: &cx,
             settings: &settings,
             room: &room,
-            sender: &payer,
-            trust_level: TrustLevel::for_sender(&cx, &self.state, &payer),
+            sender: &charged_jid,
+            trust_level: TrustLevel::for_sender(&cx, &self.state, &charged_jid),
             class: class.unwrap_or(TrafficClass::Room),
             is_iq: matches!(stanza.kind, Kind::Iq(_)),
             bytes: stanza.size(),
         };
-        if !is_service(&payer, &room) {
-            shared.rates.sending_costs(&traffic).charge(&cx, &payer)?;
+        if !is_service(&charged_jid, &room) {
+            shared.rates.sending_costs(&traffic).charge(&cx, &charged_jid)?;
         }
 
         let request = request?;
@@ -138,43 +142,43 @@ impl Room {
 
         let sequence = self.cx.storage().log().next_id();
         if let Request::Presence(PresenceRequest::Join(join)) = &request
-            && needs_older(&self.state, join.history, sequence, self.cx.storage().clock())
+            && needs_older_history(&self.state, join.history, sequence, self.cx.storage().clock())
         {
-            self.restore_messages().await;
+            self.refill_history().await;
         }
-        let mut facts = lookups::gather_facts(
+        let mut inputs = lookups::fetch_inputs(
             &self.cx,
             &self.shared,
-            (&self.state, self.number),
+            (&self.state, self.room_number),
             (sender, stanza),
             &request,
         )
         .await?;
-        (facts.node, facts.origin) = (node, Some(origin));
+        (inputs.node, inputs.request_id) = (node, Some(request_id));
 
-        match (&request, self.number) {
+        match (&request, self.room_number) {
             // This server rejects only private messages with these errors, so they can be passed on to the author. A
             // remote server might also use them for groupchat messages, so its errors are treated as ordinary bounces.
             (Request::Rejection(_), _) if cx.hosts().contains(sender.domain()) => {}
-            (Request::Undelivered | Request::Rejection(_), _) => {
-                self.check_ghost(sender, stanza, (node, origin.number)).await;
+            (Request::Bounce | Request::Rejection(_), _) => {
+                self.check_ghost(sender, stanza, (node, request_id.number)).await;
                 return Ok(());
             }
             (Request::Iq(IqRequest::QueryArchive), Some(number)) => {
                 let query = lookups::query_archive(&self.cx, &self.shared, &self.state, number, stanza)?;
                 self.cx.spawn(query);
-                self.send_ack(node, origin.number);
+                self.send_ack(node, request_id.number);
                 return Ok(());
             }
             (Request::Presence(PresenceRequest::Join(_)), None) => {
-                let created = creation::create(&self.cx, &self.shared, &self.state.jid, sender).await?;
-                self.install(created);
+                let new_room = creation::create(&self.cx, &self.shared, &self.state.jid, sender).await?;
+                self.install(new_room);
                 self.unlock_at = Instant::now() + UNLOCK_TIMEOUT;
-                facts.is_new_room = true;
+                inputs.is_new_room = true;
             }
             (Request::Iq(IqRequest::Create { owner, .. }), None) => {
-                let created = creation::create_for(&self.cx, &self.shared, &self.state.jid, owner).await?;
-                self.install(created);
+                let new_room = creation::create_for(&self.cx, &self.shared, &self.state.jid, owner).await?;
+                self.install(new_room);
             }
             (Request::Iq(IqRequest::Create { .. }), Some(_)) => {
                 return Err(StanzaError::with_text(Condition::Conflict, "the room already exists"));
@@ -192,12 +196,12 @@ impl Room {
             room: &mut after,
             sender,
             stanza,
-            now: sequence,
-            facts: &facts,
+            sequence,
+            inputs: &inputs,
             output: Output::default(),
         };
         let output = room_request.run(request);
-        if let Some(limit) = facts.exceeded.get().copied() {
+        if let Some(limit) = inputs.exceeded_limit.get().copied() {
             cx.record_limit_hit(sender, limit);
         }
         let mut output = output?;
@@ -218,38 +222,41 @@ impl Room {
             _ => {}
         }
 
-        let Some(number) = self.number else {
+        let Some(number) = self.room_number else {
             // The sender is unaware that the room no longer exists.
-            self.respond(output.notifications, (node, origin.number));
+            self.respond(output.notifications, (node, request_id.number));
             return Ok(());
         };
-        if may_pipeline && output.broadcast_origin.is_some() && persist::is_only_message(&self.state, &after, &output) {
-            return self.add_pending(number, (after, output), (stanza, sequence), (node, origin.number));
+        if may_pipeline
+            && output.broadcast_request_id.is_some()
+            && persist::is_only_message(&self.state, &after, &output)
+        {
+            return self.add_pending(number, (after, output), (stanza, sequence), (node, request_id.number));
         }
 
         // `after` was cloned while messages were still pending, so remove any that fail to commit.
-        for rejected in self.flush_pending().await {
-            Arc::make_mut(&mut after.messages).remove(rejected);
+        for failed_id in self.flush_pending().await {
+            Arc::make_mut(&mut after.messages).remove(failed_id);
         }
         let _quota = match is_from_service {
             true => None,
             false => list_quota::check(&self.cx, &shared, number, (&self.state, &after)).await?,
         };
-        let is_public = output.broadcast_origin.is_some();
+        let is_broadcast = output.broadcast_request_id.is_some();
         let is_stored = output.message.is_some();
         let is_forwarded = output
             .notifications
             .iter()
             .any(|notification| notification.initiator.is_some());
-        self.commit(after, sequence, output, Some((node, origin.number)))
+        self.commit(after, sequence, output, Some((node, request_id.number)))
             .await?;
         if is_reload {
             self.flush_occupants().await;
             self.is_stopped = true;
-        } else if is_public {
+        } else if is_broadcast {
             cx.tracer()
                 .trace_distribution(stanza, self.state.occupants.len(), is_stored);
-        } else if facts.is_blocked {
+        } else if inputs.is_blocked {
             cx.tracer().trace(stanza, router::Step::BlockedByRecipient);
         } else if is_forwarded {
             cx.tracer().trace(stanza, router::Step::RelayedByRoom);
@@ -259,8 +266,8 @@ impl Room {
 
     /// Makes a newly created room the current state. The affiliations inherited from host-wide administrator groups
     /// have not been loaded yet, so the groups are marked as stale.
-    fn install(&mut self, created: NewRoom) {
-        (self.number, self.state) = (Some(created.number), created.state);
+    fn install(&mut self, new_room: NewRoom) {
+        (self.room_number, self.state) = (Some(new_room.number), new_room.state);
         self.has_stale_groups = true;
         self.grace_since = None;
     }

@@ -7,8 +7,8 @@
 
 use std::sync::Arc;
 
-use router::{Context, Holder, Stale, WorkGuard, async_trait};
-use storage::{Changed, RoomNumber, StorageError};
+use router::{Context, ResyncHandler, StaleSet, WorkGuard, async_trait};
+use storage::{Invalidation, RoomId, StorageError};
 use tokio::sync::broadcast::{self, error::RecvError};
 
 use super::Room;
@@ -16,37 +16,37 @@ use crate::{hats::Hats, persist, state::RoomState};
 
 /// Number of resync notices that can be queued for a busy room. A room that misses a notice assumes that it is
 /// affected.
-const BACKLOG_MAX: usize = 8;
+const MAX_BACKLOG: usize = 8;
 
 /// Broadcasts resync notices to the rooms that this node owns.
-pub(crate) struct RoomResync(broadcast::Sender<Arc<Notice>>);
+pub(crate) struct RoomResync(broadcast::Sender<Arc<ResyncNotice>>);
 
 /// Announces which cached data may be stale.
-pub(super) struct Notice {
-    stale: Stale,
+pub(super) struct ResyncNotice {
+    stale: StaleSet,
     _work: WorkGuard,
 }
 
-pub(super) type Notices = broadcast::Receiver<Arc<Notice>>;
+pub(super) type ResyncReceiver = broadcast::Receiver<Arc<ResyncNotice>>;
 
 impl RoomResync {
-    pub(super) fn subscribe(&self) -> Notices {
+    pub(super) fn subscribe(&self) -> ResyncReceiver {
         self.0.subscribe()
     }
 }
 
 impl Default for RoomResync {
     fn default() -> Self {
-        Self(broadcast::Sender::new(BACKLOG_MAX))
+        Self(broadcast::Sender::new(MAX_BACKLOG))
     }
 }
 
 #[async_trait]
-impl Holder for RoomResync {
-    async fn resync(&self, cx: &Context, stale: &Stale) -> Result<(), StorageError> {
+impl ResyncHandler for RoomResync {
+    async fn resync(&self, cx: &Context, stale: &StaleSet) -> Result<(), StorageError> {
         if stale.includes_rooms() {
             // Fails only if no room is running. A room handles the notice before its next stanza.
-            let _ = self.0.send(Arc::new(Notice {
+            let _ = self.0.send(Arc::new(ResyncNotice {
                 stale: stale.clone(),
                 _work: cx.begin_work(),
             }));
@@ -56,28 +56,28 @@ impl Holder for RoomResync {
 }
 
 impl Room {
-    pub(super) async fn on_resync(&mut self, notice: Result<Arc<Notice>, RecvError>) {
-        let Some(number) = self.number else { return };
+    pub(super) async fn on_resync(&mut self, notice: Result<Arc<ResyncNotice>, RecvError>) {
+        let Some(number) = self.room_number else { return };
         if notice
             .as_ref()
-            .is_ok_and(|notice| !notice.stale.includes(Changed::Room(number)))
+            .is_ok_and(|notice| !notice.stale.includes(Invalidation::Room(number)))
         {
             return;
         }
         self.flush_pending().await;
         if let Err(error) = self.stop_if_stale(number).await {
             tracing::warn!(target: "muc", room = %self.state.jid, %error, "failed to resync room; retrying");
-            self.cx.resync().request(Changed::Room(number));
+            self.cx.resync().request(Invalidation::Room(number));
         }
     }
 
-    async fn stop_if_stale(&mut self, number: RoomNumber) -> Result<(), StorageError> {
+    async fn stop_if_stale(&mut self, number: RoomId) -> Result<(), StorageError> {
         let storage = self.cx.storage().clone();
         let shared = Arc::clone(&self.shared);
         let Some(service) = shared.service_at(&self.cx, self.state.jid.domain()) else {
             return Ok(());
         };
-        let _permit = shared.loading.take(self.state.jid.to_string(), 1).await;
+        let _permit = shared.load_budget.acquire(self.state.jid.to_string(), 1).await;
         // The following read covers all notices received so far, so discard them. Otherwise the notices that piled up
         // while waiting for the permit would immediately trigger another resync.
         self.resyncs = self.resyncs.resubscribe();

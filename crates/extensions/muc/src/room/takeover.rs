@@ -35,7 +35,7 @@ use crate::{
 /// State of a takeover in progress.
 pub(super) struct Takeover {
     /// Nodes that have not finished reporting.
-    pending: BTreeSet<u64>,
+    pending_nodes: BTreeSet<u64>,
     records: BTreeMap<u64, Record>,
     /// Requests deferred until the takeover completes, each with its source node.
     pub(super) requests: Vec<(u64, wire::Request)>,
@@ -46,10 +46,10 @@ impl Room {
     pub(super) fn begin_takeover(&mut self) {
         let peers = self.cx.nodes();
         for node in &peers {
-            self.send(*node, Content::Claimed { is_repeated: false });
+            self.send(*node, Content::Claimed { is_retry: false });
         }
         self.takeover = Some(Takeover {
-            pending: peers.into_iter().chain([self.cx.node()]).collect(),
+            pending_nodes: peers.into_iter().chain([self.cx.node()]).collect(),
             records: BTreeMap::new(),
             requests: Vec::new(),
         });
@@ -59,43 +59,45 @@ impl Room {
     pub(super) async fn retry_report_requests(&mut self) {
         let nodes = self.cx.nodes();
         self.lagging_nodes.retain(|node| nodes.contains(node));
-        let pending = self.takeover.as_ref().map(|takeover| takeover.pending.clone());
-        let silent = pending.into_iter().flatten().chain(self.lagging_nodes.iter().copied());
-        for node in silent.filter(|node| nodes.contains(node)).collect::<Vec<_>>() {
-            self.send(node, Content::Claimed { is_repeated: true });
+        let pending = self.takeover.as_ref().map(|takeover| takeover.pending_nodes.clone());
+        let overdue_nodes = pending.into_iter().flatten().chain(self.lagging_nodes.iter().copied());
+        for node in overdue_nodes.filter(|node| nodes.contains(node)).collect::<Vec<_>>() {
+            self.send(node, Content::Claimed { is_retry: true });
         }
         self.finish_takeover().await;
     }
 
     pub(super) async fn on_report(&mut self, node: u64, report: Report) {
-        let Report { knowledge, is_complete } = report;
+        let Report { delta, is_last_part } = report;
         let Some(takeover) = &mut self.takeover else {
-            let late = self.late_reports.entry(node).or_default();
-            late.apply(knowledge);
-            if is_complete {
+            let record = self.late_reports.entry(node).or_default();
+            record.apply(delta);
+            if is_last_part {
                 self.on_late_report(node).await;
             }
             return;
         };
-        takeover.records.entry(node).or_default().apply(knowledge);
-        if is_complete {
-            takeover.pending.remove(&node);
+        takeover.records.entry(node).or_default().apply(delta);
+        if is_last_part {
+            takeover.pending_nodes.remove(&node);
             self.finish_takeover().await;
         }
     }
 
     /// Rebuilds the room and handles the deferred requests, provided that all live nodes have reported.
     async fn finish_takeover(&mut self) {
-        let me = self.cx.node();
+        let local_node = self.cx.node();
         let nodes = self.cx.nodes();
-        let is_alive = |node: &u64| *node == me || nodes.contains(node);
-        let is_ready = |takeover: &mut Takeover| !takeover.pending.iter().any(is_alive);
+        let is_alive = |node: &u64| *node == local_node || nodes.contains(node);
+        let is_ready = |takeover: &mut Takeover| !takeover.pending_nodes.iter().any(is_alive);
         let Some(mut takeover) = self.takeover.take_if(is_ready) else {
             return;
         };
 
-        self.restore_messages().await;
-        let older = self.read_missed(&Vec::from_iter(takeover.records.values())).await;
+        self.refill_history().await;
+        let older = self
+            .load_missed_messages(&Vec::from_iter(takeover.records.values()))
+            .await;
         // Occupants of a room that is no longer in the database are skipped here and notified of their removal below.
         for (node, record) in &takeover.records {
             if !is_alive(node) || !self.matches_record(record) {
@@ -104,11 +106,11 @@ impl Room {
             add_occupants(&mut self.state, *node, record, &self.shared.key);
             // Keep sequence numbers monotonic even if the previous owner's clock was ahead of this node's.
             self.cx.storage().log().observe(LogId::from_raw(record.last_sequence));
-            self.recent_origins.extend(&record.recent_origins);
+            self.recent_request_ids.extend(&record.recent_request_ids);
         }
-        self.recent_origins
-            .extend(older.iter().filter_map(|message| message.origin));
-        keep_recent(&mut self.recent_origins);
+        self.recent_request_ids
+            .extend(older.iter().filter_map(|message| message.request_id));
+        keep_recent(&mut self.recent_request_ids);
 
         self.restore_occupants(&mut takeover.records);
         for (node, record) in &takeover.records {
@@ -139,8 +141,8 @@ impl Room {
         if self.up_to_date_nodes.contains(&node) {
             return;
         }
-        self.restore_messages().await;
-        let older = self.read_missed(&[&record]).await;
+        self.refill_history().await;
+        let older = self.load_missed_messages(&[&record]).await;
         // If the room has no state for this node, the node was declared dead and has returned. Its occupants were
         // removed at that time, so add them back.
         if self.matches_record(&record)
@@ -149,7 +151,11 @@ impl Room {
         {
             let before = self.state.clone();
             add_occupants(&mut self.state, node, &record, &self.shared.key);
-            for session in record.sessions.keys().filter(|jid| self.durable.mark_adopted(jid)) {
+            for session in record
+                .sessions
+                .keys()
+                .filter(|jid| self.durable_occupants.mark_adopted(jid))
+            {
                 Arc::make_mut(&mut self.state.occupants).set_node(session, node);
             }
             let notifications = announce_new_occupants(&before, &self.state);
@@ -160,25 +166,21 @@ impl Room {
 
     /// Returns whether `record` belongs to this room rather than to a destroyed or lost room with the same name.
     fn matches_record(&self, record: &Record) -> bool {
-        self.number.is_some_and(|number| record.room == Some(number.get()))
+        self.room_number.is_some_and(|number| record.room == Some(number.get()))
     }
 
     /// Sends a node a fresh record along with all the stanzas that its occupants have missed. `older` holds missed
     /// messages that are no longer in the history cache.
-    fn synchronize(&mut self, fallback_node: u64, record: &Record, older: &[Arc<LoggedMessage>]) {
-        self.lagging_nodes.retain(|lagging| *lagging != fallback_node);
-        self.up_to_date_nodes.insert(fallback_node);
-        self.last_requests.entry(fallback_node).or_insert(i64::MIN);
-        let has_sessions = self
-            .state
-            .occupants
-            .sessions()
-            .any(|(_, session)| session.node == fallback_node);
+    fn synchronize(&mut self, node: u64, record: &Record, older: &[Arc<LoggedMessage>]) {
+        self.lagging_nodes.retain(|lagging| *lagging != node);
+        self.up_to_date_nodes.insert(node);
+        self.last_requests.entry(node).or_insert(i64::MIN);
+        let has_sessions = self.state.occupants.sessions().any(|(_, session)| session.node == node);
         if record.sessions.is_empty() && !has_sessions {
             return;
         }
 
-        let notifications = catch_up_notifications(&self.state, fallback_node, record, older);
+        let notifications = catch_up_notifications(&self.state, node, record, older);
         let deliveries = notifications
             .into_iter()
             .map(|Notification { stanza, to, initiator }| Delivery {
@@ -193,21 +195,24 @@ impl Room {
             before: &self.state,
             after: &self.state,
             sequence: self.cx.storage().log().next_id().raw(),
-            messages: &self.recent_origins,
-            new_messages: &[],
-            fallback_node,
+            recent_request_ids: &self.recent_request_ids,
+            new_request_ids: &[],
+            fallback_node: node,
         };
-        let updates = full_updates(&fan_out.full_record(fallback_node), deliveries.collect());
-        self.send_updates(fallback_node, updates);
+        let updates = full_updates(&fan_out.full_record(node), deliveries.collect());
+        self.send_updates(node, updates);
     }
 
     /// Drops the state kept for failed nodes and locates their sessions, which may have moved before the failure.
     pub(super) async fn on_nodes_changed(&mut self) {
         let nodes = self.cx.nodes();
-        let me = self.cx.node();
-        self.last_requests.retain(|node, _| *node == me || nodes.contains(node));
-        self.late_reports.retain(|node, _| *node == me || nodes.contains(node));
-        self.up_to_date_nodes.retain(|node| *node == me || nodes.contains(node));
+        let local_node = self.cx.node();
+        self.last_requests
+            .retain(|node, _| *node == local_node || nodes.contains(node));
+        self.late_reports
+            .retain(|node, _| *node == local_node || nodes.contains(node));
+        self.up_to_date_nodes
+            .retain(|node| *node == local_node || nodes.contains(node));
         self.lagging_nodes.retain(|node| nodes.contains(node));
         self.reassign_orphaned_sessions().await;
         self.finish_takeover().await;
@@ -218,18 +223,18 @@ impl Room {
         if self.takeover.is_some() {
             return;
         }
-        let me = self.cx.node();
+        let local_node = self.cx.node();
         let nodes = self.cx.nodes();
         let sessions = self.state.occupants.sessions();
-        let orphaned = sessions.filter(|(_, session)| session.node != me && !nodes.contains(&session.node));
+        let orphaned = sessions.filter(|(_, session)| session.node != local_node && !nodes.contains(&session.node));
         let orphaned: Vec<Jid> = orphaned.map(|(_, session)| session.jid.clone()).collect();
         let missed = self.take_missed();
         let mut lost = Vec::new();
         for session in orphaned {
-            if self.shared.is_gone(&self.cx, &session) && !self.durable.await_adoption(&session) {
+            if self.shared.is_gone(&self.cx, &session) && !self.durable_occupants.await_adoption(&session) {
                 lost.push(session);
             } else {
-                self.move_session(&session, self.cx.node_of(&session).unwrap_or(me));
+                self.move_session(&session, self.cx.session_node(&session).unwrap_or(local_node));
             }
         }
         if !missed.is_empty() {
@@ -241,12 +246,12 @@ impl Room {
     /// Reassigns this node's sessions before the room stops. Local sessions that have moved go to their new node, and
     /// on shutdown remote occupants go to a peer.
     pub(super) fn hand_over(&mut self) {
-        let me = self.cx.node();
+        let local_node = self.cx.node();
         let sessions = self
             .state
             .occupants
             .sessions()
-            .filter(|(_, session)| session.node == me);
+            .filter(|(_, session)| session.node == local_node);
         let peer = if self.shared.is_stopping() {
             self.cx.nodes().first().copied()
         } else {
@@ -254,7 +259,7 @@ impl Room {
         };
         let new_node = |session: &Jid| match is_remote(&self.cx, session) {
             true => peer,
-            false => self.cx.node_of(session).filter(|node| *node != me),
+            false => self.cx.session_node(session).filter(|node| *node != local_node),
         };
         let moved = sessions.filter_map(|(_, session)| Some((session.jid.clone(), new_node(&session.jid)?)));
         for (session, node) in moved.collect::<Vec<_>>() {
@@ -264,7 +269,7 @@ impl Room {
 
     /// Routes the session's stanzas through `node` from now on.
     pub(super) fn move_session(&mut self, session: &Jid, node: u64) {
-        if let Some(from) = self.state.occupants.node_of(session) {
+        if let Some(from) = self.state.occupants.session_node(session) {
             let session = session.clone();
             self.send(node, Content::Moved { session, from });
         }

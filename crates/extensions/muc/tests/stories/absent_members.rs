@@ -49,7 +49,7 @@ impl Story {
         let (story, mut phone) = Self::open().await;
         phone.sends(&offline_delivery_registration(room, "hag", true)).await;
         phone.leaves().await;
-        story.others.skip();
+        story.others.clear();
         story
     }
 
@@ -256,7 +256,7 @@ async fn remote_member_receives_messages_at_bare_jid_only_while_absent() {
     let mut recipients = async |stanza: String| {
         server.harness.inject(&stanza).await;
         server.harness.settled().await;
-        others.skip();
+        others.clear();
         says(crone, BODY).await;
         let sent = others.take().into_iter();
         let sent = sent.filter(|stanza| stanza.kind == Kind::Message(MessageType::Groupchat));
@@ -287,7 +287,7 @@ async fn remote_room_wakes_phone_only_after_registration() {
     assert_eq!(waiting, 1, "only the unarchived message should be queued");
     phone.sends(&unregister(REMOTE_ROOM)).await;
     phone.leaves().await;
-    story.others.skip();
+    story.others.clear();
     for stranger in [author.as_str(), "other@rooms.example/macbeth"] {
         assert_eq!(story.arrives(stranger, BARE, BODY).await, NO_DEVICES);
         let error = story.others.take().pop().expect("an error");

@@ -67,7 +67,10 @@ async fn recreated_account_has_no_affiliation_and_ownerless_room_can_be_reassign
         .attr("affiliation", "owner")
         .attr("jid", "wiccarocks@localhost");
     let query = protocol::Element::new("query", "http://jabber.org/protocol/muc#admin").child(item);
-    let changed = server.rooms.administer(&cx, &room, protocol::IqType::Set, &query).await;
+    let changed = server
+        .rooms
+        .send_admin_request(&cx, &room, protocol::IqType::Set, &query)
+        .await;
     assert!(changed.is_ok(), "{changed:?}");
     hag.skips();
     wicca.skips();

@@ -294,7 +294,7 @@ async fn query_to_unloaded_room_completes_before_next_stanza() {
         unload_after_secs: 1,
         ..Settings::default()
     };
-    let server = RoomHarness::with(unloading).await;
+    let server = RoomHarness::with_settings(unloading).await;
     let mut crone = server.owner(CRONE, FIRST).await;
     crone.sends(&configure(&[("muc#roomconfig_persistentroom", "1")])).await;
     says(&mut crone, "<body>hi</body>").await;

@@ -14,7 +14,7 @@ async fn room_without_limits() -> (RoomHarness, Client, Client) {
         room_rate: 100_000,
         ..Settings::default()
     };
-    let server = RoomHarness::with(settings).await;
+    let server = RoomHarness::with_settings(settings).await;
     let mut crone = server.owner(CRONE, FIRST).await;
     let wicca = server.occupant(WICCA, SECOND).await;
     crone.skips();
@@ -54,7 +54,7 @@ async fn two_hundred_messages_take_at_most_ten_commits() {
     receive_burst(&mut crone).await;
     assert_eq!(crone.handled(), MESSAGES);
 
-    let statements = health.run().await.slow;
+    let statements = health.run().await.slow_statements;
     let commits = statements
         .iter()
         .find(|it| it.statement == "a commit of the message log");

@@ -72,7 +72,7 @@ async fn users_cannot_evade_compliance_archive() {
     let all = ArchiveFilter::default();
     let rows = storage
         .log()
-        .archived(LogOwner::Host(host), &all, PageEnd::Oldest, 99)
+        .archived_messages(LogOwner::Host(host), &all, PageEnd::Oldest, 99)
         .await
         .unwrap();
     let texts: String = rows.iter().map(|row| searchable_text(&row.stanza).unwrap()).collect();

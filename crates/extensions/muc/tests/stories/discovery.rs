@@ -228,7 +228,7 @@ async fn unloaded_room_is_served_from_database() {
         unload_after_secs: 1,
         ..muc::Settings::default()
     };
-    let server = RoomHarness::with(settings).await;
+    let server = RoomHarness::with_settings(settings).await;
     let mut crone = server.owner(CRONE, FIRST).await;
     let fields = [
         ("muc#roomconfig_persistentroom", "1"),

@@ -29,7 +29,7 @@ async fn remote_occupant_receives_messages_until_server_is_unreachable() {
     arrives(join(NICK)).await;
     let item = "affiliation='none' role='participant'";
     crone.receives(&present(NICK, CRONE, &format!("{item} jid='{ROSALINE}'"), &[]));
-    others.skip();
+    others.clear();
     says(&mut crone, "<body>hi</body>").await;
     others.receive(&format!(
         "<message type='groupchat' from='{FIRST}' to='{ROSALINE}'>*</message>"
@@ -58,7 +58,7 @@ async fn ghost_is_removed_only_when_probe_bounces() {
     let join_presence = join(NICK).replacen(' ', &format!(" from='{ROSALINE}' "), 1);
     server.harness.inject(&join_presence).await;
     router.settled().await;
-    others.skip();
+    others.clear();
     let bounces = async |stanza: &Stanza, error: StanzaError| {
         server.harness.inject(&stanza.bounce(&error).unwrap().to_xml()).await;
         router.settled().await;

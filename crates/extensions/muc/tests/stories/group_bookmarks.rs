@@ -90,7 +90,7 @@ async fn bookmarks(client: &mut Client) -> Vec<Bookmark> {
         ..room.clone()
     };
     let expected: Vec<Bookmark> = new.iter().map(without_extensions).collect();
-    let old = items(client, ns::OLD_BOOKMARKS).await;
+    let old = items(client, ns::LEGACY_BOOKMARKS).await;
     assert_eq!(
         sorted(old.iter().flat_map(|(_, list)| from_storage(list)).collect()),
         expected
@@ -129,7 +129,7 @@ async fn current_and_legacy_bookmark_subscribers_are_notified() {
     let server = RoomHarness::open().await;
     let (_crone, group) = cave(&server).await;
     let mut clients = Vec::new();
-    for (resource, node) in [("new", ns::BOOKMARKS), ("old", ns::OLD_BOOKMARKS)] {
+    for (resource, node) in [("new", ns::BOOKMARKS), ("old", ns::LEGACY_BOOKMARKS)] {
         let mut client = server.harness.client(&format!("{MEMBER}/{resource}")).await;
         announce_interests(&server.harness, &mut client, &[node]).await;
         clients.push(client);

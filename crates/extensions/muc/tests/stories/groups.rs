@@ -29,7 +29,7 @@ pub(crate) async fn set_group_affiliation(server: &RoomHarness, group: &str, aff
     let group = storage.groups().get(host, group).await.expect("query succeeds");
     let room = room.expect("the room exists");
     let group = group.expect("the group exists");
-    let set = storage.rooms().set_group(room.number, group.number, affiliation).await;
+    let set = storage.rooms().set_group(room.id, group.number, affiliation).await;
     set.expect("query succeeds");
     refresh_groups(server).await;
 }
@@ -52,7 +52,7 @@ async fn administrator_group_owns_all_rooms_on_host() {
     let host = router.hosts().id("localhost").expect("host exists");
     let stored = storage.groups().get(host, GROUP).await.expect("query succeeds");
     let stored = stored.expect("the group exists").number;
-    let set = storage.rooms().set_administrators(stored, true).await;
+    let set = storage.rooms().set_administrator_group(stored, true).await;
     set.expect("query succeeds");
     refresh_groups(&server).await;
     wicca.sends(&join(SECOND)).await;

@@ -101,7 +101,7 @@ async fn account_deletion_removes_only_that_users_hats() {
         unload_after_secs: 1,
         ..Settings::default()
     };
-    let server = RoomHarness::with(unloading).await;
+    let server = RoomHarness::with_settings(unloading).await;
     let mut crone = server.owner(CRONE, FIRST).await;
     crone.sends(&configure(&[("muc#roomconfig_persistentroom", "1")])).await;
     let old = server.harness.account("hag66@localhost").await;

@@ -122,10 +122,7 @@ async fn list_quota_spans_all_rooms_of_creator() {
     let is_full = Some(Condition::ResourceConstraint);
     assert_eq!(response_error(&mut crone, &ban(0..1000)).await, None);
     assert_eq!(response_error(&mut crone, &ban(1000..2000)).await, is_full);
-    assert_eq!(
-        rooms.affiliations(coven.number).await.expect("query succeeds").len(),
-        1001
-    );
+    assert_eq!(rooms.affiliations(coven.id).await.expect("query succeeds").len(), 1001);
     let unban = change_lists(&items(0..1, "none"));
     assert_eq!(response_error(&mut crone, &unban).await, None);
 

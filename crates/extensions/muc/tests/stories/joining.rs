@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use muc::{Creation, RoomDefaults, Settings};
+use muc::{CreationPolicy, RoomDefaults, Settings};
 use protocol::{Condition, StanzaError};
 use router::{Context, Flow, Service, async_trait};
 use testkit::{
@@ -291,10 +291,10 @@ async fn history_is_sent_between_presence_and_subject() {
 /// The history cache may have been trimmed to free memory for other rooms.
 #[tokio::test]
 async fn evicted_history_is_loaded_from_database() {
-    let server = RoomHarness::with(Settings {
+    let server = RoomHarness::with_settings(Settings {
         history_bytes: 0,
         defaults: RoomDefaults {
-            history_max: 200,
+            max_history: 200,
             ..RoomDefaults::default()
         },
         ..Settings::default()
@@ -354,7 +354,7 @@ async fn creation_policy_and_quota_are_enforced() {
         rooms_per_creator: 2,
         ..Settings::default()
     };
-    let server = RoomHarness::with(creation(Creation::Administrators)).await;
+    let server = RoomHarness::with_settings(creation(CreationPolicy::Administrators)).await;
     let mut crone = server.online(CRONE).await;
     assert_eq!(join_error(&mut crone, FIRST).await, Condition::NotAllowed);
     for (creators, is_allowed) in [
@@ -365,7 +365,7 @@ async fn creation_policy_and_quota_are_enforced() {
         server.settings.store(Arc::new(Settings {
             creators: vec![creators.to_owned()],
             rooms_per_creator: 0,
-            ..creation(Creation::Administrators)
+            ..creation(CreationPolicy::Administrators)
         }));
         // With a quota of zero, even permitted users create no room, so each iteration starts fresh.
         let expected = if is_allowed {
@@ -375,7 +375,7 @@ async fn creation_policy_and_quota_are_enforced() {
         };
         assert_eq!(join_error(&mut crone, FIRST).await, expected, "{creators}");
     }
-    server.settings.store(Arc::new(creation(Creation::LocalUsers)));
+    server.settings.store(Arc::new(creation(CreationPolicy::LocalUsers)));
     for (room, is_allowed) in [("one", true), ("two", true), ("three", false)] {
         crone.sends(&join(&format!("{room}@conference.localhost/crone"))).await;
         match is_allowed {
@@ -397,7 +397,7 @@ async fn creation_policy_and_quota_are_enforced() {
 
 #[tokio::test]
 async fn concurrent_creations_cannot_exceed_quota() {
-    let server = RoomHarness::with(Settings {
+    let server = RoomHarness::with_settings(Settings {
         rooms_per_creator: 2,
         ..Settings::default()
     })
@@ -479,7 +479,7 @@ async fn sessions_per_user_are_limited() {
         user_rate: 1000,
         ..Settings::default()
     };
-    let server = RoomHarness::with(settings).await;
+    let server = RoomHarness::with_settings(settings).await;
     let _crone = server.owner(CRONE, FIRST).await;
     let router = &server.harness.router;
     router.services().set_remote(Arc::new(SinkServer));
@@ -489,7 +489,7 @@ async fn sessions_per_user_are_limited() {
         server.harness.inject(&join_presence).await;
     }
     router.settled().await;
-    let fullest = server.rooms.fullest(&router.context(), 1).await;
+    let fullest = server.rooms.largest_rooms(&router.context(), 1).await;
     assert_eq!(fullest.rooms, [(ROOM.to_owned(), 101)]);
 }
 

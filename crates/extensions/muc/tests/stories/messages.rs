@@ -129,7 +129,7 @@ async fn rate_limit_affects_only_flooding_user() {
         user_rate: 1,
         ..Settings::default()
     };
-    let server = RoomHarness::with(settings).await;
+    let server = RoomHarness::with_settings(settings).await;
     let mut crone = server.owner(CRONE, FIRST).await;
     let mut wicca = server.occupant(WICCA, SECOND).await;
     crone.skips();
@@ -194,7 +194,7 @@ async fn oversized_stanzas_and_lists_are_rejected() {
         user_bytes: 100_000_000,
         ..Settings::default()
     };
-    let server = RoomHarness::with(settings).await;
+    let server = RoomHarness::with_settings(settings).await;
     let mut crone = server.owner(CRONE, FIRST).await;
     let text = |bytes| "x".repeat(bytes);
     let presence = format!("<presence to='{FIRST}'><status>{}</status></presence>", text(20_000));

@@ -38,7 +38,7 @@ async fn room_state_survives_unloading() {
         unload_after_secs: 1,
         ..Settings::default()
     };
-    let server = RoomHarness::with(unloading).await;
+    let server = RoomHarness::with_settings(unloading).await;
     let mut crone = server.owner(CRONE, FIRST).await;
     let fields = [
         ("muc#roomconfig_persistentroom", "1"),
@@ -219,7 +219,7 @@ async fn server_administrator_has_owner_privileges() {
     let payload = protocol::Element::new("query", "http://jabber.org/protocol/muc#owner");
     let form = server
         .rooms
-        .administer(&cx, &room, protocol::IqType::Get, &payload)
+        .send_admin_request(&cx, &room, protocol::IqType::Get, &payload)
         .await;
     assert!(form.is_ok_and(|form| form.is_some_and(|form| Form::find_in(&form).is_some())));
     let item = protocol::Element::new("item", "http://jabber.org/protocol/muc#admin")
@@ -228,7 +228,7 @@ async fn server_administrator_has_owner_privileges() {
     let payload = protocol::Element::new("query", "http://jabber.org/protocol/muc#admin").child(item);
     let changed = server
         .rooms
-        .administer(&cx, &room, protocol::IqType::Set, &payload)
+        .send_admin_request(&cx, &room, protocol::IqType::Set, &payload)
         .await;
     assert!(changed.is_ok(), "{changed:?}");
     wicca.skips();

@@ -29,7 +29,7 @@ async fn stored_ban_removes_only_the_banned_occupant() {
         .expect("the room exists");
     let ban = RoomAffiliation::new("hag66@localhost", "outcast");
     rooms
-        .set_affiliations(room.number, &[ban], &[])
+        .set_affiliations(room.id, &[ban], &[])
         .await
         .expect("query succeeds");
 

@@ -76,7 +76,7 @@ async fn room_created_for_user_is_unlocked_and_persistent() {
 
 #[tokio::test]
 async fn rejected_creation_leaves_no_room() {
-    let server = RoomHarness::with(persistent_by_default()).await;
+    let server = RoomHarness::with_settings(persistent_by_default()).await;
     for invalid in [
         ("muc#roomconfig_whois", "nobody"),
         ("muc#roomconfig_persistentroom", "0"),
@@ -150,7 +150,10 @@ async fn administrator_retraction_is_attributed_to_room() {
     };
     let unknown = LogId::from_raw(1).to_string();
     for (id, is_found) in [(unknown.as_str(), false), (id.id.as_str(), true)] {
-        let retracted = server.rooms.administer(&cx, &room, IqType::Set, &moderate(id)).await;
+        let retracted = server
+            .rooms
+            .send_admin_request(&cx, &room, IqType::Set, &moderate(id))
+            .await;
         assert_eq!(retracted.is_ok(), is_found, "{retracted:?}");
     }
     wicca.receives(&format!(
@@ -171,13 +174,13 @@ async fn server_administrators_are_exempt_from_rate_limits() {
         room_rate: 10,
         ..Settings::default()
     };
-    let server = RoomHarness::with(settings).await;
+    let server = RoomHarness::with_settings(settings).await;
     let _crone = server.owner(CRONE, FIRST).await;
     let cx = server.harness.router.context();
     let room = jid(ROOM);
     let query = Element::new("query", ns::MUC_OWNER);
     for request in 0..150 {
-        let response = server.rooms.administer(&cx, &room, IqType::Get, &query).await;
+        let response = server.rooms.send_admin_request(&cx, &room, IqType::Get, &query).await;
         assert!(response.is_ok(), "{request}: {response:?}");
     }
 }
@@ -190,7 +193,7 @@ async fn occupant_counts_track_joins_and_leaves() {
         .await;
     let cx = server.harness.router.context();
     let count = async || {
-        let fullest = server.rooms.fullest(&cx, 9).await;
+        let fullest = server.rooms.largest_rooms(&cx, 9).await;
         assert!(fullest.is_complete);
         fullest.rooms
     };
@@ -207,7 +210,7 @@ async fn occupant_counts_track_joins_and_leaves() {
 async fn new_rooms_use_server_defaults() {
     let mut settings = persistent_by_default();
     settings.defaults.is_members_only = true;
-    let server = RoomHarness::with(settings).await;
+    let server = RoomHarness::with_settings(settings).await;
     let mut crone = server.owner(CRONE, FIRST).await;
     let mut hag = server.online(HAG).await;
     assert_eq!(

@@ -2,9 +2,9 @@
 
 use std::iter;
 
-use muc::{Creation, Settings};
+use muc::{CreationPolicy, Settings};
 use protocol::{Condition, Kind, PresenceType, Stanza, StanzaError, ns};
-use router::INBOX_BYTES_MAX;
+use router::MAX_INBOX_BYTES;
 use storage::RoomAffiliation;
 use testkit::{
     Antispam,
@@ -33,7 +33,7 @@ impl Scene {
     }
 
     async fn with(settings: Settings) -> Self {
-        let server = RoomHarness::with(settings).await;
+        let server = RoomHarness::with_settings(settings).await;
         let others = FakeRemoteServers::attach(&server.harness.router);
         let mut crone = server.owner(CRONE, FIRST).await;
         let wicca = server.occupant(WICCA, SECOND).await;
@@ -48,7 +48,7 @@ impl Scene {
 
     /// Injects a stanza from a remote server and returns the resulting outbound s2s stanzas.
     async fn arrives(&self, from: &str, xml: &str) -> Vec<Stanza> {
-        self.others.skip();
+        self.others.clear();
         let xml = xml.replacen(' ', &format!(" from='{from}' "), 1);
         self.server.harness.inject(&xml).await;
         self.server.harness.settled().await;
@@ -72,7 +72,7 @@ impl Scene {
 
     /// Sends an IQ from Wicca to a remote occupant, and builds a matching response with a payload of `bytes` bytes.
     async fn wicca_queries(&mut self, occupant: &str, bytes: usize) -> String {
-        self.others.skip();
+        self.others.clear();
         let request = format!("<iq type='get' id='v' to='{occupant}'><vCard xmlns='vcard-temp'/></iq>");
         self.wicca.sends(&request).await;
         let id = self.others.take_all().remove(0).id.expect("a request has an id");
@@ -82,7 +82,7 @@ impl Scene {
 
     /// Returns the origins that have a recorded limit violation.
     async fn blamed(&self) -> Vec<String> {
-        let senders = Antispam::of(&self.server.harness.router)
+        let senders = Antispam::from_router(&self.server.harness.router)
             .senders
             .list()
             .await
@@ -264,8 +264,8 @@ async fn flood_from_three_domains_neither_fills_inboxes_nor_silences_others() {
             assert_eq!(scene.joins(&from).await, None);
             scene.arrives(&from, &flood).await;
         }
-        let waiting = scene.wicca.session.inbox.waiting_bytes();
-        assert!(waiting < INBOX_BYTES_MAX / 4 * 3, "{waiting} {}", &flood[..40]);
+        let waiting = scene.wicca.session.inbox.queued_bytes();
+        assert!(waiting < MAX_INBOX_BYTES / 4 * 3, "{waiting} {}", &flood[..40]);
         assert_speaks(&mut scene.wicca).await;
         let honest = "guest@honest.example/a";
         assert_eq!(scene.joins(honest).await, None);
@@ -281,7 +281,7 @@ async fn replayed_responses_are_rate_limited() {
     };
     let mut scene = Scene::with(settings).await;
     scene.arrives(MALLORY, &join(THIRD)).await;
-    scene.others.skip();
+    scene.others.clear();
     let ping = format!("<iq type='get' id='p' to='{THIRD}'><ping xmlns='urn:xmpp:ping'/></iq>");
     scene.wicca.sends(&ping).await;
     scene.wicca.skips();
@@ -387,7 +387,7 @@ async fn slow_reader_is_removed_but_keeps_session() {
 #[tokio::test]
 async fn three_domains_cannot_take_all_slots() {
     let settings = Settings {
-        occupants: 40,
+        max_occupants: 40,
         ..Settings::default()
     };
     let scene = Scene::with(settings).await;
@@ -414,7 +414,10 @@ async fn three_domains_cannot_take_all_slots() {
         assert_speaks(&mut colleagues[number]).await;
     }
     let cx = scene.server.harness.router.context();
-    assert_eq!(scene.server.rooms.fullest(&cx, 1).await.rooms, [(ROOM.to_owned(), 40)]);
+    assert_eq!(
+        scene.server.rooms.largest_rooms(&cx, 1).await.rooms,
+        [(ROOM.to_owned(), 40)]
+    );
     assert_eq!(scene.error("guest@honest.example/a", &message("")).await, None);
 }
 
@@ -492,7 +495,7 @@ async fn errors_do_not_reveal_occupants_to_outsiders() {
 #[tokio::test]
 async fn remote_domain_shares_one_creation_quota() {
     let settings = Settings {
-        creation: Creation::Everybody,
+        creation: CreationPolicy::Everybody,
         rooms_per_creator: 2,
         ..Settings::default()
     };
@@ -534,8 +537,8 @@ async fn server_blocklist_removes_occupants_and_their_messages() {
     }
     scene.wicca.skips();
     let router = &scene.server.harness.router;
-    router.blocklist().set_configured(vec![DOMAINS[0].to_owned()]);
-    Antispam::of(router)
+    router.blocklist().set_configured_domains(vec![DOMAINS[0].to_owned()]);
+    Antispam::from_router(router)
         .blocklist
         .refresh(router)
         .await

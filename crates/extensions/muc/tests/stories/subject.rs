@@ -61,7 +61,7 @@ async fn latest_subject_survives_crash() {
         unload_after_secs: 1,
         ..Settings::default()
     };
-    let server = RoomHarness::with(unloading).await;
+    let server = RoomHarness::with_settings(unloading).await;
     let mut crone = server.owner(CRONE, FIRST).await;
     crone.sends(&configure(&[("muc#roomconfig_persistentroom", "1")])).await;
     says(&mut crone, "<subject>Spells</subject>").await;
@@ -72,7 +72,7 @@ async fn latest_subject_survives_crash() {
     let before = before.expect("query succeeds").expect("the room is stored");
     says(&mut crone, "<subject>Potions</subject>").await;
     let stored = rooms
-        .set_subject(before.number, &before.subject.expect("the room has a subject"))
+        .set_subject(before.id, &before.subject.expect("the room has a subject"))
         .await;
     stored.expect("query succeeds");
     crone.leaves().await;

@@ -9,19 +9,19 @@ use protocol::{
 };
 
 /// Maximum length of the client-supplied disco node, including the hash.
-const NODE_BYTES_MAX: usize = 512;
+const MAX_NODE_BYTES: usize = 512;
 
 /// Hash of a client's features.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Capabilities {
-    method: Method,
+    method: HashMethod,
     hash: String,
     /// The disco node to query for the feature list.
     node: String,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-enum Method {
+enum HashMethod {
     /// XEP-0390 with SHA-256.
     Sha256,
     /// XEP-0115 with SHA-1.
@@ -36,7 +36,7 @@ impl Capabilities {
         let parse_xep0390 = || {
             let hash = caps2::find_sha256(&presence.find("c", ns::CAPS2)?.to_element())?;
             Some(Self {
-                method: Method::Sha256,
+                method: HashMethod::Sha256,
                 node: caps2::node(&hash),
                 hash,
             })
@@ -45,15 +45,15 @@ impl Capabilities {
             let caps = Caps::parse(&presence.find("c", ns::CAPS)?.to_element())?;
             Some(Self {
                 method: match caps.hash.as_deref() {
-                    Some("sha-1") => Method::Sha1,
-                    _ => Method::Other,
+                    Some("sha-1") => HashMethod::Sha1,
+                    _ => HashMethod::Other,
                 },
                 node: format!("{}#{}", caps.node, caps.ver),
                 hash: caps.ver,
             })
         };
         let found = parse_xep0390().or_else(parse_xep0115)?;
-        (found.node.len() <= NODE_BYTES_MAX).then_some(found)
+        (found.node.len() <= MAX_NODE_BYTES).then_some(found)
     }
 
     pub(crate) fn node(&self) -> &str {
@@ -68,10 +68,10 @@ impl Capabilities {
     /// Returns whether `info` matches the hash. Only then can it be trusted for other clients with the same hash.
     pub(crate) fn verify(&self, info: &Info) -> bool {
         match self.method {
-            Method::Sha256 => caps2::hash(info).as_ref() == Some(&self.hash),
+            HashMethod::Sha256 => caps2::hash(info).as_ref() == Some(&self.hash),
             // The hash input is delimited by "<", so a value containing one could pass for two values.
-            Method::Sha1 => !has_separator(info) && info.verification().as_ref() == Some(&self.hash),
-            Method::Other => false,
+            HashMethod::Sha1 => !has_separator(info) && info.verification_string().as_ref() == Some(&self.hash),
+            HashMethod::Other => false,
         }
     }
 }
@@ -115,7 +115,7 @@ mod tests {
     fn hash_is_verified_against_features() {
         let ours = info(&["a", "b"]);
         let others = info(&["a", "c"]);
-        let ver = ours.verification().unwrap();
+        let ver = ours.verification_string().unwrap();
         let sha1 = Capabilities::from_presence(&xep0115_presence(Some("sha-1"), ver.clone())).unwrap();
         assert!(sha1.verify(&ours) && !sha1.verify(&others));
         assert_eq!(sha1.node(), format!("https://client.example#{ver}"));
@@ -137,8 +137,9 @@ mod tests {
     fn features_containing_separator_fail_verification() {
         let one = info(&["a<b"]);
         let two = info(&["a", "b"]);
-        assert_eq!(one.verification(), two.verification());
-        let caps = Capabilities::from_presence(&xep0115_presence(Some("sha-1"), two.verification().unwrap())).unwrap();
+        assert_eq!(one.verification_string(), two.verification_string());
+        let caps =
+            Capabilities::from_presence(&xep0115_presence(Some("sha-1"), two.verification_string().unwrap())).unwrap();
         assert!(caps.verify(&two) && !caps.verify(&one));
     }
 }

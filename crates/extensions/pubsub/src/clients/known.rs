@@ -13,9 +13,9 @@ use tokio::sync::OnceCell;
 use super::{Capabilities, Interests};
 
 /// Maximum number of hashes.
-const HASHES_MAX: usize = 4_096;
+const MAX_HASHES: usize = 4_096;
 /// Maximum total size of the cached hashes and interests. A typical client needs less than 1 KiB.
-const BYTES_MAX: usize = 4 << 20;
+const MAX_BYTES: usize = 4 << 20;
 
 /// The interests for a hash, set once a client has reported them.
 pub(super) type InterestsCell = Arc<OnceCell<Arc<Interests>>>;
@@ -91,7 +91,7 @@ impl Entries {
 
     /// Evicts entries until `hashes` more entries and `bytes` more bytes fit within the limits.
     fn make_room(&mut self, hashes: usize, bytes: usize) {
-        while self.order.len() + hashes > HASHES_MAX || self.bytes + bytes > BYTES_MAX {
+        while self.order.len() + hashes > MAX_HASHES || self.bytes + bytes > MAX_BYTES {
             let Some(oldest) = self.order.pop_front() else { return };
             let entry = self.by_hash.get_mut(&oldest);
             if entry.is_some_and(|entry| mem::take(&mut entry.is_used)) {
@@ -122,13 +122,13 @@ mod tests {
     #[test]
     fn oldest_hash_is_evicted_first() {
         let cache = CapsCache::default();
-        for number in 0..=HASHES_MAX {
+        for number in 0..=MAX_HASHES {
             cache.entry(&capabilities(number)).set(Arc::default()).unwrap();
         }
         assert_eq!(cache.get(&capabilities(0)), None);
         assert!(cache.get(&capabilities(1)).is_some());
-        assert!(cache.get(&capabilities(HASHES_MAX)).is_some());
-        assert_eq!(cache.0.lock().order.len(), HASHES_MAX);
+        assert!(cache.get(&capabilities(MAX_HASHES)).is_some());
+        assert_eq!(cache.0.lock().order.len(), MAX_HASHES);
     }
 
     /// A single client can advertise thousands of hashes with large interest lists.
@@ -136,14 +136,14 @@ mod tests {
     fn large_interests_evict_only_unused_hashes() {
         let interests = Arc::new(Interests(vec!["n".repeat(256); 16]));
         let cache = CapsCache::default();
-        for number in 0..HASHES_MAX {
+        for number in 0..MAX_HASHES {
             cache.entry(&capabilities(number)).set(interests.clone()).unwrap();
             cache.add_bytes(&capabilities(number), &interests);
             assert!(cache.get(&capabilities(0)).is_some(), "{number}");
         }
         let is_known = |number: &usize| cache.get(&capabilities(*number)).is_some();
-        assert!(is_known(&(HASHES_MAX - 1)) && !is_known(&1));
-        let kept = (0..HASHES_MAX).filter(is_known).count();
-        assert!(kept * interests.bytes() <= BYTES_MAX, "{kept}");
+        assert!(is_known(&(MAX_HASHES - 1)) && !is_known(&1));
+        let cached_count = (0..MAX_HASHES).filter(is_known).count();
+        assert!(cached_count * interests.bytes() <= MAX_BYTES, "{cached_count}");
     }
 }

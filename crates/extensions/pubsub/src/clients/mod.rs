@@ -23,17 +23,17 @@ use known::CapsCache;
 pub(crate) use remote::{REMOTE_CLIENTS, RemoteClients};
 
 /// Maximum number of node names that one client can be interested in.
-const NAMES_MAX: usize = 100;
+const MAX_NAMES: usize = 100;
 /// Maximum length of each node name.
-const NAME_BYTES_MAX: usize = 256;
+const MAX_NAME_BYTES: usize = 256;
 /// Maximum combined length of one client's node names. Typical clients need less than 1 KiB.
-const NAMES_BYTES_MAX: usize = 4 << 10;
+const MAX_TOTAL_NAME_BYTES: usize = 4 << 10;
 /// How long to wait for a pending query to another client with the same hash before querying the client directly.
 const SHARED_QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a client has to respond to a disco#info query.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum number of clients tracked individually because their hash could not be verified.
-const UNVERIFIED_CLIENTS_MAX: usize = 10_000;
+const MAX_UNVERIFIED_CLIENTS: usize = 10_000;
 
 /// Sorted names of the nodes that a client wants notifications for.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -45,11 +45,11 @@ impl Interests {
         let names = features.iter().filter_map(|feature| feature.strip_suffix("+notify"));
         let mut bytes = 0;
         let names = names
-            .filter(|name| (1..=NAME_BYTES_MAX).contains(&name.len()))
-            .take(NAMES_MAX)
+            .filter(|name| (1..=MAX_NAME_BYTES).contains(&name.len()))
+            .take(MAX_NAMES)
             .take_while(|name| {
                 bytes += name.len();
-                bytes <= NAMES_BYTES_MAX
+                bytes <= MAX_TOTAL_NAME_BYTES
             });
         let mut names: Vec<String> = names.map(str::to_owned).collect();
         names.sort_unstable();
@@ -71,7 +71,7 @@ impl Interests {
     }
 
     /// Returns the names that are not in `before`.
-    pub(crate) fn without(&self, before: &Self) -> Vec<String> {
+    pub(crate) fn added_since(&self, before: &Self) -> Vec<String> {
         self.0.iter().filter(|name| !before.contains(name)).cloned().collect()
     }
 }
@@ -81,20 +81,20 @@ type UnverifiedInterests = Option<Arc<Interests>>;
 
 /// Interests of all clients.
 #[derive(Default)]
-pub(crate) struct Clients {
+pub(crate) struct ClientInterests {
     cache: CapsCache,
     /// Clients that did not respond or whose hash did not match, keyed by full JID.
     unverified: Mutex<HashMap<Jid, (Capabilities, UnverifiedInterests)>>,
 }
 
-impl Clients {
+impl ClientInterests {
     /// Returns a client's cached interests, or `None` if it needs to be queried.
     pub(crate) fn interests(&self, client: &Jid, capabilities: &Capabilities) -> Option<Arc<Interests>> {
-        let own = match self.unverified.lock().get(client) {
-            Some((known, own)) if known == capabilities => Some(own.clone()),
+        let unverified = match self.unverified.lock().get(client) {
+            Some((advertised, unverified)) if advertised == capabilities => Some(unverified.clone()),
             _ => None,
         };
-        match own {
+        match unverified {
             Some(Some(interests)) => Some(interests),
             // This client did not respond, but another client may have resolved the same hash since.
             Some(None) => Some(self.cache.get(capabilities).unwrap_or_default()),
@@ -102,7 +102,7 @@ impl Clients {
         }
     }
 
-    /// Like [`Clients::interests`], but queries the client on behalf of `from` if necessary.
+    /// Like [`ClientInterests::interests`], but queries the client on behalf of `from` if necessary.
     ///
     /// Must not be awaited on the task that processes the client's stanzas, because that task has to receive the
     /// response.
@@ -120,7 +120,7 @@ impl Clients {
         let cell = self.cache.entry(capabilities);
         // Only verified interests may fill the shared cell. Interests that apply to this client alone are returned as
         // `Err`.
-        let shared = cell.get_or_try_init(|| async {
+        let shared_query = cell.get_or_try_init(|| async {
             // The client may have responded to another query while we were waiting.
             if let Some(interests) = self.interests(client, capabilities) {
                 return Err(interests);
@@ -128,9 +128,9 @@ impl Clients {
             let response = query_interests(cx, from, client, capabilities).await;
             response
                 .inspect(|interests| self.cache.add_bytes(capabilities, interests))
-                .map_err(|own| self.add_unverified(client, capabilities, own))
+                .map_err(|unverified| self.add_unverified(client, capabilities, unverified))
         });
-        match timeout(SHARED_QUERY_TIMEOUT, shared).await {
+        match timeout(SHARED_QUERY_TIMEOUT, shared_query).await {
             Ok(Ok(interests)) => return interests.clone(),
             Ok(Err(interests)) => return interests,
             Err(_) => {}
@@ -144,17 +144,22 @@ impl Clients {
                 }
                 interests
             }
-            Err(own) => self.add_unverified(client, capabilities, own),
+            Err(unverified) => self.add_unverified(client, capabilities, unverified),
         }
     }
 
-    fn add_unverified(&self, client: &Jid, capabilities: &Capabilities, own: UnverifiedInterests) -> Arc<Interests> {
+    fn add_unverified(
+        &self,
+        client: &Jid,
+        capabilities: &Capabilities,
+        interests: UnverifiedInterests,
+    ) -> Arc<Interests> {
         let mut unverified = self.unverified.lock();
-        if unverified.len() >= UNVERIFIED_CLIENTS_MAX {
+        if unverified.len() >= MAX_UNVERIFIED_CLIENTS {
             unverified.clear();
         }
-        unverified.insert(client.clone(), (capabilities.clone(), own.clone()));
-        own.unwrap_or_default()
+        unverified.insert(client.clone(), (capabilities.clone(), interests.clone()));
+        interests.unwrap_or_default()
     }
 
     /// Removes a client that has gone offline.
@@ -198,13 +203,13 @@ mod tests {
         assert_eq!(interests.names(), ["a", "b"]);
         assert!(interests.contains("a") && !interests.contains("c") && !interests.contains("a+notify"));
         let before = Interests::from_features(&["a+notify".to_owned()]);
-        assert_eq!(interests.without(&before), ["b"]);
+        assert_eq!(interests.added_since(&before), ["b"]);
         let many: Vec<String> = (0..200).map(|number| format!("{number}+notify")).collect();
-        assert_eq!(Interests::from_features(&many).names().len(), NAMES_MAX);
-        let long: Vec<String> = (0..NAMES_MAX).map(|number| format!("{number:0256}+notify")).collect();
+        assert_eq!(Interests::from_features(&many).names().len(), MAX_NAMES);
+        let long: Vec<String> = (0..MAX_NAMES).map(|number| format!("{number:0256}+notify")).collect();
         assert_eq!(
             Interests::from_features(&long).names().len(),
-            NAMES_BYTES_MAX / NAME_BYTES_MAX
+            MAX_TOTAL_NAME_BYTES / MAX_NAME_BYTES
         );
         assert!(
             Interests::from_features(&[format!("{}+notify", "n".repeat(300))])

@@ -10,17 +10,17 @@ use protocol::Jid;
 use super::Capabilities;
 
 /// Maximum number of remote clients tracked per account. Any others receive no notifications.
-const CLIENTS_MAX: usize = 5_000;
+const MAX_CLIENTS: usize = 5_000;
 /// Maximum number of clients per contact, since a remote server can fabricate resources.
-const CLIENTS_PER_CONTACT_MAX: usize = 100;
+const MAX_CLIENTS_PER_CONTACT: usize = 100;
 
 pub(crate) const REMOTE_CLIENTS: Limit = Limit {
     name: "pubsub_remote_clients",
     subject: "Remote contacts' clients that receive an account's PEP notifications",
     unit: Unit::Count,
     bounds: &[
-        ("account", Bound::Fixed(CLIENTS_MAX)),
-        ("one of its contacts", Bound::Fixed(CLIENTS_PER_CONTACT_MAX)),
+        ("account", Bound::Fixed(MAX_CLIENTS)),
+        ("one of its contacts", Bound::Fixed(MAX_CLIENTS_PER_CONTACT)),
     ],
     when_exceeded: "The client receives no notifications.",
 };
@@ -45,7 +45,7 @@ impl RemoteClients {
                 .count()
         };
         let has_room = clients.contains_key(client)
-            || (clients.len() < CLIENTS_MAX && count_for_contact() < CLIENTS_PER_CONTACT_MAX);
+            || (clients.len() < MAX_CLIENTS && count_for_contact() < MAX_CLIENTS_PER_CONTACT);
         if has_room {
             clients.insert(client.clone(), capabilities);
         } else {
@@ -103,11 +103,11 @@ mod tests {
         clients.remove(&juliet, &romeo);
         assert!(clients.visible_to(&juliet).is_empty());
         clients.add(&juliet, &romeo, capabilities("1"));
-        let fabricated = (0..CLIENTS_MAX).map(|number| format!("tybalt@c.example/{number}").parse::<Jid>().unwrap());
+        let fabricated = (0..MAX_CLIENTS).map(|number| format!("tybalt@c.example/{number}").parse::<Jid>().unwrap());
         let added = fabricated.filter(|client| clients.add(&juliet, client, capabilities("1")));
         assert_eq!(
             added.count(),
-            CLIENTS_PER_CONTACT_MAX,
+            MAX_CLIENTS_PER_CONTACT,
             "slots should remain for other contacts"
         );
         clients.remove_account(&juliet);

@@ -11,22 +11,22 @@ use protocol::{
         pubsub::{AccessModel, Event, NodeConfig},
     },
 };
-use router::{Account, Context, Holder, Stale, async_trait};
-use storage::{Changed, StorageError};
+use router::{Account, Context, ResyncHandler, StaleSet, async_trait};
+use storage::{Invalidation, StorageError};
 
 use super::{find, has_expired, last_payload, owner_actor, publish, vcard};
-use crate::{call::Call, engine::Engine, notification::Outcome, owner::Owner, rights::Action};
+use crate::{call::RequestContext, engine::Engine, notification::Outcome, owner::Owner, rights::Action};
 
 /// Cache of avatar hashes for locally connected accounts, so that adding the hash to a presence needs no database
 /// query. The hash is also the avatar's item ID.
 #[derive(Default)]
-pub(crate) struct Avatars(Mutex<HashMap<Jid, String>>);
+pub(crate) struct AvatarHashCache(Mutex<HashMap<Jid, String>>);
 
-impl Avatars {
+impl AvatarHashCache {
     /// Adds the account's avatar hash to an available presence.
-    pub(crate) fn announce(&self, account: &Jid, presence: &mut Stanza) {
+    pub(crate) fn add_to_presence(&self, account: &Jid, presence: &mut Stanza) {
         if let Some(id) = self.0.lock().get(account) {
-            avatar::announce(presence, id);
+            avatar::advertise_in_presence(presence, id);
         }
     }
 
@@ -60,9 +60,9 @@ impl Avatars {
 }
 
 /// Returns `id` if all of the account's presence subscribers may see the avatar.
-async fn id_for_presence<'a>(call: &Call<'_>, id: Option<&'a str>) -> Option<&'a str> {
+async fn id_for_presence<'a>(ctx: &RequestContext<'_>, id: Option<&'a str>) -> Option<&'a str> {
     let id = id?;
-    let node = find(call, ns::AVATAR_METADATA).await.ok()??;
+    let node = find(ctx, ns::AVATAR_METADATA).await.ok()??;
     allows_presence_subscribers(node.config.access).then_some(id)
 }
 
@@ -71,74 +71,79 @@ fn allows_presence_subscribers(access: AccessModel) -> bool {
 }
 
 /// Updates the vCard and presence after the avatar nodes change. Avatars hosted at an external URL are not copied.
-pub(super) async fn sync_to_legacy(engine: &Engine, call: &Call<'_>, done: &mut Outcome) -> Result<(), StanzaError> {
-    let metadata = last_payload(call, ns::AVATAR_METADATA).await?;
+pub(super) async fn sync_to_legacy(
+    engine: &Engine,
+    ctx: &RequestContext<'_>,
+    outcome: &mut Outcome,
+) -> Result<(), StanzaError> {
+    let metadata = last_payload(ctx, ns::AVATAR_METADATA).await?;
     let id = metadata.as_ref().and_then(avatar::current_id);
-    let data = last_payload(call, ns::AVATAR_DATA).await?;
+    let data = last_payload(ctx, ns::AVATAR_DATA).await?;
     let image = metadata
         .as_ref()
         .zip(data.as_ref())
         .and_then(|(metadata, data)| Avatar::from_items(metadata, data));
     if id.is_none() || image.is_some() {
-        let before = vcard::load(call).await?;
+        let before = vcard::load(ctx).await?;
         let old = before.clone().unwrap_or_else(|| Element::new("vCard", ns::VCARD));
         let new = avatar::with_photo(old, image.as_ref().map(Avatar::to_photo));
         if before.as_ref() != Some(&new) && (before.is_some() || image.is_some()) {
-            vcard::store(call, &new).await?;
+            vcard::store(ctx, &new).await?;
         }
-        done.messages.extend(rebroadcast_presence(engine, call, id).await);
+        outcome.messages.extend(rebroadcast_presence(engine, ctx, id).await);
     }
     Ok(())
 }
 
-/// Updates the avatar nodes to match a vCard's photo. If `is_complete` is set, a missing photo removes the avatar.
+/// Updates the avatar nodes to match a vCard's photo. If `may_remove_avatar` is set, a missing photo removes the avatar.
 pub(super) async fn sync_to_pep(
     engine: &Engine,
-    call: &Call<'_>,
+    ctx: &RequestContext<'_>,
     card: &Element,
-    is_complete: bool,
+    may_remove_avatar: bool,
 ) -> Result<Outcome, StanzaError> {
-    let metadata = last_payload(call, ns::AVATAR_METADATA).await?;
+    let metadata = last_payload(ctx, ns::AVATAR_METADATA).await?;
     let before = metadata.as_ref().and_then(avatar::current_id);
     let image = Avatar::from_vcard(card);
     let id = image.as_ref().map(Avatar::id);
-    if before == id.as_deref() || (id.is_none() && !is_complete) {
+    if before == id.as_deref() || (id.is_none() && !may_remove_avatar) {
         return Ok(Outcome::default());
     }
-    let mut done = match (&image, &id) {
+    let mut outcome = match (&image, &id) {
         (Some(image), Some(id)) => {
-            let data = publish(call, ns::AVATAR_DATA, id, image.to_data()).await?;
-            let metadata = publish(call, ns::AVATAR_METADATA, id, image.to_metadata()).await?;
+            let data = publish(ctx, ns::AVATAR_DATA, id, image.to_data()).await?;
+            let metadata = publish(ctx, ns::AVATAR_METADATA, id, image.to_metadata()).await?;
             data.with_notifications(metadata.notifications)
         }
         _ => {
             let none = Element::new("metadata", ns::AVATAR_METADATA);
-            publish(call, ns::AVATAR_METADATA, "none", none).await?
+            publish(ctx, ns::AVATAR_METADATA, "none", none).await?
         }
     };
-    done.messages
-        .extend(rebroadcast_presence(engine, call, id.as_deref()).await);
-    Ok(done)
+    outcome
+        .messages
+        .extend(rebroadcast_presence(engine, ctx, id.as_deref()).await);
+    Ok(outcome)
 }
 
 /// Handles a cluster peer's notification that the account's own avatar has changed.
 pub(crate) async fn on_notification(engine: &Engine, cx: &Context, account: &Arc<Account>, notification: &Stanza) {
     let is_own = notification.from.as_ref() == Some(&account.jid);
-    if !is_own || Event::node_of(notification).as_deref() != Some(ns::AVATAR_METADATA) {
+    if !is_own || Event::extract_node(notification).as_deref() != Some(ns::AVATAR_METADATA) {
         return;
     }
     // The notification may concern the retraction of an older item, so reload the newest one instead of trusting it.
     reload(engine, cx, account).await;
 }
 
-/// Reloads [`Avatars`] when it may no longer match the database. No other PubSub data needs a resync, because nodes,
+/// Reloads [`AvatarHashCache`] when it may no longer match the database. No other PubSub data needs a resync, because nodes,
 /// items, subscriptions and affiliations are not cached.
 pub(crate) struct AvatarResync(pub(crate) Arc<Engine>);
 
 #[async_trait]
-impl Holder for AvatarResync {
-    async fn resync(&self, cx: &Context, stale: &Stale) -> Result<(), StorageError> {
-        let mut accounts = stale.accounts(cx, Changed::Vcard);
+impl ResyncHandler for AvatarResync {
+    async fn resync(&self, cx: &Context, stale: &StaleSet) -> Result<(), StorageError> {
+        let mut accounts = stale.accounts(cx, Invalidation::Vcard);
         accounts.retain(|account| !cx.local_sessions(&account.jid).is_empty());
         if accounts.is_empty() {
             return Ok(());
@@ -161,16 +166,16 @@ impl Holder for AvatarResync {
 /// Reloads the account's avatar hash and announces it if it has changed. After a failure, the next resync retries.
 async fn reload(engine: &Engine, cx: &Context, account: &Arc<Account>) {
     if try_reload(engine, cx, account).await.is_err() {
-        cx.resync().request(Changed::Vcard(account.id));
+        cx.resync().request(Invalidation::Vcard(account.id));
     }
 }
 
 async fn try_reload(engine: &Engine, cx: &Context, account: &Arc<Account>) -> Result<(), StanzaError> {
     let owner = Owner::account(account);
-    let call = engine.call(cx, &owner, owner_actor(account), None).await?;
-    let metadata = last_payload(&call, ns::AVATAR_METADATA).await?;
+    let ctx = engine.request_context(cx, &owner, owner_actor(account), None).await?;
+    let metadata = last_payload(&ctx, ns::AVATAR_METADATA).await?;
     let id = metadata.as_ref().and_then(avatar::current_id);
-    for presence in rebroadcast_presence(engine, &call, id).await {
+    for presence in rebroadcast_presence(engine, &ctx, id).await {
         cx.send(presence).await;
     }
     Ok(())
@@ -178,35 +183,35 @@ async fn try_reload(engine: &Engine, cx: &Context, account: &Arc<Account>) -> Re
 
 /// Rebroadcasts the presence of the account's local sessions if the avatar hash has changed. Returns the copies for the
 /// account's own clients.
-async fn rebroadcast_presence(engine: &Engine, call: &Call<'_>, id: Option<&str>) -> Vec<Stanza> {
-    let cx = call.cx;
-    let account = &call.owner.jid;
-    let id = id_for_presence(call, id).await;
+async fn rebroadcast_presence(engine: &Engine, ctx: &RequestContext<'_>, id: Option<&str>) -> Vec<Stanza> {
+    let cx = ctx.cx;
+    let account = &ctx.owner.jid;
+    let id = id_for_presence(ctx, id).await;
     let sessions = cx.local_sessions(account);
-    let mut own = Vec::new();
+    let mut own_copies = Vec::new();
     if sessions.is_empty() || !engine.avatars.set(account, id) {
-        return own;
+        return own_copies;
     }
     for session in sessions {
         let set_id = |presence: &mut Stanza| avatar::set_id(presence, id.unwrap_or_default());
-        let available = session.priority();
-        let Some(presence) = available.and_then(|_| session.change_presence(set_id)) else {
+        let priority = session.priority();
+        let Some(presence) = priority.and_then(|_| session.change_presence(set_id)) else {
             continue;
         };
         if !session.is_invisible() {
             cx.broadcast_presence(&presence, cx.watchers(&session.account)).await;
         }
-        own.push(Stanza::clone(&presence).to(account.clone()));
+        own_copies.push(Stanza::clone(&presence).to(account.clone()));
     }
-    own
+    own_copies
 }
 
 /// Returns whether the sender may see the vCard photo, which requires read access to the avatar data node.
-pub(super) async fn may_read(call: &Call<'_>) -> Result<bool, StanzaError> {
-    Ok(match find(call, ns::AVATAR_DATA).await? {
-        Some(data) => !has_expired(&data) && call.check(Action::Read, &data).is_ok(),
+pub(super) async fn may_read(ctx: &RequestContext<'_>) -> Result<bool, StanzaError> {
+    Ok(match find(ctx, ns::AVATAR_DATA).await? {
+        Some(data) => !has_expired(&data) && ctx.check(Action::Read, &data).is_ok(),
         // With no metadata node either, the vCard predates the PEP nodes and its photo is visible. Otherwise the owner
         // has deleted the avatar data, so the photo is hidden.
-        None => find(call, ns::AVATAR_METADATA).await?.is_none(),
+        None => find(ctx, ns::AVATAR_METADATA).await?.is_none(),
     })
 }

@@ -19,60 +19,68 @@ use storage::{ItemStart, NodeRelation, PubsubNode};
 
 use super::group_bookmarks;
 use crate::{
-    call::Call,
+    call::RequestContext,
     node::Node,
     notification::{Audience, Notification, Outcome},
     random_id, requests,
 };
 
 /// Maximum number of rooms in the legacy forms. Legacy clients resend the whole list on every change.
-const ROOMS_MAX: u32 = 5_000;
+const MAX_ROOMS: u32 = 5_000;
 /// Maximum total size of the bookmarks, both as items and in legacy form.
-const BYTES_MAX: usize = 1 << 20;
+const MAX_BYTES: usize = 1 << 20;
 /// Maximum memory for parsing the items, in bytes.
-const TREE_BYTES_MAX: usize = 8 << 20;
+const MAX_TREE_BYTES: usize = 8 << 20;
 /// ID of the legacy node's only item (XEP-0048 §3.1).
-const CURRENT: &str = "current";
+const ITEM_ID: &str = "current";
 
 /// An item ID and its bookmark.
 type StoredBookmark = (String, Bookmark);
 
 /// Loads the legacy bookmarks from private XML storage.
-pub(super) async fn load(call: &Call<'_>) -> Result<Option<Element>, StanzaError> {
-    let account = call.account()?;
-    let private = call.cx.storage().private();
-    let xml = call.map_db_err(private.get(account.id, "storage", ns::OLD_BOOKMARKS).await)?;
+pub(super) async fn load(ctx: &RequestContext<'_>) -> Result<Option<Element>, StanzaError> {
+    let account = ctx.account()?;
+    let private = ctx.cx.storage().private_xml();
+    let xml = ctx.map_db_err(private.get(account.id, "storage", ns::LEGACY_BOOKMARKS).await)?;
     Ok(xml.and_then(|xml| tree::parse(&xml, "").ok()))
 }
 
-async fn store(call: &Call<'_>, storage: &Element) -> Result<(), StanzaError> {
-    let account = call.account()?;
-    let private = call.cx.storage().private();
+async fn store(ctx: &RequestContext<'_>, storage: &Element) -> Result<(), StanzaError> {
+    let account = ctx.account()?;
+    let private = ctx.cx.storage().private_xml();
     let xml = storage.to_xml();
-    if xml.len() > BYTES_MAX {
-        return Err(too_many());
+    if xml.len() > MAX_BYTES {
+        return Err(list_too_large());
     }
-    let stored = private.set(account.id, "storage", ns::OLD_BOOKMARKS, xml.as_bytes(), usize::MAX);
-    call.map_db_err(stored.await)
+    let stored = private.set(account.id, "storage", ns::LEGACY_BOOKMARKS, xml.as_bytes(), usize::MAX);
+    ctx.map_db_err(stored.await)
 }
 
-fn too_many() -> StanzaError {
+fn list_too_large() -> StanzaError {
     let text = "the bookmark list is too large; use a newer client to change it";
     StanzaError::with_text(Condition::ResourceConstraint, text)
 }
 
 /// Loads the XEP-0402 node and its bookmarks.
-pub(super) async fn load_native(call: &Call<'_>) -> Result<Option<(PubsubNode, Vec<StoredBookmark>)>, StanzaError> {
-    let pubsub = call.cx.storage().pubsub();
-    let found = call.map_db_err(pubsub.node(&call.owner.stored.jid, ns::BOOKMARKS, call.bare()).await)?;
+pub(super) async fn load_native(
+    ctx: &RequestContext<'_>,
+) -> Result<Option<(PubsubNode, Vec<StoredBookmark>)>, StanzaError> {
+    let pubsub = ctx.cx.storage().pubsub();
+    let found = ctx.map_db_err(
+        pubsub
+            .node(&ctx.owner.stored.jid, ns::BOOKMARKS, ctx.sender_bare_jid())
+            .await,
+    )?;
     let Some((node, _)) = found else { return Ok(None) };
-    if node.items > u64::from(ROOMS_MAX) || node.bytes > BYTES_MAX as u64 {
-        return Err(too_many());
+    if node.items > u64::from(MAX_ROOMS) || node.bytes > MAX_BYTES as u64 {
+        return Err(list_too_large());
     }
-    let items = call.map_db_err(pubsub.items(&node, ItemStart::After(0), ROOMS_MAX).await)?;
-    let memory = items.iter().map(|item| item.id.len() + tree::overhead(&item.payload));
-    if memory.sum::<usize>() > TREE_BYTES_MAX {
-        return Err(too_many());
+    let items = ctx.map_db_err(pubsub.items(&node, ItemStart::After(0), MAX_ROOMS).await)?;
+    let memory = items
+        .iter()
+        .map(|item| item.id.len() + tree::memory_overhead(&item.payload));
+    if memory.sum::<usize>() > MAX_TREE_BYTES {
+        return Err(list_too_large());
     }
     let rooms = items.into_iter().filter_map(|item| {
         let payload = tree::parse(&item.payload, "").ok()?;
@@ -83,38 +91,38 @@ pub(super) async fn load_native(call: &Call<'_>) -> Result<Option<(PubsubNode, V
 }
 
 /// Updates the legacy copy after the XEP-0402 node changes, and queues a notification for legacy clients.
-pub(super) async fn sync_to_legacy(call: &Call<'_>, done: &mut Outcome) -> Result<(), StanzaError> {
-    let before = load(call).await?;
-    let now = load_native(call).await?;
-    let kept = now.iter().flat_map(|(_, rooms)| rooms);
-    let kept: HashSet<&Jid> = kept.map(|(_, room)| &room.jid).collect();
-    let known = before.as_ref().map(bookmarks::from_storage).unwrap_or_default();
-    let deleted: Vec<&Jid> = known
+pub(super) async fn sync_to_legacy(ctx: &RequestContext<'_>, outcome: &mut Outcome) -> Result<(), StanzaError> {
+    let before = load(ctx).await?;
+    let native = load_native(ctx).await?;
+    let current_jids = native.iter().flat_map(|(_, rooms)| rooms);
+    let current_jids: HashSet<&Jid> = current_jids.map(|(_, room)| &room.jid).collect();
+    let previous_rooms = before.as_ref().map(bookmarks::from_storage).unwrap_or_default();
+    let deleted: Vec<&Jid> = previous_rooms
         .iter()
         .map(|room| &room.jid)
-        .filter(|jid| !kept.contains(jid))
+        .filter(|jid| !current_jids.contains(jid))
         .collect();
-    group_bookmarks::release(call, &deleted).await?;
+    group_bookmarks::mark_user_managed(ctx, &deleted).await?;
 
-    let Some((node, rooms)) = now else {
+    let Some((node, rooms)) = native else {
         // The node was deleted.
-        return store(call, &bookmarks::to_storage(&[], before.as_ref())).await;
+        return store(ctx, &bookmarks::to_storage(&[], before.as_ref())).await;
     };
     let rooms: Vec<Bookmark> = rooms.into_iter().map(|(_, room)| room).collect();
     let storage = bookmarks::to_storage(&rooms, before.as_ref());
     if before.as_ref() != Some(&storage) {
-        store(call, &storage).await?;
-        done.notifications.push(notification(call, node, storage));
+        store(ctx, &storage).await?;
+        outcome.notifications.push(notification(ctx, node, storage));
     }
     Ok(())
 }
 
 /// Builds a notification for clients that only support the legacy node.
-fn notification(call: &Call<'_>, mut node: PubsubNode, storage: Element) -> Notification {
-    node.name = ns::OLD_BOOKMARKS.to_owned();
+fn notification(ctx: &RequestContext<'_>, mut node: PubsubNode, storage: Element) -> Notification {
+    node.name = ns::LEGACY_BOOKMARKS.to_owned();
     Notification {
-        node: Node::from_stored(call.bare(), node, &NodeRelation::default()),
-        event: published(storage),
+        node: Node::from_stored(ctx.sender_bare_jid(), node, &NodeRelation::default()),
+        event: publish_event(storage),
         audience: Audience::default().into(),
     }
 }
@@ -123,19 +131,19 @@ fn notification(call: &Call<'_>, mut node: PubsubNode, storage: Element) -> Noti
 pub(crate) async fn last_item(cx: &Context, account: &Account) -> Option<Stanza> {
     let xml = cx
         .storage()
-        .private()
-        .get(account.id, "storage", ns::OLD_BOOKMARKS)
+        .private_xml()
+        .get(account.id, "storage", ns::LEGACY_BOOKMARKS)
         .await;
     let storage = tree::parse(&xml.ok()??, "").ok()?;
-    let event = published(storage).to_element(ns::OLD_BOOKMARKS);
+    let event = publish_event(storage).to_element(ns::LEGACY_BOOKMARKS);
     let message = Stanza::message(MessageType::Headline).from(account.jid.clone());
     Some(message.id(&random_id()).child(&event))
 }
 
 /// Builds a publish event for the legacy node.
-fn published(storage: Element) -> Event {
+fn publish_event(storage: Element) -> Event {
     Event::Published(Some(PublishedItem {
-        id: CURRENT.to_owned(),
+        id: ITEM_ID.to_owned(),
         publisher: None,
         payload: Some(storage),
     }))
@@ -143,18 +151,18 @@ fn published(storage: Element) -> Event {
 
 /// Updates the XEP-0402 items to match a legacy bookmark list. Unchanged bookmarks trigger no notification, and
 /// extensions unknown to legacy clients are preserved.
-pub(super) async fn sync_to_pep(call: &Call<'_>, storage: &Element) -> Result<Outcome, StanzaError> {
-    let before = load_native(call).await?.map(|(_, rooms)| rooms).unwrap_or_default();
-    let known: HashMap<&Jid, &StoredBookmark> = before.iter().map(|item| (&item.1.jid, item)).collect();
+pub(super) async fn sync_to_pep(ctx: &RequestContext<'_>, storage: &Element) -> Result<Outcome, StanzaError> {
+    let before = load_native(ctx).await?.map(|(_, rooms)| rooms).unwrap_or_default();
+    let by_jid: HashMap<&Jid, &StoredBookmark> = before.iter().map(|item| (&item.1.jid, item)).collect();
     // Legacy clients often list a room twice. The last entry wins.
-    let mut wanted = bookmarks::from_storage(storage);
+    let mut new_rooms = bookmarks::from_storage(storage);
     let mut jids = HashSet::new();
-    wanted.reverse();
-    wanted.retain(|room| jids.insert(room.jid.clone()));
+    new_rooms.reverse();
+    new_rooms.retain(|room| jids.insert(room.jid.clone()));
 
     let mut changed = Vec::new();
-    for mut room in wanted.into_iter().rev() {
-        let existing = known.get(&room.jid).copied();
+    for mut room in new_rooms.into_iter().rev() {
+        let existing = by_jid.get(&room.jid).copied();
         room.extensions = existing.and_then(|(_, existing)| existing.extensions.clone());
         if existing.is_none_or(|(_, existing)| *existing != room) {
             changed.push(NewItem {
@@ -163,44 +171,45 @@ pub(super) async fn sync_to_pep(call: &Call<'_>, storage: &Element) -> Result<Ou
             });
         }
     }
-    let removed = before.iter().filter(|(_, room)| !jids.contains(&room.jid));
-    let (removed, deleted): (Vec<String>, Vec<&Jid>) = removed.map(|(id, room)| (id.clone(), &room.jid)).unzip();
-    if changed.is_empty() && removed.is_empty() {
+    let removed_ids = before.iter().filter(|(_, room)| !jids.contains(&room.jid));
+    let (removed_ids, removed_jids): (Vec<String>, Vec<&Jid>) =
+        removed_ids.map(|(id, room)| (id.clone(), &room.jid)).unzip();
+    if changed.is_empty() && removed_ids.is_empty() {
         return Ok(Outcome::default());
     }
 
-    group_bookmarks::release(call, &deleted).await?;
-    let done = apply_changes(call, &changed, &removed).await?;
-    match load_native(call).await? {
-        Some((node, _)) => Ok(done.with_notifications([notification(call, node, storage.clone())])),
-        None => Ok(done),
+    group_bookmarks::mark_user_managed(ctx, &removed_jids).await?;
+    let outcome = apply_changes(ctx, &changed, &removed_ids).await?;
+    match load_native(ctx).await? {
+        Some((node, _)) => Ok(outcome.with_notifications([notification(ctx, node, storage.clone())])),
+        None => Ok(outcome),
     }
 }
 
 /// Publishes the items in `changed` and retracts the IDs in `removed`.
 pub(super) async fn apply_changes(
-    call: &Call<'_>,
+    ctx: &RequestContext<'_>,
     changed: &[NewItem],
     removed: &[String],
 ) -> Result<Outcome, StanzaError> {
-    let mut done = Outcome::default();
-    for changed in changed.chunks(requests::CHANGES_MAX) {
+    let mut outcome = Outcome::default();
+    for changed in changed.chunks(requests::MAX_CHANGES) {
         let request = NodeRequest::Publish {
             node: ns::BOOKMARKS.to_owned(),
             items: changed.to_vec(),
             options: None,
         };
-        done = done.with_notifications(requests::handle(call, request).await?.notifications);
+        outcome = outcome.with_notifications(requests::handle(ctx, request).await?.notifications);
     }
-    for removed in removed.chunks(requests::CHANGES_MAX) {
+    for removed in removed.chunks(requests::MAX_CHANGES) {
         let request = NodeRequest::Retract {
             node: ns::BOOKMARKS.to_owned(),
             ids: removed.to_vec(),
             notifies: true,
         };
-        done = done.with_notifications(requests::handle(call, request).await?.notifications);
+        outcome = outcome.with_notifications(requests::handle(ctx, request).await?.notifications);
     }
-    Ok(done)
+    Ok(outcome)
 }
 
 /// Builds the response for an account with no bookmarks yet. Some clients will not store their first bookmark unless
@@ -211,35 +220,36 @@ pub(super) fn empty_list(node: &str) -> Outcome {
 }
 
 /// Handles an account's request for the legacy node, which is emulated on top of private XML.
-pub(super) async fn handle_legacy(call: &Call<'_>, request: NodeRequest) -> Result<Outcome, StanzaError> {
-    let empty = || Element::new("storage", ns::OLD_BOOKMARKS);
+pub(super) async fn handle_legacy(ctx: &RequestContext<'_>, request: NodeRequest) -> Result<Outcome, StanzaError> {
+    let empty = || Element::new("storage", ns::LEGACY_BOOKMARKS);
     match request {
         NodeRequest::Items { node, .. } => {
-            let Some(storage) = load(call).await? else {
+            let Some(storage) = load(ctx).await? else {
                 return Ok(empty_list(&node));
             };
-            let item = Element::new("item", ns::PUBSUB).attr("id", CURRENT).child(storage);
+            let item = Element::new("item", ns::PUBSUB).attr("id", ITEM_ID).child(storage);
             let items = Element::new("items", ns::PUBSUB).attr("node", node).child(item);
             Ok(Element::new("pubsub", ns::PUBSUB).child(items).into())
         }
         NodeRequest::Publish { node, items, options } => {
             check_access(options.as_ref(), Problem::PreconditionNotMet)?;
             let payload = items.into_iter().find_map(|item| item.payload);
-            let storage = payload.filter(|payload| payload.is("storage", ns::OLD_BOOKMARKS));
+            let storage = payload.filter(|payload| payload.is("storage", ns::LEGACY_BOOKMARKS));
             let storage = storage.ok_or(Problem::InvalidPayload)?;
-            let done = sync_to_pep(call, &storage).await?;
-            store(call, &storage).await?;
-            let item = Element::new("item", ns::PUBSUB).attr("id", CURRENT);
+            let outcome = sync_to_pep(ctx, &storage).await?;
+            store(ctx, &storage).await?;
+            let item = Element::new("item", ns::PUBSUB).attr("id", ITEM_ID);
             let publish = Element::new("publish", ns::PUBSUB).attr("node", node).child(item);
-            Ok(Outcome::from(Element::new("pubsub", ns::PUBSUB).child(publish)).with_notifications(done.notifications))
+            Ok(Outcome::from(Element::new("pubsub", ns::PUBSUB).child(publish))
+                .with_notifications(outcome.notifications))
         }
         NodeRequest::Retract { .. } | NodeRequest::Purge { .. } | NodeRequest::Delete { .. } => {
-            let done = sync_to_pep(call, &empty()).await?;
-            store(call, &empty()).await?;
-            Ok(done)
+            let outcome = sync_to_pep(ctx, &empty()).await?;
+            store(ctx, &empty()).await?;
+            Ok(outcome)
         }
         NodeRequest::GetConfig { node } => {
-            let form = known_nodes::config(ns::OLD_BOOKMARKS).to_form(FormKind::Form);
+            let form = known_nodes::initial_config(ns::LEGACY_BOOKMARKS).to_form(FormKind::Form);
             let configure = Element::new("configure", ns::PUBSUB_OWNER).attr("node", node);
             let configure = configure.child(form.to_element());
             Ok(Element::new("pubsub", ns::PUBSUB_OWNER).child(configure).into())
@@ -256,7 +266,7 @@ pub(super) async fn handle_legacy(call: &Call<'_>, request: NodeRequest) -> Resu
 /// Rejects a form that would make the bookmarks readable by others. All other fields have no effect.
 fn check_access(form: Option<&Form>, problem: Problem) -> Result<(), Problem> {
     let Some(form) = form else { return Ok(()) };
-    let mut config = known_nodes::config(ns::OLD_BOOKMARKS);
+    let mut config = known_nodes::initial_config(ns::LEGACY_BOOKMARKS);
     config
         .apply(form, UnknownFields::Ignore)
         .map_err(|_| Problem::InvalidOptions)?;

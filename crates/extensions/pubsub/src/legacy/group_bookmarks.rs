@@ -26,7 +26,7 @@ use storage::{GroupBookmark, GroupRoom, StorageError};
 
 use super::{bookmarks, find, owner_actor};
 use crate::{
-    call::{Call, storage_error},
+    call::{RequestContext, storage_error},
     clients::Capabilities,
     engine::Engine,
     notification::Outcome,
@@ -41,12 +41,12 @@ pub(crate) struct GroupBookmarks {
     /// it.
     is_update_queued: AtomicBool,
     /// Serializes those updates.
-    updating: tokio::sync::Mutex<()>,
+    update_lock: tokio::sync::Mutex<()>,
     /// The server-managed bookmarks that each legacy (XEP-0048) client has read, keyed by `Session::generation`.
-    seen: Mutex<HashMap<u64, Seen>>,
+    seen: Mutex<HashMap<u64, SeenBookmarks>>,
 }
 
-struct Seen {
+struct SeenBookmarks {
     session: Weak<Session>,
     rooms: HashSet<String>,
 }
@@ -73,7 +73,7 @@ pub(crate) fn update_online(engine: &Arc<Engine>, cx: &Context) {
     let engine = engine.clone();
     let task_cx = cx.clone();
     cx.spawn(async move {
-        let _guard = engine.group_bookmarks.updating.lock().await;
+        let _guard = engine.group_bookmarks.update_lock.lock().await;
         engine.group_bookmarks.is_update_queued.store(false, Ordering::Release);
         match outdated_accounts(&task_cx).await {
             Ok(accounts) => {
@@ -126,10 +126,14 @@ async fn try_update(engine: &Arc<Engine>, cx: &Context, account: &Arc<Account>) 
 
     let owner = Owner::account(account);
     let _lock = engine.lock(&owner).await;
-    let call = engine.call(cx, &owner, owner_actor(account), None).await?;
+    let ctx = engine.request_context(cx, &owner, owner_actor(account), None).await?;
     // Re-read under the lock, since another of the account's clients may have just logged in.
-    let done = Changes::read(cx, account).await?.apply(&call).await?;
-    for notification in engine.announce(&call, &done.notifications).await.to_own_clients {
+    let outcome = Changes::read(cx, account).await?.apply(&ctx).await?;
+    for notification in engine
+        .send_notifications(&ctx, &outcome.notifications)
+        .await
+        .to_own_clients
+    {
         cx.send(notification).await;
     }
     Ok(())
@@ -137,13 +141,13 @@ async fn try_update(engine: &Arc<Engine>, cx: &Context, account: &Arc<Account>) 
 
 impl Changes {
     async fn read(cx: &Context, account: &Account) -> Result<Self, StanzaError> {
-        let (wanted, mut stale) = rooms_and_records(cx, account).await?;
+        let (group_rooms, mut stale) = rooms_and_records(cx, account).await?;
         let mut rooms = Vec::new();
-        for room in wanted {
+        for room in group_rooms {
             let jid = room_jid(cx, &room);
             // Leave the records untouched while the host has no MUC service.
             let matches_room = |record: &GroupBookmark| {
-                record.room == room.number && jid.as_ref().is_none_or(|jid| jid.as_str() == record.jid)
+                record.room == room.id && jid.as_ref().is_none_or(|jid| jid.as_str() == record.jid)
             };
             let record = stale
                 .iter()
@@ -159,37 +163,37 @@ impl Changes {
         Ok(Self { rooms, stale })
     }
 
-    async fn apply(self, call: &Call<'_>) -> Result<Outcome, StanzaError> {
-        let account = call.account()?.id;
-        let records = call.cx.storage().rooms();
-        let mut items = load_items(call).await?;
+    async fn apply(self, ctx: &RequestContext<'_>) -> Result<Outcome, StanzaError> {
+        let account = ctx.account()?.id;
+        let records = ctx.cx.storage().rooms();
+        let mut items = load_items(ctx).await?;
         let managed = self.stale.iter().filter(|record| !record.is_user_managed);
         let removed: Vec<String> = managed
             .filter_map(|record| Some(items.remove(&record.jid)?.0))
             .collect();
-        let mut done = bookmarks::apply_changes(call, &[], &removed).await?;
+        let mut outcome = bookmarks::apply_changes(ctx, &[], &removed).await?;
         let stale: Vec<_> = self.stale.iter().map(|record| record.room).collect();
 
-        let mut free = capacity(call).await?.saturating_sub(items.len());
-        let mut published = Vec::new();
-        let mut changed = Vec::new();
+        let mut free_slots = capacity(ctx).await?.saturating_sub(items.len());
+        let mut new_items = Vec::new();
+        let mut changed_records = Vec::new();
         for room in &self.rooms {
             let item = items.get(room.jid.as_str());
             let new_item = room.new_item(item);
             // Adding to a full node would evict one of the user's own bookmarks.
             if new_item.is_some() && item.is_none() {
-                let Some(rest) = free.checked_sub(1) else {
+                let Some(rest) = free_slots.checked_sub(1) else {
                     tracing::warn!(
-                        target: "pubsub", account = call.bare(),
+                        target: "pubsub", account = ctx.sender_bare_jid(),
                         "bookmark list is full; skipping group room"
                     );
                     continue;
                 };
-                free = rest;
+                free_slots = rest;
             }
-            published.extend(new_item);
-            changed.push(room.record.clone().unwrap_or_else(|| GroupBookmark {
-                room: room.room.number,
+            new_items.extend(new_item);
+            changed_records.push(room.record.clone().unwrap_or_else(|| GroupBookmark {
+                room: room.room.id,
                 jid: room.jid.to_string(),
                 title: None,
                 is_user_managed: item.is_some(),
@@ -198,16 +202,16 @@ impl Changes {
 
         // Write the records first: if we are interrupted, a bookmark with no record would be mistaken for the user's
         // own.
-        call.map_db_err(records.set_group_bookmarks(account, &changed, &stale).await)?;
-        done = done.with_notifications(bookmarks::apply_changes(call, &published, &[]).await?.notifications);
-        bookmarks::sync_to_legacy(call, &mut done).await?;
+        ctx.map_db_err(records.set_group_bookmarks(account, &changed_records, &stale).await)?;
+        outcome = outcome.with_notifications(bookmarks::apply_changes(ctx, &new_items, &[]).await?.notifications);
+        bookmarks::sync_to_legacy(ctx, &mut outcome).await?;
         // Store the titles last. A record with no title marks a bookmark that has yet to be published.
-        for record in &mut changed {
-            let room = self.rooms.iter().find(|room| room.room.number == record.room);
+        for record in &mut changed_records {
+            let room = self.rooms.iter().find(|room| room.room.id == record.room);
             record.title = room.map(|room| room.room.title.clone());
         }
-        call.map_db_err(records.set_group_bookmarks(account, &changed, &[]).await)?;
-        Ok(done)
+        ctx.map_db_err(records.set_group_bookmarks(account, &changed_records, &[]).await)?;
+        Ok(outcome)
     }
 }
 
@@ -239,8 +243,8 @@ async fn rooms_and_records(
     cx: &Context,
     account: &Account,
 ) -> Result<(Vec<GroupRoom>, Vec<GroupBookmark>), StanzaError> {
-    let read = cx.storage().rooms().group_bookmarks(account.id).await;
-    read.map_err(|error| storage_error(cx, &error))
+    let result = cx.storage().rooms().group_bookmarks(account.id).await;
+    result.map_err(|error| storage_error(cx, &error))
 }
 
 /// Returns a room's JID, or `None` if its host currently has no MUC service.
@@ -255,13 +259,13 @@ fn room_jid(cx: &Context, room: &GroupRoom) -> Option<Jid> {
 
 /// Loads the account's bookmarks and their item IDs, keyed by room JID. Legacy-only bookmarks are converted to items
 /// first.
-async fn load_items(call: &Call<'_>) -> Result<HashMap<String, (String, Bookmark)>, StanzaError> {
-    if find(call, ns::BOOKMARKS).await?.is_none()
-        && let Some(storage) = bookmarks::load(call).await?
+async fn load_items(ctx: &RequestContext<'_>) -> Result<HashMap<String, (String, Bookmark)>, StanzaError> {
+    if find(ctx, ns::BOOKMARKS).await?.is_none()
+        && let Some(storage) = bookmarks::load(ctx).await?
     {
-        bookmarks::sync_to_pep(call, &storage).await?;
+        bookmarks::sync_to_pep(ctx, &storage).await?;
     }
-    let items = bookmarks::load_native(call)
+    let items = bookmarks::load_native(ctx)
         .await?
         .into_iter()
         .flat_map(|(_, items)| items);
@@ -269,23 +273,23 @@ async fn load_items(call: &Call<'_>) -> Result<HashMap<String, (String, Bookmark
 }
 
 /// Returns the maximum number of bookmarks the account can have.
-async fn capacity(call: &Call<'_>) -> Result<usize, StanzaError> {
-    let server_max = call.settings.max_items;
-    let node = find(call, ns::BOOKMARKS).await?;
+async fn capacity(ctx: &RequestContext<'_>) -> Result<usize, StanzaError> {
+    let server_max = ctx.settings.max_items;
+    let node = find(ctx, ns::BOOKMARKS).await?;
     Ok(node.map_or(server_max, |node| node.config.max_items.capped_at(server_max)) as usize)
 }
 
 /// Marks bookmarks that the user deleted as user-managed. If the user recreates one, it is kept when the group
 /// membership ends.
-pub(super) async fn release(call: &Call<'_>, deleted: &[&Jid]) -> Result<(), StanzaError> {
+pub(super) async fn mark_user_managed(ctx: &RequestContext<'_>, deleted: &[&Jid]) -> Result<(), StanzaError> {
     if deleted.is_empty() {
         return Ok(());
     }
-    let account = call.account()?;
-    for record in managed_records(call.cx, account).await? {
+    let account = ctx.account()?;
+    for record in managed_records(ctx.cx, account).await? {
         if deleted.iter().any(|jid| jid.as_str() == record.jid) {
-            let rooms = call.cx.storage().rooms();
-            call.map_db_err(rooms.release_group_bookmark(account.id, record.room).await)?;
+            let rooms = ctx.cx.storage().rooms();
+            ctx.map_db_err(rooms.mark_bookmark_user_managed(account.id, record.room).await)?;
         }
     }
     Ok(())
@@ -318,7 +322,7 @@ impl GroupBookmarks {
         let session = Arc::downgrade(session);
         match rooms.is_empty() {
             true => seen.remove(&generation),
-            false => seen.insert(generation, Seen { session, rooms }),
+            false => seen.insert(generation, SeenBookmarks { session, rooms }),
         };
     }
 
@@ -333,7 +337,7 @@ impl GroupBookmarks {
 /// and drops those removed since it read the list.
 pub(crate) async fn reconcile(
     engine: &Engine,
-    call: &Call<'_>,
+    ctx: &RequestContext<'_>,
     session: &Arc<Session>,
     list: &Element,
 ) -> Result<Element, StanzaError> {
@@ -341,31 +345,31 @@ pub(crate) async fn reconcile(
     if gets_notifications(engine, session) {
         return Ok(list.clone());
     }
-    let managed = managed_records(call.cx, &session.account).await?;
+    let managed = managed_records(ctx.cx, &session.account).await?;
     let managed: HashSet<String> = managed.into_iter().map(|record| record.jid).collect();
     let seen = state.seen_by(session);
     if managed.is_empty() && seen.is_empty() {
         return Ok(list.clone());
     }
 
-    let stored = bookmarks::load(call).await?;
+    let stored = bookmarks::load(ctx).await?;
     let jids = |list: &Element| from_storage(list).into_iter().map(|room| room.jid.to_string());
     let written: HashSet<String> = jids(list).collect();
     let current: HashSet<String> = stored.iter().flat_map(jids).collect();
     let is_gone = |jid: &String| seen.contains(jid) && !current.contains(jid);
     let is_unseen = |jid: &String| managed.contains(jid) && !seen.contains(jid) && !written.contains(jid);
 
-    let kept = list
+    let retained_entries = list
         .elements()
-        .filter(|part| !room_of(part).is_some_and(|jid| is_gone(&jid)));
-    let added = stored.iter().flat_map(Element::elements);
-    let added = added.filter(|part| room_of(part).is_some_and(|jid| is_unseen(&jid)));
-    let parts: Vec<&Element> = kept.chain(added).collect();
+        .filter(|part| !conference_jid(part).is_some_and(|jid| is_gone(&jid)));
+    let added_entries = stored.iter().flat_map(Element::elements);
+    let added_entries = added_entries.filter(|part| conference_jid(part).is_some_and(|jid| is_unseen(&jid)));
+    let parts: Vec<&Element> = retained_entries.chain(added_entries).collect();
     // From now on, the client has seen exactly those group bookmarks that were in the list it wrote.
     state.set_seen(session, &(&seen | &managed) & &written);
     Ok(match parts.iter().copied().eq(list.elements()) {
         true => list.clone(),
-        false => Element::new("storage", ns::OLD_BOOKMARKS).children_from(parts.into_iter().cloned()),
+        false => Element::new("storage", ns::LEGACY_BOOKMARKS).children_from(parts.into_iter().cloned()),
     })
 }
 
@@ -373,14 +377,14 @@ pub(crate) async fn reconcile(
 fn gets_notifications(engine: &Engine, session: &Session) -> bool {
     let capabilities = session.presence().as_deref().and_then(Capabilities::from_presence);
     let interests = capabilities.and_then(|capabilities| engine.clients.interests(&session.jid, &capabilities));
-    interests.is_some_and(|interests| interests.contains(ns::OLD_BOOKMARKS))
+    interests.is_some_and(|interests| interests.contains(ns::LEGACY_BOOKMARKS))
 }
 
 /// Returns the room JID in a legacy bookmark element, or `None` if it is not a `<conference/>`.
-fn room_of(part: &Element) -> Option<String> {
-    if !part.is("conference", ns::OLD_BOOKMARKS) {
+fn conference_jid(element: &Element) -> Option<String> {
+    if !element.is("conference", ns::LEGACY_BOOKMARKS) {
         return None;
     }
-    let jid = part.get("jid")?;
+    let jid = element.get("jid")?;
     Some(jid.parse::<Jid>().ok()?.bare_str().to_owned())
 }

@@ -29,11 +29,11 @@ use protocol::{
 use router::{Account, Context};
 use storage::{ItemStart, SessionData};
 
-pub(crate) use avatar::{AvatarResync, Avatars, on_notification};
+pub(crate) use avatar::{AvatarHashCache, AvatarResync, on_notification};
 pub(crate) use bookmarks::last_item as last_bookmarks;
 
 use crate::{
-    call::{Actor, Call},
+    call::{Actor, RequestContext},
     engine::Engine,
     node::Node,
     notification::Outcome,
@@ -45,66 +45,67 @@ use crate::{
 /// Handles a PEP request and updates the legacy copies.
 pub(crate) async fn handle(
     engine: &Engine,
-    call: &Call<'_>,
+    ctx: &RequestContext<'_>,
     request: NodeRequest,
     is_set: bool,
 ) -> Result<Outcome, StanzaError> {
     let name = request.node().unwrap_or_default().to_owned();
-    if name == ns::OLD_BOOKMARKS && call.actor.is_owner {
-        return bookmarks::handle_legacy(call, request).await;
+    if name == ns::LEGACY_BOOKMARKS && ctx.actor.is_owner {
+        return bookmarks::handle_legacy(ctx, request).await;
     }
     // Clear the legacy vCard before deleting the node. The node's access model also protects the copy, which would
     // otherwise be left exposed.
     if name == ns::VCARD4_NODE && matches!(request, NodeRequest::Delete { .. }) {
-        call.read(&name, Action::Manage).await?;
-        vcard::replace(call, None).await?;
+        ctx.read_node(&name, Action::Manage).await?;
+        vcard::replace(ctx, None).await?;
     }
     // Subscription requests, which even strangers can send, never affect a copy.
     let is_set = is_set && !matches!(request, NodeRequest::Subscribe { .. } | NodeRequest::Unsubscribe { .. });
-    let lists_rooms = name == ns::BOOKMARKS && matches!(request, NodeRequest::Items { page: None, .. });
-    let mut done = match requests::handle(call, request).await {
+    let lists_bookmarks = name == ns::BOOKMARKS && matches!(request, NodeRequest::Items { page: None, .. });
+    let mut outcome = match requests::handle(ctx, request).await {
         Err(StanzaError {
             condition: Condition::ItemNotFound,
             ..
-        }) if lists_rooms && call.actor.is_owner => return Ok(bookmarks::empty_list(&name)),
-        handled => handled?,
+        }) if lists_bookmarks && ctx.actor.is_owner => return Ok(bookmarks::empty_list(&name)),
+        result => result?,
     };
 
-    let synced = match name.as_str() {
-        ns::BOOKMARKS if is_set => bookmarks::sync_to_legacy(call, &mut done).await,
-        ns::AVATAR_METADATA if is_set => avatar::sync_to_legacy(engine, call, &mut done).await,
-        ns::VCARD4_NODE if is_set => vcard::sync_to_legacy(call).await,
+    let sync_result = match name.as_str() {
+        ns::BOOKMARKS if is_set => bookmarks::sync_to_legacy(ctx, &mut outcome).await,
+        ns::AVATAR_METADATA if is_set => avatar::sync_to_legacy(engine, ctx, &mut outcome).await,
+        ns::VCARD4_NODE if is_set => vcard::sync_to_legacy(ctx).await,
         _ => Ok(()),
     };
     // The node has already changed, so its notifications must still go out. The next write will repair the copy.
-    if let Err(error) = synced {
+    if let Err(error) = sync_result {
         let condition = error.condition.as_str();
         tracing::debug!(target: "pubsub", node = name, condition, "failed to update legacy copy");
     }
-    Ok(done)
+    Ok(outcome)
 }
 
-/// Updates the PEP nodes to match a vCard that is about to be stored. If `is_complete` is set, a missing photo removes the
+/// Updates the PEP nodes to match a vCard that is about to be stored. If `may_remove_avatar` is set, a missing photo removes the
 /// avatar.
 pub(crate) async fn set_vcard(
     engine: &Engine,
-    call: &Call<'_>,
+    ctx: &RequestContext<'_>,
     card: &Element,
-    is_complete: bool,
+    may_remove_avatar: bool,
 ) -> Result<Outcome, StanzaError> {
-    let mut done = avatar::sync_to_pep(engine, call, card, is_complete).await?;
-    done.notifications
-        .extend(vcard::sync_to_pep(call, card).await?.notifications);
-    Ok(done)
+    let mut outcome = avatar::sync_to_pep(engine, ctx, card, may_remove_avatar).await?;
+    outcome
+        .notifications
+        .extend(vcard::sync_to_pep(ctx, card).await?.notifications);
+    Ok(outcome)
 }
 
 /// Strips a vCard down to the parts whose PEP nodes the sender may read. Returns `None` if nothing is visible.
-pub(crate) async fn visible_vcard(call: &Call<'_>, card: Element) -> Result<Option<Element>, StanzaError> {
+pub(crate) async fn visible_vcard(ctx: &RequestContext<'_>, card: Element) -> Result<Option<Element>, StanzaError> {
     let photo = match card.find("PHOTO", ns::VCARD) {
-        Some(photo) if avatar::may_read(call).await? => Some(photo.clone()),
+        Some(photo) if avatar::may_read(ctx).await? => Some(photo.clone()),
         _ => None,
     };
-    Ok(match (may_read_profile(call).await?, photo) {
+    Ok(match (may_read_profile(ctx).await?, photo) {
         (true, Some(_)) => Some(card),
         (true, None) => Some(with_photo(card, None)),
         (false, photo) => photo.map(|photo| Element::new("vCard", ns::VCARD).child(photo)),
@@ -112,16 +113,16 @@ pub(crate) async fn visible_vcard(call: &Call<'_>, card: Element) -> Result<Opti
 }
 
 /// Returns whether the sender may see the vCard fields other than the photo.
-pub(crate) async fn may_read_profile(call: &Call<'_>) -> Result<bool, StanzaError> {
-    let Some(node) = find(call, ns::VCARD4_NODE).await? else {
+pub(crate) async fn may_read_profile(ctx: &RequestContext<'_>) -> Result<bool, StanzaError> {
+    let Some(node) = find(ctx, ns::VCARD4_NODE).await? else {
         return Ok(true);
     };
     // If the server restricts vCards to contacts, the caller has already checked that the sender is one. In that case
     // the node has the `presence` access model by default rather than by the user's choice. Do not enforce it, because
     // it would exclude contacts who have no presence subscription.
-    let is_for_contacts = !call.settings.has_public_cards && node.config.access == AccessModel::Presence;
+    let is_for_contacts = !ctx.settings.has_public_vcards && node.config.access == AccessModel::Presence;
     let is_contact = is_for_contacts && node.affiliation == Affiliation::None;
-    Ok(!has_expired(&node) && (is_contact || call.check(Action::Read, &node).is_ok()))
+    Ok(!has_expired(&node) && (is_contact || ctx.check(Action::Read, &node).is_ok()))
 }
 
 /// Returns whether a node's item has expired, in which case its legacy copy must be hidden as well.
@@ -130,15 +131,15 @@ fn has_expired(node: &Node) -> bool {
 }
 
 /// Looks up a node without checking access.
-async fn find(call: &Call<'_>, name: &str) -> Result<Option<Node>, StanzaError> {
-    let pubsub = call.cx.storage().pubsub();
-    let found = call.map_db_err(pubsub.node(&call.owner.stored.jid, name, call.bare()).await)?;
-    Ok(found.map(|(stored, relation)| Node::from_stored(call.bare(), stored, &relation)))
+async fn find(ctx: &RequestContext<'_>, name: &str) -> Result<Option<Node>, StanzaError> {
+    let pubsub = ctx.cx.storage().pubsub();
+    let found = ctx.map_db_err(pubsub.node(&ctx.owner.stored.jid, name, ctx.sender_bare_jid()).await)?;
+    Ok(found.map(|(stored, relation)| Node::from_stored(ctx.sender_bare_jid(), stored, &relation)))
 }
 
 /// Updates the PEP node to match bookmarks that are about to be stored as private XML.
-pub(crate) async fn set_bookmarks(call: &Call<'_>, storage: &Element) -> Result<Outcome, StanzaError> {
-    bookmarks::sync_to_pep(call, storage).await
+pub(crate) async fn set_bookmarks(ctx: &RequestContext<'_>, storage: &Element) -> Result<Outcome, StanzaError> {
+    bookmarks::sync_to_pep(ctx, storage).await
 }
 
 /// Prepares an account at login: caches its avatar hash and creates PEP nodes for data that exists only in legacy form,
@@ -162,21 +163,21 @@ pub(crate) async fn prepare(
         let lacks_avatar = data.avatar_config.is_none() && Avatar::from_vcard(&card).is_some();
         lacks_avatar || !data.has_vcard_node && !vcard4::to_vcard4(&card, None).nodes.is_empty()
     });
-    if !must_convert_card && !data.has_only_old_bookmarks {
+    if !must_convert_card && !data.has_only_legacy_bookmarks {
         return Ok(());
     }
 
     let owner = Owner::account(account);
-    let call = engine.call(cx, &owner, owner_actor(account), None).await?;
+    let ctx = engine.request_context(cx, &owner, owner_actor(account), None).await?;
     // Re-read the legacy data under the lock, since another of the account's clients may have just changed it.
     let _lock = engine.lock(&owner).await;
-    if data.has_only_old_bookmarks
-        && let Some(storage) = bookmarks::load(&call).await?
+    if data.has_only_legacy_bookmarks
+        && let Some(storage) = bookmarks::load(&ctx).await?
     {
-        bookmarks::sync_to_pep(&call, &storage).await?;
+        bookmarks::sync_to_pep(&ctx, &storage).await?;
     }
-    if must_convert_card && let Some(card) = vcard::load(&call).await? {
-        set_vcard(engine, &call, &card, false).await?;
+    if must_convert_card && let Some(card) = vcard::load(&ctx).await? {
+        set_vcard(engine, &ctx, &card, false).await?;
     }
     Ok(())
 }
@@ -192,20 +193,20 @@ pub(crate) fn owner_actor(account: &Account) -> Actor {
 }
 
 /// Returns the payload of a node's last item, if any.
-async fn last_payload(call: &Call<'_>, name: &str) -> Result<Option<Element>, StanzaError> {
-    let pubsub = call.cx.storage().pubsub();
-    let Some((node, _)) = call.map_db_err(pubsub.node(&call.owner.stored.jid, name, call.bare()).await)? else {
+async fn last_payload(ctx: &RequestContext<'_>, name: &str) -> Result<Option<Element>, StanzaError> {
+    let pubsub = ctx.cx.storage().pubsub();
+    let Some((node, _)) = ctx.map_db_err(pubsub.node(&ctx.owner.stored.jid, name, ctx.sender_bare_jid()).await)? else {
         return Ok(None);
     };
-    let items = call.map_db_err(pubsub.items(&node, ItemStart::Before(i64::MAX), 1).await)?;
+    let items = ctx.map_db_err(pubsub.items(&node, ItemStart::Before(i64::MAX), 1).await)?;
     Ok(items.first().and_then(|item| tree::parse(&item.payload, "").ok()))
 }
 
 /// Publishes an item on the account's behalf. A newly created node gets open access if vCards are public.
-async fn publish(call: &Call<'_>, name: &str, id: &str, payload: Element) -> Result<Outcome, StanzaError> {
-    let pubsub = call.cx.storage().pubsub();
-    let existing = call.map_db_err(pubsub.node(&call.owner.stored.jid, name, call.bare()).await)?;
-    let is_open = existing.is_none() && call.settings.has_public_cards;
+async fn publish(ctx: &RequestContext<'_>, name: &str, id: &str, payload: Element) -> Result<Outcome, StanzaError> {
+    let pubsub = ctx.cx.storage().pubsub();
+    let existing = ctx.map_db_err(pubsub.node(&ctx.owner.stored.jid, name, ctx.sender_bare_jid()).await)?;
+    let is_open = existing.is_none() && ctx.settings.has_public_vcards;
     let item = NewItem {
         id: Some(id.to_owned()),
         payload: Some(payload),
@@ -218,5 +219,5 @@ async fn publish(call: &Call<'_>, name: &str, id: &str, payload: Element) -> Res
             Form::new(FormKind::Submit).field(access.value(AccessModel::Open.as_str()))
         }),
     };
-    requests::handle(call, request).await
+    requests::handle(ctx, request).await
 }

@@ -9,33 +9,33 @@ use protocol::{
         pubsub::{Event, Limit, NodeConfig, NodeFull, NodeKind},
     },
 };
-use storage::PubsubChange;
+use storage::PubsubTransaction;
 
-use super::{CHANGES_MAX, collections, create};
+use super::{MAX_CHANGES, collections, create};
 use crate::{
-    call::Call,
+    call::RequestContext,
     node::{Node, base_config},
     notification::{Audience, Notification, Outcome},
     rights::Action,
 };
 
 /// Returns a node's configuration form (§8.2.1).
-pub(super) async fn get(call: &Call<'_>, name: &str) -> Result<Outcome, StanzaError> {
-    let node = call.read(name, Action::Manage).await?;
+pub(super) async fn get(ctx: &RequestContext<'_>, name: &str) -> Result<Outcome, StanzaError> {
+    let node = ctx.read_node(name, Action::Manage).await?;
     let mut form = node.config.to_form(FormKind::Form);
-    form.fields.extend(collections::children_field(call, &node).await?);
+    form.fields.extend(collections::children_field(ctx, &node).await?);
     let configure = Element::new("configure", ns::PUBSUB_OWNER).attr("node", name);
     Ok(owner_response(configure.child(form.to_element())).into())
 }
 
 /// Returns the default configuration for new nodes (§8.3).
-pub(super) fn default(call: &Call<'_>, kind: NodeKind) -> Result<Outcome, StanzaError> {
-    if call.is_stranger() {
+pub(super) fn default(ctx: &RequestContext<'_>, kind: NodeKind) -> Result<Outcome, StanzaError> {
+    if ctx.is_stranger() {
         return Err(Condition::ItemNotFound.into());
     }
     let config = NodeConfig {
         kind,
-        ..base_config(&call.owner.stored.jid)
+        ..base_config(&ctx.owner.stored.jid)
     };
     let form = config.to_form(FormKind::Form).to_element();
     Ok(owner_response(Element::new("default", ns::PUBSUB_OWNER).child(form)).into())
@@ -46,53 +46,53 @@ fn owner_response(content: Element) -> Element {
 }
 
 /// Applies a submitted configuration form (§8.2.4). Does nothing if `form` is `None`.
-pub(super) async fn set(call: &Call<'_>, name: &str, form: Option<&Form>) -> Result<Outcome, StanzaError> {
-    let node = call.read(name, Action::Manage).await?;
+pub(super) async fn set(ctx: &RequestContext<'_>, name: &str, form: Option<&Form>) -> Result<Outcome, StanzaError> {
+    let node = ctx.read_node(name, Action::Manage).await?;
     let Some(form) = form else {
         return Ok(Outcome::default());
     };
     let children = match node.config.kind {
         NodeKind::Collection => {
-            let pubsub = call.cx.storage().pubsub();
-            call.map_db_err(pubsub.children(&node.stored, u32::MAX).await)?
+            let pubsub = ctx.cx.storage().pubsub();
+            ctx.map_db_err(pubsub.children(&node.stored, u32::MAX).await)?
         }
         NodeKind::Leaf => Vec::new(),
     };
 
-    let mut change = call.begin().await?;
-    let mut node = call.node(&mut change, name, Action::Manage).await?;
+    let mut tx = ctx.begin().await?;
+    let mut node = ctx.node_for_update(&mut tx, name, Action::Manage).await?;
     let before = node.config.clone();
-    create::apply(&mut node.config, form)?;
-    create::check_config(call, name, &node.config)?;
+    create::apply_form(&mut node.config, form)?;
+    create::check_config(ctx, name, &node.config)?;
     if node.config.kind != before.kind {
         return Err(collections::invalid_change("the node type cannot be changed"));
     }
 
     let mut notifications = Vec::new();
-    let old = collections::lookup(call, &mut change, &before.collection).await?;
-    let new = match node.config.collection == before.collection {
-        true => old,
+    let old_parent = collections::lookup(ctx, &mut tx, &before.collection).await?;
+    let new_parent = match node.config.collection == before.collection {
+        true => old_parent,
         false => {
-            notifications.extend(collections::dissociated(call, &mut change, old, name).await?);
-            let new = collections::find_for_new_child(call, &mut change, &node.config.collection).await?;
-            if let Some(new) = &new {
-                collections::check_is_tree(call, &mut change, &node, new).await?;
+            notifications.extend(collections::dissociation_notification(ctx, &mut tx, old_parent, name).await?);
+            let new_parent = collections::find_for_new_child(ctx, &mut tx, &node.config.collection).await?;
+            if let Some(new_parent) = &new_parent {
+                collections::check_is_tree(ctx, &mut tx, &node, new_parent).await?;
             }
-            notifications.extend(collections::associated(call, &mut change, new.clone(), name).await?);
-            new
+            notifications.extend(collections::association_notification(ctx, &mut tx, new_parent.clone(), name).await?);
+            new_parent
         }
     };
 
-    let stored = node.config.to_stored(&base_config(&call.owner.stored.jid));
-    let parent = new.as_ref().map(|collection| &collection.stored);
-    call.map_db_err(change.configure(&node.stored, &stored, parent).await)?;
-    notifications.extend(collections::set_children(call, &mut change, &node, &children, form).await?);
+    let stored = node.config.to_stored(&base_config(&ctx.owner.stored.jid));
+    let parent = new_parent.as_ref().map(|collection| &collection.stored);
+    ctx.map_db_err(tx.configure(&node.stored, &stored, parent).await)?;
+    notifications.extend(collections::set_children(ctx, &mut tx, &node, &children, form).await?);
     if node.config.item_expire != before.item_expire {
-        call.map_db_err(change.set_lifetime(&node.stored, lifetime(&node.config)).await)?;
+        ctx.map_db_err(tx.set_lifetime(&node.stored, lifetime(&node.config)).await)?;
     }
-    notifications.extend(trim_items(call, &mut change, &node).await?);
+    notifications.extend(trim_items(ctx, &mut tx, &node).await?);
     if node.config.notifies_config {
-        let audience = call.map_db_err(Audience::read(&mut change, &node).await)?;
+        let audience = ctx.map_db_err(Audience::read(&mut tx, &node).await)?;
         let form = node
             .config
             .delivers_payloads
@@ -103,21 +103,25 @@ pub(super) async fn set(call: &Call<'_>, name: &str, form: Option<&Form>) -> Res
             audience,
         });
     }
-    call.commit(change).await?;
+    ctx.commit(tx).await?;
     Ok(Outcome::default().with_notifications(notifications))
 }
 
 /// Removes the oldest items if the node's item limit was lowered, and returns the retraction notifications. If more
-/// than `CHANGES_MAX` items are removed, only the newest of them are announced.
-async fn trim_items(call: &Call<'_>, change: &mut PubsubChange, node: &Node) -> Result<Vec<Notification>, StanzaError> {
-    let capacity = item_capacity(&node.config, call.settings.max_items);
-    let removed = call.map_db_err(change.trim(&node.stored, capacity).await)?;
+/// than `MAX_CHANGES` items are removed, only the newest of them are announced.
+async fn trim_items(
+    ctx: &RequestContext<'_>,
+    tx: &mut PubsubTransaction,
+    node: &Node,
+) -> Result<Vec<Notification>, StanzaError> {
+    let capacity = item_capacity(&node.config, ctx.settings.max_items);
+    let removed = ctx.map_db_err(tx.trim(&node.stored, capacity).await)?;
     let is_silent = !node.config.notifies_retract || node.config.node_full == NodeFull::DiscardOldest;
     if removed.is_empty() || is_silent {
         return Ok(Vec::new());
     }
-    let audience = call.map_db_err(Audience::read(change, node).await)?;
-    let notifications = removed.into_iter().take(CHANGES_MAX).map(|id| Notification {
+    let audience = ctx.map_db_err(Audience::read(tx, node).await)?;
+    let notifications = removed.into_iter().take(MAX_CHANGES).map(|id| Notification {
         node: node.clone(),
         event: Event::Retracted(id),
         audience: audience.clone(),

@@ -7,20 +7,24 @@ use protocol::{
 
 use super::collections;
 use crate::{
-    call::Call,
+    call::RequestContext,
     notification::{Audience, Notification, Outcome},
     rights::Action,
 };
 
 /// Deletes a node (§8.4). `successor` is the URI of the node that replaces it.
-pub(super) async fn delete(call: &Call<'_>, name: &str, successor: Option<String>) -> Result<Outcome, StanzaError> {
-    let mut change = call.begin().await?;
-    let node = call.node(&mut change, name, Action::Manage).await?;
-    let audience = call.map_db_err(Audience::read(&mut change, &node).await)?;
-    let collection = collections::lookup(call, &mut change, &node.config.collection).await?;
-    let dissociated = collections::dissociated(call, &mut change, collection, name).await?;
-    call.map_db_err(change.delete(&node.stored).await)?;
-    call.commit(change).await?;
+pub(super) async fn delete(
+    ctx: &RequestContext<'_>,
+    name: &str,
+    successor: Option<String>,
+) -> Result<Outcome, StanzaError> {
+    let mut tx = ctx.begin().await?;
+    let node = ctx.node_for_update(&mut tx, name, Action::Manage).await?;
+    let audience = ctx.map_db_err(Audience::read(&mut tx, &node).await)?;
+    let collection = collections::lookup(ctx, &mut tx, &node.config.collection).await?;
+    let dissociated = collections::dissociation_notification(ctx, &mut tx, collection, name).await?;
+    ctx.map_db_err(tx.delete(&node.stored).await)?;
+    ctx.commit(tx).await?;
     let deleted = node.config.notifies_delete.then_some(Notification {
         node,
         event: Event::Deleted(successor),
@@ -32,15 +36,15 @@ pub(super) async fn delete(call: &Call<'_>, name: &str, successor: Option<String
 }
 
 /// Removes all items from a node (§8.5).
-pub(super) async fn purge(call: &Call<'_>, name: &str) -> Result<Outcome, StanzaError> {
-    let mut change = call.begin().await?;
-    let node = call.node(&mut change, name, Action::Manage).await?;
+pub(super) async fn purge(ctx: &RequestContext<'_>, name: &str) -> Result<Outcome, StanzaError> {
+    let mut tx = ctx.begin().await?;
+    let node = ctx.node_for_update(&mut tx, name, Action::Manage).await?;
     if node.config.kind == NodeKind::Collection || !node.config.persists_items {
         return Err(unsupported("persistent-items"));
     }
-    let audience = call.map_db_err(Audience::read(&mut change, &node).await)?;
-    call.map_db_err(change.purge(&node.stored).await)?;
-    call.commit(change).await?;
+    let audience = ctx.map_db_err(Audience::read(&mut tx, &node).await)?;
+    ctx.map_db_err(tx.purge(&node.stored).await)?;
+    ctx.commit(tx).await?;
     let purged = node.config.notifies_retract.then_some(Notification {
         node,
         event: Event::Purged,

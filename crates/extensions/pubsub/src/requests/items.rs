@@ -11,35 +11,35 @@ use protocol::{
 use storage::{ItemStart, PubsubItem};
 
 use crate::{
-    call::{Call, RESPONSE_BYTES_MAX},
+    call::{MAX_RESPONSE_BYTES, RequestContext},
     node::Node,
     notification::Outcome,
     rights::Action,
 };
 
 /// Maximum number of items per response.
-const ITEMS_MAX: u32 = 1_000;
+const MAX_ITEMS: u32 = 1_000;
 /// Size of the markup that wraps each item.
 const TAGS_BYTES: usize = 40;
 /// Parsing a payload into an element tree takes more memory than its XML. The trees for one response may use this many
-/// times [`Call::response_bytes_max`].
+/// times [`RequestContext::max_response_bytes`].
 const TREE_FACTOR: usize = 6;
 /// Number of items fetched per query when a node is too large to load in full.
 const ITEM_BATCH_SIZE: u32 = 16;
 /// Number of IDs looked up per query.
 const ID_BATCH_SIZE: usize = 8;
 /// Maximum number of IDs per request.
-const IDS_MAX: usize = 1_000;
+const MAX_IDS: usize = 1_000;
 
 /// Returns the requested items, oldest first. Without IDs or a page request, returns the most recent items.
 pub(super) async fn run(
-    call: &Call<'_>,
+    ctx: &RequestContext<'_>,
     name: &str,
     ids: &[String],
     max_items: Option<u32>,
     page: Option<PageRequest>,
 ) -> Result<Outcome, StanzaError> {
-    let mut node = call.read(name, Action::Read).await?;
+    let mut node = ctx.read_node(name, Action::Read).await?;
     if node.config.kind == NodeKind::Collection {
         return Err(unsupported("retrieve-items"));
     }
@@ -49,16 +49,16 @@ pub(super) async fn run(
         max: max_items,
         start: PageStart::Last,
     });
-    let mut items = find(call, &node, ids, &page).await?;
+    let mut items = find(ctx, &node, ids, &page).await?;
     if items.is_empty() && node.stored.items > 0 {
         // Storage returns no items if the node has changed since the access check, so check again and retry.
-        node = call.read(name, Action::Read).await?;
-        items = find(call, &node, ids, &page).await?;
+        node = ctx.read_node(name, Action::Read).await?;
+        items = find(ctx, &node, ids, &page).await?;
     }
 
     // §6.5.4: the response must indicate when the list is truncated.
-    let wanted = node.stored.items.min(max_items.map_or(u64::MAX, u64::from));
-    let is_truncated = ids.is_empty() && (items.len() as u64) < wanted;
+    let expected_count = node.stored.items.min(max_items.map_or(u64::MAX, u64::from));
+    let is_truncated = ids.is_empty() && (items.len() as u64) < expected_count;
     let info = (is_paged || is_truncated).then(|| page_info(&node, &page, &items));
     let elements = items
         .into_iter()
@@ -80,42 +80,42 @@ pub(crate) fn to_published_item(config: &NodeConfig, item: PubsubItem) -> Publis
 }
 
 async fn find(
-    call: &Call<'_>,
+    ctx: &RequestContext<'_>,
     node: &Node,
     ids: &[String],
     page: &PageRequest,
 ) -> Result<Vec<PubsubItem>, StanzaError> {
     if !ids.is_empty() {
-        return by_ids(call, node, ids).await;
+        return by_ids(ctx, node, ids).await;
     }
-    let limit = page.max.unwrap_or(ITEMS_MAX).min(ITEMS_MAX);
+    let limit = page.max.unwrap_or(MAX_ITEMS).min(MAX_ITEMS);
     let start = match &page.start {
         PageStart::First => ItemStart::After(0),
         PageStart::Last => ItemStart::Before(i64::MAX),
-        PageStart::After(id) => ItemStart::After(position(call, node, id).await?),
-        PageStart::Before(id) => ItemStart::Before(position(call, node, id).await?),
+        PageStart::After(id) => ItemStart::After(position(ctx, node, id).await?),
+        PageStart::Before(id) => ItemStart::Before(position(ctx, node, id).await?),
         PageStart::Index(index) => ItemStart::Skip(*index),
     };
-    by_position(call, node, start, limit).await
+    by_position(ctx, node, start, limit).await
 }
 
 /// Returns the position of the item `id` in publication order.
-async fn position(call: &Call<'_>, node: &Node, id: &str) -> Result<i64, StanzaError> {
-    let found = call.map_db_err(call.cx.storage().pubsub().position(&node.stored, id).await)?;
+async fn position(ctx: &RequestContext<'_>, node: &Node, id: &str) -> Result<i64, StanzaError> {
+    let found = ctx.map_db_err(ctx.cx.storage().pubsub().position(&node.stored, id).await)?;
     found.ok_or_else(|| Condition::ItemNotFound.into())
 }
 
-async fn by_ids(call: &Call<'_>, node: &Node, ids: &[String]) -> Result<Vec<PubsubItem>, StanzaError> {
-    if ids.len() > IDS_MAX {
-        let text = format!("a request can list at most {IDS_MAX} items");
+async fn by_ids(ctx: &RequestContext<'_>, node: &Node, ids: &[String]) -> Result<Vec<PubsubItem>, StanzaError> {
+    if ids.len() > MAX_IDS {
+        let text = format!("a request can list at most {MAX_IDS} items");
         return Err(StanzaError::with_text(Condition::PolicyViolation, text));
     }
-    let pubsub = call.cx.storage().pubsub();
+    let pubsub = ctx.cx.storage().pubsub();
     let mut items = Vec::new();
     for ids in ids.chunks(ID_BATCH_SIZE) {
-        items.extend(call.map_db_err(pubsub.items_by_id(&node.stored, ids).await)?);
+        items.extend(ctx.map_db_err(pubsub.items_by_id(&node.stored, ids).await)?);
         // An explicit list cannot be truncated, so allow twice the usual size.
-        if items.len() > 1 && size(&items) > call.response_bytes_max() * 2 {
+        if items.len() > 1 && size(&items) > ctx.max_response_bytes() * 2 {
             let text = "these items are too large for one response; request fewer at a time";
             return Err(StanzaError::with_text(Condition::ResourceConstraint, text));
         }
@@ -127,12 +127,12 @@ async fn by_ids(call: &Call<'_>, node: &Node, ids: &[String]) -> Result<Vec<Pubs
 
 /// Reads items from `start` until it reaches `limit` or the response size limit.
 async fn by_position(
-    call: &Call<'_>,
+    ctx: &RequestContext<'_>,
     node: &Node,
     mut start: ItemStart,
     limit: u32,
 ) -> Result<Vec<PubsubItem>, StanzaError> {
-    let is_small = node.stored.bytes <= RESPONSE_BYTES_MAX as u64;
+    let is_small = node.stored.bytes <= MAX_RESPONSE_BYTES as u64;
     let mut items: Vec<PubsubItem> = Vec::new();
     loop {
         let remaining = limit.saturating_sub(u32::try_from(items.len()).unwrap_or(u32::MAX));
@@ -141,7 +141,7 @@ async fn by_position(
         } else {
             remaining.min(ITEM_BATCH_SIZE)
         };
-        let found = call.map_db_err(call.cx.storage().pubsub().items(&node.stored, start, batch_size).await)?;
+        let found = ctx.map_db_err(ctx.cx.storage().pubsub().items(&node.stored, start, batch_size).await)?;
         let is_last = found.len() < batch_size as usize || batch_size == remaining;
         match start {
             ItemStart::Before(_) => drop(items.splice(..0, found)),
@@ -150,10 +150,10 @@ async fn by_position(
         let (Some(first), Some(last)) = (items.first(), items.last()) else {
             return Ok(items);
         };
-        let is_too_large = size(&items) > call.response_bytes_max();
+        let is_too_large = size(&items) > ctx.max_response_bytes();
         if is_last || is_too_large {
             return Ok(if is_too_large {
-                truncate_page(items, start, call.response_bytes_max())
+                truncate_page(items, start, ctx.max_response_bytes())
             } else {
                 items
             });
@@ -192,7 +192,10 @@ fn size(items: &[PubsubItem]) -> usize {
 /// Returns an item's cost against the response size limit. Tag-heavy payloads cost more, because they are parsed into a
 /// tree.
 fn size_of_item(item: &PubsubItem) -> usize {
-    let payload = item.payload.len().max(tree::overhead(&item.payload) / TREE_FACTOR);
+    let payload = item
+        .payload
+        .len()
+        .max(tree::memory_overhead(&item.payload) / TREE_FACTOR);
     payload + item.id.len() + item.publisher.len() + TAGS_BYTES
 }
 

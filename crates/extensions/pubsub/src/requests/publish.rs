@@ -7,7 +7,7 @@ use protocol::{
         pubsub::{Event, ItemReply, LastItem, NewItem, NodeFull, NodeKind, Problem, PublishedItem},
     },
 };
-use storage::{NewPubsubItem, PubsubChange};
+use storage::{NewPubsubItem, PubsubTransaction};
 
 use super::{
     check_changes,
@@ -15,7 +15,7 @@ use super::{
     create,
 };
 use crate::{
-    call::Call,
+    call::RequestContext,
     node::Node,
     notification::{Audience, Notification, Outcome},
     random_id,
@@ -36,33 +36,33 @@ struct Item {
 
 /// Publishes items atomically. `options` are preconditions on the node's configuration (§7.1.5).
 pub(super) async fn run(
-    call: &Call<'_>,
+    ctx: &RequestContext<'_>,
     name: &str,
     items: Vec<NewItem>,
     options: Option<&Form>,
 ) -> Result<Outcome, StanzaError> {
-    let items = items.into_iter().map(|item| check_item(call, item));
+    let items = items.into_iter().map(|item| check_item(ctx, item));
     let items: Result<Vec<Item>, StanzaError> = items.collect();
-    let mut change = call.begin().await?;
-    let node = match call.find(&mut change, name).await? {
+    let mut tx = ctx.begin().await?;
+    let node = match ctx.find_node(&mut tx, name).await? {
         Some(node) => {
-            call.check(Action::Publish, &node)?;
+            ctx.check(Action::Publish, &node)?;
             check_options(&node, options)?;
             node
         }
-        None => create::auto_create(call, &mut change, name, options).await?,
+        None => create::auto_create(ctx, &mut tx, name, options).await?,
     };
 
     // Report item errors only after the access check, so unauthorized senders learn nothing about the node.
     let items = items?;
-    check_fits_node(call, &node, &items)?;
+    check_node_accepts(ctx, &node, &items)?;
     check_changes(items.len())?;
-    let removed = store(call, &mut change, &node, &items).await?;
-    let audience = call.map_db_err(Audience::read(&mut change, &node).await)?;
+    let removed = store(ctx, &mut tx, &node, &items).await?;
+    let audience = ctx.map_db_err(Audience::read(&mut tx, &node).await)?;
     let bytes: usize = items.iter().map(|item| item.id.len() + item.xml.len()).sum();
     let bytes = bytes + items.len().max(1) * NOTIFICATION_BYTES;
-    call.charge_notifications(&node, bytes.saturating_mul(audience.count()))?;
-    call.commit(change).await?;
+    ctx.charge_notifications(&node, bytes.saturating_mul(audience.count()))?;
+    ctx.commit(tx).await?;
 
     let response = build_response(&node, &items);
     let notification = |event| Notification {
@@ -71,15 +71,15 @@ pub(super) async fn run(
         audience: audience.clone(),
     };
     let removed = removed.into_iter().map(Event::Retracted);
-    let notifications = events(call, &node, items).chain(removed).map(notification);
+    let notifications = events(ctx, &node, items).chain(removed).map(notification);
     Ok(Outcome::from(response).with_notifications(notifications))
 }
 
 /// Checks an item's size and generates an ID if it has none.
-fn check_item(call: &Call<'_>, item: NewItem) -> Result<Item, StanzaError> {
+fn check_item(ctx: &RequestContext<'_>, item: NewItem) -> Result<Item, StanzaError> {
     let xml = item.payload.as_ref().map(Element::to_xml).unwrap_or_default();
-    if xml.len() > call.settings.item_bytes {
-        let text = format!("an item must be at most {} bytes", call.settings.item_bytes);
+    if xml.len() > ctx.settings.item_bytes {
+        let text = format!("an item must be at most {} bytes", ctx.settings.item_bytes);
         let mut error = StanzaError::from(Problem::PayloadTooBig);
         error.text = Some(text.into());
         return Err(error);
@@ -101,7 +101,7 @@ fn check_options(node: &Node, options: Option<&Form>) -> Result<(), Problem> {
 }
 
 /// Checks that the node accepts these items (§7.1.3).
-fn check_fits_node(call: &Call<'_>, node: &Node, items: &[Item]) -> Result<(), Problem> {
+fn check_node_accepts(ctx: &RequestContext<'_>, node: &Node, items: &[Item]) -> Result<(), Problem> {
     let config = &node.config;
     // A transient, notification-only node carries no items.
     let has_items = config.persists_items || config.delivers_payloads;
@@ -114,7 +114,7 @@ fn check_fits_node(call: &Call<'_>, node: &Node, items: &[Item]) -> Result<(), P
             Err(Problem::PayloadRequired)
         }
         (NodeKind::Leaf, _) => {
-            let capacity = config.max_items.capped_at(call.settings.max_items);
+            let capacity = config.max_items.capped_at(ctx.settings.max_items);
             let count = u32::try_from(items.len()).unwrap_or(u32::MAX);
             if count > capacity {
                 Err(Problem::MaxItemsExceeded)
@@ -127,8 +127,8 @@ fn check_fits_node(call: &Call<'_>, node: &Node, items: &[Item]) -> Result<(), P
 
 /// Stores the items. Returns the IDs of older items that were evicted, if subscribers should be notified of them.
 async fn store(
-    call: &Call<'_>,
-    change: &mut PubsubChange,
+    ctx: &RequestContext<'_>,
+    tx: &mut PubsubTransaction,
     node: &Node,
     items: &[Item],
 ) -> Result<Vec<String>, StanzaError> {
@@ -137,16 +137,18 @@ async fn store(
         return Ok(Vec::new());
     }
 
-    let capacity = item_capacity(config, call.settings.max_items);
-    let can_manage = call.check(Action::Manage, node).is_ok();
+    let capacity = item_capacity(config, ctx.settings.max_items);
+    let can_manage = ctx.check(Action::Manage, node).is_ok();
     let mut count = node.stored.items;
     for item in items {
-        let publisher = call.map_db_err(change.publisher(&node.stored, &item.id).await)?;
+        let publisher = ctx.map_db_err(tx.publisher(&node.stored, &item.id).await)?;
         match publisher {
             // A non-persistent node stores its last item only for new subscribers, so any publisher may replace it.
             _ if !config.persists_items => {}
             // Publishers must not overwrite each other's items and appear as the author.
-            Some(publisher) if !can_manage && publisher != call.bare() => return Err(Condition::Forbidden.into()),
+            Some(publisher) if !can_manage && publisher != ctx.sender_bare_jid() => {
+                return Err(Condition::Forbidden.into());
+            }
             Some(_) => {}
             None if config.node_full == NodeFull::Reject && count >= u64::from(capacity) => {
                 return Err(Problem::NodeFull.into());
@@ -155,31 +157,31 @@ async fn store(
         }
         let new = NewPubsubItem {
             id: &item.id,
-            publisher: call.bare(),
+            publisher: ctx.sender_bare_jid(),
             payload: item.xml.as_bytes(),
             lifetime: lifetime(config),
         };
-        call.map_db_err(change.put(&node.stored, &new).await)?;
+        ctx.map_db_err(tx.put_item(&node.stored, &new).await)?;
     }
 
-    let mut removed = call.evict_own_items(change, node, count, capacity).await?;
-    removed.extend(call.map_db_err(change.trim(&node.stored, capacity).await)?);
-    check_quota(call, change, node).await?;
+    let mut removed = ctx.evict_over_quota_items(tx, node, count, capacity).await?;
+    removed.extend(ctx.map_db_err(tx.trim(&node.stored, capacity).await)?);
+    check_quota(ctx, tx, node).await?;
     // A single-item node holds a current value, so replacing it is not a retraction.
     let should_notify = config.notifies_retract && config.node_full == NodeFull::RetractOldest && capacity > 1;
     Ok(if should_notify { removed } else { Vec::new() })
 }
 
 /// Enforces the storage quota across all nodes with the same creator.
-async fn check_quota(call: &Call<'_>, change: &mut PubsubChange, node: &Node) -> Result<(), StanzaError> {
-    let usage = call.map_db_err(change.usage(&node.stored.creator).await)?;
-    if usage.bytes <= call.settings.max_bytes {
-        return call.check_item_quota(change, node, usage.bytes).await;
+async fn check_quota(ctx: &RequestContext<'_>, tx: &mut PubsubTransaction, node: &Node) -> Result<(), StanzaError> {
+    let usage = ctx.map_db_err(tx.usage(&node.stored.creator).await)?;
+    if usage.bytes <= ctx.settings.max_bytes {
+        return ctx.check_item_quota(tx, node, usage.bytes).await;
     }
     ITEM_BYTES.count_rejection();
     let text = format!(
         "published items would use {} bytes, but the limit is {}; remove old items first",
-        usage.bytes, call.settings.max_bytes
+        usage.bytes, ctx.settings.max_bytes
     );
     Err(StanzaError::with_text(Condition::ResourceConstraint, text))
 }
@@ -194,9 +196,9 @@ fn build_response(node: &Node, items: &[Item]) -> Element {
 }
 
 /// Returns one event per item, because some clients read only the first item in a notification.
-fn events(call: &Call<'_>, node: &Node, items: Vec<Item>) -> impl Iterator<Item = Event> + use<> {
+fn events(ctx: &RequestContext<'_>, node: &Node, items: Vec<Item>) -> impl Iterator<Item = Event> + use<> {
     let empty_event = items.is_empty().then_some(Event::Published(None));
-    let publisher = (node.config.item_reply == ItemReply::Publisher).then(|| call.bare().to_owned());
+    let publisher = (node.config.item_reply == ItemReply::Publisher).then(|| ctx.sender_bare_jid().to_owned());
     let delivers_payloads = node.config.delivers_payloads;
     let published = items.into_iter().map(move |item| {
         Event::Published(Some(PublishedItem {

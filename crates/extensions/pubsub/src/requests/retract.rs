@@ -7,34 +7,39 @@ use protocol::{
 
 use super::check_changes;
 use crate::{
-    call::Call,
+    call::RequestContext,
     notification::{Audience, Notification, Outcome},
     rights::Action,
 };
 
-/// Retracts items. Publishers may retract their own items, and owners may retract any. `notifies` forces notifications
+/// Retracts items. Publishers may retract their own items, and owners may retract any. `force_notify` forces notifications
 /// even if the node has retraction notices disabled.
-pub(super) async fn run(call: &Call<'_>, name: &str, ids: &[String], notifies: bool) -> Result<Outcome, StanzaError> {
-    let mut change = call.begin().await?;
-    let node = call.node(&mut change, name, Action::Publish).await?;
+pub(super) async fn run(
+    ctx: &RequestContext<'_>,
+    name: &str,
+    ids: &[String],
+    force_notify: bool,
+) -> Result<Outcome, StanzaError> {
+    let mut tx = ctx.begin().await?;
+    let node = ctx.node_for_update(&mut tx, name, Action::Publish).await?;
     if node.config.kind == NodeKind::Collection || !node.config.persists_items {
         return Err(unsupported("persistent-items"));
     }
     check_changes(ids.len())?;
 
-    let can_manage = call.check(Action::Manage, &node).is_ok();
+    let can_manage = ctx.check(Action::Manage, &node).is_ok();
     for id in ids {
-        let publisher = call.map_db_err(change.publisher(&node.stored, id).await)?;
+        let publisher = ctx.map_db_err(tx.publisher(&node.stored, id).await)?;
         let publisher = publisher.ok_or(Condition::ItemNotFound)?;
-        if !can_manage && publisher != call.bare() {
+        if !can_manage && publisher != ctx.sender_bare_jid() {
             return Err(Condition::Forbidden.into());
         }
-        call.map_db_err(change.remove(&node.stored, id).await)?;
+        ctx.map_db_err(tx.remove_item(&node.stored, id).await)?;
     }
-    let audience = call.map_db_err(Audience::read(&mut change, &node).await)?;
-    call.commit(change).await?;
+    let audience = ctx.map_db_err(Audience::read(&mut tx, &node).await)?;
+    ctx.commit(tx).await?;
 
-    if !notifies && !node.config.notifies_retract {
+    if !force_notify && !node.config.notifies_retract {
         return Ok(Outcome::default());
     }
     let notifications = ids.iter().map(|id| Notification {

@@ -7,11 +7,11 @@ use protocol::{
         pubsub::{Event, LastItem, Problem, SubscriptionOptions, SubscriptionState, unsupported},
     },
 };
-use storage::{ItemStart, PubsubChange, PubsubSubscription};
+use storage::{ItemStart, PubsubSubscription, PubsubTransaction};
 
 use crate::{
     approval,
-    call::Call,
+    call::RequestContext,
     last_items,
     node::{self, Node},
     notification::{Audience, Outcome, OwnerMessages},
@@ -20,21 +20,21 @@ use crate::{
 };
 
 /// Maximum number of subscriptions to a node across one entity's resources, so that it cannot take every slot.
-const PER_ENTITY_MAX: u64 = 20;
+const MAX_SUBSCRIPTIONS_PER_ENTITY: u64 = 20;
 
 /// Subscribes one of the sender's JIDs (§6.1), and sends it the last published item if the node's configuration calls
 /// for that.
 pub(super) async fn subscribe(
-    call: &Call<'_>,
+    ctx: &RequestContext<'_>,
     name: &str,
     jid: &Jid,
     form: Option<&Form>,
 ) -> Result<Outcome, StanzaError> {
-    let mut change = call.begin().await?;
-    let node = call.node(&mut change, name, Action::Subscribe).await?;
-    call.check_own_jid(&node, jid, Problem::InvalidJid)?;
+    let mut tx = ctx.begin().await?;
+    let node = ctx.node_for_update(&mut tx, name, Action::Subscribe).await?;
+    ctx.check_own_jid(&node, jid, Problem::InvalidJid)?;
     super::check_jid_length(jid.as_str())?;
-    if call.actor.is_guest {
+    if ctx.actor.is_guest {
         let text = "guests cannot subscribe because their addresses are temporary";
         return Err(StanzaError::with_text(Condition::Forbidden, text));
     }
@@ -42,14 +42,14 @@ pub(super) async fn subscribe(
         return Err(unsupported("subscribe"));
     }
 
-    let existing = call.map_db_err(change.subscription(&node.stored, jid.as_str()).await)?;
+    let existing = ctx.map_db_err(tx.subscription(&node.stored, jid.as_str()).await)?;
     let (state, mut options) = match &existing {
         Some(row) => (
             node::parse_subscription(Some(&row.state)),
             SubscriptionOptions::from_stored(&row.options),
         ),
         None => (
-            initial_state(call, &mut change, &node).await?,
+            initial_state(ctx, &mut tx, &node).await?,
             SubscriptionOptions::default(),
         ),
     };
@@ -66,53 +66,53 @@ pub(super) async fn subscribe(
         state: state.as_str().to_owned(),
         options: options.to_stored(),
     };
-    call.map_db_err(change.subscribe(&node.stored, call.bare(), &row).await)?;
+    ctx.map_db_err(tx.subscribe(&node.stored, ctx.sender_bare_jid(), &row).await)?;
     let to_owners = match existing {
         Some(_) => None,
-        None => owner_messages(call, &mut change, &node, jid, state).await?,
+        None => owner_messages(ctx, &mut tx, &node, jid, state).await?,
     };
-    call.commit(change).await?;
+    ctx.commit(tx).await?;
 
-    let mut done = Outcome::from(Element::new("pubsub", ns::PUBSUB).child(subscription_element(ns::PUBSUB, &row)));
-    done.to_owners = to_owners;
+    let mut outcome = Outcome::from(Element::new("pubsub", ns::PUBSUB).child(subscription_element(ns::PUBSUB, &row)));
+    outcome.to_owners = to_owners;
     if state == SubscriptionState::Subscribed {
-        let last = last_item(call, &node).await;
-        done.messages.extend(last.map(|last| last.to(jid.clone())));
+        let last = last_item(ctx, &node).await;
+        outcome.messages.extend(last.map(|last| last.to(jid.clone())));
     }
-    Ok(done)
+    Ok(outcome)
 }
 
 /// Checks the subscription limits and returns a new subscription's state, which is pending unless the sender can
 /// already read the node.
 async fn initial_state(
-    call: &Call<'_>,
-    change: &mut PubsubChange,
+    ctx: &RequestContext<'_>,
+    tx: &mut PubsubTransaction,
     node: &Node,
 ) -> Result<SubscriptionState, StanzaError> {
-    let count = call.map_db_err(change.count_subscriptions(&node.stored).await)?;
-    let own = call.map_db_err(change.count_subscriptions_of(&node.stored, call.bare()).await)?;
-    if count >= call.settings.max_subscriptions as u64 || own >= PER_ENTITY_MAX {
+    let count = ctx.map_db_err(tx.count_subscriptions(&node.stored).await)?;
+    let sender_count = ctx.map_db_err(tx.count_entity_subscriptions(&node.stored, ctx.sender_bare_jid()).await)?;
+    if count >= ctx.settings.max_subscriptions as u64 || sender_count >= MAX_SUBSCRIPTIONS_PER_ENTITY {
         return Err(Problem::TooManySubscriptions.into());
     }
-    call.check_subscription_quota(change, node, count).await?;
-    Ok(match call.check(Action::Read, node) {
+    ctx.check_subscription_quota(tx, node, count).await?;
+    Ok(match ctx.check(Action::Read, node) {
         Ok(()) => SubscriptionState::Subscribed,
         Err(_) => SubscriptionState::Pending,
     })
 }
 
 /// Removes one of the sender's subscriptions (§6.2).
-pub(super) async fn unsubscribe(call: &Call<'_>, name: &str, jid: &Jid) -> Result<Outcome, StanzaError> {
-    let mut change = call.begin().await?;
-    let node = call.find(&mut change, name).await?.ok_or(Condition::ItemNotFound)?;
-    call.check_own_jid(&node, jid, Condition::Forbidden)?;
-    if !call.map_db_err(change.unsubscribe(&node.stored, jid.as_str()).await)? {
+pub(super) async fn unsubscribe(ctx: &RequestContext<'_>, name: &str, jid: &Jid) -> Result<Outcome, StanzaError> {
+    let mut tx = ctx.begin().await?;
+    let node = ctx.find_node(&mut tx, name).await?.ok_or(Condition::ItemNotFound)?;
+    ctx.check_own_jid(&node, jid, Condition::Forbidden)?;
+    if !ctx.map_db_err(tx.unsubscribe(&node.stored, jid.as_str()).await)? {
         // Strangers must not learn that the node exists.
-        call.check(Action::Subscribe, &node)?;
+        ctx.check(Action::Subscribe, &node)?;
         return Err(Problem::NoSubscription.into());
     }
-    let to_owners = owner_messages(call, &mut change, &node, jid, SubscriptionState::None).await?;
-    call.commit(change).await?;
+    let to_owners = owner_messages(ctx, &mut tx, &node, jid, SubscriptionState::None).await?;
+    ctx.commit(tx).await?;
     Ok(Outcome {
         to_owners,
         ..Outcome::default()
@@ -121,37 +121,40 @@ pub(super) async fn unsubscribe(call: &Call<'_>, name: &str, jid: &Jid) -> Resul
 
 /// Builds the messages for a node's owners: an approval request, or a subscription notice if those are enabled.
 async fn owner_messages(
-    call: &Call<'_>,
-    change: &mut PubsubChange,
+    ctx: &RequestContext<'_>,
+    tx: &mut PubsubTransaction,
     node: &Node,
     jid: &Jid,
     state: SubscriptionState,
 ) -> Result<Option<OwnerMessages>, StanzaError> {
-    let is_request = state == SubscriptionState::Pending;
-    if !is_request && !node.config.notifies_subscriptions {
+    let needs_approval = state == SubscriptionState::Pending;
+    if !needs_approval && !node.config.notifies_subscriptions {
         return Ok(None);
     }
     // Rate limit these messages, so that strangers cannot flood the owners by subscribing repeatedly.
-    match (is_request, call.owner.is_service()) {
+    match (needs_approval, ctx.owner.is_service()) {
         // A service's notices are exempt, because their recipients already limit them like any stranger's headlines.
         (false, true) => {}
-        _ if call.charge_request(node) => {}
+        _ if ctx.try_charge_owner_message(node) => {}
         // Over the limit, a PEP node rejects the subscription, since its owner would never learn of the request. Only a
         // service lets owners retrieve pending subscriptions later (§8.7).
         (true, false) => return Err(Problem::TooManySubscriptions.into()),
         _ => return Ok(None),
     }
 
-    let audience = call.map_db_err(Audience::read(change, node).await)?;
-    let from = &call.owner.jid;
-    let others = audience.owners().filter_map(|owner| owner.parse::<Jid>().ok());
-    let own = (!call.owner.is_service()).then(|| from.clone());
-    let messages = own.into_iter().chain(others).map(|owner| match is_request {
-        true => approval::request(from, &owner, node.name(), jid),
-        false => subscription_notice(from, &owner, node.name(), jid, state),
-    });
+    let audience = ctx.map_db_err(Audience::read(tx, node).await)?;
+    let from = &ctx.owner.jid;
+    let affiliated_owners = audience.owners().filter_map(|owner| owner.parse::<Jid>().ok());
+    let implicit_owner = (!ctx.owner.is_service()).then(|| from.clone());
+    let messages = implicit_owner
+        .into_iter()
+        .chain(affiliated_owners)
+        .map(|owner| match needs_approval {
+            true => approval::request(from, &owner, node.name(), jid),
+            false => subscription_notice(from, &owner, node.name(), jid, state),
+        });
     Ok(Some(OwnerMessages {
-        responsible: call.owner.responsible_for(node),
+        charged_jid: ctx.owner.charged_jid(node),
         messages: messages.collect(),
     }))
 }
@@ -164,15 +167,15 @@ pub(crate) fn subscription_notice(from: &Jid, to: &Jid, node: &str, jid: &Jid, s
 }
 
 /// Builds the unaddressed last-item notification for new subscribers, if they should receive one.
-pub(super) async fn last_item(call: &Call<'_>, node: &Node) -> Option<Stanza> {
+pub(super) async fn last_item(ctx: &RequestContext<'_>, node: &Node) -> Option<Stanza> {
     if node.config.last_item == LastItem::Never {
         return None;
     }
-    let pubsub = call.cx.storage().pubsub();
+    let pubsub = ctx.cx.storage().pubsub();
     let found = pubsub.items(&node.stored, ItemStart::Before(i64::MAX), 1).await;
     // The subscription is already committed, so an error here must not fail the request.
-    let item = call.map_db_err(found).ok()?.into_iter().next()?;
-    Some(last_items::message(&call.owner.jid, node, item))
+    let item = ctx.map_db_err(found).ok()?.into_iter().next()?;
+    Some(last_items::message(&ctx.owner.jid, node, item))
 }
 
 /// Builds a `<subscription/>` element in its parent's namespace `ns`.

@@ -188,7 +188,7 @@ async fn new_avatar_appears_in_presence_across_cluster() {
     for last in 1..=3 {
         let avatar = Avatar {
             image: vec![0x89, b'P', b'N', b'G', last],
-            kind: "image/png".to_owned(),
+            media_type: "image/png".to_owned(),
         };
         for (node, payload) in [
             (ns::AVATAR_DATA, avatar.to_data()),

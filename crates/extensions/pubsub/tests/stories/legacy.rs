@@ -29,7 +29,7 @@ fn bookmark_item(id: &str, name: &str, inside: &str) -> String {
 async fn legacy_and_modern_clients_share_bookmarks() {
     let harness = Harness::open().await;
     let mut new = interested_client(&harness, JULIET, &[ns::BOOKMARKS]).await;
-    let mut old_client = interested_client(&harness, PHONE, &[ns::OLD_BOOKMARKS]).await;
+    let mut old_client = interested_client(&harness, PHONE, &[ns::LEGACY_BOOKMARKS]).await;
     new.skips();
     let extensions = "<extensions><a xmlns='urn:a'/></extensions>";
     let first = bookmark_item("orchard@rooms.example", "Orchard", extensions);
@@ -99,7 +99,7 @@ async fn account_without_bookmarks_has_empty_list() {
     let harness = Harness::open().await;
     let mut juliet = harness.client(JULIET).await;
     let mut romeo = harness.client(ROMEO).await;
-    for node in [ns::BOOKMARKS, ns::OLD_BOOKMARKS] {
+    for node in [ns::BOOKMARKS, ns::LEGACY_BOOKMARKS] {
         let items = format!("<items node='{node}'/>");
         let list = send_iq(&mut juliet, &get(JULIET_BARE, &items)).await;
         assert!(list.contains(&items), "{list}");
@@ -112,7 +112,7 @@ async fn legacy_node_mirrors_bookmarks() {
     let harness = Harness::open().await;
     harness.make_contacts(JULIET_BARE, "romeo@localhost").await;
     let mut juliet = interested_client(&harness, JULIET, &[]).await;
-    let mut romeo = interested_client(&harness, ROMEO, &[ns::OLD_BOOKMARKS, ns::BOOKMARKS]).await;
+    let mut romeo = interested_client(&harness, ROMEO, &[ns::LEGACY_BOOKMARKS, ns::BOOKMARKS]).await;
     juliet.skips();
     let items = get(JULIET_BARE, "<items node='storage:bookmarks'/>");
     let options = form(
@@ -132,7 +132,7 @@ async fn legacy_node_mirrors_bookmarks() {
     assert_eq!(send_iq(&mut romeo, &items).await, "item-not-found");
     // A client receives the bookmarks when it comes online, as XEP-0048 specifies.
     let mut phone = harness.client(PHONE).await;
-    let received = announce_interests(&harness, &mut phone, &[ns::OLD_BOOKMARKS]).await;
+    let received = announce_interests(&harness, &mut phone, &[ns::LEGACY_BOOKMARKS]).await;
     assert!(
         received.iter().any(|stanza| stanza.to_xml().contains("name='Orchard'")),
         "{received:?}"
@@ -205,8 +205,8 @@ async fn bookmarks_can_exceed_legacy_limit() {
         jid: JULIET_BARE.to_owned(),
         id: NodeOwnerId::Account(juliet.session.account.id),
     };
-    let mut change = storage.pubsub().change(&owner).await.unwrap();
-    let (node, _) = change.node(ns::BOOKMARKS, JULIET_BARE).await.unwrap().unwrap();
+    let mut change = storage.pubsub().begin(&owner).await.unwrap();
+    let (node, _) = change.lock_node(ns::BOOKMARKS, JULIET_BARE).await.unwrap().unwrap();
     for number in 0..5_000 {
         let item = NewPubsubItem {
             id: &format!("r{number}@rooms.example"),
@@ -214,7 +214,7 @@ async fn bookmarks_can_exceed_legacy_limit() {
             payload: b"<conference xmlns='urn:xmpp:bookmarks:1'/>",
             lifetime: None,
         };
-        change.put(&node, &item).await.unwrap();
+        change.put_item(&node, &item).await.unwrap();
     }
     change.commit().await.unwrap();
     juliet.skips();
@@ -245,7 +245,7 @@ async fn last_bookmark_list_in_request_wins() {
 fn test_avatar(last: u8) -> Avatar {
     Avatar {
         image: vec![0x89, b'P', b'N', b'G', last],
-        kind: "image/png".to_owned(),
+        media_type: "image/png".to_owned(),
     }
 }
 
@@ -436,8 +436,8 @@ async fn legacy_data_is_converted_at_first_login() {
     storage.vcards().set(account.id, card.as_bytes(), 10_000).await.unwrap();
     let rooms = legacy_list("<conference jid='orchard@rooms.example'/>");
     let stored = storage
-        .private()
-        .set(account.id, "storage", ns::OLD_BOOKMARKS, rooms.as_bytes(), 10_000);
+        .private_xml()
+        .set(account.id, "storage", ns::LEGACY_BOOKMARKS, rooms.as_bytes(), 10_000);
     stored.await.unwrap();
     let mut juliet = harness.client(JULIET).await;
     yield_and_settle(&harness).await;

@@ -170,8 +170,8 @@ async fn node_with_corrupt_configuration_fails_closed() {
         jid: JULIET_BARE.to_owned(),
         id: NodeOwnerId::Account(juliet.session.account.id),
     };
-    let mut change = harness.router.storage().pubsub().change(&owner).await.unwrap();
-    let (node, _) = change.node(MOOD, JULIET_BARE).await.unwrap().unwrap();
+    let mut change = harness.router.storage().pubsub().begin(&owner).await.unwrap();
+    let (node, _) = change.lock_node(MOOD, JULIET_BARE).await.unwrap().unwrap();
     change.configure(&node, "<x", None).await.unwrap();
     change.commit().await.unwrap();
     let items = get(JULIET_BARE, &format!("<items node='{MOOD}'/>"));

@@ -27,7 +27,9 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::{Disconnection, Ending, HibernationTask, Stream, hibernation_state, record::Record, restore_rooms};
+use super::{
+    Disconnection, EndReason, HibernationTask, ResumableStream, hibernation_state, record::Record, restore_rooms,
+};
 use crate::Hibernator;
 
 /// Interval between scans for orphaned sessions. A membership change triggers one immediately.
@@ -38,14 +40,14 @@ const SHARD_GRACE_PERIOD: Duration = Duration::from_secs(2);
 const HEARTBEAT_TIMEOUT_MILLIS: i64 = 30_000;
 /// If a client was still connected when its node failed, it is assumed to have received all room messages up to this
 /// long before the adoption. This is longer than the cluster takes to detect a failure.
-const CONNECTED_GAP: Duration = Duration::from_secs(30);
+const FAILOVER_LOSS_WINDOW: Duration = Duration::from_secs(30);
 /// Retention period for the room messages that are stored for hibernating sessions (see `room_buffer`).
 const RETENTION_DAYS: u32 = 30;
 const CLEAN_UP_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 /// Maximum number of concurrent adoptions, each of which queries the database.
 const CONCURRENT_ADOPTIONS: usize = 16;
 /// Maximum number of concurrent handovers, sized to fill one batch in the cluster log.
-const CONCURRENT_MOVES: usize = 256;
+const CONCURRENT_HANDOVERS: usize = 256;
 
 /// The orphaned sessions that a scan may adopt.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -92,14 +94,14 @@ impl Hibernator {
     async fn adopt_orphans(&self, router: &Arc<Router>, scope: Scope) -> Result<(), StorageError> {
         let store = self.storage.hibernation();
         let keys = store.nodes().await?;
-        let servers = match keys.iter().all(|key| key == self.records.node_key()) {
+        let registered_nodes = match keys.iter().all(|key| key == self.records.node_key()) {
             true => Vec::new(),
             false => self.storage.cluster().nodes().await?,
         };
         for key in &keys {
-            let server = servers.iter().find(|server| server.server_key == *key);
+            let owner = registered_nodes.iter().find(|owner| owner.server_key == *key);
             let is_own = key == self.records.node_key();
-            if !is_own && server.is_some_and(|server| self.is_serving(server)) {
+            if !is_own && owner.is_some_and(|owner| self.is_serving(owner)) {
                 continue;
             }
             let mut sessions = store.sessions(key).await?;
@@ -124,15 +126,15 @@ impl Hibernator {
     }
 
     /// Returns whether another node may still be serving its sessions.
-    fn is_serving(&self, server: &RegisteredNode) -> bool {
+    fn is_serving(&self, node: &RegisteredNode) -> bool {
         let peers = self.cluster_state.peers();
         let is_member = matches!(
-            server.state.node_status,
+            node.state.node_status,
             NodeStatus::Member | NodeStatus::Draining | NodeStatus::Fenced
         );
         match is_member && !peers.is_standalone() {
-            true => peers.nodes().contains(&server.id),
-            false => server.silent_millis < HEARTBEAT_TIMEOUT_MILLIS,
+            true => peers.nodes().contains(&node.id),
+            false => node.silent_millis < HEARTBEAT_TIMEOUT_MILLIS,
         }
     }
 
@@ -164,8 +166,11 @@ impl Hibernator {
             return store.delete(stored, previous.key).await;
         };
         let peer_session = self.session_table.find_remote(&jid);
-        let is_lost = |entry: &SessionEntry| !self.cluster_state.peers().nodes().contains(&entry.node);
-        if self.is_stopping() || self.is_held_locally(stored) || peer_session.as_deref().is_some_and(is_lost) {
+        let is_on_departed_node = |entry: &SessionEntry| !self.cluster_state.peers().nodes().contains(&entry.node);
+        if self.is_stopping()
+            || self.is_held_locally(stored)
+            || peer_session.as_deref().is_some_and(is_on_departed_node)
+        {
             return Ok(());
         }
         if self.session_table.is_bound(&jid) {
@@ -173,7 +178,7 @@ impl Hibernator {
         }
 
         // Leave records written by a newer version to the nodes that can decode them.
-        let record = store.record(stored.account, &stored.stream).await?;
+        let record = store.find_record(stored.account, &stored.stream_id).await?;
         let Some(record) = record.as_deref().and_then(Record::decode) else {
             return Ok(());
         };
@@ -186,7 +191,7 @@ impl Hibernator {
             return store.delete(stored, me).await;
         };
         account.profile(&self.storage).await?;
-        match self.revive(router, &account, record, previous.progress).await {
+        match self.restore_session(router, &account, record, previous.progress).await {
             // The password has changed, or the account is locked.
             Err(Condition::NotAuthorized) => store.delete(stored, me).await,
             // After any other error, the next scan either retries or finds that a new session exists.
@@ -196,7 +201,7 @@ impl Hibernator {
 
     /// Recreates a session from its record, binds it and starts its task. Even an expired session is restored, so that
     /// its task can end it and leave its rooms.
-    async fn revive(
+    async fn restore_session(
         &self,
         router: &Arc<Router>,
         account: &Arc<Account>,
@@ -204,7 +209,11 @@ impl Hibernator {
         progress: &Arc<WakeProgress>,
     ) -> Result<(), Condition> {
         let now = SystemClock.now();
-        let connected_until = record.stream.lost.is_none().then_some(now - CONNECTED_GAP);
+        let connected_until = record
+            .stream
+            .disconnection
+            .is_none()
+            .then_some(now - FAILOVER_LOSS_WINDOW);
         let complete_until = connected_until
             .unwrap_or(Timestamp::UNIX_EPOCH)
             .max(progress.until)
@@ -241,22 +250,22 @@ impl Hibernator {
     pub(crate) async fn hand_over_hibernated(&self) {
         self.is_stopping.store(true, Ordering::Release);
         let sessions = stream::iter(self.directory.all());
-        let leaving = sessions.for_each_concurrent(CONCURRENT_MOVES, |session| async move {
-            let (leave, left) = oneshot::channel();
+        let handovers = sessions.for_each_concurrent(CONCURRENT_HANDOVERS, |session| async move {
+            let (done_tx, done_rx) = oneshot::channel();
             {
                 let mut state = hibernation_state(&session).lock();
                 if !state.is_hibernating() {
                     return;
                 }
-                state.leave = Some(leave);
+                state.leave_request = Some(done_tx);
             }
             session.inbox.notify();
             tokio::select! {
-                _ = left => {}
+                _ = done_rx => {}
                 () = session.ended() => {}
             }
         });
-        leaving.await;
+        handovers.await;
     }
 
     /// Offers a hibernating session to a peer. Returns `false` if the session is still on this node.
@@ -266,8 +275,8 @@ impl Hibernator {
         }
         let nodes = self.cluster_state.peers().nodes();
         // Use the session's generation number to spread the sessions across the peers.
-        let turn = usize::try_from(session.generation).unwrap_or(0);
-        let node = turn.checked_rem(nodes.len()).map(|index| nodes[index]);
+        let generation = usize::try_from(session.generation).unwrap_or(0);
+        let node = generation.checked_rem(nodes.len()).map(|index| nodes[index]);
         match node.zip(Record::encode(session)) {
             Some((node, record)) => router.transfers().offer_session(router, node, session, record).await,
             None => false,
@@ -309,7 +318,7 @@ impl Hibernator {
         let is_recorded = hibernation_state(session).lock().is_recorded;
         let is_adopted = is_recorded && other.bound_at == session.client.bound_at;
         if is_adopted {
-            hibernation_state(session).lock().ending = Ending::AdoptedElsewhere;
+            hibernation_state(session).lock().end_reason = EndReason::AdoptedElsewhere;
             let text = "this node lost contact with its cluster";
             session.close(StreamError::with_text(StreamCondition::SystemShutdown, text));
         }
@@ -318,13 +327,13 @@ impl Hibernator {
 }
 
 /// Restores an adopted session's stream state and returns the time at which hibernation began.
-fn restore_stream(session: &Session, stream: &mut Stream, now: Timestamp) -> Timestamp {
-    let unknown = Disconnection {
+fn restore_stream(session: &Session, stream: &mut ResumableStream, now: Timestamp) -> Timestamp {
+    let assumed_disconnection = Disconnection {
         at: now,
         handled: None,
         unacked: Vec::new(),
     };
-    let since = stream.lost.get_or_insert(unknown).at;
+    let since = stream.disconnection.get_or_insert(assumed_disconnection).at;
     let mut state = hibernation_state(session).lock();
     (state.stream, state.is_recorded) = (Some(Box::new(stream.clone())), true);
     since

@@ -10,8 +10,8 @@ use base::limits::{Bound, Budget, Limit, Permit, Unit};
 use protocol::{Jid, Kind, MessageType, PresenceType, Stanza, ns};
 use router::{Delivery, is_transient};
 
-const SESSION_BYTES_MAX: usize = 1 << 20;
-pub(super) const NODE_BYTES_MAX: usize = 256 << 20;
+const MAX_SESSION_BYTES: usize = 1 << 20;
+pub(super) const MAX_NODE_BYTES: usize = 256 << 20;
 /// Estimated memory used by a stanza in addition to its XML, in bytes.
 const STANZA_OVERHEAD: usize = 400;
 
@@ -20,8 +20,8 @@ pub(crate) const BACKLOG: Limit = Limit {
     subject: "Stanzas held in memory for a hibernating session",
     unit: Unit::Bytes,
     bounds: &[
-        ("server", Bound::Fixed(NODE_BYTES_MAX)),
-        ("session", Bound::Fixed(SESSION_BYTES_MAX)),
+        ("server", Bound::Fixed(MAX_NODE_BYTES)),
+        ("session", Bound::Fixed(MAX_SESSION_BYTES)),
     ],
     when_exceeded: "The device cannot resume its session and must log in again. It stays in its rooms, is still woken, and \
          loses no messages.",
@@ -29,7 +29,7 @@ pub(crate) const BACKLOG: Limit = Limit {
 
 /// A kind of stanza for which only each sender's latest one matters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-enum Topic {
+enum ReplaceableKind {
     Presence,
     /// An occupant's read marker (XEP-0333).
     Marker,
@@ -39,29 +39,29 @@ enum Topic {
 pub(super) struct Backlog {
     stanzas: BTreeMap<u64, Delivery>,
     /// Sequence numbers of the stanzas that a newer one would supersede.
-    replaceable: HashMap<(Jid, Topic), u64>,
+    replaceable: HashMap<(Jid, ReplaceableKind), u64>,
     next_seq: u64,
     /// This backlog's reservation in the node-wide memory budget, in bytes.
     memory: Permit<()>,
-    bytes_max: usize,
+    max_bytes: usize,
 }
 
 impl Backlog {
     /// Creates an empty backlog, charging the stream's `unacked` stanzas to its budget. Returns `None` if they do not
     /// fit.
     pub(super) fn try_new(unacked: &[&Delivery], budget: &Budget<()>) -> Option<Self> {
-        let bytes: usize = unacked.iter().copied().map(size).sum();
+        let bytes: usize = unacked.iter().copied().map(memory_size).sum();
         // Cap the allowance, so that a client cannot grow it by repeatedly resuming without acking.
-        let bytes_max = bytes.min(SESSION_BYTES_MAX) + SESSION_BYTES_MAX;
-        if bytes > bytes_max {
+        let max_bytes = bytes.min(MAX_SESSION_BYTES) + MAX_SESSION_BYTES;
+        if bytes > max_bytes {
             return None;
         }
         Some(Self {
             stanzas: BTreeMap::new(),
             replaceable: HashMap::new(),
             next_seq: 0,
-            memory: budget.try_take((), bytes).ok()?,
-            bytes_max,
+            memory: budget.try_acquire((), bytes).ok()?,
+            max_bytes,
         })
     }
 
@@ -72,17 +72,17 @@ impl Backlog {
             return Ok(());
         }
 
-        let key = stanza.from.clone().zip(topic(stanza));
+        let key = stanza.from.clone().zip(replaceable_kind(stanza));
         let outdated = key.as_ref().and_then(|key| self.replaceable.remove(key));
         if let Some(outdated) = outdated.and_then(|seq| self.stanzas.remove(&seq)) {
-            self.memory.set(self.memory.amount() - size(&outdated));
+            self.memory.set(self.memory.amount() - memory_size(&outdated));
         }
 
-        if self.memory.amount() + size(&delivery) > self.bytes_max {
+        if self.memory.amount() + memory_size(&delivery) > self.max_bytes {
             BACKLOG.count_rejection();
             return Err(delivery);
         }
-        if self.memory.try_grow(size(&delivery)).is_err() {
+        if self.memory.try_grow(memory_size(&delivery)).is_err() {
             return Err(delivery);
         }
 
@@ -90,7 +90,7 @@ impl Backlog {
             (Some(key), _) => _ = self.replaceable.insert(key, self.next_seq),
             // A presence that precedes a message must not be replaced later. It reveals which user is behind the
             // nickname, and the client needs that to choose the decryption key.
-            (None, Some(from)) => _ = self.replaceable.remove(&(from.clone(), Topic::Presence)),
+            (None, Some(from)) => _ = self.replaceable.remove(&(from.clone(), ReplaceableKind::Presence)),
             (None, None) => {}
         }
         self.stanzas.insert(self.next_seq, delivery);
@@ -103,14 +103,14 @@ impl Backlog {
     }
 }
 
-fn size(delivery: &Delivery) -> usize {
+fn memory_size(delivery: &Delivery) -> usize {
     delivery.stanza.size() + STANZA_OVERHEAD
 }
 
-fn topic(stanza: &Stanza) -> Option<Topic> {
+fn replaceable_kind(stanza: &Stanza) -> Option<ReplaceableKind> {
     match stanza.kind {
-        Kind::Presence(PresenceType::Available | PresenceType::Unavailable) => Some(Topic::Presence),
-        _ => is_room_marker(stanza).then_some(Topic::Marker),
+        Kind::Presence(PresenceType::Available | PresenceType::Unavailable) => Some(ReplaceableKind::Presence),
+        _ => is_room_marker(stanza).then_some(ReplaceableKind::Marker),
     }
 }
 
@@ -130,18 +130,18 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    /// Builds a stanza with the ID `number`. The first character of `word` selects the kind (`p` presence, `m` message,
+    /// Builds a stanza with the ID `number`. The first character of `spec` selects the kind (`p` presence, `m` message,
     /// `t` typing, `r` read marker) and the rest is the sender's nickname.
-    fn delivery(number: usize, word: &str) -> Delivery {
-        let (kind, nick) = word.split_at(1);
-        let (name, inside) = match kind {
+    fn delivery(number: usize, spec: &str) -> Delivery {
+        let (kind, nick) = spec.split_at(1);
+        let (name, payload) = match kind {
             "p" => ("presence", ""),
             "m" => ("message", "<body>hi</body>"),
             "t" => ("message", "<composing xmlns='http://jabber.org/protocol/chatstates'/>"),
             _ => ("message", "<displayed xmlns='urn:xmpp:chat-markers:0' id='1'/>"),
         };
         let kind = if name == "message" { "type='groupchat'" } else { "" };
-        let xml = format!("<{name} {kind} id='{number}' from='room@muc.example/{nick}'>{inside}</{name}>");
+        let xml = format!("<{name} {kind} id='{number}' from='room@muc.example/{nick}'>{payload}</{name}>");
         Delivery::new(Stanza::parse(xml.as_bytes()).unwrap())
     }
 
@@ -160,11 +160,11 @@ mod tests {
             ("pa mb pa", "1 2"),
             ("pa ra pa", "1 2"),
         ] {
-            let mut backlog = Backlog::try_new(&[], &budget(NODE_BYTES_MAX)).unwrap();
+            let mut backlog = Backlog::try_new(&[], &budget(MAX_NODE_BYTES)).unwrap();
             for (number, word) in input.split(' ').enumerate() {
                 backlog.push(delivery(number, word)).unwrap();
             }
-            let ids = backlog.into_stanzas().into_iter().map(|kept| kept.stanza.id.unwrap());
+            let ids = backlog.into_stanzas().into_iter().map(|entry| entry.stanza.id.unwrap());
             let ids: Vec<_> = ids.map(|id| id.to_string()).collect();
             assert_eq!(ids.join(" "), expected, "{input}");
         }
@@ -172,13 +172,16 @@ mod tests {
 
     #[test]
     fn backlog_is_limited_per_session_and_node() {
-        let budget = budget(SESSION_BYTES_MAX * 3 / 2);
+        let budget = budget(MAX_SESSION_BYTES * 3 / 2);
         let fill = |backlog: &mut Backlog| (0..).take_while(|_| backlog.push(delivery(0, "ma")).is_ok()).count();
         let mut first = Backlog::try_new(&[], &budget).unwrap();
         (0..10_000).for_each(|_| first.push(delivery(0, "pb")).unwrap());
-        let whole = fill(&mut first);
-        let rest = fill(&mut Backlog::try_new(&[], &budget).unwrap());
-        assert!(whole > 1500 && rest.abs_diff(whole / 2) < 5, "{whole}, then {rest}");
+        let first_count = fill(&mut first);
+        let second_count = fill(&mut Backlog::try_new(&[], &budget).unwrap());
+        assert!(
+            first_count > 1500 && second_count.abs_diff(first_count / 2) < 5,
+            "{first_count}, then {second_count}"
+        );
         drop(first);
         assert_eq!(budget.used(), 0);
     }

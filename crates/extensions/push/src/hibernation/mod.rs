@@ -49,11 +49,11 @@ use serde::{Deserialize, Serialize};
 use storage::{Clock, Storage, SystemClock};
 use tokio::sync::{Notify, oneshot};
 
-use crate::{Devices, wake::Unconfirmed};
+use crate::{Devices, wake::UnackedStanzas};
 pub(crate) use backlog::BACKLOG;
+pub(crate) use record::PENDING_RECORD_WRITES;
 pub use record::Records;
-pub(crate) use record::UNWRITTEN;
-pub(crate) use room_buffer::BUFFERED;
+pub(crate) use room_buffer::BUFFERED_ROOM_MESSAGES;
 use room_buffer::Replay;
 pub use room_buffer::mark_replayed;
 pub(crate) use rooms::{JoinedRooms, RoomTracker, is_author_of, is_in_room};
@@ -63,21 +63,21 @@ pub(crate) use task::HibernationTask;
 #[derive(Debug, Default)]
 struct Device {
     /// Stanzas that the client has not acked yet.
-    unconfirmed: Unconfirmed,
-    hibernation: Mutex<State>,
+    unconfirmed: UnackedStanzas,
+    hibernation: Mutex<HibernationState>,
 }
 
 impl DeviceState for Device {
     fn confirm(&self, delivery: &Delivery) {
-        self.unconfirmed.confirm(delivery);
+        self.unconfirmed.on_acked(delivery);
     }
 
     fn has_unconfirmed(&self) -> bool {
-        self.unconfirmed.has_unconfirmed()
+        self.unconfirmed.has_unacked()
     }
 
     fn reconnected(&self) {
-        self.unconfirmed.reconnect();
+        self.unconfirmed.on_reconnected();
     }
 
     fn is_resumable(&self) -> bool {
@@ -102,33 +102,33 @@ impl DeviceState for Device {
     }
 }
 
-pub(crate) fn unconfirmed(session: &Session) -> &Unconfirmed {
+pub(crate) fn unconfirmed(session: &Session) -> &UnackedStanzas {
     &session.device_state::<Device>().unconfirmed
 }
 
-fn hibernation_state(session: &Session) -> &Mutex<State> {
+fn hibernation_state(session: &Session) -> &Mutex<HibernationState> {
     &session.device_state::<Device>().hibernation
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct HibernationState {
     /// Set if the stream is resumable and hibernation is enabled.
-    stream: Option<Box<Stream>>,
+    stream: Option<Box<ResumableStream>>,
     rooms: JoinedRooms,
     /// Progress of delivering the buffered room messages to this session.
     replay: Replay,
     /// Whether the session has a record, or one is about to be written.
     is_recorded: bool,
     /// Whether a write of the record is queued.
-    is_queued: bool,
-    ending: Ending,
+    is_write_queued: bool,
+    end_reason: EndReason,
     /// Set to request that the hibernating session leave this node. Dropping the sender signals that it has left.
-    leave: Option<oneshot::Sender<()>>,
+    leave_request: Option<oneshot::Sender<()>>,
 }
 
 /// The reason that a session ends on this node, which determines whether it lives on elsewhere.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-enum Ending {
+enum EndReason {
     /// The session ends permanently.
     #[default]
     Final,
@@ -138,21 +138,23 @@ enum Ending {
     AdoptedElsewhere,
 }
 
-impl State {
+impl HibernationState {
     fn is_hibernating(&self) -> bool {
-        self.stream.as_ref().is_some_and(|stream| stream.lost.is_some())
+        self.stream
+            .as_ref()
+            .is_some_and(|stream| stream.disconnection.is_some())
     }
 }
 
 /// A session's resumable stream.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-struct Stream {
+struct ResumableStream {
     /// The stream management resumption ID.
     id: String,
     /// Maximum time that the session may hibernate, in seconds.
-    sleep_secs: u32,
+    hibernation_secs: u32,
     /// Set while the session is hibernating.
-    lost: Option<Disconnection>,
+    disconnection: Option<Disconnection>,
 }
 
 /// The stream's state at the moment it lost its connection.
@@ -179,9 +181,9 @@ pub struct Hibernator {
     tracer: Arc<Tracer>,
     records: Arc<Records>,
     /// Memory budget shared by all backlogs on this node.
-    backlogs: Budget<()>,
+    backlog_budget: Budget<()>,
     /// Memory budget for buffered room messages that have yet to be written.
-    unwritten: Budget<()>,
+    write_budget: Budget<()>,
     /// Signaled when a cluster membership change may have orphaned sessions.
     nodes_changed: Notify,
     is_stopping: AtomicBool,
@@ -199,11 +201,11 @@ impl Hibernator {
             session_table: core.session_table.clone(),
             tracer: core.tracer.clone(),
             records: records.clone(),
-            backlogs: Budget::new(&BACKLOG, backlog::NODE_BYTES_MAX, backlog::NODE_BYTES_MAX),
-            unwritten: Budget::new(
-                &BUFFERED,
-                room_buffer::UNWRITTEN_BYTES_MAX,
-                room_buffer::UNWRITTEN_BYTES_MAX,
+            backlog_budget: Budget::new(&BACKLOG, backlog::MAX_NODE_BYTES, backlog::MAX_NODE_BYTES),
+            write_budget: Budget::new(
+                &BUFFERED_ROOM_MESSAGES,
+                room_buffer::MAX_PENDING_WRITE_BYTES,
+                room_buffer::MAX_PENDING_WRITE_BYTES,
             ),
             nodes_changed: Notify::new(),
             is_stopping: AtomicBool::new(false),
@@ -214,16 +216,17 @@ impl Hibernator {
     /// Exhausts the budget for unwritten room messages, as a long database outage would, until the permit is dropped.
     #[doc(hidden)]
     pub fn exhaust_write_budget_for_test(&self) -> Permit<()> {
-        self.unwritten.force((), room_buffer::UNWRITTEN_BYTES_MAX)
+        self.write_budget
+            .force_acquire((), room_buffer::MAX_PENDING_WRITE_BYTES)
     }
 
     /// Marks the session's stream as resumable under `id`. If the device has push enabled, the session hibernates for
     /// up to `hibernation_secs` after a disconnect. Zero disables hibernation.
     pub(crate) fn set_resumable(&self, router: &Arc<Router>, session: &Arc<Session>, id: &str, hibernation_secs: u32) {
-        let stream = Stream {
+        let stream = ResumableStream {
             id: id.to_owned(),
-            sleep_secs: hibernation_secs,
-            lost: None,
+            hibernation_secs,
+            disconnection: None,
         };
         hibernation_state(session).lock().stream = (hibernation_secs > 0).then(|| Box::new(stream));
         self.records.update_record(router, session);
@@ -237,8 +240,12 @@ impl Hibernator {
         if session.has_push() && session.priority().is_some() {
             let router = router.clone();
             let session = session.clone();
-            self.cluster_state
-                .spawn(async move { Devices::of(&router).rooms.load_buffered(&router, &session).await });
+            self.cluster_state.spawn(async move {
+                Devices::from_router(&router)
+                    .rooms
+                    .load_buffered(&router, &session)
+                    .await;
+            });
         }
         session.inbox.notify();
     }

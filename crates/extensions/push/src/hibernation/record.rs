@@ -27,35 +27,35 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{Ending, JoinedRooms, Stream, hibernation_state};
+use super::{EndReason, JoinedRooms, ResumableStream, hibernation_state};
 use crate::Devices;
 
-pub(super) const UNWRITTEN_MAX: usize = 1_000_000;
+pub(super) const MAX_PENDING_WRITES: usize = 1_000_000;
 /// Maximum number of changes per transaction.
-const COMMIT_CHANGES: usize = 100;
+const MAX_CHANGES_PER_COMMIT: usize = 100;
 /// Delay after each batch of writes. A client joins all of its rooms in one burst, and this delay lets the resulting
 /// changes coalesce into one write.
 const WRITE_INTERVAL: Duration = Duration::from_millis(20);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Time that a message's fingerprint stays in the wake progress. This allows for clock skew, and for rooms whose
 /// history timestamps have one-second resolution.
-const RECENT_TTL: Duration = Duration::from_secs(5);
-const RECENT_MAX: usize = 256;
+const FINGERPRINT_TTL: Duration = Duration::from_secs(5);
+const MAX_RECENT_FINGERPRINTS: usize = 256;
 /// Maximum time a login or hibernating session waits for a database read.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(crate) const UNWRITTEN: Limit = Limit {
+pub(crate) const PENDING_RECORD_WRITES: Limit = Limit {
     name: "sleep_unwritten",
     subject: "Changes to push-enabled sessions awaiting a database write",
     unit: Unit::Count,
-    bounds: &[("server", Bound::Fixed(UNWRITTEN_MAX))],
+    bounds: &[("server", Bound::Fixed(MAX_PENDING_WRITES))],
     when_exceeded: "The change is not stored, and is lost if the node fails before the session changes again.",
 };
 
 /// Versioned encoding of a record. Nodes running different releases share the database, so any format change needs a
 /// new variant.
 #[derive(Serialize, Deserialize)]
-enum Versioned {
+enum VersionedRecord {
     First(Record),
 }
 
@@ -64,7 +64,7 @@ enum Versioned {
 pub(super) struct Record {
     pub(super) entry: SessionEntry,
     pub(super) snapshot: SessionSnapshot,
-    pub(super) stream: Stream,
+    pub(super) stream: ResumableStream,
     pub(super) rooms: JoinedRooms,
     #[serde(with = "jiff::fmt::serde::timestamp::microsecond::required")]
     pub(super) written_at: Timestamp,
@@ -84,7 +84,7 @@ impl Record {
     pub(super) fn encode(session: &Session) -> Option<Vec<u8>> {
         let stream = hibernation_state(session).lock().stream.clone()?;
         let client = &session.client;
-        let is_last = hibernation_state(session).lock().ending == Ending::OutlivesNode;
+        let is_last = hibernation_state(session).lock().end_reason == EndReason::OutlivesNode;
         let entry = session.entry();
         let mut snapshot = session.snapshot();
         // Omit the list of entities that know the session's full JID. It is large, and is only used to decide which
@@ -105,12 +105,14 @@ impl Record {
             device: client.device.clone(),
             credentials_version: session.credentials_version(),
         };
-        Some(frame::encode(&Versioned::First(record)).into())
+        Some(frame::encode(&VersionedRecord::First(record)).into())
     }
 
     /// Decodes a record. Returns `None` if it was written by a newer version.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        postcard::from_bytes(bytes).ok().map(|Versioned::First(record)| record)
+        postcard::from_bytes(bytes)
+            .ok()
+            .map(|VersionedRecord::First(record)| record)
     }
 
     pub(super) fn client(&self) -> ClientInfo {
@@ -135,18 +137,18 @@ impl Record {
 
 /// The most recent room messages for which this node has woken devices.
 #[derive(Default)]
-pub(super) struct Progress {
+pub(super) struct ProgressTracker {
     /// Timestamps and fingerprints, newest first.
     recent: VecDeque<(Timestamp, u64)>,
     /// Whether a `Write::Progress` command is already queued.
     is_queued: bool,
 }
 
-impl Progress {
+impl ProgressTracker {
     fn take(&mut self) -> WakeProgress {
         let until = SystemClock.now();
         self.is_queued = false;
-        self.recent.retain(|(at, _)| until < *at + RECENT_TTL);
+        self.recent.retain(|(at, _)| until < *at + FINGERPRINT_TTL);
         let recent = self.recent.iter().map(|(_, message)| *message).collect();
         WakeProgress { until, recent }
     }
@@ -169,12 +171,12 @@ pub(super) enum Write {
 }
 
 /// Returns the fields that identify the session's record, or `None` if the session has no resumable stream.
-fn identify(session: &Session) -> Option<PersistedSession> {
+fn record_key(session: &Session) -> Option<PersistedSession> {
     Some(PersistedSession {
         account: session.account.id,
         resource: session.resource().to_owned(),
         jid: session.jid.to_string(),
-        stream: hibernation_state(session).lock().stream.as_ref()?.id.clone(),
+        stream_id: hibernation_state(session).lock().stream.as_ref()?.id.clone(),
     })
 }
 
@@ -185,7 +187,7 @@ pub struct Records {
     /// This node's key in the cluster registry. If unset, records are stored under the empty key.
     node_key: OnceLock<String>,
     writes: Batcher<Write>,
-    progress: Mutex<Progress>,
+    progress: Mutex<ProgressTracker>,
 }
 
 impl Records {
@@ -194,7 +196,7 @@ impl Records {
             storage: core.storage.clone(),
             directory: core.directory.clone(),
             node_key: OnceLock::new(),
-            writes: Batcher::new(&UNWRITTEN, UNWRITTEN_MAX),
+            writes: Batcher::new(&PENDING_RECORD_WRITES, MAX_PENDING_WRITES),
             progress: Mutex::default(),
         }
     }
@@ -206,7 +208,7 @@ impl Records {
         }
         let mut state = hibernation_state(session).lock();
         state.is_recorded = true;
-        if !mem::replace(&mut state.is_queued, true) {
+        if !mem::replace(&mut state.is_write_queued, true) {
             drop(state);
             self.write(router, Write::Save(session.clone()));
         }
@@ -214,7 +216,7 @@ impl Records {
 
     fn delete_record(&self, router: &Arc<Router>, session: &Session) {
         let was_recorded = mem::take(&mut hibernation_state(session).lock().is_recorded);
-        if let Some(session) = was_recorded.then(|| identify(session)).flatten() {
+        if let Some(session) = was_recorded.then(|| record_key(session)).flatten() {
             self.write_change(router, HibernationChange::Delete(session), None);
         }
     }
@@ -222,13 +224,13 @@ impl Records {
     /// Saves or deletes the record of a session that is ending on this node. Returns `true` if the session lives on
     /// through its record, in which case its end must not be announced.
     pub(crate) fn end_or_keep_record(&self, router: &Arc<Router>, session: &Session) -> bool {
-        let ending = hibernation_state(session).lock().ending;
-        if ending == Ending::AdoptedElsewhere {
+        let ending = hibernation_state(session).lock().end_reason;
+        if ending == EndReason::AdoptedElsewhere {
             return true;
         }
-        let survives = ending == Ending::OutlivesNode && session.can_hibernate();
+        let survives = ending == EndReason::OutlivesNode && session.can_hibernate();
         match survives
-            .then(|| identify(session).zip(Record::encode(session)))
+            .then(|| record_key(session).zip(Record::encode(session)))
             .flatten()
         {
             Some((session, record)) => self.write_change(router, HibernationChange::Save(session, record), None),
@@ -246,16 +248,19 @@ impl Records {
         id: &str,
         h: u32,
     ) -> Option<HibernatedStream> {
-        if account.loaded().is_some_and(|profile| profile.push().is_empty()) {
+        if account
+            .loaded_profile()
+            .is_some_and(|profile| profile.push_registrations().is_empty())
+        {
             return None;
         }
-        let record = self.flush_and_read(router, self.storage.hibernation().record(account.id, id));
+        let record = self.flush_and_read(router, self.storage.hibernation().find_record(account.id, id));
         let record = record.await??;
         let Record { entry, stream, .. } = Record::decode(&record)?;
 
-        let unacked = stream.lost.iter().flat_map(|lost| &lost.unacked);
+        let unacked = stream.disconnection.iter().flat_map(|lost| &lost.unacked);
         // Sequence numbers wrap around (XEP-0198 §4).
-        let received = unacked.filter(|(number, _)| h.wrapping_sub(*number) < u32::MAX / 2);
+        let received = unacked.filter(|(seq, _)| h.wrapping_sub(*seq) < u32::MAX / 2);
         let received: Vec<LogId> = received.map(|(_, id)| LogId::from_raw(*id)).collect();
         if !received.is_empty() {
             self.storage.log().acknowledge(account.id, received.iter().copied());
@@ -263,7 +268,7 @@ impl Records {
         }
         Some(HibernatedStream {
             resource: entry.jid.resource()?.to_owned(),
-            handled: stream.lost.and_then(|lost| lost.handled),
+            handled: stream.disconnection.and_then(|lost| lost.handled),
         })
     }
 
@@ -293,8 +298,8 @@ impl Records {
     /// sessions request only later messages from the rooms. Updates from all sessions are coalesced into one write.
     pub(super) fn record_progress(&self, router: &Arc<Router>, fingerprint: Option<u64>) {
         let mut progress = self.progress.lock();
-        if let Some(message) = fingerprint.filter(|new| progress.recent.iter().all(|(_, known)| known != new)) {
-            progress.recent.truncate(RECENT_MAX - 1);
+        if let Some(message) = fingerprint.filter(|new| progress.recent.iter().all(|(_, existing)| existing != new)) {
+            progress.recent.truncate(MAX_RECENT_FINGERPRINTS - 1);
             progress.recent.push_front((SystemClock.now(), message));
         }
         if !mem::replace(&mut progress.is_queued, true) {
@@ -313,7 +318,12 @@ impl Records {
     fn write(&self, router: &Arc<Router>, write: Write) {
         if let Some(batches) = self.writes.add(write, 1) {
             let router = router.clone();
-            tokio::spawn(async move { Devices::of(&router).records.write_batches(&router, batches).await });
+            tokio::spawn(async move {
+                Devices::from_router(&router)
+                    .records
+                    .write_batches(&router, batches)
+                    .await;
+            });
         }
     }
 
@@ -323,7 +333,7 @@ impl Records {
             if !has_work {
                 continue;
             }
-            for writes in batch.chunks(COMMIT_CHANGES) {
+            for writes in batch.chunks(MAX_CHANGES_PER_COMMIT) {
                 self.commit(router, writes).await;
             }
             drop(batch);
@@ -371,7 +381,7 @@ impl Records {
     fn prepare_save(&self, router: &Router, session: &Arc<Session>) -> Option<HibernationChange> {
         let is_recorded = {
             let mut state = hibernation_state(session).lock();
-            state.is_queued = false;
+            state.is_write_queued = false;
             state.is_recorded
         };
         let current = self.directory.find(&session.jid)?;
@@ -382,7 +392,7 @@ impl Records {
         let record = Record::encode(session)?;
         // Every presence from the client causes a write, so charge it to the client's rate limit.
         session.add_cost(record.len());
-        Some(HibernationChange::Save(identify(session)?, record))
+        Some(HibernationChange::Save(record_key(session)?, record))
     }
 
     pub(super) fn node_key(&self) -> &str {
@@ -401,7 +411,7 @@ mod tests {
     use super::*;
 
     /// A record in the first format version, with one room and one unacked message.
-    const FIRST: &[u8] = b"\0\x05b@h/p\x01\x02\x06\x01\0\x01\x01\x01\x0a\
+    const V1_RECORD: &[u8] = b"\0\x05b@h/p\x01\x02\x06\x01\0\x01\x01\x01\x0a\
         \x01\x0b<presence/>\x01\x05r@c/b\0\0\x01\x01f\
         \x01s\x3c\x01\x0c\x01\x07\x01\x08\x12\
         \x01\x05r@c/b\x01\x04<x/>\x01\0\x01\x01\0\x02\
@@ -409,12 +419,15 @@ mod tests {
 
     #[test]
     fn stored_records_remain_readable() {
-        let record = Record::decode(FIRST).expect("a new field needs a new variant of `VersionedRecord`");
-        assert_eq!((record.entry.jid.as_str(), record.stream.sleep_secs), ("b@h/p", 60));
+        let record = Record::decode(V1_RECORD).expect("a new field needs a new variant of `VersionedRecord`");
+        assert_eq!(
+            (record.entry.jid.as_str(), record.stream.hibernation_secs),
+            ("b@h/p", 60)
+        );
         assert_eq!(
             (record.written_at, record.client().address.port()),
             (storage::time(7), 80)
         );
-        assert_eq!(frame::encode(&Versioned::First(record)), FIRST);
+        assert_eq!(frame::encode(&VersionedRecord::First(record)), V1_RECORD);
     }
 }

@@ -23,30 +23,33 @@ use storage::{HibernationChange, HibernationStore, LogId};
 use super::{hibernation_state, rooms::RoomTracker};
 use crate::Devices;
 
-const SESSION_BYTES_MAX: usize = 2 << 20;
+const MAX_SESSION_BYTES: usize = 2 << 20;
 /// Maximum number of bytes that a session buffers from one local room, or from all rooms on one remote domain.
-const SOURCE_BYTES_MAX: usize = SESSION_BYTES_MAX / 2;
-const ACCOUNT_BYTES_MAX: usize = 4 * SESSION_BYTES_MAX;
+const MAX_SOURCE_BYTES: usize = MAX_SESSION_BYTES / 2;
+const MAX_ACCOUNT_BYTES: usize = 4 * MAX_SESSION_BYTES;
 /// Minimum size charged per message. This bounds the message count, so that a login can read them all in one query.
-const MESSAGE_BYTES_MIN: usize = SESSION_BYTES_MAX / HibernationStore::BUFFERED_MAX as usize;
-pub(super) const UNWRITTEN_BYTES_MAX: usize = 32 << 20;
+const MIN_MESSAGE_BYTES: usize = MAX_SESSION_BYTES / HibernationStore::MAX_BUFFERED_PER_QUERY as usize;
+pub(super) const MAX_PENDING_WRITE_BYTES: usize = 32 << 20;
 /// Maximum number of messages held while waiting to learn whether their rooms have an archive. Any more are buffered
 /// unconditionally.
-const UNDECIDED_MAX: usize = 20;
+const MAX_UNDECIDED_MESSAGES: usize = 20;
 /// Maximum number of message fingerprints that a new session remembers for deduplication.
-const FINGERPRINTS_MAX: usize = 10_000;
+const MAX_FINGERPRINTS: usize = 10_000;
 /// IQ ID for the disco#info queries sent to rooms. Responses with this ID are not forwarded to the client.
 pub(super) const DISCO_ID: &str = "sleep-disco";
 
-pub(crate) const BUFFERED: Limit = Limit {
+pub(crate) const BUFFERED_ROOM_MESSAGES: Limit = Limit {
     name: "sleep_room_messages",
     subject: "Messages from temporary or unarchived rooms that are stored for a hibernating session",
     unit: Unit::Bytes,
     bounds: &[
-        ("server, awaiting a database write", Bound::Fixed(UNWRITTEN_BYTES_MAX)),
-        ("account", Bound::Fixed(ACCOUNT_BYTES_MAX)),
-        ("session", Bound::Fixed(SESSION_BYTES_MAX)),
-        ("local room or remote domain", Bound::Fixed(SOURCE_BYTES_MAX)),
+        (
+            "server, awaiting a database write",
+            Bound::Fixed(MAX_PENDING_WRITE_BYTES),
+        ),
+        ("account", Bound::Fixed(MAX_ACCOUNT_BYTES)),
+        ("session", Bound::Fixed(MAX_SESSION_BYTES)),
+        ("local room or remote domain", Bound::Fixed(MAX_SOURCE_BYTES)),
     ],
     when_exceeded: "The device is still woken, but can retrieve further messages only from the room's history. Each message \
          counts as at least 1 KiB.",
@@ -59,7 +62,7 @@ pub(super) struct RoomBuffer {
     /// IDs of the messages buffered so far.
     ids: Vec<LogId>,
     /// Buffered bytes per local room or remote domain.
-    bytes: HashMap<String, usize>,
+    bytes_by_source: HashMap<String, usize>,
     /// Bytes that were already buffered for the account. Loaded when the first message arrives.
     earlier_bytes: Option<usize>,
     /// Messages from rooms that have not yet reported whether they have an archive.
@@ -80,7 +83,7 @@ impl RoomBuffer {
             router: router.clone(),
             session: session.clone(),
             ids: Vec::new(),
-            bytes: HashMap::new(),
+            bytes_by_source: HashMap::new(),
             earlier_bytes: None,
             undecided: Vec::new(),
         }
@@ -88,7 +91,7 @@ impl RoomBuffer {
 
     /// Buffers a message from one of the session's rooms, unless the room archives it. Returns its ID if it may end up
     /// in the buffer.
-    pub(super) async fn offer(&mut self, delivery: &Delivery) -> Option<LogId> {
+    pub(super) async fn buffer_if_needed(&mut self, delivery: &Delivery) -> Option<LogId> {
         if !is_conversation(&delivery.stanza) {
             return None;
         }
@@ -107,7 +110,7 @@ impl RoomBuffer {
             message.add_delay(clock);
         }
         let id = self.router.storage().log().next_id();
-        if !has_id || has_archive.is_some() || self.undecided.len() >= UNDECIDED_MAX {
+        if !has_id || has_archive.is_some() || self.undecided.len() >= MAX_UNDECIDED_MESSAGES {
             self.load_earlier_usage().await;
             self.store(id, &message.stanza);
             return Some(id);
@@ -135,8 +138,10 @@ impl RoomBuffer {
             response.find("query", ns::DISCO_INFO)
         };
         let has_archive = features.map(Child::to_element).map(|features| {
-            let has = |prefix| (features.elements().filter_map(|it| it.get("var"))).any(|var| var.starts_with(prefix));
-            has(ns::MAM_PREFIX) && !has("muc_temporary")
+            let has_feature = |prefix| {
+                (features.elements().filter_map(|feature| feature.get("var"))).any(|var| var.starts_with(prefix))
+            };
+            has_feature(ns::MAM_PREFIX) && !has_feature("muc_temporary")
         });
         if let Some(room) = hibernation_state(&self.session).lock().rooms.find(room) {
             room.has_archive = has_archive;
@@ -157,12 +162,12 @@ impl RoomBuffer {
     async fn load_earlier_usage(&mut self) {
         if self.earlier_bytes.is_none() {
             let usage = self.router.storage().hibernation().usage(self.session.account.id);
-            let (count, bytes) = Devices::of(&self.router)
+            let (count, bytes) = Devices::from_router(&self.router)
                 .records
                 .flush_and_read(&self.router, usage)
                 .await
                 .unwrap_or_default();
-            self.earlier_bytes = Some(bytes.max(count * MESSAGE_BYTES_MIN));
+            self.earlier_bytes = Some(bytes.max(count * MIN_MESSAGE_BYTES));
         }
     }
 
@@ -174,22 +179,28 @@ impl RoomBuffer {
             true => from.bare_str(),
             false => from.registrable_domain(),
         };
-        let size = message.size().max(MESSAGE_BYTES_MIN);
-        let source_bytes = self.bytes.get(source).unwrap_or(&0) + size;
-        let session_bytes = self.bytes.values().sum::<usize>() + size;
+        let size = message.size().max(MIN_MESSAGE_BYTES);
+        let source_bytes = self.bytes_by_source.get(source).unwrap_or(&0) + size;
+        let session_bytes = self.bytes_by_source.values().sum::<usize>() + size;
         let account_bytes = self.earlier_bytes.unwrap_or(0) + session_bytes;
-        if source_bytes > SOURCE_BYTES_MAX || session_bytes > SESSION_BYTES_MAX || account_bytes > ACCOUNT_BYTES_MAX {
+        if source_bytes > MAX_SOURCE_BYTES || session_bytes > MAX_SESSION_BYTES || account_bytes > MAX_ACCOUNT_BYTES {
             router.tracer().trace_session(session, message, router::Step::QuotaFull);
-            return BUFFERED.count_rejection();
+            return BUFFERED_ROOM_MESSAGES.count_rejection();
         }
 
-        if let Ok(memory) = Devices::of(router).hibernator.unwritten.try_take((), message.size()) {
+        if let Ok(memory) = Devices::from_router(router)
+            .hibernator
+            .write_budget
+            .try_acquire((), message.size())
+        {
             router.tracer().trace_session(session, message, router::Step::Stored);
-            self.bytes.insert(source.to_owned(), source_bytes);
+            self.bytes_by_source.insert(source.to_owned(), source_bytes);
             self.ids.push(id);
             let resource = session.resource().to_owned();
-            let change = HibernationChange::Keep(session.account.id, resource, id, frame::bytes(message));
-            Devices::of(router).records.write_change(router, change, Some(memory));
+            let change = HibernationChange::Buffer(session.account.id, resource, id, frame::encode_stanza(message));
+            Devices::from_router(router)
+                .records
+                .write_change(router, change, Some(memory));
         } else {
             router.tracer().trace_session(session, message, router::Step::QuotaFull);
         }
@@ -207,7 +218,7 @@ impl RoomBuffer {
         self.undecided.clear();
         if !self.ids.is_empty() {
             let change = HibernationChange::Discard(self.session.account.id, mem::take(&mut self.ids));
-            Devices::of(&self.router)
+            Devices::from_router(&self.router)
                 .records
                 .write_change(&self.router, change, None);
         }
@@ -224,7 +235,7 @@ fn is_from(message: &Stanza, room: &Jid) -> bool {
 pub(super) struct Replay {
     load_state: LoadState,
     /// Buffered messages from rooms that the client has not joined yet.
-    waiting: Vec<(LogId, Stanza)>,
+    pending_messages: Vec<(LogId, Stanza)>,
     /// Fingerprints of the room history delivered before the buffer was loaded.
     history: HashSet<u64>,
     /// Fingerprints of the messages replayed from the database.
@@ -277,7 +288,7 @@ impl RoomTracker {
         let buffered = self
             .storage
             .hibernation()
-            .buffered(session.account.id, session.resource());
+            .buffered_messages(session.account.id, session.resource());
         // On failure, the messages stay buffered until the next login.
         let buffered = self
             .records
@@ -289,7 +300,7 @@ impl RoomTracker {
         let waiting = waiting.collect();
         {
             let replay = &mut hibernation_state(session).lock().replay;
-            (replay.load_state, replay.waiting) = (LoadState::Done, waiting);
+            (replay.load_state, replay.pending_messages) = (LoadState::Done, waiting);
         }
         self.send_buffered(router, session);
     }
@@ -305,14 +316,19 @@ impl RoomTracker {
             let rooms = &state.rooms;
             let is_due =
                 |(_, message): &mut (LogId, Stanza)| message.from.as_ref().is_some_and(|from| rooms.is_occupant(from));
-            let due = state.replay.waiting.extract_if(.., is_due).collect();
-            state.replay.waiting.shrink_to_fit();
+            let due = state.replay.pending_messages.extract_if(.., is_due).collect();
+            state.replay.pending_messages.shrink_to_fit();
             (due, mem::take(&mut state.replay.history))
         };
 
         // The user may have blocked the sender since the message was buffered. The server-wide blocklist is checked
         // later, by the client's stream.
-        let is_blocked = |from: &Jid| session.account.loaded().is_some_and(|profile| profile.blocked().matches(from));
+        let is_blocked = |from: &Jid| {
+            session
+                .account
+                .loaded_profile()
+                .is_some_and(|profile| profile.blocked().matches(from))
+        };
         let mut seen: HashSet<u64> = history;
         let mut sent = Vec::new();
         for (id, message) in due {
@@ -342,15 +358,15 @@ pub(crate) fn admit_history(session: &Session, stanza: &Stanza) -> bool {
     if stanza.kind != Kind::Message(MessageType::Groupchat) || !stanza.has("delay", ns::DELAY) {
         return true;
     }
-    let Some(message) = fingerprint(stanza) else {
+    let Some(hash) = fingerprint(stanza) else {
         return true;
     };
     let has_push = session.has_push();
     let replay = &mut hibernation_state(session).lock().replay;
-    if has_push && replay.load_state != LoadState::Done && replay.history.len() < FINGERPRINTS_MAX {
-        replay.history.insert(message);
+    if has_push && replay.load_state != LoadState::Done && replay.history.len() < MAX_FINGERPRINTS {
+        replay.history.insert(hash);
     }
-    !replay.replayed.remove(&message)
+    !replay.replayed.remove(&hash)
 }
 
 /// Records that a stored room message is being replayed, so that its copy in the room's history is suppressed. Other
@@ -358,7 +374,7 @@ pub(crate) fn admit_history(session: &Session, stanza: &Stanza) -> bool {
 pub fn mark_replayed(session: &Session, message: &Stanza) {
     if message.kind == Kind::Message(MessageType::Groupchat) {
         let replayed = &mut hibernation_state(session).lock().replay.replayed;
-        if replayed.len() < FINGERPRINTS_MAX {
+        if replayed.len() < MAX_FINGERPRINTS {
             replayed.extend(fingerprint(message));
         }
     }

@@ -13,11 +13,11 @@ use router::{Session, is_foreign_stranger};
 use super::{JoinedRooms, hibernation_state, rooms::RoomTracker};
 
 /// Maximum number of strangers tracked per room. The oldest are evicted first.
-const ROOM_MAX: usize = 250;
+const MAX_VIEWERS_PER_ROOM: usize = 250;
 /// Maximum number of strangers tracked across all of a session's rooms.
-const SESSION_MAX: usize = 1000;
+const MAX_VIEWERS_PER_SESSION: usize = 1000;
 /// JIDs longer than this are not tracked.
-const JID_BYTES_MAX: usize = 200;
+const MAX_JID_BYTES: usize = 200;
 
 impl RoomTracker {
     /// Records the real JIDs and anonymity status that a room reports in `stanza` (XEP-0045 §7.2.3, §10.2.1).
@@ -39,23 +39,24 @@ impl RoomTracker {
         let stranger = if from.is_bare() {
             None
         } else {
-            self.stranger_in(&x, session)
+            self.disclosed_stranger(&x, session)
         };
         let rooms = &mut hibernation_state(session).lock().rooms;
         if let Some(stranger) = stranger {
             rooms.add_stranger(from, stranger);
         }
-        let has = |code| x.elements().any(|status| status.get("code") == Some(code));
+        let has_status = |code| x.elements().any(|status| status.get("code") == Some(code));
         if let Some(room) = rooms.find(from) {
             // Status codes 100 and 172 mean that the room is non-anonymous, and 173 that it has become semi-anonymous.
-            room.is_non_anonymous = (room.is_non_anonymous || has("100") || has("172")) && !has("173");
+            room.is_non_anonymous =
+                (room.is_non_anonymous || has_status("100") || has_status("172")) && !has_status("173");
         }
     }
 
     /// Returns the real JID disclosed in `x`, unless that user is already allowed to send IQs.
-    fn stranger_in(&self, x: &Element, session: &Session) -> Option<Jid> {
-        let shown = x.find("item", ns::MUC_USER)?.get("jid");
-        let user: Jid = shown.filter(|jid| jid.len() <= JID_BYTES_MAX)?.parse().ok()?;
+    fn disclosed_stranger(&self, x: &Element, session: &Session) -> Option<Jid> {
+        let real_jid = x.find("item", ns::MUC_USER)?.get("jid");
+        let user: Jid = real_jid.filter(|jid| jid.len() <= MAX_JID_BYTES)?.parse().ok()?;
         is_foreign_stranger(self.trust_policy.trust(&session.account, &user), &user, &session.jid)
             .then(|| user.to_bare())
     }
@@ -68,13 +69,13 @@ impl JoinedRooms {
     }
 
     fn add_stranger(&mut self, occupant: &Jid, stranger: Jid) {
-        let is_full = self.0.iter().map(|room| room.strangers.len()).sum::<usize>() >= SESSION_MAX;
+        let is_full = self.0.iter().map(|room| room.strangers.len()).sum::<usize>() >= MAX_VIEWERS_PER_SESSION;
         let Some(room) = self.find(occupant).filter(|room| !room.strangers.contains(&stranger)) else {
             return;
         };
         let mut strangers = mem::take(&mut room.strangers).into_vec();
         strangers.push(stranger);
-        if is_full || strangers.len() > ROOM_MAX {
+        if is_full || strangers.len() > MAX_VIEWERS_PER_ROOM {
             strangers.remove(0);
         }
         room.strangers = strangers.into();

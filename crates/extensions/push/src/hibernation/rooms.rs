@@ -25,12 +25,12 @@ use super::{backlog::is_droppable, hibernation_state, restore_rooms, room_buffer
 use crate::Records;
 
 /// Maximum number of rooms per session, matching the limit on directed presence recipients.
-const ROOMS_MAX: usize = 1000;
+const MAX_ROOMS: usize = 1000;
 /// Maximum size of the presence retained for rejoining one room. For a larger presence, only the room password is
 /// retained.
-const PRESENCE_BYTES_MAX: usize = 1024;
+const MAX_PRESENCE_BYTES: usize = 1024;
 /// Maximum total size of the presence retained for all rooms.
-const ALL_PRESENCE_BYTES_MAX: usize = 128 << 10;
+const MAX_TOTAL_PRESENCE_BYTES: usize = 128 << 10;
 /// Interval between self-pings to a remote room.
 const PING_INTERVAL: Duration = Duration::from_secs(30 * 60);
 /// Initial backoff for retrying a room. Doubles with each attempt, up to [`PING_INTERVAL`].
@@ -70,14 +70,14 @@ impl RoomEvent {
         let x = presence.find("x", ns::MUC_USER);
         let x = x.filter(|x| x.bytes().windows(3).any(|digits| digits == b"110"))?;
         let x = x.to_element();
-        let has = |code| x.elements().any(|status| status.get("code") == Some(code));
+        let has_status = |code| x.elements().any(|status| status.get("code") == Some(code));
         // Status codes: 110 self-presence, 201 room created, 303 nickname change, 332 service shutdown, 333 removal due
         // to a technical problem.
         match presence.kind {
-            _ if !has("110") || has("303") => None,
-            Kind::Presence(PresenceType::Available) if has("201") => Some(Self::Created),
+            _ if !has_status("110") || has_status("303") => None,
+            Kind::Presence(PresenceType::Available) if has_status("201") => Some(Self::Created),
             Kind::Presence(PresenceType::Available) => Some(Self::Joined),
-            _ if has("332") || has("333") => Some(Self::Dropped),
+            _ if has_status("332") || has_status("333") => Some(Self::Dropped),
             _ => Some(Self::Left),
         }
     }
@@ -114,12 +114,13 @@ impl JoinedRooms {
             (Kind::Presence(PresenceType::Unavailable), Some(to)) => self.remove(to),
             (Kind::Presence(PresenceType::Available), Some(to)) if !to.is_bare() => {
                 let is_join = presence.has("x", ns::MUC);
-                if is_join && self.find(to).is_none() && self.0.len() < ROOMS_MAX {
+                if is_join && self.find(to).is_none() && self.0.len() < MAX_ROOMS {
                     self.0.reserve_exact(1);
                     self.0.push(JoinedRoom::new(to.clone()));
                 }
-                let remembered = self.0.iter().flat_map(|room| &room.presence);
-                let has_space = remembered.map(|child| child.bytes().len()).sum::<usize>() < ALL_PRESENCE_BYTES_MAX;
+                let retained_children = self.0.iter().flat_map(|room| &room.presence);
+                let has_space =
+                    retained_children.map(|child| child.bytes().len()).sum::<usize>() < MAX_TOTAL_PRESENCE_BYTES;
                 if has_space && let Some(room) = self.find(to) {
                     room.set_presence(presence);
                 }
@@ -139,7 +140,7 @@ impl JoinedRooms {
             }
             (RoomEvent::Joined | RoomEvent::Created, _) if !from.is_bare() => {
                 (room.occupant, room.standing) = (from.clone(), JoinState::Occupant);
-                room.due = Some(Instant::now() + PING_INTERVAL);
+                room.next_attempt_at = Some(Instant::now() + PING_INTERVAL);
             }
             (RoomEvent::Dropped, join_state) => {
                 if !is_hibernating && join_state != JoinState::Dropped {
@@ -171,7 +172,7 @@ impl JoinedRooms {
             )
         };
         match StanzaError::from_stanza(response).filter(|error| !is_from_client(error)) {
-            None => (room.attempts, room.due) = (0, Some(Instant::now() + PING_INTERVAL)),
+            None => (room.attempts, room.next_attempt_at) = (0, Some(Instant::now() + PING_INTERVAL)),
             Some(error) if is_unreachable(&error) || error.kind == ErrorType::Wait => {}
             Some(_) => {
                 room.attempts = 0;
@@ -181,9 +182,9 @@ impl JoinedRooms {
     }
 
     /// Starts monitoring the rooms. The session is known to have all of their messages up to `complete_until`.
-    pub(super) fn watch(&mut self, complete_until: Timestamp) {
+    pub(super) fn start_monitoring(&mut self, complete_until: Timestamp) {
         for room in &mut self.0 {
-            (room.attempts, room.due) = (0, Some(Instant::now() + PING_INTERVAL));
+            (room.attempts, room.next_attempt_at) = (0, Some(Instant::now() + PING_INTERVAL));
             match room.standing {
                 JoinState::Dropped => room.set_dropped(),
                 JoinState::Occupant | JoinState::Entering => room.complete_until = complete_until,
@@ -204,7 +205,7 @@ impl JoinedRooms {
         local_since: Timestamp,
     ) {
         for room in self.0.iter_mut().filter(|room| room.standing == JoinState::Occupant) {
-            room.due = Some(Instant::now());
+            room.next_attempt_at = Some(Instant::now());
             if is_local(&room.occupant) {
                 room.complete_until = room.complete_until.max(local_since);
             }
@@ -216,7 +217,7 @@ impl JoinedRooms {
 
     /// Returns when the next ping or rejoin is due.
     pub(super) fn next_due(&self) -> Option<Instant> {
-        self.0.iter().filter_map(|room| room.due).min()
+        self.0.iter().filter_map(|room| room.next_attempt_at).min()
     }
 
     /// Returns whether the session needs to rejoin any room.
@@ -229,7 +230,7 @@ impl JoinedRooms {
         let now = Instant::now();
         let mut stanzas = Vec::new();
         for room in &mut self.0 {
-            if room.due.take_if(|due| *due <= now).is_none() {
+            if room.next_attempt_at.take_if(|due| *due <= now).is_none() {
                 continue;
             }
             stanzas.push(match room.standing {
@@ -239,7 +240,7 @@ impl JoinedRooms {
             });
             room.is_rejoin_pending = room.standing == JoinState::Dropped;
             room.attempts = room.attempts.saturating_add(1);
-            room.due = Some(now + room.retry_delay());
+            room.next_attempt_at = Some(now + room.retry_delay());
         }
         stanzas
     }
@@ -266,7 +267,7 @@ impl Rejoin for JoinedRoom {
             is_non_anonymous: false,
             strangers: Box::default(),
             complete_until: Timestamp::UNIX_EPOCH,
-            due: None,
+            next_attempt_at: None,
             attempts: 0,
             is_rejoin_pending: false,
         }
@@ -276,15 +277,15 @@ impl Rejoin for JoinedRoom {
         let is_join = |child: &&Child| child.is("x", ns::MUC);
         let join = presence.children.iter().chain(&self.presence).find(is_join);
         let has_password = |join: &Child| join.to_element().find("password", ns::MUC).is_some();
-        let join = join.filter(|join| join.bytes().len() <= PRESENCE_BYTES_MAX && has_password(join));
-        let is_small = presence.size() <= PRESENCE_BYTES_MAX;
+        let join = join.filter(|join| join.bytes().len() <= MAX_PRESENCE_BYTES && has_password(join));
+        let is_small = presence.size() <= MAX_PRESENCE_BYTES;
         let others = presence.children.iter().filter(|child| is_small && !is_join(child));
         self.presence = others.chain(join).cloned().collect();
     }
 
     fn set_dropped(&mut self) {
         self.standing = JoinState::Dropped;
-        self.due = Some(Instant::now() + self.retry_delay());
+        self.next_attempt_at = Some(Instant::now() + self.retry_delay());
     }
 
     fn retry_delay(&self) -> Duration {
@@ -302,9 +303,9 @@ impl Rejoin for JoinedRoom {
     /// Builds a presence that rejoins the room and requests the history that the session missed.
     fn join_presence(&self) -> Stanza {
         let mut join = Stanza::presence(PresenceType::Available).to(self.occupant.clone());
-        let (first, others): (Vec<_>, Vec<_>) = self.presence.iter().partition(|child| child.is("x", ns::MUC));
+        let (muc_elements, others): (Vec<_>, Vec<_>) = self.presence.iter().partition(|child| child.is("x", ns::MUC));
         join.children.extend(others.into_iter().cloned());
-        let muc = first.first().map(|x| x.to_element());
+        let muc = muc_elements.first().map(|x| x.to_element());
         let password = muc.as_ref().and_then(|x| x.find("password", ns::MUC)).cloned();
         let history = Element::new("history", ns::MUC).attr("since", datetime::format(self.complete_until));
         join.child(&Element::new("x", ns::MUC).children_from(password).child(history))
@@ -351,9 +352,9 @@ impl RoomTracker {
 
         let is_hibernating = session.is_hibernating();
         let mut state = hibernation_state(session).lock();
-        let describe = |room: &mut JoinedRoom| (room.occupant.clone(), room.standing);
-        let before = state.rooms.find(from).map(describe);
-        let created = state.rooms.apply_event(from, &event, is_hibernating);
+        let snapshot = |room: &mut JoinedRoom| (room.occupant.clone(), room.standing);
+        let before = state.rooms.find(from).map(snapshot);
+        let occupant_to_leave = state.rooms.apply_event(from, &event, is_hibernating);
         if matches!(event, RoomEvent::Joined | RoomEvent::Created)
             && let Some(room) = state.rooms.find(from)
         {
@@ -361,7 +362,7 @@ impl RoomTracker {
         }
         let is_first_attempt = state.rooms.find(from).is_some_and(|room| room.attempts == 0);
         let is_rejoin_response = (state.rooms.find(from)).is_some_and(|room| mem::take(&mut room.is_rejoin_pending));
-        let after = state.rooms.find(from).map(describe);
+        let after = state.rooms.find(from).map(snapshot);
         drop(state);
 
         // Write the session's database record only for certain transitions, so that a room cannot trigger an endless
@@ -375,12 +376,12 @@ impl RoomTracker {
             (_, Some((occupant, _))) => (false, session.has_directed(occupant)),
         };
 
-        if let Some(occupant) = created {
+        if let Some(occupant) = occupant_to_leave {
             session.remove_directed(&occupant);
-            let leaving = Stanza::presence(PresenceType::Unavailable).from(session.jid.clone());
+            let leave_presence = Stanza::presence(PresenceType::Unavailable).from(session.jid.clone());
             let router = router.clone();
             self.cluster_state
-                .spawn(async move { router.route(leaving.to(occupant)).await });
+                .spawn(async move { router.route(leave_presence.to(occupant)).await });
         }
         if must_write {
             self.records.update_record(router, session);
@@ -450,7 +451,7 @@ mod tests {
     }
 
     /// Returns the state of a hibernating session that has joined one remote room.
-    fn joined() -> JoinedRooms {
+    fn joined_rooms() -> JoinedRooms {
         let mut rooms = JoinedRooms::default();
         let x = format!(
             "<x xmlns='{}'><password>p</password><history maxchars='0'/></x>",
@@ -458,12 +459,12 @@ mod tests {
         );
         rooms.on_presence_sent(&parse(&format!("<presence to='{OCCUPANT}'>{x}</presence>")));
         rooms.apply_event(&OCCUPANT.parse().unwrap(), &RoomEvent::Joined, false);
-        rooms.watch(Timestamp::constant(1, 0));
+        rooms.start_monitoring(Timestamp::constant(1, 0));
         rooms
     }
 
     /// Waits until the next stanza is due, and returns it along with the elapsed seconds.
-    async fn next(rooms: &mut JoinedRooms) -> (Stanza, u64) {
+    async fn next_due_stanza(rooms: &mut JoinedRooms) -> (Stanza, u64) {
         let start = Instant::now();
         tokio::time::sleep_until(rooms.next_due().unwrap()).await;
         (rooms.take_due(|_| false).remove(0), start.elapsed().as_secs())
@@ -502,10 +503,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn pings_to_unreachable_room_back_off_exponentially() {
-        let mut rooms = joined();
+        let mut rooms = joined_rooms();
         let mut waits = Vec::new();
         for _ in 0..13 {
-            let (ping, secs) = next(&mut rooms).await;
+            let (ping, secs) = next_due_stanza(&mut rooms).await;
             assert!(ping.has("ping", ns::PING));
             rooms.on_ping_response(&error("iq", "cancel", "remote-server-not-found"));
             waits.push(secs);
@@ -515,20 +516,23 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn dropped_session_rejoins_with_clients_presence() {
-        let mut rooms = joined();
+        let mut rooms = joined_rooms();
         rooms.on_presence_sent(&parse(&format!("<presence to='{OCCUPANT}'><show>xa</show></presence>")));
-        next(&mut rooms).await;
+        next_due_stanza(&mut rooms).await;
         rooms.on_ping_response(&error("iq", "cancel", "service-unavailable"));
-        assert_eq!((next(&mut rooms).await.1, rooms.needs_rejoin()), (1800, false));
+        assert_eq!(
+            (next_due_stanza(&mut rooms).await.1, rooms.needs_rejoin()),
+            (1800, false)
+        );
         rooms.on_ping_response(&error("iq", "cancel", "not-acceptable"));
 
         let mut moved: JoinedRooms = postcard::from_bytes(&postcard::to_allocvec(&rooms).unwrap()).unwrap();
-        moved.watch(Timestamp::constant(1, 0));
-        let inside = "<password>p</password><history since='1970-01-01T00:00:01Z'/>";
-        let x = format!("<x xmlns='{}'>{inside}</x>", ns::MUC);
+        moved.start_monitoring(Timestamp::constant(1, 0));
+        let children = "<password>p</password><history since='1970-01-01T00:00:01Z'/>";
+        let x = format!("<x xmlns='{}'>{children}</x>", ns::MUC);
         let expected = parse(&format!("<presence to='{OCCUPANT}'><show>xa</show>{x}</presence>"));
         for rooms in [&mut rooms, &mut moved] {
-            let (join, secs) = next(rooms).await;
+            let (join, secs) = next_due_stanza(rooms).await;
             assert_eq!((join.to_xml(), secs), (expected.to_xml(), 0));
         }
     }
@@ -557,7 +561,7 @@ mod tests {
             (RoomEvent::Left, false),
             (RoomEvent::Created, true),
         ] {
-            let mut rooms = joined();
+            let mut rooms = joined_rooms();
             rooms.apply_event(&occupant, &RoomEvent::Dropped, true);
             assert_eq!(rooms.apply_event(&occupant, &event, true).is_some(), must_leave);
             assert_eq!(rooms.next_due(), None, "{event:?}");

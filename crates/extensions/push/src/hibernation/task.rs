@@ -19,7 +19,7 @@ use storage::{Clock, SystemClock, WakeProgress};
 use tokio::time::{Instant, timeout_at};
 
 use super::{
-    Disconnection, Ending,
+    Disconnection, EndReason,
     backlog::Backlog,
     hibernation_state, is_in_room,
     room_buffer::{DISCO_ID, Replay, RoomBuffer, fingerprint},
@@ -31,7 +31,7 @@ use crate::{Devices, Hibernator};
 /// unavailable, and the new presence must arrive after those announcements.
 const PRESENCE_DELAY: Duration = Duration::from_secs(1);
 /// Number of recent room messages remembered for deduplicating history.
-const RECENT_MAX: usize = 16;
+const MAX_RECENT_FINGERPRINTS: usize = 16;
 
 /// Processes a hibernating session's inbox and timers on behalf of its client.
 pub(crate) struct HibernationTask {
@@ -43,7 +43,7 @@ pub(crate) struct HibernationTask {
     backlog: Option<Box<Backlog>>,
     room_buffer: RoomBuffer,
     /// Fingerprints of the latest room messages. Only tracked once the session is unresumable.
-    recent: VecDeque<u64>,
+    recent_fingerprints: VecDeque<u64>,
     /// For an adopted session, identifies the room messages for which the previous node has already woken devices.
     previous_progress: Option<Arc<WakeProgress>>,
     /// When the session expires if push stays enabled.
@@ -65,15 +65,15 @@ impl Hibernator {
         let now = SystemClock.now();
         let mut task = HibernationTask::new(router, session, now, now);
         task.has_stream = true;
-        task.backlog = Backlog::try_new(&stream.unacked, &self.backlogs).map(Box::new);
+        task.backlog = Backlog::try_new(&stream.unacked, &self.backlog_budget).map(Box::new);
         task.expiry_without_push += stream.resume_time;
 
         let mut unacked = Vec::new();
         for (delivery, count) in stream.unacked.into_iter().zip(1..) {
-            let id = delivery.log_id.or(task.room_buffer.offer(delivery).await);
+            let id = delivery.log_id.or(task.room_buffer.buffer_if_needed(delivery).await);
             unacked.extend(id.map(|id| (stream.acked.wrapping_add(count), id.raw())));
         }
-        task.set_lost(Some(Disconnection {
+        task.set_disconnection(Some(Disconnection {
             at: now,
             handled: stream.handled,
             unacked,
@@ -103,9 +103,10 @@ impl HibernationTask {
         complete_until: Timestamp,
     ) -> Self {
         let mut state = hibernation_state(session).lock();
-        state.rooms.watch(complete_until);
+        state.rooms.start_monitoring(complete_until);
         state.replay = Replay::finished();
-        let total = Duration::from_secs(state.stream.as_ref().map_or(0, |stream| stream.sleep_secs).into());
+        let max_duration =
+            Duration::from_secs(state.stream.as_ref().map_or(0, |stream| stream.hibernation_secs).into());
         drop(state);
 
         // Do not let a clock that has jumped ahead expire the session.
@@ -119,9 +120,9 @@ impl HibernationTask {
             has_stream: false,
             backlog: None,
             room_buffer: RoomBuffer::new(router, session),
-            recent: VecDeque::new(),
+            recent_fingerprints: VecDeque::new(),
             previous_progress: None,
-            expiry: Instant::now() + total.saturating_sub(elapsed),
+            expiry: Instant::now() + max_duration.saturating_sub(elapsed),
             expiry_without_push: Instant::now(),
             presence_due: None,
         }
@@ -136,7 +137,7 @@ impl HibernationTask {
         // from before the node started.
         let is_standalone = router.cluster_state().is_standalone();
         let local_since = if is_standalone {
-            Devices::of(router).hibernator.started_at
+            Devices::from_router(router).hibernator.started_at
         } else {
             Timestamp::UNIX_EPOCH
         };
@@ -147,21 +148,21 @@ impl HibernationTask {
         self.presence_due = Some(Instant::now() + PRESENCE_DELAY);
     }
 
-    fn set_lost(&self, lost: Option<Disconnection>) {
+    fn set_disconnection(&self, disconnection: Option<Disconnection>) {
         if let Some(stream) = &mut hibernation_state(&self.session).lock().stream {
-            stream.lost = lost;
+            stream.disconnection = disconnection;
         }
-        Devices::of(&self.router)
+        Devices::from_router(&self.router)
             .records
             .update_record(&self.router, &self.session);
     }
 
     /// Waits for the next event and handles it. Not cancel-safe.
-    async fn next(&mut self) -> HibernationEvent {
+    async fn handle_next_event(&mut self) -> HibernationEvent {
         let (must_leave, needs_rejoin, room_due) = {
             let state = hibernation_state(&self.session).lock();
             (
-                state.leave.is_some(),
+                state.leave_request.is_some(),
                 state.rooms.needs_rejoin(),
                 state.rooms.next_due(),
             )
@@ -179,20 +180,20 @@ impl HibernationTask {
             .into_iter()
             .flatten()
             .fold(expiry, Ord::min);
-        let mut taken = VecDeque::new();
+        let mut batch = VecDeque::new();
         // Check the deadline first, so that a busy inbox cannot starve the timers.
         let event = match Instant::now() < due {
-            true => (timeout_at(due, poll_fn(|cx| self.session.inbox.poll(cx, &mut taken))).await).ok(),
+            true => (timeout_at(due, poll_fn(|cx| self.session.inbox.poll(cx, &mut batch))).await).ok(),
             false => None,
         };
 
         // Box the handlers to keep this future small, since the task is idle most of the time.
         match event {
-            Some(InboxEvent::Stanzas) => Box::pin(self.process_batch(taken)).await,
+            Some(InboxEvent::Stanzas) => Box::pin(self.process_batch(batch)).await,
             Some(InboxEvent::Rows) => self.router.read_overflow(&self.session),
             Some(InboxEvent::Close(reason)) => {
                 if reason.condition == StreamCondition::SystemShutdown
-                    && Devices::of(&self.router).hibernator.is_stopping()
+                    && Devices::from_router(&self.router).hibernator.is_stopping()
                 {
                     self.outlive_node();
                 }
@@ -219,7 +220,7 @@ impl HibernationTask {
         Box::pin(self.discard(unacked)).await;
 
         let event = loop {
-            match self.next().await {
+            match self.handle_next_event().await {
                 HibernationEvent::Handled => {}
                 event => break event,
             }
@@ -233,22 +234,26 @@ impl HibernationTask {
         let session = self.session.clone();
         drop(self);
         Box::pin(async move {
-            if event == HibernationEvent::End || !Devices::of(&router).hibernator.move_to_peer(&router, &session).await
+            if event == HibernationEvent::End
+                || !Devices::from_router(&router)
+                    .hibernator
+                    .move_to_peer(&router, &session)
+                    .await
             {
                 router.end(&session, VecDeque::new()).await;
             }
             let mut state = hibernation_state(&session).lock();
-            (state.stream, state.leave) = (None, None);
+            (state.stream, state.leave_request) = (None, None);
         })
         .await;
     }
 
     /// Processes a batch of stanzas from the inbox.
-    async fn process_batch(&mut self, taken: VecDeque<Delivery>) {
-        let has_rows = taken.iter().any(|delivery| delivery.log_id.is_some());
-        let mut unwanted = VecDeque::new();
-        for mut delivery in taken {
-            if self.handle_own(&delivery.stanza).await || !self.check_and_remember(&delivery.stanza) {
+    async fn process_batch(&mut self, batch: VecDeque<Delivery>) {
+        let has_stored_messages = batch.iter().any(|delivery| delivery.log_id.is_some());
+        let mut to_discard = VecDeque::new();
+        for mut delivery in batch {
+            if self.intercept_iq(&delivery.stanza).await || !self.accept_unless_duplicate(&delivery.stanza) {
                 continue;
             }
             self.router
@@ -256,28 +261,28 @@ impl HibernationTask {
                 .store_delivery(&self.router, &self.session, &mut delivery)
                 .await;
             self.on_room_message(&delivery.stanza);
-            self.room_buffer.offer(&delivery).await;
+            self.room_buffer.buffer_if_needed(&delivery).await;
             let rejected = match &mut self.backlog {
                 Some(backlog) => backlog.push(delivery).err(),
                 None => Some(delivery),
             };
             if let Some(rejected) = rejected {
-                unwanted.append(&mut self.take_backlog());
-                unwanted.push_back(rejected);
+                to_discard.append(&mut self.take_backlog());
+                to_discard.push_back(rejected);
             }
         }
 
         if self.backlog.is_none() {
-            self.discard(unwanted).await;
+            self.discard(to_discard).await;
         }
-        if has_rows {
+        if has_stored_messages {
             self.replay_to_other_clients().await;
         }
     }
 
     /// Handles responses to this task's own IQs, and self-pings that a room has forwarded. Returns `false` for any
     /// other stanza.
-    async fn handle_own(&mut self, stanza: &Stanza) -> bool {
+    async fn intercept_iq(&mut self, stanza: &Stanza) -> bool {
         match (stanza.kind, stanza.id.as_deref()) {
             (Kind::Iq(IqType::Result | IqType::Error), Some(PING_ID)) => {
                 hibernation_state(&self.session).lock().rooms.on_ping_response(stanza);
@@ -303,24 +308,24 @@ impl HibernationTask {
 
     /// Returns whether `stanza` should be processed, and records its fingerprint if it is a room message. Returns
     /// `false` for room history, sent after a rejoin, that repeats a message that the session has already received.
-    fn check_and_remember(&mut self, stanza: &Stanza) -> bool {
+    fn accept_unless_duplicate(&mut self, stanza: &Stanza) -> bool {
         let is_tracked = stanza.kind == Kind::Message(MessageType::Groupchat) && self.backlog.is_none();
-        let Some(message) = (is_tracked && needs_attention(stanza))
+        let Some(hash) = (is_tracked && needs_attention(stanza))
             .then(|| fingerprint(stanza))
             .flatten()
         else {
             return true;
         };
-        if self.recent.contains(&message)
+        if self.recent_fingerprints.contains(&hash)
             || self
                 .previous_progress
                 .iter()
-                .any(|progress| progress.recent.contains(&message))
+                .any(|progress| progress.recent.contains(&hash))
         {
             return !stanza.has("delay", ns::DELAY);
         }
-        self.recent.truncate(RECENT_MAX - 1);
-        self.recent.push_front(message);
+        self.recent_fingerprints.truncate(MAX_RECENT_FINGERPRINTS - 1);
+        self.recent_fingerprints.push_front(hash);
         true
     }
 
@@ -331,9 +336,9 @@ impl HibernationTask {
             return;
         };
         let now = SystemClock.now();
-        let is_readable = needs_attention(message);
+        let is_user_visible = needs_attention(message);
         match hibernation_state(&self.session).lock().rooms.find(from) {
-            Some(room) if is_readable => room.complete_until = now,
+            Some(room) if is_user_visible => room.complete_until = now,
             // The room's configuration has changed (XEP-0045 §10.2.1), so check again whether it has an archive.
             Some(room) if from.is_bare() && message.has("x", ns::MUC_USER) => return room.has_archive = None,
             _ => return,
@@ -341,13 +346,13 @@ impl HibernationTask {
 
         // Once the session is unresumable, any history must come from this task's own rejoin.
         if self.backlog.is_none() && message.has("delay", ns::DELAY) {
-            Devices::of(&self.router)
+            Devices::from_router(&self.router)
                 .waker
-                .wake_session(&self.router, &self.session, message);
+                .wake_for_history(&self.router, &self.session, message);
         }
         // A standalone node's rooms fail along with it, so the session cannot miss their messages.
         if !self.router.cluster_state().is_standalone() || !self.router.trust_policy().is_relay(from) {
-            Devices::of(&self.router)
+            Devices::from_router(&self.router)
                 .records
                 .record_progress(&self.router, fingerprint(message));
         }
@@ -356,12 +361,13 @@ impl HibernationTask {
     /// Drops stanzas that will never reach this stream. Stored messages stay in the log, and IQ requests are bounced.
     async fn discard(&self, stanzas: VecDeque<Delivery>) {
         for delivery in &stanzas {
-            Devices::of(&self.router)
+            Devices::from_router(&self.router)
                 .hibernator
                 .trace_discarded(&self.session, delivery);
         }
-        let (rows, others): (Vec<_>, Vec<_>) = stanzas.into_iter().partition(|delivery| delivery.log_id.is_some());
-        if !rows.is_empty() {
+        let (stored_messages, others): (Vec<_>, Vec<_>) =
+            stanzas.into_iter().partition(|delivery| delivery.log_id.is_some());
+        if !stored_messages.is_empty() {
             self.router.forwarder().release_copies(&self.session);
         }
         let is_request = |stanza: &Stanza| matches!(stanza.kind, Kind::Iq(kind) if kind.is_request());
@@ -421,7 +427,7 @@ impl HibernatedSession for HibernationTask {
             if self.backlog.is_some() && wants_resume() {
                 return HibernationEvent::Handled;
             }
-            match self.next().await {
+            match self.handle_next_event().await {
                 HibernationEvent::Handled => {}
                 event => return event,
             }
@@ -429,17 +435,17 @@ impl HibernatedSession for HibernationTask {
     }
 
     fn outlive_node(&self) {
-        let ending = &mut hibernation_state(&self.session).lock().ending;
-        if *ending == Ending::Final {
-            *ending = Ending::OutlivesNode;
+        let ending = &mut hibernation_state(&self.session).lock().end_reason;
+        if *ending == EndReason::Final {
+            *ending = EndReason::OutlivesNode;
         }
     }
 
     fn wake(mut self: Box<Self>) -> VecDeque<Delivery> {
         self.room_buffer.discard();
         self.session.inbox.set_hibernating(false);
-        self.set_lost(None);
-        hibernation_state(&self.session).lock().leave = None;
+        self.set_disconnection(None);
+        hibernation_state(&self.session).lock().leave_request = None;
         self.into_backlog()
     }
 

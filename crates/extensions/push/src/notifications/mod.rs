@@ -20,7 +20,7 @@ use router::{
 use storage::{PushDevice, PushService, PushServiceId, StorageError};
 
 use crate::{Devices, PushSettings, PushText};
-pub(crate) use strangers::FROM_STRANGERS;
+pub(crate) use strangers::STRANGER_NOTIFICATIONS;
 use strangers::StrangerRates;
 pub(crate) use tasks::TASKS;
 use tasks::Tasks;
@@ -35,8 +35,8 @@ const PLACEHOLDER: &str = "New message";
 pub struct Notifications {
     settings: Box<dyn Fn() -> PushSettings + Send + Sync>,
     tasks: Arc<Tasks<PushServiceId>>,
-    successes: Arc<notify::Successes>,
-    strangers: StrangerRates,
+    successes: Arc<notify::RecentSuccesses>,
+    stranger_rates: StrangerRates,
 }
 
 impl Notifications {
@@ -47,7 +47,7 @@ impl Notifications {
             settings: Box::new(settings),
             tasks: Arc::default(),
             successes: Arc::default(),
-            strangers: StrangerRates::default(),
+            stranger_rates: StrangerRates::default(),
         })
     }
 
@@ -64,7 +64,7 @@ impl Notifications {
         }
         let is_new_account = cx.is_new_account_sender(&alert.author);
         let origin = cx.trust_policy().origin(&alert.author);
-        self.strangers
+        self.stranger_rates
             .try_spend(account.id, device, alert.trust, is_new_account, origin)
     }
 }
@@ -97,18 +97,18 @@ impl Feature for Notifications {
         if !request.is_set() {
             return Err(errors::wrong_type());
         }
-        let account = errors::owner(request)?;
+        let account = errors::require_account(request)?;
         let parsed = PushRequest::parse(&request.payload)?;
-        if matches!(&parsed, PushRequest::Enable { service, .. } if !can_be_service(&request.cx, service)) {
+        if matches!(&parsed, PushRequest::Enable { service, .. } if !is_valid_push_service(&request.cx, service)) {
             let text = "this JID cannot be a push service; specify the app's push service, without a resource";
             return Err(StanzaError::with_text(Condition::NotAllowed, text));
         }
 
-        let changed = Devices::of(request.cx.router())
+        let result = Devices::from_router(request.cx.router())
             .registrations
-            .change_push(request.cx.router(), account, apply_request(request, account, &parsed))
+            .apply_change(request.cx.router(), account, apply_request(request, account, &parsed))
             .await;
-        changed.map_err(|error| {
+        result.map_err(|error| {
             errors::storage(&request.cx, "changing push services", &error, Condition::NotAcceptable)
         })?;
         Ok(None)
@@ -116,14 +116,17 @@ impl Feature for Notifications {
 
     async fn node_message(&self, cx: &Context, account: &Arc<Account>, stanza: Stanza) {
         let router = cx.router();
-        Devices::of(router)
+        Devices::from_router(router)
             .absent_members
             .wake_assigned(router, account, stanza);
     }
 
     async fn late_node_message(&self, cx: &Context, stanza: Stanza) {
         let router = cx.router();
-        Devices::of(router).absent_members.wake_departed(router, stanza).await;
+        Devices::from_router(router)
+            .absent_members
+            .wake_without_sessions(router, stanza)
+            .await;
     }
 
     async fn session_bound(&self, cx: &Context, session: &Arc<Session>, _data: Option<&storage::SessionData>) {
@@ -155,12 +158,12 @@ impl router::Push for Notifications {
                 continue;
             }
 
-            let first = self.tasks.submit(account.id, device.id, summary.clone());
+            let initial_summary = self.tasks.submit(account.id, device.id, summary.clone());
             match self.tasks.add_trace(account.id, device.id, alert.trace) {
                 true => trace(Step::Pushed),
                 false => trace(Step::NoPushAtLimit),
             }
-            if let Some(summary) = first {
+            if let Some(summary) = initial_summary {
                 let notifier = notify::Notifier {
                     cx: cx.on_behalf_of(&account.jid),
                     account: account.clone(),
@@ -177,7 +180,7 @@ impl router::Push for Notifications {
 ///
 /// Notifications are sent from the virtual host's JID, which all local entities trust. A user must therefore not be
 /// able to direct them at a client, either directly or through a room.
-fn can_be_service(cx: &Context, jid: &Jid) -> bool {
+fn is_valid_push_service(cx: &Context, jid: &Jid) -> bool {
     jid.is_bare() && !cx.hosts().contains(jid.domain()) && !cx.trust_policy().is_relay(jid)
 }
 
@@ -214,9 +217,9 @@ async fn apply_request(request: &Request, account: &Account, parsed: &PushReques
 
 /// Associates a new session with its device's registrations. On failure, the device is woken as if it had no session.
 async fn assign_registrations(cx: &Context, session: &Session) {
-    if let Err(error) = Devices::of(cx.router())
+    if let Err(error) = Devices::from_router(cx.router())
         .registrations
-        .assign_push(cx.router(), session, None)
+        .assign_to_session(cx.router(), session, None)
         .await
     {
         tracing::warn!(target: "push", %error, "failed to assign push registrations to new session");
@@ -232,8 +235,12 @@ fn summary(alert: &Alert, settings: &PushSettings) -> Summary {
         PushText::Full => alert.text.as_deref().or(Some(PLACEHOLDER)),
     };
     Summary {
-        messages: alert.count,
-        sender: if settings.has_sender { alert.from.clone() } else { None },
+        message_count: alert.count,
+        sender: if settings.include_sender {
+            alert.from.clone()
+        } else {
+            None
+        },
         text: text.map(str::to_owned),
     }
 }

@@ -10,22 +10,22 @@ use router::{Account, Context, RequestError, Step, Trace, WorkGuard};
 use storage::{PushService, PushServiceId};
 use tokio::time::{Instant, timeout};
 
-use super::{can_be_service, tasks::Tasks};
+use super::{is_valid_push_service, tasks::Tasks};
 use crate::Devices;
 
 /// Time allowed for a push service to respond.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum time that a queued notification waits for the response to the previous one. The same limit applies to
 /// waiting for that response to be written to the database.
-const WAIT_MAX: Duration = Duration::from_millis(500);
+const MAX_WAIT: Duration = Duration::from_millis(500);
 /// A successful notification is recorded in the database at most once per registration in this period, so that most
 /// notifications need no database write.
-const SUCCESS_PERIOD: Duration = Duration::from_mins(10);
+const SUCCESS_WRITE_PERIOD: Duration = Duration::from_mins(10);
 
 /// Throttles database writes for successful notifications. Holds the start of the current period and the registrations
 /// for which a success has been written since then.
 #[derive(Default)]
-pub(super) struct Successes(Mutex<Option<(Instant, HashSet<PushServiceId>)>>);
+pub(super) struct RecentSuccesses(Mutex<Option<(Instant, HashSet<PushServiceId>)>>);
 
 /// Sends the notifications for one device's push registration.
 #[derive(Clone)]
@@ -33,7 +33,7 @@ pub(super) struct Notifier {
     pub(super) cx: Context,
     pub(super) account: Arc<Account>,
     pub(super) device: Arc<PushService>,
-    pub(super) successes: Arc<Successes>,
+    pub(super) successes: Arc<RecentSuccesses>,
 }
 
 impl Notifier {
@@ -47,17 +47,17 @@ impl Notifier {
             // Refresh the profile in case the device was just logged out. This cannot fail once the profile is loaded.
             let _ = self.account.profile(self.cx.storage()).await;
             if self.registration().is_none() {
-                return tasks.stop(account, &id);
+                return tasks.deregister(account, &id);
             }
 
             tasks.take_traces(account, id, &mut traces);
-            if let Some(result) = self.send(&summary, || tasks.has_next(account, &id)).await {
+            if let Some(result) = self.send(&summary, || tasks.has_pending(account, &id)).await {
                 traces.drain(..).for_each(|trace| self.trace(trace, &result));
                 // Spawn the write so that it completes even if this task stops waiting for it.
-                let recording = self.clone().record(result, self.cx.begin_work());
-                let _ = timeout(WAIT_MAX, tokio::spawn(recording)).await;
+                let recording = self.clone().record_outcome(result, self.cx.begin_work());
+                let _ = timeout(MAX_WAIT, tokio::spawn(recording)).await;
             }
-            next = tasks.next(account, &id);
+            next = tasks.take_pending(account, &id);
         }
     }
 
@@ -66,7 +66,7 @@ impl Notifier {
         let service = &self.device.service;
         let (step, detail) = match result {
             Ok(()) => (Step::PushAccepted, service.clone()),
-            Err(error) => (Step::PushFailed, format!("{} ({service})", reason(error))),
+            Err(error) => (Step::PushFailed, format!("{} ({service})", failure_reason(error))),
         };
         self.cx
             .tracer()
@@ -75,8 +75,8 @@ impl Notifier {
 
     /// Returns the registration's current state, or `None` if it has been removed.
     fn registration(&self) -> Option<Arc<PushService>> {
-        let all = self.account.loaded()?.push();
-        all.iter().find(|device| device.id == self.device.id).cloned()
+        let registrations = self.account.loaded_profile()?.push_registrations();
+        registrations.iter().find(|device| device.id == self.device.id).cloned()
     }
 
     /// Sends a notification and returns the outcome, or `None` if the service is slow and another notification is
@@ -87,7 +87,7 @@ impl Notifier {
         };
         let mut request = pin!(self.cx.request(notification, RESPONSE_TIMEOUT));
         loop {
-            match timeout(WAIT_MAX, &mut request).await {
+            match timeout(MAX_WAIT, &mut request).await {
                 Ok(response) => return Some(response.map(|_| ())),
                 Err(_) if is_next_due() => return None,
                 Err(_) => {}
@@ -100,13 +100,13 @@ impl Notifier {
         let options = self.device.options.as_deref();
         let options = options.and_then(|xml| tree::parse(xml, ns::CLIENT).ok());
         let to = self.device.service.parse::<Jid>().ok();
-        let to = to.filter(|to| can_be_service(&self.cx, to))?;
+        let to = to.filter(|to| is_valid_push_service(&self.cx, to))?;
         let request = Stanza::iq(IqType::Set).from(self.account.jid.to_domain()).to(to);
-        Some(request.child(&summary.publish_to(&self.device.node, options)))
+        Some(request.child(&summary.to_publish_request(&self.device.node, options)))
     }
 
     /// Counts the outcome in the metrics and stores it for administrators.
-    async fn record(self, result: Result<(), RequestError>, _work: WorkGuard) {
+    async fn record_outcome(self, result: Result<(), RequestError>, _work: WorkGuard) {
         let Self {
             cx,
             account,
@@ -122,7 +122,7 @@ impl Notifier {
         base::metrics::PUSH_NOTIFICATIONS.with(label).increment();
 
         let services = cx.storage().push_services();
-        let stored = match &result {
+        let write_result = match &result {
             Ok(()) if self.registration().is_none_or(|device| !device.is_failing) => {
                 if !successes.add(device.id) {
                     return;
@@ -131,34 +131,34 @@ impl Notifier {
                 services.record_success(device.id).await
             }
             Ok(()) => {
-                Devices::of(cx.router())
+                Devices::from_router(cx.router())
                     .registrations
-                    .change_push(cx.router(), account, services.record_success(device.id))
+                    .apply_change(cx.router(), account, services.record_success(device.id))
                     .await
             }
             Err(error) => {
                 tracing::debug!(target: "push", service = device.service, %error, "failed to notify push service");
-                Devices::of(cx.router())
+                Devices::from_router(cx.router())
                     .registrations
-                    .change_push(
+                    .apply_change(
                         cx.router(),
                         account,
-                        services.record_failure(device.id, is_rejection, &reason(error)),
+                        services.record_failure(device.id, is_rejection, &failure_reason(error)),
                     )
                     .await
             }
         };
-        if let Err(error) = stored {
+        if let Err(error) = write_result {
             tracing::warn!(target: "push", %error, "failed to store push service response");
         }
     }
 }
 
-impl Successes {
+impl RecentSuccesses {
     /// Records a success. Returns `false` if the registration already has one in the current period.
     fn add(&self, id: PushServiceId) -> bool {
         let mut period = self.0.lock();
-        period.take_if(|(start, _)| start.elapsed() >= SUCCESS_PERIOD);
+        period.take_if(|(start, _)| start.elapsed() >= SUCCESS_WRITE_PERIOD);
         period
             .get_or_insert_with(|| (Instant::now(), HashSet::new()))
             .1
@@ -167,7 +167,7 @@ impl Successes {
 }
 
 /// Describes a failure, omitting the service's error text because it may quote the notification.
-fn reason(error: &RequestError) -> String {
+fn failure_reason(error: &RequestError) -> String {
     match error {
         RequestError::Rejected(error) => error.condition.as_str().to_owned(),
         error => error.to_string(),

@@ -9,23 +9,23 @@ use storage::{AccountId, PushService};
 use tokio::time::Instant;
 
 // The arguments of `Rate::per` are a count, a period in seconds, and the burst size.
-const REMOTE_DOMAIN: Rate = Rate::per(1, 600, 10);
-const REMOTE_STRANGERS: Rate = Rate::per(1, 120, 40);
-const LOCAL_SENDER: Rate = Rate::per(1, 30, 100);
-const LOCAL_STRANGERS: Rate = Rate::per(1, 10, 300);
+const PER_REMOTE_DOMAIN_RATE: Rate = Rate::per(1, 600, 10);
+const TOTAL_REMOTE_RATE: Rate = Rate::per(1, 120, 40);
+const PER_LOCAL_SENDER_RATE: Rate = Rate::per(1, 30, 100);
+const TOTAL_LOCAL_RATE: Rate = Rate::per(1, 10, 300);
 
-pub(crate) const FROM_STRANGERS: Limit = Limit {
+pub(crate) const STRANGER_NOTIFICATIONS: Limit = Limit {
     name: "push_strangers",
     subject: "Push notifications triggered by strangers, per device",
     unit: Unit::Count,
     bounds: &[
-        ("all local strangers", Bound::Rate(LOCAL_STRANGERS)),
-        ("local stranger", Bound::Rate(LOCAL_SENDER)),
+        ("all local strangers", Bound::Rate(TOTAL_LOCAL_RATE)),
+        ("local stranger", Bound::Rate(PER_LOCAL_SENDER_RATE)),
         (
             "all remote strangers, or all new accounts",
-            Bound::Rate(REMOTE_STRANGERS),
+            Bound::Rate(TOTAL_REMOTE_RATE),
         ),
-        ("remote domain or new account", Bound::Rate(REMOTE_DOMAIN)),
+        ("remote domain or new account", Bound::Rate(PER_REMOTE_DOMAIN_RATE)),
     ],
     when_exceeded: "The message is queued without a notification.",
 };
@@ -46,8 +46,8 @@ impl Default for StrangerRates {
     fn default() -> Self {
         Self {
             hasher: RandomState::new(),
-            by_origin: KeyedRate::new(&FROM_STRANGERS),
-            by_class: KeyedRate::new(&FROM_STRANGERS),
+            by_origin: KeyedRate::new(&STRANGER_NOTIFICATIONS),
+            by_class: KeyedRate::new(&STRANGER_NOTIFICATIONS),
         }
     }
 }
@@ -64,8 +64,8 @@ impl StrangerRates {
         origin: &str,
     ) -> bool {
         let (origin_rate, class_rate) = match is_new_account || trust == Trust::RemoteStranger {
-            true => (REMOTE_DOMAIN, REMOTE_STRANGERS),
-            false => (LOCAL_SENDER, LOCAL_STRANGERS),
+            true => (PER_REMOTE_DOMAIN_RATE, TOTAL_REMOTE_RATE),
+            false => (PER_LOCAL_SENDER_RATE, TOTAL_LOCAL_RATE),
         };
         let device = self.hasher.hash_one((account, &device.service, &device.node));
         let key = (device, origin.to_owned());

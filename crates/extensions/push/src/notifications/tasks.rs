@@ -13,21 +13,21 @@ use router::Trace;
 use storage::AccountId;
 
 /// Maximum number of tasks per node. Each uses a few kilobytes.
-const TASKS_MAX: usize = 10_000;
+const MAX_TASKS: usize = 10_000;
 /// Maximum number of tasks per account. An account has at most 16 registrations, but tasks for replaced ones may still
 /// be running.
-const ACCOUNT_TASKS_MAX: usize = 64;
+const MAX_ACCOUNT_TASKS: usize = 64;
 /// Maximum number of delivery traces (per-message diagnostic logs) attached to one notification. A notification can
 /// cover many messages, and the push service's response is recorded in the trace of each.
-const TRACES_MAX: usize = 64;
+const MAX_TRACES: usize = 64;
 
 pub(crate) const TASKS: Limit = Limit {
     name: "push_tasks",
     subject: "Push notifications awaiting a response from their service",
     unit: Unit::Count,
     bounds: &[
-        ("server", Bound::Fixed(TASKS_MAX)),
-        ("account", Bound::Fixed(ACCOUNT_TASKS_MAX)),
+        ("server", Bound::Fixed(MAX_TASKS)),
+        ("account", Bound::Fixed(MAX_ACCOUNT_TASKS)),
     ],
     when_exceeded: "The message is queued without a notification. Strangers trigger no notifications while half of the slots \
          are in use.",
@@ -51,7 +51,7 @@ impl<K> Default for Tasks<K> {
     fn default() -> Self {
         Self {
             running: Mutex::default(),
-            budget: Budget::new(&TASKS, TASKS_MAX, ACCOUNT_TASKS_MAX),
+            budget: Budget::new(&TASKS, MAX_TASKS, MAX_ACCOUNT_TASKS),
         }
     }
 }
@@ -66,9 +66,9 @@ impl<K: Eq + Hash + Clone> Tasks<K> {
         match self.running.lock().entry((account, key)) {
             Entry::Occupied(task) => {
                 let pending = &mut task.into_mut().pending;
-                let earlier = pending.as_ref().map_or(0, |earlier| earlier.messages);
+                let earlier = pending.as_ref().map_or(0, |earlier| earlier.message_count);
                 *pending = Some(Summary {
-                    messages: earlier.saturating_add(summary.messages),
+                    message_count: earlier.saturating_add(summary.message_count),
                     ..summary
                 });
                 None
@@ -77,7 +77,7 @@ impl<K: Eq + Hash + Clone> Tasks<K> {
                 entry.insert(Task {
                     pending: None,
                     traces: Vec::new(),
-                    _permit: self.budget.try_take(account, 1).ok()?,
+                    _permit: self.budget.try_acquire(account, 1).ok()?,
                 });
                 Some(summary)
             }
@@ -85,7 +85,7 @@ impl<K: Eq + Hash + Clone> Tasks<K> {
     }
 
     /// Takes the pending summary. On `None`, the task has been deregistered and must exit.
-    pub(super) fn next(&self, account: AccountId, key: &K) -> Option<Summary> {
+    pub(super) fn take_pending(&self, account: AccountId, key: &K) -> Option<Summary> {
         let key = (account, key.clone());
         let mut running = self.running.lock();
         let next = running.get_mut(&key)?.pending.take();
@@ -101,7 +101,7 @@ impl<K: Eq + Hash + Clone> Tasks<K> {
         let Some(task) = running.get_mut(&(account, key)) else {
             return false;
         };
-        if trace.is_recorded() && task.traces.len() < TRACES_MAX {
+        if trace.is_recorded() && task.traces.len() < MAX_TRACES {
             task.traces.push(trace);
         }
         true
@@ -112,24 +112,24 @@ impl<K: Eq + Hash + Clone> Tasks<K> {
         if let Some(task) = self.running.lock().get_mut(&(account, key)) {
             traces.append(&mut task.traces);
         }
-        traces.truncate(TRACES_MAX);
+        traces.truncate(MAX_TRACES);
     }
 
     /// Returns whether the task has a pending summary.
-    pub(super) fn has_next(&self, account: AccountId, key: &K) -> bool {
+    pub(super) fn has_pending(&self, account: AccountId, key: &K) -> bool {
         let running = self.running.lock();
         let task = running.get(&(account, key.clone()));
         task.is_some_and(|task| task.pending.is_some())
     }
 
     /// Deregisters a task that is exiting early, discarding its pending summary.
-    pub(super) fn stop(&self, account: AccountId, key: &K) {
+    pub(super) fn deregister(&self, account: AccountId, key: &K) {
         self.running.lock().remove(&(account, key.clone()));
     }
 
     /// Returns whether at least half of the task slots are in use.
     pub(super) fn is_half_full(&self) -> bool {
-        self.budget.used() >= TASKS_MAX / 2
+        self.budget.used() >= MAX_TASKS / 2
     }
 }
 
@@ -137,9 +137,9 @@ impl<K: Eq + Hash + Clone> Tasks<K> {
 mod tests {
     use super::*;
 
-    fn summary(messages: u32, text: &str) -> Summary {
+    fn summary(message_count: u32, text: &str) -> Summary {
         Summary {
-            messages,
+            message_count,
             text: Some(text.to_owned()),
             ..Summary::default()
         }
@@ -153,27 +153,31 @@ mod tests {
         assert_eq!(tasks.submit(juliet, 1, summary(1, "b")), None);
         assert_eq!(tasks.submit(juliet, 1, summary(2, "c")), None);
         assert_eq!(tasks.submit(juliet, 2, summary(1, "d")), Some(summary(1, "d")));
-        assert_eq!(tasks.next(juliet, &1), Some(summary(3, "c")));
+        assert_eq!(tasks.take_pending(juliet, &1), Some(summary(3, "c")));
         assert_eq!(
             tasks.submit(juliet, 1, summary(1, "e")),
             None,
             "the task has not ended yet"
         );
-        assert_eq!(tasks.next(juliet, &1), Some(summary(1, "e")));
-        assert_eq!(tasks.next(juliet, &1), None);
+        assert_eq!(tasks.take_pending(juliet, &1), Some(summary(1, "e")));
+        assert_eq!(tasks.take_pending(juliet, &1), None);
         assert!(tasks.submit(juliet, 1, summary(1, "f")).is_some(), "the task has ended");
-        tasks.stop(juliet, &1);
+        tasks.deregister(juliet, &1);
         assert!(tasks.submit(juliet, 1, summary(1, "g")).is_some());
     }
 
     #[test]
     fn tasks_are_limited_per_account_and_in_total() {
         let tasks = Tasks::default();
-        let begin = |account, job| tasks.submit(AccountId::new(account), job, summary(1, "a")).is_some();
-        let fill = |account| (0..2 * ACCOUNT_TASKS_MAX).filter(|job| begin(account, *job)).count();
-        assert_eq!(fill(0), ACCOUNT_TASKS_MAX);
-        assert_eq!((1..1_000).map(fill).sum::<usize>(), TASKS_MAX - ACCOUNT_TASKS_MAX);
-        tasks.stop(AccountId::new(0), &0);
+        let try_start = |account, key| tasks.submit(AccountId::new(account), key, summary(1, "a")).is_some();
+        let fill = |account| {
+            (0..2 * MAX_ACCOUNT_TASKS)
+                .filter(|key| try_start(account, *key))
+                .count()
+        };
+        assert_eq!(fill(0), MAX_ACCOUNT_TASKS);
+        assert_eq!((1..1_000).map(fill).sum::<usize>(), MAX_TASKS - MAX_ACCOUNT_TASKS);
+        tasks.deregister(AccountId::new(0), &0);
         assert_eq!(fill(1_000), 1);
     }
 }

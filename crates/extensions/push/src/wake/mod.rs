@@ -31,7 +31,7 @@ use storage::{PushService, Storage};
 
 use crate::hibernation::is_author_of;
 
-pub(crate) use unconfirmed::Unconfirmed;
+pub(crate) use unconfirmed::UnackedStanzas;
 
 /// Maximum length of the message text in a notification. Mobile platforms limit the payload to 4 KiB.
 const TEXT_MAX_CHARS: usize = 500;
@@ -60,7 +60,7 @@ impl Waker {
 
     /// Builds the alert (the data for a push notification) for a stanza sent to `account`, or returns `None` if the
     /// stanza should not wake any device. `session` is the receiving session, if there is one.
-    fn alert(&self, account: &Account, session: Option<&Session>, stanza: &Stanza) -> Option<Alert> {
+    fn build_alert(&self, account: &Account, session: Option<&Session>, stanza: &Stanza) -> Option<Alert> {
         let Some(from) = stanza
             .from
             .as_ref()
@@ -70,7 +70,7 @@ impl Waker {
         };
         // Never alert users to their own messages. Of the stanzas from their account, only received carbons qualify.
         match carbons::unwrap_carbon(stanza) {
-            Some((Carbon::Received, message)) if from.is_bare() => self.alert(account, session, &message),
+            Some((Carbon::Received, message)) if from.is_bare() => self.build_alert(account, session, &message),
             _ => None,
         }
     }
@@ -83,14 +83,14 @@ impl Waker {
         if is_groupchat && session.is_some_and(|session| is_author_of(session, stanza)) {
             return None;
         }
-        let sender = self.trust_policy.sender_of(account, stanza);
+        let sender = self.trust_policy.effective_sender(account, stanza);
         let body = stanza.find("body", ns::CLIENT).map(Child::text);
         Some(Alert {
             count: 1,
             from: stanza.from.clone(),
             author: sender.jid.into_owned(),
             trust: sender.trust,
-            trace: self.tracer.trace_of(stanza),
+            trace: self.tracer.trace_for_message(stanza),
             text: body.map(|text| text.chars().take(TEXT_MAX_CHARS).collect()),
         })
     }
@@ -98,7 +98,11 @@ impl Waker {
     /// Passes an alert for `devices` to the push feature. Every wake-up goes through this function.
     fn wake(&self, router: &Arc<Router>, account: &Arc<Account>, devices: &[Arc<PushService>], alert: &Alert) {
         // The user may have blocked the sender while the stanza was awaiting its ack.
-        let is_blocked = |from: &Jid| account.loaded().is_some_and(|profile| profile.blocked().matches(from));
+        let is_blocked = |from: &Jid| {
+            account
+                .loaded_profile()
+                .is_some_and(|profile| profile.blocked().matches(from))
+        };
         if devices.is_empty() || alert.from.as_ref().is_some_and(is_blocked) {
             return;
         }
@@ -110,9 +114,9 @@ impl Waker {
 
     /// Wakes a session's device for a missed message from a room's history, which would not normally trigger a wake-up.
     /// Other stanzas are ignored, having been evaluated when they entered the inbox.
-    pub fn wake_session(&self, router: &Arc<Router>, session: &Session, stanza: &Stanza) {
+    pub fn wake_for_history(&self, router: &Arc<Router>, session: &Session, stanza: &Stanza) {
         if is_history(stanza)
-            && let Some(alert) = self.alert(&session.account, Some(session), stanza)
+            && let Some(alert) = self.build_alert(&session.account, Some(session), stanza)
         {
             self.wake(router, &session.account, &session.push_devices(), &alert);
         }
@@ -129,7 +133,7 @@ impl Waker {
     ) {
         let devices = account.push_devices(|resource| !is_excluded(resource));
         if !devices.is_empty()
-            && let Some(alert) = self.alert(account, None, stanza)
+            && let Some(alert) = self.build_alert(account, None, stanza)
         {
             self.wake(router, account, &devices, &alert);
         }

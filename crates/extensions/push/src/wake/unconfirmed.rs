@@ -23,11 +23,11 @@ use crate::{Devices, hibernation::unconfirmed};
 /// open.
 const ACK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of entries per session. Further stanzas are merged into the last entry.
-const ENTRIES_MAX: usize = 64;
+const MAX_ENTRIES: usize = 64;
 
 /// One session's unacked stanzas. Allocates nothing while empty.
 #[derive(Debug, Default)]
-pub(crate) struct Unconfirmed(Mutex<Option<Box<State>>>);
+pub(crate) struct UnackedStanzas(Mutex<Option<Box<State>>>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -47,21 +47,21 @@ struct Entry {
 }
 
 impl Waker {
-    /// Queues a new stanza for `session` by calling `put`. If the stanza is user-visible, the device is woken unless
+    /// Queues a new stanza for `session` by calling `enqueue`. If the stanza is user-visible, the device is woken unless
     /// the client acks it in time.
-    pub(crate) fn watch_queued(
+    pub(crate) fn enqueue_and_track(
         &self,
         router: &Arc<Router>,
         session: &Arc<Session>,
         delivery: Delivery,
-        put: &dyn Fn(Delivery) -> Result<(), EnqueueError>,
+        enqueue: &dyn Fn(Delivery) -> Result<(), EnqueueError>,
     ) -> Result<(), EnqueueError> {
         let has_push = session.has_push();
         // Room history is left to the hibernation task, which knows whether the session missed it.
         if has_push && is_history(&delivery.stanza) {
-            return put(delivery);
+            return enqueue(delivery);
         }
-        let alert = has_push.then(|| self.alert(&session.account, Some(session), &delivery.stanza));
+        let alert = has_push.then(|| self.build_alert(&session.account, Some(session), &delivery.stanza));
         let Some(alert) = alert.flatten() else {
             if !session.stats.is_connected() {
                 let step = if has_push {
@@ -71,15 +71,15 @@ impl Waker {
                 };
                 self.tracer.trace_delivery(session, &delivery, step);
             }
-            return put(delivery);
+            return enqueue(delivery);
         };
 
-        // Add the entry first, because the ack may arrive before `put` returns.
+        // Add the entry first, because the ack may arrive before `enqueue` returns.
         let id = delivery.sent_id;
         unconfirmed(session).add(id, alert);
-        put(delivery).inspect_err(|_| unconfirmed(session).remove(id))?;
+        enqueue(delivery).inspect_err(|_| unconfirmed(session).remove(id))?;
         if !session.stats.is_connected() || unconfirmed(session).is_overdue() {
-            self.wake_unconfirmed(router, session);
+            self.wake_for_unacked(router, session);
         } else if unconfirmed(session).start_timer() {
             tokio::spawn(wait_for_acks(Arc::downgrade(router), Arc::downgrade(session)));
         }
@@ -92,11 +92,11 @@ impl Waker {
         if session.has_push() {
             unconfirmed(session).0.lock().get_or_insert_default().is_overdue = true;
         }
-        self.wake_unconfirmed(router, session);
+        self.wake_for_unacked(router, session);
     }
 
     /// Wakes the session's device for all of its unacked stanzas.
-    pub(crate) fn wake_unconfirmed(&self, router: &Arc<Router>, session: &Session) {
+    pub(crate) fn wake_for_unacked(&self, router: &Arc<Router>, session: &Session) {
         for entry in unconfirmed(session).update(|state| std::mem::take(&mut state.entries)) {
             self.wake(router, &session.account, &session.push_devices(), &entry.alert);
         }
@@ -114,16 +114,16 @@ async fn wait_for_acks(router: Weak<Router>, session: Weak<Session>) {
         if deadline > Instant::now() {
             tokio::time::sleep_until(deadline).await;
         } else if let (Some(router), Some(session)) = (router.upgrade(), session.upgrade()) {
-            Devices::of(&router).waker.give_up_on_acks(&router, &session);
+            Devices::from_router(&router).waker.give_up_on_acks(&router, &session);
         } else {
             return;
         }
     }
 }
 
-impl Unconfirmed {
+impl UnackedStanzas {
     /// Clears the overdue flag, giving a reconnected client the full ack timeout again.
-    pub(crate) fn reconnect(&self) {
+    pub(crate) fn on_reconnected(&self) {
         self.update(|state| state.is_overdue = false);
     }
 
@@ -135,7 +135,7 @@ impl Unconfirmed {
             deadline: Instant::now() + ACK_TIMEOUT,
             alert,
         };
-        if entries.len() >= ENTRIES_MAX
+        if entries.len() >= MAX_ENTRIES
             && let Some(last) = entries.pop_back()
         {
             let count = last.alert.count.saturating_add(entry.alert.count);
@@ -178,14 +178,14 @@ impl Unconfirmed {
         result
     }
 
-    pub(crate) fn confirm(&self, delivery: &Delivery) {
+    pub(crate) fn on_acked(&self, delivery: &Delivery) {
         self.update(|state| {
             state.is_overdue = false;
             state.remove(delivery.sent_id);
         });
     }
 
-    pub(crate) fn has_unconfirmed(&self) -> bool {
+    pub(crate) fn has_unacked(&self) -> bool {
         let state = self.0.lock();
         state.as_ref().is_some_and(|state| !state.entries.is_empty())
     }

@@ -13,20 +13,20 @@ use super::{Alert, Waker};
 use crate::Devices;
 
 /// Observes a message's delivery and wakes the devices whose sessions it did not reach.
-struct Unreached {
+struct WakeObserver {
     /// The devices that the message has not reached so far.
     devices: Vec<Arc<PushService>>,
     alert: Alert,
 }
 
-impl DeliveryObserver for Unreached {
+impl DeliveryObserver for WakeObserver {
     fn reached(&mut self, session: &Jid) {
         self.devices
             .retain(|device| Some(device.resource.as_str()) != session.resource());
     }
 
     fn finished(&self, router: &Arc<Router>, account: &Arc<Account>) {
-        Devices::of(router)
+        Devices::from_router(router)
             .waker
             .wake(router, account, &self.devices, &self.alert);
     }
@@ -58,7 +58,7 @@ impl Waker {
             return None;
         }
 
-        let alert = self.alert(account, None, &flow.stanza)?;
+        let alert = self.build_alert(account, None, &flow.stanza)?;
         if !should_copy(&flow.stanza, Carbon::Received) && self.session_table.is_bound(to) {
             // The message targets a single client, as a private room message does. Other sessions either get their own
             // copy or need none, so wake only offline devices that will find it in the archive.
@@ -71,12 +71,12 @@ impl Waker {
             };
             devices.retain(|device| is_archived && !has_session(&device.resource));
         }
-        Some(Box::new(Unreached { devices, alert }))
+        Some(Box::new(WakeObserver { devices, alert }))
     }
 
     /// Wakes a device whose session ended while a stored message from another node was in flight.
-    pub(crate) fn wake_ended(&self, router: &Arc<Router>, session: &Jid, message: &Stanza) {
-        if let Some(account) = self.accounts.cached(session.bare_str()) {
+    pub(crate) fn wake_for_ended_session(&self, router: &Arc<Router>, session: &Jid, message: &Stanza) {
+        if let Some(account) = self.accounts.get_cached(session.bare_str()) {
             self.wake_devices(router, &account, message, |resource| {
                 Some(resource) != session.resource()
             });
@@ -86,32 +86,38 @@ impl Waker {
     /// Wakes the devices whose sessions were lost in a node failure, for any stored messages that this node forwarded
     /// and the failed node never acked. Must be called while the account still lists those messages as sent to that
     /// node.
-    pub(crate) fn wake_lost(&self, router: &Arc<Router>, lost: &[Arc<SessionEntry>]) {
+    pub(crate) fn wake_for_lost_sessions(&self, router: &Arc<Router>, lost: &[Arc<SessionEntry>]) {
         for entry in lost {
-            let Some(account) = self.accounts.cached(entry.jid.bare_str()) else {
+            let Some(account) = self.accounts.get_cached(entry.jid.bare_str()) else {
                 continue;
             };
-            let rows = account.rows_sent_to(entry.node);
-            if !rows.is_empty() && account.has_push(entry.jid.resource().unwrap_or_default()) {
+            let log_ids = account.rows_sent_to(entry.node);
+            if !log_ids.is_empty() && account.has_push(entry.jid.resource().unwrap_or_default()) {
                 let router = router.clone();
                 let session = entry.jid.clone();
                 self.cluster_state.spawn(async move {
-                    Devices::of(&router)
+                    Devices::from_router(&router)
                         .waker
-                        .wake_for_rows(&router, &account, &session, &rows)
+                        .wake_for_stored_messages(&router, &account, &session, &log_ids)
                         .await;
                 });
             }
         }
     }
 
-    async fn wake_for_rows(&self, router: &Arc<Router>, account: &Account, session: &Jid, log_ids: &[LogId]) {
+    async fn wake_for_stored_messages(
+        &self,
+        router: &Arc<Router>,
+        account: &Account,
+        session: &Jid,
+        log_ids: &[LogId],
+    ) {
         match self.storage.log().get_page(account.id.into(), log_ids).await {
             Ok((rows, _)) => {
                 let messages = rows
                     .iter()
                     .filter_map(|row| read_stored(account, row, self.storage.clock()));
-                messages.for_each(|message| self.wake_ended(router, session, &message));
+                messages.for_each(|message| self.wake_for_ended_session(router, session, &message));
             }
             Err(error) => tracing::warn!(target: "push", %error, "failed to read messages for lost session"),
         }
@@ -120,8 +126,8 @@ impl Waker {
     /// Records in the delivery trace why a stored message did not trigger a notification.
     pub(crate) fn trace_no_push(&self, flow: &Flow<'_>, account: &Account) {
         if flow.observer.is_none() && flow.hops == 0 {
-            let has_none = account.push_devices(|_| true).is_empty();
-            let step = if has_none {
+            let has_no_devices = account.push_devices(|_| true).is_empty();
+            let step = if has_no_devices {
                 Step::NoPushService
             } else {
                 Step::NoPushForKind

@@ -26,7 +26,7 @@ pub enum ClientError {
     Malformed,
     /// The server's nonce does not extend the client's, so the challenge belongs to a different exchange.
     #[error("server nonce does not extend the client nonce")]
-    Nonce,
+    NonceMismatch,
 }
 
 impl Client {
@@ -60,7 +60,7 @@ impl Client {
 
     /// Returns the client-first-message.
     #[must_use]
-    pub fn first(&self) -> String {
+    pub fn first_message(&self) -> String {
         format!("{}{}", self.gs2_header, self.first_bare)
     }
 
@@ -71,7 +71,7 @@ impl Client {
     pub fn respond(&self, challenge: &str, password: &str) -> Result<(String, String), ClientError> {
         let (nonce, salt, iterations) = parse_server_first(challenge).map_err(|_| ClientError::Malformed)?;
         if !nonce.starts_with(&self.nonce) || nonce.len() == self.nonce.len() {
-            return Err(ClientError::Nonce);
+            return Err(ClientError::NonceMismatch);
         }
         let salt = STANDARD.decode(salt).map_err(|_| ClientError::Malformed)?;
         let iterations = iterations.parse().map_err(|_| ClientError::Malformed)?;

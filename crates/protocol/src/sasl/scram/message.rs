@@ -20,7 +20,7 @@ pub(super) enum Gs2Flag<'a> {
 
 /// Parsed `gs2-header` and `client-first-message-bare`.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct First<'a> {
+pub(super) struct FirstMessage<'a> {
     pub(super) flag: Gs2Flag<'a>,
     pub(super) authzid: Option<Cow<'a, str>>,
     pub(super) username: Cow<'a, str>,
@@ -29,7 +29,7 @@ pub(super) struct First<'a> {
     pub(super) header_bytes: usize,
 }
 
-impl<'a> First<'a> {
+impl<'a> FirstMessage<'a> {
     pub(super) fn parse(message: &'a str) -> Result<Self, Failure> {
         let mut fields = message.splitn(3, ',');
         let (Some(flag), Some(authzid), Some(bare)) = (fields.next(), fields.next(), fields.next()) else {
@@ -71,7 +71,7 @@ fn parse_authzid(text: &str) -> Result<Option<Cow<'_, str>>, Failure> {
 
 /// Parsed `client-final-message`.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Final<'a> {
+pub(super) struct FinalMessage<'a> {
     pub(super) binding: &'a str,
     pub(super) nonce: &'a str,
     pub(super) proof: &'a str,
@@ -79,7 +79,7 @@ pub(super) struct Final<'a> {
     pub(super) without_proof: &'a str,
 }
 
-impl<'a> Final<'a> {
+impl<'a> FinalMessage<'a> {
     pub(super) fn parse(message: &'a str) -> Result<Self, Failure> {
         let (without_proof, proof) = message
             .rsplit_once(",p=")
@@ -147,9 +147,9 @@ fn check_nonce(nonce: &str) -> Result<&str, Failure> {
 
 /// Parses a `saslname` (RFC 5802 §5.1), decoding `=2C` to `,` and `=3D` to `=`. Any other use of `=` is an error.
 fn parse_name(text: &str) -> Result<Cow<'_, str>, Failure> {
-    const BAD: &str = "name is empty, contains NUL or uses an escape other than =2C or =3D";
+    const INVALID_NAME: &str = "name is empty, contains NUL or uses an escape other than =2C or =3D";
     if text.is_empty() || text.contains('\0') {
-        return Err(Failure::malformed(BAD));
+        return Err(Failure::malformed(INVALID_NAME));
     }
     let mut pieces = text.split('=');
     let first = pieces.next().unwrap_or_default();
@@ -161,7 +161,7 @@ fn parse_name(text: &str) -> Result<Cow<'_, str>, Failure> {
         let (character, rest) = match (piece.strip_prefix("2C"), piece.strip_prefix("3D")) {
             (Some(rest), _) => (',', rest),
             (_, Some(rest)) => ('=', rest),
-            _ => return Err(Failure::malformed(BAD)),
+            _ => return Err(Failure::malformed(INVALID_NAME)),
         };
         decoded.push(character);
         decoded.push_str(rest);
@@ -179,10 +179,10 @@ mod tests {
     use super::*;
 
     fn check_first(message: &str, expected: Option<(Gs2Flag<'_>, Option<&str>, &str, &str)>) {
-        let found = First::parse(message);
-        let found = found.as_ref().ok();
-        let found = found.map(|first| (first.flag, first.authzid.as_deref(), &*first.username, first.nonce));
-        assert_eq!(found, expected, "{message:?}");
+        let actual = FirstMessage::parse(message);
+        let actual = actual.as_ref().ok();
+        let actual = actual.map(|first| (first.flag, first.authzid.as_deref(), &*first.username, first.nonce));
+        assert_eq!(actual, expected, "{message:?}");
     }
 
     #[test]
@@ -246,9 +246,9 @@ mod tests {
     }
 
     fn check_final(message: &str, expected: Option<(&str, &str, &str, &str)>) {
-        let found = Final::parse(message).ok();
-        let found = found.map(|last| (last.binding, last.nonce, last.proof, last.without_proof));
-        assert_eq!(found, expected, "{message:?}");
+        let actual = FinalMessage::parse(message).ok();
+        let actual = actual.map(|parsed| (parsed.binding, parsed.nonce, parsed.proof, parsed.without_proof));
+        assert_eq!(actual, expected, "{message:?}");
     }
 
     #[test]

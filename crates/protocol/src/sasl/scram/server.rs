@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use super::message::{Final, First, Gs2Flag};
+use super::message::{FinalMessage, FirstMessage, Gs2Flag};
 use super::{Hash, Keys, Output};
 use crate::sasl::{Channel, ChannelBinding, Failure, FailureCondition};
 
@@ -40,8 +40,8 @@ impl ClientFirst {
     /// reveals a downgrade attack.
     pub fn parse(message: &[u8], context: ChannelContext<'_>) -> Result<Self, Failure> {
         let message = std::str::from_utf8(message).map_err(|_| Failure::malformed("message is not valid UTF-8"))?;
-        let first = First::parse(message)?;
-        let data = context.data(first.flag)?;
+        let first = FirstMessage::parse(message)?;
+        let data = context.binding_data(first.flag)?;
         let (header, bare) = message.split_at(first.header_bytes);
         Ok(Self {
             username: first.username.into_owned(),
@@ -71,7 +71,7 @@ impl ClientFirst {
         let message = format!("r={nonce},s={salt},i={}{attributes}", keys.iterations);
         let exchange = Exchange {
             hash,
-            messages: format!("{first_bare},{message},"),
+            auth_message_prefix: format!("{first_bare},{message},"),
             nonce,
             binding,
             stored_key: keys.stored_key.to_vec(),
@@ -83,7 +83,7 @@ impl ClientFirst {
 
 impl<'a> ChannelContext<'a> {
     /// Validates the client's `flag` and returns the channel binding data that the client must send.
-    fn data(self, flag: Gs2Flag<'_>) -> Result<&'a [u8], Failure> {
+    fn binding_data(self, flag: Gs2Flag<'_>) -> Result<&'a [u8], Failure> {
         match flag {
             Gs2Flag::Bound(_) if !self.plus => Err(Failure::malformed(
                 "channel binding requires the -PLUS variant of this mechanism",
@@ -108,7 +108,7 @@ impl<'a> ChannelContext<'a> {
 pub struct Exchange {
     hash: Hash,
     /// `client-first-message-bare "," server-first-message ","`, the beginning of `AuthMessage`.
-    messages: String,
+    auth_message_prefix: String,
     nonce: String,
     binding: Vec<u8>,
     stored_key: Vec<u8>,
@@ -129,12 +129,15 @@ impl Exchange {
     /// channel binding is wrong.
     pub fn finish(&self, message: &[u8]) -> Result<String, Failure> {
         let message = std::str::from_utf8(message).map_err(|_| Failure::malformed("message is not valid UTF-8"))?;
-        let client_final = Final::parse(message)?;
+        let client_final = FinalMessage::parse(message)?;
         let binding = STANDARD
             .decode(client_final.binding)
             .map_err(|_| Failure::malformed("channel binding is not valid base64"))?;
 
-        let auth_message: [&[u8]; 2] = [self.messages.as_bytes(), client_final.without_proof.as_bytes()];
+        let auth_message: [&[u8]; 2] = [
+            self.auth_message_prefix.as_bytes(),
+            client_final.without_proof.as_bytes(),
+        ];
         let is_valid_proof = self.is_valid_proof(client_final.proof, &auth_message);
         if !is_valid_proof || client_final.nonce != self.nonce || binding != self.binding {
             return Err(Failure::not_authorized());

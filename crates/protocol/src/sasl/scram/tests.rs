@@ -22,7 +22,7 @@ struct Login {
     plus: bool,
     plus_offered: bool,
     channel: Channel<'static>,
-    first: String,
+    client_first: String,
     /// Modifies the valid client-final-message before the server sees it.
     tamper: fn(String) -> String,
 }
@@ -34,7 +34,7 @@ impl Login {
             plus: false,
             plus_offered: false,
             channel: Channel::default(),
-            first: first.to_owned(),
+            client_first: first.to_owned(),
             tamper: |message| message,
         }
     }
@@ -62,7 +62,7 @@ impl Login {
             channel: self.channel,
         };
         let condition = |failure: Failure| failure.condition;
-        let first = ClientFirst::parse(self.first.as_bytes(), context).map_err(condition)?;
+        let first = ClientFirst::parse(self.client_first.as_bytes(), context).map_err(condition)?;
         let derived = DerivedKeys::from_password(self.hash, "pencil", SALT, 1);
         let keys = Keys {
             salt: SALT,
@@ -71,15 +71,17 @@ impl Login {
             server_key: &derived.server_key,
         };
         let (challenge, exchange) = first.challenge(self.hash, &keys, "xyz", ",h=AAAA");
-        let (last, expected) = self.client().respond(&challenge, "pencil").unwrap();
-        let server_final = exchange.finish((self.tamper)(last).as_bytes()).map_err(condition)?;
+        let (client_final, expected) = self.client().respond(&challenge, "pencil").unwrap();
+        let server_final = exchange
+            .finish((self.tamper)(client_final).as_bytes())
+            .map_err(condition)?;
         assert_eq!(server_final, expected, "incorrect server signature");
         Ok(())
     }
 
     /// Creates a client with the same GS2 header as this exchange's client-first-message.
     fn client(&self) -> Client {
-        let (header, _) = self.first.split_once("n=").unwrap();
+        let (header, _) = self.client_first.split_once("n=").unwrap();
         let client = Client::new(self.hash, "user", "abc");
         let data = |binding| self.channel.data(binding).unwrap_or_default();
         match header {
@@ -96,7 +98,7 @@ impl Login {
 }
 
 fn check(login: &Login, expected: Result<(), FailureCondition>) {
-    assert_eq!(login.run(), expected, "{}", login.first);
+    assert_eq!(login.run(), expected, "{}", login.client_first);
 }
 
 const MALFORMED: Result<(), FailureCondition> = Err(FailureCondition::MalformedRequest);
@@ -104,7 +106,7 @@ const NOT_AUTHORIZED: Result<(), FailureCondition> = Err(FailureCondition::NotAu
 
 /// Checks the client and the server against a published test vector.
 fn check_vector(hash: Hash, salt: &str, nonce: &str, messages: [&str; 4]) {
-    let [first, challenge, last, server_final] = messages;
+    let [first, challenge, client_final, server_final] = messages;
     let salt = STANDARD.decode(salt).unwrap();
     let derived = DerivedKeys::from_password(hash, "pencil", &salt, 4096);
     let keys = Keys {
@@ -123,12 +125,12 @@ fn check_vector(hash: Hash, salt: &str, nonce: &str, messages: [&str; 4]) {
     let client_nonce = first.rsplit_once("r=").unwrap().1;
     let (sent, exchange) = parsed.challenge(hash, &keys, nonce, "");
     assert_eq!(sent, challenge);
-    assert_eq!(exchange.finish(last.as_bytes()).unwrap(), server_final);
+    assert_eq!(exchange.finish(client_final.as_bytes()).unwrap(), server_final);
     let client = Client::new(hash, "user", client_nonce);
-    assert_eq!(client.first(), first);
+    assert_eq!(client.first_message(), first);
     assert_eq!(
         client.respond(challenge, "pencil").unwrap(),
-        (last.to_owned(), server_final.to_owned())
+        (client_final.to_owned(), server_final.to_owned())
     );
 }
 
@@ -202,8 +204,8 @@ fn exchange_matches_xep_0474_and_xep_0515_examples() {
         let first = ClientFirst::parse(first.as_bytes(), context).unwrap();
         let (_, exchange) = first.challenge(Hash::Sha1, &keys, SERVER_NONCE, attributes);
         let binding = STANDARD.encode(b"p=tls-exporter,,THIS IS FAKE CB DATA");
-        let last = format!("c={binding},r={NONCE}{SERVER_NONCE}{extension},p={proof}");
-        assert_eq!(exchange.finish(last.as_bytes()).as_deref(), Ok(verifier));
+        let client_final = format!("c={binding},r={NONCE}{SERVER_NONCE}{extension},p={proof}");
+        assert_eq!(exchange.finish(client_final.as_bytes()).as_deref(), Ok(verifier));
     }
 }
 
@@ -314,10 +316,10 @@ fn rejects_channel_data_from_another_connection() {
     };
     let client = Client::new(Hash::Sha256, "user", "abc");
     let client = client.with_channel_binding(ChannelBinding::TlsExporter, b"keying material of another one..");
-    let first = ClientFirst::parse(client.first().as_bytes(), context).unwrap();
+    let first = ClientFirst::parse(client.first_message().as_bytes(), context).unwrap();
     let (challenge, exchange) = first.challenge(Hash::Sha256, &keys, "xyz", "");
-    let (last, _) = client.respond(&challenge, "pencil").unwrap();
-    assert_eq!(exchange.finish(last.as_bytes()), Err(Failure::not_authorized()));
+    let (client_final, _) = client.respond(&challenge, "pencil").unwrap();
+    assert_eq!(exchange.finish(client_final.as_bytes()), Err(Failure::not_authorized()));
 }
 
 /// Appends a valid proof to a modified message, so that a rejection can only be due to the modification.
@@ -403,22 +405,22 @@ fn rejects_replayed_final_message() {
     };
     let client = Client::new(Hash::Sha256, "user", "abc");
     let begin = |nonce| {
-        let first = ClientFirst::parse(client.first().as_bytes(), context).unwrap();
+        let first = ClientFirst::parse(client.first_message().as_bytes(), context).unwrap();
         first.challenge(Hash::Sha256, &keys, nonce, "")
     };
     let (challenge, exchange) = begin("nonce1");
-    let (last, _) = client.respond(&challenge, "pencil").unwrap();
-    assert!(exchange.finish(last.as_bytes()).is_ok());
+    let (client_final, _) = client.respond(&challenge, "pencil").unwrap();
+    assert!(exchange.finish(client_final.as_bytes()).is_ok());
     let (_, exchange) = begin("nonce2");
-    assert_eq!(exchange.finish(last.as_bytes()), Err(Failure::not_authorized()));
+    assert_eq!(exchange.finish(client_final.as_bytes()), Err(Failure::not_authorized()));
 }
 
 #[test]
 fn client_rejects_malformed_or_mismatched_challenges() {
     let client = Client::new(Hash::Sha256, "user", "abc");
     for (challenge, expected) in [
-        ("r=xyz,s=QQ==,i=1", ClientError::Nonce),
-        ("r=abc,s=QQ==,i=1", ClientError::Nonce),
+        ("r=xyz,s=QQ==,i=1", ClientError::NonceMismatch),
+        ("r=abc,s=QQ==,i=1", ClientError::NonceMismatch),
         ("r=abcx,s=?,i=1", ClientError::Malformed),
         ("r=abcx,s=QQ==,i=x", ClientError::Malformed),
         ("s=QQ==,i=1", ClientError::Malformed),
@@ -437,11 +439,11 @@ fn debug_output_hides_keys_and_proofs() {
         stored_key: &derived.stored_key,
         server_key: &derived.server_key,
     };
-    let shown = format!("{derived:?} {keys:?}");
+    let debug_output = format!("{derived:?} {keys:?}");
     let byte = derived.stored_key[0].to_string();
     assert!(
-        !shown.contains(&format!("[{byte},")) && shown.contains("Output(32 bytes)"),
-        "{shown}"
+        !debug_output.contains(&format!("[{byte},")) && debug_output.contains("Output(32 bytes)"),
+        "{debug_output}"
     );
 }
 

@@ -1,6 +1,6 @@
 //! Data form fields.
 
-use super::{child_text, child_texts, children, kind_name, leaf, parse_kind};
+use super::{child_text, child_texts, children, kind_name, parse_kind, text_element};
 use crate::{Element, ns};
 
 /// A `<field/>` in a data form.
@@ -140,16 +140,16 @@ impl Field {
             .maybe_attr("var", self.var.as_ref())
             .maybe_attr("type", self.kind.map(|kind| kind_name(&FIELD_KINDS, kind)))
             .maybe_attr("label", self.label.as_ref());
-        field = field.children_from(self.description.iter().map(|text| leaf("desc", text)));
+        field = field.children_from(self.description.iter().map(|text| text_element("desc", text)));
         if self.is_required {
             field = field.child(Element::new("required", ns::DATA_FORMS));
         }
         field
-            .children_from(self.values.iter().map(|value| leaf("value", value)))
+            .children_from(self.values.iter().map(|value| text_element("value", value)))
             .children_from(self.options.iter().map(|(label, value)| {
                 Element::new("option", ns::DATA_FORMS)
                     .maybe_attr("label", label.as_ref())
-                    .child(leaf("value", value))
+                    .child(text_element("value", value))
             }))
     }
 

@@ -16,8 +16,8 @@ const FORM: &str = "<x xmlns='jabber:x:data' type='result'>\
 const PSI: &str = "<identity xml:lang='en' category='client' name='Psi 0.11' type='pc'/>\
     <identity xml:lang='el' category='client' name='\u{3a8} 0.11' type='pc'/>";
 
-fn info(inside: &str) -> Info {
-    let xml = format!("<query xmlns='http://jabber.org/protocol/disco#info'>{inside}</query>");
+fn info(children: &str) -> Info {
+    let xml = format!("<query xmlns='http://jabber.org/protocol/disco#info'>{children}</query>");
     Info::parse(&tree::parse(xml.as_bytes(), ns::CLIENT).unwrap()).unwrap()
 }
 
@@ -30,7 +30,7 @@ fn verification_string_matches_xep_0115_examples() {
         "<field var='FORM_TYPE'><value>x</value></field><field var='os'>",
     );
     let two_values = FORM.replace("softwareinfo</value>", "softwareinfo</value><value>x</value>");
-    for (inside, hash) in [
+    for (children, hash) in [
         (format!("{exodus}{FEATURES}"), Some("QgayPKawpkPSDYmwT/WM94uAlu0=")),
         (format!("{PSI}{FEATURES}{FORM}"), Some("q07IKJEyjvHSyhy//CH0CxmKi8w=")),
         (format!("{FORM}{FEATURES}{PSI}"), Some("q07IKJEyjvHSyhy//CH0CxmKi8w=")),
@@ -44,7 +44,7 @@ fn verification_string_matches_xep_0115_examples() {
         (format!("{PSI}{FEATURES}{two_values}"), None),
         (format!("{PSI}{FEATURES}{two_types}"), None),
     ] {
-        assert_eq!(info(&inside).verification().as_deref(), hash, "{inside}");
+        assert_eq!(info(&children).verification_string().as_deref(), hash, "{children}");
     }
 }
 

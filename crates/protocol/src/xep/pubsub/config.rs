@@ -132,13 +132,13 @@ pub struct NodeConfig {
     /// Who may add children. Collections only.
     pub children_policy: ChildrenPolicy,
     /// Maximum number of children. Collections only.
-    pub children_max: Limit,
+    pub max_children: Limit,
     /// Who may subscribe and retrieve items.
     pub access: AccessModel,
     /// The groups allowed under [`AccessModel::Roster`].
     pub roster_groups: Vec<String>,
     /// Who may publish items.
-    pub publish: PublishModel,
+    pub publish_model: PublishModel,
     /// Whether subscription requests are accepted.
     pub allows_subscriptions: bool,
     /// Whether items are persisted. If not, only the last item is kept.
@@ -152,7 +152,7 @@ pub struct NodeConfig {
     /// Whether items reveal their publisher.
     pub item_reply: ItemReply,
     /// Whether subscribers are notified at all.
-    pub notifies: bool,
+    pub delivers_notifications: bool,
     /// Whether notifications contain the payload.
     pub delivers_payloads: bool,
     /// Whether subscribers are notified of configuration changes.
@@ -184,17 +184,17 @@ impl NodeConfig {
             contacts: Vec::new(),
             collection: String::new(),
             children_policy: ChildrenPolicy::Owners,
-            children_max: Limit::Max,
+            max_children: Limit::Max,
             access: AccessModel::Presence,
             roster_groups: Vec::new(),
-            publish: PublishModel::Publishers,
+            publish_model: PublishModel::Publishers,
             allows_subscriptions: true,
             persists_items: true,
             max_items: Limit::Count(1),
             item_expire: Limit::Max,
             node_full: NodeFull::RetractOldest,
             item_reply: ItemReply::None,
-            notifies: true,
+            delivers_notifications: true,
             delivers_payloads: true,
             notifies_config: false,
             notifies_delete: true,

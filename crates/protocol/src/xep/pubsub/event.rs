@@ -58,8 +58,8 @@ impl Event {
             }
             Self::Retracted(id) => with_node("items").child(element("retract").attr("id", id)),
             Self::Purged => with_node("purge"),
-            Self::Deleted(successor) => {
-                with_node("delete").children_from(successor.iter().map(|uri| element("redirect").attr("uri", uri)))
+            Self::Deleted(redirect_uri) => {
+                with_node("delete").children_from(redirect_uri.iter().map(|uri| element("redirect").attr("uri", uri)))
             }
             Self::Configured(form) => with_node("configuration").children_from(form.iter().map(Form::to_element)),
             Self::Subscription(jid, state) => with_node("subscription")
@@ -73,7 +73,7 @@ impl Event {
 
     /// Returns the PubSub node that a notification refers to, or `None` if `stanza` is not a notification.
     #[must_use]
-    pub fn node_of(stanza: &Stanza) -> Option<String> {
+    pub fn extract_node(stanza: &Stanza) -> Option<String> {
         let event = stanza.find("event", ns::PUBSUB_EVENT)?.to_element();
         event.elements().next()?.get("node").map(str::to_owned)
     }
@@ -127,8 +127,8 @@ mod tests {
             let expected = format!("<event xmlns='http://jabber.org/protocol/pubsub#event'>{expected}</event>");
             assert_eq!(element.to_xml(), expected);
             let message = Stanza::message(MessageType::Headline).child(&element);
-            assert_eq!(Event::node_of(&message).as_deref(), Some("n"));
+            assert_eq!(Event::extract_node(&message).as_deref(), Some("n"));
         }
-        assert_eq!(Event::node_of(&Stanza::message(MessageType::Chat)), None);
+        assert_eq!(Event::extract_node(&Stanza::message(MessageType::Chat)), None);
     }
 }

@@ -10,9 +10,9 @@ use crate::{
 };
 
 /// Maximum size of one value, in bytes.
-const VALUE_BYTES_MAX: usize = 1023;
+const MAX_VALUE_BYTES: usize = 1023;
 /// Maximum number of values per field.
-const VALUES_MAX: usize = 100;
+const MAX_VALUES: usize = 100;
 
 /// The field that lists a collection's children. It affects several PubSub nodes, so it is not part of [`NodeConfig`].
 pub const CHILDREN: &str = "pubsub#children";
@@ -25,7 +25,7 @@ const SUGGESTED_LANGUAGES: [&str; 12] = ["ar", "de", "en", "es", "fr", "hi", "it
 
 /// An error that names an unknown or invalid field.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct BadField(pub String);
+pub struct InvalidField(pub String);
 
 /// How to handle unknown form fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -105,7 +105,7 @@ static FIELDS: &[FormField] = &[
         "pubsub#children_max",
         "Maximum number of child nodes, or max",
         FieldKind::TextSingle,
-        |config| &mut config.children_max,
+        |config| &mut config.max_children,
     ),
     row(
         "pubsub#access_model",
@@ -123,7 +123,7 @@ static FIELDS: &[FormField] = &[
         "pubsub#publish_model",
         "Who may publish",
         FieldKind::ListSingle,
-        |config| &mut config.publish,
+        |config| &mut config.publish_model,
     ),
     row(
         "pubsub#subscribe",
@@ -162,7 +162,7 @@ static FIELDS: &[FormField] = &[
         "pubsub#deliver_notifications",
         "Notify subscribers",
         FieldKind::Boolean,
-        |config| &mut config.notifies,
+        |config| &mut config.delivers_notifications,
     ),
     row(
         "pubsub#deliver_payloads",
@@ -213,7 +213,7 @@ impl NodeConfig {
     #[must_use]
     pub fn to_form(&self, kind: FormKind) -> Form {
         let mut config = self.clone();
-        let fields = FIELDS.iter().map(|row| row.field(&mut config, kind));
+        let fields = FIELDS.iter().map(|row| row.to_field(&mut config, kind));
         let mut form = Form::with_form_type(kind, form_types::NODE_CONFIG);
         form.fields.extend(fields);
         form
@@ -223,18 +223,18 @@ impl NodeConfig {
     ///
     /// # Errors
     /// Fails on the first invalid field. The update is not atomic: earlier fields remain applied.
-    pub fn apply(&mut self, form: &Form, unknown: UnknownFields) -> Result<(), BadField> {
+    pub fn apply(&mut self, form: &Form, unknown: UnknownFields) -> Result<(), InvalidField> {
         for field in &form.fields {
             let Some(var) = field.var.as_deref().filter(|var| *var != "FORM_TYPE") else {
                 continue;
             };
-            let changed = match FIELDS.iter().find(|row| row.var == var) {
-                Some(_) if is_model(var) && !is_unambiguous(field, form.values(var)) => None,
+            let outcome = match FIELDS.iter().find(|row| row.var == var) {
+                Some(_) if is_permission_model(var) && !is_unambiguous(field, form.values(var)) => None,
                 Some(_) if var == COLLECTION && field.values.len() > 1 => None,
                 Some(row) => (row.value)(self).set(&field.values),
                 None => (unknown == UnknownFields::Ignore && !requests_restriction(var, &field.values)).then_some(()),
             };
-            changed.ok_or_else(|| BadField(var.to_owned()))?;
+            outcome.ok_or_else(|| InvalidField(var.to_owned()))?;
         }
         Ok(())
     }
@@ -243,7 +243,7 @@ impl NodeConfig {
     ///
     /// # Errors
     /// Fails if a field is unknown or has an invalid value.
-    pub fn satisfies(&self, conditions: &Form) -> Result<bool, BadField> {
+    pub fn satisfies(&self, conditions: &Form) -> Result<bool, InvalidField> {
         let mut wanted = self.clone();
         wanted.apply(conditions, UnknownFields::Reject)?;
         Ok(wanted == *self)
@@ -281,7 +281,7 @@ impl NodeConfig {
 }
 
 impl FormField {
-    fn field(&self, config: &mut NodeConfig, kind: FormKind) -> Field {
+    fn to_field(&self, config: &mut NodeConfig, kind: FormKind) -> Field {
         let value = (self.value)(config);
         let mut field = Field::new(self.var, self.kind).values_from(value.get());
         if self.kind == FieldKind::ListSingle {
@@ -307,7 +307,7 @@ impl Value for bool {
     }
 
     fn set(&mut self, values: &[String]) -> Option<()> {
-        *self = match first(values) {
+        *self = match first_value(values) {
             "" => *self,
             "1" | "true" => true,
             "0" | "false" => false,
@@ -323,8 +323,8 @@ impl Value for String {
     }
 
     fn set(&mut self, values: &[String]) -> Option<()> {
-        let text = first(values);
-        (text.len() <= VALUE_BYTES_MAX).then(|| text.clone_into(self))
+        let text = first_value(values);
+        (text.len() <= MAX_VALUE_BYTES).then(|| text.clone_into(self))
     }
 }
 
@@ -334,8 +334,8 @@ impl Value for Vec<String> {
     }
 
     fn set(&mut self, values: &[String]) -> Option<()> {
-        let is_small = values.len() <= VALUES_MAX && values.iter().all(|text| text.len() <= VALUE_BYTES_MAX);
-        is_small.then(|| *self = values.iter().filter(|text| !text.is_empty()).cloned().collect())
+        let is_within_limits = values.len() <= MAX_VALUES && values.iter().all(|text| text.len() <= MAX_VALUE_BYTES);
+        is_within_limits.then(|| *self = values.iter().filter(|text| !text.is_empty()).cloned().collect())
     }
 }
 
@@ -351,7 +351,7 @@ impl Value for Limit {
     ///
     /// COMPAT(Openfire clients): they send `-1` to mean `max`.
     fn set(&mut self, values: &[String]) -> Option<()> {
-        *self = match first(values).trim() {
+        *self = match first_value(values).trim() {
             "" => *self,
             "max" | "-1" => Self::Max,
             number => {
@@ -371,7 +371,7 @@ macro_rules! choices {
             }
 
             fn set(&mut self, values: &[String]) -> Option<()> {
-                let text = first(values);
+                let text = first_value(values);
                 if !text.is_empty() {
                     *self = Self::parse(text)?;
                 }
@@ -397,7 +397,7 @@ choices!(
 );
 
 /// Returns whether `var` names the access or publish model, ignoring case, punctuation and any prefix.
-fn is_model(var: &str) -> bool {
+fn is_permission_model(var: &str) -> bool {
     let normalized: String = var.chars().filter(char::is_ascii_alphabetic).collect();
     let normalized = normalized.to_ascii_lowercase();
     normalized.ends_with("accessmodel") || normalized.ends_with("publishmodel")
@@ -410,11 +410,12 @@ fn is_unambiguous(field: &Field, first_values: &[String]) -> bool {
 
 /// Returns whether an unknown field requests a restriction that we do not enforce, which makes it unsafe to ignore.
 fn requests_restriction(var: &str, values: &[String]) -> bool {
-    let restricts = is_model(var) || matches!(var, "pubsub#purge_offline" | "pubsub#children_association_whitelist");
-    restricts && !matches!(first(values), "" | "0" | "false")
+    let restricts =
+        is_permission_model(var) || matches!(var, "pubsub#purge_offline" | "pubsub#children_association_whitelist");
+    restricts && !matches!(first_value(values), "" | "0" | "false")
 }
 
-fn first(values: &[String]) -> &str {
+fn first_value(values: &[String]) -> &str {
     values.first().map_or("", String::as_str)
 }
 

@@ -15,30 +15,30 @@ struct KnownNode {
     name: NamePattern,
     access: AccessModel,
     /// Whether the PEP node holds multiple items rather than just the latest.
-    has_many: bool,
+    has_multiple_items: bool,
     /// Whether only the owner may ever read it, regardless of the configuration a client requests.
     is_private: bool,
 }
 
-const fn public(name: NamePattern, has_many: bool) -> KnownNode {
+const fn public(name: NamePattern, has_multiple_items: bool) -> KnownNode {
     KnownNode {
         name,
         access: AccessModel::Open,
-        has_many,
+        has_multiple_items,
         is_private: false,
     }
 }
 
-const fn private(name: &'static str, has_many: bool) -> KnownNode {
+const fn private(name: &'static str, has_multiple_items: bool) -> KnownNode {
     KnownNode {
         name: NamePattern::Exact(name),
         access: AccessModel::Whitelist,
-        has_many,
+        has_multiple_items,
         is_private: true,
     }
 }
 
-const KNOWN: &[KnownNode] = &[
+const WELL_KNOWN_NODES: &[KnownNode] = &[
     // OMEMO (XEP-0384): anyone must be able to fetch the keys to encrypt to the account.
     public(NamePattern::Prefix("eu.siacs.conversations.axolotl."), false),
     public(NamePattern::Exact("urn:xmpp:omemo:2:devices"), false),
@@ -48,13 +48,13 @@ const KNOWN: &[KnownNode] = &[
     private("urn:xmpp:openpgp:0:secret-key", false),
     // Bookmarks (XEP-0402, XEP-0048), which may contain room passwords.
     private(ns::BOOKMARKS, true),
-    private(ns::OLD_BOOKMARKS, false),
+    private(ns::LEGACY_BOOKMARKS, false),
     // Read state (XEP-0490).
     private(ns::DISPLAYED, true),
 ];
 
 fn find(name: &str) -> Option<&'static KnownNode> {
-    KNOWN.iter().find(|known| match known.name {
+    WELL_KNOWN_NODES.iter().find(|node| match node.name {
         NamePattern::Exact(exact) => name == exact,
         NamePattern::Prefix(prefix) => name.starts_with(prefix),
     })
@@ -62,14 +62,14 @@ fn find(name: &str) -> Option<&'static KnownNode> {
 
 /// Returns the initial configuration for the PEP node `name`.
 #[must_use]
-pub fn config(name: &str) -> NodeConfig {
+pub fn initial_config(name: &str) -> NodeConfig {
     let default = NodeConfig::pep_default();
-    let Some(known) = find(name) else { return default };
+    let Some(node) = find(name) else { return default };
     let config = NodeConfig {
-        access: known.access,
+        access: node.access,
         ..default
     };
-    match known.has_many {
+    match node.has_multiple_items {
         // Sending only the last item is useless when clients need all of them.
         true => NodeConfig {
             max_items: Limit::Max,
@@ -118,7 +118,7 @@ mod tests {
             ("storage:bookmarks", AccessModel::Whitelist, Limit::Count(1)),
             ("urn:xmpp:mds:displayed:0", AccessModel::Whitelist, Limit::Max),
         ] {
-            let config = config(name);
+            let config = initial_config(name);
             assert_eq!((config.access, config.max_items), (access, max_items), "{name}");
             assert_eq!(is_private(name), access == AccessModel::Whitelist, "{name}");
         }

@@ -48,7 +48,7 @@ pub use config::{
 };
 pub use errors::{Problem, unsupported};
 pub use event::{Event, PublishedItem};
-pub use fields::{BadField, CHILDREN, UnknownFields};
+pub use fields::{CHILDREN, InvalidField, UnknownFields};
 pub use options::{SubscriptionKind, SubscriptionOptions};
 pub use request::{NewItem, NodeRequest};
 

@@ -15,7 +15,7 @@ named! {
     }
 }
 
-/// Per-subscription options. `kind` and `is_deep` apply only to collections.
+/// Per-subscription options. `kind` and `is_recursive` apply only to collections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SubscriptionOptions {
     /// Whether notifications are sent.
@@ -23,7 +23,7 @@ pub struct SubscriptionOptions {
     /// Which collection events to deliver.
     pub kind: SubscriptionKind,
     /// Whether the subscription extends to nested collections.
-    pub is_deep: bool,
+    pub is_recursive: bool,
     /// Whether an owner created the subscription without the subscriber requesting it (§8.8.2). Not exposed in forms.
     pub is_unrequested: bool,
 }
@@ -33,7 +33,7 @@ impl Default for SubscriptionOptions {
         Self {
             delivers: true,
             kind: SubscriptionKind::Nodes,
-            is_deep: false,
+            is_recursive: false,
             is_unrequested: false,
         }
     }
@@ -74,7 +74,7 @@ impl SubscriptionOptions {
                 Some(DELIVER) => self.delivers = form.get_bool(DELIVER).ok_or(Problem::InvalidOptions)?,
                 Some(KIND) => self.kind = SubscriptionKind::parse(value).ok_or(Problem::InvalidOptions)?,
                 Some(DEPTH) => {
-                    self.is_deep = match value {
+                    self.is_recursive = match value {
                         "all" => true,
                         "1" => false,
                         _ => return Err(Problem::InvalidOptions),
@@ -90,7 +90,7 @@ impl SubscriptionOptions {
     }
 
     fn depth(self) -> &'static str {
-        if self.is_deep { "all" } else { "1" }
+        if self.is_recursive { "all" } else { "1" }
     }
 
     /// Serializes the options for storage as space-separated words.
@@ -109,7 +109,7 @@ impl SubscriptionOptions {
         Self {
             delivers: next() != "silent",
             kind: SubscriptionKind::parse(next()).unwrap_or(SubscriptionKind::Nodes),
-            is_deep: next() == "all",
+            is_recursive: next() == "all",
             is_unrequested: next() == "unrequested",
         }
     }
@@ -122,7 +122,7 @@ mod tests {
     #[test]
     fn options_round_trip_through_form_and_storage() {
         for delivers in [true, false] {
-            for (kind, is_deep) in [
+            for (kind, is_recursive) in [
                 (SubscriptionKind::Items, false),
                 (SubscriptionKind::Nodes, true),
                 (SubscriptionKind::All, true),
@@ -130,7 +130,7 @@ mod tests {
                 let options = SubscriptionOptions {
                     delivers,
                     kind,
-                    is_deep,
+                    is_recursive,
                     is_unrequested: delivers,
                 };
                 assert_eq!(SubscriptionOptions::from_stored(&options.to_stored()), options);

@@ -60,8 +60,8 @@ pub enum NodeRequest {
     SetConfig { node: String, form: Option<Form> },
     /// Retrieves the default configuration (§8.3).
     DefaultConfig { kind: NodeKind },
-    /// Deletes a PubSub node (§8.4). `successor` is the URI of its replacement.
-    Delete { node: String, successor: Option<String> },
+    /// Deletes a PubSub node (§8.4). `redirect_uri` is the URI of its replacement.
+    Delete { node: String, redirect_uri: Option<String> },
     /// Removes all items (§8.5).
     Purge { node: String },
     /// Lists the subscriptions to `node` (§8.8.1).
@@ -137,8 +137,8 @@ fn parse_get(payload: &Element, action: &Element) -> Result<NodeRequest, StanzaE
     let optional_node = || action.get("node").map(str::to_owned);
     Ok(match action.name.as_str() {
         "items" => NodeRequest::Items {
-            node: node(action)?,
-            ids: ids(action, false)?,
+            node: parse_node(action)?,
+            ids: parse_item_ids(action, false)?,
             max_items: match action.get("max_items") {
                 Some(number) => Some(number.parse().map_err(|_| Condition::BadRequest)?),
                 None => None,
@@ -148,8 +148,8 @@ fn parse_get(payload: &Element, action: &Element) -> Result<NodeRequest, StanzaE
         "subscriptions" => NodeRequest::OwnSubscriptions { node: optional_node() },
         "affiliations" => NodeRequest::OwnAffiliations { node: optional_node() },
         "options" => NodeRequest::GetOptions {
-            node: node(action)?,
-            jid: jid(action, Problem::JidRequired)?,
+            node: parse_node(action)?,
+            jid: parse_jid(action, Problem::JidRequired)?,
         },
         "default" => NodeRequest::DefaultOptions,
         _ => return Err(Condition::BadRequest.into()),
@@ -157,37 +157,37 @@ fn parse_get(payload: &Element, action: &Element) -> Result<NodeRequest, StanzaE
 }
 
 fn parse_set(payload: &Element, action: &Element) -> Result<NodeRequest, StanzaError> {
-    let submitted = |name, form_type| match parse_form(payload, name, form_type)? {
+    let submitted_form = |name, form_type| match parse_form(payload, name, form_type)? {
         Some(form) if form.kind == FormKind::Cancel => Err(bad_form(name)),
         form => Ok(form),
     };
     Ok(match action.name.as_str() {
         "create" => NodeRequest::Create {
             node: action.get("node").filter(|node| !node.is_empty()).map(str::to_owned),
-            config: submitted("configure", form_types::NODE_CONFIG)?,
+            config: submitted_form("configure", form_types::NODE_CONFIG)?,
         },
         "subscribe" => NodeRequest::Subscribe {
-            node: node(action)?,
-            jid: jid(action, Problem::InvalidJid)?,
-            options: submitted("options", form_types::SUBSCRIBE_OPTIONS)?,
+            node: parse_node(action)?,
+            jid: parse_jid(action, Problem::InvalidJid)?,
+            options: submitted_form("options", form_types::SUBSCRIBE_OPTIONS)?,
         },
         "unsubscribe" => NodeRequest::Unsubscribe {
-            node: node(action)?,
-            jid: jid(action, Problem::JidRequired)?,
+            node: parse_node(action)?,
+            jid: parse_jid(action, Problem::JidRequired)?,
         },
         "options" => NodeRequest::SetOptions {
-            node: node(action)?,
-            jid: jid(action, Problem::JidRequired)?,
-            form: submitted("options", form_types::SUBSCRIBE_OPTIONS)?.ok_or(Problem::InvalidOptions)?,
+            node: parse_node(action)?,
+            jid: parse_jid(action, Problem::JidRequired)?,
+            form: submitted_form("options", form_types::SUBSCRIBE_OPTIONS)?.ok_or(Problem::InvalidOptions)?,
         },
         "publish" => NodeRequest::Publish {
-            node: node(action)?,
-            items: new_items(action)?,
-            options: submitted("publish-options", form_types::PUBLISH_OPTIONS)?,
+            node: parse_node(action)?,
+            items: parse_new_items(action)?,
+            options: submitted_form("publish-options", form_types::PUBLISH_OPTIONS)?,
         },
         "retract" => NodeRequest::Retract {
-            node: node(action)?,
-            ids: ids(action, true)?,
+            node: parse_node(action)?,
+            ids: parse_item_ids(action, true)?,
             notifies: matches!(action.get("notify"), Some("1" | "true")),
         },
         _ => return Err(Condition::BadRequest.into()),
@@ -196,15 +196,21 @@ fn parse_set(payload: &Element, action: &Element) -> Result<NodeRequest, StanzaE
 
 fn parse_owner_get(action: &Element) -> Result<NodeRequest, StanzaError> {
     Ok(match action.name.as_str() {
-        "configure" => NodeRequest::GetConfig { node: node(action)? },
+        "configure" => NodeRequest::GetConfig {
+            node: parse_node(action)?,
+        },
         "default" => NodeRequest::DefaultConfig {
             kind: match action.get("type") {
                 Some(kind) => NodeKind::parse(kind).ok_or(Condition::BadRequest)?,
                 None => NodeKind::Leaf,
             },
         },
-        "subscriptions" => NodeRequest::GetSubscriptions { node: node(action)? },
-        "affiliations" => NodeRequest::GetAffiliations { node: node(action)? },
+        "subscriptions" => NodeRequest::GetSubscriptions {
+            node: parse_node(action)?,
+        },
+        "affiliations" => NodeRequest::GetAffiliations {
+            node: parse_node(action)?,
+        },
         _ => return Err(Condition::BadRequest.into()),
     })
 }
@@ -212,37 +218,39 @@ fn parse_owner_get(action: &Element) -> Result<NodeRequest, StanzaError> {
 fn parse_owner_set(payload: &Element, action: &Element) -> Result<NodeRequest, StanzaError> {
     Ok(match action.name.as_str() {
         "configure" => NodeRequest::SetConfig {
-            node: node(action)?,
+            node: parse_node(action)?,
             form: parse_form(payload, "configure", form_types::NODE_CONFIG)?
                 .filter(|form| form.kind != FormKind::Cancel),
         },
         "delete" => NodeRequest::Delete {
-            node: node(action)?,
-            successor: action
+            node: parse_node(action)?,
+            redirect_uri: action
                 .find("redirect", ns::PUBSUB_OWNER)
                 .and_then(|redirect| redirect.get("uri"))
                 .map(str::to_owned),
         },
-        "purge" => NodeRequest::Purge { node: node(action)? },
+        "purge" => NodeRequest::Purge {
+            node: parse_node(action)?,
+        },
         "subscriptions" => NodeRequest::SetSubscriptions {
-            node: node(action)?,
-            changes: changes(action, "subscription", SubscriptionState::parse)?,
+            node: parse_node(action)?,
+            changes: parse_changes(action, "subscription", SubscriptionState::parse)?,
         },
         "affiliations" => NodeRequest::SetAffiliations {
-            node: node(action)?,
-            changes: changes(action, "affiliation", Affiliation::parse)?,
+            node: parse_node(action)?,
+            changes: parse_changes(action, "affiliation", Affiliation::parse)?,
         },
         _ => return Err(Condition::BadRequest.into()),
     })
 }
 
-fn node(action: &Element) -> Result<String, Problem> {
+fn parse_node(action: &Element) -> Result<String, Problem> {
     let node = action.get("node").filter(|node| !node.is_empty());
     node.map(str::to_owned).ok_or(Problem::NodeRequired)
 }
 
-fn jid(element: &Element, missing: Problem) -> Result<Jid, Problem> {
-    let jid = element.get("jid").ok_or(missing)?;
+fn parse_jid(element: &Element, missing_error: Problem) -> Result<Jid, Problem> {
+    let jid = element.get("jid").ok_or(missing_error)?;
     jid.parse().map_err(|_| Problem::InvalidJid)
 }
 
@@ -261,8 +269,8 @@ fn parse_form(payload: &Element, name: &str, form_type: &str) -> Result<Option<F
         if child.is(name, &payload.ns) {
             contents.extend(child.elements());
         } else {
-            let mut inside = child.elements().filter(|inner| inner.name != "item");
-            is_misplaced |= is_form(child) || inside.any(has_form);
+            let mut grandchildren = child.elements().filter(|inner| inner.name != "item");
+            is_misplaced |= is_form(child) || grandchildren.any(has_form);
         }
         if is_misplaced {
             return Err(bad_form(name));
@@ -292,14 +300,14 @@ fn items(action: &Element) -> impl Iterator<Item = &Element> {
 }
 
 /// Collects the IDs of the `<item/>` children. Fails if one has no ID, or if there are none and `is_required` is set.
-fn ids(action: &Element, is_required: bool) -> Result<Vec<String>, Problem> {
+fn parse_item_ids(action: &Element, is_required: bool) -> Result<Vec<String>, Problem> {
     let ids = items(action).map(|item| item.get("id").filter(|id| !id.is_empty()).map(str::to_owned));
     let ids: Option<Vec<String>> = ids.collect();
     ids.filter(|ids| !is_required || !ids.is_empty())
         .ok_or(Problem::ItemRequired)
 }
 
-fn new_items(action: &Element) -> Result<Vec<NewItem>, Problem> {
+fn parse_new_items(action: &Element) -> Result<Vec<NewItem>, Problem> {
     let new_item = |item: &Element| {
         let mut payloads = item.elements();
         let payload = payloads.next().cloned();
@@ -315,11 +323,15 @@ fn new_items(action: &Element) -> Result<Vec<NewItem>, Problem> {
 }
 
 /// Parses subscription or affiliation changes, skipping entries that specify no new value (§8.8.2, §8.9.2).
-fn changes<T>(action: &Element, name: &str, parse: impl Fn(&str) -> Option<T>) -> Result<Vec<(Jid, T)>, StanzaError> {
+fn parse_changes<T>(
+    action: &Element,
+    name: &str,
+    parse: impl Fn(&str) -> Option<T>,
+) -> Result<Vec<(Jid, T)>, StanzaError> {
     let mut changes = Vec::new();
     let mut seen = HashSet::new();
     for entry in action.elements().filter(|entry| entry.is(name, &action.ns)) {
-        let jid = jid(entry, Problem::JidRequired)?;
+        let jid = parse_jid(entry, Problem::JidRequired)?;
         let Some(value) = entry.get(name) else { continue };
         let value = parse(value).ok_or_else(|| unsupported(&format!("{value}-{name}")))?;
         if !seen.insert(jid.clone()) {

@@ -4,10 +4,10 @@
 //! *barrier* is a check that can deny access despite a valid credential, such as a network allowlist or an account
 //! lock. The `table` module defines which barriers apply to which entry points. Admission takes three steps:
 //!
-//! 1. [`Authenticator::arrive`] applies the barriers that depend only on the IP address. It also counts the request
+//! 1. [`Authenticator::begin_admission`] applies the barriers that depend only on the IP address. It also counts the request
 //!    against that IP address's limit on pending requests, before any expensive work is done.
 //! 2. The entry point verifies the credential. Password checks are subject to brute-force limits (see `guess_limits`).
-//! 3. [`Arrival::admit`] applies the barriers that depend on the account, and returns a [`Grant`].
+//! 3. [`PendingAdmission::admit`] applies the barriers that depend on the account, and returns a [`Grant`].
 //!
 //! Invariant: only step 3 creates a `Grant`, and all code that gives access requires one, so an entry point cannot skip
 //! the checks. This covers binding or resuming a session, issuing or accepting a cookie, authorizing an API caller and
@@ -30,16 +30,16 @@ use transport::{Network, client_network};
 pub use table::{Barrier, EntryPoint};
 
 use crate::{
-    Authenticated, Authenticator, ConnectionInfo, LoginAttempt, LoginSource, PolicyRejection, lockout::is_exempt,
+    AuthenticatedClient, Authenticator, ConnectionInfo, LoginAttempt, LoginSource, PolicyRejection, lockout::is_exempt,
 };
 
-pub(crate) const PENDING_MAX: usize = 128;
+pub(crate) const MAX_PENDING_REQUESTS: usize = 128;
 
-pub(crate) const PENDING: Limit = Limit {
+pub(crate) const PENDING_REQUESTS: Limit = Limit {
     name: "auth_pending_requests",
     subject: "HTTP requests whose credentials are being checked",
     unit: Unit::Count,
-    bounds: &[("IP address, per entry point", Bound::Fixed(PENDING_MAX))],
+    bounds: &[("IP address, per entry point", Bound::Fixed(MAX_PENDING_REQUESTS))],
     when_exceeded: "The request is rejected, and the IP address is reported in the admin console.",
 };
 
@@ -54,7 +54,7 @@ pub struct Grant<C> {
 /// A client that has passed the IP address checks and is awaiting credential verification. It counts against its IP
 /// address's limit on pending requests until it is admitted or dropped.
 #[must_use = "only `admit` grants access"]
-pub struct Arrival {
+pub struct PendingAdmission {
     authenticator: Authenticator,
     entry: EntryPoint,
     address: IpAddr,
@@ -109,25 +109,29 @@ impl Authenticator {
     ///
     /// # Errors
     /// Returns [`Denial::Network`], [`Denial::Blocked`] or [`Denial::Busy`].
-    pub fn arrive(&self, entry: EntryPoint, address: IpAddr) -> Result<Arrival, Denial> {
+    pub fn begin_admission(&self, entry: EntryPoint, address: IpAddr) -> Result<PendingAdmission, Denial> {
         if !self.is_network_allowed(entry, address) {
             return Err(Denial::Network);
         }
         let (kind, _) = entry.kind_and_name();
-        if entry.has(Barrier::Lockout) && !entry.checks_passwords() && self.is_address_blocked(kind, address) {
+        if entry.has_barrier(Barrier::Lockout) && !entry.checks_passwords() && self.is_address_blocked(kind, address) {
             return Err(Denial::Blocked);
         }
 
         let source = LoginSource::new(kind, address);
         let mut permit = None;
-        if entry.has(Barrier::AddressBudget) && !is_exempt(source, &self.settings()) {
-            let Ok(taken) = self.inner.pending.try_take((entry, client_network(address)), 1) else {
+        if entry.has_barrier(Barrier::AddressBudget) && !is_exempt(source, &self.settings()) {
+            let Ok(acquired) = self
+                .inner
+                .pending_admissions
+                .try_acquire((entry, client_network(address)), 1)
+            else {
                 self.inner.lockout.record_flood(source, self.inner.clock.now());
                 return Err(Denial::Busy);
             };
-            permit = Some(taken);
+            permit = Some(acquired);
         }
-        Ok(Arrival {
+        Ok(PendingAdmission {
             authenticator: self.clone(),
             entry,
             address,
@@ -143,9 +147,9 @@ impl Authenticator {
     #[crate::boxed]
     pub async fn admit_stream(
         &self,
-        login: Authenticated,
+        login: AuthenticatedClient,
         connection: &ConnectionInfo,
-    ) -> Result<Grant<Authenticated>, Failure> {
+    ) -> Result<Grant<AuthenticatedClient>, Failure> {
         let jid = login.jid.clone();
         let subject = if login.is_self_test {
             Subject::host(jid.domain())
@@ -157,7 +161,7 @@ impl Authenticator {
             }
         };
         Ok(self
-            .arrive(EntryPoint::Xmpp, connection.address)?
+            .begin_admission(EntryPoint::Xmpp, connection.address)?
             .admit(subject, login)
             .await?)
     }
@@ -175,7 +179,7 @@ impl Authenticator {
     }
 }
 
-impl Arrival {
+impl PendingAdmission {
     /// Grants access to `subject`, whose `credential` the caller has verified. This can take seconds if an external
     /// policy hook has to be consulted.
     pub async fn admit<C>(self, subject: Subject<'_>, credential: C) -> Result<Grant<C>, Denial> {
@@ -185,18 +189,20 @@ impl Arrival {
             address,
             permit,
         } = self;
-        if entry.has(Barrier::AccountLock) && subject.is_locked {
+        if entry.has_barrier(Barrier::AccountLock) && subject.is_locked {
             return Err(Denial::Locked);
         }
-        if entry.has(Barrier::DisabledHost) && subject.host.is_some_and(|host| authenticator.inner.is_disabled(host)) {
+        if entry.has_barrier(Barrier::DisabledHost)
+            && subject.host.is_some_and(|host| authenticator.inner.is_disabled(host))
+        {
             return Err(Denial::DisabledHost);
         }
 
-        let is_administration = entry.has(Barrier::AdminNetworks);
+        let is_admin_login = entry.has_barrier(Barrier::AdminNetworks);
         // Administrators on localhost bypass login rules and hooks, just as they bypass `console.allowed`, so that a
         // bad rule or failing hook cannot lock them out.
-        let is_local_administration = is_administration && address.to_canonical().is_loopback();
-        if entry.has(Barrier::Rules)
+        let is_local_administration = is_admin_login && address.to_canonical().is_loopback();
+        if entry.has_barrier(Barrier::Rules)
             && !is_local_administration
             && let Some(jid) = subject.account
             && let Some(screening) = authenticator.inner.screening.get()
@@ -208,8 +214,8 @@ impl Arrival {
                 entry_point,
                 mechanism: subject.mechanism,
                 software: subject.software,
-                is_administration,
-                calls_hooks: entry.has(Barrier::Hooks),
+                is_admin_login,
+                calls_hooks: entry.has_barrier(Barrier::Hooks),
             };
             screening.screen_login(attempt).await.map_err(Denial::Policy)?;
         }
@@ -230,7 +236,7 @@ impl<'a> Subject<'a> {
         }
     }
 
-    /// Creates a subject for an [`Authenticated`] login. The exchange has already rejected and reported locked
+    /// Creates a subject for an [`AuthenticatedClient`] login. The exchange has already rejected and reported locked
     /// accounts.
     #[must_use]
     pub fn authenticated(jid: &'a Jid) -> Self {
@@ -249,7 +255,7 @@ impl<'a> Subject<'a> {
     /// Exempts the subject from [`Barrier::DisabledHost`] if it is an administrator with the owner role, who must be
     /// able to log in to re-enable the host.
     #[must_use]
-    pub fn owner(mut self, is_owner: bool) -> Self {
+    pub fn exempt_if_owner(mut self, is_owner: bool) -> Self {
         if is_owner {
             self.host = None;
         }
@@ -272,7 +278,7 @@ impl<C> Grant<C> {
     }
 }
 
-impl Grant<Authenticated> {
+impl Grant<AuthenticatedClient> {
     /// Removes the SASL additional data, which is sent only once (XEP-0388 §2.6).
     pub fn take_additional_data(&mut self) -> Option<Vec<u8>> {
         self.credential.additional_data.take()
@@ -292,7 +298,7 @@ impl AllowedNetworks {
     #[must_use]
     pub fn allows(&self, entry: EntryPoint, address: IpAddr) -> bool {
         let passes = |barrier: Barrier, list: &[Network]| {
-            !entry.has(barrier) || list.is_empty() || list.iter().any(|network| network.contains(address))
+            !entry.has_barrier(barrier) || list.is_empty() || list.iter().any(|network| network.contains(address))
         };
         passes(Barrier::UserNetworks, &self.users)
             && (passes(Barrier::AdminNetworks, &self.administrators) || address.to_canonical().is_loopback())

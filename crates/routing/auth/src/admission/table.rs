@@ -93,7 +93,7 @@ impl EntryPoint {
     /// - Cookies, tokens and most links cannot be guessed, so they keep working from a blocked IP address.
     /// - Hooks run once per login, not on every request with a cookie or token.
     /// - Invitations and password links open no session, so users can set up their account from any network.
-    pub(super) fn has(self, barrier: Barrier) -> bool {
+    pub(super) fn has_barrier(self, barrier: Barrier) -> bool {
         const X: bool = true;
         const O: bool = false;
         #[rustfmt::skip]

@@ -20,12 +20,12 @@ pub trait SharedFailures: Send + Sync + 'static {
     fn all(&self) -> Vec<(LoginSource, SourceFailures, Timestamp)>;
 
     /// Records a login handled by this node.
-    fn record(&self, login: CountedLogin);
+    fn record(&self, login: LoginEvent);
 }
 
 /// A login result to apply to the failure counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct CountedLogin {
+pub struct LoginEvent {
     /// The client's IP address and login kind.
     pub source: LoginSource,
     /// Keyed hash of the account name.
@@ -49,7 +49,7 @@ pub enum Outcome {
         guess: u32,
         /// Maximum number of accounts that may be excused for this source. This account is excused if the source is
         /// still below that number.
-        excuses: u32,
+        max_excused: u32,
     },
 }
 
@@ -78,21 +78,21 @@ struct AccountFailures {
 
 /// Maximum number of accounts tracked per source. When the list is full, the account with the fewest guesses is
 /// evicted. If that account fails again, it is counted a second time.
-const ACCOUNTS_MAX: usize = 32;
+const MAX_ACCOUNTS: usize = 32;
 /// Maximum number of excused accounts per source. This takes 10 KB, and is enough for a 2,000-user office in which one
 /// user in eight has a stale password.
-const EXCUSED_MAX: usize = 250;
+const MAX_EXCUSED_ACCOUNTS: usize = 250;
 /// Number of guesses kept per account for deduplication, enough for a few devices with stale passwords.
 const LAST_GUESSES: usize = 4;
 
 impl SourceFailures {
     /// Applies a login's outcome to the counts.
-    pub fn count(&mut self, login: &CountedLogin) {
+    pub fn apply(&mut self, login: &LoginEvent) {
         let is_target = |failures: &AccountFailures| failures.target == login.target;
         let Outcome::Failure {
             account,
             guess,
-            excuses,
+            max_excused,
         } = login.outcome
         else {
             self.accounts.retain(|failures| !is_target(failures));
@@ -100,14 +100,14 @@ impl SourceFailures {
             return;
         };
 
-        if let Some(known) = self
+        if let Some(existing) = self
             .accounts
             .iter_mut()
             .chain(&mut self.excused)
-            .find(|it| is_target(it))
+            .find(|entry| is_target(entry))
         {
-            known.account = account;
-            known.count(guess);
+            existing.account = account;
+            existing.record_guess(guess);
             return;
         }
 
@@ -119,11 +119,11 @@ impl SourceFailures {
             guesses: 1,
             last,
         };
-        if self.excused.len() < EXCUSED_MAX.min(excuses as usize) {
+        if self.excused.len() < MAX_EXCUSED_ACCOUNTS.min(max_excused as usize) {
             self.excused.push(new);
             return;
         }
-        if self.accounts.len() >= ACCOUNTS_MAX {
+        if self.accounts.len() >= MAX_ACCOUNTS {
             self.evict_one();
         }
         self.accounts.push(new);
@@ -131,12 +131,12 @@ impl SourceFailures {
 
     /// Evicts the account with the fewest guesses. It still counts toward the total.
     fn evict_one(&mut self) {
-        let by_guesses = self
+        let fewest_guesses = self
             .accounts
             .iter()
             .enumerate()
             .min_by_key(|(_, failures)| failures.guesses);
-        if let Some((index, _)) = by_guesses {
+        if let Some((index, _)) = fewest_guesses {
             self.accounts.remove(index);
             self.others = self.others.saturating_add(1);
         }
@@ -149,7 +149,7 @@ impl SourceFailures {
     }
 
     /// Returns the total number of guesses across all tracked accounts.
-    pub(super) fn all_guesses(&self) -> u64 {
+    pub(super) fn total_guesses(&self) -> u64 {
         self.tracked().map(|failures| u64::from(failures.guesses)).sum()
     }
 
@@ -159,7 +159,7 @@ impl SourceFailures {
 
     /// Returns the number of distinct accounts with failures, excluding excused accounts.
     #[must_use]
-    pub fn accounts(&self) -> u32 {
+    pub fn account_count(&self) -> u32 {
         let tracked = u32::try_from(self.accounts.len()).unwrap_or(u32::MAX);
         self.others.saturating_add(tracked)
     }
@@ -171,14 +171,14 @@ impl SourceFailures {
     }
 
     /// Returns the ID and guess count of each existing account with at least `min` distinct guesses.
-    pub(super) fn guessed(&self, min: u32) -> impl Iterator<Item = (i64, u32)> {
+    pub(super) fn targeted_accounts(&self, min: u32) -> impl Iterator<Item = (i64, u32)> {
         let guessed = self.tracked().filter(move |failures| failures.guesses >= min);
         guessed.filter_map(|failures| Some((failures.account?, failures.guesses)))
     }
 }
 
 impl AccountFailures {
-    fn count(&mut self, guess: u32) {
+    fn record_guess(&mut self, guess: u32) {
         if self.last.contains(&guess) {
             return;
         }

@@ -14,20 +14,20 @@ use crate::Settings;
 const FLOOD_FACTOR: u32 = 3;
 const WINDOW: Duration = Duration::from_secs(60);
 /// How long a flood stays throttled and reported.
-const FLOOD_TIME: Duration = Duration::from_secs(600);
+const FLOOD_DURATION: Duration = Duration::from_secs(600);
 
 impl Lockout {
     /// Counts a wrong secret toward the flood threshold, whether or not it was tried before.
-    pub(crate) fn charge_failure(&self, attempt: Attempt, now: Timestamp, settings: &Settings) {
+    pub(crate) fn count_toward_flood(&self, attempt: Attempt, now: Timestamp, settings: &Settings) {
         let mut state = self.state.lock();
-        let failures = state.recent.entry(attempt, now, now + WINDOW);
+        let failures = state.recent_failures.entry(attempt, now, now + WINDOW);
         *failures = failures.saturating_add(1);
         if *failures != threshold(settings) {
             return;
         }
         state
-            .recent
-            .replace(attempt, threshold(settings), now, now + FLOOD_TIME);
+            .recent_failures
+            .replace(attempt, threshold(settings), now, now + FLOOD_DURATION);
         drop(state);
         if !is_exempt(attempt.source, settings) {
             self.record_flood(attempt.source, now);
@@ -47,7 +47,7 @@ impl Lockout {
     pub(super) fn is_flooded(&self, attempt: Attempt, now: Timestamp, settings: &Settings) -> bool {
         let state = self.state.lock();
         state
-            .recent
+            .recent_failures
             .get(&attempt, now)
             .is_some_and(|failures| *failures >= threshold(settings))
     }
@@ -56,7 +56,7 @@ impl Lockout {
     pub(crate) fn record_flood(&self, source: LoginSource, now: Timestamp) {
         let mut state = self.state.lock();
         let is_new = state.floods.get(&source, now).is_none();
-        state.floods.replace(source, (), now, now + FLOOD_TIME);
+        state.floods.replace(source, (), now, now + FLOOD_DURATION);
         drop(state);
         if is_new {
             tracing::warn!(target: "auth", address = %source.network, login = %source.kind, "login flood detected; throttling attempts from this IP address");

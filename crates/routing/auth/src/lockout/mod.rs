@@ -52,20 +52,20 @@ use storage::AccountId;
 use transport::{Network, client_network};
 
 use crate::Settings;
-pub use failures::{CountedLogin, Outcome, SharedFailures, SourceFailures};
+pub use failures::{LoginEvent, Outcome, SharedFailures, SourceFailures};
 pub use source::{LoginKind, LoginSource};
 use table::Table;
 
 /// Maximum number of sources tracked. They use up to 20 MB under attack, and negligible memory otherwise.
-const SOURCES_MAX: usize = 16_384;
+const MAX_SOURCES: usize = 16_384;
 /// Maximum number of known (account, IP address) pairs, which use a few megabytes.
-const KNOWN_ADDRESSES_MAX: usize = 65_536;
+const MAX_KNOWN_ADDRESSES: usize = 65_536;
 /// How long an IP address stays known for an account after its last login.
 const KNOWN_ADDRESS_LIFETIME: Duration = Duration::from_secs(30 * 24 * 3_600);
 /// Additional delay for each guess beyond the per-account threshold.
 const DELAY_STEP: Duration = Duration::from_millis(500);
 /// Maximum number of delayed attempts that can queue for one account before further ones are rejected.
-const TURNS_MAX: u32 = 3;
+const MAX_QUEUED_ATTEMPTS: u32 = 3;
 /// Minimum interval between logged failures for the same account and IP address.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Multiple of `failures_per_account` at which an IP address is blocked for the account.
@@ -73,7 +73,7 @@ const BLOCK_FACTOR: u32 = 10;
 /// Number of migrating accounts that are excused, as a multiple of `failures_per_address`.
 const MIGRATION_FACTOR: u32 = 4;
 /// Number of known users required for each additional excused account.
-const USERS_PER_EXCUSE: u32 = 4;
+const USERS_PER_EXCUSED_ACCOUNT: u32 = 4;
 
 pub(crate) const FAILED_ACCOUNTS: Limit = Limit {
     name: "auth_failed_accounts",
@@ -125,13 +125,13 @@ pub(crate) struct Lockout {
 struct State {
     sources: Table<LoginSource, SourceFailures>,
     /// When the last queued attempt's delay ends.
-    turns: Table<Attempt, Timestamp>,
+    delayed_until: Table<Attempt, Timestamp>,
     /// Number of recent failures, including repeats.
-    recent: Table<Attempt, u32>,
+    recent_failures: Table<Attempt, u32>,
     /// Sources currently reported as flooding.
     floods: Table<LoginSource, ()>,
     /// Attempts logged within the last `LOG_INTERVAL`.
-    logged: Table<Attempt, ()>,
+    recently_logged: Table<Attempt, ()>,
     known_addresses: Table<(Target, IpAddr), ()>,
     /// Number of known users who have logged in from each source.
     known_users: Table<LoginSource, u32>,
@@ -139,7 +139,7 @@ struct State {
 
 /// The thresholds that a failed login has just crossed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Alarm {
+pub(crate) struct CrossedThresholds {
     /// The IP address is now blocked.
     pub(crate) is_address_blocked: bool,
     /// Attempts on the account from this IP address are now delayed.
@@ -156,7 +156,7 @@ pub struct LimitedSource {
     /// Number of distinct accounts with failed logins.
     pub accounts: u32,
     /// Accounts for which this IP address is delayed or blocked, each with its number of distinct guesses.
-    pub guessed: Vec<(AccountId, u32)>,
+    pub targeted_accounts: Vec<(AccountId, u32)>,
     /// When the restrictions expire.
     pub until: Timestamp,
 }
@@ -172,7 +172,7 @@ impl Counts {
     fn max_of(failures: [&SourceFailures; 2], target: Target) -> Self {
         let [local, shared] = failures;
         Self {
-            accounts: local.accounts().max(shared.accounts()),
+            accounts: local.account_count().max(shared.account_count()),
             guesses: local.guesses(target.0).max(shared.guesses(target.0)),
         }
     }
@@ -185,13 +185,13 @@ impl Lockout {
             secret,
             shared: OnceLock::new(),
             state: Mutex::new(State {
-                sources: Table::new(SOURCES_MAX),
-                turns: Table::new(SOURCES_MAX),
-                recent: Table::new(SOURCES_MAX),
-                floods: Table::new(SOURCES_MAX),
-                logged: Table::new(SOURCES_MAX),
-                known_addresses: Table::new(KNOWN_ADDRESSES_MAX),
-                known_users: Table::new(KNOWN_ADDRESSES_MAX),
+                sources: Table::new(MAX_SOURCES),
+                delayed_until: Table::new(MAX_SOURCES),
+                recent_failures: Table::new(MAX_SOURCES),
+                floods: Table::new(MAX_SOURCES),
+                recently_logged: Table::new(MAX_SOURCES),
+                known_addresses: Table::new(MAX_KNOWN_ADDRESSES),
+                known_users: Table::new(MAX_KNOWN_ADDRESSES),
             }),
         }
     }
@@ -214,8 +214,8 @@ impl Lockout {
             .lock()
             .sources
             .get(&source, now)
-            .map_or(0, SourceFailures::accounts);
-        let accounts = local.max(self.shared(source).accounts());
+            .map_or(0, SourceFailures::account_count);
+        let accounts = local.max(self.shared_failures(source).account_count());
         accounts >= settings.failures_per_address && !is_exempt(source, settings)
     }
 
@@ -231,13 +231,13 @@ impl Lockout {
 
     /// Returns `true` if the account has logged in from `address` before.
     pub(crate) fn is_known_address(&self, target: Target, address: IpAddr, now: Timestamp) -> bool {
-        let known = (target, client_network(address));
-        self.state.lock().known_addresses.get(&known, now).is_some()
+        let key = (target, client_network(address));
+        self.state.lock().known_addresses.get(&key, now).is_some()
     }
 
     /// Queues an attempt and returns how long it must wait, which is zero unless the IP address is throttled for the
     /// account. Returns `None` if too many attempts are already queued.
-    pub(crate) fn reserve_turn(&self, attempt: Attempt, now: Timestamp, settings: &Settings) -> Option<Duration> {
+    pub(crate) fn schedule_attempt(&self, attempt: Attempt, now: Timestamp, settings: &Settings) -> Option<Duration> {
         let guesses = self.counts(attempt, now).guesses;
         let excess = guesses.saturating_add(1).saturating_sub(settings.failures_per_account);
         let excess = excess.max(u32::from(self.is_flooded(attempt, now, settings)));
@@ -247,13 +247,13 @@ impl Lockout {
         }
 
         let mut state = self.state.lock();
-        let start = state.turns.get(&attempt, now).copied().unwrap_or(now);
-        if start >= now + delay * TURNS_MAX {
+        let start = state.delayed_until.get(&attempt, now).copied().unwrap_or(now);
+        if start >= now + delay * MAX_QUEUED_ATTEMPTS {
             return None;
         }
-        let turn = start + delay;
-        state.turns.replace(attempt, turn, now, turn);
-        Some(Duration::try_from(turn.duration_since(now)).unwrap_or_default())
+        let scheduled_at = start + delay;
+        state.delayed_until.replace(attempt, scheduled_at, now, scheduled_at);
+        Some(Duration::try_from(scheduled_at.duration_since(now)).unwrap_or_default())
     }
 
     /// Records a failed login. `account` is `None` if the account does not exist.
@@ -264,7 +264,7 @@ impl Lockout {
         guess: Guess<'_>,
         now: Timestamp,
         settings: &Settings,
-    ) -> Alarm {
+    ) -> CrossedThresholds {
         self.record_failed_login(attempt, (account, false), guess, now, settings)
     }
 
@@ -276,36 +276,36 @@ impl Lockout {
         guess: Guess<'_>,
         now: Timestamp,
         settings: &Settings,
-    ) -> Alarm {
+    ) -> CrossedThresholds {
         let users = self.state.lock().known_users.get(&attempt.source, now).copied();
-        let mut excuses = users.unwrap_or(0) / USERS_PER_EXCUSE;
+        let mut max_excused = users.unwrap_or(0) / USERS_PER_EXCUSED_ACCOUNT;
         if is_migrating && attempt.source.kind == LoginKind::Xmpp {
-            excuses = excuses.saturating_add(settings.failures_per_address.saturating_mul(MIGRATION_FACTOR));
+            max_excused = max_excused.saturating_add(settings.failures_per_address.saturating_mul(MIGRATION_FACTOR));
         }
-        let login = CountedLogin {
+        let login = LoginEvent {
             source: attempt.source,
             target: attempt.target.0,
             outcome: Outcome::Failure {
                 account: account.map(AccountId::get),
                 guess: self.hash_guess(attempt.target, guess),
-                excuses,
+                max_excused,
             },
             until: storage::later(now, settings.failure_window),
         };
 
-        let mut shared = self.shared(attempt.source);
+        let mut shared = self.shared_failures(attempt.source);
         let (before, after) = {
             let mut state = self.state.lock();
             let local = state.sources.entry(attempt.source, now, login.until);
             let before = Counts::max_of([local, &shared], attempt.target);
-            local.count(&login);
-            shared.count(&login);
+            local.apply(&login);
+            shared.apply(&login);
             (before, Counts::max_of([local, &shared], attempt.target))
         };
         self.record_shared(login);
 
         let has_reached = |before: u32, after: u32, limit: u32| before < limit && after >= limit;
-        Alarm {
+        CrossedThresholds {
             is_address_blocked: has_reached(before.accounts, after.accounts, settings.failures_per_address)
                 && !is_exempt(attempt.source, settings),
             is_account_delayed: has_reached(before.guesses, after.guesses, settings.failures_per_account),
@@ -333,7 +333,7 @@ impl Lockout {
     /// Failures for other accounts are kept, or attackers could reset their count by logging in to their own account.
     pub(crate) fn record_success(&self, attempt: Attempt, now: Timestamp) {
         let Attempt { source, target } = attempt;
-        let login = CountedLogin {
+        let login = LoginEvent {
             source,
             target: target.0,
             outcome: Outcome::Success,
@@ -341,7 +341,7 @@ impl Lockout {
         };
         let mut state = self.state.lock();
         if let Some(failures) = state.sources.get_mut(&source, now) {
-            failures.count(&login);
+            failures.apply(&login);
         }
         state.known_addresses.replace(
             (target, source.network),
@@ -351,7 +351,7 @@ impl Lockout {
         );
         drop(state);
         // Only notify peers if the shared counts have failures to clear.
-        if self.shared(source).guesses(target.0) > 0 {
+        if self.shared_failures(source).guesses(target.0) > 0 {
             self.record_shared(login);
         }
     }
@@ -362,9 +362,11 @@ impl Lockout {
         let shared = self.shared.get().map(|shared| shared.all()).unwrap_or_default();
         let local = self.state.lock().sources.to_vec(now);
         for (source, failures, until) in shared.into_iter().chain(local) {
-            let kept = all.entry(source).or_insert_with(|| (SourceFailures::default(), until));
-            if (failures.accounts(), failures.all_guesses()) > (kept.0.accounts(), kept.0.all_guesses()) {
-                *kept = (failures, until);
+            let highest = all.entry(source).or_insert_with(|| (SourceFailures::default(), until));
+            if (failures.account_count(), failures.total_guesses())
+                > (highest.0.account_count(), highest.0.total_guesses())
+            {
+                *highest = (failures, until);
             }
         }
 
@@ -377,27 +379,29 @@ impl Lockout {
 
         let limited = all.into_iter().map(|(source, (failures, until))| LimitedSource {
             source,
-            is_blocked: failures.accounts() >= settings.failures_per_address,
-            accounts: failures.accounts(),
-            guessed: failures
-                .guessed(settings.failures_per_account)
+            is_blocked: failures.account_count() >= settings.failures_per_address,
+            accounts: failures.account_count(),
+            targeted_accounts: failures
+                .targeted_accounts(settings.failures_per_account)
                 .map(|(account, guesses)| (AccountId::new(account), guesses))
                 .collect(),
             until,
         });
         limited
-            .filter(|limited| limited.is_blocked || !limited.guessed.is_empty() || flooding.contains(&limited.source))
+            .filter(|limited| {
+                limited.is_blocked || !limited.targeted_accounts.is_empty() || flooding.contains(&limited.source)
+            })
             .filter(|limited| !is_exempt(limited.source, settings))
             .collect()
     }
 
     /// Rate-limits failure logging. Returns `true` if this failure should be logged.
-    pub(crate) fn mark_logged(&self, attempt: Attempt, now: Timestamp) -> bool {
+    pub(crate) fn should_log(&self, attempt: Attempt, now: Timestamp) -> bool {
         let mut state = self.state.lock();
-        let is_new = state.logged.get(&attempt, now).is_none();
+        let is_new = state.recently_logged.get(&attempt, now).is_none();
         if is_new {
             let until = storage::later(now, LOG_INTERVAL);
-            state.logged.replace(attempt, (), now, until);
+            state.recently_logged.replace(attempt, (), now, until);
         }
         is_new
     }
@@ -405,28 +409,28 @@ impl Lockout {
     /// Clears this node's failure counts for `address`, or all of them if it is `None`.
     pub(crate) fn clear(&self, address: Option<IpAddr>) {
         let network = address.map(client_network);
-        let is_kept = |source: &LoginSource| network.is_some_and(|network| source.network != network);
+        let should_keep = |source: &LoginSource| network.is_some_and(|network| source.network != network);
         let mut state = self.state.lock();
-        state.sources.retain(is_kept);
-        state.floods.retain(is_kept);
-        state.recent.retain(|attempt| is_kept(&attempt.source));
-        state.turns.retain(|attempt| is_kept(&attempt.source));
+        state.sources.retain(should_keep);
+        state.floods.retain(should_keep);
+        state.recent_failures.retain(|attempt| should_keep(&attempt.source));
+        state.delayed_until.retain(|attempt| should_keep(&attempt.source));
     }
 
     fn counts(&self, attempt: Attempt, now: Timestamp) -> Counts {
-        let shared = self.shared(attempt.source);
-        let none = SourceFailures::default();
+        let shared = self.shared_failures(attempt.source);
+        let no_failures = SourceFailures::default();
         let state = self.state.lock();
-        let local = state.sources.get(&attempt.source, now).unwrap_or(&none);
+        let local = state.sources.get(&attempt.source, now).unwrap_or(&no_failures);
         Counts::max_of([local, &shared], attempt.target)
     }
 
-    fn shared(&self, source: LoginSource) -> SourceFailures {
+    fn shared_failures(&self, source: LoginSource) -> SourceFailures {
         let shared = self.shared.get();
         shared.map(|shared| shared.failures(source)).unwrap_or_default()
     }
 
-    fn record_shared(&self, login: CountedLogin) {
+    fn record_shared(&self, login: LoginEvent) {
         if let Some(shared) = self.shared.get() {
             shared.record(login);
         }

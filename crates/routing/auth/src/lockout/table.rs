@@ -80,8 +80,8 @@ impl<K: Hash + Eq + Copy, V: Default> Table<K, V> {
             .collect()
     }
 
-    pub(super) fn retain(&mut self, is_kept: impl Fn(&K) -> bool) {
-        self.entries.retain(|key, _| is_kept(key));
+    pub(super) fn retain(&mut self, should_keep: impl Fn(&K) -> bool) {
+        self.entries.retain(|key, _| should_keep(key));
     }
 
     /// Removes expired entries or, failing that, an arbitrary one. The randomized hasher makes the choice

@@ -27,7 +27,7 @@ impl World {
     }
 
     /// Records one wrong password.
-    fn guess(&self, name: &str, from: &str, password: &str) -> Alarm {
+    fn guess(&self, name: &str, from: &str, password: &str) -> CrossedThresholds {
         let attempt = self.attempt(name, from);
         let guess = Guess::Secret(password);
         self.lockout
@@ -58,10 +58,10 @@ impl World {
     }
 
     /// Queues an attempt and returns its delay in milliseconds.
-    fn turn(&self, name: &str, from: &str) -> Option<u128> {
+    fn schedule_attempt(&self, name: &str, from: &str) -> Option<u128> {
         let turn = self
             .lockout
-            .reserve_turn(self.attempt(name, from), self.now, &self.settings);
+            .schedule_attempt(self.attempt(name, from), self.now, &self.settings);
         turn.map(|delay| delay.as_millis())
     }
 }
@@ -124,11 +124,11 @@ fn ip_is_blocked_after_failures_on_many_accounts() {
 }
 
 #[test]
-fn twentieth_account_raises_one_alarm_and_block_expires_after_one_hour() {
+fn twentieth_account_crosses_threshold_once_and_block_expires_after_one_hour() {
     let mut world = World::new();
     for account in 1..=25 {
-        let alarm = world.guess(&format!("user{account}"), "192.0.2.1", "guess");
-        assert_eq!(alarm.is_address_blocked, account == 20, "{account}");
+        let crossed = world.guess(&format!("user{account}"), "192.0.2.1", "guess");
+        assert_eq!(crossed.is_address_blocked, account == 20, "{account}");
     }
     world.now += HOUR - Duration::from_micros(1);
     assert!(world.is_blocked("juliet", "192.0.2.1"));
@@ -145,7 +145,7 @@ fn account_is_not_blocked_from_known_ip() {
     assert!(!world.is_blocked("juliet", "192.0.2.1"));
     assert!(world.is_blocked("romeo", "192.0.2.1"));
     assert!(
-        world.turn("juliet", "192.0.2.1").unwrap() > 0,
+        world.schedule_attempt("juliet", "192.0.2.1").unwrap() > 0,
         "attempts should still be delayed"
     );
 }
@@ -154,22 +154,22 @@ fn account_is_not_blocked_from_known_ip() {
 fn account_is_delayed_then_blocked_only_for_guessing_ip() {
     let mut world = World::new();
     world.guess_passwords(9, "juliet", "192.0.2.1");
-    assert_eq!(world.turn("juliet", "192.0.2.1"), Some(0));
+    assert_eq!(world.schedule_attempt("juliet", "192.0.2.1"), Some(0));
     assert!(world.guess("juliet", "192.0.2.1", "a tenth").is_account_delayed);
     // Attempts are serialized, and only a few can queue.
-    let turns = [(); 5].map(|()| world.turn("juliet", "192.0.2.1"));
-    assert_eq!(turns, [Some(500), Some(1_000), Some(1_500), None, None]);
+    let delays = [(); 5].map(|()| world.schedule_attempt("juliet", "192.0.2.1"));
+    assert_eq!(delays, [Some(500), Some(1_000), Some(1_500), None, None]);
     world.now += Duration::from_millis(1_500);
-    assert_eq!(world.turn("juliet", "192.0.2.1"), Some(500));
+    assert_eq!(world.schedule_attempt("juliet", "192.0.2.1"), Some(500));
     for (name, from) in [("juliet", "192.0.2.2"), ("romeo", "192.0.2.1")] {
-        assert_eq!(world.turn(name, from), Some(0), "{name} from {from}");
+        assert_eq!(world.schedule_attempt(name, from), Some(0), "{name} from {from}");
     }
 
     world.guess_passwords(89, "juliet", "192.0.2.1");
     assert!(!world.is_blocked("juliet", "192.0.2.1"));
     world.now += Duration::from_secs(60);
     assert_eq!(
-        world.turn("juliet", "192.0.2.1"),
+        world.schedule_attempt("juliet", "192.0.2.1"),
         Some(5_000),
         "the delay should be capped"
     );
@@ -177,7 +177,7 @@ fn account_is_delayed_then_blocked_only_for_guessing_ip() {
     assert!(world.is_blocked("juliet", "192.0.2.1"));
     assert!(!world.is_blocked("juliet", "192.0.2.2") && !world.is_blocked("romeo", "192.0.2.1"));
     world.now += HOUR;
-    assert_eq!(world.turn("juliet", "192.0.2.1"), Some(0));
+    assert_eq!(world.schedule_attempt("juliet", "192.0.2.1"), Some(0));
 }
 
 #[test]
@@ -264,7 +264,7 @@ fn limited_ips_are_listed_until_cleared() {
         source: LoginSource::new(LoginKind::Xmpp, address.parse().unwrap()),
         is_blocked,
         accounts,
-        guessed: guessed.to_vec(),
+        targeted_accounts: guessed.to_vec(),
         until: world.now + HOUR,
     };
     let blocked = expected("192.0.2.1", true, 20, &[]);
@@ -277,20 +277,20 @@ fn limited_ips_are_listed_until_cleared() {
     assert!(!world.is_blocked("juliet", "192.0.2.1"));
     world.lockout.clear(None);
     assert_eq!(listed(), []);
-    assert_eq!(world.turn("juliet", "192.0.2.3"), Some(0));
+    assert_eq!(world.schedule_attempt("juliet", "192.0.2.3"), Some(0));
 }
 
 #[test]
 fn tables_never_exceed_their_maximum_size() {
     let world = World::new();
-    for number in 0..u32::try_from(KNOWN_ADDRESSES_MAX).unwrap() + 1_000 {
+    for number in 0..u32::try_from(MAX_KNOWN_ADDRESSES).unwrap() + 1_000 {
         let from = std::net::Ipv4Addr::from(number).to_string();
         world.guess("juliet", &from, "guess");
         world.succeed("romeo", &from);
     }
     let state = world.lockout.state.lock();
     let sizes = [state.sources.len(), state.known_addresses.len()];
-    assert_eq!(sizes, [SOURCES_MAX, KNOWN_ADDRESSES_MAX]);
+    assert_eq!(sizes, [MAX_SOURCES, MAX_KNOWN_ADDRESSES]);
 }
 
 /// Failure counts that two nodes share synchronously.
@@ -310,8 +310,8 @@ impl SharedFailures for SharedCounts {
         with_expiry.collect()
     }
 
-    fn record(&self, login: CountedLogin) {
-        self.0.lock().entry(login.source).or_default().count(&login);
+    fn record(&self, login: LoginEvent) {
+        self.0.lock().entry(login.source).or_default().apply(&login);
     }
 }
 
@@ -323,10 +323,10 @@ fn failures_are_aggregated_across_nodes() {
     one.lockout.share(Arc::clone(&shared) as _);
     other.lockout.share(shared);
     for account in 1..=10 {
-        let alarm = one.guess(&format!("a{account}"), "192.0.2.1", "guess");
-        assert!(!alarm.is_address_blocked);
-        let alarm = other.guess(&format!("b{account}"), "192.0.2.1", "guess");
-        assert_eq!(alarm.is_address_blocked, account == 10);
+        let crossed = one.guess(&format!("a{account}"), "192.0.2.1", "guess");
+        assert!(!crossed.is_address_blocked);
+        let crossed = other.guess(&format!("b{account}"), "192.0.2.1", "guess");
+        assert_eq!(crossed.is_address_blocked, account == 10);
     }
     assert!(one.is_blocked("juliet", "192.0.2.1") && other.is_blocked("juliet", "192.0.2.1"));
     assert_eq!(one.lockout.limited_sources(one.now, &one.settings).len(), 1);
@@ -334,8 +334,8 @@ fn failures_are_aggregated_across_nodes() {
         one.guess("juliet", "192.0.2.2", &format!("a{password}"));
         other.guess("juliet", "192.0.2.2", &format!("b{password}"));
     }
-    assert_eq!(one.turn("juliet", "192.0.2.2"), Some(500));
+    assert_eq!(one.schedule_attempt("juliet", "192.0.2.2"), Some(500));
     // A success on one node also clears the shared failures recorded by its peer.
     other.succeed("juliet", "192.0.2.2");
-    assert_eq!(other.turn("juliet", "192.0.2.2"), Some(0));
+    assert_eq!(other.schedule_attempt("juliet", "192.0.2.2"), Some(0));
 }

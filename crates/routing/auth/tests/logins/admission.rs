@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use auth::{
     AccountChange, AuthBackends, BackendRequirements, ConnectionInfo, Decision, LoginAttempt, LoginCredential,
     LoginKind, PolicyRejection, Screening, Settings, Step, TokenRequest, TokenUse,
-    admission::{AllowedNetworks, Arrival, Barrier, EntryPoint},
+    admission::{AllowedNetworks, Barrier, EntryPoint, PendingAdmission},
 };
 use protocol::{
     Jid,
@@ -104,7 +104,7 @@ async fn is_admitted(world: &World, mechanism: Mechanism, secret: &str, from: &s
                 Some(ChannelBinding::TlsServerEndPoint) => &END_POINT,
                 None => &[],
             };
-            let message = hashed_token::initiator("juliet", secret, channel);
+            let message = hashed_token::initiator_message("juliet", secret, channel);
             let client = TokenUse {
                 client: Some(name),
                 counter: None,
@@ -128,7 +128,7 @@ fn connect(from: &str) -> ConnectionInfo {
 }
 
 /// Raises a barrier against [`OUTSIDE`]. Returns the pending requests that exhaust the address budget.
-async fn raise(world: &World, barrier: Barrier) -> Vec<Arrival> {
+async fn raise(world: &World, barrier: Barrier) -> Vec<PendingAdmission> {
     let authenticator = &world.authenticator;
     let office = vec![OFFICE.parse().unwrap()];
     let mut networks = AllowedNetworks::default();
@@ -136,7 +136,7 @@ async fn raise(world: &World, barrier: Barrier) -> Vec<Arrival> {
     match barrier {
         Barrier::AddressBudget => {
             for entry in EntryPoint::ALL.repeat(200) {
-                pending.extend(authenticator.arrive(entry, address(OUTSIDE)).ok());
+                pending.extend(authenticator.begin_admission(entry, address(OUTSIDE)).ok());
             }
         }
         Barrier::Lockout => {

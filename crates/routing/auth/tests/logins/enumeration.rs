@@ -165,7 +165,7 @@ async fn account_without_keys_looks_nonexistent() {
 #[tokio::test]
 async fn existing_and_missing_accounts_fail_identically() {
     let world = World::new().await;
-    let token = |name: &str| hashed_token::initiator(name, "secret-token:guessed", b"");
+    let token = |name: &str| hashed_token::initiator_message(name, "secret-token:guessed", b"");
     let by_token = async |name| {
         let client = TokenUse {
             client: Some("phone"),

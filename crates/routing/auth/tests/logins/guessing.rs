@@ -104,7 +104,7 @@ async fn login_in_progress_is_rejected_once_ip_is_blocked() {
     let client = protocol::sasl::scram::Client::new(protocol::sasl::scram::Hash::Sha256, "juliet", "abc");
     let step = world
         .authenticator
-        .start(&tls(), "SCRAM-SHA-256", Some(client.first().as_bytes()))
+        .start(&tls(), "SCRAM-SHA-256", Some(client.first_message().as_bytes()))
         .await;
     let Step::Challenge(challenge, exchange) = step else {
         panic!("expected a challenge")
@@ -127,7 +127,7 @@ async fn duration_of_login(world: &World, from: &ConnectionInfo, password: &str)
     let client = protocol::sasl::scram::Client::new(protocol::sasl::scram::Hash::Sha256, "juliet", "abc");
     let step = world
         .authenticator
-        .start(from, "SCRAM-SHA-256", Some(client.first().as_bytes()))
+        .start(from, "SCRAM-SHA-256", Some(client.first_message().as_bytes()))
         .await;
     let Step::Challenge(challenge, exchange) = step else {
         panic!("expected a challenge")

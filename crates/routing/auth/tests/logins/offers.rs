@@ -14,8 +14,11 @@ fn offered(world: &World, connection: &ConnectionInfo) -> String {
             .collect::<Vec<_>>()
             .join(" ")
     };
-    let tokens = names(world.authenticator.offered_for_tokens(connection));
-    format!("{} [{tokens}]", names(world.authenticator.offered(connection)))
+    let tokens = names(world.authenticator.offered_token_mechanisms(connection));
+    format!(
+        "{} [{tokens}]",
+        names(world.authenticator.offered_mechanisms(connection))
+    )
 }
 
 /// Tries every mechanism with and without a token, and asserts that exactly the unoffered ones fail with
@@ -39,9 +42,9 @@ async fn check(settings: Settings, connection: &ConnectionInfo, expected: &str) 
         for (step, offered) in [
             (
                 world.authenticator.start(connection, name, Some(b"\xff")).await,
-                world.authenticator.offered(connection),
+                world.authenticator.offered_mechanisms(connection),
             ),
-            (by_token, world.authenticator.offered_for_tokens(connection)),
+            (by_token, world.authenticator.offered_token_mechanisms(connection)),
         ] {
             let is_offered = offered.iter().any(|mechanism| mechanism.as_str() == name);
             let is_invalid = outcome(step).is_err_and(|f| f.condition == FailureCondition::InvalidMechanism);

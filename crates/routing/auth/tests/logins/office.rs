@@ -14,7 +14,7 @@ impl World {
         let names: Vec<String> = (0..count).map(|number| format!("user{number}")).collect();
         let new = names.iter().map(|name| NewAccount {
             source: origin,
-            ..NewAccount::open(self.host, name, &keys)
+            ..NewAccount::new(self.host, name, &keys)
         });
         let ids = self.storage.accounts().add_many(&new.collect::<Vec<_>>()).await;
         assert!(ids.unwrap().iter().all(Option::is_some));

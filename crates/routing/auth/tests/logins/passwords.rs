@@ -1,7 +1,7 @@
 //! Setting and changing passwords.
 
 use auth::{PasswordError, Settings};
-use protocol::sasl::BadPassword;
+use protocol::sasl::InvalidPassword;
 use storage::AccountId;
 
 use crate::world::{ITERATIONS, PASSWORD, World, fast_settings, summary, tls};
@@ -44,10 +44,10 @@ async fn new_keys_use_configured_iteration_count() {
 async fn invalid_password_is_rejected_with_reason() {
     let world = World::new().await;
     for (password, expected) in [
-        ("", BadPassword::Empty),
-        ("\u{ad}", BadPassword::Empty),
-        ("a\0b", BadPassword::Character),
-        (&"x".repeat(1_025), BadPassword::TooLong),
+        ("", InvalidPassword::Empty),
+        ("\u{ad}", InvalidPassword::Empty),
+        ("a\0b", InvalidPassword::ProhibitedCharacter),
+        (&"x".repeat(1_025), InvalidPassword::TooLong),
     ] {
         let created = world.authenticator.derive_credentials(password).await;
         assert!(

@@ -80,7 +80,7 @@ async fn unoffered_mechanism_and_missing_key_are_reported() {
         &World::with(without_plain).await,
         "PLAIN",
         PASSWORD,
-        LoginFailure::Mechanism,
+        LoginFailure::UnsupportedMechanism,
     )
     .await;
 

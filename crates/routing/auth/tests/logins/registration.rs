@@ -1,6 +1,6 @@
 //! Self-registration: quotas, approval and new account limits.
 
-use auth::{Applicant, Registered, RegistrationError, Settings};
+use auth::{Applicant, RegisteredAccount, RegistrationError, Settings};
 use protocol::{Jid, sasl::FailureCondition};
 use storage::{AccountId, InvitationPurpose, NewInvitation, OriginKind, RegistrationLimit, Role};
 
@@ -15,7 +15,7 @@ impl World {
         name: &str,
         from: &str,
         hash: Option<&[u8; 32]>,
-    ) -> Result<Registered, RegistrationError> {
+    ) -> Result<RegisteredAccount, RegistrationError> {
         let invitation = match hash {
             Some(hash) => self.storage.invitations().find(hash).await.unwrap(),
             None => None,
@@ -37,14 +37,14 @@ impl World {
             token_hash: [1; 32],
             host: self.host,
             created_by: made_by.to_owned(),
-            parent: storage::Parent::SERVER,
+            parent: storage::GrantParent::SERVER,
             purpose: InvitationPurpose::Account,
             localpart: None,
             account: Some(contact),
             groups: Vec::new(),
             uses: 100,
             expires_at: storage::time(self.storage.now().as_microsecond() + HOUR),
-            card: None,
+            vcard: None,
         };
         self.storage.invitations().add(&new).await.unwrap();
         new.token_hash

@@ -1,6 +1,6 @@
 //! FAST (XEP-0484) token issuance, use, rotation and expiry (checklist item 99).
 
-use auth::{Authenticated, ConnectionInfo, IssuedToken, Settings, TokenRequest, TokenUse};
+use auth::{AuthenticatedClient, ConnectionInfo, IssuedToken, Settings, TokenRequest, TokenUse};
 use protocol::sasl::{Failure, FailureCondition, hashed_token};
 use storage::Lock;
 
@@ -44,7 +44,7 @@ impl<'a> Login<'a> {
     }
 
     async fn run_on(self, world: &World, connection: &ConnectionInfo) -> Outcome {
-        let message = hashed_token::initiator(self.name, self.token, self.channel);
+        let message = hashed_token::initiator_message(self.name, self.token, self.channel);
         let client = TokenUse {
             client: self.client,
             counter: self.counter,
@@ -59,7 +59,7 @@ impl<'a> Login<'a> {
             let response = authenticated.additional_data.as_deref().unwrap();
             assert_eq!(
                 response,
-                &*hashed_token::responder(self.token, self.channel),
+                &*hashed_token::responder_message(self.token, self.channel),
                 "the server should prove that it knows the token"
             );
         }
@@ -67,7 +67,7 @@ impl<'a> Login<'a> {
     }
 }
 
-async fn log_in_with_password(world: &World) -> Authenticated {
+async fn log_in_with_password(world: &World) -> AuthenticatedClient {
     world
         .scram(&tls(), "SCRAM-SHA-256-PLUS", "juliet", PASSWORD)
         .await
@@ -90,7 +90,11 @@ async fn issue_token(world: &World, client: &str, mechanism: &str) -> IssuedToke
         .expect("a token was requested")
 }
 
-async fn update_tokens(world: &World, authenticated: &Authenticated, request: TokenRequest<'_>) -> Option<IssuedToken> {
+async fn update_tokens(
+    world: &World,
+    authenticated: &AuthenticatedClient,
+    request: TokenRequest<'_>,
+) -> Option<IssuedToken> {
     world.authenticator.update_tokens(authenticated, request).await.unwrap()
 }
 
@@ -459,7 +463,10 @@ async fn missing_pepper_falls_back_to_passwords_and_preserves_tokens() {
             clock: world.clock.clone(),
             ..world
         };
-        assert_eq!(other.authenticator.offered_for_tokens(&tls()).is_empty(), !is_available);
+        assert_eq!(
+            other.authenticator.offered_token_mechanisms(&tls()).is_empty(),
+            !is_available
+        );
         assert_eq!(summary(&Login::new(&token).run(&other).await), Err(expected));
         let authenticated = log_in_with_password(&other).await;
         let issued = update_tokens(&other, &authenticated, token_request(PHONE, "HT-SHA-256-EXPR")).await;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use auth::{
-    Authenticated, Authenticator, ClientIdentity, ConnectionInfo, LoginKind, PepperFuture, Random, Settings, Step,
-    TokenPepper,
+    AuthenticatedClient, Authenticator, ClientIdentity, ConnectionInfo, LoginKind, PepperFuture, Random, Settings,
+    Step, TokenPepper,
 };
 use protocol::sasl::scram::{Client, Hash};
 use protocol::sasl::{ChannelBinding, Failure, FailureCondition};
@@ -20,7 +20,7 @@ pub(crate) const PASSWORD: &str = "r0m30 myr0m30";
 /// An hour in microseconds, the unit of the test clock.
 pub(crate) const HOUR: i64 = 3_600 * 1_000_000;
 
-pub(crate) type Outcome = Result<Authenticated, Failure>;
+pub(crate) type Outcome = Result<AuthenticatedClient, Failure>;
 
 pub(crate) struct World {
     pub(crate) authenticator: Authenticator,
@@ -148,7 +148,7 @@ impl World {
         let client = client(mechanism, header, user);
         let step = self
             .authenticator
-            .start(connection, mechanism, Some(client.first().as_bytes()))
+            .start(connection, mechanism, Some(client.first_message().as_bytes()))
             .await;
         let Step::Challenge(challenge, exchange) = step else {
             return outcome(step);

@@ -9,11 +9,11 @@ use i18n::{StaticText, Text, text};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
-use super::{ConnectOptions, Kind, OpenResult, TEXT, required};
+use super::{ConnectOptions, Kind, OpenResult, TEXT, require_setting};
 use crate::{
     AuthBackend, BackendError, BackendUser, Listing, LookupResult, Profile,
     accounts::digest,
-    interface::ENTRIES_MAX,
+    interface::MAX_ENTRIES,
     json_client::{Encryption, JsonClient, URL, identity_from_json},
     password_hash,
 };
@@ -22,14 +22,14 @@ pub(super) const KIND: Kind = Kind {
     name: "http",
     label: StaticText("Web service (HTTP)"),
     checks_passwords: true,
-    comes_first: false,
-    main_settings: 5,
+    precedes_local_accounts: false,
+    main_setting_count: 5,
     settings: Catalogue::with::<Settings>,
     open,
 };
 
 #[derive(Properties)]
-#[effects(LastingAccess, FullControl, Outbound)]
+#[effects(PersistentAccess, FullControl, Outbound)]
 struct Settings {
     /// Hearth sends JSON POST requests to this URL.
     #[property("url", "Service URL", text = URL)]
@@ -81,10 +81,10 @@ struct Page {
     next: Option<Value>,
 }
 
-fn open(values: &Values, network: ConnectOptions) -> OpenResult {
+fn open(values: &Values, options: ConnectOptions) -> OpenResult {
     let settings: Settings = values.read();
-    required("url", &settings.url)?;
-    let client = JsonClient::new(network, settings.encryption);
+    require_setting("url", &settings.url)?;
+    let client = JsonClient::new(options, settings.encryption);
     client.validate_url(&settings.url)?;
     Ok(Box::new(Http { settings, client }))
 }
@@ -112,10 +112,10 @@ impl AuthBackend for Http {
 
     async fn list(&self, listing: &mut Listing) -> Result<(), BackendError> {
         let mut after = None;
-        let mut seen = HashSet::new();
+        let mut seen_cursors = HashSet::new();
         while self.settings.lists_users && !listing.is_complete {
             let page: Page = self.post(json!({"action": "list", "after": after})).await?;
-            let is_stuck = |next: &Value| page.users.is_empty() || !seen.insert(digest(&next.to_string()));
+            let is_stuck = |next: &Value| page.users.is_empty() || !seen_cursors.insert(digest(&next.to_string()));
             if page.next.as_ref().is_some_and(is_stuck) {
                 return Err(text!("the service returned the same page of its user list twice").into());
             }
@@ -125,8 +125,8 @@ impl AuthBackend for Http {
                     _ => listing.disabled.push(user.name.unwrap_or_default()),
                 }
             }
-            if listing.users.len() + listing.disabled.len() > ENTRIES_MAX {
-                return Err(BackendError::too_many());
+            if listing.users.len() + listing.disabled.len() > MAX_ENTRIES {
+                return Err(BackendError::too_many_entries());
             }
             (listing.is_complete, after) = (page.next.is_none(), page.next);
         }
@@ -139,7 +139,10 @@ impl Http {
         let Settings { url, token, .. } = &self.settings;
         let authorization = (!token.is_empty()).then(|| format!("Bearer {token}"));
         let body = Some(("application/json", payload.to_string()));
-        self.client.send(url, authorization.as_deref(), body).await?.success()
+        self.client
+            .send(url, authorization.as_deref(), body)
+            .await?
+            .json_if_ok()
     }
 }
 
@@ -155,7 +158,9 @@ impl User {
             },
             identity: identity_from_json(self.id.as_ref()),
             groups: self.groups,
-            password_version: self.password_version.map(|it| password_hash::version(&it.to_string())),
+            password_version: self
+                .password_version
+                .map(|value| password_hash::fingerprint(&value.to_string())),
             ..BackendUser::default()
         }
     }

@@ -5,7 +5,7 @@ use base::settings::{Catalogue, Check, Properties, Values};
 use i18n::{StaticText, Text, text};
 use jsonwebtoken::DecodingKey;
 
-use super::{ConnectOptions, Kind, OpenResult, TEXT, required};
+use super::{ConnectOptions, Kind, OpenResult, TEXT, require_setting};
 use crate::{
     AuthBackend, BackendError,
     issuer::{ClaimSettings, Issuer, KeySource},
@@ -16,15 +16,15 @@ pub(super) const KIND: Kind = Kind {
     name: "jwt",
     label: StaticText("JSON Web Tokens (JWT)"),
     checks_passwords: false,
-    comes_first: false,
-    main_settings: 5,
+    precedes_local_accounts: false,
+    main_setting_count: 5,
     settings: Catalogue::with::<Settings>,
     open,
 };
 
 #[derive(Properties)]
 #[allow(rustdoc::bare_urls, reason = "these comments are form help text")]
-#[effects(LastingAccess, FullControl, Outbound)]
+#[effects(PersistentAccess, FullControl, Outbound)]
 struct Settings {
     /// The expected iss claim, such as https://app.example.org. The issuer's keys are fetched from this URL using
     /// OpenID Connect Discovery.
@@ -63,10 +63,10 @@ pub(crate) struct Jwt {
     pub(crate) hides_scram: bool,
 }
 
-fn open(values: &Values, network: ConnectOptions) -> OpenResult {
+fn open(values: &Values, options: ConnectOptions) -> OpenResult {
     let settings: Settings = values.read();
-    required("issuer", &settings.issuer)?;
-    required("audience", &settings.audience)?;
+    require_setting("issuer", &settings.issuer)?;
+    require_setting("audience", &settings.audience)?;
     let keys = match (settings.jwks_url.as_str(), settings.secret.as_str()) {
         ("", "") => KeySource::Discovery,
         (url, "") => KeySource::Url(url.to_owned()),
@@ -75,7 +75,7 @@ fn open(values: &Values, network: ConnectOptions) -> OpenResult {
     };
     let names = [&*settings.issuer, &settings.audience, &settings.name_claim];
     Ok(Box::new(Jwt {
-        issuer: Issuer::new(names, keys, settings.claims, network)?,
+        issuer: Issuer::new(names, keys, settings.claims, options)?,
         hides_scram: settings.hides_scram,
     }))
 }

@@ -32,9 +32,9 @@ pub struct Kind {
     /// Whether a new backend of this kind takes precedence over local accounts by default. If so, it starts managing
     /// any local account that has the same name as one of its users. This is only safe if administrators assign the
     /// usernames, since a user could otherwise hijack an account by picking its name.
-    pub comes_first: bool,
+    pub precedes_local_accounts: bool,
     /// Number of settings that the form shows initially. Each kind declares its most important settings first.
-    pub main_settings: usize,
+    pub main_setting_count: usize,
     /// Adds this kind's setting definitions to a catalog.
     settings: fn(Catalogue) -> Catalogue,
     /// Validates the settings and creates the backend, without connecting to it.
@@ -57,7 +57,7 @@ impl Kind {
     ///
     /// # Errors
     /// Fails if no kind has this name.
-    pub fn named(name: &str) -> Result<&'static Self, Text> {
+    pub fn from_name(name: &str) -> Result<&'static Self, Text> {
         KINDS.iter().find(|kind| kind.name == name).ok_or_else(|| {
             let kinds = KINDS.iter().map(|kind| kind.name).collect::<Vec<_>>().join(", ");
             text!("unknown backend type \"{name}\"; expected one of {kinds}")
@@ -80,7 +80,7 @@ pub(crate) const TEXT: Check = Check {
 };
 
 /// Fails if a setting is empty.
-pub(crate) fn required(name: &str, value: &str) -> Result<(), Text> {
+pub(crate) fn require_setting(name: &str, value: &str) -> Result<(), Text> {
     match value.trim() {
         "" => Err(text!("the setting {name} is missing")),
         _ => Ok(()),

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use storage::{HostId, Role};
 
-use super::{ConnectOptions, Kind, OpenResult, TEXT, required};
+use super::{ConnectOptions, Kind, OpenResult, TEXT, require_setting};
 use crate::{
     AuthBackend, BackendError, SsoAttempt,
     issuer::{ClaimSettings, Claims, Issuer, KeySource},
@@ -21,15 +21,15 @@ pub(super) const KIND: Kind = Kind {
     name: "oidc",
     label: StaticText("Single sign-on (OpenID Connect)"),
     checks_passwords: false,
-    comes_first: false,
-    main_settings: 9,
+    precedes_local_accounts: false,
+    main_setting_count: 9,
     settings: Catalogue::with::<Settings>,
     open,
 };
 
 #[derive(Properties)]
 #[allow(rustdoc::bare_urls, reason = "these comments are form help text")]
-#[effects(LastingAccess, FullControl, Outbound)]
+#[effects(PersistentAccess, FullControl, Outbound)]
 struct Settings {
     /// For example, https://login.example.org/realms/staff.
     #[property("issuer", "Issuer URL", text = URL)]
@@ -116,7 +116,7 @@ impl Rejection {
     }
 
     /// Returns whether the provider has revoked the user's authorization. See also OpenID Connect Core §3.1.2.6.
-    fn is_definitive(&self) -> bool {
+    fn is_revocation(&self) -> bool {
         const CODES: [&str; 8] = [
             "invalid_grant",
             "access_denied",
@@ -145,12 +145,12 @@ impl Rejection {
     }
 }
 
-fn open(values: &Values, network: ConnectOptions) -> OpenResult {
+fn open(values: &Values, options: ConnectOptions) -> OpenResult {
     let settings: Settings = values.read();
-    required("issuer", &settings.issuer)?;
-    required("client_id", &settings.client_id)?;
+    require_setting("issuer", &settings.issuer)?;
+    require_setting("client_id", &settings.client_id)?;
     let names = [&*settings.issuer, &settings.audience, &settings.name_claim];
-    let issuer = Issuer::new(names, KeySource::Discovery, settings.claims.clone(), network)?;
+    let issuer = Issuer::new(names, KeySource::Discovery, settings.claims.clone(), options)?;
     let label = match settings.label.as_str() {
         "" => issuer
             .client
@@ -200,7 +200,11 @@ impl Provider {
     }
 
     /// Exchanges an authorization code for tokens and claims (§3.1.3).
-    pub(crate) async fn redeem(&self, attempt: &SsoAttempt, code: &str) -> Result<(Claims, Tokens), BackendError> {
+    pub(crate) async fn exchange_code(
+        &self,
+        attempt: &SsoAttempt,
+        code: &str,
+    ) -> Result<(Claims, Tokens), BackendError> {
         let verifier = attempt.derive("verifier");
         let form = [
             ("grant_type", "authorization_code"),
@@ -231,7 +235,7 @@ impl Provider {
         let form = [("grant_type", "refresh_token"), ("refresh_token", refresh_token)];
         match self.request_tokens(&form).await? {
             Ok(tokens) => Ok(Some(tokens)),
-            Err(rejection) if rejection.is_definitive() => Ok(None),
+            Err(rejection) if rejection.is_revocation() => Ok(None),
             Err(rejection) if rejection.is_malfunction() => Err(BackendError::Failed(rejection.message)),
             Err(rejection) => Err(BackendError::Entry(rejection.message)),
         }
@@ -248,7 +252,7 @@ impl Provider {
     /// the tokens.
     pub(crate) async fn claims(&self, tokens: &Tokens) -> Result<Option<Claims>, BackendError> {
         let client_id = &self.settings.client_id;
-        let identity = match &tokens.id_token {
+        let id_claims = match &tokens.id_token {
             Some(token) => Some(self.issuer.verify(token, client_id).await?),
             None => None,
         };
@@ -258,20 +262,20 @@ impl Provider {
             let reply = self.issuer.client.send(url, Some(&bearer), None).await?;
             if Rejection::from_reply(&reply)
                 .as_ref()
-                .is_some_and(Rejection::is_definitive)
+                .is_some_and(Rejection::is_revocation)
             {
                 return Ok(None);
             }
-            userinfo = Some(reply.success()?);
+            userinfo = Some(reply.json_if_ok()?);
         }
 
         // §3.1.3.7, §5.3.2: the ID token must be for this client, and its subject must match the userinfo response.
-        let is_mismatch = identity.as_ref().is_some_and(|identity| {
-            identity.text("sub").is_empty()
-                || !["", client_id].contains(&identity.text("azp"))
+        let is_mismatch = id_claims.as_ref().is_some_and(|id_claims| {
+            id_claims.text("sub").is_empty()
+                || !["", client_id].contains(&id_claims.text("azp"))
                 || userinfo
                     .as_ref()
-                    .is_some_and(|userinfo| userinfo.text("sub") != identity.text("sub"))
+                    .is_some_and(|userinfo| userinfo.text("sub") != id_claims.text("sub"))
         });
         if is_mismatch {
             return Err(BackendError::Entry(text!(
@@ -281,18 +285,19 @@ impl Provider {
 
         // COMPAT(Keycloak, 26): roles only appear in the access token. It came directly from the provider, so it needs
         // no verification.
-        let mut all = Claims::unverified(&tokens.access_token);
+        let mut merged_claims = Claims::unverified(&tokens.access_token);
         // §8: the access token's subject may differ from the one issued to this client.
-        all.0.remove("sub");
-        all.0
-            .extend(userinfo.into_iter().chain(identity).flat_map(|claims| claims.0));
-        Ok(Some(all))
+        merged_claims.0.remove("sub");
+        merged_claims
+            .0
+            .extend(userinfo.into_iter().chain(id_claims).flat_map(|claims| claims.0));
+        Ok(Some(merged_claims))
     }
 
     /// Maps claims to an admin console role.
     pub(crate) fn role(&self, claims: &Claims, host: HostId) -> Option<Role> {
         let settings = &self.settings;
-        let held = claims.list(&self.settings.roles_claim);
+        let claimed_roles = claims.list(&self.settings.roles_claim);
         let roles = [
             (&settings.owners, Role::Owner),
             (&settings.host_administrators, Role::Host(host)),
@@ -300,7 +305,7 @@ impl Provider {
         ];
         let found = roles
             .into_iter()
-            .find(|(values, _)| values.iter().any(|value| held.contains(value)));
+            .find(|(values, _)| values.iter().any(|value| claimed_roles.contains(value)));
         found.map(|(_, role)| role)
     }
 
@@ -315,7 +320,7 @@ impl Provider {
         let mut basic = None;
         if secret.is_empty() {
             form.push(("client_id", id));
-        } else if methods.is_none_or(|methods| methods.iter().any(|it| it == "client_secret_basic")) {
+        } else if methods.is_none_or(|methods| methods.iter().any(|method| method == "client_secret_basic")) {
             // RFC 6749 §2.3.1: form-encode the ID and secret before using them for Basic authentication.
             let parts = [id, secret].map(|part| form_urlencoded::byte_serialize(part.as_bytes()).collect::<String>());
             basic = Some(format!("Basic {}", BASE64.encode(parts.join(":").as_bytes())));
@@ -334,7 +339,7 @@ impl Provider {
             .await?;
 
         let Some(rejection) = Rejection::from_reply(&reply) else {
-            return Ok(Ok(reply.success()?));
+            return Ok(Ok(reply.json_if_ok()?));
         };
         match rejection.code.as_str() {
             "invalid_client" | "unauthorized_client" => Err(text!(

@@ -7,26 +7,26 @@ use futures_util::{StreamExt, stream};
 use i18n::{StaticText, Translatable, text};
 use storage::{ForeignDatabase, ForeignRow};
 
-use super::{ConnectOptions, Kind, OpenResult, TEXT, required};
+use super::{ConnectOptions, Kind, OpenResult, TEXT, require_setting};
 use crate::{
     AuthBackend, BackendError, BackendUser, Identity, LeftOut, Listing, LookupResult, Profile,
-    interface::ENTRIES_MAX,
+    interface::MAX_ENTRIES,
     password_hash::{self, PasswordChecker},
-    report::EXAMPLES_MAX,
+    report::MAX_SAMPLES,
 };
 
 pub(super) const KIND: Kind = Kind {
     name: "sql",
     label: StaticText("SQL database"),
     checks_passwords: true,
-    comes_first: false,
-    main_settings: 5,
+    precedes_local_accounts: false,
+    main_setting_count: 5,
     settings: Catalogue::with::<Settings>,
     open,
 };
 
 #[derive(Properties)]
-#[effects(LastingAccess, FullControl, Outbound)]
+#[effects(PersistentAccess, FullControl, Outbound)]
 struct Settings {
     /// For example, postgres://reader@db.example.org/shop, mysql://reader@db.example.org/shop or sqlite:/srv/shop.db.
     #[property("url", "Database URL", text = URL)]
@@ -43,7 +43,7 @@ struct Settings {
     password_query: String,
     /// The default, auto, detects bcrypt, Argon2, PBKDF2 and SHA-crypt from the prefix of the stored hash. If you list
     /// several types, each one hashes the output of the previous one, as in Openfire.
-    #[property("password_type", "Password hash type", list = password_hash::TYPE)]
+    #[property("password_type", "Password hash type", list = password_hash::HASH_TYPE)]
     #[default(vec!["auto".to_owned()])]
     password_type: Vec<String>,
     /// For example, SELECT name FROM users. Without this query, accounts are created on their first login or incoming
@@ -77,8 +77,8 @@ struct Sql {
 
 fn open(values: &Values, _: ConnectOptions) -> OpenResult {
     let settings: Settings = values.read();
-    required("url", &settings.url)?;
-    required("password_query", &settings.password_query)?;
+    require_setting("url", &settings.url)?;
+    require_setting("password_query", &settings.password_query)?;
     for query in [
         &settings.password_query,
         &settings.profile_query,
@@ -100,13 +100,13 @@ impl AuthBackend for Sql {
     async fn find(&self, name: &str, password: Option<&str>) -> Result<LookupResult, BackendError> {
         // Fetch up to two rows in order to detect an ambiguous name.
         let rows = self
-            .rows("password_query", &self.settings.password_query, name, 2)
+            .run_query("password_query", &self.settings.password_query, name, 2)
             .await?
             .unwrap_or_default();
         let row = match &rows[..] {
             [] => return Ok(LookupResult::Unknown),
             [row] => row,
-            _ => return Err(BackendError::ambiguous(name)),
+            _ => return Err(BackendError::ambiguous_name(name)),
         };
         let name = named_column(row, "login").unwrap_or(name);
         let identity = Identity::from_id(named_column(row, "id").unwrap_or_default());
@@ -130,13 +130,13 @@ impl AuthBackend for Sql {
 
     async fn list(&self, listing: &mut Listing) -> Result<(), BackendError> {
         let Some(rows) = self
-            .rows("users_query", &self.settings.users_query, "", ENTRIES_MAX + 1)
+            .run_query("users_query", &self.settings.users_query, "", MAX_ENTRIES + 1)
             .await?
         else {
             return Ok(());
         };
-        if rows.len() > ENTRIES_MAX {
-            return Err(BackendError::too_many());
+        if rows.len() > MAX_ENTRIES {
+            return Err(BackendError::too_many_entries());
         }
         let responses = stream::iter(rows).map(|row| async move {
             let name = column(&row, 0);
@@ -164,14 +164,14 @@ impl Sql {
     /// Samples the first few users, and fails if they have passwords but none is in a supported format.
     async fn check_sample_hashes(&self, users: &[BackendUser]) -> Result<(), BackendError> {
         let mut stored = Vec::new();
-        for user in users.iter().take(EXAMPLES_MAX) {
+        for user in users.iter().take(MAX_SAMPLES) {
             let rows = self.database.rows(&self.settings.password_query, &user.name, 2).await?;
-            stored.extend(rows.iter().map(|row| column(row, 0)).filter(|it| !it.is_empty()));
+            stored.extend(rows.iter().map(|row| column(row, 0)).filter(|hash| !hash.is_empty()));
         }
-        let is_usable = stored.is_empty() || stored.iter().any(|it| self.passwords.is_plausible(it));
+        let is_usable = stored.is_empty() || stored.iter().any(|hash| self.passwords.is_plausible(hash));
         is_usable
             .then_some(())
-            .ok_or_else(|| BackendError::Entry(password_hash::unknown_format()))
+            .ok_or_else(|| BackendError::Entry(password_hash::unknown_format_error()))
     }
 
     async fn load_user(
@@ -181,11 +181,11 @@ impl Sql {
         stored_password: &str,
     ) -> Result<BackendUser, BackendError> {
         let profile = self
-            .rows("profile_query", &self.settings.profile_query, name, 2)
+            .run_query("profile_query", &self.settings.profile_query, name, 2)
             .await?;
         let profile = profile.into_iter().flatten().next().unwrap_or_default();
         let groups = self
-            .rows(
+            .run_query(
                 "groups_query",
                 &self.settings.groups_query,
                 name,
@@ -201,13 +201,13 @@ impl Sql {
                 ..Profile::default()
             },
             groups: Some(groups.iter().flatten().map(|row| column(row, 0)).collect()),
-            password_version: Some(password_hash::version(stored_password)),
+            password_version: Some(password_hash::fingerprint(stored_password)),
             ..BackendUser::default()
         })
     }
 
     /// Runs `query` for `name`, or returns `None` if it is not configured. `setting` identifies the query in errors.
-    async fn rows(
+    async fn run_query(
         &self,
         setting: &str,
         query: &str,
@@ -218,7 +218,7 @@ impl Sql {
             "" => Ok(None),
             _ => match self.database.rows(query, name, max).await {
                 Ok(rows) => Ok(Some(rows)),
-                Err(why) => Err(text!("{why} (in {setting})").into()),
+                Err(reason) => Err(text!("{reason} (in {setting})").into()),
             },
         }
     }

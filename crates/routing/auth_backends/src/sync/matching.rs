@@ -10,11 +10,11 @@ use i18n::text;
 use protocol::Jid;
 use tokio::task::coop::consume_budget;
 
-use super::{FAILURES_MAX, SYNC_CONCURRENCY, SyncRun, VANISHED_MAX};
+use super::{MASS_REMOVAL_THRESHOLD, MAX_FAILURES, SYNC_CONCURRENCY, SyncRun};
 use crate::{
     BackendError, BackendUser, LookupResult,
-    accounts::known_name,
-    identity::{AccountClaim, IdentityConflict, Link},
+    accounts::backend_username,
+    identity::{AccountClaim, IdentityConflict, LinkKind},
     registry::StoredAccount,
 };
 
@@ -27,19 +27,19 @@ impl SyncRun<'_> {
         let mut by_jid: BTreeMap<Jid, Vec<BackendUser>> = BTreeMap::new();
         for user in users {
             match self.backend.jid_for(&user.name) {
-                Ok(jid) => match self.conflict(&jid, &user) {
-                    Some(rejection) => self.add_conflict(jid, user.name, rejection),
+                Ok(jid) => match self.find_conflict(&jid, &user) {
+                    Some(conflict) => self.add_conflict(jid, user.name, conflict),
                     None => by_jid.entry(jid).or_default().push(user),
                 },
-                Err(why) => self.report.add_skipped(&user.name, why),
+                Err(reason) => self.report.add_skipped(&user.name, reason),
             }
             consume_budget().await;
         }
         for (jid, mut users) in by_jid {
             if users.len() > 1 || disabled.contains(&jid) {
-                let known = known_name(self.managed_account(&jid));
-                let is_unique = users.iter().filter(|user| user.name == known).count() == 1;
-                for other in users.extract_if(.., |user| !is_unique || user.name != known) {
+                let stored_name = backend_username(self.managed_account(&jid));
+                let is_unique = users.iter().filter(|user| user.name == stored_name).count() == 1;
+                for other in users.extract_if(.., |user| !is_unique || user.name != stored_name) {
                     self.report
                         .add_skipped(&other.name, text!("multiple entries map to the JID {jid}"));
                 }
@@ -52,16 +52,16 @@ impl SyncRun<'_> {
     /// left.
     pub(super) async fn look_up_missing(&mut self, disabled: &HashSet<Jid>) {
         let backend = self.backend;
-        let needs_lookup = |jid: &Jid, account: &StoredAccount| match self.chain.holder(Some(account)) {
+        let needs_lookup = |jid: &Jid, account: &StoredAccount| match self.chain.managing_backend(Some(account)) {
             _ if account.belongs_to(backend) => {
                 !account.is_departure_recorded() || !self.report.is_complete || self.conflicts.contains_key(jid)
             }
             // The account belongs to a backend that takes precedence over this one.
-            Some(holder)
+            Some(manager)
                 if self
                     .chain
                     .before(backend)
-                    .any(|earlier| earlier.name() == holder.name()) =>
+                    .any(|earlier| earlier.name() == manager.name()) =>
             {
                 false
             }
@@ -72,14 +72,14 @@ impl SyncRun<'_> {
             .iter()
             .filter(|(jid, (account, _))| !self.users.contains_key(*jid) && needs_lookup(jid, account));
         let missing: Vec<(Jid, String)> = missing
-            .map(|(jid, _)| (jid.clone(), known_name(self.managed_account(jid))))
+            .map(|(jid, _)| (jid.clone(), backend_username(self.managed_account(jid))))
             .collect();
 
         let responses =
             stream::iter(missing).map(|(jid, name)| async move { (backend.find(&jid, &name, None).await, jid) });
         let mut responses = responses.buffer_unordered(SYNC_CONCURRENCY);
         let mut failures = 0;
-        while failures < FAILURES_MAX
+        while failures < MAX_FAILURES
             && let Some((response, jid)) = responses.next().await
         {
             failures = if matches!(response, Err(BackendError::Failed(_))) {
@@ -88,11 +88,11 @@ impl SyncRun<'_> {
                 0
             };
             match response {
-                Ok(LookupResult::Accepted(user)) => self.add_found(jid, *user),
+                Ok(LookupResult::Accepted(user)) => self.add_found_user(jid, *user),
                 Ok(LookupResult::Disabled(user)) => drop(self.departed.insert(jid, Some(*user))),
-                Err(BackendError::Failed(why)) => self.report.add_problem(why),
+                Err(BackendError::Failed(reason)) => self.report.add_problem(reason),
                 Ok(LookupResult::Unknown | LookupResult::WrongPassword) | Err(BackendError::Entry(_)) => {
-                    self.add_leaver(jid);
+                    self.mark_departed(jid);
                 }
             }
         }
@@ -105,12 +105,13 @@ impl SyncRun<'_> {
     pub(super) fn report_conflicts(&mut self) {
         let mut replaced = HashSet::new();
         for (jid, entries) in &self.conflicts {
-            for (name, rejection) in entries {
-                match BackendError::from(*rejection) {
-                    BackendError::Entry(why) => self.report.add_skipped(name, why),
-                    BackendError::Failed(why) => self.report.add_problem(why),
+            for (name, conflict) in entries {
+                match BackendError::from(*conflict) {
+                    BackendError::Entry(reason) => self.report.add_skipped(name, reason),
+                    BackendError::Failed(reason) => self.report.add_problem(reason),
                 }
-                let is_replacement = *rejection == IdentityConflict::OtherId && *name == known_name(self.account(jid));
+                let is_replacement =
+                    *conflict == IdentityConflict::IdMismatch && *name == backend_username(self.account(jid));
                 if is_replacement && self.departed.get(jid).is_some_and(Option::is_none) {
                     replaced.insert(jid);
                 }
@@ -122,7 +123,7 @@ impl SyncRun<'_> {
             .keys()
             .filter(|jid| self.managed_account(jid).is_some())
             .count();
-        if replaced.len() > unchanged.max(VANISHED_MAX) {
+        if replaced.len() > unchanged.max(MASS_REMOVAL_THRESHOLD) {
             self.departed.retain(|jid, _| !replaced.contains(jid));
             self.report.add_problem(text!(
                 "most users have new IDs and cannot log in; if the backend was rebuilt, run `hearth auth-backend relink` \
@@ -132,20 +133,20 @@ impl SyncRun<'_> {
     }
 
     /// Handles a user who was not matched from the listing but was found by an individual lookup.
-    fn add_found(&mut self, jid: Jid, user: BackendUser) {
-        let Some(rejection) = self.conflict(&jid, &user) else {
+    fn add_found_user(&mut self, jid: Jid, user: BackendUser) {
+        let Some(conflict) = self.find_conflict(&jid, &user) else {
             // The list merely spelled the name differently, or omitted the ID.
             self.conflicts.remove(&jid);
             self.users.insert(jid, user);
             return;
         };
-        if rejection != IdentityConflict::MissingId {
-            self.add_leaver(jid.clone());
+        if conflict != IdentityConflict::MissingId {
+            self.mark_departed(jid.clone());
         }
-        self.add_conflict(jid, user.name, rejection);
+        self.add_conflict(jid, user.name, conflict);
     }
 
-    fn add_leaver(&mut self, jid: Jid) {
+    fn mark_departed(&mut self, jid: Jid) {
         if self
             .managed_account(&jid)
             .is_some_and(|account| !account.is_departure_recorded())
@@ -154,25 +155,25 @@ impl SyncRun<'_> {
         }
     }
 
-    fn add_conflict(&mut self, jid: Jid, name: String, rejection: IdentityConflict) {
-        self.conflicts.entry(jid).or_default().insert(name, rejection);
+    fn add_conflict(&mut self, jid: Jid, name: String, conflict: IdentityConflict) {
+        self.conflicts.entry(jid).or_default().insert(name, conflict);
     }
 
     /// Returns the conflict, if any, that bars a user from the account at `jid`. Only checks accounts that this backend
     /// manages.
-    fn conflict(&self, jid: &Jid, user: &BackendUser) -> Option<IdentityConflict> {
-        self.verdict(jid, self.managed_account(jid)?, user).err()
+    fn find_conflict(&self, jid: &Jid, user: &BackendUser) -> Option<IdentityConflict> {
+        self.evaluate_claim(jid, self.managed_account(jid)?, user).err()
     }
 
     /// Decides whether `user` is entitled to an account that this backend already manages. The account's role does not
     /// affect the result in this case, so it is not queried.
-    pub(super) fn verdict(
+    pub(super) fn evaluate_claim(
         &self,
         jid: &Jid,
         account: &StoredAccount,
         user: &BackendUser,
-    ) -> Result<Link, IdentityConflict> {
+    ) -> Result<LinkKind, IdentityConflict> {
         self.registry
-            .verdict(&AccountClaim::new(self.backend, jid, account, user), true)
+            .evaluate_claim(&AccountClaim::new(self.backend, jid, account, user), true)
     }
 }

@@ -25,12 +25,12 @@ use tokio::{
 use crate::{
     BackendConfig, BackendError, BackendRegistry, BackendUser, Listing, LookupResult, SourceReport,
     accounts::UpdateTrigger,
-    backend::{Backend, guarded},
+    backend::{Backend, with_timeout_and_panic_guard},
     groups::Memberships,
     identity::{AccountClaim, IdentityConflict},
     logins::verify_bearer_token,
     registry::{BackendChain, StoredAccount},
-    report::EXAMPLES_MAX,
+    report::MAX_SAMPLES,
     vcard::sanitize,
 };
 
@@ -46,10 +46,10 @@ const CREATE_BATCH_SIZE: usize = 25;
 /// Maximum concurrent backend requests during a sync. The remaining slots are left for logins.
 pub(crate) const SYNC_CONCURRENCY: usize = 4;
 /// Number of failed requests after which the backend is considered unavailable.
-const FAILURES_MAX: usize = 8;
+const MAX_FAILURES: usize = 8;
 /// Guards against mass logouts. If all of a backend's users disappear and there were more than this many, its settings
 /// or permissions are probably wrong, so the sync reports a problem instead of revoking their access.
-pub(crate) const VANISHED_MAX: usize = 5;
+pub(crate) const MASS_REMOVAL_THRESHOLD: usize = 5;
 
 /// The state of a single sync or test.
 struct SyncRun<'a> {
@@ -80,7 +80,7 @@ impl BackendRegistry {
     #[crate::boxed]
     pub async fn sync(&self, host: &str, name: &str) -> SourceReport {
         let chain = self.chain(host);
-        let Some(backend) = chain.named(name) else {
+        let Some(backend) = chain.by_name(name) else {
             return SourceReport::default();
         };
         let mut run = SyncRun::new(self, &chain, backend);
@@ -88,11 +88,11 @@ impl BackendRegistry {
             backend.request(backend.inner.probe()).await?;
             let host = self.host_id(host).await?;
             if let Some(provider) = backend.provider() {
-                self.confirm_sign_ons(&chain, backend, provider, host, &mut run.report)
+                self.revalidate_sso_users(&chain, backend, provider, host, &mut run.report)
                     .await?;
             } else if backend.checks_passwords {
-                run.read(host).await?;
-                run.write(host).await?;
+                run.read_phase(host).await?;
+                run.write_phase(host).await?;
             }
             Ok(())
         };
@@ -113,12 +113,12 @@ impl BackendRegistry {
         password: Option<&str>,
     ) -> SourceReport {
         let chain = self.build_chain(configs);
-        let Some(backend) = chain.named(name) else {
+        let Some(backend) = chain.by_name(name) else {
             return SourceReport::default();
         };
         let mut run = SyncRun::new(self, &chain, backend);
         run.deadline = Some(Instant::now() + TEST_READ_TIME);
-        let result = guarded(TEST_TIMEOUT, async {
+        let result = with_timeout_and_panic_guard(TEST_TIMEOUT, async {
             backend.request(backend.inner.probe()).await?;
             if let Some(provider) = backend.provider() {
                 provider.check_client().await?;
@@ -126,7 +126,7 @@ impl BackendRegistry {
             if !username.is_empty() || password.is_some() {
                 run.test_user(username, password).await?;
             } else if backend.checks_passwords {
-                run.read(self.host_id(backend.host()).await?).await?;
+                run.read_phase(self.host_id(backend.host()).await?).await?;
             }
             Ok(())
         });
@@ -176,7 +176,7 @@ impl<'a> SyncRun<'a> {
             _ => match backend.find(&backend.jid_for(name)?, name, password).await? {
                 LookupResult::Accepted(user) => *user,
                 LookupResult::WrongPassword => return Err(text!("wrong password").into()),
-                LookupResult::Disabled(_) => return Err(disabled().into()),
+                LookupResult::Disabled(_) => return Err(disabled_error().into()),
                 LookupResult::Unknown => return Err(text!("user not found in the backend").into()),
             },
         };
@@ -194,7 +194,7 @@ impl<'a> SyncRun<'a> {
         match &account {
             Some(account) if self.chain.is_shared_with(backend, account) => {
                 self.registry
-                    .identify(&AccountClaim::new(backend, &jid, account, &user).shared())
+                    .check_claim(&AccountClaim::new(backend, &jid, account, &user).shared())
                     .await?;
             }
             _ => {
@@ -218,7 +218,7 @@ impl<'a> SyncRun<'a> {
         for name in user.groups.iter().flatten().map(|name| sanitize(name)) {
             match self.registry.check_group(backend, &stored, &name) {
                 Ok(()) => self.report.groups.push(name),
-                Err(why) => self.report.add_skipped(&name, why),
+                Err(reason) => self.report.add_skipped(&name, reason),
             }
         }
         self.report.group_count = self.report.groups.len() as u64;
@@ -226,11 +226,11 @@ impl<'a> SyncRun<'a> {
     }
 
     /// Works out which accounts and groups need to change, without writing anything.
-    async fn read(&mut self, host: HostId) -> Result<(), BackendError> {
+    async fn read_phase(&mut self, host: HostId) -> Result<(), BackendError> {
         // Read accounts first, so that a stale listing cannot overwrite newer changes.
         self.read_accounts(host).await?;
         let mut listing = Listing::default();
-        let list = guarded(LIST_TIMEOUT, self.backend.inner.list(&mut listing));
+        let list = with_timeout_and_panic_guard(LIST_TIMEOUT, self.backend.inner.list(&mut listing));
         match with_deadline(self.deadline.map(|end| end - TEST_READ_TIME / 3), list).await {
             Some(Ok(())) => {}
             Some(Err(error)) if listing.is_complete => self.report.add_problem(error.text()),
@@ -250,30 +250,30 @@ impl<'a> SyncRun<'a> {
             .filter_map(|name| self.backend.jid_for(name).ok())
             .collect();
         self.assign_jids(listing.users, &inactive).await;
-        let looked_up = with_deadline(
+        let lookup_result = with_deadline(
             self.deadline.map(|end| end - TEST_READ_TIME / 6),
             self.look_up_missing(&inactive),
         )
         .await;
-        self.report.is_sample |= looked_up.is_none();
+        self.report.is_sample |= lookup_result.is_none();
         self.report_conflicts();
 
         if self.users.is_empty() && listing.disabled.is_empty() && !self.report.is_sample {
             let no_users =
                 text!("the backend returned no active users; check its settings and its service account's permissions");
-            if self.departed.keys().filter(|jid| self.is_active(jid)).count() > VANISHED_MAX {
+            if self.departed.keys().filter(|jid| self.is_active(jid)).count() > MASS_REMOVAL_THRESHOLD {
                 return Err(no_users.into());
             } else if listing.is_complete && self.conflicts.is_empty() {
                 self.report.add_problem(no_users);
             }
         }
 
-        let kept = with_deadline(self.deadline, self.retain_claimable_users()).await;
-        self.report.is_sample |= kept.is_none();
+        let retain_result = with_deadline(self.deadline, self.retain_claimable_users()).await;
+        self.report.is_sample |= retain_result.is_none();
         self.stored_groups = self.registry.storage.groups().list(host).await?;
         self.collect_groups(listing.groups);
         for name in &listing.disabled {
-            self.report.add_skipped(name, disabled());
+            self.report.add_skipped(name, disabled_error());
         }
         Ok(())
     }
@@ -281,7 +281,12 @@ impl<'a> SyncRun<'a> {
     async fn read_accounts(&mut self, host: HostId) -> Result<(), BackendError> {
         let mut after = String::new();
         loop {
-            let page = self.registry.storage.accounts().for_sync(host, &after, 500).await?;
+            let page = self
+                .registry
+                .storage
+                .accounts()
+                .list_for_sync(host, &after, 500)
+                .await?;
             let Some(last) = page.last() else { return Ok(()) };
             after.clone_from(&last.account.localpart);
             for stored in page {
@@ -327,10 +332,10 @@ impl<'a> SyncRun<'a> {
                     self.report.add_user(&jid, &user);
                     self.users.insert(jid, user);
                 }
-                Err(BackendError::Entry(why)) => self.report.add_skipped(&user.name, why),
-                Err(BackendError::Failed(why)) => {
+                Err(BackendError::Entry(reason)) => self.report.add_skipped(&user.name, reason),
+                Err(BackendError::Failed(reason)) => {
                     has_failed = true;
-                    self.report.add_problem(why);
+                    self.report.add_problem(reason);
                 }
             }
             consume_budget().await;
@@ -356,8 +361,8 @@ impl<'a> SyncRun<'a> {
 
         let mut count = self.stored_groups.len();
         groups.retain(|name, (_, members)| {
-            if let Err(why) = self.registry.check_group(self.backend, &self.stored_groups, name) {
-                report.add_skipped(name, why);
+            if let Err(reason) = self.registry.check_group(self.backend, &self.stored_groups, name) {
+                report.add_skipped(name, reason);
                 return false;
             }
             if self.stored_groups.iter().all(|group| group.name != *name) {
@@ -382,13 +387,13 @@ impl<'a> SyncRun<'a> {
         report.group_count = groups.len() as u64;
         report.groups = groups
             .iter()
-            .take(EXAMPLES_MAX)
+            .take(MAX_SAMPLES)
             .map(|(name, (_, members))| format!("{name} ({})", members.len()))
             .collect();
     }
 
     /// Applies the changes, starting with departures because revoking access is the most urgent.
-    async fn write(&mut self, host: HostId) -> Result<(), BackendError> {
+    async fn write_phase(&mut self, host: HostId) -> Result<(), BackendError> {
         let registry = self.registry;
         let backend = self.backend;
         for (jid, entry) in &self.departed {
@@ -411,11 +416,11 @@ impl<'a> SyncRun<'a> {
         let mut failures = 0;
         for (jid, (account, has_profile)) in &self.accounts {
             let user = self.users.get(jid);
-            if failures < FAILURES_MAX
+            if failures < MAX_FAILURES
                 && let Some(user) = user
             {
                 match registry
-                    .update(
+                    .update_account(
                         backend,
                         jid,
                         account,
@@ -426,11 +431,11 @@ impl<'a> SyncRun<'a> {
                     )
                     .await
                 {
-                    Err(BackendError::Entry(why)) => self.report.add_skipped(&user.name, why),
+                    Err(BackendError::Entry(reason)) => self.report.add_skipped(&user.name, reason),
                     // Keep going, so that a failed photo fetch does not leave departed users in their groups.
-                    Err(BackendError::Failed(why)) => {
+                    Err(BackendError::Failed(reason)) => {
                         failures += 1;
-                        self.report.add_problem(why);
+                        self.report.add_problem(reason);
                     }
                     Ok(_) => {}
                 }
@@ -439,12 +444,12 @@ impl<'a> SyncRun<'a> {
             // backend is removed from the backend's groups.
             let is_foreign_or_departed = !account.belongs_to(backend) || account.link.left_at.is_some();
             if user.map_or(is_foreign_or_departed, |user| user.groups.is_some()) {
-                self.memberships.known.insert(localpart(jid), account.id);
+                self.memberships.synced_accounts.insert(localpart(jid), account.id);
             }
             consume_budget().await;
         }
 
-        self.memberships.known.extend(
+        self.memberships.synced_accounts.extend(
             self.departed
                 .keys()
                 .map(|jid| (localpart(jid), self.accounts[jid].0.id)),
@@ -455,23 +460,26 @@ impl<'a> SyncRun<'a> {
     }
 
     async fn create_accounts(&mut self, host: HostId) -> Result<(), BackendError> {
-        let new: Vec<(&Jid, &BackendUser)> = self
+        let new_users: Vec<(&Jid, &BackendUser)> = self
             .users
             .iter()
             .filter(|(jid, _)| !self.accounts.contains_key(*jid))
             .collect();
-        for batch in new.chunks(CREATE_BATCH_SIZE) {
-            for ((jid, user), id) in batch.iter().zip(self.registry.create(self.backend, host, batch).await?) {
+        for batch in new_users.chunks(CREATE_BATCH_SIZE) {
+            for ((jid, user), id) in batch
+                .iter()
+                .zip(self.registry.create_accounts(self.backend, host, batch).await?)
+            {
                 match id {
                     Ok(id) if user.photo_version.as_ref().is_none_or(String::is_empty) => {
-                        self.memberships.known.insert(localpart(jid), id);
+                        self.memberships.synced_accounts.insert(localpart(jid), id);
                     }
                     // Either the new account still needs its photo, or the creation failed, possibly because a
                     // concurrent login created the account first. Load the account so that the caller updates it along
                     // with the existing ones.
                     created => match self.registry.account(jid).await?.map(StoredAccount::from) {
                         Some(account)
-                            if account.belongs_to(self.backend) && self.verdict(jid, &account, user).is_ok() =>
+                            if account.belongs_to(self.backend) && self.evaluate_claim(jid, &account, user).is_ok() =>
                         {
                             self.accounts.insert((*jid).clone(), (account, true));
                         }
@@ -481,8 +489,8 @@ impl<'a> SyncRun<'a> {
                 }
             }
         }
-        if !new.is_empty() {
-            tracing::info!(target: "sources", host = self.backend.host(), source = self.backend.name(), count = new.len(), "found new users in the backend");
+        if !new_users.is_empty() {
+            tracing::info!(target: "sources", host = self.backend.host(), source = self.backend.name(), count = new_users.len(), "found new users in the backend");
         }
         Ok(())
     }
@@ -500,6 +508,6 @@ fn localpart(jid: &Jid) -> String {
     jid.local().unwrap_or_default().to_owned()
 }
 
-fn disabled() -> Text {
+fn disabled_error() -> Text {
     text!("the account is disabled in its backend")
 }

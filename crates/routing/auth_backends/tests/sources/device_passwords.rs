@@ -50,10 +50,13 @@ async fn device_password_works_until_revoked() {
     check(&world, "romeo", PASSWORD, Ok("romeo")).await;
 
     let login = world.scram("SCRAM-SHA-256", "juliet", phone.reveal()).await.unwrap();
-    assert_eq!(login.device, Some(phone.client()));
+    assert_eq!(login.device, Some(phone.client_id()));
     assert!(!world.authenticator.is_device_revoked(&login).await.unwrap());
     let devices = world.storage.devices().list(juliet.id).await.unwrap();
-    let device = devices.iter().find(|device| device.client == phone.client()).unwrap();
+    let device = devices
+        .iter()
+        .find(|device| device.client == phone.client_id())
+        .unwrap();
     world.storage.devices().revoke(juliet.id, device.id).await.unwrap();
     assert!(world.authenticator.is_device_revoked(&login).await.unwrap());
     check(&world, "juliet", phone.reveal(), Err(NOT_AUTHORIZED)).await;

@@ -220,7 +220,7 @@ async fn new_http_user_does_not_inherit_former_users_account() {
     })
     .await;
     assert_successor_is_rejected(backend_config("http", &[("url", web.url.as_str())]), async || {
-        *id.lock() = 2
+        *id.lock() = 2;
     })
     .await;
 }

@@ -117,12 +117,12 @@ async fn users_profiles_and_groups_are_synced(shop: Shop) {
         ["ann", "damaged", r"o\27brien", "unset", "zoë"]
     );
     assert_eq!(report.groups, ["sales (1)", "staff (2)"]);
-    for (name, why) in [
+    for (name, reason) in [
         ("twin", "multiple entries"),
         ("banned", "disabled"),
         ("romeo", "the backend local"),
     ] {
-        assert_contains(&skip_reason(&report, name), why);
+        assert_contains(&skip_reason(&report, name), reason);
     }
     world.check("o'brien", SECRET, Ok(r"o\27brien")).await;
     world.check("zoë", SECRET, Ok("zoë")).await;

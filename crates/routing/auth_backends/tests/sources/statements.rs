@@ -56,7 +56,7 @@ async fn count_statements(method: Method, earlier: usize) -> u64 {
     log_in().await;
     diagnostics.set_slow_millis(u64::MAX);
 
-    let mut statements = diagnostics.run().await.slow;
+    let mut statements = diagnostics.run().await.slow_statements;
     statements.retain(|it| it.last_at >= start);
     for it in &statements {
         println!("{method:?} after {earlier}: {} × {:?}", it.count, it.statement);

@@ -87,14 +87,14 @@ async fn report_lists_skipped_entries_with_reasons() {
         ann.groups = Some(vec!["admins".to_owned(), "staff".to_owned()]);
     });
     let report = world.sync("staff").await;
-    for (name, why) in [
+    for (name, reason) in [
         ("Twin", "multiple entries map to the JID twin@hearth.test"),
         ("twin", "multiple entries"),
         ("space", "cannot be used in a chat address"),
         ("gone", "disabled"),
         ("admins", "is not managed by this backend"),
     ] {
-        assert_contains(&skip_reason(&report, name), why);
+        assert_contains(&skip_reason(&report, name), reason);
     }
     assert_eq!(world.active_users("staff").await, ["ann"]);
     world.check("ann", "ann", Ok("ann")).await;
@@ -117,7 +117,7 @@ async fn message_to_unsynced_user_is_queued() {
     ann.receive_all().await;
     assert_eq!(world.active_users("staff").await, ["ann", "dana"]);
     let mut dana = client(&server, "dana").await;
-    dana.available().await;
+    dana.send_initial_presence().await;
     assert_contains(&dana.message().await.to_xml(), "Welcome");
 
     staff.state.lock().is_unavailable = true;

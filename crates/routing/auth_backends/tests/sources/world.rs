@@ -11,12 +11,12 @@ use std::{
 };
 
 use auth::{
-    Authenticated, Authenticator, ConnectionInfo, LoginKind, PepperFuture, Step, SystemRandom, TokenPepper,
+    AuthenticatedClient, Authenticator, ConnectionInfo, LoginKind, PepperFuture, Step, SystemRandom, TokenPepper,
     TokenRequest, TokenUse,
 };
 use auth_backends::{BackendConfig, BackendRegistry, SourceReport};
 use base::settings::{Value, Values};
-use cluster::secrets::{KeyFile, KeyPepper, Sealing};
+use cluster::secrets::{KeyFile, KeyPepper, SecretCipher};
 use protocol::sasl::{hashed_token, scram};
 use storage::{Account, Clock, HostId, Options, Storage, SystemClock};
 use testkit::server::Server;
@@ -32,7 +32,7 @@ const PHONE: &str = "d4565fa7-4d72-4749-b3d3-740edbf87770";
 const TOKEN_MECHANISM: &str = "HT-SHA-256-NONE";
 
 /// A login result. Errors contain the SASL condition and its text.
-pub(crate) type Outcome = Result<Authenticated, String>;
+pub(crate) type Outcome = Result<AuthenticatedClient, String>;
 
 pub(crate) struct World {
     pub(crate) authenticator: Authenticator,
@@ -66,7 +66,7 @@ impl World {
             iterations: 20,
             ..auth::Settings::default()
         };
-        let pepper = Arc::new(LoginPepper(KeyPepper::new(sealing(&storage))));
+        let pepper = Arc::new(LoginPepper(KeyPepper::new(cipher(&storage))));
         let authenticator = Authenticator::new(
             storage.clone(),
             settings,
@@ -82,13 +82,13 @@ impl World {
         let server = Server::start().await;
         let storage = server.router.storage().clone();
         let world = Self::from_parts(server.authenticator.clone(), storage, Arc::default()).await;
-        world.backends.connect(&server.router);
+        world.backends.attach_router(&server.router);
         (world, server)
     }
 
     async fn from_parts(authenticator: Authenticator, storage: Storage, clock: Arc<ShiftedClock>) -> Self {
         let no_tls = Arc::new(|| Err("no trusted CAs".to_owned()));
-        let backends = BackendRegistry::new(storage.clone(), sealing(&storage), no_tls, "node".to_owned());
+        let backends = BackendRegistry::new(storage.clone(), cipher(&storage), no_tls, "node".to_owned());
         authenticator.set_backends(backends.clone());
         let world = Self {
             host: storage.hosts().find(HOST).await.unwrap().unwrap(),
@@ -140,7 +140,12 @@ impl World {
 
     /// Returns the localparts of a backend's active accounts.
     pub(crate) async fn active_users(&self, backend: &str) -> Vec<String> {
-        let all = self.storage.accounts().for_sync(self.host, "", 1000).await.unwrap();
+        let all = self
+            .storage
+            .accounts()
+            .list_for_sync(self.host, "", 1000)
+            .await
+            .unwrap();
         let accounts = all.into_iter().map(|it| it.account);
         let active = accounts.filter(|it| it.link.source.as_deref() == Some(backend) && it.link.left_at.is_none());
         active.map(|it| it.localpart).collect()
@@ -213,7 +218,7 @@ impl World {
         let client = scram::Client::new(hash, name, "fyko+d2lbbFgONRv9qkxdawL");
         let step = self
             .authenticator
-            .start(&connection(), mechanism, Some(client.first().as_bytes()))
+            .start(&connection(), mechanism, Some(client.first_message().as_bytes()))
             .await;
         let Step::Challenge(challenge, exchange) = step else {
             return outcome(step);
@@ -227,7 +232,7 @@ impl World {
     }
 
     /// Requests a FAST token (XEP-0484).
-    pub(crate) async fn fast_token(&self, login: &Authenticated) -> Option<String> {
+    pub(crate) async fn fast_token(&self, login: &AuthenticatedClient) -> Option<String> {
         let request = TokenRequest {
             client: Some(PHONE),
             mechanism: Some(TOKEN_MECHANISM),
@@ -238,7 +243,7 @@ impl World {
     }
 
     pub(crate) async fn fast(&self, name: &str, token: &str) -> Outcome {
-        let message = hashed_token::initiator(name, token, &[]);
+        let message = hashed_token::initiator_message(name, token, &[]);
         let client = TokenUse {
             client: Some(PHONE),
             counter: None,
@@ -252,15 +257,15 @@ impl World {
 
     pub(crate) fn mechanisms(&self) -> Vec<&'static str> {
         self.authenticator
-            .offered(&connection())
+            .offered_mechanisms(&connection())
             .into_iter()
             .map(protocol::sasl::Mechanism::as_str)
             .collect()
     }
 }
 
-fn sealing(storage: &Storage) -> Sealing {
-    KeyFile::new(Some(&"17".repeat(32)), PathBuf::new()).sealing(storage)
+fn cipher(storage: &Storage) -> SecretCipher {
+    KeyFile::new(Some(&"17".repeat(32)), PathBuf::new()).cipher(storage)
 }
 
 /// Builds a configuration for a backend named after its kind. The timeout defaults to the maximum.

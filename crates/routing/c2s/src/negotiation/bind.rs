@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use auth::{Authenticated, admission::Grant};
+use auth::{AuthenticatedClient, admission::Grant};
 use protocol::{Condition, Element, IqType, Jid, Kind, Stanza, StanzaError, ns};
 use router::{ClientInfo, Session};
 use storage::{Clock, SystemClock};
@@ -11,7 +11,7 @@ use stream::{ConnectionError, random_id};
 use super::{LoginStep, Negotiation, Step, not_authorized};
 use crate::{
     bound_stream::BoundStream,
-    resume::{ResumeError, Resumed, outdated_login, resume_stream, unacked},
+    resume::{ResumeError, ResumedStream, outdated_login_error, resume_stream, unacked_stanzas},
 };
 
 impl Negotiation {
@@ -63,7 +63,7 @@ impl Negotiation {
 
         match self.server.authenticator.is_device_revoked(authenticated).await {
             Ok(false) => {}
-            Ok(true) => return Err(outdated_login().into()),
+            Ok(true) => return Err(outdated_login_error().into()),
             Err(error) => {
                 return Ok(Err(self
                     .server
@@ -84,7 +84,7 @@ impl Negotiation {
         let policy = self.settings.conflict_policy;
         let binding = self.server.router.bind(&account, full, client, policy);
         match self.with_admission(LoginStep::Bind, binding).await {
-            Err(error) if error.condition == Condition::NotAuthorized => Err(outdated_login().into()),
+            Err(error) if error.condition == Condition::NotAuthorized => Err(outdated_login_error().into()),
             Ok(session) if requested.is_none() => {
                 session.set_flag(router::UNGUESSABLE_RESOURCE);
                 Ok(Ok(session))
@@ -93,7 +93,7 @@ impl Negotiation {
         }
     }
 
-    fn client_info(&self, authenticated: &Grant<Authenticated>) -> ClientInfo {
+    fn client_info(&self, authenticated: &Grant<AuthenticatedClient>) -> ClientInfo {
         ClientInfo {
             address: self.peer.address,
             is_encrypted: self.peer.is_encrypted(),
@@ -125,9 +125,9 @@ impl Negotiation {
     /// Moves the stream identified by `<resume/>` to this connection.
     pub(super) fn resume_stream<'request>(
         &self,
-        authenticated: &Grant<Authenticated>,
+        authenticated: &Grant<AuthenticatedClient>,
         request: &'request Element,
-    ) -> impl Future<Output = Result<Resumed, ResumeError>> + use<'request> {
+    ) -> impl Future<Output = Result<ResumedStream, ResumeError>> + use<'request> {
         let server = self.server.clone();
         let account = self.find_account(authenticated);
         let client = self.client_info(authenticated);
@@ -144,7 +144,7 @@ impl Negotiation {
         match self.resume_stream(authenticated, request).await {
             Ok(resumed) => {
                 self.connection().write_element(&resumed.reply);
-                for delivery in unacked(&resumed.bound) {
+                for delivery in unacked_stanzas(&resumed.bound) {
                     self.connection().write_stanza(&delivery.stanza);
                 }
                 Ok(self.complete(resumed.bound))

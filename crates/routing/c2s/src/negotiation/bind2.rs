@@ -13,7 +13,7 @@ const TAG_MAX_BYTES: usize = 64;
 /// Number of hash bytes used to make a client's resource unique.
 const SUFFIX_BYTES: usize = 9;
 /// Client IDs of at least this length are assumed to be random. XEP-0388 calls for a UUID.
-const RANDOM_ID_BYTES: usize = 32;
+const MIN_RANDOM_ID_BYTES: usize = 32;
 
 impl Negotiation {
     /// Binds a resource derived from the client's tag and ID, and enables the requested features.
@@ -22,17 +22,20 @@ impl Negotiation {
     pub(super) async fn bind2(
         &mut self,
         request: &Element,
-        client: Option<&str>,
+        client_id: Option<&str>,
     ) -> Result<(Element, Option<BoundStream>), ConnectionError> {
         let tag = request
             .find("tag", ns::BIND2)
             .map(Element::own_text)
             .unwrap_or_default();
-        let session = match self.bind_resource(Some(&derive_resource(&tag, client)), true).await? {
+        let session = match self
+            .bind_resource(Some(&derive_resource(&tag, client_id)), true)
+            .await?
+        {
             Ok(session) => session,
             Err(error) => return Ok((Element::new("failed", ns::BIND2).child(error.to_element()), None)),
         };
-        if client.is_none_or(|id| id.len() >= RANDOM_ID_BYTES) {
+        if client_id.is_none_or(|id| id.len() >= MIN_RANDOM_ID_BYTES) {
             session.set_flag(router::UNGUESSABLE_RESOURCE);
         }
         let mut bound = BoundStream::new(&self.server, session);
@@ -43,7 +46,7 @@ impl Negotiation {
             reply = reply.child(enabled);
         }
         if let Some(inactive) = request.find("inactive", ns::CLIENT_STATE) {
-            bound.client_state.change(inactive);
+            bound.client_state.handle_indication(inactive);
         }
         let cx = self.server.router.context();
         for feature in cx.features().iter() {
@@ -56,9 +59,9 @@ impl Negotiation {
 /// Derives a resource from the client's tag and ID, omitting the tag if it is unusable.
 ///
 /// The result is stable for a given ID, so a new stream replaces the old one, but it does not reveal the ID.
-fn derive_resource(tag: &str, client: Option<&str>) -> String {
-    let suffix = match client {
-        Some(client) => URL_SAFE_NO_PAD.encode(&Sha256::digest(client.as_bytes())[..SUFFIX_BYTES]),
+fn derive_resource(tag: &str, client_id: Option<&str>) -> String {
+    let suffix = match client_id {
+        Some(client_id) => URL_SAFE_NO_PAD.encode(&Sha256::digest(client_id.as_bytes())[..SUFFIX_BYTES]),
         None => random_id(),
     };
     if tag.is_empty() || tag.len() > TAG_MAX_BYTES {

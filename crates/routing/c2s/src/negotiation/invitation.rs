@@ -4,7 +4,7 @@
 
 use auth::{InvitationToken, LoginKind, admission::on_behalf_of};
 use protocol::{Condition, StanzaError};
-use storage::{Invitation, InvitationPurpose, within_login_timeout};
+use storage::{Invitation, InvitationPurpose, with_login_timeout};
 
 use super::{
     Negotiation,
@@ -34,7 +34,7 @@ impl Negotiation {
             Some(token) => {
                 let hash = token.hash();
                 let invitations = self.server.router.storage().invitations().clone();
-                let found = within_login_timeout(on_behalf_of(self.peer.address.ip(), invitations.find(&hash))).await;
+                let found = with_login_timeout(on_behalf_of(self.peer.address.ip(), invitations.find(&hash))).await;
                 found.map_err(|error| unavailable(&error))?.map(|found| (hash, found))
             }
             None => None,

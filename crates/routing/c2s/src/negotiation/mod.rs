@@ -22,7 +22,7 @@ mod user_agent;
 
 use std::{io, sync::Arc, time::Duration};
 
-use auth::{Authenticated, admission::Grant};
+use auth::{AuthenticatedClient, admission::Grant};
 use protocol::{Condition, Element, Jid, StreamCondition, StreamError, ns, stream::Frame};
 use router::{Account, NewAccountLimits};
 use stream::{Connection, ConnectionError, stream_management::failed};
@@ -31,7 +31,7 @@ use transport::client_network;
 
 use crate::{
     Peer, PendingLogin, Server, Settings, TlsMode, admission::LoginStep, bound_stream::BoundStream, close,
-    resume::outdated_login, shutdown::shutting_down,
+    resume::outdated_login_error, shutdown::shutting_down,
 };
 use deadline::Deadline;
 use invitation::VerifiedInvitation;
@@ -40,7 +40,7 @@ use user_agent::UserAgent;
 /// Maximum total size of the responses sent before resource binding. A normal login needs a few kilobytes.
 ///
 /// Anyone can open a stream, and responses stay in memory until the client reads them.
-const RESPONSE_BYTES_MAX: usize = 16 * 1024;
+const MAX_RESPONSE_BYTES: usize = 16 * 1024;
 
 /// A client stream that has not yet bound a resource.
 pub(crate) struct Negotiation {
@@ -54,7 +54,7 @@ pub(crate) struct Negotiation {
     /// The virtual host requested in the first stream header.
     host: Option<Jid>,
     login: PendingLogin,
-    authenticated: Option<Grant<Authenticated>>,
+    authenticated: Option<Grant<AuthenticatedClient>>,
     /// The authenticated account, watched for changes that invalidate the login.
     account: Option<Arc<Account>>,
     user_agent: UserAgent,
@@ -177,7 +177,7 @@ impl Negotiation {
         }
         loop {
             self.open().await?;
-            match self.until_restart().await? {
+            match self.run_until_restart().await? {
                 Some(bound) => return Ok(bound),
                 None => {
                     self.connection().restart();
@@ -188,7 +188,7 @@ impl Negotiation {
     }
 
     /// Handles frames until a resource is bound. Returns `None` if the stream must restart first.
-    async fn until_restart(&mut self) -> Result<Option<BoundStream>, ConnectionError> {
+    async fn run_until_restart(&mut self) -> Result<Option<BoundStream>, ConnectionError> {
         loop {
             let frame = self.next_frame().await?;
             match self.step(frame).await? {
@@ -203,7 +203,7 @@ impl Negotiation {
     /// login.
     fn check_response_limit(&mut self) -> Result<(), ConnectionError> {
         self.response_bytes += self.connection().take_bytes_written();
-        if self.response_bytes > RESPONSE_BYTES_MAX {
+        if self.response_bytes > MAX_RESPONSE_BYTES {
             let text = "too many requests before resource binding";
             return Err(ConnectionError::policy_violation(text));
         }
@@ -219,7 +219,7 @@ impl Negotiation {
         let version = self.authenticated.as_ref().map_or(0, |login| login.credentials_version);
         tokio::select! {
             frame = self.connection().next_frame() => frame,
-            () = account.unbound_closed(version) => Err(outdated_login().into()),
+            () = account.wait_for_login_revoked(version) => Err(outdated_login_error().into()),
         }
     }
 
@@ -300,14 +300,14 @@ impl Negotiation {
     }
 
     /// Records a successful authentication and releases the pending login slot.
-    fn set_authenticated(&mut self, authenticated: Grant<Authenticated>) {
+    fn set_authenticated(&mut self, authenticated: Grant<AuthenticatedClient>) {
         self.account = Some(self.find_account(&authenticated));
         self.authenticated = Some(authenticated);
         self.login.finish();
     }
 
     /// Returns the client's account, with the limits for new accounts or guests applied where appropriate.
-    fn find_account(&self, authenticated: &Grant<Authenticated>) -> Arc<Account> {
+    fn find_account(&self, authenticated: &Grant<AuthenticatedClient>) -> Arc<Account> {
         if authenticated.is_self_test {
             return Arc::new(Account::self_test(authenticated.jid.clone()));
         }

@@ -7,7 +7,7 @@ use protocol::{
     Condition, Element, ErrorType, IqType, Jid, Kind, Stanza, StanzaError, ns,
     xep::{
         pre_auth,
-        register::{Register, SubmittedForm, registration_form},
+        register::{RegisterRequest, SubmittedForm, registration_form},
     },
 };
 use storage::StorageError;
@@ -17,7 +17,7 @@ use super::{Negotiation, Step, not_authorized};
 
 /// Maximum number of rejected registrations per stream. Each attempt reveals whether a username is taken or spends CPU
 /// time on the password.
-const REJECTIONS_MAX: u32 = 3;
+const MAX_REJECTIONS: u32 = 3;
 
 /// The optional result payload, or the error, for a registration request.
 pub(super) type Response = Result<Option<Element>, StanzaError>;
@@ -58,15 +58,15 @@ impl Negotiation {
         let (Some(query), Kind::Iq(kind @ (IqType::Get | IqType::Set))) = (query, request.kind) else {
             return Err(not_authorized());
         };
-        let response = match Register::parse(&query.to_element(), kind == IqType::Set) {
-            Ok(Register::GetForm) => {
+        let response = match RegisterRequest::parse(&query.to_element(), kind == IqType::Set) {
+            Ok(RegisterRequest::GetForm) => {
                 if !mem::replace(&mut self.has_requested_form, true) {
                     self.allow_time_for_form();
                 }
                 Ok(Some(registration_form(self.instructions(), None)))
             }
-            Ok(Register::Submit(form)) => self.submit(&form).await?,
-            Ok(Register::Remove) => Err(Condition::RegistrationRequired.into()),
+            Ok(RegisterRequest::Submit(form)) => self.submit(&form).await?,
+            Ok(RegisterRequest::Remove) => Err(Condition::RegistrationRequired.into()),
             Err(error) => Err(error),
         };
         Ok(self.send_registration_response(request, response))
@@ -113,7 +113,7 @@ impl Negotiation {
     pub(super) fn registration_limit_error(&self) -> Option<&'static str> {
         if self.has_registered {
             Some("only one account can be registered per connection; reconnect to register another")
-        } else if self.rejected_registrations >= REJECTIONS_MAX {
+        } else if self.rejected_registrations >= MAX_REJECTIONS {
             Some("too many rejected registrations on this connection; reconnect and try again")
         } else if self
             .server
@@ -136,13 +136,15 @@ impl Negotiation {
         };
 
         let authenticator = self.server.authenticator.clone();
-        let invited = self.invitation.clone();
+        let invitation = self.invitation.clone();
         let applicant = Applicant {
             host,
             jid: &jid,
             password: &form.password,
             address: self.peer.address.ip(),
-            invitation: invited.as_ref().map(|it| (&it.token_hash, &it.invitation)),
+            invitation: invitation
+                .as_ref()
+                .map(|verified| (&verified.token_hash, &verified.invitation)),
         };
         let grant = match Box::pin(authenticator.admit_applicant(applicant)).await {
             Ok(grant) => grant,
@@ -160,11 +162,14 @@ impl Negotiation {
 
         self.server.router.accounts().invalidate_account(&jid);
         self.has_registered = true;
-        if let Some((inviter, address)) = invited.and_then(|it| it.invitation.account)
-            && let Ok(address) = address.parse::<Jid>()
+        if let Some((inviter, inviter_jid)) = invitation.and_then(|verified| verified.invitation.account)
+            && let Ok(inviter_jid) = inviter_jid.parse::<Jid>()
         {
-            let new = (registered.account, &jid);
-            self.server.router.make_contacts(new, (inviter, &address)).await;
+            let new_account = (registered.account, &jid);
+            self.server
+                .router
+                .make_contacts(new_account, (inviter, &inviter_jid))
+                .await;
         }
         Ok(Ok(None))
     }

@@ -3,7 +3,8 @@
 //! A stream runs one exchange at a time and must be encrypted first, unless TLS is configured as optional.
 
 use auth::{
-    Authenticated, ClientIdentity, ConnectionInfo, LoginKind, SELF_TEST_MECHANISM, Step as Exchange, admission::Grant,
+    AuthenticatedClient, ClientIdentity, ConnectionInfo, LoginKind, SELF_TEST_MECHANISM, Step as Exchange,
+    admission::Grant,
 };
 use protocol::{
     Element, StreamCondition, StreamError, ns,
@@ -19,7 +20,7 @@ impl Negotiation {
     /// are accepted.
     pub(super) fn sasl_features(&self) -> Vec<Element> {
         let connection = self.connection_info();
-        let offered = self.server.authenticator.offered(&connection);
+        let offered = self.server.authenticator.offered_mechanisms(&connection);
         let mechanism = |name: &str| Element::new("mechanism", ns::SASL).text(name);
         let mechanisms = offered.iter().map(|offered| mechanism(offered.as_str()));
         let mut features = vec![
@@ -38,8 +39,8 @@ impl Negotiation {
 
     /// Handles `<auth/>` and runs the exchange through to `<success/>` or `<failure/>`.
     pub(super) async fn sasl(&mut self, auth: &Element) -> Result<Step, ConnectionError> {
-        let initial = match payload::decode(&auth.own_text()) {
-            Ok(initial) => initial,
+        let initial_response = match payload::decode(&auth.own_text()) {
+            Ok(initial_response) => initial_response,
             Err(failure) => return self.sasl_failed(&failure),
         };
         let mechanism = auth.get("mechanism").unwrap_or_default();
@@ -50,7 +51,7 @@ impl Negotiation {
             let start = self
                 .server
                 .authenticator
-                .start(&connection, mechanism, initial.as_deref());
+                .start(&connection, mechanism, initial_response.as_deref());
             let first = self.with_admission(LoginStep::Authenticate, start).await;
             self.exchange(first, ns::SASL).await?
         };
@@ -69,15 +70,15 @@ impl Negotiation {
     }
 
     /// Authenticates the server's self-test client, bypassing the login rules and hooks that apply to users.
-    async fn self_test_exchange(&mut self) -> Result<Result<Grant<Authenticated>, Failure>, ConnectionError> {
+    async fn self_test_exchange(&mut self) -> Result<Result<Grant<AuthenticatedClient>, Failure>, ConnectionError> {
         let authenticator = self.server.authenticator.clone();
         let host = self.host().clone();
         let data = authenticator.self_test_challenge();
-        let checked = match challenge(self.connection(), ns::SASL, &data).await? {
+        let result = match challenge(self.connection(), ns::SASL, &data).await? {
             Ok(response) => authenticator.check_self_test(host.domain(), &data, &response).await,
             Err(failure) => Err(failure),
         };
-        let step = checked.map(Box::new).map_or_else(Exchange::Failure, Exchange::Success);
+        let step = result.map(Box::new).map_or_else(Exchange::Failure, Exchange::Success);
         self.exchange(step, ns::SASL).await
     }
 
@@ -86,7 +87,7 @@ impl Negotiation {
         &mut self,
         mut step: Exchange,
         ns: &str,
-    ) -> Result<Result<Grant<Authenticated>, Failure>, ConnectionError> {
+    ) -> Result<Result<Grant<AuthenticatedClient>, Failure>, ConnectionError> {
         loop {
             step = match step {
                 Exchange::Success(authenticated) => {

@@ -3,7 +3,7 @@
 //! A single exchange authenticates the client and can also bind a resource (XEP-0386) or resume a stream (XEP-0198),
 //! issue a FAST token (XEP-0484), and upgrade the stored SCRAM keys (XEP-0480).
 
-use auth::{Authenticated, IssuedToken, TokenRequest, TokenUse, Upgrade, admission::Grant};
+use auth::{AuthenticatedClient, IssuedToken, TokenRequest, TokenUse, Upgrade, admission::Grant};
 use protocol::{
     Element, ns,
     sasl::{Failure, Mechanism, payload},
@@ -15,7 +15,7 @@ use stream::ConnectionError;
 use super::{LoginStep, Negotiation, Step, user_agent::UserAgent};
 use crate::{
     bound_stream::BoundStream,
-    resume::{ResumeError, unacked},
+    resume::{ResumeError, unacked_stanzas},
 };
 
 /// Namespace for `UPGR-SCRAM-…` task payloads (XEP-0480 §4).
@@ -23,19 +23,19 @@ const SCRAM_UPGRADE: &str = "urn:xmpp:scram-upgrade:0";
 
 /// A parsed `<authenticate/>` element.
 struct AuthenticateRequest<'a> {
-    initial: Option<Vec<u8>>,
+    initial_response: Option<Vec<u8>>,
     /// The client ID from `<user-agent/>`.
-    client: Option<&'a str>,
+    client_id: Option<&'a str>,
     bind: Option<&'a Element>,
     resume: Option<&'a Element>,
     /// The mechanism for which the client requests a FAST token.
-    token: Option<&'a str>,
+    token_mechanism: Option<&'a str>,
     fast: Option<&'a Element>,
     upgrades: Vec<Upgrade>,
 }
 
 /// Outcome of the inline bind or resume request.
-enum Inline {
+enum InlineOutcome {
     Nothing,
     Bound(Box<BoundStream>),
     Resumed(Box<BoundStream>),
@@ -45,16 +45,16 @@ impl<'a> AuthenticateRequest<'a> {
     fn parse(authenticate: &'a Element) -> Result<Self, Failure> {
         let initial = authenticate.find("initial-response", ns::SASL2);
         Ok(Self {
-            initial: initial
+            initial_response: initial
                 .map(|initial| payload::decode(&initial.own_text()))
                 .transpose()?
                 .flatten(),
-            client: authenticate
+            client_id: authenticate
                 .find("user-agent", ns::SASL2)
                 .and_then(|agent| agent.get("id")),
             bind: authenticate.find("bind", ns::BIND2),
             resume: authenticate.find("resume", ns::STREAM_MANAGEMENT),
-            token: authenticate
+            token_mechanism: authenticate
                 .find("request-token", ns::FAST)
                 .and_then(|request| request.get("mechanism")),
             fast: authenticate.find("fast", ns::FAST),
@@ -69,7 +69,7 @@ impl<'a> AuthenticateRequest<'a> {
     fn token_use(&self) -> Option<TokenUse<'a>> {
         let counter = |fast: &Element| fast.get("count").and_then(|count| count.parse().ok());
         self.fast.map(|fast| TokenUse {
-            client: self.client,
+            client: self.client_id,
             counter: counter(fast),
         })
     }
@@ -78,8 +78,8 @@ impl<'a> AuthenticateRequest<'a> {
         let is_true = |value| matches!(value, Some("true" | "1"));
         let invalidate = self.fast.is_some_and(|fast| is_true(fast.get("invalidate")));
         TokenRequest {
-            client: self.client,
-            mechanism: self.token,
+            client: self.client_id,
+            mechanism: self.token_mechanism,
             invalidate,
         }
     }
@@ -97,7 +97,7 @@ impl Negotiation {
             .child(bind)
             .child(Element::new("sm", ns::STREAM_MANAGEMENT));
         let connection = self.connection_info();
-        let tokens = self.server.authenticator.offered_for_tokens(&connection);
+        let tokens = self.server.authenticator.offered_token_mechanisms(&connection);
         if !tokens.is_empty() {
             let names = tokens.iter().map(|token| mechanism(ns::FAST, token.as_str()));
             inline = inline.child(Element::new("fast", ns::FAST).children_from(names));
@@ -119,7 +119,7 @@ impl Negotiation {
         let connection = self.connection_info();
         let authenticator = self.server.authenticator.clone();
         let mechanism = authenticate.get("mechanism").unwrap_or_default();
-        let initial = request.initial.as_deref();
+        let initial = request.initial_response.as_deref();
         let start = async {
             match request.token_use() {
                 Some(token) => {
@@ -142,7 +142,7 @@ impl Negotiation {
             Err(failure) => return self.sasl2_failed(&failure),
         };
 
-        if let Err(failure) = self.upgrade(&mut authenticated, &request).await? {
+        if let Err(failure) = self.run_upgrades(&mut authenticated, &request).await? {
             return self.sasl2_failed(&failure);
         }
         let token = match authenticator
@@ -152,7 +152,7 @@ impl Negotiation {
             Ok(token) => token,
             Err(failure) => return self.sasl2_failed(&failure),
         };
-        self.succeed(authenticated, &request, token).await
+        self.send_success(authenticated, &request, token).await
     }
 
     fn sasl2_failed(&mut self, failure: &Failure) -> Result<Step, ConnectionError> {
@@ -162,9 +162,9 @@ impl Negotiation {
     }
 
     /// Sends `<success/>`, with the bound resource or the resumed stream if the client has requested one.
-    async fn succeed(
+    async fn send_success(
         &mut self,
-        authenticated: Grant<Authenticated>,
+        authenticated: Grant<AuthenticatedClient>,
         request: &AuthenticateRequest<'_>,
         token: Option<IssuedToken>,
     ) -> Result<Step, ConnectionError> {
@@ -176,8 +176,8 @@ impl Negotiation {
         self.set_authenticated(authenticated);
         let (replies, inline) = self.process_inline(request).await?;
         let identifier = match &inline {
-            Inline::Nothing => &bare,
-            Inline::Bound(bound) | Inline::Resumed(bound) => &bound.session.jid,
+            InlineOutcome::Nothing => &bare,
+            InlineOutcome::Bound(bound) | InlineOutcome::Resumed(bound) => &bound.session.jid,
         };
         success = success
             .child(Element::new("authorization-identifier", ns::SASL2).text(identifier.as_str()))
@@ -185,17 +185,17 @@ impl Negotiation {
             .children_from(token.map(token_element));
         self.connection().write_element(&success);
         match inline {
-            Inline::Nothing => {
+            InlineOutcome::Nothing => {
                 self.write_features();
                 Ok(Step::Continue)
             }
-            Inline::Bound(bound) => {
+            InlineOutcome::Bound(bound) => {
                 self.write_features_after_bind(&bound);
                 Ok(self.complete(*bound))
             }
             // XEP-0198 §9.2: no stream features.
-            Inline::Resumed(bound) => {
-                for delivery in unacked(&bound) {
+            InlineOutcome::Resumed(bound) => {
+                for delivery in unacked_stanzas(&bound) {
                     self.connection().write_stanza(&delivery.stanza);
                 }
                 Ok(self.complete(*bound))
@@ -209,13 +209,13 @@ impl Negotiation {
     async fn process_inline(
         &mut self,
         request: &AuthenticateRequest<'_>,
-    ) -> Result<(Vec<Element>, Inline), ConnectionError> {
+    ) -> Result<(Vec<Element>, InlineOutcome), ConnectionError> {
         let mut replies = Vec::new();
         if let (Some(resume), Some(authenticated)) = (request.resume, &self.authenticated) {
             match self.resume_stream(authenticated, resume).await {
                 Ok(resumed) => {
                     replies.push(resumed.reply);
-                    return Ok((replies, Inline::Resumed(Box::new(resumed.bound))));
+                    return Ok((replies, InlineOutcome::Resumed(Box::new(resumed.bound))));
                 }
                 Err(ResumeError::Failed(failed)) => replies.push(failed),
                 Err(ResumeError::Hibernating { failed, resource }) => {
@@ -226,27 +226,27 @@ impl Negotiation {
             }
         }
         let Some(bind) = request.bind else {
-            return Ok((replies, Inline::Nothing));
+            return Ok((replies, InlineOutcome::Nothing));
         };
-        let (reply, bound) = self.bind2(bind, request.client).await?;
+        let (reply, bound) = self.bind2(bind, request.client_id).await?;
         replies.push(reply);
-        let inline = bound.map_or(Inline::Nothing, |bound| Inline::Bound(Box::new(bound)));
+        let inline = bound.map_or(InlineOutcome::Nothing, |bound| InlineOutcome::Bound(Box::new(bound)));
         Ok((replies, inline))
     }
 
     /// Runs the upgrade tasks through which the client supplies SCRAM keys that its account lacks (XEP-0480).
-    async fn upgrade(
+    async fn run_upgrades(
         &mut self,
-        authenticated: &mut Grant<Authenticated>,
+        authenticated: &mut Grant<AuthenticatedClient>,
         request: &AuthenticateRequest<'_>,
     ) -> Result<Result<(), Failure>, ConnectionError> {
-        let due: Vec<_> = authenticated
+        let needed: Vec<_> = authenticated
             .upgrades
             .iter()
             .copied()
-            .filter(|due| request.upgrades.contains(due))
+            .filter(|needed| request.upgrades.contains(needed))
             .collect();
-        for upgrade in due {
+        for upgrade in needed {
             let mut proceed = Element::new("continue", ns::SASL2);
             if let Some(data) = authenticated.take_additional_data() {
                 proceed = proceed.child(Element::new("additional-data", ns::SASL2).text(payload::encode(&data)));

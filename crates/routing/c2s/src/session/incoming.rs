@@ -2,7 +2,7 @@
 
 use protocol::{
     Condition, Element, IqType, Kind, Stanza, StanzaError, StreamCondition, StreamError, ns,
-    stream::{Frame, Malformed},
+    stream::{Frame, MalformedStanza},
 };
 use router::{Delivery, Direction};
 use stream::stream_management::failed;
@@ -28,7 +28,7 @@ impl ConnectedStream {
     }
 
     async fn handle_stanza(&mut self, mut stanza: Stanza) -> Result<(), StreamError> {
-        let number = self
+        let seq = self
             .bound
             .management
             .as_mut()
@@ -43,7 +43,7 @@ impl ConnectedStream {
             return Err(StreamError::with_text(StreamCondition::InvalidFrom, text));
         }
         stanza.from = Some(session.jid.clone());
-        session.stats.stanza_in();
+        session.stats.record_stanza_in();
         if session.capture.is_open() {
             session.capture.record(Direction::In, &stanza);
         }
@@ -57,20 +57,20 @@ impl ConnectedStream {
             }
             return Ok(());
         }
-        self.server.router.accept(session, stanza, number).await;
+        self.server.router.accept(session, stanza, seq).await;
         self.timers.record_work(self.bound.session.take_cost());
         self.timers.pause_reading(self.bound.session.take_throttle());
         Ok(())
     }
 
-    fn handle_malformed(&mut self, malformed: Malformed) {
+    fn handle_malformed(&mut self, malformed: MalformedStanza) {
         let management = self.bound.management.as_mut();
-        let number = management.map(|management| management.outbox.count_received());
-        let Malformed { mut stanza, error } = malformed;
+        let seq = management.map(|management| management.outbox.count_received());
+        let MalformedStanza { mut stanza, error } = malformed;
         stanza.from = Some(self.bound.session.jid.clone());
         self.server.router.tracer().trace_malformed(&stanza, &error);
         if let Some(response) = reject(&stanza, &error) {
-            self.respond(self.bound.session.pending_acks.bounce_latest(number, response));
+            self.respond(self.bound.session.pending_acks.bounce_latest(seq, response));
         }
     }
 
@@ -85,7 +85,7 @@ impl ConnectedStream {
         match element.ns.as_str() {
             ns::STREAM_MANAGEMENT => self.handle_stream_management(element),
             ns::CLIENT_STATE => {
-                for delivery in self.bound.client_state.change(element) {
+                for delivery in self.bound.client_state.handle_indication(element) {
                     self.write(delivery);
                 }
                 self.bound.record_state();
@@ -126,9 +126,9 @@ impl ConnectedStream {
                         .tracer()
                         .trace_delivery(&bound.session, delivery, router::Step::Acknowledged);
                 });
-                let rows = acknowledged.filter_map(|delivery| delivery.log_id).collect();
+                let log_ids = acknowledged.filter_map(|delivery| delivery.log_id).collect();
                 bound.session.stats.set_unacked(management.outbox.unacked().len());
-                server.acknowledge(&bound.session, rows);
+                server.acknowledge(&bound.session, log_ids);
             }
             _ => connection.write_element(&failed(Condition::UnexpectedRequest)),
         }

@@ -27,8 +27,8 @@ impl ConnectedStream {
     pub(super) fn on_flushed(&mut self) {
         self.timers.record_flushed();
         self.bound.record_written(self.connection.take_bytes_written());
-        if !self.bound.unwritten.is_empty() {
-            let written = mem::take(&mut self.bound.unwritten);
+        if !self.bound.unflushed.is_empty() {
+            let written = mem::take(&mut self.bound.unflushed);
             for delivery in &written {
                 self.server
                     .router
@@ -36,8 +36,8 @@ impl ConnectedStream {
                     .trace_delivery(&self.bound.session, delivery, router::Step::Written);
             }
             written.iter().for_each(|delivery| self.bound.session.confirm(delivery));
-            let rows = written.into_iter().filter_map(|delivery| delivery.log_id).collect();
-            self.server.acknowledge(&self.bound.session, rows);
+            let log_ids = written.into_iter().filter_map(|delivery| delivery.log_id).collect();
+            self.server.acknowledge(&self.bound.session, log_ids);
         }
     }
 
@@ -45,25 +45,27 @@ impl ConnectedStream {
     /// after a database commit, for a resume request and at shutdown.
     pub(super) fn deliver(&mut self) -> Result<Option<Disconnect>, StreamError> {
         self.responses
-            .record_taken(self.bound.due.iter().map(|delivery| delivery.stanza.size()));
+            .record_taken(self.bound.outgoing.iter().map(|delivery| delivery.stanza.size()));
         let management = self.bound.management.as_ref();
         if let Some(resume_request) = management.and_then(StreamManagement::take_resume_request) {
-            self.bound.buffer_due(self.settings.held_presences);
+            self.bound.buffer_outgoing(self.settings.max_held_presences);
             return Ok(Some(Disconnect::ResumeRequested(resume_request)));
         }
 
         let server = &self.server;
         let session = &self.bound.session;
-        self.bound.due.retain(|due| !server.discard_if_blocked(session, due));
-        self.bound.hold_back(self.settings.held_presences);
+        self.bound
+            .outgoing
+            .retain(|due| !server.discard_if_blocked(session, due));
+        self.bound.hold_back(self.settings.max_held_presences);
         // Some stanzas trigger a push notification unless the client acks them promptly. In that case, request an ack
         // now even if a request is outstanding, because an earlier `<r/>` does not cover the new stanzas.
-        let is_urgent = !self.bound.due.is_empty() && self.bound.session.has_unconfirmed();
-        self.write_due();
+        let is_urgent = !self.bound.outgoing.is_empty() && self.bound.session.has_unconfirmed();
+        self.write_outgoing();
         self.send_late_ack();
         let needs_ack_request = |outbox: &Outbox<Delivery>| {
             // A few large stanzas can fill the outbox before the count threshold is reached.
-            outbox.should_request() || outbox.needs_request() && self.is_outbox_full()
+            outbox.should_request_ack() || outbox.can_request_ack() && self.is_outbox_full()
         };
         if is_urgent || self.outbox().is_some_and(needs_ack_request) {
             self.request_ack();
@@ -84,20 +86,20 @@ impl ConnectedStream {
     }
 
     pub(super) fn write(&mut self, delivery: Delivery) {
-        self.bound.due.push_back(delivery);
-        self.write_due();
+        self.bound.outgoing.push_back(delivery);
+        self.write_outgoing();
     }
 
     /// Writes the outgoing stanzas. They remain owned by the `BoundStream` throughout, so none is lost if this task
     /// panics.
-    fn write_due(&mut self) {
+    fn write_outgoing(&mut self) {
         let clock = self.server.router.storage().clock();
         let now = clock.now();
         self.record_delivery_time(now);
-        while let Some(delivery) = self.bound.due.front_mut() {
+        while let Some(delivery) = self.bound.outgoing.front_mut() {
             delivery.add_delay_if_late(now, clock);
             let session = &self.bound.session;
-            session.stats.stanza_out();
+            session.stats.record_stanza_out();
             if session.capture.is_open() {
                 session.capture.record(Direction::Out, &delivery.stanza);
             }
@@ -107,7 +109,7 @@ impl ConnectedStream {
             self.bound.mark_sent();
         }
         // Free the buffer to keep idle sessions small.
-        self.bound.due = VecDeque::new();
+        self.bound.outgoing = VecDeque::new();
     }
 
     /// Samples delivery latency from the first outgoing message. One sample per write adds negligible overhead.
@@ -116,10 +118,10 @@ impl ConnectedStream {
     fn record_delivery_time(&self, now: Timestamp) {
         let messages = self
             .bound
-            .due
+            .outgoing
             .iter()
-            .filter(|due| matches!(due.stanza.kind, Kind::Message(_)));
-        let mut times = messages.map(|due| due.sent_at(self.server.router.storage().clock()));
+            .filter(|delivery| matches!(delivery.stanza.kind, Kind::Message(_)));
+        let mut times = messages.map(|delivery| delivery.sent_at(self.server.router.storage().clock()));
         if let Some(sent_at) = times.find(|sent_at| *sent_at >= self.connected_at) {
             // Clock skew between nodes can make the duration negative.
             let latency = Duration::try_from(now.duration_since(sent_at)).unwrap_or_default();

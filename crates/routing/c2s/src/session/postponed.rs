@@ -11,7 +11,7 @@ use protocol::{Element, StreamError, ns, stream::Frame};
 
 /// Total size of postponed stanzas at which reading stops. This leaves room for one request per contact in a large
 /// roster, which some clients send in a single burst.
-pub(crate) const POSTPONED_BYTES_MAX: usize = 1024 * 1024;
+pub(crate) const MAX_POSTPONED_BYTES: usize = 1024 * 1024;
 
 /// Postponed frames, oldest first.
 #[derive(Default)]
@@ -39,7 +39,7 @@ impl PostponedFrames {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.bytes >= POSTPONED_BYTES_MAX
+        self.bytes >= MAX_POSTPONED_BYTES
     }
 
     pub(super) fn has_end(&self) -> bool {
@@ -82,7 +82,7 @@ mod tests {
             count += 1;
         }
         assert!(
-            count * 100 < POSTPONED_BYTES_MAX,
+            count * 100 < MAX_POSTPONED_BYTES,
             "{count} stanzas would exceed the memory limit"
         );
         for number in 0..count {

@@ -6,7 +6,7 @@
 //! still send.
 
 /// Total size of queued responses at which processing pauses.
-const RESPONSE_BYTES_MAX: usize = 256 * 1024;
+const MAX_RESPONSE_BYTES: usize = 256 * 1024;
 
 /// Estimates how much of the inbox consists of responses to the client's own stanzas.
 #[derive(Debug, Default)]
@@ -36,7 +36,7 @@ impl QueuedResponses {
 
     /// Returns whether the client must read some responses before its next stanza is handled.
     pub(super) fn is_full(&self) -> bool {
-        self.bytes >= RESPONSE_BYTES_MAX
+        self.bytes >= MAX_RESPONSE_BYTES
     }
 }
 
@@ -48,18 +48,18 @@ mod tests {
     fn only_queued_responses_count() {
         let mut responses = QueuedResponses::default();
         // The inbox already holds a large backlog from other senders.
-        responses.record_handled(RESPONSE_BYTES_MAX * 3, RESPONSE_BYTES_MAX * 3);
+        responses.record_handled(MAX_RESPONSE_BYTES * 3, MAX_RESPONSE_BYTES * 3);
         assert!(!responses.is_full());
-        responses.record_handled(RESPONSE_BYTES_MAX * 3, RESPONSE_BYTES_MAX * 4);
+        responses.record_handled(MAX_RESPONSE_BYTES * 3, MAX_RESPONSE_BYTES * 4);
         assert!(responses.is_full());
         // The response is still queued behind that backlog.
-        responses.record_taken([RESPONSE_BYTES_MAX, RESPONSE_BYTES_MAX].into_iter());
+        responses.record_taken([MAX_RESPONSE_BYTES, MAX_RESPONSE_BYTES].into_iter());
         assert!(responses.is_full());
-        responses.record_taken([RESPONSE_BYTES_MAX, 1].into_iter());
+        responses.record_taken([MAX_RESPONSE_BYTES, 1].into_iter());
         assert!(!responses.is_full());
         // Later stanzas from other senders do not count either.
         responses.record_taken([usize::MAX].into_iter());
-        responses.record_handled(RESPONSE_BYTES_MAX * 9, RESPONSE_BYTES_MAX * 9 + 1);
+        responses.record_handled(MAX_RESPONSE_BYTES * 9, MAX_RESPONSE_BYTES * 9 + 1);
         assert!(!responses.is_full());
     }
 

@@ -168,7 +168,7 @@ async fn component_and_user_exchange_stanzas() {
             "<message from='{sender}' to='juliet@localhost' type='chat'><body>Neither.</body></message>"
         ));
     }
-    assert_eq!(server.server.node_of(GATEWAY), Some(0));
+    assert_eq!(server.server.connected_node(GATEWAY), Some(0));
 }
 
 #[tokio::test]
@@ -255,7 +255,7 @@ async fn removed_component_is_disconnected_and_domain_released() {
     let (mut gateway, _juliet) = server.connected().await;
     assert!(server.harness.router.services().is_local(GATEWAY));
     server.settings.store(Arc::new(Settings::default()));
-    server.server.register();
+    server.server.register_domains();
     assert_eq!(gateway.stream_error().await, StreamCondition::Conflict);
     assert!(!server.harness.router.services().is_local(GATEWAY));
     let rejected = server.connect(GATEWAY, SECRET).await.err();

@@ -13,7 +13,7 @@ impl TestServer {
             privileges: privileges.clone(),
             ..Settings::clone(settings)
         });
-        self.server.register();
+        self.server.register_domains();
     }
 }
 
@@ -156,7 +156,7 @@ async fn privileged_iq_relays_response_from_any_recipient() {
 async fn presence_privilege_reveals_all_users() {
     let settings = Settings::default().live();
     let harness = Harness::with_feature(PrivilegedPresence::new(&settings)).await;
-    harness.router.announce_settings().await;
+    harness.router.notify_settings_changed().await;
     let server = TestServer::with_shared_settings(harness, settings);
     let _early = server.harness.online("romeo@localhost/orchard").await;
     server.grant("presence");

@@ -30,7 +30,7 @@ pub struct BoshSettings {
 ///
 /// COMPAT(stanza, 12.22): the stanza.js client asks for `hold='2'` but opens only two connections. If the server held
 /// both, the client could not send anything.
-const HOLD_MAX: u64 = 1;
+const MAX_HOLD: u64 = 1;
 /// Minimum interval between empty requests.
 const POLLING_INTERVAL: Duration = Duration::from_secs(5);
 /// Multiplier applied to the inactivity timeout of polling clients.
@@ -38,7 +38,7 @@ const POLLING_INACTIVITY_FACTOR: u32 = 2;
 
 /// The negotiated parameters of a session.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Agreement {
+pub(super) struct SessionParams {
     /// Maximum time a request is held open. Zero for polling sessions.
     pub(super) wait: Duration,
     /// Maximum number of requests held open. Zero for polling sessions.
@@ -61,14 +61,14 @@ pub(super) struct Agreement {
     pub(super) content_type: &'static str,
 }
 
-impl Agreement {
+impl SessionParams {
     /// Grants the parameters in a session creation request, clamped to `settings`.
     ///
     /// Inactivity and pauses are also capped at `write_timeout`, after which the stream disconnects a client that is
     /// not reading.
     pub(super) fn new(request: &Request, settings: &BoshSettings, write_timeout: Duration) -> Self {
         let requested = &request.session;
-        let hold = requested.hold.unwrap_or(1).min(HOLD_MAX);
+        let hold = requested.hold.unwrap_or(1).min(MAX_HOLD);
         let wait = Duration::from_secs(requested.wait.unwrap_or(u64::MAX).min(settings.max_wait_secs));
         let is_polling = hold == 0 || wait.is_zero();
         let capped = |secs: u64| Duration::from_secs(secs).min(write_timeout);
@@ -111,9 +111,9 @@ fn content_type(content: Option<&str>) -> &'static str {
         ("application/xml", "application/xml; charset=utf-8"),
         ("text/xml", DEFAULT_CONTENT_TYPE),
     ];
-    let wanted = content.unwrap_or_default().split(';').next().unwrap_or_default().trim();
-    let known = TYPES.iter().find(|(name, _)| name.eq_ignore_ascii_case(wanted));
-    known.map_or(DEFAULT_CONTENT_TYPE, |(_, content_type)| content_type)
+    let requested = content.unwrap_or_default().split(';').next().unwrap_or_default().trim();
+    let entry = TYPES.iter().find(|(name, _)| name.eq_ignore_ascii_case(requested));
+    entry.map_or(DEFAULT_CONTENT_TYPE, |(_, content_type)| content_type)
 }
 
 /// Response media type used unless the client requests another (§7.1).
@@ -128,10 +128,10 @@ mod tests {
 
     const WRITE_TIMEOUT: Duration = Duration::from_secs(55);
 
-    fn agree(attributes: &str) -> Agreement {
+    fn negotiate(attributes: &str) -> SessionParams {
         let xml = format!("<body xmlns='http://jabber.org/protocol/httpbind' rid='1' {attributes}/>");
         let request = Request::parse(xml.as_bytes(), Limits::client()).unwrap();
-        Agreement::new(&request, &BoshSettings::default(), WRITE_TIMEOUT)
+        SessionParams::new(&request, &BoshSettings::default(), WRITE_TIMEOUT)
     }
 
     #[test]
@@ -144,20 +144,20 @@ mod tests {
             ("wait='60' hold='0'", secs(0), 0, 2),
             ("wait='0' hold='1'", secs(0), 0, 2),
         ] {
-            let agreed = agree(attributes);
+            let params = negotiate(attributes);
             assert_eq!(
-                (agreed.wait, agreed.hold, agreed.requests),
+                (params.wait, params.hold, params.requests),
                 (wait, hold, requests),
                 "{attributes}"
             );
         }
-        assert_eq!(agree("").inactivity, secs(30));
+        assert_eq!(negotiate("").inactivity, secs(30));
         assert_eq!(
-            agree("hold='0'").inactivity,
+            negotiate("hold='0'").inactivity,
             WRITE_TIMEOUT,
             "doubled inactivity (60 s) should be capped"
         );
-        assert_eq!(agree("").max_pause, WRITE_TIMEOUT);
+        assert_eq!(negotiate("").max_pause, WRITE_TIMEOUT);
     }
 
     #[test]
@@ -173,7 +173,7 @@ mod tests {
                 "text/xml; charset=utf-8",
             ),
         ] {
-            assert_eq!(agree(content).content_type, expected, "{content}");
+            assert_eq!(negotiate(content).content_type, expected, "{content}");
         }
     }
 }

@@ -33,7 +33,7 @@ use tokio::{
 };
 use transport::ConnectionLimiter;
 
-use agreement::Agreement;
+use agreement::SessionParams;
 use session::{QueuedRequest, Session};
 use window::Window;
 
@@ -41,23 +41,23 @@ pub use agreement::BoshSettings;
 pub use response::{BoshCondition, BoshResponse};
 
 /// Maximum request body size, chosen to fit in a single message between nodes.
-pub const BOSH_REQUEST_BYTES: usize = 768 * 1024;
+pub const MAX_BOSH_REQUEST_BYTES: usize = 768 * 1024;
 /// Maximum size of a parsed request. Typical payloads grow only slightly when parsed.
-const PARSED_BYTES_MAX: usize = 1024 * 1024;
+const MAX_PARSED_BYTES: usize = 1024 * 1024;
 /// Maximum request size before resource binding. Anyone can send such requests, and out-of-order ones stay in memory.
-const BYTES_BEFORE_BINDING: usize = Limits::before_authentication().stanza_bytes;
+const MAX_BYTES_BEFORE_BINDING: usize = Limits::before_authentication().stanza_bytes;
 /// Number of leading bytes searched for a session ID when a body fails to parse.
-const HEAD_BYTES: usize = 2048;
+const SID_SEARCH_BYTES: usize = 2048;
 /// Capacity of a session's request channel, which exceeds the number of requests that a client may have in flight.
 const REQUEST_QUEUE_CAPACITY: usize = 8;
 /// Buffer size between a session and its stream, per direction. Further data stays queued in the stream.
-const STREAM_BYTES: usize = 64 * 1024;
+const STREAM_BUFFER_BYTES: usize = 64 * 1024;
 /// Margin that keeps the inactivity timeout below the stream's write timeout.
 const INACTIVITY_MARGIN: Duration = Duration::from_secs(5);
 
 /// Parser limits for the whole `<body/>`. The stream's own limits then apply to each payload.
 const BODY_LIMITS: Limits = Limits {
-    stanza_bytes: BOSH_REQUEST_BYTES,
+    stanza_bytes: MAX_BOSH_REQUEST_BYTES,
     depth: Limits::client().depth + 1,
     nodes: 2 * Limits::client().nodes,
     ..Limits::client()
@@ -67,7 +67,7 @@ const BODY_LIMITS: Limits = Limits {
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// Forwards BOSH requests to other cluster nodes.
-pub trait BoshNodes: Send + Sync {
+pub trait BoshForwarder: Send + Sync {
     /// Returns this node's ID.
     fn local_node_id(&self) -> u64;
 
@@ -82,7 +82,7 @@ pub trait BoshNodes: Send + Sync {
 pub struct Bosh {
     clients: Arc<c2s::Server>,
     limiter: Arc<ConnectionLimiter>,
-    nodes: OnceLock<Arc<dyn BoshNodes>>,
+    forwarder: OnceLock<Arc<dyn BoshForwarder>>,
     sessions: Mutex<HashMap<String, SessionHandle>>,
 }
 
@@ -131,15 +131,15 @@ impl Bosh {
         Arc::new(Self {
             clients,
             limiter,
-            nodes: OnceLock::new(),
+            forwarder: OnceLock::new(),
             sessions: Mutex::default(),
         })
     }
 
     /// Enables forwarding to other nodes. Call this once, before the first request.
-    pub fn set_nodes(&self, nodes: Arc<dyn BoshNodes>) {
+    pub fn set_forwarder(&self, forwarder: Arc<dyn BoshForwarder>) {
         // Later calls are ignored.
-        let _ = self.nodes.set(nodes);
+        let _ = self.forwarder.set(forwarder);
     }
 
     /// Handles a client's request. Completes when the session has data to send or the long poll times out.
@@ -151,9 +151,9 @@ impl Bosh {
     ) -> BoshResponse {
         let parsed = parse(&body);
         let sid = session_id(&parsed, &body);
-        if let Some((nodes, node)) = sid.and_then(|sid| self.remote_owner(sid)) {
+        if let Some((forwarder, node)) = sid.and_then(|sid| self.remote_owner(sid)) {
             drop(parsed);
-            let forwarded = nodes.forward(node, body, client.is_encrypted).await;
+            let forwarded = forwarder.forward(node, body, client.is_encrypted).await;
             return forwarded.unwrap_or_else(|| BoshResponse::terminated(BoshCondition::ItemNotFound));
         }
         if let Err(condition) = self.check_encryption(sid, client.is_encrypted) {
@@ -168,8 +168,8 @@ impl Bosh {
         drop(body);
         let sid = match request.sid.clone() {
             Some(sid) => Ok(sid),
-            None if bytes > BYTES_BEFORE_BINDING => Err(BoshCondition::PolicyViolation),
-            None => self.open(&request, client, settings),
+            None if bytes > MAX_BYTES_BEFORE_BINDING => Err(BoshCondition::PolicyViolation),
+            None => self.create_session(&request, client, settings),
         };
         match sid {
             Ok(sid) => self.dispatch(&sid, request, bytes).await,
@@ -213,14 +213,14 @@ impl Bosh {
         let Some((requests, is_bound)) = session else {
             return not_found();
         };
-        if bytes > BYTES_BEFORE_BINDING && !is_bound {
+        if bytes > MAX_BYTES_BEFORE_BINDING && !is_bound {
             return self.terminate(Some(sid), BoshCondition::PolicyViolation);
         }
         let (reply, response) = oneshot::channel();
         match requests.try_send(Box::new((request, reply))) {
             Ok(()) => response
                 .await
-                .map_or_else(|_| not_found(), |(response, _taken)| response),
+                .map_or_else(|_| not_found(), |(response, _receipt)| response),
             Err(mpsc::error::TrySendError::Full(_)) => self.terminate(Some(sid), BoshCondition::PolicyViolation),
             Err(mpsc::error::TrySendError::Closed(_)) => not_found(),
         }
@@ -237,23 +237,27 @@ impl Bosh {
 
     /// Returns the peer that owns a session according to its ID prefix, or `None` if the request should be handled
     /// locally.
-    fn remote_owner(&self, sid: &str) -> Option<(&Arc<dyn BoshNodes>, u64)> {
+    fn remote_owner(&self, sid: &str) -> Option<(&Arc<dyn BoshForwarder>, u64)> {
         if self.lock().contains_key(sid) {
             return None;
         }
-        let nodes = self.nodes.get()?;
+        let forwarder = self.forwarder.get()?;
         let node = sid.split_once('-')?.0.parse().ok()?;
-        (node != nodes.local_node_id()).then_some((nodes, node))
+        (node != forwarder.local_node_id()).then_some((forwarder, node))
     }
 
     /// Creates a session and its XMPP stream, and returns the session ID.
-    fn open(
+    fn create_session(
         self: &Arc<Self>,
-        first: &Request,
+        creation_request: &Request,
         client: &BoshClient,
         settings: &BoshSettings,
     ) -> Result<String, BoshCondition> {
-        let to = first.header.to.as_deref().ok_or(BoshCondition::ImproperAddressing)?;
+        let to = creation_request
+            .header
+            .to
+            .as_deref()
+            .ok_or(BoshCondition::ImproperAddressing)?;
         let host = to.parse::<Jid>().ok();
         if !host.is_some_and(|host| self.clients.serves(host.domain())) {
             return Err(BoshCondition::HostUnknown);
@@ -262,9 +266,13 @@ impl Bosh {
         let permit = Arc::new(permit.map_err(|_| BoshCondition::PolicyViolation)?);
 
         let write_timeout = Duration::from_secs(self.clients.settings().write_timeout_secs);
-        let agreement = Agreement::new(first, settings, write_timeout.saturating_sub(INACTIVITY_MARGIN));
-        let window = Window::new(first.rid, agreement, Instant::now());
-        let (server_end, client_end) = memory_pair(STREAM_BYTES);
+        let params = SessionParams::new(
+            creation_request,
+            settings,
+            write_timeout.saturating_sub(INACTIVITY_MARGIN),
+        );
+        let window = Window::new(creation_request.rid, params, Instant::now());
+        let (server_end, client_end) = memory_pair(STREAM_BUFFER_BYTES);
         let connection = MessageConnection::new(server_end.waiting_for_receiver(), Limits::before_authentication());
         let login = self
             .clients
@@ -273,10 +281,10 @@ impl Bosh {
             return Err(BoshCondition::PolicyViolation);
         }
 
-        let (requests, received) = mpsc::channel(REQUEST_QUEUE_CAPACITY);
-        let node = self.nodes.get().map_or(0, |nodes| nodes.local_node_id());
+        let (requests, receiver) = mpsc::channel(REQUEST_QUEUE_CAPACITY);
+        let node = self.forwarder.get().map_or(0, |forwarder| forwarder.local_node_id());
         let sid = format!("{node}-{}", random_id());
-        let session = Session::new(sid.clone(), first, window, received, client_end);
+        let session = Session::new(sid.clone(), creation_request, window, receiver, client_end);
         let (abort, aborted) = oneshot::channel();
         let handle = SessionHandle {
             requests,
@@ -319,7 +327,7 @@ fn session_id<'a>(parsed: &'a Result<(Request, usize), BoshCondition>, body: &'a
 
 /// Makes a best-effort attempt to extract the session ID from a body that failed to parse.
 fn find_sid(body: &[u8]) -> Option<&str> {
-    let head = body[..body.len().min(HEAD_BYTES)].utf8_chunks().next()?.valid();
+    let head = body[..body.len().min(SID_SEARCH_BYTES)].utf8_chunks().next()?.valid();
     let mut parts = head.split(['\'', '"']);
     parts.find(|part| part.trim_end_matches([' ', '=']).split_whitespace().last() == Some("sid"))?;
     parts.next()
@@ -327,7 +335,7 @@ fn find_sid(body: &[u8]) -> Option<&str> {
 
 /// Parses a request and returns it with its size in bytes, taken as the larger of the raw body and the parsed payloads.
 fn parse(body: &[u8]) -> Result<(Request, usize), BoshCondition> {
-    if body.len() > BOSH_REQUEST_BYTES {
+    if body.len() > MAX_BOSH_REQUEST_BYTES {
         return Err(BoshCondition::PolicyViolation);
     }
     let request = Request::parse(body, BODY_LIMITS).map_err(|error| {
@@ -338,7 +346,7 @@ fn parse(body: &[u8]) -> Result<(Request, usize), BoshCondition> {
         }
     })?;
     match request.payload_bytes().max(body.len()) {
-        bytes @ ..=PARSED_BYTES_MAX => Ok((request, bytes)),
+        bytes @ ..=MAX_PARSED_BYTES => Ok((request, bytes)),
         _ => Err(BoshCondition::PolicyViolation),
     }
 }

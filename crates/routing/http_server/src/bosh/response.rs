@@ -4,7 +4,7 @@ use bytes::Bytes;
 use protocol::xep::bosh::write_response;
 use serde::{Deserialize, Serialize};
 
-use super::agreement::{Agreement, DEFAULT_CONTENT_TYPE};
+use super::agreement::{DEFAULT_CONTENT_TYPE, SessionParams};
 
 /// A response to a BOSH request, serializable so that it can be relayed between nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,33 +95,29 @@ impl BoshResponse {
     }
 
     /// Builds a response using the session's negotiated parameters.
-    pub(super) fn new(agreement: &Agreement, attributes: &[(&str, &str)], payloads: &[Bytes]) -> Self {
+    pub(super) fn new(params: &SessionParams, attributes: &[(&str, &str)], payloads: &[Bytes]) -> Self {
         Self {
             status: OK,
-            content_type: agreement.content_type.to_owned(),
+            content_type: params.content_type.to_owned(),
             body: write_response(attributes, payloads).into(),
         }
     }
 
     /// Builds the response that terminates a session.
-    pub(super) fn last(agreement: &Agreement, condition: Option<BoshCondition>, payloads: &[Bytes]) -> Self {
+    pub(super) fn terminal(params: &SessionParams, condition: Option<BoshCondition>, payloads: &[Bytes]) -> Self {
         let mut attributes = vec![("type", "terminate")];
         attributes.extend(condition.map(|condition| ("condition", condition.as_str())));
-        let response = Self::new(agreement, &attributes, payloads);
+        let response = Self::new(params, &attributes, payloads);
         let legacy_status = condition.map_or(OK, BoshCondition::legacy_status);
         Self {
-            status: if agreement.supports_conditions {
-                OK
-            } else {
-                legacy_status
-            },
+            status: if params.supports_conditions { OK } else { legacy_status },
             ..response
         }
     }
 
     /// Builds the recoverable error (§17.3) for a request that was superseded by a retransmission.
-    pub(super) fn replaced(agreement: &Agreement) -> Self {
-        Self::new(agreement, &[("type", "error")], &[])
+    pub(super) fn superseded(params: &SessionParams) -> Self {
+        Self::new(params, &[("type", "error")], &[])
     }
 }
 

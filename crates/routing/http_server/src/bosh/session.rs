@@ -40,7 +40,7 @@ pub(super) type QueuedRequest = Box<(Request, Reply)>;
 pub(super) type Receipt = oneshot::Sender<()>;
 
 /// Size at which no more payloads are added to a response.
-const RESPONSE_BYTES: usize = 64 * 1024;
+const TARGET_RESPONSE_BYTES: usize = 64 * 1024;
 
 /// Prefixes of the stream's open, close and error messages. Matching on bytes is safe because the stream writes
 /// canonical XML.
@@ -107,7 +107,7 @@ impl Session {
     ///
     /// The session ends immediately if it is aborted because of a rejected request, or evicted before authentication.
     pub(super) async fn run(mut self, login: PendingLogin, aborted: oneshot::Receiver<BoshCondition>) {
-        let ended = async {
+        let abort_condition = async {
             tokio::select! {
                 Ok(condition) = aborted => condition,
                 () = login.evicted() => BoshCondition::PolicyViolation,
@@ -115,9 +115,9 @@ impl Session {
         };
         let last_response = tokio::select! {
             last_response = poll_fn(|cx| self.poll(cx)) => last_response,
-            condition = ended => {
+            condition = abort_condition => {
                 self.end(Some(condition), &[]);
-                self.send_due();
+                self.send_ready_responses();
                 None
             }
         };
@@ -156,7 +156,7 @@ impl Session {
                 // The next request may still be connected even if this one was not.
                 self.deliver(cx, now);
             }
-            let has_sent = self.send_due();
+            let has_sent = self.send_ready_responses();
             if (self.is_ended && !self.has_input) || self.window.is_inactive(now) {
                 return Poll::Ready(None);
             }
@@ -233,13 +233,13 @@ impl Session {
     }
 
     /// Sends the responses that are ready. Returns whether there were any.
-    fn send_due(&mut self) -> bool {
-        let due = self.window.take_due();
-        let has_sent = !due.is_empty();
+    fn send_ready_responses(&mut self) -> bool {
+        let responses = self.window.take_ready_responses();
+        let has_sent = !responses.is_empty();
         // Prune old receipts, since a client can retransmit a request indefinitely.
         self.in_flight
             .retain_mut(|receipt| receipt.try_recv() == Err(TryRecvError::Empty));
-        for (reply, response) in due {
+        for (reply, response) in responses {
             let (receipt, picked_up) = oneshot::channel();
             // A client that has disconnected will retransmit the request.
             let _ = reply.send((response, receipt));
@@ -253,8 +253,9 @@ impl Session {
     /// Each response travels on its own connection, and clients such as Strophe.js and stanza.js process them in
     /// arrival order. Waiting here prevents payloads from being reordered.
     fn is_clear_to_send(&mut self, cx: &mut Context<'_>) -> bool {
-        self.in_flight.retain_mut(|taken| Pin::new(taken).poll(cx).is_pending());
-        self.in_flight.is_empty() && !self.window.has_due()
+        self.in_flight
+            .retain_mut(|receipt| Pin::new(receipt).poll(cx).is_pending());
+        self.in_flight.is_empty() && !self.window.has_ready_responses()
     }
 
     /// Sends stream output for as long as there are requests to carry it. The rest stays in the stream, which treats it
@@ -276,7 +277,7 @@ impl Session {
     fn read_output(&mut self, cx: &mut Context<'_>) -> Output {
         let mut output = Output::default();
         let mut bytes = 0;
-        while bytes < RESPONSE_BYTES && output.end.is_none() {
+        while bytes < TARGET_RESPONSE_BYTES && output.end.is_none() {
             let Poll::Ready(received) = self.stream.poll_receive(cx) else {
                 break;
             };
@@ -301,20 +302,20 @@ impl Session {
 
     /// Responds to the oldest held request. The first response includes the session parameters (XEP-0124 §7.2).
     fn respond(&mut self, payloads: &[Bytes], now: Instant) {
-        if !self.window.is_first_due() {
+        if !self.window.is_creation_response_next() {
             return self.window.respond(payloads, now);
         }
-        let agreement = &self.window.agreement;
+        let params = &self.window.params;
         let numbers = [
-            ("wait", agreement.wait.as_secs()),
-            ("hold", agreement.hold as u64),
-            ("requests", agreement.requests as u64),
-            ("inactivity", agreement.inactivity.as_secs()),
-            ("polling", agreement.polling.as_secs()),
-            ("maxpause", agreement.max_pause.as_secs()),
+            ("wait", params.wait.as_secs()),
+            ("hold", params.hold as u64),
+            ("requests", params.requests as u64),
+            ("inactivity", params.inactivity.as_secs()),
+            ("polling", params.polling.as_secs()),
+            ("maxpause", params.max_pause.as_secs()),
         ];
         let numbers = numbers.map(|(name, value)| (name, value.to_string()));
-        let version = format!("{}.{}", agreement.version.0, agreement.version.1);
+        let version = format!("{}.{}", params.version.0, params.version.1);
         let mut attributes = vec![
             ("xmlns:xmpp", ns::XBOSH),
             ("xmlns:stream", ns::STREAM),
@@ -340,10 +341,10 @@ impl Session {
         let (StreamEnd(condition), mut payloads) = last?;
         payloads.retain(|payload| payload.starts_with(ERROR));
         if !self.window.has_waiting_client() {
-            return Some(BoshResponse::last(&self.window.agreement, condition, &payloads));
+            return Some(BoshResponse::terminal(&self.window.params, condition, &payloads));
         }
         self.end(condition, &payloads);
-        self.send_due();
+        self.send_ready_responses();
         None
     }
 
@@ -369,7 +370,7 @@ mod tests {
     use stream::memory_pair;
 
     use super::*;
-    use crate::bosh::agreement::{Agreement, BoshSettings};
+    use crate::bosh::agreement::{BoshSettings, SessionParams};
 
     fn request(rid: u64, rest: &str) -> Request {
         let xml = format!("<body xmlns='http://jabber.org/protocol/httpbind' rid='{rid}' {rest}/>");
@@ -387,11 +388,11 @@ mod tests {
     /// Returns an established session, its request channel and the server's end of the stream.
     fn open() -> (Session, mpsc::Sender<QueuedRequest>, MemoryTransport) {
         let first = request(1, "ver='1.6' hold='1'");
-        let agreement = Agreement::new(&first, &BoshSettings::default(), Duration::from_secs(55));
-        let window = Window::new(1, agreement, Instant::now());
+        let params = SessionParams::new(&first, &BoshSettings::default(), Duration::from_secs(55));
+        let window = Window::new(1, params, Instant::now());
         let (mut server, client) = memory_pair(1024);
-        let (requests, received) = mpsc::channel(8);
-        let mut session = Session::new("1-x".to_owned(), &first, window, received, client);
+        let (requests, receiver) = mpsc::channel(8);
+        let mut session = Session::new("1-x".to_owned(), &first, window, receiver, client);
         server_sends(&mut server, "<features/>");
         let mut opened = send(&requests, first);
         poll(&mut session);
@@ -467,11 +468,11 @@ mod tests {
             server_sends(&mut server, "<undelivered/>");
             server_sends(&mut server, REASON);
             drop(server);
-            let Poll::Ready(kept) = session.poll(&mut Context::from_waker(Waker::noop())) else {
+            let Poll::Ready(unsent_response) = session.poll(&mut Context::from_waker(Waker::noop())) else {
                 panic!("session should have ended");
             };
-            assert_eq!(kept.is_none(), has_early_request);
-            let response = kept.or_else(|| Some(early?.try_recv().ok()?.0)).unwrap();
+            assert_eq!(unsent_response.is_none(), has_early_request);
+            let response = unsent_response.or_else(|| Some(early?.try_recv().ok()?.0)).unwrap();
             let expected = format!("condition='remote-stream-error'>{REASON}</body>");
             assert!(response.body.ends_with(expected.as_bytes()), "{response:?}");
         }

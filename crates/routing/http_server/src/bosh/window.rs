@@ -15,39 +15,39 @@ use protocol::xep::bosh::{Action, Request};
 use tokio::time::Instant;
 
 use super::{
-    agreement::Agreement,
+    agreement::SessionParams,
     key_sequence::KeySequence,
     response::{BoshCondition, BoshResponse},
 };
 
 /// Number of consecutive premature polls to tolerate, since reordering can make an occasional poll look premature.
-const EARLY_POLLS_MAX: u32 = 10;
+const MAX_EARLY_POLLS: u32 = 10;
 /// Maximum retransmissions of a held request, which could otherwise be used to bypass the polling limit.
-const RETRANSMISSIONS_MAX: u32 = 10;
+const MAX_RETRANSMISSIONS: u32 = 10;
 /// Age at which an unacknowledged response is reported as missing (§9.2). More recent responses may still be in flight.
 const REPORT_DELAY: Duration = Duration::from_secs(2);
 /// Time allowed for the stream to respond to the creation request. This applies even to polling clients, which need the
 /// stream features.
-const FIRST_WAIT: Duration = Duration::from_secs(5);
+const CREATION_REQUEST_WAIT: Duration = Duration::from_secs(5);
 
 /// Tracks a session's requests and responses. `R` is the handle used to reply to a request.
 pub(super) struct Window<R> {
-    pub(super) agreement: Agreement,
+    pub(super) params: SessionParams,
     keys: KeySequence,
     /// ID of the session creation request.
-    first: u64,
+    first_rid: u64,
     /// Highest ID up to which all requests have been handled.
-    handled: u64,
+    last_handled_rid: u64,
     /// Requests that have been received but not yet handled, for example because they arrived out of order.
-    early: BTreeMap<u64, Early<R>>,
+    pending: BTreeMap<u64, PendingRequest<R>>,
     /// Handled requests awaiting a response, oldest first.
-    held: VecDeque<Held<R>>,
+    held: VecDeque<HeldRequest<R>>,
     /// Recent responses, cached for retransmission, oldest first.
     responses: VecDeque<CachedResponse>,
     /// Responses that are ready to send.
-    due: Vec<(R, BoshResponse)>,
+    ready_responses: Vec<(R, BoshResponse)>,
     /// Request ID and age of a response that the client appears to have missed.
-    missed: Option<(u64, Duration)>,
+    missed_response: Option<(u64, Duration)>,
     last_contact: Instant,
     /// The negotiated inactivity timeout, or the length of the current pause.
     inactivity_timeout: Duration,
@@ -58,12 +58,12 @@ pub(super) struct Window<R> {
     early_polls: u32,
 }
 
-struct Early<R> {
+struct PendingRequest<R> {
     request: Request,
     reply: R,
 }
 
-struct Held<R> {
+struct HeldRequest<R> {
     rid: u64,
     content_hash: u64,
     /// `None` if the client has disconnected, in which case it may retransmit the request.
@@ -76,31 +76,31 @@ struct Held<R> {
 struct CachedResponse {
     rid: u64,
     content_hash: u64,
-    at: Instant,
+    sent_at: Instant,
     response: BoshResponse,
 }
 
 /// The most recent request that was not a retransmission.
 struct LastRequest {
-    at: Instant,
+    received_at: Instant,
     is_empty: bool,
 }
 
 impl<R> Window<R> {
-    /// Creates a window starting at `first`, the ID of the session creation request. That request must still be passed
+    /// Creates a window starting at `first_rid`, the ID of the session creation request. That request must still be passed
     /// to [`Window::receive`].
-    pub(super) fn new(first: u64, agreement: Agreement, now: Instant) -> Self {
+    pub(super) fn new(first_rid: u64, params: SessionParams, now: Instant) -> Self {
         Self {
-            inactivity_timeout: agreement.inactivity,
-            agreement,
+            inactivity_timeout: params.inactivity,
+            params,
             keys: KeySequence::default(),
-            first,
-            handled: first - 1,
-            early: BTreeMap::new(),
+            first_rid,
+            last_handled_rid: first_rid - 1,
+            pending: BTreeMap::new(),
             held: VecDeque::new(),
             responses: VecDeque::new(),
-            due: Vec::new(),
-            missed: None,
+            ready_responses: Vec::new(),
+            missed_response: None,
             last_contact: now,
             last_request: None,
             has_sent_payloads: false,
@@ -116,33 +116,34 @@ impl<R> Window<R> {
     /// like any other pending request.
     pub(super) fn receive(&mut self, request: Request, reply: R, now: Instant) -> Result<(), BoshCondition> {
         self.last_contact = now;
-        if request.rid <= self.handled {
+        if request.rid <= self.last_handled_rid {
             return self.handle_retransmission(&request, reply, now);
         }
-        if let Some(early) = self.early.get_mut(&request.rid) {
-            let previous = mem::replace(&mut early.reply, reply);
-            self.due.push((previous, BoshResponse::replaced(&self.agreement)));
+        if let Some(pending) = self.pending.get_mut(&request.rid) {
+            let previous = mem::replace(&mut pending.reply, reply);
+            self.ready_responses
+                .push((previous, BoshResponse::superseded(&self.params)));
             return Ok(());
         }
-        let checked = self.check_new(&request, now);
-        self.inactivity_timeout = self.agreement.inactivity;
+        let result = self.check_new(&request, now);
+        self.inactivity_timeout = self.params.inactivity;
         self.last_request = Some(LastRequest {
-            at: now,
+            received_at: now,
             is_empty: request.is_empty(),
         });
-        self.early.insert(request.rid, Early { request, reply });
-        checked
+        self.pending.insert(request.rid, PendingRequest { request, reply });
+        result
     }
 
     /// Validates a new request's ID and checks for overactivity (§11, §12, §14.2).
     fn check_new(&mut self, request: &Request, now: Instant) -> Result<(), BoshCondition> {
         // One extra request is allowed if it pauses or terminates the session.
         let is_extra = matches!(request.action, Action::Pause(_) | Action::Terminate);
-        let limit = self.agreement.requests + usize::from(is_extra);
-        if request.rid - self.handled > limit as u64 {
+        let limit = self.params.requests + usize::from(is_extra);
+        if request.rid - self.last_handled_rid > limit as u64 {
             return Err(BoshCondition::ItemNotFound);
         }
-        let outstanding = self.held.len() + self.early.len();
+        let outstanding = self.held.len() + self.pending.len();
         if outstanding >= limit {
             return Err(BoshCondition::PolicyViolation);
         }
@@ -151,7 +152,7 @@ impl<R> Window<R> {
             return Ok(());
         }
         self.early_polls += 1;
-        if self.early_polls > EARLY_POLLS_MAX {
+        if self.early_polls > MAX_EARLY_POLLS {
             return Err(BoshCondition::PolicyViolation);
         }
         Ok(())
@@ -160,13 +161,13 @@ impl<R> Window<R> {
     /// Returns whether `request` is an unnecessary poll sent before the polling interval has elapsed.
     fn is_early_poll(&self, request: &Request, outstanding: usize, now: Instant) -> bool {
         let Some(last) = &self.last_request else { return false };
-        if !request.is_empty() || now - last.at >= self.agreement.polling {
+        if !request.is_empty() || now - last.received_at >= self.params.polling {
             return false;
         }
-        if self.agreement.is_polling() {
+        if self.params.is_polling() {
             last.is_empty && !self.has_sent_payloads
         } else {
-            outstanding >= self.agreement.requests
+            outstanding >= self.params.requests
         }
     }
 
@@ -179,26 +180,28 @@ impl<R> Window<R> {
         let not_found = || BoshResponse::terminated(BoshCondition::ItemNotFound);
         if let Some(held) = self.held.iter_mut().find(|held| held.rid == rid) {
             if held.content_hash != content {
-                self.due.push((reply, not_found()));
+                self.ready_responses.push((reply, not_found()));
                 return Ok(());
             }
             held.retransmissions += 1;
             held.deadline = held.deadline.max(now);
             let previous = held.reply.replace(reply);
             let retransmissions = held.retransmissions;
-            self.due
-                .extend(previous.map(|reply| (reply, BoshResponse::replaced(&self.agreement))));
-            return if retransmissions > RETRANSMISSIONS_MAX {
+            self.ready_responses
+                .extend(previous.map(|reply| (reply, BoshResponse::superseded(&self.params))));
+            return if retransmissions > MAX_RETRANSMISSIONS {
                 Err(BoshCondition::PolicyViolation)
             } else {
                 Ok(())
             };
         }
         match self.responses.iter().find(|cached| cached.rid == rid) {
-            Some(cached) if cached.content_hash == content => self.due.push((reply, cached.response.clone())),
-            Some(_) => self.due.push((reply, not_found())),
+            Some(cached) if cached.content_hash == content => {
+                self.ready_responses.push((reply, cached.response.clone()));
+            }
+            Some(_) => self.ready_responses.push((reply, not_found())),
             None => {
-                self.due.push((reply, not_found()));
+                self.ready_responses.push((reply, not_found()));
                 return Err(BoshCondition::ItemNotFound);
             }
         }
@@ -211,19 +214,19 @@ impl<R> Window<R> {
     ///
     /// Returns `item-not-found` if the request's key is invalid, which ends the session.
     pub(super) fn next_request(&mut self, now: Instant) -> Result<Option<Request>, BoshCondition> {
-        let Some(Early { request, reply }) = self.early.remove(&(self.handled + 1)) else {
+        let Some(PendingRequest { request, reply }) = self.pending.remove(&(self.last_handled_rid + 1)) else {
             return Ok(None);
         };
-        self.handled = request.rid;
+        self.last_handled_rid = request.rid;
         let is_valid = self.keys.accept(&request);
-        let mut wait = self.agreement.wait;
-        if request.rid == self.first {
-            wait = wait.max(FIRST_WAIT);
+        let mut wait = self.params.wait;
+        if request.rid == self.first_rid {
+            wait = wait.max(CREATION_REQUEST_WAIT);
         }
-        if self.find_missed(&request, now) {
+        if self.detect_missed_response(&request, now) {
             wait = Duration::ZERO;
         }
-        self.held.push_back(Held {
+        self.held.push_back(HeldRequest {
             rid: request.rid,
             content_hash: content_hash(&request),
             reply: Some(reply),
@@ -240,16 +243,16 @@ impl<R> Window<R> {
     }
 
     /// Returns whether the request's `ack` reveals a lost response, and records it for reporting (§9.2).
-    fn find_missed(&mut self, request: &Request, now: Instant) -> bool {
-        if !self.agreement.has_acks || request.rid == self.first {
+    fn detect_missed_response(&mut self, request: &Request, now: Instant) -> bool {
+        if !self.params.has_acks || request.rid == self.first_rid {
             return false;
         }
         let Some(ack) = request.ack else { return false };
 
         let missed = self.responses.iter().find(|cached| cached.rid - 1 == ack);
-        let missed = missed.map(|cached| (cached.rid, now - cached.at));
-        self.missed = missed.filter(|(_, age)| *age >= REPORT_DELAY);
-        self.missed.is_some()
+        let missed = missed.map(|cached| (cached.rid, now - cached.sent_at));
+        self.missed_response = missed.filter(|(_, age)| *age >= REPORT_DELAY);
+        self.missed_response.is_some()
     }
 
     /// Responds to all held requests immediately and extends the inactivity timeout (§10).
@@ -257,7 +260,7 @@ impl<R> Window<R> {
         while !self.held.is_empty() {
             self.respond(&[], now);
         }
-        self.inactivity_timeout = duration.min(self.agreement.max_pause);
+        self.inactivity_timeout = duration.min(self.params.max_pause);
     }
 
     /// Drops the reply handles of held requests whose connections have closed.
@@ -286,19 +289,19 @@ impl<R> Window<R> {
         let acks = self.ack_attributes(held.rid);
         let mut attributes: Vec<_> = acks.iter().map(|(name, value)| (*name, value.as_str())).collect();
         attributes.extend(extra);
-        let response = BoshResponse::new(&self.agreement, &attributes, payloads);
-        if self.responses.len() > self.agreement.requests {
+        let response = BoshResponse::new(&self.params, &attributes, payloads);
+        if self.responses.len() > self.params.requests {
             self.responses.pop_front();
         }
         self.responses.push_back(CachedResponse {
             rid: held.rid,
             content_hash: held.content_hash,
-            at: now,
+            sent_at: now,
             response: response.clone(),
         });
         self.has_sent_payloads = !payloads.is_empty();
         if let Some(reply) = held.reply {
-            self.due.push((reply, response));
+            self.ready_responses.push((reply, response));
             self.last_contact = now;
         }
     }
@@ -306,10 +309,10 @@ impl<R> Window<R> {
     /// Returns the acknowledgment attributes for the response to request `rid` (§9).
     fn ack_attributes(&mut self, rid: u64) -> Vec<(&'static str, String)> {
         let mut attributes = Vec::new();
-        if self.agreement.has_acks && (rid == self.first || self.handled != rid) {
-            attributes.push(("ack", self.handled.to_string()));
+        if self.params.has_acks && (rid == self.first_rid || self.last_handled_rid != rid) {
+            attributes.push(("ack", self.last_handled_rid.to_string()));
         }
-        if let Some((rid, age)) = self.missed.take() {
+        if let Some((rid, age)) = self.missed_response.take() {
             attributes.push(("report", rid.to_string()));
             attributes.push(("time", age.as_millis().to_string()));
         }
@@ -317,41 +320,41 @@ impl<R> Window<R> {
     }
 
     /// Returns whether the next response is the session creation response, which has extra attributes.
-    pub(super) fn is_first_due(&self) -> bool {
-        self.held.front().is_some_and(|held| held.rid == self.first)
+    pub(super) fn is_creation_response_next(&self) -> bool {
+        self.held.front().is_some_and(|held| held.rid == self.first_rid)
     }
 
     /// Returns whether a response must be sent even without payloads, because a request has timed out or too many are
     /// held.
     pub(super) fn is_response_due(&self, now: Instant) -> bool {
         let is_expired = self.held.front().is_some_and(|held| held.deadline <= now);
-        is_expired || self.held.len() > self.agreement.hold.max(1)
+        is_expired || self.held.len() > self.params.hold.max(1)
     }
 
     /// Ends the session, sending the terminal response to the oldest request and empty responses to the rest (§13).
     pub(super) fn terminate(&mut self, condition: Option<BoshCondition>, payloads: &[Bytes]) {
         let held = mem::take(&mut self.held).into_iter().filter_map(|held| held.reply);
-        let early = mem::take(&mut self.early).into_values().map(|early| early.reply);
-        let mut response = BoshResponse::last(&self.agreement, condition, payloads);
-        for reply in held.chain(early) {
-            let next = BoshResponse::new(&self.agreement, &[], &[]);
-            self.due.push((reply, mem::replace(&mut response, next)));
+        let pending = mem::take(&mut self.pending).into_values().map(|pending| pending.reply);
+        let mut response = BoshResponse::terminal(&self.params, condition, payloads);
+        for reply in held.chain(pending) {
+            let next = BoshResponse::new(&self.params, &[], &[]);
+            self.ready_responses.push((reply, mem::replace(&mut response, next)));
         }
     }
 
     /// Returns whether any request, including an out-of-order one, is waiting for a response.
     pub(super) fn has_waiting_client(&self) -> bool {
-        self.has_connection() || !self.early.is_empty()
+        self.has_connection() || !self.pending.is_empty()
     }
 
     /// Returns whether any responses are ready to send.
-    pub(super) fn has_due(&self) -> bool {
-        !self.due.is_empty()
+    pub(super) fn has_ready_responses(&self) -> bool {
+        !self.ready_responses.is_empty()
     }
 
     /// Takes the responses that are ready to send.
-    pub(super) fn take_due(&mut self) -> Vec<(R, BoshResponse)> {
-        mem::take(&mut self.due)
+    pub(super) fn take_ready_responses(&mut self) -> Vec<(R, BoshResponse)> {
+        mem::take(&mut self.ready_responses)
     }
 
     /// Returns the time at which [`Window::is_response_due`] or [`Window::is_inactive`] will become true if nothing else

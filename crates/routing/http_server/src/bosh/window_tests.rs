@@ -7,12 +7,12 @@ use tokio::time::Instant;
 
 use super::Window;
 use crate::bosh::{
-    agreement::{Agreement, BoshSettings},
+    agreement::{BoshSettings, SessionParams},
     response::BoshCondition,
 };
 
 /// ID of the session creation request.
-const FIRST: u64 = 100;
+const FIRST_RID: u64 = 100;
 
 /// A window with a manual clock, using integers as reply handles.
 struct Session {
@@ -33,17 +33,17 @@ fn secs(secs: u64) -> Duration {
 impl Session {
     /// Returns an established session that was created with the given attributes.
     fn open(attributes: &str) -> Self {
-        let first = request(FIRST, &format!("ver='1.6' {attributes}>"));
-        let agreement = Agreement::new(&first, &BoshSettings::default(), secs(55));
+        let first = request(FIRST_RID, &format!("ver='1.6' {attributes}>"));
+        let params = SessionParams::new(&first, &BoshSettings::default(), secs(55));
         let now = Instant::now();
         let mut session = Self {
-            window: Window::new(FIRST, agreement, now),
+            window: Window::new(FIRST_RID, params, now),
             now,
         };
         session.window.receive(first, 0, now).unwrap();
-        assert_eq!(session.handle(), [FIRST]);
+        assert_eq!(session.handle(), [FIRST_RID]);
         session.send_payload("features");
-        assert_eq!(session.sent().len(), 1);
+        assert_eq!(session.take_sent().len(), 1);
         session.now += secs(10);
         session
     }
@@ -71,8 +71,8 @@ impl Session {
     }
 
     /// Returns the responses sent since the last call, as the reply handle and the text after `<body xmlns='…'`.
-    fn sent(&mut self) -> Vec<(u32, String)> {
-        let due = self.window.take_due().into_iter();
+    fn take_sent(&mut self) -> Vec<(u32, String)> {
+        let due = self.window.take_ready_responses().into_iter();
         due.map(|(reply, response)| {
             let body = String::from_utf8(response.body.to_vec()).unwrap();
             let start = "<body xmlns='http://jabber.org/protocol/httpbind'";
@@ -83,7 +83,7 @@ impl Session {
 
     #[track_caller]
     fn assert_sent(&mut self, expected: &[(u32, &str)]) {
-        let sent = self.sent();
+        let sent = self.take_sent();
         let sent: Vec<_> = sent.iter().map(|(reply, body)| (*reply, body.as_str())).collect();
         assert_eq!(sent, expected);
     }
@@ -156,7 +156,7 @@ fn retransmission_of_evicted_response_ends_session() {
         session.handle();
         session.send_payload("<b/>");
     }
-    session.sent();
+    session.take_sent();
     session.receive(102, "><a xmlns='a'/>", 2).unwrap();
     assert_eq!(
         session.receive(101, "><a xmlns='a'/>", 3),
@@ -203,12 +203,16 @@ fn overactive_polling_is_rejected() {
     let mut polls = 0;
     let rejected = loop {
         polls += 1;
-        let received = session.receive(FIRST + polls, ">", 1);
+        let received = session.receive(FIRST_RID + polls, ">", 1);
         session.handle();
         if received.is_err() {
             break received;
         }
-        assert_eq!(session.sent().len(), 1, "each poll should get an immediate response");
+        assert_eq!(
+            session.take_sent().len(),
+            1,
+            "each poll should get an immediate response"
+        );
         session.now += secs(1);
     };
     assert_eq!((rejected, polls), (Err(BoshCondition::PolicyViolation), 12));
@@ -267,10 +271,10 @@ fn acks_report_received_requests_and_missed_responses() {
 
 #[test]
 fn invalid_key_ends_session() {
-    let first = request(FIRST, "newkey='ca393b51b682f61f98e7877d61146407f3d0a770'>");
-    let agreement = Agreement::new(&first, &BoshSettings::default(), secs(55));
+    let first = request(FIRST_RID, "newkey='ca393b51b682f61f98e7877d61146407f3d0a770'>");
+    let params = SessionParams::new(&first, &BoshSettings::default(), secs(55));
     let now = Instant::now();
-    let mut window = Window::new(FIRST, agreement, now);
+    let mut window = Window::new(FIRST_RID, params, now);
     window.receive(first, 0, now).unwrap();
     window.next_request(now).unwrap().unwrap();
     window.receive(request(101, "key='0000'>"), 1, now).unwrap();
@@ -278,9 +282,9 @@ fn invalid_key_ends_session() {
     // A client that sends no version understands only HTTP errors.
     window.terminate(Some(BoshCondition::ItemNotFound), &[]);
     let statuses: Vec<_> = window
-        .take_due()
+        .take_ready_responses()
         .iter()
-        .map(|(reply, it)| (*reply, it.status))
+        .map(|(reply, response)| (*reply, response.status))
         .collect();
     assert_eq!(statuses, [(0, 404), (1, 200)]);
 }

@@ -17,35 +17,35 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use transport::client_network;
 
-use crate::BOSH_REQUEST_BYTES;
+use crate::MAX_BOSH_REQUEST_BYTES;
 
 /// Time allowed for a client to send a request body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Bodies up to this size, which includes all requests before login, are exempt from the limits.
 const SMALL_BODY_BYTES: usize = 16 * 1024;
 /// Maximum number of large requests in memory. Sending one requires no authentication.
-const LARGE_REQUESTS_MAX: usize = 64;
+const MAX_LARGE_REQUESTS: usize = 64;
 /// Maximum number of large requests per IP address, so that one slow sender cannot block all others.
-const LARGE_REQUESTS_PER_IP_MAX: usize = 8;
+const MAX_LARGE_REQUESTS_PER_IP: usize = 8;
 /// Maximum total size of large unread responses per IP address. A single response may exceed this.
-const UNREAD_BYTES_MAX: usize = 8 << 20;
+const MAX_UNREAD_BYTES: usize = 8 << 20;
 
 pub(crate) const LARGE_REQUESTS: Limit = Limit {
     name: "bosh_large_requests",
     subject: "Large BOSH requests in memory",
     unit: Unit::Count,
     bounds: &[
-        ("port", Bound::Fixed(LARGE_REQUESTS_MAX)),
-        ("IP address", Bound::Fixed(LARGE_REQUESTS_PER_IP_MAX)),
+        ("port", Bound::Fixed(MAX_LARGE_REQUESTS)),
+        ("IP address", Bound::Fixed(MAX_LARGE_REQUESTS_PER_IP)),
     ],
     when_exceeded: "The request waits, and is rejected if it times out.",
 };
 
-pub(crate) const UNREAD: Limit = Limit {
+pub(crate) const UNREAD_RESPONSES: Limit = Limit {
     name: "bosh_unread_responses",
     subject: "Large unread BOSH responses",
     unit: Unit::Bytes,
-    bounds: &[("IP address", Bound::Fixed(UNREAD_BYTES_MAX))],
+    bounds: &[("IP address", Bound::Fixed(MAX_UNREAD_BYTES))],
     when_exceeded: "The connections with the oldest responses are closed. Their clients can retry.",
 };
 
@@ -79,7 +79,7 @@ struct UnreadGuard(BodyMemory, ResponseId);
 impl Default for BodyMemory {
     fn default() -> Self {
         Self {
-            requests: Budget::new(&LARGE_REQUESTS, LARGE_REQUESTS_MAX, LARGE_REQUESTS_PER_IP_MAX),
+            requests: Budget::new(&LARGE_REQUESTS, MAX_LARGE_REQUESTS, MAX_LARGE_REQUESTS_PER_IP),
             unread: Arc::default(),
         }
     }
@@ -90,21 +90,21 @@ impl BodyMemory {
     ///
     /// An oversized body is truncated to one byte over the limit. The result may hold a permit that other large
     /// requests are waiting for, so drop it promptly.
-    pub(super) async fn read(&self, body: Body, from: IpAddr) -> Option<Bytes> {
+    pub(super) async fn read(&self, body: Body, client_ip: IpAddr) -> Option<Bytes> {
         let size = body.size_hint().upper();
         let is_small = size.is_some_and(|bytes| bytes <= SMALL_BODY_BYTES as u64);
         let reading = async {
             let permit = match is_small {
                 true => None,
-                false => Some(self.requests.take(client_network(from), 1).await),
+                false => Some(self.requests.acquire(client_network(client_ip), 1).await),
             };
             let mut parts = body.into_data_stream();
             let mut body = Vec::new();
-            while body.len() <= BOSH_REQUEST_BYTES
+            while body.len() <= MAX_BOSH_REQUEST_BYTES
                 && let Some(part) = parts.next().await
             {
                 let part = part.ok()?;
-                body.extend_from_slice(&part[..part.len().min(BOSH_REQUEST_BYTES + 1 - body.len())]);
+                body.extend_from_slice(&part[..part.len().min(MAX_BOSH_REQUEST_BYTES + 1 - body.len())]);
             }
             body.shrink_to_fit();
             let body = Bytes::from(body);
@@ -113,23 +113,23 @@ impl BodyMemory {
         timeout(BODY_TIMEOUT, reading).await.ok().flatten()
     }
 
-    /// Charges a response body to the IP address `to` until the returned buffer is dropped.
+    /// Charges a response body to the IP address `client_ip` until the returned buffer is dropped.
     ///
     /// If this exceeds the address's quota, the connections with the oldest responses are closed through their
     /// `closing` tokens. Their clients can retransmit the requests (XEP-0124 §14.3).
-    pub(super) fn count_response(&self, body: Bytes, to: IpAddr, closing: &CancellationToken) -> Bytes {
+    pub(super) fn count_response(&self, body: Bytes, client_ip: IpAddr, closing: &CancellationToken) -> Bytes {
         if body.len() <= SMALL_BODY_BYTES {
             return body;
         }
-        let client = client_network(to);
+        let client = client_network(client_ip);
         let mut unread = self.lock();
         unread.last_seq += 1;
         let id = (client, unread.last_seq);
         let mut total = body.len();
         for (_, (bytes, closing)) in unread.responses.range((client, 0)..id).rev() {
             total += bytes;
-            if total > UNREAD_BYTES_MAX {
-                UNREAD.count_rejection();
+            if total > MAX_UNREAD_BYTES {
+                UNREAD_RESPONSES.count_rejection();
                 closing.cancel();
             }
         }
@@ -163,29 +163,34 @@ mod tests {
 
     use super::*;
 
-    const ONE: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
-    const OTHER: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 2));
+    const CLIENT_IP: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
+    const OTHER_IP: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 2));
 
     #[tokio::test]
     async fn slow_bodies_from_one_ip_do_not_delay_others() {
         let memory = BodyMemory::default();
         let endless = || Body::from_stream(stream::pending::<Result<Bytes, Infallible>>());
-        let mut reading: Vec<_> = (0..LARGE_REQUESTS_MAX)
-            .map(|_| Box::pin(memory.read(endless(), ONE)))
+        let mut reading: Vec<_> = (0..MAX_LARGE_REQUESTS)
+            .map(|_| Box::pin(memory.read(endless(), CLIENT_IP)))
             .collect();
         for read in &mut reading {
             assert!(read.now_or_never().is_none());
         }
-        let body = memory.read(Body::from(vec![b'x'; 100_000]), OTHER).await;
+        let body = memory.read(Body::from(vec![b'x'; 100_000]), OTHER_IP).await;
         assert_eq!(body.map(|body| body.len()), Some(100_000));
     }
 
     #[tokio::test]
     async fn large_request_holds_permit_until_dropped() {
         let memory = BodyMemory::default();
-        let read = |bytes| memory.read(Body::from(vec![b'x'; bytes]), ONE).now_or_never().flatten();
+        let read = |bytes| {
+            memory
+                .read(Body::from(vec![b'x'; bytes]), CLIENT_IP)
+                .now_or_never()
+                .flatten()
+        };
         let mut bodies: Vec<_> = iter::from_fn(|| read(100_000)).take(100).collect();
-        assert_eq!(bodies.len(), LARGE_REQUESTS_PER_IP_MAX);
+        assert_eq!(bodies.len(), MAX_LARGE_REQUESTS_PER_IP);
         assert!(read(SMALL_BODY_BYTES).is_some());
         bodies.pop();
         assert!(read(100_000).is_some());
@@ -193,17 +198,17 @@ mod tests {
 
     #[test]
     fn excess_unread_responses_close_oldest_connections_of_same_ip() {
-        const QUARTER: usize = UNREAD_BYTES_MAX / 4;
+        const QUARTER: usize = MAX_UNREAD_BYTES / 4;
         let memory = BodyMemory::default();
         let respond = |bytes, to| {
             let closing = CancellationToken::new();
             (memory.count_response(vec![b'x'; bytes].into(), to, &closing), closing)
         };
-        let other = respond(2 * UNREAD_BYTES_MAX, OTHER);
-        let mut unread: Vec<_> = (0..4).map(|_| respond(QUARTER, ONE)).collect();
+        let other = respond(2 * MAX_UNREAD_BYTES, OTHER_IP);
+        let mut unread: Vec<_> = (0..4).map(|_| respond(QUARTER, CLIENT_IP)).collect();
         // A client reads its response.
         unread.remove(1);
-        unread.extend([SMALL_BODY_BYTES, QUARTER, QUARTER].map(|bytes| respond(bytes, ONE)));
+        unread.extend([SMALL_BODY_BYTES, QUARTER, QUARTER].map(|bytes| respond(bytes, CLIENT_IP)));
         let closed: Vec<_> = unread.iter().map(|(_, closing)| closing.is_cancelled()).collect();
         assert_eq!(closed, [true, false, false, false, false, false]);
         assert!(!other.1.is_cancelled());

@@ -57,7 +57,7 @@ impl HostMeta {
         is_served: impl Fn(&str) -> bool,
     ) -> Option<Self> {
         let requested = requested_authority(uri, headers);
-        let domain = requested.as_ref().and_then(domain_of);
+        let domain = requested.as_ref().and_then(authority_to_domain);
         let domain = domain.filter(|domain| is_served(domain));
         if let Some(public) = settings
             .public_url
@@ -151,7 +151,7 @@ pub(super) fn requested_authority(uri: &Uri, headers: &HeaderMap) -> Option<Auth
 
 /// Converts a URL authority to an XMPP domain, decoding the Punycode (`xn--…`) that browsers send for internationalized
 /// names.
-pub(super) fn domain_of(authority: &Authority) -> Option<String> {
+pub(super) fn authority_to_domain(authority: &Authority) -> Option<String> {
     let host = Jid::from_parts(None, authority.host(), None).ok()?;
     Some(host.domain().to_owned())
 }

@@ -26,21 +26,22 @@ use hyper_util::{
 use tokio::time::{sleep, timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use transport::{
-    Accepted, ConnectionPermit, ConnectionRejection, Io, Listener, Network, TlsInfo, TlsServer, limit_unsent_bytes,
+    AcceptedConnection, ConnectionPermit, ConnectionRejection, Io, Listener, Network, TlsInfo, TlsServer,
+    limit_unsent_bytes,
 };
 
 use super::{
     ClientPages,
     metered_io::{MeteredIo, ReadMeter},
 };
-use crate::{forwarded, joined_body::JoinedBody, sandbox};
+use crate::{forwarded, joined_body::CoalescedBody, sandbox};
 
 /// Timeout for reading request headers, which also closes idle keep-alive connections.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum size of the request line and headers.
-const HEAD_BYTES_MAX: usize = 16 * 1024;
+const MAX_HEAD_BYTES: usize = 16 * 1024;
 /// Age at which a connection stops accepting requests, forcing the client to reconnect. WebSockets are exempt.
-const CONNECTION_AGE_MAX: Duration = Duration::from_secs(600);
+const MAX_CONNECTION_AGE: Duration = Duration::from_secs(600);
 /// Time allowed for the final request on an expired connection. An upload or download can take up to an hour.
 const LAST_TRANSFER_TIMEOUT: Duration = Duration::from_secs(3600);
 /// Time allowed for the final response at shutdown, on top of the maximum BOSH wait.
@@ -89,7 +90,7 @@ pub(super) struct UpgradeParts {
 
 impl Socket {
     /// Takes the permit and TLS parameters. Returns `None` if they have already been taken.
-    pub(super) fn take(&self) -> Option<UpgradeParts> {
+    pub(super) fn take_upgrade_parts(&self) -> Option<UpgradeParts> {
         self.upgrade_parts.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 }
@@ -116,14 +117,14 @@ pub async fn serve_clients(listener: ClientListener, pages: ClientPages, stop: C
         pages,
         stop: stop.clone(),
     };
-    let open = TaskTracker::new();
-    let tasks = open.clone();
+    let connections = TaskTracker::new();
+    let tasks = connections.clone();
     let accept = move |accepted| {
         tasks.spawn(server.clone().serve(accepted));
     };
     socket.serve(stop, accept).await;
-    open.close();
-    open.wait().await;
+    connections.close();
+    connections.wait().await;
 }
 
 /// Builds the raw 429 response for a connection that exceeds a limit (RFC 6585 §4).
@@ -134,8 +135,8 @@ fn rejection_response(rejection: ConnectionRejection) -> String {
 }
 
 impl Server {
-    async fn serve(self, accepted: Accepted) {
-        let Accepted {
+    async fn serve(self, accepted: AcceptedConnection) {
+        let AcceptedConnection {
             socket, peer, permit, ..
         } = accepted;
         // Cap the kernel send buffer, or anyone could tie up memory by requesting large files on many connections and
@@ -179,7 +180,7 @@ impl Server {
                 request.extensions_mut().insert(ConnectInfo(peer));
                 request.extensions_mut().insert(ConnectInfo(client.address.ip()));
                 let network = transport::client_network(client.address.ip());
-                base::limits::with_client(network, router.call(request.map(JoinedBody::new)))
+                base::limits::with_client(network, router.call(request.map(CoalescedBody::new)))
             });
             async move {
                 let response = match response {
@@ -193,13 +194,13 @@ impl Server {
         let mut http = http1::Builder::new();
         http.timer(TokioTimer::new())
             .header_read_timeout(HEAD_TIMEOUT)
-            .max_buf_size(HEAD_BYTES_MAX);
+            .max_buf_size(MAX_HEAD_BYTES);
         let connection = http.serve_connection(TokioIo::new(io), service).with_upgrades();
         let mut connection = std::pin::pin!(connection);
         let serving = async {
             tokio::select! {
-                ended = connection.as_mut() => return ended,
-                _ = timeout(CONNECTION_AGE_MAX, stop.cancelled()) => {}
+                result = connection.as_mut() => return result,
+                _ = timeout(MAX_CONNECTION_AGE, stop.cancelled()) => {}
             }
             connection.as_mut().graceful_shutdown();
             let stopped = async {
@@ -208,7 +209,7 @@ impl Server {
                 sleep(wait + LAST_RESPONSE_TIMEOUT).await;
             };
             tokio::select! {
-                ended = timeout(LAST_TRANSFER_TIMEOUT, connection) => ended.unwrap_or(Ok(())),
+                result = timeout(LAST_TRANSFER_TIMEOUT, connection) => result.unwrap_or(Ok(())),
                 () = stopped => Ok(()),
             }
         };
@@ -222,7 +223,7 @@ impl Server {
 ///
 /// Returns `None` if the request came through a proxy that is not trusted or does not identify the client.
 fn find_client(peer: SocketAddr, is_tls: bool, headers: &HeaderMap, proxies: &[Network]) -> Option<HttpClient> {
-    let ip = forwarded::client(peer.ip(), headers, proxies)?;
+    let ip = forwarded::client_ip(peer.ip(), headers, proxies)?;
     let is_proxy = proxies.iter().any(|network| network.contains(peer.ip()));
     // Loopback traffic never crosses a network, so it counts as encrypted. A trusted proxy is assumed to terminate the
     // client's TLS unless `X-Forwarded-Proto` says otherwise. In that case the request counts as unencrypted, even if

@@ -38,7 +38,7 @@ use bosh_memory::BodyMemory;
 use host_meta::HostMeta;
 use listener::HttpClient;
 
-pub(crate) use bosh_memory::{LARGE_REQUESTS, UNREAD};
+pub(crate) use bosh_memory::{LARGE_REQUESTS, UNREAD_RESPONSES};
 pub use host_meta::DirectTlsPorts;
 pub use listener::{ClientListener, serve_clients};
 pub(crate) use provider_file::is_valid_details;
@@ -64,13 +64,13 @@ pub struct ClientPages {
     /// described for [`serve`](crate::serve()).
     pub extra_routes: Router,
     /// Fallback routes for browsers, including the 404 page. Other clients receive a short plain-text 404 instead.
-    pub for_browsers: Router,
+    pub browser_routes: Router,
 }
 
 impl ClientPages {
     fn router(self) -> Router {
         let extra_routes = self.extra_routes.clone();
-        let for_browsers = self.for_browsers.clone();
+        let browser_routes = self.browser_routes.clone();
         let mut router = Router::new()
             .route("/.well-known/host-meta", get(host_meta_xml))
             .route("/.well-known/host-meta.json", get(host_meta_json));
@@ -81,7 +81,7 @@ impl ClientPages {
             router = router.route(path, bosh_requests::methods());
         }
         router
-            .fallback_service(for_browsers.layer(from_fn(require_browser)))
+            .fallback_service(browser_routes.layer(from_fn(require_browser)))
             .layer(Extension(BodyMemory::default()))
             .with_state(self)
             .merge(extra_routes)
@@ -91,7 +91,7 @@ impl ClientPages {
     fn may_connect(&self, headers: &HeaderMap) -> bool {
         let settings = self.settings.load();
         origins::is_allowed(headers, &settings.origins)
-            || origins::is_own(headers, &settings.public_url, |domain| self.clients.serves(domain))
+            || origins::is_own_origin(headers, &settings.public_url, |domain| self.clients.serves(domain))
     }
 
     /// Returns the endpoint URLs for a request, or an error that explains how to configure them.

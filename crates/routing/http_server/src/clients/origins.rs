@@ -19,7 +19,7 @@ use super::host_meta;
 /// Number of seconds for which browsers may cache a preflight response.
 const MAX_AGE: &str = "86400";
 /// Maximum length of a hostname and port.
-const AUTHORITY_BYTES_MAX: usize = 253 + ":65535".len();
+const MAX_AUTHORITY_BYTES: usize = 253 + ":65535".len();
 
 /// Returns whether the request's origin is in `allowed`, a list of origins such as `https://chat.example.org`.
 /// Non-browser clients send no origin and are always accepted.
@@ -38,7 +38,7 @@ pub(super) fn is_allowed(headers: &HeaderMap, allowed: &[String]) -> bool {
 ///
 /// `is_served` identifies the server's domains. Other names are not trusted, because they could resolve to this server
 /// without the operator's knowledge (DNS rebinding).
-pub(super) fn is_own(headers: &HeaderMap, public_url: &str, is_served: impl Fn(&str) -> bool) -> bool {
+pub(super) fn is_own_origin(headers: &HeaderMap, public_url: &str, is_served: impl Fn(&str) -> bool) -> bool {
     let Some(origin) = header_str(headers, &ORIGIN) else {
         return false;
     };
@@ -51,7 +51,7 @@ pub(super) fn is_own(headers: &HeaderMap, public_url: &str, is_served: impl Fn(&
     let host = authority.host();
     host == "localhost"
         || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
-        || host_meta::domain_of(&authority).is_some_and(|domain| is_served(&domain))
+        || host_meta::authority_to_domain(&authority).is_some_and(|domain| is_served(&domain))
 }
 
 /// Returns the request's `Origin` if it matches the `Host` header. The browser can evidently reach this server at that
@@ -66,14 +66,15 @@ pub(super) fn same_origin(headers: &HeaderMap) -> Option<Box<str>> {
 
 /// Returns the hostname and port from the `Origin` header if they match the `Host` header.
 fn shared_authority(headers: &HeaderMap) -> Option<Authority> {
-    let (scheme, page) = header_str(headers, &ORIGIN)?.split_once("://")?;
+    let (scheme, authority) = header_str(headers, &ORIGIN)?.split_once("://")?;
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-.:[]".contains(&byte);
-    let is_valid =
-        ["http", "https"].contains(&scheme) && page.len() <= AUTHORITY_BYTES_MAX && page.bytes().all(is_plain);
-    if !is_valid || header_str(headers, &HOST) != Some(page) {
+    let is_valid = ["http", "https"].contains(&scheme)
+        && authority.len() <= MAX_AUTHORITY_BYTES
+        && authority.bytes().all(is_plain);
+    if !is_valid || header_str(headers, &HOST) != Some(authority) {
         return None;
     }
-    page.parse().ok()
+    authority.parse().ok()
 }
 
 fn header_str<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
@@ -143,7 +144,7 @@ mod tests {
 
     #[test]
     fn same_origin_requires_matching_host_header() {
-        let long = "x".repeat(AUTHORITY_BYTES_MAX + 1);
+        let long = "x".repeat(MAX_AUTHORITY_BYTES + 1);
         for (origin, host, is_same) in [
             ("http://localhost:8080", "localhost:8080", true),
             ("http://[::1]:7070", "[::1]:7070", true),
@@ -184,8 +185,12 @@ mod tests {
                 (HOST, HeaderValue::from_static(host)),
             ]);
             let is_served = |domain: &str| domain == "example.org";
-            assert_eq!(is_own(&request, public_url, is_served), expected, "{origin} {host}");
+            assert_eq!(
+                is_own_origin(&request, public_url, is_served),
+                expected,
+                "{origin} {host}"
+            );
         }
-        assert!(!is_own(&HeaderMap::new(), "", |_| true));
+        assert!(!is_own_origin(&HeaderMap::new(), "", |_| true));
     }
 }

@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 
 use super::{
     document,
-    host_meta::{domain_of, requested_authority},
+    host_meta::{authority_to_domain, requested_authority},
 };
 use crate::BoxFuture;
 
@@ -39,7 +39,9 @@ pub fn provider_file_route(files: Arc<dyn ProviderFiles>) -> Router {
 }
 
 async fn provider_file(State(files): State<Arc<dyn ProviderFiles>>, uri: Uri, headers: HeaderMap) -> Response {
-    let domain = requested_authority(&uri, &headers).as_ref().and_then(domain_of);
+    let domain = requested_authority(&uri, &headers)
+        .as_ref()
+        .and_then(authority_to_domain);
     match files.for_domain(&domain.unwrap_or_default()).await {
         Ok(file) => document("application/json", file.to_string()),
         Err(ProviderFileError::UnknownHost) => {

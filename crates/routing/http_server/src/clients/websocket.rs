@@ -51,7 +51,7 @@ pub(super) async fn connect(
         return (StatusCode::BAD_REQUEST, text).into_response();
     }
 
-    let Some(UpgradeParts { mut permit, tls }) = socket.take() else {
+    let Some(UpgradeParts { mut permit, tls }) = socket.take_upgrade_parts() else {
         return upgrade_required();
     };
     // Behind a proxy, charge the connection to the client's IP address.

@@ -27,12 +27,12 @@ pub(super) struct WebSocketTransport {
     meter: Arc<ReadMeter>,
     output: VecDeque<Vec<u8>>,
     /// Bytes queued in `output` or not yet flushed to the socket.
-    pending: usize,
+    pending_bytes: usize,
     /// Whether a pong may still be waiting to be flushed.
     has_pending_pong: bool,
     has_sent_close: bool,
     /// Set after an oversized message. Reading stops, but the stream can still send its error.
-    is_overrun: bool,
+    has_oversized_message: bool,
 }
 
 impl WebSocketTransport {
@@ -41,10 +41,10 @@ impl WebSocketTransport {
             socket: Some(socket),
             meter,
             output: VecDeque::new(),
-            pending: 0,
+            pending_bytes: 0,
             has_pending_pong: false,
             has_sent_close: false,
-            is_overrun: false,
+            has_oversized_message: false,
         }
     }
 
@@ -59,11 +59,11 @@ impl WebSocketTransport {
     /// Handles a failed read and converts the error.
     fn on_read_error(&mut self, error: axum::Error) -> io::Error {
         if self.meter.is_over_limit() {
-            return self.overrun();
+            return self.on_oversized_message();
         }
         match error.into_inner().downcast_ref::<WebSocketError>() {
             Some(WebSocketError::Protocol(ProtocolError::ResetWithoutClosingHandshake)) => self.on_connection_lost(),
-            Some(WebSocketError::Capacity(_)) => self.overrun(),
+            Some(WebSocketError::Capacity(_)) => self.on_oversized_message(),
             Some(WebSocketError::Utf8(_)) => self.fail(close_code::INVALID, "invalid UTF-8 in text message"),
             Some(WebSocketError::Protocol(_)) => self.fail(close_code::PROTOCOL, "invalid WebSocket frame"),
             _ => self.on_connection_lost(),
@@ -71,8 +71,8 @@ impl WebSocketTransport {
     }
 
     /// Stops reading after an oversized message.
-    fn overrun(&mut self) -> io::Error {
-        self.is_overrun = true;
+    fn on_oversized_message(&mut self) -> io::Error {
+        self.has_oversized_message = true;
         io::ErrorKind::FileTooLarge.into()
     }
 
@@ -105,7 +105,7 @@ impl MessageTransport for WebSocketTransport {
 
     fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<Bytes>>> {
         loop {
-            let (Some(socket), false) = (&mut self.socket, self.is_overrun) else {
+            let (Some(socket), false) = (&mut self.socket, self.has_oversized_message) else {
                 return Poll::Ready(Ok(None));
             };
             // Flush before reading on, or a client that pings without reading could exhaust memory with queued pongs.
@@ -143,12 +143,12 @@ impl MessageTransport for WebSocketTransport {
     }
 
     fn queue(&mut self, message: Vec<u8>) {
-        self.pending += message.len();
+        self.pending_bytes += message.len();
         self.output.push_back(message);
     }
 
     fn pending(&self) -> usize {
-        self.pending
+        self.pending_bytes
     }
 
     fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -164,7 +164,7 @@ impl MessageTransport for WebSocketTransport {
         }
         mem::take(&mut self.output);
         ready!(socket.poll_flush_unpin(cx)).map_err(io::Error::other)?;
-        self.pending = 0;
+        self.pending_bytes = 0;
         Poll::Ready(Ok(()))
     }
 
@@ -175,7 +175,7 @@ impl MessageTransport for WebSocketTransport {
         if !self.has_sent_close {
             ready!(self.poll_flush(cx))?;
         }
-        if self.is_overrun {
+        if self.has_oversized_message {
             self.fail(close_code::SIZE, "the message is too large");
         }
         let Some(socket) = &mut self.socket else {

@@ -23,12 +23,12 @@ use uploads::StoredFile;
 use super::{FilePages, header_str, media_type, range::RequestedRange, unavailable};
 
 /// Upper bound for `max-age` (one year).
-const CACHE_SECS_MAX: u64 = 31_536_000;
+const MAX_CACHE_SECS: u64 = 31_536_000;
 /// Maximum time a download waits for a permit.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Handles `GET` and `HEAD`.
-pub(super) async fn send(
+pub(super) async fn handle_download(
     State(pages): State<FilePages>,
     Path((id, name)): Path<(String, String)>,
     ConnectInfo(client): ConnectInfo<IpAddr>,
@@ -49,7 +49,7 @@ pub(super) async fn send(
     let etag = format!("\"{}\"", file.id);
     let cache = format!(
         "public, max-age={}, immutable",
-        pages.files.seconds_left(&file).min(CACHE_SECS_MAX)
+        pages.files.seconds_left(&file).min(MAX_CACHE_SECS)
     );
     let caching = [(ETAG, etag.clone()), (CACHE_CONTROL, cache)];
     if is_cached(header_str(&headers, &IF_NONE_MATCH), &etag) {
@@ -58,12 +58,12 @@ pub(super) async fn send(
     // RFC 9110 §13.1.5: send the whole file if `If-Range` does not match the ETag.
     let is_unchanged = !headers.contains_key(IF_RANGE) || header_str(&headers, &IF_RANGE) == etag;
     // §14.2: ranges apply only to GET.
-    let part = if is_unchanged && method == Method::GET {
+    let requested_range = if is_unchanged && method == Method::GET {
         RequestedRange::parse(header_str(&headers, &RANGE), file.bytes)
     } else {
         RequestedRange::All
     };
-    let (status, bytes) = match part {
+    let (status, bytes) = match requested_range {
         RequestedRange::All => (StatusCode::OK, 0..file.bytes),
         RequestedRange::Bytes(bytes) => (StatusCode::PARTIAL_CONTENT, bytes),
         RequestedRange::Unsatisfiable => {
@@ -78,7 +78,7 @@ pub(super) async fn send(
     let content = if method == Method::HEAD {
         Body::empty()
     } else {
-        let Ok(permit) = timeout(WAIT_TIMEOUT, pages.downloads.take(client_network(client), 1)).await else {
+        let Ok(permit) = timeout(WAIT_TIMEOUT, pages.downloads.acquire(client_network(client), 1)).await else {
             let text = "Too many concurrent downloads from your IP address. Try again later.\n";
             return (StatusCode::TOO_MANY_REQUESTS, [(RETRY_AFTER, "30")], text).into_response();
         };
@@ -101,14 +101,14 @@ pub(super) async fn send(
 /// Holds `permit` until the body has been sent or the connection closes.
 fn with_permit(body: Body, permit: Permit<IpAddr>) -> Body {
     Body::from_stream(body.into_data_stream().inspect(move |_| {
-        let _kept = &permit;
+        let _permit = &permit;
     }))
 }
 
 /// Returns whether an `If-None-Match` header matches the file's ETag (RFC 9110 §13.1.2).
 fn is_cached(tags: &str, tag: &str) -> bool {
     let mut tags = tags.split(',').map(str::trim);
-    tags.any(|known| known == "*" || known.trim_start_matches("W/") == tag)
+    tags.any(|candidate| candidate == "*" || candidate.trim_start_matches("W/") == tag)
 }
 
 /// Returns the headers that describe a file's type and name.
@@ -119,7 +119,7 @@ fn content_headers(file: &StoredFile) -> [(HeaderName, String); 3] {
         "attachment"
     };
     // RFC 8187 §3.2.
-    let name = uploads::percent_encoded(&file.name);
+    let name = uploads::percent_encode(&file.name);
     [
         (CONTENT_TYPE, media_type::sanitized(&file.media_type).to_owned()),
         (CONTENT_DISPOSITION, format!("{disposition}; filename*=UTF-8''{name}")),

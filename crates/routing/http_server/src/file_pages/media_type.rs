@@ -14,7 +14,7 @@ const INLINE_IMAGES: [&str; 6] = [
 
 /// Substrings that identify *active* media types, whose content a browser could execute or apply to a page. This
 /// includes the legacy JavaScript types (WHATWG MIME Sniffing §4.6). XML types are detected separately.
-const ACTIVE: [&str; 6] = ["html", "javascript", "ecmascript", "jscript", "livescript", "css"];
+const ACTIVE_TYPE_SUBSTRINGS: [&str; 6] = ["html", "javascript", "ecmascript", "jscript", "livescript", "css"];
 
 /// Returns whether a browser may display the file rather than download it.
 pub(super) fn is_inline(media_type: &str) -> bool {
@@ -32,7 +32,7 @@ pub(super) fn sanitized(media_type: &str) -> &str {
 }
 
 fn is_active(media_type: &str) -> bool {
-    media_type.ends_with("xml") || ACTIVE.iter().any(|part| media_type.contains(part))
+    media_type.ends_with("xml") || ACTIVE_TYPE_SUBSTRINGS.iter().any(|part| media_type.contains(part))
 }
 
 #[cfg(test)]

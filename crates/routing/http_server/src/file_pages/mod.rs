@@ -41,13 +41,13 @@ struct FilePages {
 /// Maximum number of concurrent downloads per IP address. Further downloads wait.
 ///
 /// Each download holds buffers and an open file or S3 connection until the client has finished reading.
-const DOWNLOADS_PER_IP_MAX: usize = 200;
+const MAX_DOWNLOADS_PER_IP: usize = 200;
 
 pub(crate) const DOWNLOADS: Limit = Limit {
     name: "files_downloads",
     subject: "Concurrent downloads",
     unit: Unit::Count,
-    bounds: &[("IP address", Bound::Fixed(DOWNLOADS_PER_IP_MAX))],
+    bounds: &[("IP address", Bound::Fixed(MAX_DOWNLOADS_PER_IP))],
     when_exceeded: "The download waits, and is rejected if it times out.",
 };
 
@@ -76,11 +76,14 @@ pub fn file_routes(files: Files, uploads: &TaskTracker) -> Router {
     let pages = FilePages {
         files,
         uploads: uploads.clone(),
-        downloads: Budget::new(&DOWNLOADS, UNLIMITED, DOWNLOADS_PER_IP_MAX),
+        downloads: Budget::new(&DOWNLOADS, UNLIMITED, MAX_DOWNLOADS_PER_IP),
     };
     let path = format!("{}/{{id}}/{{name}}", uploads::PATH);
     Router::new()
-        .route(&path, get(download::send).put(receive).options(preflight))
+        .route(
+            &path,
+            get(download::handle_download).put(handle_upload).options(preflight),
+        )
         .route_layer(map_response(add_headers))
         .with_state(pages)
 }
@@ -106,7 +109,7 @@ async fn preflight() -> Response {
     (StatusCode::NO_CONTENT, headers).into_response()
 }
 
-async fn receive(
+async fn handle_upload(
     State(pages): State<FilePages>,
     Path((id, name)): Path<(String, String)>,
     RawQuery(query): RawQuery,
@@ -157,10 +160,10 @@ fn header_str<'a>(headers: &'a HeaderMap, name: &HeaderName) -> &'a str {
 
 fn error_response(error: &UploadError) -> Response {
     let status = match error {
-        UploadError::Permission | UploadError::NoAccount | UploadError::Locked => StatusCode::FORBIDDEN,
+        UploadError::InvalidPermission | UploadError::NoAccount | UploadError::Locked => StatusCode::FORBIDDEN,
         UploadError::NoLength => StatusCode::LENGTH_REQUIRED,
-        UploadError::Size(_) => StatusCode::PAYLOAD_TOO_LARGE,
-        UploadError::Type => StatusCode::UNSUPPORTED_MEDIA_TYPE,
+        UploadError::SizeMismatch(_) => StatusCode::PAYLOAD_TOO_LARGE,
+        UploadError::TypeMismatch => StatusCode::UNSUPPORTED_MEDIA_TYPE,
         UploadError::Exists => StatusCode::CONFLICT,
         UploadError::QuotaExceeded => StatusCode::INSUFFICIENT_STORAGE,
         UploadError::Busy => {

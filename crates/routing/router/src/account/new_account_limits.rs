@@ -13,25 +13,25 @@ use crate::{Account, Context};
 #[derive(Debug)]
 pub struct NewAccountLimits {
     /// Expiry time of the limit, possibly in the past.
-    pub(crate) until: Timestamp,
+    pub(crate) expires_at: Timestamp,
     /// Maximum number of new recipients per hour.
     pub recipients_per_hour: u32,
     /// For a guest, the IP address whose quota it shares. `None` for an account, which has its own quota.
     pub guest_ip: Option<IpAddr>,
     /// Recipients that have already been counted toward the limit. The value is `true` if a recipient has only been
     /// sent automatic replies so far, in which case the first regular stanza to them is counted again.
-    pub known: Mutex<HashMap<Box<str>, bool>>,
+    pub counted_recipients: Mutex<HashMap<Box<str>, bool>>,
 }
 
 impl NewAccountLimits {
     /// Creates the limits for an account that counts as new until the given time.
     #[must_use]
-    pub fn for_account(until: Timestamp, recipients_per_hour: u32) -> Self {
+    pub fn for_account(expires_at: Timestamp, recipients_per_hour: u32) -> Self {
         Self {
-            until,
+            expires_at,
             recipients_per_hour,
             guest_ip: None,
-            known: Mutex::default(),
+            counted_recipients: Mutex::default(),
         }
     }
 
@@ -48,7 +48,11 @@ impl NewAccountLimits {
 impl Account {
     /// Sets the limits determined at login. `None` means that an administrator vouches for the account.
     pub fn set_new_account_limits(&self, limits: Option<NewAccountLimits>) {
-        *self.new_until.lock() = Some(limits.as_ref().map_or(Timestamp::UNIX_EPOCH, |limits| limits.until));
+        *self.new_until.lock() = Some(
+            limits
+                .as_ref()
+                .map_or(Timestamp::UNIX_EPOCH, |limits| limits.expires_at),
+        );
         self.new_account_limits.store(limits.map(Arc::new));
     }
 

@@ -15,9 +15,9 @@ use super::Account;
 #[derive(Debug)]
 pub struct Profile {
     pub(super) contacts: ArcSwap<Contacts>,
-    pub(super) blocked: ArcSwap<Blocked>,
+    pub(super) blocked: ArcSwap<BlockedJids>,
     pub(super) archive: ArcSwapOption<ArchivePreferences>,
-    pub(super) strangers: ArcSwapOption<StrangerPolicy>,
+    pub(super) stranger_policy: ArcSwapOption<StrangerPolicy>,
     pub(super) push: ArcSwap<Vec<Arc<PushService>>>,
 }
 
@@ -34,7 +34,7 @@ pub struct Contacts {
 
 /// An account's blocklist (XEP-0191).
 #[derive(Debug, Default, Clone)]
-pub struct Blocked {
+pub struct BlockedJids {
     pub(super) jids: HashSet<Jid>,
     /// Stored entries that are no longer valid JIDs. They match no sender, but are kept so that users can remove them.
     pub(super) invalid: BTreeSet<String>,
@@ -46,8 +46,8 @@ impl Profile {
         account.correspondents.add_stored(&stored.correspondents);
         account.registered_rooms.set(stored.rooms);
         let profile = Self::from_parts(stored.contacts, stored.roster_version, &stored.blocked, stored.archive)
-            .with_strangers(stored.strangers);
-        profile.set_push(stored.push);
+            .with_stranger_policy(stored.strangers);
+        profile.set_push_registrations(stored.push);
         Ok(profile)
     }
 
@@ -69,9 +69,9 @@ impl Profile {
         };
         Self {
             contacts: ArcSwap::from_pointee(contacts),
-            blocked: ArcSwap::from_pointee(Blocked::from_stored(blocked)),
+            blocked: ArcSwap::from_pointee(BlockedJids::from_stored(blocked)),
             archive: ArcSwapOption::from_pointee(archive),
-            strangers: ArcSwapOption::empty(),
+            stranger_policy: ArcSwapOption::empty(),
             push: ArcSwap::default(),
         }
     }
@@ -82,7 +82,7 @@ impl Profile {
             contacts: self.contacts.swap(new.contacts.into_inner()).into(),
             blocked: self.blocked.swap(new.blocked.into_inner()).into(),
             archive: self.archive.swap(new.archive.into_inner()).into(),
-            strangers: self.strangers.swap(new.strangers.into_inner()).into(),
+            stranger_policy: self.stranger_policy.swap(new.stranger_policy.into_inner()).into(),
             push: self.push.swap(new.push.into_inner()).into(),
         }
     }
@@ -92,32 +92,32 @@ impl Profile {
         self.contacts().items == other.contacts().items && self.blocked().jids == other.blocked().jids
     }
 
-    pub(crate) fn with_strangers(self, policy: Option<StrangerPolicy>) -> Self {
-        self.strangers.store(policy.map(Arc::new));
+    pub(crate) fn with_stranger_policy(self, policy: Option<StrangerPolicy>) -> Self {
+        self.stranger_policy.store(policy.map(Arc::new));
         self
     }
 
     /// Returns the user's policy for messages from strangers (senders who are not contacts), or `None` if the host's
     /// policy applies.
-    pub fn strangers(&self) -> Option<StrangerPolicy> {
-        self.strangers.load().as_deref().copied()
+    pub fn stranger_policy(&self) -> Option<StrangerPolicy> {
+        self.stranger_policy.load().as_deref().copied()
     }
 
     /// Replaces the push registrations and returns whether they changed.
-    pub(crate) fn set_push(&self, registrations: Vec<PushService>) -> bool {
+    pub(crate) fn set_push_registrations(&self, registrations: Vec<PushService>) -> bool {
         let updated = Arc::new(registrations.into_iter().map(Arc::new).collect());
         self.push.swap(Arc::clone(&updated)) != updated
     }
 
     /// Returns the push registrations of the account's devices (XEP-0357).
     #[must_use]
-    pub fn push(&self) -> Guard<Arc<Vec<Arc<PushService>>>> {
+    pub fn push_registrations(&self) -> Guard<Arc<Vec<Arc<PushService>>>> {
         self.push.load()
     }
 
     /// Returns the total number of contacts, blocked JIDs and push registrations.
-    pub(crate) fn entries(&self) -> usize {
-        self.contacts().items.len() + self.blocked().jids.len() + self.push().len()
+    pub(crate) fn entry_count(&self) -> usize {
+        self.contacts().items.len() + self.blocked().jids.len() + self.push_registrations().len()
     }
 
     /// Returns a snapshot of the roster.
@@ -128,13 +128,13 @@ impl Profile {
 
     /// Returns a snapshot of the blocklist.
     #[must_use]
-    pub fn blocked(&self) -> Guard<Arc<Blocked>> {
+    pub fn blocked(&self) -> Guard<Arc<BlockedJids>> {
         self.blocked.load()
     }
 
     /// Returns the user's archive preferences, or `None` if the user has not set any.
     #[must_use]
-    pub fn archive(&self) -> Guard<Option<Arc<ArchivePreferences>>> {
+    pub fn archive_preferences(&self) -> Guard<Option<Arc<ArchivePreferences>>> {
         self.archive.load()
     }
 }
@@ -165,19 +165,19 @@ impl Contacts {
     }
 
     /// Returns whether `bare` is subscribed to the account's presence.
-    pub(crate) fn may_see(&self, bare: &str) -> bool {
+    pub(crate) fn has_subscription_from(&self, bare: &str) -> bool {
         self.get(bare)
             .is_some_and(|item| matches!(item.subscription, Subscription::From | Subscription::Both))
     }
 
     /// Returns whether the account is subscribed to the presence of `bare`.
-    pub fn sees(&self, bare: &str) -> bool {
+    pub fn has_subscription_to(&self, bare: &str) -> bool {
         self.get(bare)
             .is_some_and(|item| matches!(item.subscription, Subscription::To | Subscription::Both))
     }
 }
 
-impl Blocked {
+impl BlockedJids {
     fn from_stored(addresses: &[String]) -> Self {
         let mut blocked = Self::default();
         for address in addresses {
@@ -205,7 +205,7 @@ impl Blocked {
 
     /// Returns whether the list contains exactly this entry.
     #[must_use]
-    pub fn has(&self, address: &str) -> bool {
+    pub fn contains(&self, address: &str) -> bool {
         self.jids.contains(address) || self.invalid.contains(address)
     }
 

@@ -25,7 +25,7 @@ pub struct RegisteredRooms {
     pub pending_forms: Mutex<RecentRecipients>,
     /// Hash of the last room message that triggered push notifications. A room sends a copy of each message to every
     /// joined device, and only the first copy should trigger them.
-    last_message: AtomicU64,
+    last_message_hash: AtomicU64,
     hasher: RandomState,
 }
 
@@ -46,13 +46,13 @@ impl RegisteredRooms {
     }
 
     /// Records a message from `room`. Returns `false` if it duplicates the one that another device just received.
-    pub fn note_message(&self, message: &Stanza, room: &Jid) -> bool {
+    pub fn record_message(&self, message: &Stanza, room: &Jid) -> bool {
         let body = message.find("body", ns::CLIENT).map(Child::text);
         let stanza_id = StanzaId::find(message, room).map(|id| id.id);
         let hash = self
             .hasher
             .hash_one((&message.from, message.id.as_deref(), stanza_id, body));
-        self.last_message.swap(hash, Ordering::Relaxed) != hash
+        self.last_message_hash.swap(hash, Ordering::Relaxed) != hash
     }
 }
 
@@ -60,17 +60,22 @@ impl Account {
     /// Returns whether `resource` has a push registration. Always `false` until the profile is loaded.
     #[must_use]
     pub fn has_push(&self, resource: &str) -> bool {
-        let profile = self.loaded();
-        profile.is_some_and(|profile| profile.push().iter().any(|device| device.resource == resource))
+        let profile = self.loaded_profile();
+        profile.is_some_and(|profile| {
+            profile
+                .push_registrations()
+                .iter()
+                .any(|device| device.resource == resource)
+        })
     }
 
     /// Returns the push registrations whose resource satisfies the predicate.
     pub fn push_devices(&self, predicate: impl Fn(&str) -> bool) -> Vec<Arc<PushService>> {
-        let Some(profile) = self.loaded() else {
+        let Some(profile) = self.loaded_profile() else {
             return Vec::new();
         };
-        let all = profile.push();
-        let matching = all.iter().filter(|device| predicate(&device.resource));
+        let registrations = profile.push_registrations();
+        let matching = registrations.iter().filter(|device| predicate(&device.resource));
         matching.cloned().collect()
     }
 }

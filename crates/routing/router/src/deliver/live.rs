@@ -79,12 +79,12 @@ impl MessageDelivery {
             id: self.storage.log().next_id(),
             is_stored: is_archived
                 || can_store
-                    && (recipients.need_row(flow.number.is_some() || flow.held_id.is_some())
+                    && (recipients.needs_storage(flow.seq.is_some() || flow.held_id.is_some())
                         || flow.fingerprint.is_some() && is_relayed_by_room(&flow.stanza)
                         || recipients.local.iter().any(is_congested)),
         };
-        let is_new = std::mem::take(&mut flow.needs_sent_event);
-        let event = is_new
+        let needs_event = std::mem::take(&mut flow.needs_sent_event);
+        let event = needs_event
             .then(|| self.message_events.sent_event(&flow.stanza, id.id, id.row()))
             .flatten();
 
@@ -101,7 +101,7 @@ impl MessageDelivery {
             self.tracer
                 .trace_flow(flow, if is_archived { Step::Archived } else { Step::Stored });
         } else {
-            self.message_events.publish_for(flow, event)?;
+            self.message_events.publish_unstored(flow, event)?;
         }
         self.message_log.throttle_sender(flow);
 
@@ -114,14 +114,14 @@ impl MessageDelivery {
         if !self.cluster_state.is_standalone()
             && let Route::Sessions(mut recipients) = self.find_route(flow, to)
         {
-            if accepted.by_copy {
+            if accepted.by_carbon {
                 recipients.carbons = CarbonRecipients::default();
             }
             if let Some(row) = id.row() {
                 let sessions = recipients.generations();
                 let nodes = recipients.nodes();
-                match accepted.by_copy {
-                    true => account.in_flight().add(row, &sessions, &nodes),
+                match accepted.by_carbon {
+                    true => account.in_flight().add_holders(row, &sessions, &nodes),
                     false => account.in_flight().start(row, &sessions, nodes, bytes),
                 }
             }
@@ -132,7 +132,7 @@ impl MessageDelivery {
                 return Ok(DeliveryOutcome::Done);
             }
         }
-        if accepted.by_copy {
+        if accepted.by_carbon {
             return Ok(DeliveryOutcome::Done);
         }
         Ok(id
@@ -164,7 +164,7 @@ impl MessageDelivery {
         recipients.carbons = CarbonRecipients::default();
         let row = repeat.row;
         let sessions = recipients.generations();
-        account.in_flight().add(row, &sessions, &recipients.nodes());
+        account.in_flight().add_holders(row, &sessions, &recipients.nodes());
         message_store::add_stanza_id(account, &mut flow.stanza, row);
         let id = MessageId {
             id: row,
@@ -192,7 +192,7 @@ impl MessageDelivery {
         account: &Account,
         id: MessageId,
         recipients: &Recipients,
-    ) -> Accepted {
+    ) -> Acceptance {
         let mut accepted = self.send_to_remote(account, flow, id.row(), recipients);
         let trace = flow.trace;
         let release_message = |session: &Session| {
@@ -205,7 +205,7 @@ impl MessageDelivery {
             let delivery = self
                 .admission
                 .mark_stranger(session, self.tracer.with_trace(session, id.delivery(stanza), trace));
-            let queued = router.queue_watched(session, delivery, |delivery| session.inbox.push(delivery));
+            let queued = router.enqueue_with_hooks(session, delivery, |delivery| session.inbox.push(delivery));
             queued.inspect(|()| flow.note_reached(&session.jid))
         };
 
@@ -213,7 +213,7 @@ impl MessageDelivery {
             let copy = Carbon::Received.wrap(&flow.stanza, &account.jid);
             for session in &recipients.carbons.local {
                 match push(flow, session, copy.clone().to(session.jid.clone())) {
-                    Ok(()) => accepted.by_copy = true,
+                    Ok(()) => accepted.by_carbon = true,
                     Err(_) => release_message(session),
                 }
             }
@@ -249,16 +249,19 @@ impl MessageDelivery {
         flow: &mut Flow<'_>,
         log_id: Option<LogId>,
         recipients: &Recipients,
-    ) -> Accepted {
-        let mut accepted = Accepted::default();
+    ) -> Acceptance {
+        let mut accepted = Acceptance::default();
         // The latest offline message that this node stored for the account. The peer must deliver that one first.
-        let behind = account.last_waiting();
+        let preceding_row = account.last_waiting();
         for node in recipients.nodes() {
-            let to = on_node(&recipients.remote, node);
-            let carbons = on_node(&recipients.carbons.remote, node);
-            if self.forwarder.send_to_node(flow, log_id, behind, node, to, carbons) {
+            let to = entries_on_node(&recipients.remote, node);
+            let carbons = entries_on_node(&recipients.carbons.remote, node);
+            if self
+                .forwarder
+                .send_to_node(flow, log_id, preceding_row, node, to, carbons)
+            {
                 accepted.by_recipient |= !to.is_empty();
-                accepted.by_copy |= !carbons.is_empty();
+                accepted.by_carbon |= !carbons.is_empty();
                 to.iter().chain(carbons).for_each(|entry| flow.note_reached(&entry.jid));
             } else if let Some(id) = log_id {
                 // Generation 0 means that the row was forwarded normally, rather than as part of a session transfer.
@@ -271,21 +274,21 @@ impl MessageDelivery {
 
 /// The kinds of sessions that accepted a message.
 #[derive(Clone, Copy, Default)]
-struct Accepted {
+struct Acceptance {
     /// At least one session accepted the original.
     by_recipient: bool,
     /// At least one session accepted a carbon.
-    by_copy: bool,
+    by_carbon: bool,
 }
 
-impl Accepted {
+impl Acceptance {
     fn is_any(self) -> bool {
-        self.by_recipient || self.by_copy
+        self.by_recipient || self.by_carbon
     }
 }
 
 /// Returns the entries that belong to `node`. `entries` must be sorted by node.
-fn on_node(entries: &Entries, node: u64) -> &[Arc<SessionEntry>] {
+fn entries_on_node(entries: &Entries, node: u64) -> &[Arc<SessionEntry>] {
     let first = entries.partition_point(|entry| entry.node < node);
     let end = entries.partition_point(|entry| entry.node <= node);
     &entries[first..end]

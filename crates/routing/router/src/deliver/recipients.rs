@@ -134,7 +134,10 @@ impl Recipients {
     fn add_carbons(&mut self, flow: &Flow<'_>, to: &Jid, sessions: &Sessions, entries: &Entries) {
         let is_only_session = sessions.len() + entries.len() < 2;
         let addressed = self.local.first().filter(|session| session.jid == *to);
-        if is_only_session || flow.hops > 0 || !carbons::is_copied(&flow.stanza, addressed.map(AsRef::as_ref)) {
+        if is_only_session
+            || flow.hops > 0
+            || !carbons::should_copy_received(&flow.stanza, addressed.map(AsRef::as_ref))
+        {
             return;
         }
         let sender = flow.sender.map(|sender| &sender.jid);
@@ -151,7 +154,7 @@ impl Recipients {
         let mut rejection = FilterResult::Continue;
         for sessions in [&mut self.carbons.local, &mut self.local] {
             sessions.retain(
-                |session| match router.admission.admit_or_leave(router, session, message) {
+                |session| match router.admission.admit_or_leave_room(router, session, message) {
                     FilterResult::Continue => true,
                     other => {
                         rejection = other;
@@ -185,7 +188,7 @@ impl Recipients {
     /// - a recipient is on a peer, which may fail before delivering the message;
     /// - there are several sessions, one of which may end without the message while another has it; or
     /// - a recipient is falling behind.
-    pub(super) fn need_row(&self, expects_ack: bool) -> bool {
+    pub(super) fn needs_storage(&self, expects_ack: bool) -> bool {
         expects_ack
             || !self.remote.is_empty()
             || !self.carbons.remote.is_empty()

@@ -23,15 +23,15 @@ use storage::LogId;
 use crate::{Flow, should_store};
 
 /// Capacity of each table. At least this many messages are tracked, and at most twice as many.
-const TABLE_MAX: usize = 2000;
+const TABLE_CAPACITY: usize = 2000;
 /// Maximum number of copies per message. Any further copy is treated as a new message.
-const COPIES_MAX: usize = 32;
+const MAX_COPIES: usize = 32;
 /// Maximum time between the first and last copy.
-const AGE_MAX: Duration = Duration::from_secs(60);
+const MAX_AGE: Duration = Duration::from_secs(60);
 
 /// Recent messages for which more copies may arrive.
 #[derive(Default)]
-pub(crate) struct Repeats {
+pub(crate) struct RepeatTracker {
     hasher: RandomState,
     /// Recent and older messages, keyed by fingerprint. When the first table fills up, it replaces the second.
     tables: Mutex<[HashMap<u64, FirstCopy>; 2]>,
@@ -41,9 +41,9 @@ pub(crate) struct Repeats {
 struct FirstCopy {
     row: LogId,
     /// Addressees of the copies seen so far. A second message to the same JID is a new message, even if identical.
-    addressed: SmallVec<[u64; 2]>,
+    addressees: SmallVec<[u64; 2]>,
     /// Sessions that received the first copy. They differ from its addressee if that session had ended.
-    reached: SmallVec<[u64; 2]>,
+    delivered_to: SmallVec<[u64; 2]>,
 }
 
 /// An additional copy of a stored message.
@@ -54,14 +54,14 @@ pub(super) struct Repeat {
     pub(super) is_delivered: bool,
 }
 
-impl Repeats {
+impl RepeatTracker {
     /// Returns a hash shared by all copies of a message, or `None` if the message cannot be one of several copies.
     ///
     /// A message that comes directly from a local client is never a copy. Unless a room relayed it, a message also
     /// needs an `id` attribute for its copies to be recognized.
     pub(super) fn fingerprint(&self, flow: &Flow<'_>, to: &Jid) -> Option<u64> {
         let message = &flow.stanza;
-        let is_relayed = (flow.sender.is_none() || flow.is_copy) && flow.hops == 0 && !to.is_bare();
+        let is_relayed = (flow.sender.is_none() || flow.is_multicast_copy) && flow.hops == 0 && !to.is_bare();
         if !is_relayed || !(message.id.is_some() || is_relayed_by_room(message)) || !should_store(message) {
             return None;
         }
@@ -80,14 +80,14 @@ impl Repeats {
         let to = self.hasher.hash_one(to.as_str());
         let mut tables = self.tables.lock();
         let first = tables.iter_mut().find_map(|table| table.get_mut(&fingerprint))?;
-        let is_old = now > first.row.timestamp() + AGE_MAX;
-        if is_old || first.addressed.contains(&to) || first.addressed.len() >= COPIES_MAX {
+        let is_old = now > first.row.timestamp() + MAX_AGE;
+        if is_old || first.addressees.contains(&to) || first.addressees.len() >= MAX_COPIES {
             return None;
         }
-        first.addressed.push(to);
+        first.addressees.push(to);
         Some(Repeat {
             row: first.row,
-            is_delivered: first.reached.contains(&to),
+            is_delivered: first.delivered_to.contains(&to),
         })
     }
 
@@ -98,11 +98,11 @@ impl Repeats {
         };
         let first = FirstCopy {
             row,
-            addressed: SmallVec::from_elem(self.hasher.hash_one(to.as_str()), 1),
-            reached: reached.map(|jid| self.hasher.hash_one(jid.as_str())).collect(),
+            addressees: SmallVec::from_elem(self.hasher.hash_one(to.as_str()), 1),
+            delivered_to: reached.map(|jid| self.hasher.hash_one(jid.as_str())).collect(),
         };
         let [recent, older] = &mut *self.tables.lock();
-        if recent.len() >= TABLE_MAX {
+        if recent.len() >= TABLE_CAPACITY {
             *older = mem::take(recent);
         }
         recent.insert(fingerprint, first);

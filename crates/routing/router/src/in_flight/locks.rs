@@ -17,7 +17,7 @@ impl InFlight {
     /// Tentatively locks a row for this node. Returns `false` if the row is already in flight, locked or blocked.
     pub(crate) fn lock_message(&self, row: LogId) -> bool {
         let mut state = self.state.lock();
-        let is_free = !state.rows.contains_key(&row) && !self.acknowledged.lock().contains(&row);
+        let is_free = !state.rows.contains_key(&row) && !self.blocked_rows.lock().contains(&row);
         if is_free {
             let entry = InFlightMessage {
                 is_locked: true,
@@ -32,17 +32,17 @@ impl InFlight {
     ///
     /// Returns `false` if the lock was yielded, if a peer delivered the row in the meantime, or if the session is
     /// disconnected and already has a copy.
-    pub(crate) fn settle_lock(&self, row: LogId, session: u64, bytes: usize) -> bool {
+    pub(crate) fn confirm_lock(&self, row: LogId, session: u64, bytes: usize) -> bool {
         let mut state = self.state.lock();
         let Some(entry) = state.rows.get_mut(&row) else {
             return false;
         };
-        let is_mine = mem::take(&mut entry.is_locked) && entry.is_free();
-        if !is_mine {
+        let is_lock_held = mem::take(&mut entry.is_locked) && entry.is_free();
+        if !is_lock_held {
             return false;
         }
-        let duplicates = state.duplicates.get(&session);
-        if duplicates.is_some_and(|duplicates| duplicates.iter().any(|(copy, _)| *copy == row)) {
+        let copies = state.copies.get(&session);
+        if copies.is_some_and(|copies| copies.iter().any(|(copy, _)| *copy == row)) {
             state.remove(row);
             return false;
         }
@@ -72,26 +72,26 @@ impl InFlight {
     ///
     /// `Some` denies the request and lists the nodes that the row was sent to. The list is empty if this node holds the
     /// row itself. If `may_yield` is set, a tentative local lock is given up in favor of the peer.
-    pub(crate) fn hold_or_yield(&self, row: LogId, may_yield: bool) -> Option<Vec<u64>> {
+    pub(crate) fn handle_lock_request(&self, row: LogId, may_yield: bool) -> Option<Vec<u64>> {
         let mut state = self.state.lock();
         match state.rows.get(&row) {
             Some(entry) if entry.is_locked && entry.is_free() && may_yield => {
                 state.remove(row);
                 None
             }
-            Some(entry) => Some(entry.only_sent_to()),
-            None => self.acknowledged.lock().contains(&row).then(Vec::new),
+            Some(entry) => Some(entry.forwarded_only_to()),
+            None => self.blocked_rows.lock().contains(&row).then(Vec::new),
         }
     }
 
     /// Prevents locking a row that a client has acknowledged, but whose insert may still be pending on a peer. The late
     /// insert would make the message look undelivered (see `peers::late_acks`).
     pub(crate) fn block(&self, row: LogId) {
-        self.acknowledged.lock().insert(row);
+        self.blocked_rows.lock().insert(row);
     }
 
     /// Allows locking a row again, once no peer can write it anymore.
     pub(crate) fn unblock(&self, row: LogId) {
-        self.acknowledged.lock().remove(&row);
+        self.blocked_rows.lock().remove(&row);
     }
 }

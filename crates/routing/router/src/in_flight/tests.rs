@@ -48,12 +48,12 @@ fn rows_of_disconnected_session_can_be_locked() {
     );
     in_flight.start(after, &[PHONE], SmallVec::new(), 1);
     assert!(!in_flight.lock_message(before));
-    assert!(in_flight.lock_message(after) && in_flight.settle_lock(after, LAPTOP, 1));
+    assert!(in_flight.lock_message(after) && in_flight.confirm_lock(after, LAPTOP, 1));
     in_flight.give_back(before, LAPTOP);
-    assert!(in_flight.lock_message(before) && in_flight.settle_lock(before, LAPTOP, 1));
+    assert!(in_flight.lock_message(before) && in_flight.confirm_lock(before, LAPTOP, 1));
 
     in_flight.reconnect(PHONE);
-    assert!(!in_flight.has_duplicates());
+    assert!(!in_flight.has_copies());
     for row in [before, after] {
         in_flight.acknowledge(row, LAPTOP);
         assert!(!in_flight.lock_message(row), "the phone must not receive the row twice");
@@ -69,8 +69,8 @@ fn session_disconnected_during_replay_does_not_receive_duplicates() {
     in_flight.start(row, &[PHONE], SmallVec::new(), 1);
     in_flight.disconnect(PHONE);
     assert!(in_flight.lock_message(row));
-    assert!(!in_flight.settle_lock(row, PHONE, 1));
-    assert!(in_flight.lock_message(row) && in_flight.settle_lock(row, LAPTOP, 1));
+    assert!(!in_flight.confirm_lock(row, PHONE, 1));
+    assert!(in_flight.lock_message(row) && in_flight.confirm_lock(row, LAPTOP, 1));
 }
 
 #[test]
@@ -78,9 +78,9 @@ fn lock_succeeds_when_holder_disconnects_concurrently() {
     let in_flight = InFlight::default();
     let row = row();
     assert!(in_flight.lock_message(row));
-    in_flight.arrive(row, PHONE, 3);
+    in_flight.receive_forwarded(row, PHONE, 3);
     assert!(in_flight.disconnect(PHONE).is_empty());
-    assert!(in_flight.settle_lock(row, LAPTOP, 1));
+    assert!(in_flight.confirm_lock(row, LAPTOP, 1));
 }
 
 #[test]
@@ -88,12 +88,12 @@ fn origin_is_notified_on_disconnect_and_again_on_ack() {
     let in_flight = InFlight::default();
     let row = row();
     let late = LogId::from_raw(8);
-    in_flight.arrive(row, PHONE, 3);
+    in_flight.receive_forwarded(row, PHONE, 3);
     let freed = in_flight.disconnect(PHONE);
     assert_eq!((freed[0].0, freed[0].1.as_slice()), (row, &[(3, 0)][..]));
-    in_flight.arrive(late, PHONE, 3);
+    in_flight.receive_forwarded(late, PHONE, 3);
     assert!(!in_flight.is_held_locally(late));
-    assert_eq!(in_flight.hold_or_yield(late, false), None);
+    assert_eq!(in_flight.handle_lock_request(late, false), None);
     in_flight.reconnect(PHONE);
     for row in [row, late] {
         assert_eq!(in_flight.acknowledge(row, PHONE).as_slice(), [(3, 0)]);
@@ -108,10 +108,10 @@ fn origin_is_notified_on_disconnect_and_again_on_ack() {
 fn release_of_transferred_row_is_reported_to_origin() {
     let in_flight = InFlight::default();
     let row = row();
-    in_flight.arrive(row, PHONE, 3);
+    in_flight.receive_forwarded(row, PHONE, 3);
     in_flight.transfer(row, PHONE, &juliet(), 2, 5);
     assert_eq!(
-        in_flight.hold_or_yield(row, true),
+        in_flight.handle_lock_request(row, true),
         Some(vec![2]),
         "no other node may deliver the row"
     );
@@ -121,9 +121,9 @@ fn release_of_transferred_row_is_reported_to_origin() {
         "a release by another session should be ignored"
     );
     assert_eq!(in_flight.release_remote(row, 2, 5).as_deref(), Some(&[(3, 0)][..]));
-    assert_eq!(in_flight.hold_or_yield(row, true), None);
+    assert_eq!(in_flight.handle_lock_request(row, true), None);
 
-    in_flight.arrive(row, PHONE, 3);
+    in_flight.receive_forwarded(row, PHONE, 3);
     in_flight.transfer(row, PHONE, &juliet(), 2, 5);
     let freed = in_flight.remove_nodes(|node| node == 2);
     assert_eq!((freed[0].0, freed[0].1.as_slice()), (row, &[(3, 0)][..]));
@@ -131,53 +131,53 @@ fn release_of_transferred_row_is_reported_to_origin() {
 
 #[test]
 fn row_transferred_back_is_released_on_previous_node() {
-    let one = InFlight::default();
-    let two = InFlight::default();
+    let node1 = InFlight::default();
+    let node2 = InFlight::default();
     let row = row();
-    one.arrive(row, PHONE, 3);
-    one.transfer(row, PHONE, &juliet(), 2, 5);
-    assert!(!two.arrive_transferred(row, &juliet(), 1, 5));
-    two.transfer(row, 5, &juliet(), 1, 9);
+    node1.receive_forwarded(row, PHONE, 3);
+    node1.transfer(row, PHONE, &juliet(), 2, 5);
+    assert!(!node2.receive_transferred(row, &juliet(), 1, 5));
+    node2.transfer(row, 5, &juliet(), 1, 9);
     assert!(
-        one.arrive_transferred(row, &juliet(), 2, 9),
+        node1.receive_transferred(row, &juliet(), 2, 9),
         "the second node should be notified immediately"
     );
-    assert_eq!(two.release_remote(row, 1, 9).as_deref(), Some(&[(1, 5)][..]));
+    assert_eq!(node2.release_remote(row, 1, 9).as_deref(), Some(&[(1, 5)][..]));
     // The session leaves again before the first release is reported.
-    one.transfer(row, 9, &juliet(), 2, 6);
-    assert_eq!(one.release_remote(row, 2, 5), None);
-    assert!(one.hold_or_yield(row, true).is_some());
-    assert_eq!(one.release_remote(row, 2, 6).as_deref(), Some(&[(3, 0)][..]));
+    node1.transfer(row, 9, &juliet(), 2, 6);
+    assert_eq!(node1.release_remote(row, 2, 5), None);
+    assert!(node1.handle_lock_request(row, true).is_some());
+    assert_eq!(node1.release_remote(row, 2, 6).as_deref(), Some(&[(3, 0)][..]));
 }
 
 #[test]
 fn row_arriving_while_locked_belongs_to_its_session() {
     let row = row();
-    let arrived = || {
+    let lock_then_receive = || {
         let in_flight = InFlight::default();
         assert!(in_flight.lock_message(row));
-        in_flight.arrive(row, PHONE, 3);
+        in_flight.receive_forwarded(row, PHONE, 3);
         assert_eq!(
-            in_flight.hold_or_yield(row, true),
+            in_flight.handle_lock_request(row, true),
             Some(vec![]),
             "the lock must not be yielded"
         );
         in_flight
     };
-    let given_up = arrived();
-    let settled = arrived();
-    let released = arrived();
-    given_up.cancel_lock(row);
+    let canceled = lock_then_receive();
+    let confirmed = lock_then_receive();
+    let released = lock_then_receive();
+    canceled.cancel_lock(row);
     assert!(
-        !settled.settle_lock(row, LAPTOP, 1),
+        !confirmed.confirm_lock(row, LAPTOP, 1),
         "the client must not receive the row twice"
     );
-    for in_flight in [&given_up, &settled, &released] {
+    for in_flight in [&canceled, &confirmed, &released] {
         assert!(!in_flight.lock_message(row));
         assert_eq!(in_flight.give_back(row, PHONE).as_slice(), [(3, 0)]);
     }
     assert!(
-        !released.settle_lock(row, LAPTOP, 1),
+        !released.confirm_lock(row, LAPTOP, 1),
         "the client must not receive the row twice"
     );
 }
@@ -187,7 +187,7 @@ fn release_is_reported_to_all_origins() {
     let in_flight = InFlight::default();
     let row = row();
     for (session, origin) in [(PHONE, 3), (LAPTOP, 1), (13, 3)] {
-        in_flight.arrive(row, session, origin);
+        in_flight.receive_forwarded(row, session, origin);
     }
     assert!(in_flight.give_back(row, PHONE).is_empty() && in_flight.give_back(row, LAPTOP).is_empty());
     assert_eq!(in_flight.give_back(row, 13).as_slice(), [(3, 0), (1, 0)]);

@@ -9,21 +9,21 @@
 
 use std::sync::atomic::Ordering;
 
-use base::limits::Full;
+use base::limits::BudgetExceeded;
 use storage::LogId;
 
-use super::{DeferredQueue, Delivery, INBOX_BYTES_OWN, Inbox, State};
+use super::{DeferredQueue, Delivery, GUARANTEED_INBOX_BYTES, Inbox, State};
 
 /// Fixed-point fill level of an inbox that has reached its stanza limit or its byte limit.
-const FULL: u64 = 1 << 24;
+const FULL_LEVEL: u64 = 1 << 24;
 /// One 32nd of an inbox: the unit of a [`ClassLimit`], and each sender's quota while the inbox is congested.
-const STEP: u64 = FULL / 32;
+const LEVEL_STEP: u64 = FULL_LEVEL / 32;
 /// Maximum number of senders whose quota usage is tracked.
-const TRACKED_SENDERS_MAX: usize = 256;
+const MAX_TRACKED_SENDERS: usize = 256;
 /// Fill level, in 32nds, above which stored messages from strangers spill to the log.
 const STRANGER_SPILL_LEVEL: u64 = 12;
 /// Maximum number of rows tracked as coming from strangers. The storage quota is usually lower.
-const STRANGER_ROWS_MAX: usize = 4096;
+const MAX_STRANGER_ROWS: usize = 4096;
 
 /// The fill limits for a class of senders, in 32nds of the inbox.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,12 +39,12 @@ impl Inbox {
     pub fn is_nearly_empty(&self, bytes: usize) -> bool {
         let stanzas = self.state.stanzas.load(Ordering::Relaxed);
         let bytes = bytes + self.state.bytes.load(Ordering::Relaxed);
-        stanzas == 0 || stanzas < self.capacity / 8 && bytes < INBOX_BYTES_OWN / 8
+        stanzas == 0 || stanzas < self.capacity / 8 && bytes < GUARANTEED_INBOX_BYTES / 8
     }
 
     /// Returns whether a stanza of size `bytes` would exceed a sender class's soft limit.
     pub(crate) fn is_congested(&self, limit: ClassLimit, bytes: usize) -> bool {
-        self.state.lock().fill_with(bytes, self.capacity) > limit.soft * STEP
+        self.state.lock().fill_level_with(bytes, self.capacity) > limit.soft * LEVEL_STEP
     }
 
     /// Returns whether the inbox has reached seven eighths of its stanza capacity, not counting messages spilled to the
@@ -61,27 +61,27 @@ impl Inbox {
 
     /// Charges a stanza of size `bytes` to the sender identified by the hash `sender`. The error indicates which limit
     /// was hit.
-    pub(crate) fn admit(&self, limit: ClassLimit, sender: u64, bytes: usize) -> Result<(), Full> {
+    pub(crate) fn admit(&self, limit: ClassLimit, sender: u64, bytes: usize) -> Result<(), BudgetExceeded> {
         let mut state = self.state.lock();
-        let fill = state.fill_with(bytes, self.capacity);
-        if fill <= limit.soft * STEP {
+        let fill = state.fill_level_with(bytes, self.capacity);
+        if fill <= limit.soft * LEVEL_STEP {
             state.sender_usage.retain(|(other, _), _| *other != limit);
             return Ok(());
         }
-        if fill > limit.hard * STEP {
-            return Err(Full::Total);
+        if fill > limit.hard * LEVEL_STEP {
+            return Err(BudgetExceeded::Total);
         }
 
-        if state.sender_usage.len() >= TRACKED_SENDERS_MAX {
+        if state.sender_usage.len() >= MAX_TRACKED_SENDERS {
             state.sender_usage.clear();
         }
-        let cost = ratio(1, self.capacity).max(ratio(bytes, state.bytes_max()));
+        let cost = ratio(1, self.capacity).max(ratio(bytes, state.max_bytes()));
         let used = state.sender_usage.entry((limit, sender)).or_default();
-        let has_room = *used == 0 || *used + cost <= STEP;
+        let has_room = *used == 0 || *used + cost <= LEVEL_STEP;
         if has_room {
             *used += cost;
         }
-        has_room.then_some(()).ok_or(Full::Quota)
+        has_room.then_some(()).ok_or(BudgetExceeded::Quota)
     }
 }
 
@@ -101,8 +101,8 @@ impl State {
         }
         let bytes = message.stanza.size();
         self.queue.len() >= capacity - capacity / 8
-            || self.bytes() + bytes > self.bytes_max() / 8 * 7
-            || message.is_from_stranger && self.fill_with(bytes, capacity) > STRANGER_SPILL_LEVEL * STEP
+            || self.bytes() + bytes > self.max_bytes() / 8 * 7
+            || message.is_from_stranger && self.fill_level_with(bytes, capacity) > STRANGER_SPILL_LEVEL * LEVEL_STEP
     }
 
     /// Records the message's row if it comes from a stranger.
@@ -110,17 +110,17 @@ impl State {
         if message.is_from_stranger {
             self.stranger_rows.extend(message.log_id);
         }
-        if self.stranger_rows.len() > STRANGER_ROWS_MAX {
+        if self.stranger_rows.len() > MAX_STRANGER_ROWS {
             self.stranger_rows.pop_first();
         }
     }
 
     /// Returns the fill level after adding a stanza of size `bytes`.
-    fn fill_with(&self, bytes: usize, capacity: usize) -> u64 {
-        ratio(self.stanzas() + 1, capacity).max(ratio(self.bytes() + bytes, self.bytes_max()))
+    fn fill_level_with(&self, bytes: usize, capacity: usize) -> u64 {
+        ratio(self.stanzas() + 1, capacity).max(ratio(self.bytes() + bytes, self.max_bytes()))
     }
 }
 
 fn ratio(amount: usize, max: usize) -> u64 {
-    amount as u64 * FULL / max.max(1) as u64
+    amount as u64 * FULL_LEVEL / max.max(1) as u64
 }

@@ -12,7 +12,7 @@ use super::Delivery;
 
 /// Maximum number of row references queued for a session before it is closed. Each takes about 100 bytes, far less than
 /// a stanza.
-pub(crate) const ROWS_MAX: usize = 100_000;
+pub(crate) const MAX_ROWS: usize = 100_000;
 
 /// A queued stanza, either in memory or as a reference to the message log.
 #[derive(Debug)]
@@ -43,10 +43,10 @@ impl InboxEntry {
 }
 
 /// Splits entries into the row IDs of stored messages and the stanzas that have no row.
-pub(crate) fn split_rows(waiting: impl IntoIterator<Item = InboxEntry>) -> (Vec<LogId>, Vec<Stanza>) {
+pub(crate) fn split_rows(entries: impl IntoIterator<Item = InboxEntry>) -> (Vec<LogId>, Vec<Stanza>) {
     let mut rows = Vec::new();
     let mut stanzas = Vec::new();
-    for entry in waiting {
+    for entry in entries {
         match (entry.log_id(), entry) {
             (None, InboxEntry::Stanza(delivery)) => stanzas.push(*delivery.stanza),
             (row, _) => rows.extend(row),
@@ -148,23 +148,23 @@ impl DeferredQueue {
         Some(entry)
     }
 
-    /// Appends a delivery. If `stanzas_max` stanzas are already in memory, only its row ID is kept.
+    /// Appends a delivery. If `max_stanzas` stanzas are already in memory, only its row ID is kept.
     ///
     /// Returns the delivery as the error if it does not fit in memory, and either it has no row or the row limit has
     /// been reached.
-    pub(super) fn put(&mut self, delivery: Delivery, stanzas_max: usize) -> Result<(), Delivery> {
+    pub(super) fn try_push(&mut self, delivery: Delivery, max_stanzas: usize) -> Result<(), Delivery> {
         match delivery.log_id {
-            _ if self.stanzas < stanzas_max => self.push(InboxEntry::Stanza(delivery)),
-            Some(row) if self.len() - self.stanzas < ROWS_MAX => self.push(InboxEntry::Row(row)),
+            _ if self.stanzas < max_stanzas => self.push(InboxEntry::Stanza(delivery)),
+            Some(row) if self.len() - self.stanzas < MAX_ROWS => self.push(InboxEntry::Row(row)),
             _ => return Err(delivery),
         }
         Ok(())
     }
 
-    /// Like [`Self::put`], but always reduces a stored message to its row ID.
-    pub(super) fn put_row_only(&mut self, delivery: Delivery, stanzas_max: usize) -> Result<(), Delivery> {
-        let stanzas_max = delivery.log_id.map_or(stanzas_max, |_| 0);
-        self.put(delivery, stanzas_max)
+    /// Like [`Self::try_push`], but always reduces a stored message to its row ID.
+    pub(super) fn try_push_as_row(&mut self, delivery: Delivery, max_stanzas: usize) -> Result<(), Delivery> {
+        let max_stanzas = delivery.log_id.map_or(max_stanzas, |_| 0);
+        self.try_push(delivery, max_stanzas)
     }
 }
 

@@ -27,7 +27,7 @@ pub struct Delivery {
     /// Handle for recording the stanza's path through the server (see `trace`), or `None` if not computed yet.
     pub(crate) trace: Option<crate::Trace>,
     /// If this is a bounce, the sequence number of the client's original message.
-    pub(crate) bounced: Option<StanzaNumber>,
+    pub(crate) bounced_seq: Option<StanzaNumber>,
 }
 
 impl Delivery {
@@ -50,7 +50,7 @@ impl Delivery {
             has_system_time: false,
             is_from_stranger: false,
             trace: None,
-            bounced: None,
+            bounced_seq: None,
         }
     }
 
@@ -68,7 +68,7 @@ impl Delivery {
     /// `pending_acks`).
     #[must_use]
     pub fn holds_ack(&self) -> bool {
-        self.bounced.is_some()
+        self.bounced_seq.is_some()
     }
 
     /// Returns the time at which the stanza was sent.
@@ -77,7 +77,7 @@ impl Delivery {
         if self.has_system_time {
             clock.adjust(self.sent_id.timestamp())
         } else {
-            clock.time_of(self.sent_id)
+            clock.id_to_time(self.sent_id)
         }
     }
 

@@ -16,7 +16,7 @@ use crate::message_rules::is_archive_result;
 
 /// The stored messages that have yet to be replayed to a session.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Remaining {
+pub(crate) enum RemainingMessages {
     /// No messages are known to remain.
     #[default]
     Nothing,
@@ -28,11 +28,11 @@ pub(crate) enum Remaining {
 
 /// The messages being held back, and the replay state that determines when to release them.
 #[derive(Debug, Default)]
-pub(super) struct Held {
+pub(super) struct HeldMessages {
     pub(super) queue: DeferredQueue,
     /// Number of tasks that are currently holding messages back.
-    holders: usize,
-    remaining: Remaining,
+    hold_count: usize,
+    remaining: RemainingMessages,
     /// Whether the wait for a peer's response has timed out, so that it no longer holds up new messages.
     is_overdue: bool,
     /// Whether the session has already requested the remaining rows.
@@ -49,35 +49,35 @@ pub(super) fn must_keep_order(stanza: &Stanza) -> bool {
     matches!(stanza.kind, Kind::Message(_)) && !is_archive_result(stanza)
 }
 
-impl Held {
+impl HeldMessages {
     fn is_active(&self) -> bool {
-        let is_awaited = match self.remaining {
-            Remaining::Nothing => false,
-            Remaining::Rows(_) => true,
-            Remaining::Unknown => !self.is_overdue,
+        let is_replay_pending = match self.remaining {
+            RemainingMessages::Nothing => false,
+            RemainingMessages::Rows(_) => true,
+            RemainingMessages::Unknown => !self.is_overdue,
         };
-        self.holders > 0 || is_awaited && !self.is_hibernating
+        self.hold_count > 0 || is_replay_pending && !self.is_hibernating
     }
 
     pub(super) fn must_wait(&self, delivery: &Delivery) -> bool {
         self.is_active() && must_keep_order(&delivery.stanza)
     }
 
-    /// Appends a delivery, given the inbox's limits of `space` stanzas and `bytes_max` bytes. Half of each is reserved
+    /// Appends a delivery, given the inbox's limits of `space` stanzas and `max_bytes` bytes. Half of each is reserved
     /// for stanzas that are not stored in the log, since only stored messages can be evicted from memory and reread
     /// later.
-    pub(super) fn put(&mut self, delivery: Delivery, space: usize, bytes_max: usize) -> Result<(), Delivery> {
-        let stanzas_max = match delivery.log_id {
-            Some(_) if self.queue.bytes() >= bytes_max / 2 => 0,
+    pub(super) fn put(&mut self, delivery: Delivery, space: usize, max_bytes: usize) -> Result<(), Delivery> {
+        let max_stanzas = match delivery.log_id {
+            Some(_) if self.queue.bytes() >= max_bytes / 2 => 0,
             Some(_) => space / 2,
             None => space,
         };
-        self.queue.put(delivery, stanzas_max)
+        self.queue.try_push(delivery, max_stanzas)
     }
 
     /// Returns whether rows remain to be replayed.
     pub(super) fn has_rows(&self) -> bool {
-        matches!(self.remaining, Remaining::Rows(_))
+        matches!(self.remaining, RemainingMessages::Rows(_))
     }
 
     /// Marks the remaining rows as requested. Returns `false` if there are none, they were already requested, or the
@@ -91,18 +91,18 @@ impl Inbox {
     /// Holds new messages back until a matching call to [`Self::release_messages`]. Holds from several tasks may
     /// overlap.
     pub(crate) fn hold_messages(&self) {
-        self.state.lock().held.holders += 1;
+        self.state.lock().held.hold_count += 1;
     }
 
     /// Releases one hold taken by [`Self::hold_messages`].
     pub(crate) fn release_messages(&self) {
         let mut state = self.state.lock();
-        state.held.holders = state.held.holders.saturating_sub(1);
+        state.held.hold_count = state.held.hold_count.saturating_sub(1);
         self.release_held(state);
     }
 
     /// Sets which stored messages remain to be replayed. Newer messages are held until none remain.
-    pub(crate) fn set_remaining(&self, remaining: Remaining) {
+    pub(crate) fn set_remaining(&self, remaining: RemainingMessages) {
         let mut state = self.state.lock();
         // If a retry still has no response from the peer, it must not restart a wait that has already timed out.
         state.held.is_overdue &= state.held.remaining == remaining;
@@ -115,12 +115,12 @@ impl Inbox {
     /// has determined which messages remain.
     pub(crate) fn stop_waiting_for_peer(&self) {
         let mut state = self.state.lock();
-        state.held.is_overdue = state.held.remaining == Remaining::Unknown;
+        state.held.is_overdue = state.held.remaining == RemainingMessages::Unknown;
         self.release_held(state);
     }
 
     /// Returns which stored messages remain to be replayed.
-    pub(crate) fn remaining(&self) -> Remaining {
+    pub(crate) fn remaining(&self) -> RemainingMessages {
         self.state.lock().held.remaining
     }
 
@@ -136,7 +136,7 @@ impl Inbox {
         let mut state = self.state.lock();
         let is_postponed = state.held.is_disconnected || state.held.has_rows();
         if is_postponed {
-            state.held.remaining = Remaining::Rows(None);
+            state.held.remaining = RemainingMessages::Rows(None);
         }
         is_postponed
     }
@@ -173,13 +173,13 @@ impl Inbox {
         if state.is_closed {
             return Err(EnqueueError::Closed(delivery));
         }
-        let waiting = match delivery.log_id {
+        let entry = match delivery.log_id {
             Some(row) if state.stanza_limit(self.capacity) == 0 => InboxEntry::Row(row),
             _ => InboxEntry::Stanza(delivery),
         };
         match &mut state.deferred_direct {
-            Some(deferred_direct) => deferred_direct.push(waiting),
-            None => state.append(waiting, self.capacity),
+            Some(deferred_direct) => deferred_direct.push(entry),
+            None => state.append(entry, self.capacity),
         }
         let waker = state.waker.take();
         drop(state);
@@ -191,14 +191,16 @@ impl Inbox {
     /// during a hold, because a replay may still find more.
     pub(crate) fn has_all_stored(&self) -> bool {
         let state = self.state.lock();
-        state.held.holders == 0 && state.held.remaining == Remaining::Nothing && state.deferred_remote.is_none()
+        state.held.hold_count == 0
+            && state.held.remaining == RemainingMessages::Nothing
+            && state.deferred_remote.is_none()
     }
 
     /// Moves the held messages to the queue if no hold remains.
     fn release_held(&self, mut state: StateGuard<'_>) {
         if !state.held.is_active() {
-            for waiting in mem::take(&mut state.held.queue) {
-                state.append(waiting, self.capacity);
+            for entry in mem::take(&mut state.held.queue) {
+                state.append(entry, self.capacity);
             }
         }
         let waker = state.waker.take();
@@ -216,15 +218,15 @@ impl State {
     }
 
     /// Appends an entry, diverting it to the held queue if it is a message and a hold is active.
-    pub(super) fn append_in_order(&mut self, waiting: InboxEntry, capacity: usize) {
-        let is_held = match &waiting {
+    pub(super) fn append_in_order(&mut self, entry: InboxEntry, capacity: usize) {
+        let is_held = match &entry {
             InboxEntry::Stanza(delivery) => self.held.must_wait(delivery),
             InboxEntry::Row(_) => self.held.is_active(),
         };
         if is_held {
-            self.held.queue.push(waiting);
+            self.held.queue.push(entry);
         } else {
-            self.append(waiting, capacity);
+            self.append(entry, capacity);
         }
     }
 

@@ -9,12 +9,12 @@
 
 use storage::LogId;
 
-use super::{DeferredQueue, Delivery, EnqueueError, Inbox, InboxEntry, Remaining, held::must_keep_order, wake};
+use super::{DeferredQueue, Delivery, EnqueueError, Inbox, InboxEntry, RemainingMessages, held::must_keep_order, wake};
 
 impl Inbox {
     /// Creates the inbox for a session that is being transferred to this node. Stanzas passed to [`Inbox::push`] are
     /// deferred until [`Inbox::release_direct`], so that those passed to [`Inbox::push_transferred`] come first.
-    pub(crate) fn for_transfer(capacity: usize, remaining: Remaining) -> Self {
+    pub(crate) fn for_transfer(capacity: usize, remaining: RemainingMessages) -> Self {
         let inbox = Self::new(capacity);
         inbox.state.lock().deferred_direct = Some(DeferredQueue::default());
         inbox.set_remaining(remaining);
@@ -30,9 +30,9 @@ impl Inbox {
         let space = state.stanza_limit(self.capacity);
         match &mut state.deferred_remote {
             Some(deferred_remote) if must_keep_order(&delivery.stanza) => {
-                let result = deferred_remote.put(delivery, space);
+                let result = deferred_remote.try_push(delivery, space);
                 drop(state);
-                result.or_else(|delivery| self.evict(delivery))
+                result.or_else(|delivery| self.reject_and_close(delivery))
             }
             _ => {
                 drop(state);
@@ -41,21 +41,21 @@ impl Inbox {
         }
     }
 
-    /// Defers all further messages from peers until [`Inbox::release_deferred`].
+    /// Defers all further messages from peers until [`Inbox::release_deferred_remote`].
     pub(crate) fn defer_remote(&self) {
         self.state.lock().deferred_remote.get_or_insert_default();
     }
 
     /// Queues the deferred messages from peers and stops deferring.
-    pub(crate) fn release_deferred(&self) {
+    pub(crate) fn release_deferred_remote(&self) {
         let mut state = self.state.lock();
         let Some(deferred_remote) = state.deferred_remote.take() else {
             return;
         };
-        for waiting in deferred_remote {
+        for entry in deferred_remote {
             match &mut state.deferred_direct {
-                Some(deferred_direct) => deferred_direct.push(waiting),
-                None => state.append_in_order(waiting, self.capacity),
+                Some(deferred_direct) => deferred_direct.push(entry),
+                None => state.append_in_order(entry, self.capacity),
             }
         }
         let waker = state.waker.take();
@@ -95,15 +95,15 @@ impl Inbox {
     ///
     /// # Errors
     /// Returns the entry if the session has ended.
-    pub(crate) fn push_transferred(&self, waiting: InboxEntry, is_held: bool) -> Result<(), InboxEntry> {
+    pub(crate) fn push_transferred(&self, entry: InboxEntry, is_held: bool) -> Result<(), InboxEntry> {
         let mut state = self.state.lock();
         if state.is_closed {
-            return Err(waiting);
+            return Err(entry);
         }
         if is_held || !state.held.queue.is_empty() {
-            state.append_in_order(waiting, usize::MAX);
+            state.append_in_order(entry, usize::MAX);
         } else {
-            state.append(waiting, usize::MAX);
+            state.append(entry, usize::MAX);
         }
         let waker = state.waker.take();
         drop(state);
@@ -117,8 +117,8 @@ impl Inbox {
         let Some(deferred_direct) = state.deferred_direct.take() else {
             return;
         };
-        for waiting in deferred_direct {
-            state.append_in_order(waiting, self.capacity);
+        for entry in deferred_direct {
+            state.append_in_order(entry, self.capacity);
         }
         let waker = state.waker.take();
         drop(state);

@@ -11,20 +11,20 @@ use std::{
 
 use parking_lot::{Mutex, MutexGuard};
 
-use super::{INBOX_BYTES_MAX, Inbox, State};
+use super::{Inbox, MAX_INBOX_BYTES, State};
 
 /// Inbox capacity in bytes that is guaranteed to every session.
-pub const INBOX_BYTES_OWN: usize = 1 << 20;
+pub const GUARANTEED_INBOX_BYTES: usize = 1 << 20;
 /// Additional capacity in bytes shared by an account's sessions. Enough to fill two inboxes.
-pub const INBOX_BYTES_SHARED: usize = 2 * (INBOX_BYTES_MAX - INBOX_BYTES_OWN);
+pub const SHARED_INBOX_BYTES: usize = 2 * (MAX_INBOX_BYTES - GUARANTEED_INBOX_BYTES);
 /// Free space required for a large response: an archive page, its possibly long last message, and a few other stanzas.
-const RESPONSE_BYTES: usize = INBOX_BYTES_OWN / 8 * 7;
+const RESPONSE_BYTES: usize = GUARANTEED_INBOX_BYTES / 8 * 7;
 
 /// One inbox's reservation from the shared budget, released on drop.
 #[derive(Debug, Default)]
 pub(super) struct SharedReservation {
     /// Total shared bytes used by the account's inboxes.
-    account: Arc<AtomicUsize>,
+    account_usage: Arc<AtomicUsize>,
     /// Shared bytes used by this inbox.
     used: usize,
 }
@@ -32,15 +32,16 @@ pub(super) struct SharedReservation {
 impl SharedReservation {
     /// Returns the shared bytes available to this inbox. This races with other inboxes, so the limit can be exceeded by
     /// a few stanzas.
-    fn max(&self) -> usize {
-        (INBOX_BYTES_SHARED + self.used).saturating_sub(self.account.load(Ordering::Relaxed))
+    fn available(&self) -> usize {
+        (SHARED_INBOX_BYTES + self.used).saturating_sub(self.account_usage.load(Ordering::Relaxed))
     }
 
     /// Updates the reservation. Most inboxes use no shared bytes, and so never write to the account's counter.
     fn set_used(&mut self, used: usize) {
         if used != self.used {
             // Wrapping arithmetic lets the same addition handle a decrease.
-            self.account.fetch_add(used.wrapping_sub(self.used), Ordering::Relaxed);
+            self.account_usage
+                .fetch_add(used.wrapping_sub(self.used), Ordering::Relaxed);
             self.used = used;
         }
     }
@@ -88,7 +89,7 @@ impl DerefMut for StateGuard<'_> {
 impl Drop for StateGuard<'_> {
     fn drop(&mut self) {
         let bytes = self.0.bytes();
-        self.0.shared.set_used(bytes.saturating_sub(INBOX_BYTES_OWN));
+        self.0.shared.set_used(bytes.saturating_sub(GUARANTEED_INBOX_BYTES));
         self.1.bytes.store(bytes, Ordering::Relaxed);
         let stanzas = if self.0.overflow.is_empty() {
             self.0.stanzas()
@@ -100,11 +101,11 @@ impl Drop for StateGuard<'_> {
 }
 
 impl Inbox {
-    /// Attaches the inbox to an account's shared budget, whose usage is counted in `account`.
+    /// Attaches the inbox to an account's shared budget, whose usage is counted in `account_usage`.
     #[must_use]
-    pub(crate) fn with_shared_budget(self, account: &Arc<AtomicUsize>) -> Self {
+    pub(crate) fn with_shared_budget(self, account_usage: &Arc<AtomicUsize>) -> Self {
         self.state.lock().shared = SharedReservation {
-            account: account.clone(),
+            account_usage: account_usage.clone(),
             used: 0,
         };
         self
@@ -113,12 +114,12 @@ impl Inbox {
 
 impl State {
     /// Returns the inbox's current byte limit.
-    pub(super) fn bytes_max(&self) -> usize {
-        INBOX_BYTES_MAX.min(INBOX_BYTES_OWN + self.shared.max())
+    pub(super) fn max_bytes(&self) -> usize {
+        MAX_INBOX_BYTES.min(GUARANTEED_INBOX_BYTES + self.shared.available())
     }
 
     /// Returns whether a large response fits.
     pub(super) fn has_space_for_response(&self) -> bool {
-        self.bytes() + RESPONSE_BYTES <= self.bytes_max()
+        self.bytes() + RESPONSE_BYTES <= self.max_bytes()
     }
 }

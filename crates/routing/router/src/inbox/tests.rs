@@ -24,8 +24,8 @@ fn message_of_size(id: &str, bytes: usize) -> Stanza {
 }
 
 /// Builds a delivery just over a quarter of the byte limit. It has a row if `number` is positive.
-fn large(number: i64) -> Delivery {
-    let stanza = message_of_size(&number.to_string(), INBOX_BYTES_MAX / 4);
+fn large_delivery(number: i64) -> Delivery {
+    let stanza = message_of_size(&number.to_string(), MAX_INBOX_BYTES / 4);
     match number {
         1.. => Delivery::stored(stanza, LogId::from_raw(number)),
         _ => Delivery::new(stanza),
@@ -56,15 +56,15 @@ fn drain(inbox: &Inbox) -> (Vec<String>, bool) {
 }
 
 /// Simulates reading these rows from the message log.
-fn read(rows: &[i64]) -> HashMap<LogId, Stanza> {
+fn read_rows(rows: &[i64]) -> HashMap<LogId, Stanza> {
     let stanza = |number: &i64| Stanza::message(MessageType::Chat).id(&number.to_string());
     rows.iter()
         .map(|number| (LogId::from_raw(*number), stanza(number)))
         .collect()
 }
 
-fn read_large(rows: RangeInclusive<i64>) -> HashMap<LogId, Stanza> {
-    rows.map(|number| (LogId::from_raw(number), *large(number).stanza))
+fn read_large_rows(rows: RangeInclusive<i64>) -> HashMap<LogId, Stanza> {
+    rows.map(|number| (LogId::from_raw(number), *large_delivery(number).stanza))
         .collect()
 }
 
@@ -74,9 +74,9 @@ fn inbox_with_full_siblings() -> (Inbox, Vec<Inbox>) {
     let others: Vec<_> = (0..2).map(|_| Inbox::new(100).with_shared_budget(&account)).collect();
     for inbox in &others {
         for _ in 0..4 {
-            inbox.push(large(0)).unwrap();
+            inbox.push(large_delivery(0)).unwrap();
         }
-        assert!(inbox.waiting_bytes() >= INBOX_BYTES_MAX);
+        assert!(inbox.queued_bytes() >= MAX_INBOX_BYTES);
     }
     (Inbox::new(100).with_shared_budget(&account), others)
 }
@@ -91,13 +91,13 @@ fn overflow_rows_are_read_from_log_in_order() {
     // Later stanzas do not overtake rows 3 and 4.
     inbox.push(delivery("5")).unwrap();
     inbox.push(row(6)).unwrap();
-    assert_eq!(inbox.waiting(), 4);
+    assert_eq!(inbox.queued_count(), 4);
     assert_eq!(drain(&inbox), (vec![], false), "rows are already being read");
     assert_eq!(inbox.next_rows(3), [3, 4].map(LogId::from_raw));
     inbox.push(row(7)).unwrap();
-    inbox.refill(read(&[3, 4]));
+    inbox.refill(read_rows(&[3, 4]));
     assert_eq!(drain(&inbox), (["3", "4", "5"].map(str::to_owned).to_vec(), true));
-    inbox.refill(read(&[6, 7]));
+    inbox.refill(read_rows(&[6, 7]));
     assert_eq!(drain(&inbox), (["6", "7"].map(str::to_owned).to_vec(), false));
     inbox.push(row(8)).unwrap();
     assert_eq!(drain(&inbox), (vec!["8".to_owned()], false));
@@ -112,7 +112,7 @@ fn unread_rows_are_returned_when_session_ends_or_moves() {
     assert_eq!(drain(&inbox), (vec!["1".to_owned()], true));
     inbox.push(delivery("4")).unwrap();
     assert_eq!(ids(inbox.take_parts().0), [".2", ".3", "4"]);
-    inbox.refill(read(&[2, 3]));
+    inbox.refill(read_rows(&[2, 3]));
     inbox.push(row(5)).unwrap();
     inbox.push(row(6)).unwrap();
     assert_eq!(ids(inbox.close_and_take()), ["5", ".6"]);
@@ -125,7 +125,7 @@ fn session_with_missing_row_is_closed() {
         inbox.push(row(number)).unwrap();
     }
     assert!(drain(&inbox).1);
-    inbox.refill(read(&[3]));
+    inbox.refill(read_rows(&[3]));
     inbox.close_after_gap();
     assert!(inbox.is_closed());
     assert_eq!(
@@ -144,11 +144,11 @@ fn session_too_far_behind_is_closed() {
     assert!(inbox.is_closed());
 
     let inbox = Inbox::new(1);
-    let rows_max = i64::try_from(deferred::ROWS_MAX).unwrap();
-    for number in 0..=rows_max {
+    let max_rows = i64::try_from(deferred::MAX_ROWS).unwrap();
+    for number in 0..=max_rows {
         inbox.push(row(number)).unwrap();
     }
-    assert!(matches!(inbox.push(row(rows_max + 1)), Err(EnqueueError::Full(_))));
+    assert!(matches!(inbox.push(row(max_rows + 1)), Err(EnqueueError::Full(_))));
     assert!(inbox.is_closed());
 }
 
@@ -160,8 +160,8 @@ fn deferred_stanzas_follow_replayed_ones() {
     inbox.push_remote(delivery("3")).unwrap();
     inbox.push(delivery("2")).unwrap();
     inbox.push_remote(delivery("4")).unwrap();
-    assert_eq!(inbox.waiting(), 4);
-    inbox.release_deferred();
+    assert_eq!(inbox.queued_count(), 4);
+    inbox.release_deferred_remote();
     assert_eq!(ids(inbox.take_parts().0), ["1", "2", "3", "4"]);
     inbox.push_remote(delivery("5")).unwrap();
     assert_eq!(ids(inbox.close_and_take()), ["5"]);
@@ -186,7 +186,7 @@ fn deferred_rows_are_merged_in_order_with_replayed_ones() {
     assert_eq!(drain(&inbox).0, ["1", "2", "3", "after 3", "4", "5"]);
     inbox.replayed_up_to(LogId::from_raw(5));
     assert!(drain(&inbox).0.is_empty());
-    inbox.release_deferred();
+    inbox.release_deferred_remote();
     assert_eq!(drain(&inbox).0, ["7", "6"]);
 }
 
@@ -206,7 +206,7 @@ fn deferred_stanzas_are_limited_by_capacity() {
 #[test]
 fn stanzas_from_old_node_precede_direct_ones() {
     for is_released in [true, false] {
-        let inbox = Inbox::for_transfer(2, Remaining::Nothing);
+        let inbox = Inbox::for_transfer(2, RemainingMessages::Nothing);
         inbox.push(delivery("3")).unwrap();
         inbox
             .push_transferred(InboxEntry::Stanza(delivery("1")), false)
@@ -230,13 +230,13 @@ fn stanzas_from_old_node_precede_direct_ones() {
 fn stored_messages_spill_near_byte_limit() {
     let inbox = Inbox::new(100);
     for number in 1..=6 {
-        inbox.push(large(number)).unwrap();
+        inbox.push(large_delivery(number)).unwrap();
     }
     // There is still space for a stanza that cannot spill to the log.
     inbox.push(delivery("x")).unwrap();
     assert_eq!(ids(inbox.take_parts().0), ["1", "2", "3", ".4", ".5", ".6", "x"]);
-    assert_eq!(inbox.waiting_bytes(), 0);
-    inbox.push(large(7)).unwrap();
+    assert_eq!(inbox.queued_bytes(), 0);
+    inbox.push(large_delivery(7)).unwrap();
     assert_eq!(ids(inbox.close_and_take()), ["7"]);
 }
 
@@ -245,13 +245,13 @@ fn session_over_byte_limit_is_closed() {
     for is_remote in [false, true] {
         let inbox = Inbox::new(100);
         let push = |number| match is_remote {
-            true => inbox.push_remote(large(number)),
-            false => inbox.push(large(number)),
+            true => inbox.push_remote(large_delivery(number)),
+            false => inbox.push(large_delivery(number)),
         };
         if is_remote {
             // The queue and the deferred stanzas share the limit.
-            inbox.push(large(0)).unwrap();
-            inbox.push(large(0)).unwrap();
+            inbox.push(large_delivery(0)).unwrap();
+            inbox.push(large_delivery(0)).unwrap();
             inbox.defer_remote();
         }
         let mut accepted = 0;
@@ -267,15 +267,15 @@ fn session_over_byte_limit_is_closed() {
 fn large_rows_are_refilled_in_batches() {
     let inbox = Inbox::new(1);
     for number in 1..=7 {
-        inbox.push(large(number)).unwrap();
+        inbox.push(large_delivery(number)).unwrap();
     }
     assert_eq!(drain(&inbox), (vec!["1".to_owned()], true));
-    inbox.refill(read_large(2..=7));
-    assert!(inbox.waiting_bytes() < INBOX_BYTES_MAX * 3 / 2);
+    inbox.refill(read_large_rows(2..=7));
+    assert!(inbox.queued_bytes() < MAX_INBOX_BYTES * 3 / 2);
     assert_eq!(drain(&inbox), (["2", "3", "4", "5"].map(str::to_owned).to_vec(), true));
-    inbox.refill(read_large(6..=7));
+    inbox.refill(read_large_rows(6..=7));
     assert_eq!(drain(&inbox), (["6", "7"].map(str::to_owned).to_vec(), false));
-    assert_eq!(inbox.waiting_bytes(), 0);
+    assert_eq!(inbox.queued_bytes(), 0);
 }
 
 #[test]
@@ -292,13 +292,13 @@ fn long_histories_of_many_rooms_fit() {
 fn full_siblings_reduce_capacity_without_loss() {
     let (inbox, others) = inbox_with_full_siblings();
     for number in 1..=6 {
-        inbox.push(large(number)).unwrap();
+        inbox.push(large_delivery(number)).unwrap();
     }
     assert_eq!(drain(&inbox), (vec!["1".to_owned()], true));
-    inbox.refill(read_large(2..=6));
+    inbox.refill(read_large_rows(2..=6));
     assert_eq!(drain(&inbox), (vec!["2".to_owned()], true));
     drop(others);
-    inbox.refill(read_large(3..=6));
+    inbox.refill(read_large_rows(3..=6));
     assert_eq!(drain(&inbox), (["3", "4", "5", "6"].map(str::to_owned).to_vec(), false));
 }
 
@@ -334,7 +334,7 @@ fn new_messages_are_held_until_replay_completes() {
     inbox.push(Delivery::new(Stanza::iq(IqType::Result).id("iq"))).unwrap();
     inbox.push_stored(row(1)).unwrap();
     assert_eq!(drain(&inbox), (["iq", "1"].map(str::to_owned).to_vec(), false));
-    inbox.set_remaining(Remaining::Rows(Some(LogId::from_raw(1))));
+    inbox.set_remaining(RemainingMessages::Rows(Some(LogId::from_raw(1))));
     inbox.release_messages();
     assert!(inbox.is_overflowing() && inbox.needs_next_page());
     assert_eq!(
@@ -349,26 +349,30 @@ fn new_messages_are_held_until_replay_completes() {
     }
     inbox.push(row(9)).unwrap();
     assert_eq!(drain(&inbox).0, ["2", "7", "8"]);
-    inbox.set_remaining(Remaining::Nothing);
+    inbox.set_remaining(RemainingMessages::Nothing);
     assert_eq!(drain(&inbox).0, ["headline", "9"]);
 }
 
 #[test]
 fn unresponsive_peer_delays_new_messages_only_once() {
     let inbox = Inbox::new(16);
-    let receives = |number: i64| {
+    let push_and_drain = |number: i64| {
         inbox.push(row(number)).unwrap();
         drain(&inbox).0
     };
-    inbox.set_remaining(Remaining::Unknown);
-    assert_eq!(receives(1), [""; 0]);
+    inbox.set_remaining(RemainingMessages::Unknown);
+    assert_eq!(push_and_drain(1), [""; 0]);
     inbox.stop_waiting_for_peer();
-    assert_eq!(receives(2), ["1", "2"]);
-    inbox.set_remaining(Remaining::Unknown);
-    assert_eq!(receives(3), ["3"], "the peer is still unresponsive");
-    inbox.set_remaining(Remaining::Nothing);
-    inbox.set_remaining(Remaining::Unknown);
-    assert_eq!(receives(4), [""; 0], "holding should resume after the peer responds");
+    assert_eq!(push_and_drain(2), ["1", "2"]);
+    inbox.set_remaining(RemainingMessages::Unknown);
+    assert_eq!(push_and_drain(3), ["3"], "the peer is still unresponsive");
+    inbox.set_remaining(RemainingMessages::Nothing);
+    inbox.set_remaining(RemainingMessages::Unknown);
+    assert_eq!(
+        push_and_drain(4),
+        [""; 0],
+        "holding should resume after the peer responds"
+    );
 }
 
 #[test]
@@ -390,13 +394,13 @@ fn held_queue_reserves_bytes_for_unstored_messages() {
     let inbox = Inbox::new(100);
     inbox.hold_messages();
     for number in 1..=4 {
-        inbox.push(large(number)).unwrap();
+        inbox.push(large_delivery(number)).unwrap();
     }
     for _ in 0..2 {
-        inbox.push(large(0)).unwrap();
+        inbox.push(large_delivery(0)).unwrap();
     }
-    assert_eq!(inbox.waiting_bytes(), 0, "held messages should not be counted");
-    assert!(matches!(inbox.push(large(0)), Err(EnqueueError::Full(_))));
+    assert_eq!(inbox.queued_bytes(), 0, "held messages should not be counted");
+    assert!(matches!(inbox.push(large_delivery(0)), Err(EnqueueError::Full(_))));
     assert_eq!(ids(inbox.close_and_take()), ["1", "2", ".3", ".4", "0", "0"]);
 }
 
@@ -404,7 +408,7 @@ fn held_queue_reserves_bytes_for_unstored_messages() {
 fn replayed_messages_over_byte_limit_stay_in_log() {
     let inbox = Inbox::new(100);
     for number in 1..=6 {
-        inbox.push_stored(large(number)).unwrap();
+        inbox.push_stored(large_delivery(number)).unwrap();
         assert_eq!(inbox.is_behind(), number >= 4, "{number}");
     }
     assert_eq!(ids(inbox.take_parts().0), ["1", "2", "3", "4", ".5", ".6"]);
@@ -421,14 +425,14 @@ fn disconnected_session_requests_no_rows() {
     assert_eq!(drain(&inbox), (vec![], false));
     inbox.set_disconnected(false);
     assert_eq!(drain(&inbox), (vec![], true));
-    inbox.set_remaining(Remaining::Nothing);
+    inbox.set_remaining(RemainingMessages::Nothing);
     assert_eq!(drain(&inbox), (vec!["1".to_owned()], false));
     assert!(!inbox.is_behind());
 }
 
 #[test]
 fn held_messages_stay_held_after_transfer() {
-    let inbox = Inbox::for_transfer(4, Remaining::Rows(None));
+    let inbox = Inbox::for_transfer(4, RemainingMessages::Rows(None));
     let forwarded = [(1, false), (9, true)];
     for (number, is_held) in forwarded {
         inbox
@@ -444,13 +448,13 @@ fn held_messages_stay_held_after_transfer() {
     inbox.release_direct();
     assert_eq!(drain(&inbox), (vec![], true));
     inbox.push_stored(row(5)).unwrap();
-    inbox.set_remaining(Remaining::Nothing);
+    inbox.set_remaining(RemainingMessages::Nothing);
     assert_eq!(drain(&inbox).0, ["5", "9", "10"]);
 }
 
 #[test]
 fn messages_forwarded_after_held_ones_do_not_overtake_them() {
-    let inbox = Inbox::for_transfer(4, Remaining::Rows(None));
+    let inbox = Inbox::for_transfer(4, RemainingMessages::Rows(None));
     // The old node forwarded row 8, then replayed the stored messages, and then received row 9.
     for (number, is_held) in [(8, true), (5, false), (9, false)] {
         inbox
@@ -462,7 +466,7 @@ fn messages_forwarded_after_held_ones_do_not_overtake_them() {
     for number in [5, 8, 9] {
         inbox.replayed_up_to(LogId::from_raw(number));
     }
-    inbox.set_remaining(Remaining::Nothing);
+    inbox.set_remaining(RemainingMessages::Nothing);
     assert_eq!(drain(&inbox).0, ["5", "8", "9"]);
 }
 
@@ -484,7 +488,7 @@ fn deferred_messages_are_taken_separately_for_transfer() {
 #[tokio::test]
 async fn large_response_waits_for_inbox_to_drain() {
     fn huge(_: &str) -> Delivery {
-        large(0)
+        large_delivery(0)
     }
     for (capacity, stanza) in [(4, delivery as fn(&str) -> Delivery), (1000, huge)] {
         let inbox = Inbox::new(capacity);
@@ -503,7 +507,7 @@ async fn large_response_waits_for_inbox_to_drain() {
 async fn large_response_waits_for_shared_budget() {
     let (inbox, _others) = inbox_with_full_siblings();
     inbox
-        .push(Delivery::new(message_of_size("1", INBOX_BYTES_OWN / 2)))
+        .push(Delivery::new(message_of_size("1", GUARANTEED_INBOX_BYTES / 2)))
         .unwrap();
     let mut half_empty = Box::pin(inbox.until_half_empty());
     let mut cx = Context::from_waker(Waker::noop());
@@ -534,7 +538,7 @@ async fn large_responses_are_serialized() {
 /// A request can be much larger than its response.
 #[tokio::test]
 async fn waiting_requests_are_limited_in_number_and_size() {
-    let max = permit::REQUESTS_KIB_MAX as usize;
+    let max = permit::MAX_REQUESTS_KIB as usize;
     for (bytes, expected) in [(100, max), (10 * 1024, max / 10), (max * 2048, 1)] {
         let inbox = Inbox::new(4);
         let mut cx = Context::from_waker(Waker::noop());

@@ -1,7 +1,7 @@
 //! Keeps directly forwarded messages from overtaking older messages that are waiting in the log.
 //!
 //! A node that sees no session for an account leaves a message in the log. If a session has appeared by the time the
-//! next message arrives, the node forwards that one directly, and the [`Frame::Deliver`](super::frame::Frame::Deliver)
+//! next message arrives, the node forwards that one directly, and the [`Frame::Deliver`](super::frame::PageLayout::Deliver)
 //! references the waiting row. The session's node then:
 //!
 //! 1. Marks the row as *required*, and defers all messages from peers in the session's inbox.
@@ -29,7 +29,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// cluster, because peers cannot report which rows are free immediately after a join.
 const STUCK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum time to defer stanzas while a peer is alive but unresponsive.
-const SILENT_TIMEOUT: Duration = Duration::from_secs(60);
+const UNRESPONSIVE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The rows from peers that a session must receive before any directly forwarded messages. Relies on each node issuing
 /// increasing row IDs and committing them in order.
@@ -74,7 +74,7 @@ impl State {
     /// Releases the deferred stanzas if no required rows remain.
     fn release_if_complete(&self, inbox: &Inbox) {
         if self.required.is_empty() {
-            inbox.release_deferred();
+            inbox.release_deferred_remote();
         }
     }
 }
@@ -125,7 +125,11 @@ impl Backlog {
     /// Returns whether it is still worth waiting for the required rows.
     fn may_progress(&self) -> bool {
         let state = self.0.lock();
-        let timeout = if state.is_stuck { STUCK_TIMEOUT } else { SILENT_TIMEOUT };
+        let timeout = if state.is_stuck {
+            STUCK_TIMEOUT
+        } else {
+            UNRESPONSIVE_TIMEOUT
+        };
         state.is_replay_pending || state.last_progress_at.is_some_and(|at| at.elapsed() < timeout)
     }
 
@@ -333,14 +337,14 @@ mod tests {
         let inbox = Inbox::new(8);
         backlog.require(row(1, 5), &inbox);
         let cases: [(&str, Duration, &dyn Fn()); 5] = [
-            ("required", SILENT_TIMEOUT, &|| {}),
-            ("being written", SILENT_TIMEOUT, &|| {
+            ("required", UNRESPONSIVE_TIMEOUT, &|| {}),
+            ("being written", UNRESPONSIVE_TIMEOUT, &|| {
                 backlog.note_flush_status(FlushStatus::Soon);
             }),
-            ("read", SILENT_TIMEOUT, &|| {
+            ("read", UNRESPONSIVE_TIMEOUT, &|| {
                 backlog.replay_done_up_to(&backlog.begin_replay(None), Some(row(1, 1)), &inbox);
             }),
-            ("written by a node that then went silent", SILENT_TIMEOUT, &|| {
+            ("written by a node that then went silent", UNRESPONSIVE_TIMEOUT, &|| {
                 backlog.note_flush_status(FlushStatus::All);
                 backlog.note_flush_status(FlushStatus::Unknown);
             }),
@@ -349,8 +353,8 @@ mod tests {
                 backlog.note_flush_status(FlushStatus::Stuck);
             }),
         ];
-        for (what, timeout, happens) in cases {
-            happens();
+        for (what, timeout, trigger) in cases {
+            trigger();
             tokio::time::advance(timeout - Duration::from_millis(1)).await;
             assert!(backlog.may_progress(), "should keep waiting after a row was {what}");
             tokio::time::advance(Duration::from_millis(1)).await;

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use protocol::{Jid, Kind, PresenceType, Stanza};
 
-use super::frame::{self, ADDRESSES_MAX, Frame};
+use super::frame::{self, Frame, MAX_JIDS_PER_FRAME};
 use crate::{Account, Flow, Forwarder, Router, presence};
 
 impl Router {
@@ -27,7 +27,7 @@ impl Router {
     pub(crate) async fn route_locally(self: &Arc<Self>, stanza: Stanza) {
         let mut flow = Flow::new(stanza, None);
         flow.local_only = true;
-        let outcome = presence::received(self, &mut flow).await;
+        let outcome = presence::route_inbound(self, &mut flow).await;
         self.finish(flow, outcome).await;
     }
 }
@@ -40,12 +40,12 @@ impl Forwarder {
         }
         let mut by_node: BTreeMap<u64, Vec<Jid>> = BTreeMap::new();
         for jid in to {
-            for node in self.cluster_state.nodes_of(jid) {
+            for node in self.cluster_state.nodes_with_sessions(jid) {
                 by_node.entry(node).or_default().push(jid.clone());
             }
         }
-        for (node, addresses) in by_node {
-            self.send_presence(node, &addresses, presence);
+        for (node, recipients) in by_node {
+            self.send_presence(node, &recipients, presence);
         }
     }
 
@@ -59,9 +59,9 @@ impl Forwarder {
         let is_sender_unavailable = presence.kind == Kind::Presence(PresenceType::Unavailable)
             && !presence.from.as_ref().is_some_and(is_available);
 
-        let stanza = frame::bytes(presence);
-        for addresses in to.chunks(ADDRESSES_MAX) {
-            let to = addresses.iter().map(Jid::as_str).collect();
+        let stanza = frame::encode_stanza(presence);
+        for recipients in to.chunks(MAX_JIDS_PER_FRAME) {
+            let to = recipients.iter().map(Jid::as_str).collect();
             let frame = Frame::Presence {
                 to,
                 is_sender_unavailable,
@@ -93,13 +93,13 @@ impl Forwarder {
         }
         let mut by_node: BTreeMap<u64, Vec<&str>> = BTreeMap::new();
         for account in accounts {
-            for node in self.cluster_state.nodes_of(account) {
+            for node in self.cluster_state.nodes_with_sessions(account) {
                 by_node.entry(node).or_default().push(account.bare_str());
             }
         }
-        let stanza = frame::bytes(stanza);
+        let stanza = frame::encode_stanza(stanza);
         for (node, accounts) in by_node {
-            for accounts in accounts.chunks(ADDRESSES_MAX) {
+            for accounts in accounts.chunks(MAX_JIDS_PER_FRAME) {
                 let frame = Frame::FeatureMessage {
                     feature,
                     accounts: accounts.to_vec(),
@@ -113,7 +113,7 @@ impl Forwarder {
     /// Sends a message about an account to the same feature on `node`, even if the account no longer has a session
     /// there.
     pub fn send_feature_message(&self, node: u64, feature: &str, account: &Jid, stanza: &Stanza) {
-        let stanza = frame::bytes(stanza);
+        let stanza = frame::encode_stanza(stanza);
         let frame = Frame::FeatureMessage {
             feature,
             accounts: vec![account.bare_str()],

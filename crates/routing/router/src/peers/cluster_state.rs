@@ -22,7 +22,7 @@ use tokio::{sync::Notify, time::Instant};
 use super::{
     Peers, RemoteSessions, Standalone,
     frame::{self, Frame, MessageOutcome},
-    late_acks::Acknowledged,
+    late_acks::AcknowledgedRow,
 };
 use crate::Account;
 
@@ -39,7 +39,7 @@ const CONGESTED_PAUSE: Duration = Duration::from_millis(500);
 pub struct ClusterState {
     peers: ArcSwap<Arc<dyn Peers>>,
     /// Number of times that `peers` was replaced.
-    replaced: AtomicU64,
+    epoch: AtomicU64,
     /// Notified when `peers` is replaced, and when a [`ResyncFence`] is dropped.
     on_replaced: Notify,
     /// Number of live [`ResyncFence`]s.
@@ -52,15 +52,15 @@ pub struct ClusterState {
     after_commit: Mutex<Vec<DelayedFrame>>,
     /// [`Frame::MessagesWaiting`] frames that were sent while the log was unwritable, with their destinations. At most
     /// one per account and node.
-    premature: Mutex<HashSet<(u64, Bytes)>>,
+    premature_frames: Mutex<HashSet<(u64, Bytes)>>,
     /// Blocked rows that are waiting for a task to delete them a second time. See `late_acks`.
-    pub(super) late_acks: Arc<Mutex<Vec<Acknowledged>>>,
+    pub(super) late_acks: Arc<Mutex<Vec<AcknowledgedRow>>>,
     /// For each peer with a congested link, the time at which to retry delayed frames.
     congested_until: Mutex<HashMap<u64, Instant>>,
     /// Number of live `WorkGuard`s.
-    busy: AtomicUsize,
+    work_count: AtomicUsize,
     /// Notified when the last `WorkGuard` is dropped.
-    idle: Notify,
+    on_idle: Notify,
 }
 
 /// A frame to send after the next commit.
@@ -68,7 +68,7 @@ struct DelayedFrame {
     node: u64,
     frame: Bytes,
     /// The row whose ack the frame reports, if any.
-    acknowledged: Option<Acknowledged>,
+    acknowledged: Option<AcknowledgedRow>,
     /// Whether the frame asks its receiver to read new rows.
     announces_rows: bool,
 }
@@ -77,17 +77,17 @@ impl ClusterState {
     pub(crate) fn new(storage: Storage) -> Arc<Self> {
         Arc::new(Self {
             peers: ArcSwap::from_pointee(Arc::new(Standalone::default())),
-            replaced: AtomicU64::new(0),
+            epoch: AtomicU64::new(0),
             on_replaced: Notify::new(),
             resync_fences: AtomicUsize::new(0),
             remote_sessions: RemoteSessions::default(),
             storage,
             after_commit: Mutex::default(),
-            premature: Mutex::default(),
+            premature_frames: Mutex::default(),
             late_acks: Arc::default(),
             congested_until: Mutex::default(),
-            busy: AtomicUsize::new(0),
-            idle: Notify::new(),
+            work_count: AtomicUsize::new(0),
+            on_idle: Notify::new(),
         })
     }
 
@@ -99,14 +99,14 @@ impl ClusterState {
     /// Replaces the peers. Returns the number of replacements so far.
     pub(crate) fn replace(&self, peers: Arc<dyn Peers>) -> u64 {
         self.peers.store(Arc::new(peers));
-        let replaced = self.replaced.fetch_add(1, Ordering::AcqRel) + 1;
+        let epoch = self.epoch.fetch_add(1, Ordering::AcqRel) + 1;
         self.on_replaced.notify_waiters();
-        replaced
+        epoch
     }
 
-    /// Returns whether the peers are unchanged since the call to `replace` that returned `replaced`.
-    pub(crate) fn is_current(&self, replaced: u64) -> bool {
-        self.replaced.load(Ordering::Acquire) == replaced
+    /// Returns whether the peers are unchanged since the call to `replace` that returned `epoch`.
+    pub(crate) fn is_current(&self, epoch: u64) -> bool {
+        self.epoch.load(Ordering::Acquire) == epoch
     }
 
     /// Returns the guard to hold from looking up an account's sessions until the stanza is sent to them. The holder
@@ -153,7 +153,7 @@ impl ClusterState {
     }
 
     /// Returns the distinct peers on which the account has sessions.
-    pub fn nodes_of(&self, account: &Jid) -> Vec<u64> {
+    pub fn nodes_with_sessions(&self, account: &Jid) -> Vec<u64> {
         let mut nodes: Vec<u64> = self
             .remote_sessions
             .sessions(account.bare_str())
@@ -208,7 +208,7 @@ impl ClusterState {
             self.send_later(DelayedFrame {
                 node,
                 frame: frame::encode(&frame),
-                acknowledged: (!stays_blocked).then(|| Acknowledged::new(account, row)),
+                acknowledged: (!stays_blocked).then(|| AcknowledgedRow::new(account, row)),
                 announces_rows: false,
             });
         }
@@ -242,7 +242,7 @@ impl ClusterState {
         loop {
             let peers = self.peers();
             for delayed in unsent.extract_if(.., |delayed| self.send_delayed(&*peers, delayed)) {
-                delayed.acknowledged.iter().for_each(Acknowledged::release);
+                delayed.acknowledged.iter().for_each(AcknowledgedRow::release);
             }
             // Drop frames for peers that are gone. Retry for slow peers, which would otherwise wait forever.
             let nodes = peers.nodes();
@@ -259,7 +259,7 @@ impl ClusterState {
     /// not get them until its next login.
     fn repeat_after_recovery(self: &Arc<Self>, frames: &[DelayedFrame]) {
         let announcements = frames.iter().filter(|delayed| delayed.announces_rows);
-        let mut premature = self.premature.lock();
+        let mut premature = self.premature_frames.lock();
         let has_task = !premature.is_empty();
         premature.extend(announcements.map(|delayed| (delayed.node, delayed.frame.clone())));
         if has_task || premature.is_empty() {
@@ -279,7 +279,7 @@ impl ClusterState {
             {
                 tokio::time::sleep(RECOVERY_POLL_INTERVAL).await;
             }
-            let premature = std::mem::take(&mut *state.premature.lock());
+            let premature = std::mem::take(&mut *state.premature_frames.lock());
             for (node, frame) in premature {
                 state.send_later(DelayedFrame {
                     node,
@@ -309,7 +309,7 @@ impl ClusterState {
 
     /// Returns a guard that keeps [`crate::Router::settled`] waiting until it is dropped.
     pub(crate) fn begin_work(self: &Arc<Self>) -> WorkGuard {
-        self.busy.fetch_add(1, Ordering::AcqRel);
+        self.work_count.fetch_add(1, Ordering::AcqRel);
         WorkGuard(self.clone())
     }
 
@@ -324,13 +324,13 @@ impl ClusterState {
 
     /// Returns whether any tracked background work is running.
     pub(crate) fn is_busy(&self) -> bool {
-        self.busy.load(Ordering::Acquire) > 0
+        self.work_count.load(Ordering::Acquire) > 0
     }
 
     /// Waits until all tracked background work has finished.
     pub(crate) async fn settled(&self) {
         loop {
-            let idle = self.idle.notified();
+            let idle = self.on_idle.notified();
             tokio::pin!(idle);
             idle.as_mut().enable();
             if !self.is_busy() {
@@ -359,8 +359,8 @@ pub struct WorkGuard(Arc<ClusterState>);
 
 impl Drop for WorkGuard {
     fn drop(&mut self) {
-        if self.0.busy.fetch_sub(1, Ordering::AcqRel) == 1 {
-            self.0.idle.notify_waiters();
+        if self.0.work_count.fetch_sub(1, Ordering::AcqRel) == 1 {
+            self.0.on_idle.notify_waiters();
         }
     }
 }

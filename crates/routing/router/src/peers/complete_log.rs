@@ -31,7 +31,7 @@ impl Forwarder {
     ///
     /// # Errors
     /// Fails if the database or a live peer does not respond.
-    pub async fn complete_log(&self) -> Result<(), StorageError> {
+    pub async fn flush_cluster_log(&self) -> Result<(), StorageError> {
         let cluster_state = &self.cluster_state;
         let log = self.storage.log();
         log.flush_messages().await?;
@@ -39,11 +39,11 @@ impl Forwarder {
             return Ok(());
         }
 
-        let wanted = log.next_id();
+        let target = log.next_id();
         let completion = &self.log_completion;
         let complete = async {
             let _guard = completion.poll_lock.lock().await;
-            while LogId::from_raw(completion.complete_up_to.load(Ordering::Acquire)) < wanted {
+            while LogId::from_raw(completion.complete_up_to.load(Ordering::Acquire)) < target {
                 // Peers are sent an even higher ID, so this round covers every caller currently waiting for the lock.
                 let up_to = log.next_id();
                 if self.flush_status(cluster_state.peers().nodes()).await == FlushStatus::All {

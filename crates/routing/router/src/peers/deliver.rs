@@ -11,7 +11,7 @@ use super::{
     Inbound,
     frame::{self, MessageOutcome, Target},
 };
-use crate::{Delivery, FilterResult, Router, Session, Trace, carbons::waiting_row};
+use crate::{Delivery, FilterResult, Router, Session, Trace, carbons::original_row};
 
 /// A stanza's row in the message log, and the row that must be delivered before it.
 #[derive(Clone, Copy)]
@@ -22,13 +22,13 @@ pub(super) struct LogPosition {
 }
 
 /// The sessions that a forwarded stanza targets, all belonging to one account.
-pub(super) struct Addressed<'a> {
+pub(super) struct DeliveryTargets<'a> {
     pub(super) to: Vec<Target<'a>>,
     /// The sessions that receive carbons.
     pub(super) carbons: Vec<Target<'a>>,
 }
 
-impl<'a> Addressed<'a> {
+impl<'a> DeliveryTargets<'a> {
     /// Iterates over all targets, each with whether it receives a carbon.
     fn iter(&self) -> impl Iterator<Item = (&Target<'a>, bool)> {
         let to = self.to.iter().map(|target| (target, false));
@@ -43,7 +43,7 @@ impl Inbound {
         &self,
         router: &Arc<Router>,
         node: u64,
-        to: &Addressed<'_>,
+        to: &DeliveryTargets<'_>,
         position: LogPosition,
         hops: u8,
         stanza: &Stanza,
@@ -55,7 +55,7 @@ impl Inbound {
         for (target, is_copy) in to.iter() {
             let Ok(jid) = target.jid.parse::<Jid>() else { continue };
             account = account.or_else(|| Some(jid.clone()));
-            let Some(session) = self.transfers.session_of(target.generation, &jid) else {
+            let Some(session) = self.transfers.find_session(target.generation, &jid) else {
                 if position.row.is_some() {
                     self.device_hooks.recipient_gone(router, &jid, stanza);
                 }
@@ -64,7 +64,7 @@ impl Inbound {
             let decision = position
                 .row
                 .is_none()
-                .then(|| self.admission.admit_or_leave(router, &session, stanza));
+                .then(|| self.admission.admit_or_leave_room(router, &session, stanza));
             if let Some(decision) = decision.filter(|decision| !decision.is_continue()) {
                 rejection = rejection.or((!is_copy).then_some(decision));
                 continue;
@@ -73,14 +73,14 @@ impl Inbound {
                 inspection.await;
             }
 
-            let own = if is_copy {
+            let outgoing = if is_copy {
                 let copy = copy.get_or_insert_with(|| Carbon::Received.wrap(stanza, &session.account.jid));
                 copy.clone().to(jid)
             } else {
                 stanza.clone()
             };
-            let trace = is_copy.then(|| self.tracer.trace_of(stanza));
-            if self.deliver_to(router, node, &session, position, own, trace) {
+            let trace = is_copy.then(|| self.tracer.trace_for_message(stanza));
+            if self.deliver_to(router, node, &session, position, outgoing, trace) {
                 // XEP-0280 §6.1: only the session's node knows whether an error refers to a carbon-copied message.
                 if !is_copy && hops == 0 && stanza.kind == Kind::Message(MessageType::Error) {
                     router.carbons.copy_error(router, &session, stanza);
@@ -120,7 +120,7 @@ impl Inbound {
         let in_flight = session.account.in_flight();
         if let Some(row) = position.row {
             self.storage.log().observe(row);
-            in_flight.arrive(row, session.generation, node);
+            in_flight.receive_forwarded(row, session.generation, node);
         }
         let delivery = self.tracer.with_trace(session, delivery(stanza, position.row), trace);
         let delivery = self.admission.mark_stranger(session, delivery);
@@ -128,7 +128,7 @@ impl Inbound {
             self.replayer
                 .push_after_backlog(router, node, session, position.behind, delivery)
         };
-        let is_taken = router.queue_watched(session, delivery, put).is_ok();
+        let is_taken = router.enqueue_with_hooks(session, delivery, put).is_ok();
         if !is_taken && let Some(row) = position.row {
             in_flight.give_back(row, session.generation);
         }
@@ -138,16 +138,18 @@ impl Inbound {
     /// Delivers carbons of a sent message or an offline message. They have no row, and are dropped if their session is
     /// gone.
     pub(super) fn deliver_carbons(&self, router: &Arc<Router>, node: u64, to: &[Target<'_>], copy: &[u8]) {
-        let Some(copy) = frame::stanza(node, copy) else { return };
-        let row = waiting_row(&copy);
+        let Some(copy) = frame::decode_stanza(node, copy) else {
+            return;
+        };
+        let row = original_row(&copy);
         for target in to {
             let Ok(jid) = target.jid.parse::<Jid>() else { continue };
-            if let Some(session) = self.transfers.session_of(target.generation, &jid)
+            if let Some(session) = self.transfers.find_session(target.generation, &jid)
                 && self.admission.admit(&session, &copy).is_continue()
             {
-                session.note_archive_read(row);
+                session.record_archive_reads(row);
                 let delivery = Delivery::new(copy.clone().to(jid));
-                let _ = router.queue_watched(&session, delivery, |delivery| session.inbox.push_remote(delivery));
+                let _ = router.enqueue_with_hooks(&session, delivery, |delivery| session.inbox.push_remote(delivery));
             }
         }
     }
@@ -162,11 +164,11 @@ impl Inbound {
         hops: u8,
         request: &[u8],
     ) {
-        let Some(request) = frame::stanza(node, request) else {
+        let Some(request) = frame::decode_stanza(node, request) else {
             return;
         };
         let full = to.jid.parse::<Jid>().ok();
-        let Some(session) = full.and_then(|full| self.transfers.session_of(to.generation, &full)) else {
+        let Some(session) = full.and_then(|full| self.transfers.find_session(to.generation, &full)) else {
             return router.reroute(request, hops.saturating_add(1)).await;
         };
         if !session.is_known_to_sender(&request) {
@@ -176,7 +178,7 @@ impl Inbound {
             return self.spawn_bounce(router, &request, &error);
         }
         let put = |delivery| session.inbox.push_remote(delivery);
-        if let Err(rejected) = router.queue_watched(&session, Delivery::new(request), put) {
+        if let Err(rejected) = router.enqueue_with_hooks(&session, Delivery::new(request), put) {
             router
                 .reroute(*rejected.into_delivery().stanza, hops.saturating_add(1))
                 .await;

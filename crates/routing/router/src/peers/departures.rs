@@ -18,7 +18,7 @@ use super::SessionEntry;
 /// How long a departure is remembered. Must exceed the time that the cluster needs to declare a node dead.
 const RETENTION: Duration = Duration::from_secs(300);
 /// Maximum number of records per shard. The oldest is evicted first.
-const DEPARTURES_MAX: usize = 128;
+const MAX_DEPARTURES: usize = 128;
 
 /// The latest departure of each full JID in one shard.
 #[derive(Default)]
@@ -38,7 +38,7 @@ impl Departures {
             return;
         }
 
-        if self.0.len() >= DEPARTURES_MAX {
+        if self.0.len() >= MAX_DEPARTURES {
             let oldest = self.0.values().min_by_key(|departure| departure.recorded_at);
             if let Some(jid) = oldest.map(|departure| departure.entry.jid.clone()) {
                 self.remove(&jid);

@@ -50,7 +50,7 @@ impl Forwarder {
         to: &[Arc<SessionEntry>],
         carbons: &[Arc<SessionEntry>],
     ) -> bool {
-        let stanza = frame::bytes(&flow.stanza);
+        let stanza = frame::encode_stanza(&flow.stanza);
         let frame = Frame::Deliver {
             to: targets(to),
             carbons: targets(carbons),
@@ -136,7 +136,7 @@ impl Forwarder {
     pub fn release_copies(&self, session: &Session) {
         let account = &session.account;
         account.set_has_waiting(true);
-        for (row, origins) in account.in_flight().drop_duplicates(session.generation) {
+        for (row, origins) in account.in_flight().drop_copies(session.generation) {
             self.notify_released(account, &origins, row, MessageOutcome::GivenBack);
         }
     }

@@ -18,9 +18,9 @@ use super::{
 use crate::{ConflictPolicy, suspended::SuspendedSession};
 
 /// Maximum number of times a stanza is rerouted after missing its session. After that, peers are no longer tried.
-pub(crate) const HOPS_MAX: u8 = 3;
+pub(crate) const MAX_HOPS: u8 = 3;
 /// Maximum number of JIDs per frame. Longer lists are split, so that no single frame blocks the link for long.
-pub(crate) const ADDRESSES_MAX: usize = 1000;
+pub(crate) const MAX_JIDS_PER_FRAME: usize = 1000;
 
 /// A one-way message to a peer.
 #[derive(Debug, Serialize, Deserialize)]
@@ -247,14 +247,14 @@ impl From<Policy> for ConflictPolicy {
 }
 
 /// Encodes a stanza for a frame.
-pub fn bytes(stanza: &Stanza) -> Vec<u8> {
+pub fn encode_stanza(stanza: &Stanza) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(stanza.size());
     stanza.write(&mut bytes);
     bytes
 }
 
 /// Parses a stanza received from `node`. Logs a warning and returns `None` if it is malformed.
-pub(crate) fn stanza(node: u64, bytes: &[u8]) -> Option<Stanza> {
+pub(crate) fn decode_stanza(node: u64, bytes: &[u8]) -> Option<Stanza> {
     Stanza::parse(bytes)
         .inspect_err(|error| {
             base::metrics::CLUSTER_FRAMES_UNREADABLE.increment();

@@ -22,7 +22,7 @@ use super::{
 use crate::{Account, Forwarder};
 
 /// Age beyond which a replay no longer waits for a row that is in transit.
-const AWAITED_MAX_AGE: Duration = Duration::from_secs(60);
+const MAX_TRANSIT_AGE: Duration = Duration::from_secs(60);
 
 /// The response to [`RowsInFlight`].
 #[derive(Debug, Serialize, Deserialize)]
@@ -51,7 +51,7 @@ impl Forwarder {
     ///
     /// # Errors
     /// Returns the worst flush status unless every peer has responded and committed its acks.
-    pub(super) async fn rows_elsewhere(
+    pub(super) async fn query_remote_rows(
         &self,
         account: &Account,
         rows: &HashSet<LogId>,
@@ -84,9 +84,9 @@ impl Forwarder {
             return Err(flush_status);
         }
 
-        let oldest = self.storage.log().next_id().timestamp() - AWAITED_MAX_AGE;
+        let oldest = self.storage.log().next_id().timestamp() - MAX_TRANSIT_AGE;
         let me = self.cluster_state.me();
-        let with_sessions = self.cluster_state.nodes_of(&account.jid);
+        let with_sessions = self.cluster_state.nodes_with_sessions(&account.jid);
         let rows = reports
             .into_iter()
             .map(|(row, reports)| match row.timestamp() > oldest {
@@ -99,16 +99,18 @@ impl Forwarder {
     /// Handles a peer's `RowsInFlight` query. Tentative local locks yield to a peer with a lower ID.
     pub(super) async fn local_rows_in_flight(&self, node: u64, account: &str, rows: &[i64]) -> InFlightReply {
         let may_yield = node < self.cluster_state.me();
-        let mut kept = Vec::new();
-        if let Some(account) = self.accounts.cached(account) {
+        let mut held_rows = Vec::new();
+        if let Some(account) = self.accounts.get_cached(account) {
             for row in rows {
-                let sent_to = account.in_flight().hold_or_yield(LogId::from_raw(*row), may_yield);
-                kept.extend(sent_to.map(|sent_to| (*row, sent_to)));
+                let sent_to = account
+                    .in_flight()
+                    .handle_lock_request(LogId::from_raw(*row), may_yield);
+                held_rows.extend(sent_to.map(|sent_to| (*row, sent_to)));
             }
         }
         InFlightReply {
             flush_status: self.flush_with_deadline().await,
-            rows: kept,
+            rows: held_rows,
         }
     }
 

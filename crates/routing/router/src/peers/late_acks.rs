@@ -24,13 +24,13 @@ const LATE_WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An acknowledged row that came from a peer.
 #[derive(Debug)]
-pub(super) struct Acknowledged {
+pub(super) struct AcknowledgedRow {
     account: AccountId,
     in_flight: Arc<InFlight>,
     row: LogId,
 }
 
-impl Acknowledged {
+impl AcknowledgedRow {
     pub(super) fn new(account: &Account, row: LogId) -> Self {
         Self {
             account: account.id,
@@ -51,14 +51,14 @@ impl ClusterState {
     pub(super) fn block_if_orphaned(&self, account: &Account, row: LogId) -> bool {
         let is_orphaned = account.in_flight().is_orphaned(row);
         if is_orphaned {
-            self.retry_acks(vec![Acknowledged::new(account, row)]);
+            self.retry_acks(vec![AcknowledgedRow::new(account, row)]);
         }
         is_orphaned
     }
 
     /// Deletes acknowledged rows whose origins cannot be notified, both now and after [`LATE_WRITE_TIMEOUT`]. They stay
     /// blocked in between.
-    pub(super) fn retry_acks(&self, rows: Vec<Acknowledged>) {
+    pub(super) fn retry_acks(&self, rows: Vec<AcknowledgedRow>) {
         if rows.is_empty() {
             return;
         }

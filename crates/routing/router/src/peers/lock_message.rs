@@ -91,7 +91,7 @@ impl LogCursor {
 
     /// Returns whether an earlier row is still in transit to this node.
     fn must_wait(&self, row: LogId) -> bool {
-        self.first_incoming.is_some_and(|coming| coming < row)
+        self.first_incoming.is_some_and(|incoming| incoming < row)
     }
 }
 
@@ -105,7 +105,7 @@ impl<'a> Locks<'a> {
     }
 
     /// Retains the locks on rows that satisfy `is_free`, and cancels the rest.
-    fn keep(&mut self, is_free: impl Fn(&LogId) -> bool) {
+    fn retain(&mut self, is_free: impl Fn(&LogId) -> bool) {
         for row in self.rows.extract_if(|row| !is_free(row)) {
             self.account.in_flight().cancel_lock(row);
         }
@@ -113,19 +113,19 @@ impl<'a> Locks<'a> {
 
     /// Confirms the locks, putting their rows in flight to `session` so that they can no longer be yielded. Returns the
     /// rows that had not been yielded already. `rows` must include every locked row.
-    fn settle(mut self, session: &Session, rows: &[StoredMessage]) -> HashSet<LogId> {
+    fn confirm(mut self, session: &Session, rows: &[StoredMessage]) -> HashSet<LogId> {
         let locked = mem::take(&mut self.rows);
         let in_flight = self.account.in_flight();
-        let is_mine = |row: &&StoredMessage| {
-            locked.contains(&row.id) && in_flight.settle_lock(row.id, session.generation, row.stanza.len())
+        let is_confirmed = |row: &&StoredMessage| {
+            locked.contains(&row.id) && in_flight.confirm_lock(row.id, session.generation, row.stanza.len())
         };
-        rows.iter().filter(is_mine).map(|row| row.id).collect()
+        rows.iter().filter(is_confirmed).map(|row| row.id).collect()
     }
 }
 
 impl Drop for Locks<'_> {
     fn drop(&mut self) {
-        self.keep(|_| false);
+        self.retain(|_| false);
     }
 }
 
@@ -175,14 +175,14 @@ impl Replayer {
         let first_early = rows.iter().position(is_early);
         if let Some(at) = first_early {
             let first = rows.split_off(at)[0].id;
-            locks.keep(|row| *row < first);
+            locks.retain(|row| *row < first);
             if rows.is_empty() {
                 self.schedule_replay(router, account, ARRIVAL_DELAY);
                 return Err(LockError::Later(FlushStatus::Soon));
             }
         }
 
-        let free = locks.settle(session, &rows);
+        let free = locks.confirm(session, &rows);
         cursor.after = rows.last().map(|row| row.id).or(cursor.after);
         cursor.is_at_end = is_last && first_early.is_none();
         if cursor.is_at_end {
@@ -206,27 +206,27 @@ impl Replayer {
         let account = locks.account;
         let sent = rows
             .iter()
-            .map(|row| (row.id, account.in_flight().only_sent_to(row.id)));
+            .map(|row| (row.id, account.in_flight().forwarded_only_to(row.id)));
         let sent: HashMap<LogId, Vec<u64>> = sent.filter(|(_, sent_to)| !sent_to.is_empty()).collect();
         let queried: HashSet<LogId> = locks.rows.iter().chain(sent.keys()).copied().collect();
         let (Some(first), Some(last)) = (queried.iter().min().copied(), queried.iter().max().copied()) else {
             return Ok(HashSet::new());
         };
 
-        let elsewhere = match self.forwarder.rows_elsewhere(account, &queried, sent).await {
-            Ok(elsewhere) => elsewhere,
+        let remote_states = match self.forwarder.query_remote_rows(account, &queried, sent).await {
+            Ok(remote_states) => remote_states,
             Err(flush_status) => {
                 self.schedule_replay(router, account, RETRY_DELAY);
                 return Err(LockError::Later(flush_status));
             }
         };
         let log = self.storage.log();
-        let left = log.undelivered_ids(account.id.into(), first..=last).await?;
-        let left: HashSet<LogId> = left.into_iter().collect();
-        locks.keep(|row| left.contains(row) && !elsewhere.contains_key(row));
+        let undelivered = log.undelivered_ids(account.id.into(), first..=last).await?;
+        let undelivered: HashSet<LogId> = undelivered.into_iter().collect();
+        locks.retain(|row| undelivered.contains(row) && !remote_states.contains_key(row));
 
         let mut returning = HashSet::new();
-        for (row, state) in elsewhere.into_iter().filter(|(row, _)| left.contains(row)) {
+        for (row, state) in remote_states.into_iter().filter(|(row, _)| undelivered.contains(row)) {
             match state {
                 RemoteRowState::Incoming if account.in_flight().is_held_locally(row) => {}
                 RemoteRowState::Incoming if !account.in_flight().is_returned(row) => {
@@ -242,7 +242,7 @@ impl Replayer {
     /// Schedules a replay after a delay, unless the account already has one scheduled. [`Router::settled`] does not
     /// wait for the task, because it depends on peers.
     fn schedule_replay(&self, router: &Arc<Router>, account: &Account, after: Duration) {
-        let Some(account) = self.accounts.cached(account.jid.as_str()) else {
+        let Some(account) = self.accounts.get_cached(account.jid.as_str()) else {
             return;
         };
         if !account.set_replay_scheduled(true) {
@@ -258,9 +258,9 @@ impl Replayer {
     }
 
     /// Triggers a replay on this node and all peers. Call this when the log has rows that no session holds.
-    pub(crate) async fn replay_again(&self, router: &Arc<Router>, account: &Account) {
+    pub(crate) async fn trigger_replay(&self, router: &Arc<Router>, account: &Account) {
         // A session that starts after this check reads the log itself.
-        if self.directory.has(account.jid.as_str()) {
+        if self.directory.contains(account.jid.as_str()) {
             let _lock = account.delivery_lock().await;
             self.replay_to_any(router, account).await;
         }

@@ -18,11 +18,12 @@ use protocol::{Jid, StreamCondition, StreamError};
 use storage::{LogId, Storage, StorageError};
 
 use super::{
-    Peers, PublishError, SessionEntry, frame::MessageOutcome, requests::taken_over, undelivered::is_service_message,
+    Peers, PublishError, SessionEntry, frame::MessageOutcome, requests::displaced_error,
+    undelivered::is_service_message,
 };
 use crate::{
     Account, ClusterState, ConflictPolicy, Core, DeviceHooks, Forwarder, Replayer, Resync, Router, Session,
-    SessionTable, in_flight::Origins, resync::REVOKED,
+    SessionTable, in_flight::Origins, resync::REVOKED_FLAG,
 };
 
 /// Maximum number of attempts to publish a session by displacing others with the same full JID.
@@ -68,7 +69,7 @@ impl Router {
     /// [`Router::on_undelivered`]).
     pub async fn on_node_gone(self: &Arc<Self>, node: u64, undelivered: Vec<Bytes>) {
         // Stop trusting cached logins, because the peer may have changed a password without notifying the other nodes.
-        self.storage().accounts().distrust_logins();
+        self.storage().accounts().mark_login_cache_stale();
         self.forwarder.retry_undelivered_acks(node, &undelivered);
         let lost = self.cluster_state().remote_sessions.take(|entry| entry.node == node);
         // Return service messages before announcing the loss, so that services can preserve their ordering.
@@ -133,19 +134,19 @@ impl Router {
         // An active standalone node is up to date. Any other node may have been paused or cut off.
         let is_up_to_date = self.cluster_state().is_standalone() && self.is_active();
         let fence = (!is_up_to_date).then(|| self.cluster_state().fence_for_resync());
-        let joined = self.cluster_state().replace(peers);
+        let epoch = self.cluster_state().replace(peers);
         let waiting = self.forwarder.announce_released(released);
         self.transfers.on_transfer_targets_gone(self, &[], |_| true);
         self.transfers.on_transfer_sources_gone(self, |_| true);
         if let Some(_fence) = fence {
-            self.membership.resync_after_rejoin(self, joined).await;
+            self.membership.resync_after_rejoin(self, epoch).await;
         }
 
         let mut sessions = self.directory().all();
-        sessions.retain(|session| !session.has_flag(REVOKED));
+        sessions.retain(|session| !session.has_flag(REVOKED_FLAG));
         stream::iter(sessions)
             .for_each_concurrent(CONCURRENT_PUBLISHES, |session| async move {
-                match self.membership.republish(&session, joined).await {
+                match self.membership.republish(&session, epoch).await {
                     PublishResult::Published => {
                         self.device_hooks.session_changed(self, &session);
                         let cx = self.context();
@@ -153,7 +154,7 @@ impl Router {
                             feature.session_joined(&cx, &session).await;
                         }
                     }
-                    PublishResult::TakenOver => session.close(taken_over()),
+                    PublishResult::TakenOver => session.close(displaced_error()),
                     PublishResult::Superseded => {}
                 }
             })
@@ -168,7 +169,7 @@ impl Router {
         // Run this in the background, because the database may be slow.
         let router = self.clone();
         self.cluster_state()
-            .spawn(async move { router.replayer.replay_all(&router, joined).await });
+            .spawn(async move { router.replayer.replay_all(&router, epoch).await });
     }
 
     /// Leaves the cluster, replacing the peers with `standalone`. All remote sessions are treated as lost.
@@ -216,7 +217,7 @@ impl Membership {
     /// Handles this node being fenced. Unless it becomes active again within `grace`, all streams are closed so that
     /// clients reconnect to other nodes.
     pub async fn on_fenced(&self, router: &Arc<Router>, grace: Duration) {
-        self.storage.accounts().distrust_logins();
+        self.storage.accounts().mark_login_cache_stale();
         if tokio::time::timeout(grace, router.until_active()).await.is_err() {
             self.disconnect_clients(router);
         }
@@ -226,7 +227,7 @@ impl Membership {
     pub fn disconnect_clients(&self, router: &Arc<Router>) {
         self.is_cut_off.store(true, Ordering::Release);
         if !self.cluster_state.is_active() {
-            self.session_table.close_all(&cut_off());
+            self.session_table.close_all(&fenced_error());
         }
         let router = router.clone();
         tokio::spawn(async move {
@@ -241,15 +242,15 @@ impl Membership {
     /// Returns `system-shutdown` if the node is fenced and has disconnected its clients.
     pub fn check_not_cut_off(&self) -> Result<(), StreamError> {
         match self.is_cut_off.load(Ordering::Acquire) && !self.cluster_state.is_active() {
-            true => Err(cut_off()),
+            true => Err(fenced_error()),
             false => Ok(()),
         }
     }
 
     /// Retries a resync until it succeeds, or until this node leaves or joins again.
-    async fn resync_after_rejoin(&self, router: &Arc<Router>, joined: u64) {
+    async fn resync_after_rejoin(&self, router: &Arc<Router>, epoch: u64) {
         let cx = router.context();
-        while self.cluster_state.is_current(joined) {
+        while self.cluster_state.is_current(epoch) {
             match self.resync.run(&cx).await {
                 Ok(()) | Err(StorageError::Closed) => return,
                 Err(error) => {
@@ -261,12 +262,12 @@ impl Membership {
     }
 
     /// Republishes a session after a join, displacing older sessions with the same full JID.
-    async fn republish(&self, session: &Arc<Session>, joined: u64) -> PublishResult {
+    async fn republish(&self, session: &Arc<Session>, epoch: u64) -> PublishResult {
         let mut attempts = 0;
         while attempts < PUBLISH_ATTEMPTS {
             let entry = session.entry();
             match self.cluster_state.peers().publish(entry.clone()).await {
-                _ if !self.cluster_state.is_current(joined) => return PublishResult::Superseded,
+                _ if !self.cluster_state.is_current(epoch) => return PublishResult::Superseded,
                 Ok(()) => {
                     self.session_table.sync_published(session, &entry).await;
                     return PublishResult::Published;
@@ -299,7 +300,7 @@ impl Replayer {
     /// Spawns a replay task for each of these accounts.
     fn spawn_replays(&self, router: &Arc<Router>, accounts: HashSet<Jid>) {
         for jid in accounts {
-            if let Some(account) = self.accounts.cached(jid.as_str()) {
+            if let Some(account) = self.accounts.get_cached(jid.as_str()) {
                 self.spawn_replay(router, account);
             }
         }
@@ -307,8 +308,8 @@ impl Replayer {
 
     /// Replays the logs of all accounts with local sessions. Retries on database errors until this node leaves or
     /// rejoins.
-    async fn replay_all(&self, router: &Arc<Router>, joined: u64) {
-        while self.cluster_state.is_current(joined) {
+    async fn replay_all(&self, router: &Arc<Router>, epoch: u64) {
+        while self.cluster_state.is_current(epoch) {
             match self.accounts_with_messages().await {
                 Ok(waiting) => return self.spawn_replays(router, waiting),
                 Err(error) => {
@@ -329,7 +330,7 @@ impl Replayer {
             .map(|account| (account.id, account.jid.clone()))
             .collect();
         let ids: Vec<_> = accounts.keys().copied().collect();
-        let found = self.storage.log().with_undelivered(&ids).await?;
+        let found = self.storage.log().accounts_with_undelivered(&ids).await?;
         Ok(found.iter().filter_map(|id| accounts.get(id).cloned()).collect())
     }
 }
@@ -358,7 +359,7 @@ impl Forwarder {
     }
 }
 
-fn cut_off() -> StreamError {
+fn fenced_error() -> StreamError {
     StreamError::with_text(StreamCondition::SystemShutdown, "this node is fenced")
 }
 

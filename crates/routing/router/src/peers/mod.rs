@@ -80,7 +80,7 @@ pub use membership::Membership;
 pub(crate) use receive::Inbound;
 pub(crate) use remote_sessions::{Entries, RemoteSessions};
 pub(crate) use requests::register_rpc;
-pub use services::SERVICE_MESSAGE_MAX;
+pub use services::MAX_SERVICE_MESSAGE;
 pub use transfer::{
     DetachResult, DetachedStream, SessionSnapshot, Streams, TransferError, TransferredSession, Transfers,
 };
@@ -110,7 +110,7 @@ pub trait Peers: Send + Sync + 'static {
 
     /// Returns the node that performs writes for the service at this domain. The first node to claim the role keeps it
     /// until it leaves. Returns `None` if that is this node, or if the cluster cannot currently decide.
-    fn writer_of(&self, _domain: &str) -> BoxFuture<Option<u64>> {
+    fn writer_node(&self, _domain: &str) -> BoxFuture<Option<u64>> {
         Box::pin(std::future::ready(None))
     }
 

@@ -45,7 +45,7 @@ impl Profile {
         let result = tokio::time::timeout(DATABASE_TIMEOUT, &mut query).await;
         let from_nodes = async {
             let profile = fetch_from_peers(account, cluster_state).await?;
-            account.correspondents.load_later(storage, account.id);
+            account.correspondents.load_in_background(storage, account.id);
             Some(profile)
         };
         match result {
@@ -64,7 +64,7 @@ async fn fetch_from_peers(account: &Account, cluster_state: &ClusterState) -> Op
         account: account.jid.as_str().to_owned(),
         account_id: account.id.get(),
     };
-    let mut nodes = cluster_state.nodes_of(&account.jid);
+    let mut nodes = cluster_state.nodes_with_sessions(&account.jid);
     if nodes.is_empty() && cluster_state.storage.is_unavailable() {
         // Any peer may still have the profile cached from a recent session.
         nodes = cluster_state.peers().nodes();
@@ -74,8 +74,9 @@ async fn fetch_from_peers(account: &Account, cluster_state: &ClusterState) -> Op
         .into_iter()
         .find_map(|(_, response)| response.ok().flatten())?;
 
-    let profile = Profile::from_parts(reply.contacts, 0, &reply.blocked, reply.archive).with_strangers(reply.strangers);
-    profile.set_push(reply.push);
+    let profile =
+        Profile::from_parts(reply.contacts, 0, &reply.blocked, reply.archive).with_stranger_policy(reply.strangers);
+    profile.set_push_registrations(reply.push);
     account.registered_rooms.set(reply.registered_rooms);
     Some(profile)
 }
@@ -83,12 +84,12 @@ async fn fetch_from_peers(account: &Account, cluster_state: &ClusterState) -> Op
 impl Forwarder {
     /// Returns an account's cached profile, or `None` if it is missing, stale or too large to send.
     pub(super) fn local_profile(&self, account: &str, account_id: i64) -> Option<ProfileReply> {
-        let account = self.accounts.cached(account)?;
+        let account = self.accounts.get_cached(account)?;
         if account.id != AccountId::new(account_id) || !account.is_fresh() {
             return None;
         }
 
-        let profile = account.loaded()?;
+        let profile = account.loaded_profile()?;
         let reply = ProfileReply {
             contacts: profile
                 .contacts()
@@ -96,9 +97,9 @@ impl Forwarder {
                 .map(|(_, item)| RosterItem::clone(item))
                 .collect(),
             blocked: profile.blocked().addresses().map(str::to_owned).collect(),
-            archive: profile.archive().as_deref().cloned(),
-            strangers: profile.strangers(),
-            push: profile.push().iter().map(Arc::as_ref).cloned().collect(),
+            archive: profile.archive_preferences().as_deref().cloned(),
+            strangers: profile.stranger_policy(),
+            push: profile.push_registrations().iter().map(Arc::as_ref).cloned().collect(),
             registered_rooms: account.registered_rooms.list(),
         };
         (base::rpc::to_vec(&reply).len() <= RESPONSE_MAX_BYTES).then_some(reply)

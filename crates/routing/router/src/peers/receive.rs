@@ -13,7 +13,7 @@ use storage::{LogId, Storage};
 
 use super::{
     SessionEntry,
-    deliver::{Addressed, LogPosition, delivery},
+    deliver::{DeliveryTargets, LogPosition, delivery},
     frame::{self, Frame, MessageOutcome},
 };
 use crate::{
@@ -62,8 +62,8 @@ impl Router {
                     row: log_id.map(LogId::from_raw),
                     behind: behind.map(LogId::from_raw),
                 };
-                if let Some(stanza) = frame::stanza(node, stanza) {
-                    let to = Addressed { to, carbons };
+                if let Some(stanza) = frame::decode_stanza(node, stanza) {
+                    let to = DeliveryTargets { to, carbons };
                     self.inbound.deliver(self, node, &to, position, hops, &stanza).await;
                 }
             }
@@ -91,7 +91,7 @@ impl Router {
                     .await;
             }
             Frame::Answer { stanza } => {
-                if let Some(stanza) = frame::stanza(node, stanza) {
+                if let Some(stanza) = frame::decode_stanza(node, stanza) {
                     self.own_requests.on_response(&stanza);
                 }
             }
@@ -117,13 +117,13 @@ impl Router {
                 .on_rows_released(self, node, generation, account, &rows, outcome),
             Frame::MessagesWaiting { account } => self.replayer.on_messages_waiting(self, account),
             Frame::ProfileChanged { account } => {
-                if let Some(account) = self.accounts().cached(account) {
+                if let Some(account) = self.accounts().get_cached(account) {
                     account.invalidate_profile();
                     self.device_hooks.profile_invalidated(self, account);
                 }
             }
             Frame::ForgetAccount { account } => {
-                if let Some(account) = self.accounts().cached(account) {
+                if let Some(account) = self.accounts().get_cached(account) {
                     self.accounts().invalidate_local(&account.jid);
                 }
             }
@@ -191,7 +191,9 @@ impl Inbound {
     /// before it knew of the session, the session's node is asked to replay them.
     fn add_remote_session(&self, entry: SessionEntry) -> Option<Arc<SessionEntry>> {
         let node = entry.node;
-        let account = entry.priority.and_then(|_| self.accounts.cached(entry.jid.bare_str()));
+        let account = entry
+            .priority
+            .and_then(|_| self.accounts.get_cached(entry.jid.bare_str()));
         let predecessor = self.directory.find(&entry.jid);
         let before = self.cluster_state.remote_sessions.put(entry);
         if let Some(session) = predecessor {
@@ -216,7 +218,7 @@ impl Inbound {
         is_sender_unavailable: bool,
         presence: &[u8],
     ) {
-        let Some(stanza) = frame::stanza(node, presence) else {
+        let Some(stanza) = frame::decode_stanza(node, presence) else {
             return;
         };
         if self.is_overtaken(node, &stanza) {
@@ -234,7 +236,7 @@ impl Inbound {
             let mut flow = Flow::new(stanza.clone().to(to), None);
             flow.local_only = true;
             // The sender's own node has already reported any error.
-            let _ = presence::received(router, &mut flow).await;
+            let _ = presence::route_inbound(router, &mut flow).await;
         }
     }
 
@@ -264,13 +266,13 @@ impl Inbound {
         accounts: &[&str],
         message: &[u8],
     ) {
-        let Some(stanza) = frame::stanza(node, message) else {
+        let Some(stanza) = frame::decode_stanza(node, message) else {
             return;
         };
-        if feature == correspondents::NAME {
+        if feature == correspondents::FEATURE_NAME {
             return self.correspondents.on_correspondent(accounts, &stanza).await;
         }
-        let Some(feature) = self.features.named(feature) else {
+        let Some(feature) = self.features.find_by_name(feature) else {
             return;
         };
         let cx = router.context();
@@ -298,7 +300,7 @@ impl Replayer {
         rows: &[i64],
         outcome: MessageOutcome,
     ) {
-        let Some(account) = self.accounts.cached(account) else {
+        let Some(account) = self.accounts.get_cached(account) else {
             return;
         };
         let rows = rows.iter().copied().map(LogId::from_raw);
@@ -318,7 +320,7 @@ impl Replayer {
         for row in rows {
             let origins = account.in_flight().release_remote(row, node, generation);
             // This also covers rows that were already released when their session disconnected.
-            if outcome == MessageOutcome::GivenBack && !account.in_flight().is_known(row) {
+            if outcome == MessageOutcome::GivenBack && !account.in_flight().contains(row) {
                 account.mark_waiting(row);
             }
             if let Some(origins) = origins {
@@ -340,14 +342,14 @@ impl Replayer {
     pub fn spawn_replay(&self, router: &Arc<Router>, account: Arc<Account>) {
         let router = router.clone();
         self.cluster_state
-            .spawn(async move { router.replayer.replay_again(&router, &account).await });
+            .spawn(async move { router.replayer.trigger_replay(&router, &account).await });
     }
 
     fn on_messages_waiting(&self, router: &Arc<Router>, account: &str) {
         let Some(session) = self.directory.sessions(account).into_iter().next() else {
             return;
         };
-        session.account.note_waiting_event();
+        session.account.record_waiting_event();
         let router = router.clone();
         self.cluster_state.spawn(async move {
             let _lock = session.account.delivery_lock().await;
@@ -360,6 +362,9 @@ impl Replayer {
 fn parse_transferred(node: u64, row: Option<LogId>, stanza: &[u8]) -> Option<InboxEntry> {
     match (row, stanza.is_empty()) {
         (Some(row), true) => Some(InboxEntry::Row(row)),
-        (log_id, _) => Some(InboxEntry::Stanza(delivery(frame::stanza(node, stanza)?, log_id))),
+        (log_id, _) => Some(InboxEntry::Stanza(delivery(
+            frame::decode_stanza(node, stanza)?,
+            log_id,
+        ))),
     }
 }

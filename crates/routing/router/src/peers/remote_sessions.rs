@@ -108,8 +108,12 @@ impl RemoteSessions {
 
     /// Returns the lookup counts as `(hits, misses)`. Lookups in an empty table are not counted.
     pub(crate) fn lookups(&self) -> (u64, u64) {
-        let count =
-            |of: fn(&Shard) -> &AtomicU64| self.shards.iter().map(|shard| of(shard).load(Ordering::Relaxed)).sum();
+        let count = |counter: fn(&Shard) -> &AtomicU64| {
+            self.shards
+                .iter()
+                .map(|shard| counter(shard).load(Ordering::Relaxed))
+                .sum()
+        };
         (count(|shard| &shard.hits), count(|shard| &shard.misses))
     }
 
@@ -142,7 +146,7 @@ impl RemoteSessions {
         let occupied = table.entry(
             hash,
             |entries| belongs_to(entries, entry.jid.bare_str()),
-            |entries| self.hasher.hash_one(bare(entries)),
+            |entries| self.hasher.hash_one(bare_jid(entries)),
         );
         let entry = Arc::new(entry);
         match occupied {
@@ -268,12 +272,12 @@ impl Shard {
 }
 
 /// Returns the bare JID that the entries share. The table never contains an empty list.
-fn bare(entries: &Entries) -> &str {
+fn bare_jid(entries: &Entries) -> &str {
     entries.first().map_or("", |entry| entry.jid.bare_str())
 }
 
 fn belongs_to(entries: &Entries, account: &str) -> bool {
-    bare(entries) == account
+    bare_jid(entries) == account
 }
 
 #[cfg(test)]

@@ -25,7 +25,7 @@ use crate::{
 const DISPLACE_DEADLINE: Duration = DISPLACE_TIMEOUT.saturating_add(Duration::from_secs(1));
 
 /// Time allowed for this node to rejoin a cluster after losing its peers.
-const REJOIN_TIME: Duration = Duration::from_secs(5);
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Delay before retrying a publish while the previous session's entry is being withdrawn.
 const WITHDRAWAL_DELAY: Duration = Duration::from_millis(20);
@@ -80,7 +80,7 @@ impl SessionTable {
     /// Returns `Err(Ok(entry))` if a remote session holds the full JID, or `Err(Err(error))` with `resource-constraint`
     /// if the cluster reaches no decision.
     pub(crate) async fn publish(&self, session: &Session) -> Result<(), Result<SessionEntry, StanzaError>> {
-        let deadline = Instant::now() + REJOIN_TIME;
+        let deadline = Instant::now() + REJOIN_TIMEOUT;
         // The self-test session is never published: peers send it nothing and must not count it.
         while !self.cluster_state.is_standalone() && !session.account.is_self_test {
             let entry = session.entry();
@@ -127,7 +127,7 @@ impl SessionTable {
 }
 
 /// Returns the stream error for a session that was displaced from its resource.
-pub(crate) fn taken_over() -> StreamError {
+pub(crate) fn displaced_error() -> StreamError {
     StreamError::with_text(
         StreamCondition::Conflict,
         "replaced by a new session with the same resource",

@@ -12,7 +12,7 @@ use super::{
 use crate::{BoxFuture, Context, Forwarder, Router, Service};
 
 /// Maximum size in bytes of a message, request or response, chosen so that every link accepts it.
-pub const SERVICE_MESSAGE_MAX: usize = 1000 * 1024;
+pub const MAX_SERVICE_MESSAGE: usize = 1000 * 1024;
 
 /// RPC for features and services.
 impl Context {
@@ -105,7 +105,7 @@ impl Forwarder {
             service: M::SERVICE,
             message: &message,
         });
-        message.len() <= SERVICE_MESSAGE_MAX && self.cluster_state.peers().send(node, frame).is_ok()
+        message.len() <= MAX_SERVICE_MESSAGE && self.cluster_state.peers().send(node, frame).is_ok()
     }
 
     /// Sends a request to all peers. Returns one response per peer, or `None` where the call failed.
@@ -121,11 +121,11 @@ impl Forwarder {
     /// Sends a request to all peers. Returns their responses, and the IDs of the peers that gave none.
     pub fn gather<R: Request>(&self, request: &R, timeout: Duration) -> BoxFuture<(Vec<R::Response>, Vec<u64>)> {
         let peers = self.cluster_state.peers();
-        let calling = peers.call(peers.nodes(), request, timeout);
+        let pending = peers.call(peers.nodes(), request, timeout);
         Box::pin(async move {
             let mut responses = Vec::new();
             let mut unreachable = Vec::new();
-            for (node, response) in calling.await {
+            for (node, response) in pending.await {
                 match response {
                     Ok(response) => responses.push(response),
                     Err(_) => unreachable.push(node),

@@ -13,9 +13,9 @@
 //!    ([`super::Peers::replace`]). This is the commit point. Contacts see the session as available throughout.
 //!
 //! **Ordering.** A node that sees the new entry starts sending to the new node, and notifies the old node that nothing
-//! more will follow ([`Frame::Flushed`](super::frame::Frame)). The old node forwards the unacknowledged stanzas, then
+//! more will follow ([`Frame::Flushed`](super::frame::PageLayout)). The old node forwards the unacknowledged stanzas, then
 //! the queued ones, then any late arrivals. Once all nodes have flushed, it sends
-//! [`Frame::TransferComplete`](super::frame::Frame). Until then, the new node defers the stanzas that it receives
+//! [`Frame::TransferComplete`](super::frame::PageLayout). Until then, the new node defers the stanzas that it receives
 //! directly. If a replay was in progress, the new node finishes it before delivering newer messages.
 //!
 //! **Rows.** A forwarded message log row also stays in flight on the old node. When the new node reports its release,
@@ -171,9 +171,10 @@ impl Transfers {
     }
 
     /// Looks up a local session by generation, including one that has moved away but is still receiving stanzas here.
-    pub(super) fn session_of(&self, generation: u64, full: &Jid) -> Option<Arc<Session>> {
-        let here = self.directory.find(full);
-        here.filter(|session| session.generation == generation)
+    pub(super) fn find_session(&self, generation: u64, full: &Jid) -> Option<Arc<Session>> {
+        let local = self.directory.find(full);
+        local
+            .filter(|session| session.generation == generation)
             .or_else(|| self.outgoing.session(full, generation))
     }
 }

@@ -23,7 +23,7 @@ impl Transfers {
         if let Some(transfer) = self.outgoing.by_generation.lock().get_mut(&generation) {
             transfer.flushed.insert(node);
         }
-        self.transfer_waiting(router, &session, false);
+        self.forward_queued(router, &session, false);
     }
 
     /// Stops waiting for flush notices so that a transfer can complete. If the session's previous node is still
@@ -35,12 +35,12 @@ impl Transfers {
             moved_to.must_flush.clear();
         }
         drop(outgoing_transfers);
-        self.transfer_waiting(router, session, false);
+        self.forward_queued(router, session, false);
     }
 
     /// Forwards all queued stanzas to the new node if the session has moved. Returns `true` once the transfer is
     /// complete. Setting `is_complete` forces completion without waiting for peers.
-    pub(super) fn transfer_waiting(&self, router: &Arc<Router>, session: &Session, is_complete: bool) -> bool {
+    pub(super) fn forward_queued(&self, router: &Arc<Router>, session: &Session, is_complete: bool) -> bool {
         let mut outgoing_transfers = self.outgoing.by_generation.lock();
         let Some(transfer) = outgoing_transfers.get_mut(&session.generation) else {
             return true;
@@ -87,25 +87,18 @@ impl Transfers {
 
     /// Forwards one entry, returning `false` if the new node is dead. For a row reference, the new node reads the
     /// message from the log.
-    fn send_transferred(
-        &self,
-        session: &Session,
-        to: u64,
-        generation: u64,
-        waiting: &InboxEntry,
-        is_held: bool,
-    ) -> bool {
-        if let Some(row) = waiting.log_id() {
+    fn send_transferred(&self, session: &Session, to: u64, generation: u64, entry: &InboxEntry, is_held: bool) -> bool {
+        if let Some(row) = entry.log_id() {
             let in_flight = session.account.in_flight();
             in_flight.transfer(row, session.generation, &session.jid, to, generation);
         }
-        let stanza = match waiting {
-            InboxEntry::Stanza(delivery) => frame::bytes(&delivery.stanza),
+        let stanza = match entry {
+            InboxEntry::Stanza(delivery) => frame::encode_stanza(&delivery.stanza),
             InboxEntry::Row(_) => Vec::new(),
         };
         let frame = Frame::Transferred {
             to: target(session, generation),
-            log_id: waiting.log_id().map(LogId::raw),
+            log_id: entry.log_id().map(LogId::raw),
             is_held,
             stanza: &stanza,
         };
@@ -130,7 +123,7 @@ impl Transfers {
         for stanza in others {
             router.reroute(stanza, 0).await;
         }
-        self.replayer.replay_again(router, account).await;
+        self.replayer.trigger_replay(router, account).await;
     }
 }
 

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     Account, ClientInfo, Inbox, InboxEntry, Router, Session, Transfers,
-    inbox::{self, Remaining},
+    inbox::{self, RemainingMessages},
 };
 
 /// Time allowed for peers to report whether they have the session, after which the client has to bind a new resource.
@@ -105,9 +105,9 @@ impl Transfers {
         self.wait_for_departure(&entry.jid).await;
 
         let remaining = if is_replay_due {
-            Remaining::Rows(None)
+            RemainingMessages::Rows(None)
         } else {
-            Remaining::Nothing
+            RemainingMessages::Nothing
         };
         let inbox = Inbox::for_transfer(self.inbox_stanzas, remaining);
         // A resuming client requests no resource, so fall back to the session's existing one as the client ID.
@@ -138,7 +138,7 @@ impl Transfers {
             return Err(TransferError::Unknown);
         }
         // Recheck the login. If access was revoked while the session was in transit, both nodes may have missed it.
-        self.resync.request(storage::Changed::Access(account.id));
+        self.resync.request(storage::Invalidation::Access(account.id));
         match self.cluster_state.peers().replace(&entry, session.entry()).await {
             Ok(()) => {
                 self.announce_takeover(router, &entry, &session);
@@ -211,7 +211,7 @@ impl Transfers {
         }
         self.directory.remove(session);
         session.set_ended();
-        router.reroute_waiting(session, session.inbox.close_and_take(), 0).await;
+        router.reroute_queued(session, session.inbox.close_and_take(), 0).await;
     }
 
     /// Queues a stanza forwarded by the old node. If `is_held` is set, it waits until the stored messages are replayed.
@@ -220,17 +220,17 @@ impl Transfers {
         router: &Arc<Router>,
         node: u64,
         to: &Target<'_>,
-        waiting: InboxEntry,
+        entry: InboxEntry,
         is_held: bool,
     ) {
         let Ok(full) = to.jid.parse::<Jid>() else { return };
-        let Some(session) = self.session_of(to.generation, &full) else {
-            return self.return_transferred(router, node, to, &full, waiting).await;
+        let Some(session) = self.find_session(to.generation, &full) else {
+            return self.return_transferred(router, node, to, &full, entry).await;
         };
-        if let Some(row) = waiting.log_id() {
+        if let Some(row) = entry.log_id() {
             self.storage.log().observe(row);
             let in_flight = session.account.in_flight();
-            if in_flight.arrive_transferred(row, &full, node, to.generation) {
+            if in_flight.receive_transferred(row, &full, node, to.generation) {
                 self.forwarder.notify_released(
                     &session.account,
                     &[(node, to.generation)],
@@ -239,8 +239,8 @@ impl Transfers {
                 );
             }
         }
-        if let Err(rejected) = session.inbox.push_transferred(waiting, is_held) {
-            router.reroute_waiting(&session, [rejected], 1).await;
+        if let Err(rejected) = session.inbox.push_transferred(entry, is_held) {
+            router.reroute_queued(&session, [rejected], 1).await;
         }
     }
 
@@ -252,9 +252,9 @@ impl Transfers {
         node: u64,
         to: &Target<'_>,
         full: &Jid,
-        waiting: InboxEntry,
+        entry: InboxEntry,
     ) {
-        let (rows, others) = inbox::split_rows([waiting]);
+        let (rows, others) = inbox::split_rows([entry]);
         for row in rows {
             self.forwarder.return_row(node, to.generation, full, row);
         }
@@ -285,7 +285,7 @@ impl Transfers {
     /// node. Then replays any rows that the old node did not forward.
     fn finish_transfer(&self, router: &Arc<Router>, session: &Arc<Session>) {
         session.inbox.release_direct();
-        self.transfer_waiting(router, session, false);
+        self.forward_queued(router, session, false);
         self.replayer.spawn_replay(router, session.account.clone());
     }
 

@@ -54,11 +54,11 @@ pub(super) struct OutgoingTransfer {
     /// that node's `SessionMoved` frame may be outdated and is not stored.
     is_successor_published: bool,
     /// Set once the new node has assumed ownership.
-    pub(super) moved_to: Option<MovedTo>,
+    pub(super) moved_to: Option<TransferDestination>,
 }
 
 #[derive(Clone)]
-pub(super) struct MovedTo {
+pub(super) struct TransferDestination {
     /// The session's generation on the new node.
     pub(super) generation: u64,
     /// Nodes whose flush notices are required to complete the transfer.
@@ -238,7 +238,7 @@ impl Transfers {
             }
             // The notice implies that the new node has stopped sending to the old session.
             transfer.flushed.insert(node);
-            transfer.moved_to = Some(MovedTo {
+            transfer.moved_to = Some(TransferDestination {
                 generation: entry.generation,
                 must_flush,
             });
@@ -250,7 +250,7 @@ impl Transfers {
             .cluster_state
             .remote_sessions
             .find(&entry.jid)
-            .is_some_and(|known| known.is_same(&entry));
+            .is_some_and(|existing| existing.is_same(&entry));
         if !is_known && !is_published {
             // The frame does not carry this flag.
             let is_invisible = session.is_invisible();
@@ -264,7 +264,7 @@ impl Transfers {
         self.directory.remove(&session);
         session.retire();
         self.device_hooks.moved_away(router, &session);
-        if !self.transfer_waiting(router, &session, false) {
+        if !self.forward_queued(router, &session, false) {
             let router = router.clone();
             tokio::spawn(async move {
                 tokio::time::sleep(FLUSH_NOTICE_TIMEOUT).await;
@@ -290,7 +290,7 @@ impl Transfers {
                     .iter()
                     .find(|entry| entry.jid == session.jid && entry.node == transfer.to)
                 {
-                    transfer.moved_to.get_or_insert(MovedTo {
+                    transfer.moved_to.get_or_insert(TransferDestination {
                         generation: entry.generation,
                         must_flush: HashSet::new(),
                     });
@@ -306,7 +306,7 @@ impl Transfers {
             self.directory.remove(&session);
             session.retire();
             self.device_hooks.moved_away(router, &session);
-            self.transfer_waiting(router, &session, true);
+            self.forward_queued(router, &session, true);
         }
     }
 }

@@ -42,12 +42,12 @@ use storage::LogId;
 use super::{
     Inbound,
     frame::{self, Frame, MessageOutcome, Target},
-    late_acks::Acknowledged,
+    late_acks::AcknowledgedRow,
 };
 use crate::{Account, Forwarder, Router};
 
 /// The recoverable content of an undelivered frame.
-enum Undelivered<'a> {
+enum UndeliveredContent<'a> {
     /// A stored message for the account that `to` belongs to.
     Row {
         to: Target<'a>,
@@ -80,14 +80,16 @@ impl Inbound {
         let mut service_messages: HashMap<&str, Vec<Bytes>> = HashMap::new();
         for undelivered in frames.iter().filter_map(|bytes| parse(node, bytes)) {
             match undelivered {
-                Undelivered::Row { to, row, generation } => {
+                UndeliveredContent::Row { to, row, generation } => {
                     if let Some(account) = self.forwarder.release_undelivered(node, generation, &to, row) {
                         accounts_to_replay.insert(account.jid.clone(), account);
                     }
                 }
-                Undelivered::Stanza { stanza, hops } => stanzas.push((stanza, hops)),
-                Undelivered::Service { service, message } => service_messages.entry(service).or_default().push(message),
-                Undelivered::Acknowledged { .. } => {}
+                UndeliveredContent::Stanza { stanza, hops } => stanzas.push((stanza, hops)),
+                UndeliveredContent::Service { service, message } => {
+                    service_messages.entry(service).or_default().push(message);
+                }
+                UndeliveredContent::Acknowledged { .. } => {}
             }
         }
 
@@ -106,11 +108,11 @@ impl Forwarder {
     pub(super) fn retry_undelivered_acks(&self, node: u64, frames: &[Bytes]) {
         let mut acknowledged = Vec::new();
         for undelivered in frames.iter().filter_map(|bytes| parse(node, bytes)) {
-            if let Undelivered::Acknowledged { account, rows } = undelivered
-                && let Some(account) = self.accounts.cached(account)
+            if let UndeliveredContent::Acknowledged { account, rows } = undelivered
+                && let Some(account) = self.accounts.get_cached(account)
             {
                 let rows = rows.into_iter().map(LogId::from_raw);
-                acknowledged.extend(rows.map(|row| Acknowledged::new(&account, row)));
+                acknowledged.extend(rows.map(|row| AcknowledgedRow::new(&account, row)));
             }
         }
         self.cluster_state.retry_acks(acknowledged);
@@ -119,7 +121,7 @@ impl Forwarder {
     /// Releases the hold that `node` has on a row it never received. Returns the account if that was the last hold, in
     /// which case its log needs a replay.
     fn release_undelivered(&self, node: u64, generation: u64, to: &Target<'_>, row: LogId) -> Option<Arc<Account>> {
-        let account = self.accounts.cached(to.jid.parse::<Jid>().ok()?.bare_str())?;
+        let account = self.accounts.get_cached(to.jid.parse::<Jid>().ok()?.bare_str())?;
         let origins = account.in_flight().release_remote(row, node, generation)?;
         account.mark_waiting(row);
         self.notify_released(&account, &origins, row, MessageOutcome::GivenBack);
@@ -133,7 +135,7 @@ pub(super) fn is_service_message(node: u64, bytes: &Bytes) -> bool {
 }
 
 /// Extracts the recoverable content from a frame, or returns `None` if the frame can be dropped.
-fn parse(node: u64, bytes: &Bytes) -> Option<Undelivered<'_>> {
+fn parse(node: u64, bytes: &Bytes) -> Option<UndeliveredContent<'_>> {
     let (to, row, generation, hops, stanza) = match frame::decode(node, bytes)? {
         Frame::Deliver {
             to,
@@ -161,18 +163,18 @@ fn parse(node: u64, bytes: &Bytes) -> Option<Undelivered<'_>> {
             rows,
             outcome: MessageOutcome::Acknowledged,
             ..
-        } => return Some(Undelivered::Acknowledged { account, rows }),
+        } => return Some(UndeliveredContent::Acknowledged { account, rows }),
         Frame::ServiceMessage { service, message } => {
             let message = bytes.slice_ref(message);
-            return Some(Undelivered::Service { service, message });
+            return Some(UndeliveredContent::Service { service, message });
         }
         _ => return None,
     };
 
     Some(match row.map(LogId::from_raw) {
-        Some(row) => Undelivered::Row { to, row, generation },
-        None => Undelivered::Stanza {
-            stanza: Box::new(frame::stanza(node, stanza)?),
+        Some(row) => UndeliveredContent::Row { to, row, generation },
+        None => UndeliveredContent::Stanza {
+            stanza: Box::new(frame::decode_stanza(node, stanza)?),
             hops,
         },
     })

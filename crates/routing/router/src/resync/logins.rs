@@ -3,19 +3,19 @@
 
 use async_trait::async_trait;
 use protocol::{Jid, StreamCondition, StreamError};
-use storage::{AccountAccess, AccountId, Changed, Storage, StorageError};
+use storage::{AccountAccess, AccountId, Invalidation, Storage, StorageError};
 
-use super::{Holder, Stale};
+use super::{ResyncHandler, StaleSet};
 use crate::{
-    AccessControl, Account, Context, Directory, Session, database_timeout::within_timeout, peers::frame::Frame,
+    AccessControl, Account, Context, Directory, Session, database_timeout::with_database_timeout, peers::frame::Frame,
 };
 
 /// Flag set on a session that was closed because its access was revoked.
-pub(crate) const REVOKED: &str = "revoked";
+pub(crate) const REVOKED_FLAG: &str = "revoked";
 /// Number of accounts that are read within one database timeout.
 const BATCH_SIZE: usize = 250;
 
-pub(super) struct Logins;
+pub(super) struct LoginResync;
 
 #[derive(Clone, Copy)]
 enum Revocation {
@@ -28,14 +28,14 @@ enum Revocation {
 }
 
 #[async_trait]
-impl Holder for Logins {
-    async fn resync(&self, cx: &Context, stale: &Stale) -> Result<(), StorageError> {
+impl ResyncHandler for LoginResync {
+    async fn resync(&self, cx: &Context, stale: &StaleSet) -> Result<(), StorageError> {
         let mut outdated = Vec::new();
-        for accounts in stale.accounts(cx, Changed::Access).chunks(BATCH_SIZE) {
+        for accounts in stale.accounts(cx, Invalidation::Access).chunks(BATCH_SIZE) {
             // Collect the sessions before the query, so that none is checked against state older than its login.
             let sessions: Vec<_> = accounts.iter().map(|account| cx.local_sessions(&account.jid)).collect();
             let ids: Vec<_> = accounts.iter().map(|account| account.id).collect();
-            let stored = within_timeout(cx.storage().accounts().access(&ids)).await?;
+            let stored = with_database_timeout(cx.storage().accounts().access(&ids)).await?;
 
             for (account, mut sessions) in accounts.iter().zip(sessions) {
                 let access = stored.get(&account.id);
@@ -57,7 +57,7 @@ impl Holder for Logins {
 
         let mut result = Ok(());
         for session in outdated {
-            result = result.and(within_timeout(recheck(cx.storage(), &session)).await);
+            result = result.and(with_database_timeout(recheck(cx.storage(), &session)).await);
             if result.is_err() && cx.storage().is_unavailable() {
                 break;
             }
@@ -74,7 +74,7 @@ impl AccessControl {
     /// next poll, so that it can still receive the response to its request.
     pub async fn access_changed(&self, account: &Jid, id: AccountId, spared: Option<u64>) {
         self.accounts.reload_profile(account.as_str());
-        let access = match within_timeout(self.storage.accounts().access(&[id])).await {
+        let access = match with_database_timeout(self.storage.accounts().access(&[id])).await {
             Ok(mut stored) => stored.remove(&id),
             Err(error) => {
                 tracing::warn!(target: "router", %error, "failed to read revocation; closing all of the account's sessions");
@@ -86,7 +86,7 @@ impl AccessControl {
         self.cluster_state.send_all(&Frame::AccessChanged {
             account: account.as_str(),
             id,
-            access: access.as_ref().map(AccountAccess::abridged),
+            access: access.as_ref().map(AccountAccess::truncated),
         });
         self.close_revoked(account, id, access.as_ref(), spared);
     }
@@ -100,7 +100,7 @@ impl AccessControl {
     }
 
     fn close_revoked(&self, account: &Jid, id: AccountId, access: Option<&AccountAccess>, spared: Option<u64>) {
-        if let Some(cached) = self.accounts.cached(account.as_str())
+        if let Some(cached) = self.accounts.get_cached(account.as_str())
             && cached.id == id
         {
             close_unbound(&cached, access);
@@ -121,8 +121,8 @@ impl AccessControl {
 /// Closes the account's streams that have authenticated with revoked credentials but not yet bound a resource. This
 /// only frees connections early, since binding and resumption validate the login themselves.
 fn close_unbound(account: &Account, access: Option<&AccountAccess>) {
-    let open = access.filter(|access| !access.is_locked);
-    account.close_unbound(open.map_or(i64::MAX, |access| access.credentials_version));
+    let unlocked = access.filter(|access| !access.is_locked);
+    account.close_unbound_streams(unlocked.map_or(i64::MAX, |access| access.credentials_version));
 }
 
 /// Closes a session with outdated credentials, unless it turns out to have changed the password itself.
@@ -175,7 +175,7 @@ impl Revocation {
             // RFC 6120 §4.9.3.16: the client should log in again.
             Self::CredentialsChanged => (StreamCondition::Reset, "the password has been changed"),
         };
-        session.set_flag(REVOKED);
+        session.set_flag(REVOKED_FLAG);
         session.close(StreamError::with_text(condition, text));
     }
 }

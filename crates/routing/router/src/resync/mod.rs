@@ -1,13 +1,13 @@
 //! Keeps this node's caches consistent with the database, even if it misses a notification from a peer.
 //!
 //! A transaction that changes cached data also adds a row to the [change journal](storage::Journal). A *resync run*
-//! reads the new journal rows and passes them to every registered [`Holder`], which reloads or discards its stale
+//! reads the new journal rows and passes them to every registered [`ResyncHandler`], which reloads or discards its stale
 //! copies. Notifications between nodes only make a change take effect sooner.
 //!
 //! **Invariant:** when [`Resync::run`] succeeds, every handler has processed every journaled change that was committed
 //! before the call.
 //!
-//! The one exception is the *sweep* for [`Changed::Everything`], which reloads every cached profile (an account's
+//! The one exception is the *sweep* for [`Invalidation::Everything`], which reloads every cached profile (an account's
 //! roster, blocklist and preferences). A large node spreads the sweep over several runs, so that it does not delay
 //! revocations.
 //!
@@ -16,7 +16,7 @@
 //! | a notification was lost, or none was sent (by the CLI, or with clustering disabled) | the next poll of the journal |
 //! | a commit had an unknown outcome | the next poll, since the journal row commits with the change |
 //! | the node was expelled from its cluster | a run in [`Router::join`], before the node serves its sessions again |
-//! | a failover lost commits | a run for [`Changed::Everything`], which follows every database failover or restart |
+//! | a failover lost commits | a run for [`Invalidation::Everything`], which follows every database failover or restart |
 
 mod logins;
 mod profiles;
@@ -30,12 +30,12 @@ use std::{
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use storage::{AccountId, Changed, JournalCursor, Storage, StorageError};
+use storage::{AccountId, Invalidation, JournalCursor, Storage, StorageError};
 use tokio::time::sleep;
 
-use crate::{Account, Context, Router, database_timeout::within_timeout};
+use crate::{Account, Context, Router, database_timeout::with_database_timeout};
 
-pub(crate) use logins::{REVOKED, close_predecessors};
+pub(crate) use logins::{REVOKED_FLAG, close_predecessors};
 
 /// Interval between polls of the journal, which bounds the delay of a change whose notification was missed.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -46,11 +46,11 @@ const SWEEP_BATCH: usize = 250;
 
 /// Polls the change journal and notifies the registered handlers when their cached data is stale.
 pub struct Resync {
-    holders: Mutex<Vec<Arc<dyn Holder>>>,
+    handlers: Mutex<Vec<Arc<dyn ResyncHandler>>>,
     /// Work for the next run. Bounded by the number of accounts and rooms.
-    requested: Mutex<HashSet<Changed>>,
+    requested: Mutex<HashSet<Invalidation>>,
     /// The accounts remaining in the current profile sweep. Each run processes [`SWEEP_BATCH`] of them.
-    unswept: Mutex<Vec<AccountId>>,
+    sweep_queue: Mutex<Vec<AccountId>>,
     /// Locked for a whole run, so that no run succeeds while another is still applying earlier changes.
     progress: tokio::sync::Mutex<Progress>,
 }
@@ -60,28 +60,28 @@ struct Progress {
     cursor: JournalCursor,
     /// Changes that each handler has yet to process, keyed by the handler's index. They are tracked separately so that
     /// one handler's failure does not make the others repeat their work.
-    pending: HashMap<usize, HashSet<Changed>>,
+    pending: HashMap<usize, HashSet<Invalidation>>,
 }
 
 /// A component that keeps copies of database state in memory.
 #[async_trait]
-pub trait Holder: Send + Sync {
+pub trait ResyncHandler: Send + Sync {
     /// Reloads or discards the stale copies. Must be idempotent, and must not wait for the node to become active.
     ///
     /// # Errors
     /// Fails on a database error, in which case the next run passes the same changes again.
-    async fn resync(&self, cx: &Context, stale: &Stale) -> Result<(), StorageError>;
+    async fn resync(&self, cx: &Context, stale: &StaleSet) -> Result<(), StorageError>;
 }
 
 /// The set of changes that one run handles. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct Stale(Arc<HashSet<Changed>>);
+pub struct StaleSet(Arc<HashSet<Invalidation>>);
 
-impl Stale {
+impl StaleSet {
     /// Returns whether copies of `data` must be checked against the database.
     #[must_use]
-    pub fn includes(&self, data: Changed) -> bool {
-        self.0.contains(&data) || self.0.contains(&Changed::Everything)
+    pub fn includes(&self, data: Invalidation) -> bool {
+        self.0.contains(&data) || self.0.contains(&Invalidation::Everything)
     }
 
     /// Returns whether any room is stale.
@@ -89,14 +89,14 @@ impl Stale {
     pub fn includes_rooms(&self) -> bool {
         self.0
             .iter()
-            .any(|data| matches!(data, Changed::Room(_) | Changed::Everything))
+            .any(|data| matches!(data, Invalidation::Room(_) | Invalidation::Everything))
     }
 
     /// Returns the in-memory accounts whose data of the given kind is stale.
     #[must_use]
-    pub fn accounts(&self, cx: &Context, kind: fn(AccountId) -> Changed) -> Vec<Arc<Account>> {
+    pub fn accounts(&self, cx: &Context, kind: fn(AccountId) -> Invalidation) -> Vec<Arc<Account>> {
         let wanted = discriminant(&kind(AccountId::new(0)));
-        if !self.includes(Changed::Everything) && !self.0.iter().any(|data| discriminant(data) == wanted) {
+        if !self.includes(Invalidation::Everything) && !self.0.iter().any(|data| discriminant(data) == wanted) {
             return Vec::new();
         }
 
@@ -113,22 +113,23 @@ impl Stale {
 
 impl Resync {
     pub(crate) fn new() -> Self {
-        let holders: Vec<Arc<dyn Holder>> = vec![Arc::new(logins::Logins), Arc::new(profiles::Profiles)];
+        let handlers: Vec<Arc<dyn ResyncHandler>> =
+            vec![Arc::new(logins::LoginResync), Arc::new(profiles::ProfileResync)];
         Self {
-            holders: Mutex::new(holders),
+            handlers: Mutex::new(handlers),
             requested: Mutex::default(),
-            unswept: Mutex::default(),
+            sweep_queue: Mutex::default(),
             progress: tokio::sync::Mutex::default(),
         }
     }
 
     /// Adds a handler. Handlers run in the order of registration.
-    pub fn register(&self, holder: Arc<dyn Holder>) {
-        self.holders.lock().push(holder);
+    pub fn register(&self, handler: Arc<dyn ResyncHandler>) {
+        self.handlers.lock().push(handler);
     }
 
     /// Makes the next run check this data, whether or not the journal lists it.
-    pub fn request(&self, data: Changed) {
+    pub fn request(&self, data: Invalidation) {
         self.requested.lock().insert(data);
     }
 
@@ -139,26 +140,26 @@ impl Resync {
     pub async fn run(&self, cx: &Context) -> Result<(), StorageError> {
         let mut progress = self.progress.lock().await;
         let journal = cx.storage().journal();
-        let mut changes = within_timeout(journal.read(&mut progress.cursor)).await?;
+        let mut changes = with_database_timeout(journal.read(&mut progress.cursor)).await?;
         changes.extend(std::mem::take(&mut *self.requested.lock()));
         if progress.pending.values().all(HashSet::is_empty) {
-            let mut unswept = self.unswept.lock();
-            let rest = unswept.len().saturating_sub(SWEEP_BATCH);
-            changes.extend(unswept.drain(rest..).map(Changed::Profile));
+            let mut sweep_queue = self.sweep_queue.lock();
+            let rest = sweep_queue.len().saturating_sub(SWEEP_BATCH);
+            changes.extend(sweep_queue.drain(rest..).map(Invalidation::Profile));
         }
 
-        let holders = self.holders.lock().clone();
-        for index in 0..holders.len() {
+        let handlers = self.handlers.lock().clone();
+        for index in 0..handlers.len() {
             progress.pending.entry(index).or_default().extend(&changes);
         }
 
         let mut result = Ok(());
-        for (index, holder) in holders.iter().enumerate() {
+        for (index, handler) in handlers.iter().enumerate() {
             let pending = progress.pending.entry(index).or_default();
             if pending.is_empty() {
                 continue;
             }
-            match holder.resync(cx, &Stale(Arc::new(pending.clone()))).await {
+            match handler.resync(cx, &StaleSet(Arc::new(pending.clone()))).await {
                 Ok(()) => *pending = HashSet::new(),
                 Err(error) => result = Err(error),
             }
@@ -212,7 +213,7 @@ impl Context {
 impl Router {
     /// Resyncs everything after a database failover has lost commits.
     pub async fn on_commits_lost(self: &Arc<Self>) {
-        self.resync.request(Changed::Everything);
+        self.resync.request(Invalidation::Everything);
         for session in self.directory().all() {
             // Clients may have cached roster items that the failover lost. Reset the last pushed version to 0, which no
             // roster has, so that the next roster push makes clients reload the whole roster.

@@ -8,39 +8,39 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use futures_util::future::try_join_all;
 use protocol::{Jid, PresenceType, Stanza};
-use storage::{Changed, StorageError};
+use storage::{Invalidation, StorageError};
 
-use super::{Holder, REVOKED, SWEEP_BATCH, Stale};
-use crate::{Account, Context, Profile, database_timeout::within_timeout};
+use super::{REVOKED_FLAG, ResyncHandler, SWEEP_BATCH, StaleSet};
+use crate::{Account, Context, Profile, database_timeout::with_database_timeout};
 
 /// Number of profiles read concurrently. Kept low so that most of the connection pool stays available to clients.
 const CONCURRENT_READS: usize = 4;
 
-pub(super) struct Profiles;
+pub(super) struct ProfileResync;
 
 #[async_trait]
-impl Holder for Profiles {
-    async fn resync(&self, cx: &Context, stale: &Stale) -> Result<(), StorageError> {
-        let mut due = Vec::new();
-        let mut unswept = Vec::new();
-        for account in stale.accounts(cx, Changed::Profile) {
-            if stale.0.contains(&Changed::Profile(account.id)) {
-                due.push(account);
+impl ResyncHandler for ProfileResync {
+    async fn resync(&self, cx: &Context, stale: &StaleSet) -> Result<(), StorageError> {
+        let mut to_reload = Vec::new();
+        let mut sweep_queue = Vec::new();
+        for account in stale.accounts(cx, Invalidation::Profile) {
+            if stale.0.contains(&Invalidation::Profile(account.id)) {
+                to_reload.push(account);
             } else if !cx.has_sessions(&account.jid) {
                 // An offline account can be reloaded on its next use. Online accounts are reloaded ahead of time,
                 // because an invalidated profile would stall their messages if the database went down before then.
                 account.invalidate_profile();
-            } else if due.len() < SWEEP_BATCH {
-                due.push(account);
+            } else if to_reload.len() < SWEEP_BATCH {
+                to_reload.push(account);
             } else {
-                unswept.push(account.id);
+                sweep_queue.push(account.id);
             }
         }
-        if stale.includes(Changed::Everything) {
-            *cx.resync().unswept.lock() = unswept;
+        if stale.includes(Invalidation::Everything) {
+            *cx.resync().sweep_queue.lock() = sweep_queue;
         }
 
-        for accounts in due.chunks(CONCURRENT_READS) {
+        for accounts in to_reload.chunks(CONCURRENT_READS) {
             try_join_all(accounts.iter().map(|account| reload(cx, account))).await?;
         }
         Ok(())
@@ -49,10 +49,10 @@ impl Holder for Profiles {
 
 async fn reload(cx: &Context, account: &Arc<Account>) -> Result<(), StorageError> {
     let mut sessions = cx.local_sessions(&account.jid);
-    sessions.retain(|session| session.has_flag(REVOKED) && session.shown_presence().is_some());
+    sessions.retain(|session| session.has_flag(REVOKED_FLAG) && session.visible_presence().is_some());
     let revoked = sessions.iter().map(|session| session.jid.clone()).collect();
 
-    match within_timeout(account.resync_profile(cx.storage())).await {
+    match with_database_timeout(account.resync_profile(cx.storage())).await {
         Ok(Some(before)) => _ = tokio::spawn(announce(cx.clone(), account.clone(), before, revoked)),
         Ok(None) => {}
         Err(error) if error.is_transient() => return Err(error),
@@ -70,7 +70,7 @@ async fn announce(cx: Context, account: Arc<Account>, before: Profile, revoked: 
     // A revoked session may have ended by now, and sent its unavailable presence only to the contacts in the new
     // roster. Send it to those who were just removed as well.
     for session in revoked {
-        let former_watchers = &cx.watchers_by(&account, &before) - &cx.watchers(&account);
+        let former_watchers = &cx.watchers_for_profile(&account, &before) - &cx.watchers(&account);
         let unavailable = Stanza::presence(PresenceType::Unavailable).from(session);
         cx.broadcast_presence(&unavailable, former_watchers).await;
     }

@@ -7,20 +7,20 @@ use protocol::{Jid, Kind, Stanza};
 use super::Session;
 
 /// Maximum number of directed presence recipients tracked per session.
-const DIRECTED_MAX: usize = 1000;
+const MAX_DIRECTED_RECIPIENTS: usize = 1000;
 /// Maximum total size in bytes of those recipients' JIDs. A single JID can be 3 KB long.
-const DIRECTED_BYTES_MAX: usize = 256 * 1024;
+const MAX_DIRECTED_BYTES: usize = 256 * 1024;
 /// Typical size of a presence stanza in bytes. Anything above it counts against a per-session budget, because every
 /// room keeps a copy of each occupant's presence.
 const TYPICAL_PRESENCE_BYTES: usize = 1024;
 /// Maximum total number of bytes by which a session's directed presence stanzas may exceed the typical size.
-const EXCESS_BYTES_MAX: usize = 512 * 1024;
+const MAX_EXCESS_BYTES: usize = 512 * 1024;
 
 /// Sentinel `priority` for an unavailable session. Real priorities range from −128 to 127.
 pub(super) const UNAVAILABLE: i16 = i16::MIN;
 
 /// Flag set on sessions that hide their presence from other accounts.
-const INVISIBLE: &str = "invisible";
+const INVISIBLE_FLAG: &str = "invisible";
 
 impl Session {
     /// Returns the presence priority, or `None` if the session is unavailable.
@@ -38,7 +38,7 @@ impl Session {
     /// Returns the [presence](Self::presence) that other accounts may see, which is `None` while the session is
     /// invisible.
     #[must_use]
-    pub fn shown_presence(&self) -> Option<Arc<Stanza>> {
+    pub fn visible_presence(&self) -> Option<Arc<Stanza>> {
         let presence = self.presence()?;
         if self.is_invisible() { None } else { Some(presence) }
     }
@@ -46,14 +46,14 @@ impl Session {
     /// Returns whether the session hides its presence from other accounts (XEP-0126).
     #[must_use]
     pub fn is_invisible(&self) -> bool {
-        self.has_flag(INVISIBLE)
+        self.has_flag(INVISIBLE_FLAG)
     }
 
     /// Sets whether the session is invisible, and returns whether that changed. Does not send any presence.
     pub fn set_invisible(&self, is_invisible: bool) -> bool {
         let has_changed = match is_invisible {
-            true => self.flags.lock().insert(INVISIBLE.into()),
-            false => self.flags.lock().remove(INVISIBLE),
+            true => self.flags.lock().insert(INVISIBLE_FLAG.into()),
+            false => self.flags.lock().remove(INVISIBLE_FLAG),
         };
         if has_changed {
             self.publish_change();
@@ -115,7 +115,7 @@ impl Session {
     pub fn add_directed(&self, to: Jid, presence_bytes: usize) -> bool {
         let mut directed = self.directed.lock();
         let bytes: usize = directed.keys().map(|to| to.as_str().len()).sum();
-        let is_full = directed.len() >= DIRECTED_MAX || bytes >= DIRECTED_BYTES_MAX;
+        let is_full = directed.len() >= MAX_DIRECTED_RECIPIENTS || bytes >= MAX_DIRECTED_BYTES;
         if is_full && !directed.contains_key(&to) {
             return false;
         }
@@ -123,7 +123,7 @@ impl Session {
         // the earlier, larger stanza.
         let before = directed.get(&to).copied().unwrap_or(0);
         let excess = presence_bytes.saturating_sub(TYPICAL_PRESENCE_BYTES).max(before);
-        if directed.values().sum::<usize>() - before + excess > EXCESS_BYTES_MAX {
+        if directed.values().sum::<usize>() - before + excess > MAX_EXCESS_BYTES {
             return false;
         }
         directed.insert(to, excess);
@@ -143,7 +143,7 @@ impl Session {
 
     /// Returns all recipients of directed presence.
     #[must_use]
-    pub fn directed(&self) -> Vec<Jid> {
+    pub fn directed_recipients(&self) -> Vec<Jid> {
         self.directed.lock().keys().cloned().collect()
     }
 
@@ -172,7 +172,7 @@ impl Session {
 
     /// Records that the client has sent an IQ request to `to`.
     pub(crate) fn add_queried(&self, to: &Jid) {
-        self.queried.lock().add(to);
+        self.iq_recipients.lock().add(to);
     }
 
     /// Returns whether a stanza is an IQ response from an entity that the client has queried.
@@ -182,7 +182,7 @@ impl Session {
             && stanza
                 .from
                 .as_ref()
-                .is_some_and(|from| self.queried.lock().contains(from))
+                .is_some_and(|from| self.iq_recipients.lock().contains(from))
     }
 
     /// Returns whether the client has revealed its full JID to the stanza's sender.

@@ -37,7 +37,7 @@ pub struct JoinedRoom {
     pub complete_until: Timestamp,
     /// Time of the next ping or rejoin attempt while the session is hibernating.
     #[serde(skip)]
-    pub due: Option<Instant>,
+    pub next_attempt_at: Option<Instant>,
     /// Number of pings and rejoin attempts since the room last confirmed that the session is an occupant.
     #[serde(skip)]
     pub attempts: u8,

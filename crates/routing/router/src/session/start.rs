@@ -13,18 +13,18 @@ use crate::Context;
 
 /// Lifetime of the prefetched message and roster data. It is short because tools that write directly to the database,
 /// unlike peers, do not report their changes.
-const VALID_FOR: Duration = Duration::from_secs(3);
+const PREFETCH_TTL: Duration = Duration::from_secs(3);
 
 /// The subset of [`SessionData`] that a session retains.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Prefetched {
+pub(crate) struct PrefetchedData {
     read_at: Instant,
     roster_version: i64,
     /// If the log had no undelivered messages, the value of [`Account::waiting_events`](crate::Account::waiting_events)
     /// before the query. That counter changes whenever an offline message may have been stored.
-    empty_log_at: Option<u32>,
+    empty_log_version: Option<u32>,
     /// Sequence number of the latest message of the day (MOTD) that the account has received.
-    greeting: i64,
+    last_motd: i64,
     /// Whether the account has yet to receive its welcome message.
     is_new: bool,
     /// Whether the query included the archive. If so, `None` in the next field means that the archive is empty.
@@ -35,19 +35,21 @@ pub(crate) struct Prefetched {
 impl Session {
     /// Caches the prefetched data. `waiting_events` must have been sampled before the query.
     pub(crate) fn set_prefetched(&self, data: &SessionData, waiting_events: u32) {
-        *self.start.lock() = Some(Prefetched {
+        *self.prefetched.lock() = Some(PrefetchedData {
             read_at: Instant::now(),
             roster_version: data.roster_version,
-            empty_log_at: (!data.may_have_messages).then_some(waiting_events),
-            greeting: data.greeting,
+            empty_log_version: (!data.may_have_messages).then_some(waiting_events),
+            last_motd: data.last_motd,
             is_new: data.is_new,
             has_read_archive: data.archive.is_some(),
             archive: data.archive.flatten(),
         });
     }
 
-    fn fresh_prefetched(&self) -> Option<Prefetched> {
-        self.start.lock().filter(|data| data.read_at.elapsed() < VALID_FOR)
+    fn fresh_prefetched(&self) -> Option<PrefetchedData> {
+        self.prefetched
+            .lock()
+            .filter(|data| data.read_at.elapsed() < PREFETCH_TTL)
     }
 
     /// Returns whether the account's log was empty at bind time and cannot have gained a message since. Always `false`
@@ -55,7 +57,7 @@ impl Session {
     fn has_empty_log(&self) -> bool {
         let account = &self.account;
         self.fresh_prefetched()
-            .is_some_and(|data| data.empty_log_at == Some(account.waiting_events()))
+            .is_some_and(|data| data.empty_log_version == Some(account.waiting_events()))
             && account.in_flight().is_idle()
             && self
                 .cluster_state
@@ -86,14 +88,14 @@ impl Session {
 
     /// Returns whether the account is known to have received the message of the day with this sequence number.
     #[must_use]
-    pub fn has_greeting(&self, number: i64) -> bool {
-        self.start.lock().is_some_and(|data| data.greeting == number)
+    pub fn has_received_motd(&self, number: i64) -> bool {
+        self.prefetched.lock().is_some_and(|data| data.last_motd == number)
     }
 
     /// Returns whether the account may not have received its welcome message yet.
     #[must_use]
     pub fn may_be_new(&self) -> bool {
-        self.start.lock().is_none_or(|data| data.is_new)
+        self.prefetched.lock().is_none_or(|data| data.is_new)
     }
 }
 

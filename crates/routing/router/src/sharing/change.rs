@@ -25,13 +25,13 @@ pub struct SharingChange {
 
 /// The contacts whose group-derived subscription with an account may have changed.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Affected<'a> {
+pub enum AffectedContacts<'a> {
     /// No contact is affected.
-    Nobody,
+    None,
     /// At most these contacts are affected.
-    These(&'a HashSet<Jid>),
+    Only(&'a HashSet<Jid>),
     /// Any contact may be affected.
-    Anybody,
+    All,
 }
 
 impl SharingChange {
@@ -71,17 +71,17 @@ impl SharingChange {
 
     /// Returns which of the account's contacts may be affected.
     #[must_use]
-    pub fn affects(&self, account: &Jid) -> Affected<'_> {
+    pub fn affected_contacts(&self, account: &Jid) -> AffectedContacts<'_> {
         if self.before.fingerprint(account) == self.after.fingerprint(account) {
-            return Affected::Nobody;
+            return AffectedContacts::None;
         }
         let has_changed_group = |index: &SharingIndex| {
             let mut numbers = index.relevant_groups(account).into_iter();
             numbers.any(|number| self.changed_groups.contains(&number))
         };
         if self.changed_members.contains(account) || has_changed_group(&self.before) || has_changed_group(&self.after) {
-            return Affected::Anybody;
+            return AffectedContacts::All;
         }
-        Affected::These(&self.changed_members)
+        AffectedContacts::Only(&self.changed_members)
     }
 }

@@ -13,7 +13,7 @@ use protocol::Jid;
 use smallvec::SmallVec;
 use storage::{GroupNumber, SharedGroup, SharedGroups, ShownTo};
 
-use super::SHARED_CONTACTS_MAX;
+use super::MAX_SHARED_CONTACTS;
 
 /// An immutable snapshot of all groups that appear in rosters.
 #[derive(Debug, Default)]
@@ -41,7 +41,7 @@ pub(super) struct IndexedGroup {
     /// The same groups as in `viewers`, identified in a way that is stable across versions of the index.
     viewer_numbers: Vec<GroupNumber>,
     /// Groups that this group's members see.
-    sees: Vec<usize>,
+    visible_groups: Vec<usize>,
     pub(super) members: Arc<[Jid]>,
 }
 
@@ -60,7 +60,7 @@ pub struct SharedSubscription {
 
 /// Contacts that groups add to one account's roster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct View {
+pub struct SharedRoster {
     /// The contacts that the account sees.
     pub contacts: BTreeMap<Jid, SharedSubscription>,
     /// A hash that changes whenever the contacts do, and is stable across nodes and restarts. It is 0 if no groups
@@ -69,15 +69,19 @@ pub struct View {
 }
 
 impl SharingIndex {
-    /// Returns the number and version of each indexed group, for [`storage::Groups::shared`].
-    pub(crate) fn known_groups(&self) -> HashSet<(GroupNumber, i64)> {
+    /// Returns the number and version of each indexed group, for [`storage::Groups::shared_snapshot`].
+    pub(crate) fn group_versions(&self) -> HashSet<(GroupNumber, i64)> {
         self.groups.iter().map(|group| (group.number, group.version)).collect()
     }
 
     /// Builds a new index from the stored groups, reusing this index's member lists for unchanged ones. Invalid JIDs
     /// are skipped.
     pub(crate) fn updated(&self, shared: SharedGroups) -> Self {
-        let mut known: HashMap<_, _> = self.groups.iter().map(|group| ((group.number, group.version), group)).collect();
+        let mut old_groups: HashMap<_, _> = self
+            .groups
+            .iter()
+            .map(|group| ((group.number, group.version), group))
+            .collect();
         let positions: HashMap<GroupNumber, usize> = shared
             .groups
             .iter()
@@ -91,15 +95,15 @@ impl SharingIndex {
         };
         for group in &shared.groups {
             let mut indexed = IndexedGroup::new(group, &positions);
-            if let Some(same) = known.remove(&(group.number, group.version)) {
-                indexed.members = Arc::clone(&same.members);
+            if let Some(unchanged) = old_groups.remove(&(group.number, group.version)) {
+                indexed.members = Arc::clone(&unchanged.members);
             }
             index.groups.push(indexed);
         }
 
         for position in 0..index.groups.len() {
             for viewer in index.groups[position].viewers.clone() {
-                index.groups[viewer].sees.push(position);
+                index.groups[viewer].visible_groups.push(position);
             }
             let group = &index.groups[position];
             for member in group.members.iter() {
@@ -117,7 +121,7 @@ impl SharingIndex {
         // Only changed and deleted groups are left in the map of old groups. Drop their members' display names, unless
         // the member is also in an unchanged group (which the database returns without members). Renaming an account
         // changes the version of all its groups, so in that case the name is still valid.
-        for member in known.values().flat_map(|changed| changed.members.iter()) {
+        for member in old_groups.values().flat_map(|changed| changed.members.iter()) {
             let is_unchanged = |position: &usize| shared.groups[*position].members.is_empty();
             if !index
                 .memberships
@@ -167,25 +171,25 @@ impl SharingIndex {
             name: if names.is_empty() {
                 String::new()
             } else {
-                self.name_of(other)
+                self.display_name(other)
             },
             from: self.sees(other, account),
             groups: names.into_iter().map(str::to_owned).collect(),
         }
     }
 
-    /// Returns the contacts that groups add to the account's roster, up to [`SHARED_CONTACTS_MAX`].
+    /// Returns the contacts that groups add to the account's roster, up to [`MAX_SHARED_CONTACTS`].
     #[must_use]
-    pub fn view(&self, account: &Jid) -> View {
+    pub fn view(&self, account: &Jid) -> SharedRoster {
         if self.is_empty() {
-            return View::default();
+            return SharedRoster::default();
         }
         let bare = account.bare_str();
         let mut contacts: BTreeMap<Jid, SharedSubscription> = BTreeMap::new();
         for position in self.visible_positions(account) {
             let group = &self.groups[position];
             for member in group.members.iter().filter(|member| member.as_str() != bare) {
-                if contacts.len() >= SHARED_CONTACTS_MAX && !contacts.contains_key(member) {
+                if contacts.len() >= MAX_SHARED_CONTACTS && !contacts.contains_key(member) {
                     continue;
                 }
                 let subscription = contacts.entry(member.clone()).or_default();
@@ -196,20 +200,20 @@ impl SharingIndex {
         }
         for (contact, subscription) in &mut contacts {
             subscription.to = true;
-            subscription.name = self.name_of(contact.as_str());
+            subscription.name = self.display_name(contact.as_str());
             subscription.from = self.sees(contact.as_str(), bare);
         }
-        View {
+        SharedRoster {
             contacts,
             fingerprint: self.fingerprint(account),
         }
     }
 
-    fn name_of(&self, account: &str) -> String {
+    fn display_name(&self, account: &str) -> String {
         self.names.get(account).map(ToString::to_string).unwrap_or_default()
     }
 
-    /// Computes [`View::fingerprint`] without building the contact list.
+    /// Computes [`SharedRoster::fingerprint`] without building the contact list.
     #[must_use]
     pub fn fingerprint(&self, account: &Jid) -> u64 {
         let positions = self.relevant_positions(account);
@@ -231,7 +235,7 @@ impl SharingIndex {
 
     fn relevant_positions(&self, account: &Jid) -> BTreeSet<usize> {
         let mut positions = self.visible_positions(account);
-        for position in self.groups_of(account.bare_str()) {
+        for position in self.membership_positions(account.bare_str()) {
             positions.insert(*position);
             positions.extend(&self.groups[*position].viewers);
         }
@@ -269,14 +273,14 @@ impl SharingIndex {
 
     /// Returns whether the account is visible to every account on its host.
     pub(super) fn is_shown_to_all(&self, account: &Jid) -> bool {
-        let mut positions = self.groups_of(account.bare_str()).iter();
+        let mut positions = self.membership_positions(account.bare_str()).iter();
         positions.any(|position| self.groups[*position].shown_to == ShownTo::Host)
     }
 
     /// Returns the accounts that see this one through their own group membership, ignoring host-wide visibility.
     pub(super) fn group_watchers(&self, account: &Jid) -> HashSet<Jid> {
         let mut watchers = HashSet::new();
-        for position in self.groups_of(account.bare_str()) {
+        for position in self.membership_positions(account.bare_str()) {
             let group = &self.groups[*position];
             let (viewers, own): (&[usize], _) = match group.shown_to {
                 ShownTo::Nobody | ShownTo::Host => continue,
@@ -293,17 +297,19 @@ impl SharingIndex {
 
     /// Returns the groups that make `other` visible to `viewer`.
     fn groups_showing<'a>(&'a self, viewer: &'a str, other: &str) -> impl Iterator<Item = &'a IndexedGroup> + use<'a> {
-        let mine = self.groups_of(viewer);
+        let viewer_groups = self.membership_positions(viewer);
         let groups = self
-            .groups_of(other)
+            .membership_positions(other)
             .iter()
             .map(|position| (position, &self.groups[*position]));
         groups
             .filter(move |(position, group)| match group.shown_to {
                 ShownTo::Nobody => false,
-                ShownTo::Members => mine.contains(position),
-                ShownTo::Groups => mine.contains(position) || mine.iter().any(|own| group.viewers.contains(own)),
-                ShownTo::OtherGroups => mine.iter().any(|own| group.viewers.contains(own)),
+                ShownTo::Members => viewer_groups.contains(position),
+                ShownTo::Groups => {
+                    viewer_groups.contains(position) || viewer_groups.iter().any(|own| group.viewers.contains(own))
+                }
+                ShownTo::OtherGroups => viewer_groups.iter().any(|own| group.viewers.contains(own)),
                 ShownTo::Host => domain(viewer) == group.domain,
             })
             .map(|(_, group)| group)
@@ -318,18 +324,18 @@ impl SharingIndex {
             .flatten()
             .copied()
             .collect();
-        for position in self.groups_of(account.bare_str()) {
+        for position in self.membership_positions(account.bare_str()) {
             let group = &self.groups[*position];
             if matches!(group.shown_to, ShownTo::Members | ShownTo::Groups) {
                 positions.insert(*position);
             }
-            positions.extend(&group.sees);
+            positions.extend(&group.visible_groups);
         }
         positions
     }
 
     /// Returns the positions of the groups that the account is a member of.
-    fn groups_of(&self, bare: &str) -> &[usize] {
+    fn membership_positions(&self, bare: &str) -> &[usize] {
         self.memberships.get(bare).map_or(&[], |positions| positions.as_slice())
     }
 }
@@ -354,7 +360,7 @@ impl IndexedGroup {
             shown_to: group.shown_to,
             viewers: viewers.collect(),
             viewer_numbers: group.viewers.clone(),
-            sees: Vec::new(),
+            visible_groups: Vec::new(),
             members: members.into(),
         }
     }

@@ -13,14 +13,14 @@ use arc_swap::ArcSwap;
 use protocol::Jid;
 use storage::StorageError;
 
-pub use change::{Affected, SharingChange};
-pub use index::{SharedSubscription, SharingIndex, View};
+pub use change::{AffectedContacts, SharingChange};
+pub use index::{SharedRoster, SharedSubscription, SharingIndex};
 
 use crate::{Router, SessionTable};
 
 /// Maximum number of contacts that an account receives from groups, equal to the maximum group size. Any further
 /// contacts are omitted from the roster.
-pub const SHARED_CONTACTS_MAX: usize = 10_000;
+pub const MAX_SHARED_CONTACTS: usize = 10_000;
 
 /// Delay before retrying a failed refresh.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -78,14 +78,14 @@ impl Sharing {
 
     /// Returns the accounts, online on any node, that `account` has in its roster through a shared group.
     #[must_use]
-    pub(crate) fn shared_watched(&self, index: &SharingIndex, account: &Jid) -> Vec<Jid> {
-        let mut watched: Vec<Jid> = index
+    pub(crate) fn shared_contacts(&self, index: &SharingIndex, account: &Jid) -> Vec<Jid> {
+        let mut contacts: Vec<Jid> = index
             .visible_accounts(account)
             .into_iter()
             .filter(|jid| self.session_table.has_sessions(jid))
             .collect();
-        watched.retain(|jid| jid != account);
-        watched
+        contacts.retain(|jid| jid != account);
+        contacts
     }
 }
 
@@ -110,7 +110,7 @@ impl Router {
         } else {
             Arc::default()
         };
-        let after = Arc::new(base.updated(groups.shared(&base.known_groups()).await?));
+        let after = Arc::new(base.updated(groups.shared_snapshot(&base.group_versions()).await?));
         self.sharing.index.store(after.clone());
 
         let change = SharingChange::between(before, after);

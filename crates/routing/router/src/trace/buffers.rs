@@ -20,7 +20,7 @@ use storage::{TraceNote, TraceNoteKind};
 use tokio::sync::Notify;
 
 use super::{
-    Key, Step, TraceSettings,
+    Step, TraceKey, TraceSettings,
     step::{self, StepDetails},
 };
 
@@ -32,9 +32,9 @@ const BUCKETS: u8 = 32;
 /// ones.
 pub(super) const MIXED_BUCKET: i64 = BUCKETS as i64;
 /// Maximum size of a mixed block in bytes.
-const MIXED_BYTES_MAX: usize = 16 << 10;
+const MAX_MIXED_BYTES: usize = 16 << 10;
 /// Maximum size in bytes of the buffer for one bucket and partition.
-const BUFFER_BYTES_MAX: usize = 96 << 10;
+const MAX_BUFFER_BYTES: usize = 96 << 10;
 /// Base-2 logarithm of the number of quotas per partition. Senders whose hashes collide share a quota.
 const QUOTA_BITS: u32 = 13;
 /// A known sender's hourly quota is the total trace storage divided by this value. A stranger gets half as much.
@@ -43,18 +43,18 @@ const QUOTA_DIVISOR: usize = 1024;
 pub(super) const MINUTE: Duration = Duration::from_secs(60);
 pub(super) const HOUR: Duration = Duration::from_secs(3_600);
 
-pub(crate) const UNWRITTEN: Limit = Limit {
+pub(crate) const WRITE_BUFFER_LIMIT: Limit = Limit {
     name: "trace_unwritten",
     subject: "Delivery trace steps queued for the database",
     unit: Unit::Bytes,
     bounds: &[(
         "all known senders, all strangers, or all rooms",
-        Bound::Fixed(BUCKETS as usize * BUFFER_BYTES_MAX),
+        Bound::Fixed(BUCKETS as usize * MAX_BUFFER_BYTES),
     )],
     when_exceeded: "The step is not recorded, and searches report the gap. The message is not affected.",
 };
 
-pub(crate) const QUOTAS: Limit = Limit {
+pub(crate) const HOURLY_QUOTA_LIMIT: Limit = Limit {
     name: "trace_shares",
     subject: "Delivery trace steps that one node records per hour",
     unit: Unit::Bytes,
@@ -72,7 +72,7 @@ pub(crate) const QUOTAS: Limit = Limit {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Partition {
     /// Messages from local accounts that are neither new nor guests, from services, and from the recipient's contacts.
-    Known = 0,
+    KnownSenders = 0,
     /// Messages from all other senders.
     Strangers = 1,
     /// Messages that rooms fan out to their occupants. A single sender can generate a large number of these.
@@ -80,13 +80,13 @@ pub(super) enum Partition {
 }
 
 impl Partition {
-    pub(super) const ALL: [Self; PARTITIONS] = [Self::Known, Self::Strangers, Self::Rooms];
+    pub(super) const ALL: [Self; PARTITIONS] = [Self::KnownSenders, Self::Strangers, Self::Rooms];
 
     /// Returns the partition's storage budget in bytes.
-    pub(super) fn bytes_max(self, settings: TraceSettings) -> i64 {
+    pub(super) fn max_bytes(self, settings: TraceSettings) -> i64 {
         let quarter = i64::try_from(settings.max_bytes / 4).unwrap_or(i64::MAX / 4);
         match self {
-            Self::Known => 2 * quarter,
+            Self::KnownSenders => 2 * quarter,
             Self::Strangers | Self::Rooms => quarter,
         }
     }
@@ -106,7 +106,7 @@ pub(crate) struct Buffers {
     /// A known sender's quota in bytes.
     quota_bytes: AtomicUsize,
     /// Bytes used from each quota.
-    used: Vec<AtomicUsize>,
+    quota_usage: Vec<AtomicUsize>,
     /// The hour that the quota usage applies to, counted from the Unix epoch.
     hour: AtomicI64,
     /// Notes about exhausted quotas, at most one per quota.
@@ -122,12 +122,12 @@ struct Bucket(Mutex<[Buffer; PARTITIONS]>);
 struct Buffer {
     steps: Vec<u8>,
     /// Times of the first and last step that were dropped because the buffer was full.
-    lost: Option<(Timestamp, Timestamp)>,
+    dropped_period: Option<(Timestamp, Timestamp)>,
 }
 
 /// The drained contents of the buffers: `(partition, bucket, steps)` blocks, and notes about dropped steps.
 #[derive(Default)]
-pub(super) struct Drained {
+pub(super) struct BufferContents {
     pub(super) blocks: Vec<(Partition, i64, Vec<u8>)>,
     pub(super) notes: Vec<TraceNote>,
 }
@@ -142,7 +142,7 @@ impl Buffers {
             half_full: Notify::new(),
             seed: u32::from_le_bytes(base::random::bytes()),
             quota_bytes: AtomicUsize::new(quota_bytes(settings)),
-            used: (0..PARTITIONS << QUOTA_BITS).map(|_| AtomicUsize::new(0)).collect(),
+            quota_usage: (0..PARTITIONS << QUOTA_BITS).map(|_| AtomicUsize::new(0)).collect(),
             hour: AtomicI64::new(now.as_duration().as_hours()),
             notes: Mutex::default(),
         }
@@ -177,31 +177,31 @@ impl Buffers {
     }
 
     pub(super) fn has_quota_left(&self, quota: u16) -> bool {
-        self.used[usize::from(quota)].load(Relaxed) < self.quota_size(quota)
+        self.quota_usage[usize::from(quota)].load(Relaxed) < self.quota_size(quota)
     }
 
     /// Buffers a step, or drops it if its quota is exhausted or its buffer is full.
-    pub(super) fn add(&self, key: Key, at: Timestamp, step: Step, details: StepDetails<'_>) {
+    pub(super) fn add(&self, key: TraceKey, at: Timestamp, step: Step, details: StepDetails<'_>) {
         if !self.has_quota_left(key.quota) {
             return;
         }
 
-        let mut buffers = self.buckets[usize::from(bucket_of(key.message.conversation()))]
+        let mut buffers = self.buckets[usize::from(bucket_index(key.message.conversation()))]
             .0
             .lock();
         let buffer = &mut buffers[key.partition as usize];
         let before = buffer.steps.len();
-        if before >= BUFFER_BYTES_MAX {
-            buffer.lost = Some((buffer.lost.map_or(at, |(first, _)| first), at));
+        if before >= MAX_BUFFER_BYTES {
+            buffer.dropped_period = Some((buffer.dropped_period.map_or(at, |(first, _)| first), at));
             return;
         }
         let bytes = step::encode(&mut buffer.steps, key.message, at, step, details);
         drop(buffers);
 
-        if (before..before + bytes).contains(&(BUFFER_BYTES_MAX / 2)) {
+        if (before..before + bytes).contains(&(MAX_BUFFER_BYTES / 2)) {
             self.half_full.notify_one();
         }
-        let used = self.used[usize::from(key.quota)].fetch_add(bytes, Relaxed);
+        let used = self.quota_usage[usize::from(key.quota)].fetch_add(bytes, Relaxed);
         if (used + 1..=used + bytes).contains(&self.quota_size(key.quota)) {
             self.note_exhausted(key.quota, at);
         }
@@ -216,8 +216,8 @@ impl Buffers {
     }
 
     /// Drains all steps and notes.
-    pub(super) fn take(&self) -> Drained {
-        let mut drained = Drained {
+    pub(super) fn take(&self) -> BufferContents {
+        let mut drained = BufferContents {
             blocks: Vec::new(),
             notes: mem::take(&mut self.notes.lock()),
         };
@@ -227,15 +227,15 @@ impl Buffers {
             for (bucket, number) in self.buckets.iter().zip(0..) {
                 let buffer = mem::take(&mut bucket.0.lock()[partition as usize]);
                 blocks.extend((!buffer.steps.is_empty()).then_some((partition, number, buffer.steps)));
-                lost.extend(buffer.lost.into_iter().flat_map(<[Timestamp; 2]>::from));
+                lost.extend(buffer.dropped_period.into_iter().flat_map(<[Timestamp; 2]>::from));
             }
-            if blocks.len() > 1 && blocks.iter().map(|(_, _, steps)| steps.len()).sum::<usize>() <= MIXED_BYTES_MAX {
+            if blocks.len() > 1 && blocks.iter().map(|(_, _, steps)| steps.len()).sum::<usize>() <= MAX_MIXED_BYTES {
                 let steps = blocks.into_iter().flat_map(|(_, _, steps)| steps).collect();
                 blocks = vec![(partition, MIXED_BUCKET, steps)];
             }
             drained.blocks.append(&mut blocks);
             if let Some((&first_at, &last_at)) = lost.iter().min().zip(lost.iter().max()) {
-                UNWRITTEN.count_rejection();
+                WRITE_BUFFER_LIMIT.count_rejection();
                 drained.notes.push(TraceNote {
                     kind: TraceNoteKind::Overflow,
                     // The low two bits hold the partition, and the timestamp distinguishes this note from others.
@@ -254,16 +254,16 @@ impl Buffers {
     }
 
     fn reset_quotas(&self) {
-        self.used.iter().for_each(|used| used.store(0, Relaxed));
+        self.quota_usage.iter().for_each(|used| used.store(0, Relaxed));
     }
 
     /// Records that a quota is exhausted. The note's subject packs the seed, the hour and the quota index.
     #[cold]
     fn note_exhausted(&self, quota: u16, at: Timestamp) {
-        QUOTAS.count_rejection();
+        HOURLY_QUOTA_LIMIT.count_rejection();
         let hour = at.as_duration().as_hours();
         let mut notes = self.notes.lock();
-        if notes.len() < self.used.len() {
+        if notes.len() < self.quota_usage.len() {
             notes.push(TraceNote {
                 kind: TraceNoteKind::QuotaExhausted,
                 subject: i64::from(self.seed) << 32 | (hour & 0xffff) << 16 | i64::from(quota),
@@ -276,22 +276,22 @@ impl Buffers {
 }
 
 /// Returns the bucket for a conversation hash.
-pub(super) fn bucket_of(conversation: i64) -> u8 {
+pub(super) fn bucket_index(conversation: i64) -> u8 {
     conversation.to_le_bytes()[1] % BUCKETS
 }
 
 /// Returns whether a [`TraceNoteKind::QuotaExhausted`] note refers to this payer's quota.
-pub(super) fn is_quota_of(note: &TraceNote, partition: Partition, payer: i64) -> bool {
+pub(super) fn matches_quota(note: &TraceNote, partition: Partition, payer: i64) -> bool {
     let [low, high, _, _, seed @ ..] = note.subject.to_le_bytes();
     quota_index(u32::from_le_bytes(seed), partition, payer) == u16::from_le_bytes([low, high])
 }
 
 /// Returns the partition that a [`TraceNoteKind::Overflow`] or [`TraceNoteKind::Evicted`] note refers to.
-pub(super) fn partition_of(note: &TraceNote) -> Partition {
+pub(super) fn decode_partition(note: &TraceNote) -> Partition {
     let mut partitions = Partition::ALL.into_iter();
     partitions
         .find(|partition| *partition as i64 == note.subject & 3)
-        .unwrap_or(Partition::Known)
+        .unwrap_or(Partition::KnownSenders)
 }
 
 /// Maps a payer to a quota index by multiply-shift hashing. Without the seed, an attacker cannot pick a JID that

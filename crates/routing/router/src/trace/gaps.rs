@@ -12,7 +12,7 @@ use protocol::Jid;
 use storage::{StorageError, TraceNote, TraceNoteKind, trace_hash};
 
 use super::{
-    buffers::{MINUTE, Partition, is_quota_of, partition_of},
+    buffers::{MINUTE, Partition, decode_partition, matches_quota},
     step::conversation,
     writer::HEARTBEAT_INTERVAL,
 };
@@ -21,7 +21,7 @@ use crate::TraceSearch;
 /// Upper bound on the time between a crashed node's last run note and its last recorded step.
 const CRASH_WINDOW: Duration = HEARTBEAT_INTERVAL.saturating_add(Duration::from_secs(10));
 /// Maximum number of gaps reported per cause. The last one is extended to cover the rest.
-const GAPS_MAX: usize = 10;
+const MAX_GAPS: usize = 10;
 
 /// A period in which steps may be missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,9 +77,9 @@ impl TraceSearch {
         runs: &[Option<i64>],
     ) -> Result<Vec<TraceGap>, StorageError> {
         let notes = |kind| self.storage.traces().notes(kind, since - CRASH_WINDOW);
-        let all = notes(TraceNoteKind::Run).await?;
-        let ended = notes(TraceNoteKind::RunEnded).await?;
-        let mut gaps = run_gaps(&all, &ended, runs, since, self.cluster_state.is_standalone());
+        let all_runs = notes(TraceNoteKind::Run).await?;
+        let ended_runs = notes(TraceNoteKind::RunEnded).await?;
+        let mut gaps = run_gaps(&all_runs, &ended_runs, runs, since, self.cluster_state.is_standalone());
         if runs.contains(&None) {
             gaps.push(TraceGap::new(GapCause::UnresponsiveNode, since, until));
         }
@@ -96,14 +96,23 @@ impl TraceSearch {
             ),
         ] {
             let notes = notes(kind).await?;
-            gaps.extend(notes.iter().map(|note| gap(causes[partition_of(note) as usize], note)));
+            gaps.extend(
+                notes
+                    .iter()
+                    .map(|note| gap(causes[decode_partition(note) as usize], note)),
+            );
         }
 
         let payers = self.payers(parties);
-        let is_payer = |note: &&TraceNote| payers.iter().any(|(part, payer)| is_quota_of(note, *part, *payer));
-        let used = notes(TraceNoteKind::QuotaExhausted).await?;
+        let is_payer = |note: &&TraceNote| {
+            payers
+                .iter()
+                .any(|(partition, payer)| matches_quota(note, *partition, *payer))
+        };
+        let exhausted_quotas = notes(TraceNoteKind::QuotaExhausted).await?;
         gaps.extend(
-            used.iter()
+            exhausted_quotas
+                .iter()
                 .filter(is_payer)
                 .map(|note| gap(GapCause::QuotaExhausted, note)),
         );
@@ -117,7 +126,7 @@ impl TraceSearch {
     /// charged party (the *payer*).
     fn payers(&self, parties: &[Jid; 2]) -> Vec<(Partition, i64)> {
         let [one, other] = parties.each_ref().map(|party| trace_hash(party.bare_str()));
-        let known = [one, other, conversation(one, other)].map(|payer| (Partition::Known, payer));
+        let known_payers = [one, other, conversation(one, other)].map(|payer| (Partition::KnownSenders, payer));
         // A guest's steps are charged to its host. `TrustPolicy::origin` only recognizes guests that are still online,
         // so add the host explicitly.
         let origins = parties.iter().flat_map(|party| {
@@ -127,39 +136,43 @@ impl TraceSearch {
         let origin_payers =
             (origins.flatten().map(trace_hash)).flat_map(|it| [(Partition::Strangers, it), (Partition::Rooms, it)]);
         let room_payer = (Partition::Rooms, conversation(one, other));
-        known.into_iter().chain(origin_payers).chain([room_payer]).collect()
+        known_payers
+            .into_iter()
+            .chain(origin_payers)
+            .chain([room_payer])
+            .collect()
     }
 }
 
-/// Returns the gaps at the end of crashed runs, and the periods after `since` that no run covers. `all` must be sorted
+/// Returns the gaps at the end of crashed runs, and the periods after `since` that no run covers. `all_runs` must be sorted
 /// by start time.
 fn run_gaps(
-    all: &[TraceNote],
-    ended: &[TraceNote],
-    current: &[Option<i64>],
+    all_runs: &[TraceNote],
+    ended_runs: &[TraceNote],
+    current_runs: &[Option<i64>],
     since: Timestamp,
     is_standalone: bool,
 ) -> Vec<TraceGap> {
     let mut gaps = Vec::new();
-    let mut covered = since;
-    for (index, run) in all.iter().enumerate() {
-        if run.first_at > covered {
-            gaps.push(TraceGap::new(GapCause::NotRecorded, covered, run.first_at));
+    let mut covered_until = since;
+    for (index, run) in all_runs.iter().enumerate() {
+        if run.first_at > covered_until {
+            gaps.push(TraceGap::new(GapCause::NotRecorded, covered_until, run.first_at));
         }
-        let end = if current.contains(&Some(run.subject)) {
+        let end = if current_runs.contains(&Some(run.subject)) {
             Timestamp::MAX
-        } else if ended.iter().any(|end| end.subject == run.subject) {
+        } else if ended_runs.iter().any(|end| end.subject == run.subject) {
             run.last_at
         } else {
             // The next run only bounds the gap on a standalone node. In a cluster, it may belong to a peer.
-            let next = all
+            let next = all_runs
                 .get(index + 1)
                 .filter(|next| is_standalone && next.first_at >= run.last_at);
             let end = (run.last_at + CRASH_WINDOW).min(next.map_or(Timestamp::MAX, |next| next.first_at));
             gaps.push(TraceGap::new(GapCause::Crash, run.last_at, end));
             end
         };
-        covered = covered.max(end);
+        covered_until = covered_until.max(end);
     }
     gaps
 }
@@ -169,7 +182,7 @@ fn merge(mut gaps: Vec<TraceGap>) -> Vec<TraceGap> {
     gaps.sort_by_key(|gap| (gap.cause, gap.since));
     let mut merged: Vec<TraceGap> = Vec::new();
     for gap in gaps {
-        let is_full = merged.iter().filter(|other| other.cause == gap.cause).count() >= GAPS_MAX;
+        let is_full = merged.iter().filter(|other| other.cause == gap.cause).count() >= MAX_GAPS;
         match merged.last_mut() {
             Some(last) if last.cause == gap.cause && (is_full || gap.since <= last.until + MINUTE) => {
                 last.until = last.until.max(gap.until);

@@ -29,10 +29,10 @@ use crate::{
     Account, Accounts, Delivery, Directory, Flow, Hosts, Services, Session, TrustPolicy, message_rules::is_invitation,
 };
 use buffers::{Buffers, Partition};
-pub(crate) use buffers::{QUOTAS, UNWRITTEN};
+pub(crate) use buffers::{HOURLY_QUOTA_LIMIT, WRITE_BUFFER_LIMIT};
 pub use gaps::{GapCause, TraceGap};
 pub(crate) use search::register_rpc;
-pub use search::{FoundMessage, FoundStep, FoundTraces, TraceQuery, TraceSearch};
+pub use search::{FoundMessage, FoundStep, TraceQuery, TraceSearch, TraceSearchResult};
 pub use step::Step;
 use step::{MessageKey, StepDetails};
 use writer::Writer;
@@ -55,10 +55,10 @@ pub struct TraceSettings {
 
 /// A handle for recording a message's steps, even after the stanza is gone. The default handle records nothing.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Trace(Option<Key>);
+pub struct Trace(Option<TraceKey>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Key {
+struct TraceKey {
     message: MessageKey,
     partition: Partition,
     /// Index of the quota that the steps are charged to.
@@ -111,12 +111,12 @@ impl Tracer {
 
     /// Records a step for a message. Does nothing for other stanzas, or for messages without user-visible content.
     pub fn trace(&self, stanza: &Stanza, step: Step) {
-        self.trace_step(self.trace_of(stanza), step, "");
+        self.trace_step(self.trace_for_message(stanza), step, "");
     }
 
     /// Records that this server rejected a message with `error`.
     pub fn trace_rejection(&self, stanza: &Stanza, error: &StanzaError) {
-        let trace = self.trace_of(stanza);
+        let trace = self.trace_for_message(stanza);
         let condition = error.condition.as_str();
         match &error.text {
             Some(text) if trace.is_recorded() => {
@@ -145,7 +145,7 @@ impl Tracer {
     }
 
     /// Returns the trace handle for a message.
-    pub fn trace_of(&self, stanza: &Stanza) -> Trace {
+    pub fn trace_for_message(&self, stanza: &Stanza) -> Trace {
         match is_traceable(stanza) {
             true => self.build_trace(stanza, None),
             false => Trace::default(),
@@ -179,7 +179,7 @@ impl Tracer {
 
     /// Records that a stanza was written to a session's connection.
     pub fn trace_sent(&self, session: &Session, delivery: &mut Delivery) {
-        let trace = self.trace_of_delivery(session, delivery);
+        let trace = self.trace_for_delivery(session, delivery);
         delivery.trace = Some(trace);
         if trace.is_recorded() {
             let step = match carbons::is_carbon(&delivery.stanza) {
@@ -192,12 +192,14 @@ impl Tracer {
 
     /// Records a subsequent step for a stanza that was queued for a session.
     pub fn trace_delivery(&self, session: &Session, delivery: &Delivery, step: Step) {
-        self.trace_device(self.trace_of_delivery(session, delivery), step, session.resource(), "");
+        self.trace_device(self.trace_for_delivery(session, delivery), step, session.resource(), "");
     }
 
     /// Records that a room has fanned out a message to its occupants. `message` is the stanza that the room received.
     pub fn trace_distribution(&self, message: &Stanza, occupants: usize, is_stored: bool) {
-        let Some(key) = self.trace_of(message).0 else { return };
+        let Some(key) = self.trace_for_message(message).0 else {
+            return;
+        };
         // Also record the fan-out as a message from the room to itself, so that a search for any occupant finds it.
         let mut room_key = key;
         room_key.message.from = key.message.to;
@@ -239,7 +241,7 @@ impl Tracer {
 
     /// Chooses the partition again for a message whose sender was presumed to be a stranger, now that the recipient's
     /// contacts are loaded.
-    pub(crate) fn review_trace(&self, flow: &mut Flow<'_>) {
+    pub(crate) fn reclassify_trace(&self, flow: &mut Flow<'_>) {
         if matches!(flow.trace, Some(Trace(Some(key))) if key.partition == Partition::Strangers) {
             flow.trace = Some(self.build_trace(&flow.stanza, None));
         }
@@ -263,20 +265,24 @@ impl Tracer {
 
     /// Records a step for a stanza that is being routed.
     pub fn trace_flow(&self, flow: &Flow<'_>, step: Step) {
-        self.trace_step(flow.trace.unwrap_or_else(|| self.trace_of(&flow.stanza)), step, "");
+        self.trace_step(
+            flow.trace.unwrap_or_else(|| self.trace_for_message(&flow.stanza)),
+            step,
+            "",
+        );
     }
 
     /// Attaches the message's trace, if known, to a delivery. Records a waiting step if the session is disconnected.
     pub(crate) fn with_trace(&self, session: &Session, mut delivery: Delivery, trace: Option<Trace>) -> Delivery {
         delivery.trace = trace;
         if !session.stats.is_connected() {
-            let trace = self.trace_of_delivery(session, &delivery);
+            let trace = self.trace_for_delivery(session, &delivery);
             self.record_for_device(trace, Step::Waiting, StepDetails::new(Some(session), ""));
         }
         delivery
     }
 
-    fn trace_of_delivery(&self, session: &Session, delivery: &Delivery) -> Trace {
+    fn trace_for_delivery(&self, session: &Session, delivery: &Delivery) -> Trace {
         match delivery.trace {
             Some(trace) => trace,
             None if delivery.log_id.is_none() && self.is_local_fan_out(&delivery.stanza) => Trace::default(),
@@ -291,15 +297,19 @@ impl Tracer {
             && stanza.from.as_ref() == Some(&session.account.jid)
             && self.buffers.is_enabled();
         match may_be_carbon.then(|| carbons::unwrap_carbon(stanza)).flatten() {
-            Some((_, message)) => self.trace_for(&session.account, &message),
-            None => self.trace_for(&session.account, stanza),
+            Some((_, message)) => self.trace_for_account(&session.account, &message),
+            None => self.trace_for_account(&session.account, stanza),
         }
     }
 
     /// Returns the trace for a message that `account` sent or received.
-    pub(crate) fn trace_for(&self, account: &Account, message: &Stanza) -> Trace {
+    pub(crate) fn trace_for_account(&self, account: &Account, message: &Stanza) -> Trace {
         let is_for_sender = (message.to.as_ref()).is_some_and(|to| to.bare_str() != account.jid.as_str());
-        Trace(self.trace_of(message).0.map(|key| Key { is_for_sender, ..key }))
+        Trace(
+            self.trace_for_message(message)
+                .0
+                .map(|key| TraceKey { is_for_sender, ..key }),
+        )
     }
 
     /// Returns whether this is a local room's fan-out copy for one occupant. Tracing each copy would be too expensive.
@@ -322,7 +332,7 @@ impl Tracer {
 
         let to = stanza.to.as_ref().unwrap_or(from);
         let message = MessageKey::new(from, to, stanza.id.as_deref());
-        let is_known = sender.map_or_else(|| self.is_known(from, to), |sender| self.is_established(sender));
+        let is_known = sender.map_or_else(|| self.is_known_sender(from, to), |sender| self.is_established(sender));
         let (partition, payer) = match is_known {
             true if sender.is_none() && self.is_from_room(stanza.kind, from, to) => {
                 // Charge remote occupants by domain, because a remote server can invent any number of them.
@@ -334,11 +344,11 @@ impl Tracer {
                 };
                 (Partition::Rooms, payer)
             }
-            true => (Partition::Known, message.from),
+            true => (Partition::KnownSenders, message.from),
             false => (Partition::Strangers, trace_hash(self.trust_policy.origin(from))),
         };
         let quota = self.buffers.quota_for(partition, payer);
-        Trace(Some(Key {
+        Trace(Some(TraceKey {
             message,
             partition,
             quota,
@@ -354,13 +364,13 @@ impl Tracer {
     }
 
     /// Returns whether the sender is an established account, a local service, or a contact of an established recipient.
-    fn is_known(&self, from: &Jid, to: &Jid) -> bool {
+    fn is_known_sender(&self, from: &Jid, to: &Jid) -> bool {
         let online = |jid: &Jid| Some(self.directory.sessions(jid.bare_str()).first()?.account.clone());
         if self.services.is_local(from.domain()) {
             return online(from).is_none_or(|sender| self.is_established(&sender));
         }
-        let recipient = online(to).or_else(|| self.accounts.cached(to.bare_str()));
-        recipient.is_some_and(|recipient| recipient.knows(from.bare_str()) && self.is_established(&recipient))
+        let recipient = online(to).or_else(|| self.accounts.get_cached(to.bare_str()));
+        recipient.is_some_and(|recipient| recipient.has_contact(from.bare_str()) && self.is_established(&recipient))
     }
 
     /// Returns whether an account is neither new nor a guest, both of which an attacker can create in bulk.
@@ -375,7 +385,7 @@ impl Tracer {
         let Some(mut key) = trace.0.filter(|key| buffers.has_quota_left(key.quota)) else {
             return;
         };
-        if key.partition == Partition::Known {
+        if key.partition == Partition::KnownSenders {
             key.quota = buffers.quota_for(key.partition, key.message.conversation());
         }
         let is_for_sender = key.is_for_sender;
@@ -389,13 +399,13 @@ impl Tracer {
         );
     }
 
-    fn record(&self, key: Key, step: Step, details: StepDetails<'_>) {
+    fn record(&self, key: TraceKey, step: Step, details: StepDetails<'_>) {
         self.buffers.add(key, self.storage.now(), step, details);
     }
 
     /// Records that a session fetched a message from the archive, unless the rest of its trace has already expired.
     pub fn trace_fetched(&self, session: &Session, message: &Stanza, row: LogId) {
-        if self.storage.clock().time_of(row) >= self.trace_horizon() {
+        if self.storage.clock().id_to_time(row) >= self.retention_start() {
             self.trace_session(session, message, Step::Fetched);
         }
     }

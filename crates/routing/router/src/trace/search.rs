@@ -17,7 +17,7 @@ use storage::{LogId, Storage, StorageError, trace_hash};
 
 use super::{
     GapCause, Step, TraceGap,
-    buffers::{MIXED_BUCKET, bucket_of},
+    buffers::{MIXED_BUCKET, bucket_index},
     step::{self, EncodedStep, MessageKey, conversation},
 };
 use crate::{ClusterState, Core, Forwarder, Router, Tracer, TrustPolicy};
@@ -25,11 +25,11 @@ use crate::{ClusterState, Core, Forwarder, Router, Tracer, TrustPolicy};
 /// Time allowed for a peer to write its steps.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of steps that a search reads from one bucket.
-const READ_STEPS_MAX: usize = 50_000;
+const MAX_READ_STEPS: usize = 50_000;
 /// Maximum number of messages in a result.
-const MESSAGES_MAX: usize = 200;
+const MAX_MESSAGES: usize = 200;
 /// Maximum number of steps per message in a result.
-const STEPS_MAX: usize = 200;
+const MAX_STEPS: usize = 200;
 /// Window within which per-device copies are treated as a single message.
 const REPEAT_WINDOW: Duration = Duration::from_secs(5);
 
@@ -48,7 +48,7 @@ pub struct TraceQuery {
 
 /// Result of a search.
 #[derive(Debug, Clone, Default)]
-pub struct FoundTraces {
+pub struct TraceSearchResult {
     /// The matching messages, oldest first.
     pub messages: Vec<FoundMessage>,
     /// Periods in which steps for these JIDs may be missing.
@@ -125,10 +125,10 @@ impl TraceSearch {
     ///
     /// # Errors
     /// Fails if the database is unavailable.
-    pub async fn find_traces(&self, query: &TraceQuery) -> Result<FoundTraces, StorageError> {
+    pub async fn find_traces(&self, query: &TraceQuery) -> Result<TraceSearchResult, StorageError> {
         let keep_days = self.tracer.buffers.settings().keep_days;
         if keep_days == 0 {
-            return Ok(FoundTraces::default());
+            return Ok(TraceSearchResult::default());
         }
 
         let responses = self.forwarder.call_others(&WriteSteps, REQUEST_TIMEOUT).await;
@@ -136,7 +136,7 @@ impl TraceSearch {
         runs.push(self.tracer.write_steps(false).await?);
 
         let now = self.storage.now();
-        let since = query.since.max(self.tracer.trace_horizon().min(now));
+        let since = query.since.max(self.tracer.retention_start().min(now));
         let (steps, is_truncated) = self.read_steps(query, since).await?;
         let mut messages: Vec<_> = steps
             .into_iter()
@@ -153,7 +153,7 @@ impl TraceSearch {
         if since <= until {
             gaps.extend(self.find_gaps(&query.parties, (since, until), &runs).await?);
         }
-        Ok(FoundTraces {
+        Ok(TraceSearchResult {
             messages,
             gaps,
             has_more,
@@ -174,7 +174,7 @@ impl TraceSearch {
                     .then_some((party, party, room)),
             );
         }
-        let sender_of = |message: MessageKey| {
+        let sender_index = |message: MessageKey| {
             let found = directions
                 .iter()
                 .find(|(from, to, _)| (*from, *to) == (message.from, message.to));
@@ -183,29 +183,29 @@ impl TraceSearch {
 
         let buckets = directions
             .iter()
-            .map(|(from, to, _)| bucket_of(conversation(*from, *to)));
+            .map(|(from, to, _)| bucket_index(conversation(*from, *to)));
         let buckets: BTreeSet<i64> = buckets.map(i64::from).chain([MIXED_BUCKET]).collect();
-        let erased = self.tracer.erased().await?;
+        let erased = self.tracer.erased_accounts().await?;
         let mut found = StepsByMessage::new();
         let mut is_truncated = false;
         for bucket in buckets {
             let first = self.storage.clock().first_id_at(since);
             let mut after = LogId::from_raw(first.raw() - 1);
             let mut count = 0;
-            while count < READ_STEPS_MAX {
+            while count < MAX_READ_STEPS {
                 let blocks = self.storage.traces().blocks(bucket, after).await?;
                 let Some(last) = blocks.last() else { break };
                 after = last.id;
                 let steps = blocks.iter().flat_map(|block| step::decode(&block.steps));
-                let steps = steps.filter_map(|step| Some((sender_of(step.message)?, step)));
+                let steps = steps.filter_map(|step| Some((sender_index(step.message)?, step)));
                 let steps = steps.filter(|(_, step)| step.at >= since && !erased.contains(step));
-                for (sender, step) in steps.take(READ_STEPS_MAX - count) {
+                for (sender, step) in steps.take(MAX_READ_STEPS - count) {
                     let message_steps = found.entry((sender, step.message.id)).or_default();
                     message_steps.extend(FoundStep::from_encoded(&step));
                     count += 1;
                 }
             }
-            is_truncated |= count == READ_STEPS_MAX;
+            is_truncated |= count == MAX_READ_STEPS;
         }
         Ok((found, is_truncated))
     }
@@ -243,14 +243,14 @@ fn split_into_messages(sender: usize, mut steps: Vec<FoundStep>) -> Vec<FoundMes
     // The trace of a local room's fan-out starts at the distribution step.
     let has_first = steps.iter().any(|step| step.step.is_first());
     let is_start = |step: &FoundStep| step.step.is_first() || !has_first && step.step == Step::Distributed;
-    let (mut firsts, others): (Vec<_>, Vec<_>) = steps.into_iter().partition(is_start);
+    let (mut first_steps, others): (Vec<_>, Vec<_>) = steps.into_iter().partition(is_start);
     // Collapse the copies that a room sends to each device.
-    firsts.dedup_by(|next, first| {
+    first_steps.dedup_by(|next, first| {
         next.step != Step::FromClient && next.resource != first.resource && next.at < first.at + REPEAT_WINDOW
     });
 
-    let is_ambiguous = firsts.len() > 1;
-    let starts: Vec<Timestamp> = firsts.iter().map(|first| first.at).collect();
+    let is_ambiguous = first_steps.len() > 1;
+    let starts: Vec<Timestamp> = first_steps.iter().map(|first| first.at).collect();
     let message = |mut first: Option<FoundStep>| FoundMessage {
         sender,
         id: match &mut first {
@@ -260,7 +260,7 @@ fn split_into_messages(sender: usize, mut steps: Vec<FoundStep>) -> Vec<FoundMes
         is_ambiguous,
         steps: first.map(without_addressed_device).into_iter().collect(),
     };
-    let mut messages: Vec<_> = firsts.into_iter().map(Some).map(message).collect();
+    let mut messages: Vec<_> = first_steps.into_iter().map(Some).map(message).collect();
     if messages.is_empty() {
         messages.push(message(None));
     }
@@ -268,7 +268,7 @@ fn split_into_messages(sender: usize, mut steps: Vec<FoundStep>) -> Vec<FoundMes
     // Assign each remaining step to the earliest message that is waiting for it, or else to the latest message.
     for step in others {
         let latest = starts.partition_point(|start| *start <= step.at).saturating_sub(1);
-        let waiting = (latest.saturating_sub(MESSAGES_MAX)..latest).find(|index| awaits_step(&messages[*index], &step));
+        let waiting = (latest.saturating_sub(MAX_MESSAGES)..latest).find(|index| awaits_step(&messages[*index], &step));
         messages[waiting.unwrap_or(latest)].steps.push(step);
     }
     messages
@@ -305,9 +305,9 @@ fn awaits_step(message: &FoundMessage, next: &FoundStep) -> bool {
         .steps
         .iter()
         .rev()
-        .take(STEPS_MAX)
-        .filter(|it| !is_push(it.step));
-    let is_same_device = |it: &&FoundStep| it.resource == next.resource;
+        .take(MAX_STEPS)
+        .filter(|found| !is_push(found.step));
+    let is_same_device = |found: &&FoundStep| found.resource == next.resource;
     // A stored message goes to whichever device comes first.
     let last = match next.step {
         Step::Sent | Step::SentAsCarbon => steps.next(),
@@ -319,7 +319,7 @@ fn awaits_step(message: &FoundMessage, next: &FoundStep) -> bool {
 /// Truncates the result to the messages closest to `near`, sorted oldest first. Returns whether any messages or steps
 /// were dropped.
 fn keep_nearest(messages: &mut Vec<FoundMessage>, near: Timestamp) -> bool {
-    let has_more = messages.len() > MESSAGES_MAX || messages.iter().any(|message| message.steps.len() > STEPS_MAX);
+    let has_more = messages.len() > MAX_MESSAGES || messages.iter().any(|message| message.steps.len() > MAX_STEPS);
     // Rank room fan-out last, so that a busy room cannot crowd out the user's own messages.
     messages.sort_by_key(|message| {
         (
@@ -327,8 +327,10 @@ fn keep_nearest(messages: &mut Vec<FoundMessage>, near: Timestamp) -> bool {
             message.steps[0].at.duration_since(near).unsigned_abs(),
         )
     });
-    messages.truncate(MESSAGES_MAX);
-    messages.iter_mut().for_each(|message| message.steps.truncate(STEPS_MAX));
+    messages.truncate(MAX_MESSAGES);
+    messages
+        .iter_mut()
+        .for_each(|message| message.steps.truncate(MAX_STEPS));
     messages.sort_by_key(|message| message.steps[0].at);
     has_more
 }

@@ -10,10 +10,10 @@ use storage::trace_hash;
 use crate::Session;
 
 /// Maximum sizes in bytes of a step's strings, most of which are controlled by the sender.
-const RESOURCE_BYTES_MAX: usize = 48;
-const SOFTWARE_BYTES_MAX: usize = 32;
-const ID_BYTES_MAX: usize = 40;
-const DETAIL_BYTES_MAX: usize = 160;
+const MAX_RESOURCE_BYTES: usize = 48;
+const MAX_SOFTWARE_BYTES: usize = 32;
+const MAX_ID_BYTES: usize = 40;
+const MAX_DETAIL_BYTES: usize = 160;
 /// Size of a step's fixed header: the message key, timestamp, kind and three string lengths.
 const HEADER_BYTES: usize = 32;
 /// Flag in the kind byte that marks the device as the sender's. Step numbers must stay below it.
@@ -195,7 +195,9 @@ impl<'a> StepDetails<'a> {
         Self {
             is_for_sender: false,
             resource: session.map_or("", Session::resource),
-            software: session.and_then(|session| session.client.software.as_deref()).unwrap_or_default(),
+            software: session
+                .and_then(|session| session.client.software.as_deref())
+                .unwrap_or_default(),
             detail,
         }
     }
@@ -223,15 +225,15 @@ pub(super) fn encode(
     details: StepDetails<'_>,
 ) -> usize {
     let kind = step as u8 | if details.is_for_sender { SENDER_FLAG } else { 0 };
-    let detail_max = if step.is_first() {
-        ID_BYTES_MAX
+    let max_detail_bytes = if step.is_first() {
+        MAX_ID_BYTES
     } else {
-        DETAIL_BYTES_MAX
+        MAX_DETAIL_BYTES
     };
     let details = [
-        (details.resource, RESOURCE_BYTES_MAX),
-        (details.software, SOFTWARE_BYTES_MAX),
-        (details.detail, detail_max),
+        (details.resource, MAX_RESOURCE_BYTES),
+        (details.software, MAX_SOFTWARE_BYTES),
+        (details.detail, max_detail_bytes),
     ];
     let details = details.map(|(text, max)| &text.as_bytes()[..text.len().min(max)]);
 

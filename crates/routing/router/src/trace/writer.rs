@@ -35,7 +35,7 @@ pub(crate) struct Writer {
 }
 
 /// The deletion times of accounts, keyed by JID hash.
-pub(super) struct Erased(HashMap<i64, Timestamp>);
+pub(super) struct ErasedAccounts(HashMap<i64, Timestamp>);
 
 impl Tracer {
     /// Replaces the trace settings, effective from the next stanza.
@@ -47,11 +47,11 @@ impl Tracer {
     pub async fn write_traces(&self) {
         let mut has_failed = false;
         loop {
-            let written = self.write_steps(false).await;
-            if let (Err(error), false) = (&written, has_failed) {
+            let result = self.write_steps(false).await;
+            if let (Err(error), false) = (&result, has_failed) {
                 tracing::warn!(target: "router", %error, "failed to write delivery traces; retrying every 5 s");
             }
-            has_failed = written.is_err();
+            has_failed = result.is_err();
             let _ = timeout(WRITE_INTERVAL, self.buffers.half_full.notified()).await;
         }
     }
@@ -80,7 +80,7 @@ impl Tracer {
         };
         for partition in Partition::ALL {
             traces
-                .trim(partition as i64, before, partition.bytes_max(settings))
+                .trim(partition as i64, before, partition.max_bytes(settings))
                 .await?;
         }
         for kind in [Run, RunEnded, Overflow, QuotaExhausted, Evicted] {
@@ -88,17 +88,17 @@ impl Tracer {
         }
 
         // Erasure scans every block, so run it at most once an hour.
-        let erased = self.erased().await?;
+        let erased = self.erased_accounts().await?;
         if erased.0.values().any(|at| *at < now - HOUR) {
-            let settled = self.storage.clock().cutoff(ERASURE_GRACE);
+            let grace_cutoff = self.storage.clock().cutoff(ERASURE_GRACE);
             self.remove_steps(&erased).await?;
-            traces.delete_notes(TraceNoteKind::Erased, settled).await?;
+            traces.delete_notes(TraceNoteKind::Erased, grace_cutoff).await?;
         }
         Ok(())
     }
 
     /// Returns the start of the retention period.
-    pub(super) fn trace_horizon(&self) -> Timestamp {
+    pub(super) fn retention_start(&self) -> Timestamp {
         match self.buffers.settings().keep_days {
             0 => Timestamp::MAX,
             days => storage::earlier(self.storage.now(), storage::days(days)),
@@ -120,7 +120,7 @@ impl Tracer {
         if is_enabled {
             let block = |(partition, bucket, steps): (Partition, _, _)| TraceBlock {
                 id: storage.log().next_id(),
-                part: partition as i64,
+                partition: partition as i64,
                 bucket,
                 steps,
             };
@@ -151,16 +151,18 @@ impl Tracer {
     }
 
     /// Returns the deleted accounts whose steps are still in the database.
-    pub(super) async fn erased(&self) -> Result<Erased, StorageError> {
+    pub(super) async fn erased_accounts(&self) -> Result<ErasedAccounts, StorageError> {
         let notes = self
             .storage
             .traces()
             .notes(TraceNoteKind::Erased, Timestamp::UNIX_EPOCH)
             .await?;
-        Ok(Erased(notes.iter().map(|note| (note.subject, note.last_at)).collect()))
+        Ok(ErasedAccounts(
+            notes.iter().map(|note| (note.subject, note.last_at)).collect(),
+        ))
     }
 
-    async fn remove_steps(&self, erased: &Erased) -> Result<(), StorageError> {
+    async fn remove_steps(&self, erased: &ErasedAccounts) -> Result<(), StorageError> {
         let traces = self.storage.traces();
         for bucket in 0..=MIXED_BUCKET {
             let mut after = LogId::from_raw(0);
@@ -169,8 +171,8 @@ impl Tracer {
                 let Some(last) = blocks.last() else { break };
                 after = last.id;
                 for block in blocks {
-                    let kept = step::decode(&block.steps).filter(|step| !erased.contains(step));
-                    let steps = kept.map(|step| step.bytes).collect::<Vec<_>>().concat();
+                    let remaining = step::decode(&block.steps).filter(|step| !erased.contains(step));
+                    let steps = remaining.map(|step| step.bytes).collect::<Vec<_>>().concat();
                     if steps.len() < block.steps.len() {
                         traces.replace(&TraceBlock { steps, ..block }).await?;
                     }
@@ -206,7 +208,7 @@ impl Writer {
     }
 }
 
-impl Erased {
+impl ErasedAccounts {
     /// Returns whether a step belongs to a deleted account.
     pub(super) fn contains(&self, step: &EncodedStep<'_>) -> bool {
         let is_erased = |party| self.0.get(&party).is_some_and(|at| step.at <= *at);

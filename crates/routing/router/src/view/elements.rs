@@ -18,7 +18,7 @@ pub(super) const TEXT_ATTRIBUTES: [&str; 10] = [
 
 /// Prefixes of the namespaces that carry binary data or call parameters. Such data is not treated as text, because it
 /// can happen to resemble a forbidden word or link, and masking the match would corrupt it.
-const MACHINE_DATA: [&str; 9] = [
+const MACHINE_DATA_NAMESPACES: [&str; 9] = [
     PGP_LEGACY,
     "jabber:x:signed",
     "urn:xmpp:hashes:",
@@ -31,16 +31,16 @@ const MACHINE_DATA: [&str; 9] = [
 ];
 
 /// Returns the most significant content in an element and its descendants.
-pub(super) fn content_of(element: &Element) -> Content {
+pub(super) fn classify_tree(element: &Element) -> Content {
     if is_form_type(element) {
         return Content::Data;
     }
-    if !is_opaque(element) && own_texts(element).next().is_some() {
+    if !is_machine_data(element) && own_texts(element).next().is_some() {
         return Content::Visible;
     }
     element
         .elements()
-        .map(content_of)
+        .map(classify_tree)
         .fold(classify(&element.name, &element.ns), Ord::max)
 }
 
@@ -52,7 +52,7 @@ pub(super) fn classify(name: &str, namespace: &str) -> Content {
         | (OMEMO | OMEMO_LEGACY, "payload")
         | (OPENPGP, "openpgp")
         | (ns::CONFERENCE | ns::OUT_OF_BAND | ns::XHTML_IM | FILE_SHARING | PGP_LEGACY, _)
-        | (ns::REACTIONS | ns::RETRACT | ns::OLD_RETRACT, _) => Content::Visible,
+        | (ns::REACTIONS | ns::RETRACT | ns::LEGACY_RETRACT, _) => Content::Visible,
         (_, "propose") if namespace.starts_with(ns::JINGLE_MESSAGE_PREFIX) => Content::Visible,
         (OMEMO | OMEMO_LEGACY, "encrypted") => Content::Data,
         (ns::PUBSUB_EVENT | ns::FORWARD, _) | (ns::CLIENT, "message") => Content::Metadata,
@@ -75,18 +75,18 @@ pub(super) fn collect_texts(element: &Element, is_joined: bool, texts: &mut Vec<
     if is_form_type(element) {
         return;
     }
-    let joins = !is_joined && is_marked_up(element);
-    if !is_opaque(element) {
+    let should_join = !is_joined && is_marked_up(element);
+    if !is_machine_data(element) {
         texts.extend(own_texts(element).map(str::to_owned));
     }
-    if joins {
+    if should_join {
         // A client either skips unknown markup along with its text or displays that text inline, so record both
         // renderings.
         texts.push(element.own_text());
         texts.push(joined_text(element));
     }
     for child in element.elements() {
-        collect_texts(child, is_joined || joins, texts);
+        collect_texts(child, is_joined || should_join, texts);
     }
 }
 
@@ -98,11 +98,14 @@ pub(crate) fn is_key_or_avatar(name: &str) -> bool {
 }
 
 /// Returns whether the element's own text and attributes are machine data. Its children are classified separately.
-pub(super) fn is_opaque(element: &Element) -> bool {
+pub(super) fn is_machine_data(element: &Element) -> bool {
     if element.is("thread", ns::CLIENT) || element.is("header", ns::HEADERS) {
         return !element.own_text().contains(char::is_whitespace);
     }
-    is_key_or_avatar(&element.ns) || MACHINE_DATA.iter().any(|prefix| element.ns.starts_with(prefix))
+    is_key_or_avatar(&element.ns)
+        || MACHINE_DATA_NAMESPACES
+            .iter()
+            .any(|prefix| element.ns.starts_with(prefix))
 }
 
 /// Returns whether the element is a hidden `FORM_TYPE` field (XEP-0068), whose value usually looks like a link.
@@ -127,7 +130,7 @@ pub(super) fn is_marked_up(element: &Element) -> bool {
             )
             || !element.own_text().trim().is_empty()
     };
-    element.elements().next().is_some() && is_prose() && !is_opaque(element)
+    element.elements().next().is_some() && is_prose() && !is_machine_data(element)
 }
 
 /// Concatenates the character data of an element and its descendants, in document order.

@@ -78,14 +78,14 @@ impl<'a> StanzaView<'a> {
 
     /// Sets the real author of a stanza that a local service relays. The stanza itself does not change.
     #[must_use]
-    pub fn written_by(mut self, author: &'a Jid) -> Self {
+    pub fn with_author(mut self, author: &'a Jid) -> Self {
         self.author = Some(Cow::Borrowed(author));
         self
     }
 
     /// Sets the final recipient of a stanza that a local service relays. The stanza itself does not change.
     #[must_use]
-    pub fn relayed_to(mut self, recipient: &'a Jid) -> Self {
+    pub fn with_recipient(mut self, recipient: &'a Jid) -> Self {
         self.recipient = Some(recipient);
         self
     }
@@ -119,7 +119,7 @@ impl<'a> StanzaView<'a> {
             {
                 return Content::Visible;
             }
-            children.iter().map(content_of).max().unwrap_or(Content::Empty)
+            children.iter().map(classify_child).max().unwrap_or(Content::Empty)
         })
     }
 
@@ -167,7 +167,7 @@ impl<'a> StanzaView<'a> {
     /// Returns whether the stanza has [wrappers](Self::wrappers) and no content outside them.
     pub fn is_notification(&self) -> bool {
         let mut others = self.stanza.children.iter().filter(|child| !is_wrapper(child));
-        self.wrappers().next().is_some() && others.all(|child| content_of(child) == Content::Empty)
+        self.wrappers().next().is_some() && others.all(|child| classify_child(child) == Content::Empty)
     }
 }
 
@@ -197,8 +197,8 @@ impl TrustPolicy {
     }
 }
 
-fn content_of(child: &Child) -> Content {
-    elements::content_of(&child.to_element())
+fn classify_child(child: &Child) -> Content {
+    elements::classify_tree(&child.to_element())
 }
 
 fn is_wrapper(child: &Child) -> bool {

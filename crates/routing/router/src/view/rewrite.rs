@@ -3,7 +3,7 @@
 
 use protocol::{Child, Element, Stanza, StanzaError, element::Node, ns};
 
-use super::elements::{FILE_SHARING, TEXT_ATTRIBUTES, is_form_type, is_marked_up, is_opaque, joined_text};
+use super::elements::{FILE_SHARING, TEXT_ATTRIBUTES, is_form_type, is_machine_data, is_marked_up, joined_text};
 use crate::message_events::text_in_all_languages;
 
 /// Replaces each piece of [visible text](super::StanzaView::texts) for which `change` returns `Some`. Also flattens
@@ -51,7 +51,7 @@ fn rewrite(element: &mut Element, change: &mut impl FnMut(&str) -> Option<String
         .nodes
         .retain(|node| !matches!(node, Node::Element(child) if repeats_body(&child.ns)));
 
-    let is_visible = !is_opaque(element);
+    let is_visible = !is_machine_data(element);
     for (name, value) in &mut element.attributes {
         if is_visible
             && TEXT_ATTRIBUTES.contains(&name.as_str())

@@ -19,9 +19,9 @@ use targets::{SrvRecord, Target, order_targets};
 /// Fallback port for domains without SRV records (RFC 6120 §3.2.2).
 const DEFAULT_PORT: u16 = 5269;
 /// Maximum number of SRV records considered per service.
-const RECORDS_MAX: usize = 16;
+const MAX_RECORDS: usize = 16;
 /// Maximum number of hostnames resolved and of IP addresses tried, since an attacker can make us look up any domain.
-const ADDRESSES_MAX: usize = 6;
+const MAX_ADDRESSES: usize = 6;
 
 /// A remote server's socket address and TLS mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,18 +48,18 @@ impl Resolver {
         let is_static = !routes.is_empty();
         let targets = match is_static {
             true => routes,
-            false => self.targets(domain).await?,
+            false => self.lookup_targets(domain).await?,
         };
 
-        let hosts = targets.iter().take(if is_static { usize::MAX } else { ADDRESSES_MAX });
-        let found = join_all(hosts.map(|target| self.addresses(target))).await;
+        let hosts = targets.iter().take(if is_static { usize::MAX } else { MAX_ADDRESSES });
+        let found = join_all(hosts.map(|target| self.lookup_addresses(target))).await;
         if found.iter().all(Vec::is_empty) {
             return Err(Failure::not_found("no IP address found in DNS"));
         }
 
         let addresses = match is_static {
             true => found.concat(),
-            false => choose(&found, settings),
+            false => select_addresses(&found, settings),
         };
         match addresses.is_empty() {
             true => Err(Failure::not_found(
@@ -71,13 +71,13 @@ impl Resolver {
     }
 
     /// Returns the SRV targets for `domain`, falling back to the domain itself if it has no SRV records.
-    async fn targets(&self, domain: &str) -> Result<Vec<Target>, Failure> {
+    async fn lookup_targets(&self, domain: &str) -> Result<Vec<Target>, Failure> {
         if domain.trim_matches(['[', ']']).parse::<IpAddr>().is_ok() {
             return Ok(vec![Target::starttls(domain.trim_matches(['[', ']']), DEFAULT_PORT)]);
         }
         let (direct, starttls) = tokio::join!(
-            self.records("_xmpps-server", domain, true),
-            self.records("_xmpp-server", domain, false)
+            self.lookup_srv("_xmpps-server", domain, true),
+            self.lookup_srv("_xmpp-server", domain, false)
         );
         let records = match (direct, starttls) {
             (Ok(direct), Ok(starttls)) => [direct, starttls],
@@ -100,7 +100,7 @@ impl Resolver {
     }
 
     /// Looks up the SRV records for a service. Returns `None` if there are none.
-    async fn records(
+    async fn lookup_srv(
         &self,
         service: &str,
         domain: &str,
@@ -129,12 +129,12 @@ impl Resolver {
             }
             _ => None,
         });
-        let records = records.take(RECORDS_MAX).collect();
+        let records = records.take(MAX_RECORDS).collect();
         Ok(has_records.then_some(records))
     }
 
     /// Resolves one target, listing IPv6 addresses first. Returns an empty list if the lookup fails.
-    async fn addresses(&self, target: &Target) -> Vec<Address> {
+    async fn lookup_addresses(&self, target: &Target) -> Vec<Address> {
         let mut ips: Vec<IpAddr> = match (target.host.parse::<IpAddr>(), &self.0) {
             (Ok(ip), _) => vec![ip],
             (Err(_), Err(_)) => Vec::new(),
@@ -152,24 +152,24 @@ impl Resolver {
     }
 }
 
-/// Selects up to `ADDRESSES_MAX` permitted addresses, preserving their order. Every target contributes one address per
+/// Selects up to `MAX_ADDRESSES` permitted addresses, preserving their order. Every target contributes one address per
 /// IP family before any contributes a second.
-fn choose(hosts: &[Vec<Address>], settings: &Settings) -> Vec<Address> {
+fn select_addresses(hosts: &[Vec<Address>], settings: &Settings) -> Vec<Address> {
     let is_allowed = |ip| settings.private_networks.iter().any(|network| network.contains(ip)) || is_public(ip);
     let mut ranked = Vec::new();
     for host in hosts {
         for is_ipv4 in [false, true] {
             let same_family = host.iter().filter(|address| address.socket.is_ipv4() == is_ipv4);
-            let first = same_family
-                .take(ADDRESSES_MAX)
+            let candidates = same_family
+                .take(MAX_ADDRESSES)
                 .filter(|address| is_allowed(address.socket.ip()));
-            for (rank, address) in first.enumerate() {
+            for (rank, address) in candidates.enumerate() {
                 ranked.push((rank, ranked.len(), *address));
             }
         }
     }
     ranked.sort_by_key(|(rank, ..)| *rank);
-    ranked.truncate(ADDRESSES_MAX);
+    ranked.truncate(MAX_ADDRESSES);
     ranked.sort_by_key(|(_, position, _)| *position);
     ranked.into_iter().map(|(.., address)| address).collect()
 }
@@ -208,7 +208,7 @@ mod tests {
             let pairs = (1..9).map(|last| [format!("2001:db8::{host}{last}"), format!("203.0.113.{host}{last}")]);
             pairs.flatten().map(address).collect()
         };
-        let chosen = choose(&[host(1), host(2)], &Settings::default());
+        let chosen = select_addresses(&[host(1), host(2)], &Settings::default());
         let ips: Vec<String> = chosen.iter().map(|address| address.socket.ip().to_string()).collect();
         assert_eq!(
             ips.join(" "),

@@ -35,15 +35,15 @@ pub(super) fn order_targets(mut records: Vec<SrvRecord>, mut random: impl FnMut(
     records.sort_by_key(|record| (record.priority, record.weight > 0));
     let mut targets = Vec::new();
     while let Some(first) = records.first() {
-        let equal = records.partition_point(|record| record.priority == first.priority);
-        let total = records[..equal].iter().map(|record| u32::from(record.weight)).sum();
+        let group_len = records.partition_point(|record| record.priority == first.priority);
+        let total = records[..group_len].iter().map(|record| u32::from(record.weight)).sum();
         let chosen = random(total);
         let mut sum = 0;
-        let at = records[..equal].iter().position(|record| {
+        let index = records[..group_len].iter().position(|record| {
             sum += u32::from(record.weight);
             sum >= chosen
         });
-        targets.push(records.remove(at.unwrap_or(0)).target);
+        targets.push(records.remove(index.unwrap_or(0)).target);
     }
     targets
 }

@@ -5,7 +5,7 @@
 
 use std::{net::IpAddr, time::Duration};
 
-use base::limits::{Bound, Budget, Full, KeyedRate, Limit, Permit, UNLIMITED, Unit};
+use base::limits::{Bound, Budget, BudgetExceeded, KeyedRate, Limit, Permit, UNLIMITED, Unit};
 use protocol::Jid;
 use router::Trust;
 use tokio::time::Instant;
@@ -17,38 +17,38 @@ use crate::{
 };
 
 /// Maximum number of authenticated streams, in total and per remote domain.
-const STREAMS_MAX: usize = 20_000;
-const DOMAIN_STREAMS_MAX: usize = 200;
+const MAX_STREAMS: usize = 20_000;
+const MAX_DOMAIN_STREAMS: usize = 200;
 /// Maximum number of unauthenticated streams, per network and per IP address. There is no global limit, because a few
 /// networks could exhaust it and lock out everyone else.
-const NETWORK_UNAUTHENTICATED_MAX: usize = 400;
-const ADDRESS_UNAUTHENTICATED_MAX: usize = 100;
+const MAX_UNAUTHENTICATED_STREAMS_PER_NETWORK: usize = 400;
+const MAX_UNAUTHENTICATED_STREAMS_PER_IP: usize = 100;
 
-pub(crate) const STREAMS: Limit = Limit {
+pub(crate) const STREAM_LIMIT: Limit = Limit {
     name: "s2s_streams",
     subject: "Incoming s2s connections",
     unit: Unit::Count,
     bounds: &[
-        ("server", Bound::Fixed(STREAMS_MAX)),
-        ("remote domain", Bound::Fixed(DOMAIN_STREAMS_MAX)),
+        ("server", Bound::Fixed(MAX_STREAMS)),
+        ("remote domain", Bound::Fixed(MAX_DOMAIN_STREAMS)),
     ],
     when_exceeded: "The domain's authentication is rejected.",
 };
-pub(crate) const NETWORK_UNAUTHENTICATED: Limit = Limit {
+pub(crate) const UNAUTHENTICATED_STREAMS_PER_NETWORK: Limit = Limit {
     name: "s2s_network_unproved_streams",
     subject: "Unauthenticated s2s connections per network",
     unit: Unit::Count,
-    bounds: &[("network", Bound::Fixed(NETWORK_UNAUTHENTICATED_MAX))],
+    bounds: &[("network", Bound::Fixed(MAX_UNAUTHENTICATED_STREAMS_PER_NETWORK))],
     when_exceeded: "The new connection is closed.",
 };
-pub(crate) const ADDRESS_UNAUTHENTICATED: Limit = Limit {
+pub(crate) const UNAUTHENTICATED_STREAMS_PER_IP: Limit = Limit {
     name: "s2s_address_unproved_streams",
     subject: "Unauthenticated s2s connections per IP address",
     unit: Unit::Count,
-    bounds: &[("address", Bound::Fixed(ADDRESS_UNAUTHENTICATED_MAX))],
+    bounds: &[("address", Bound::Fixed(MAX_UNAUTHENTICATED_STREAMS_PER_IP))],
     when_exceeded: "The new connection is closed.",
 };
-pub(crate) const BYTES: Limit = Limit {
+pub(crate) const BYTE_RATE_LIMIT: Limit = Limit {
     name: "s2s_bytes",
     subject: "Data received from remote servers per second",
     unit: Unit::Bytes,
@@ -66,16 +66,16 @@ pub(crate) struct IncomingLimits {
 
 impl Default for IncomingLimits {
     fn default() -> Self {
-        let limits = [&ADDRESS_UNAUTHENTICATED, &NETWORK_UNAUTHENTICATED];
+        let limits = [&UNAUTHENTICATED_STREAMS_PER_IP, &UNAUTHENTICATED_STREAMS_PER_NETWORK];
         Self {
             unauthenticated: SourceBudget::new(
                 limits,
-                ADDRESS_UNAUTHENTICATED_MAX,
-                NETWORK_UNAUTHENTICATED_MAX,
+                MAX_UNAUTHENTICATED_STREAMS_PER_IP,
+                MAX_UNAUTHENTICATED_STREAMS_PER_NETWORK,
                 UNLIMITED,
             ),
-            streams: Budget::new(&STREAMS, STREAMS_MAX, DOMAIN_STREAMS_MAX),
-            bytes: KeyedRate::new(&BYTES),
+            streams: Budget::new(&STREAM_LIMIT, MAX_STREAMS, MAX_DOMAIN_STREAMS),
+            bytes: KeyedRate::new(&BYTE_RATE_LIMIT),
         }
     }
 }
@@ -83,13 +83,13 @@ impl Default for IncomingLimits {
 /// The permits and rate limiting state held by one stream.
 pub(crate) struct StreamBudget {
     source: IpAddr,
-    unauthenticated: Option<SourcePermit>,
+    unauthenticated_permit: Option<SourcePermit>,
     /// One permit per authenticated registrable domain.
     streams: Vec<Permit<String>>,
     /// The domain charged for incoming bytes: whichever most recently authenticated or sent a stanza.
     domain: Option<Jid>,
     /// Time spent throttled since the last reported violation, or `None` if never throttled.
-    paused: Option<Duration>,
+    throttled_for: Option<Duration>,
 }
 
 impl StreamBudget {
@@ -99,16 +99,16 @@ impl StreamBudget {
 
     /// Admits a new connection, or returns `None` if its source has too many unauthenticated streams.
     pub(crate) fn admit(server: &Server, source: IpAddr) -> Option<Self> {
-        let unauthenticated = match server.settings.load().is_trusted(source) {
+        let unauthenticated_permit = match server.settings.load().is_trusted(source) {
             true => None,
-            false => Some(server.incoming.unauthenticated.try_take(source)?),
+            false => Some(server.incoming_limits.unauthenticated.try_take(source)?),
         };
         Some(Self {
             source,
-            unauthenticated,
+            unauthenticated_permit,
             streams: Vec::new(),
             domain: None,
-            paused: None,
+            throttled_for: None,
         })
     }
 
@@ -116,21 +116,25 @@ impl StreamBudget {
     pub(super) fn add_domain(&mut self, server: &Server, domain: Jid) -> bool {
         let key = domain.registrable_domain();
         if !is_trusted(server, &domain) && !self.streams.iter().any(|permit| permit.key() == key) {
-            let permit = server.incoming.streams.try_take(key.to_owned(), 1);
-            if matches!(permit, Err(Full::Quota)) {
-                server.router.record_limit_hit(&domain, &STREAMS);
+            let permit = server.incoming_limits.streams.try_acquire(key.to_owned(), 1);
+            if matches!(permit, Err(BudgetExceeded::Quota)) {
+                server.router.record_limit_hit(&domain, &STREAM_LIMIT);
             }
             let Ok(permit) = permit else { return false };
             self.streams.push(permit);
         }
-        drop(self.unauthenticated.take());
+        drop(self.unauthenticated_permit.take());
         self.domain = Some(domain);
         true
     }
 
     /// Charges subsequent reads to the domain of `sender`, which must already be authenticated.
     pub(super) fn set_sender(&mut self, sender: &Jid) {
-        if self.domain.as_ref().is_none_or(|it| it.domain() != sender.domain()) {
+        if self
+            .domain
+            .as_ref()
+            .is_none_or(|current| current.domain() != sender.domain())
+        {
             self.domain = Some(sender.to_domain());
         }
     }
@@ -139,7 +143,7 @@ impl StreamBudget {
     pub(super) fn spend(&mut self, server: &Server, bytes: usize) -> Duration {
         let rate = server.settings.load().rate;
         let now = Instant::now().into_std();
-        let rates = &server.incoming.bytes;
+        let rates = &server.incoming_limits.bytes;
         let Some(domain) = &self.domain else {
             return rates.spend(client_network(self.source).to_string().as_str(), rate, now, bytes);
         };
@@ -148,12 +152,12 @@ impl StreamBudget {
         }
         let pause = rates.spend(domain.registrable_domain(), rate, now, bytes);
         if !pause.is_zero() {
-            let paused = self.paused.map(|paused| paused + pause);
+            let paused = self.throttled_for.map(|paused| paused + pause);
             let paused = paused.filter(|paused| *paused < Self::THROTTLE_PER_VIOLATION);
             if paused.is_none() {
-                server.router.record_limit_hit(domain, &BYTES);
+                server.router.record_limit_hit(domain, &BYTE_RATE_LIMIT);
             }
-            self.paused = Some(paused.unwrap_or_default());
+            self.throttled_for = Some(paused.unwrap_or_default());
         }
         pause
     }

@@ -33,7 +33,7 @@ struct NegotiatedStream {
     /// The remote domain, if it was authenticated by certificate.
     domain: Option<String>,
     /// An element that was read during negotiation and has yet to be handled.
-    next: Option<Element>,
+    pending_element: Option<Element>,
 }
 
 /// Negotiates an incoming stream and serves it until it closes.

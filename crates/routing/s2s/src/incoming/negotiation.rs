@@ -15,9 +15,9 @@ use super::{NegotiatedStream, shutting_down};
 use crate::Server;
 
 /// Maximum number of failed SASL attempts per stream.
-const FAILURES_MAX: usize = 3;
+const MAX_FAILURES: usize = 3;
 /// Idle limit advertised to the remote server (XEP-0478).
-const IDLE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+const MAX_IDLE_TIME: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// An incoming stream that has not yet authenticated.
 pub(super) struct Negotiation {
@@ -33,8 +33,8 @@ pub(super) struct Negotiation {
     /// The unverified domain claimed in the stream header.
     remote: Option<String>,
     /// The domain authenticated by certificate.
-    domain: Option<String>,
-    failures: usize,
+    authenticated_domain: Option<String>,
+    sasl_failures: usize,
 }
 
 /// Outcome of handling one frame.
@@ -56,8 +56,8 @@ impl Negotiation {
             id: String::new(),
             local: None,
             remote: None,
-            domain: None,
-            failures: 0,
+            authenticated_domain: None,
+            sasl_failures: 0,
         }
     }
 
@@ -71,13 +71,13 @@ impl Negotiation {
         };
         let timed_out = || StreamError::with_text(StreamCondition::ConnectionTimeout, "authentication timed out");
         match outcome.unwrap_or_else(|_| Err(timed_out().into())) {
-            Ok(next) => Some(NegotiatedStream {
+            Ok(pending_element) => Some(NegotiatedStream {
                 connection: self.connection?,
                 id: self.id,
                 address: self.address,
                 is_encrypted: self.tls.is_some(),
-                domain: self.domain,
-                next,
+                domain: self.authenticated_domain,
+                pending_element,
             }),
             Err(ConnectionError::Stream(error)) => {
                 self.close(&error).await;
@@ -115,7 +115,7 @@ impl Negotiation {
         }
         loop {
             self.open().await?;
-            if self.domain.is_some() {
+            if self.authenticated_domain.is_some() {
                 return Ok(None);
             }
             loop {
@@ -190,7 +190,7 @@ impl Negotiation {
         if !is_encrypted {
             offered.push(features::starttls(is_tls_missing));
         }
-        if self.domain.is_some() {
+        if self.authenticated_domain.is_some() {
             offered.push(Element::new("sm", ns::STREAM_MANAGEMENT));
         } else if !is_tls_missing {
             if self
@@ -204,7 +204,7 @@ impl Negotiation {
             let errors = Element::new("errors", ns::DIALBACK_FEATURE);
             offered.push(Element::new("dialback", ns::DIALBACK_FEATURE).child(errors));
         }
-        offered.push(features::limits(settings.stanza_bytes, IDLE_MAX));
+        offered.push(features::limits(settings.stanza_bytes, MAX_IDLE_TIME));
         features::all(offered)
     }
 
@@ -260,17 +260,17 @@ impl Negotiation {
 
     /// Handles SASL EXTERNAL. On failure, the remote server may still fall back to dialback.
     async fn authenticate(&mut self, auth: &Element) -> Result<Step, ConnectionError> {
-        match self.identity(auth) {
+        match self.verify_identity(auth) {
             Ok(domain) => {
                 self.connection().write_element(&Element::new("success", ns::SASL));
                 self.connection().flush().await?;
-                self.domain = Some(domain);
+                self.authenticated_domain = Some(domain);
                 Ok(Step::Restart)
             }
             Err(failure) => {
                 self.connection().write_element(&failure.to_sasl());
-                self.failures += 1;
-                match self.failures < FAILURES_MAX {
+                self.sasl_failures += 1;
+                match self.sasl_failures < MAX_FAILURES {
                     true => Ok(Step::Continue),
                     false => Err(ConnectionError::policy_violation(
                         "too many failed authentication attempts",
@@ -281,7 +281,7 @@ impl Negotiation {
     }
 
     /// Returns the claimed domain if the remote certificate is valid for it.
-    fn identity(&self, auth: &Element) -> Result<String, Failure> {
+    fn verify_identity(&self, auth: &Element) -> Result<String, Failure> {
         if auth.get("mechanism") != Some("EXTERNAL") {
             return Err(FailureCondition::InvalidMechanism.into());
         }

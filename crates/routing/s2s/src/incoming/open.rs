@@ -13,7 +13,7 @@ use base::limits::{Budget, Rate};
 use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use protocol::{
     Condition, Element, Jid, Stanza, StanzaError, StreamCondition, StreamError, ns,
-    stream::{Frame, Malformed},
+    stream::{Frame, MalformedStanza},
     xep::dialback::{Dialback, Domains, Outcome},
 };
 use router::SenderQueues;
@@ -28,11 +28,11 @@ use super::{
 };
 use crate::{
     AuthMethod, Server,
-    verification::{self, Assertion},
+    verification::{self, DialbackClaim},
 };
 
 /// Maximum number of dialback requests per stream, whether or not they succeed.
-const DOMAINS_MAX: usize = 100;
+const MAX_DOMAINS: usize = 100;
 /// Time allowed for the remote server to close its stream during our shutdown.
 const LAST_STANZAS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The idle timeout is long because s2s streams can be quiet for hours. TCP keepalive detects dead connections.
@@ -55,10 +55,10 @@ pub(super) struct IncomingStream {
     /// Queues that pass received stanzas to the router. Created when the first stanza arrives.
     queues: Option<SenderQueues>,
     /// Dialback verifications in progress.
-    checks: FuturesUnordered<BoxFuture<'static, (Domains, Outcome)>>,
-    check_budget: Budget<()>,
+    verifications: FuturesUnordered<BoxFuture<'static, (Domains, Outcome)>>,
+    verification_budget: Budget<()>,
     /// Number of dialback requests received so far.
-    assertions: usize,
+    claim_count: usize,
     /// Number of stanzas received, if the remote server has enabled acks.
     received: Option<u32>,
 }
@@ -69,7 +69,7 @@ pub(super) struct IncomingStream {
 )]
 enum Event {
     Stream(StreamEvent),
-    Checked(Domains, Outcome),
+    VerificationFinished(Domains, Outcome),
 }
 
 /// The error to close the stream with, if any.
@@ -84,19 +84,19 @@ impl IncomingStream {
             address,
             is_encrypted,
             domain,
-            next,
+            pending_element,
         } = negotiated;
-        let peer = server.peers.add(address, is_encrypted, server.now());
+        let peer = server.incoming_streams.add(address, is_encrypted, server.now());
         let mut this = Self {
             stream: OpenStream::new(connection, TIMEOUTS, Rate::UNLIMITED),
             id,
             source: address.ip(),
             budget,
-            check_budget: verification::stream_budget(),
+            verification_budget: verification::stream_budget(),
             peer: peer.clone(),
             queues: None,
-            checks: FuturesUnordered::new(),
-            assertions: 0,
+            verifications: FuturesUnordered::new(),
+            claim_count: 0,
             received: None,
             server: server.clone(),
         };
@@ -105,16 +105,16 @@ impl IncomingStream {
             Some(domain) => this.accept(domain, None, AuthMethod::Certificate),
             None => Ok(()),
         };
-        let setup = match (setup, next) {
+        let setup = match (setup, pending_element) {
             (Ok(()), Some(element)) => this.handle_element(&element).await,
             (result, _) => result,
         };
-        let end = match setup {
+        let reason = match setup {
             Ok(()) => this.run().await,
             Err(error) => Some(error),
         };
-        server.peers.remove(&peer);
-        this.close(end).await;
+        server.incoming_streams.remove(&peer);
+        this.close(reason).await;
     }
 
     async fn run(&mut self) -> CloseReason {
@@ -149,8 +149,8 @@ impl IncomingStream {
                     return None;
                 }
                 Event::Stream(StreamEvent::Timer(event)) => handle_timer(event),
-                Event::Checked(domains, outcome) => {
-                    self.finish_assertion(domains, outcome);
+                Event::VerificationFinished(domains, outcome) => {
+                    self.finish_claim(domains, outcome);
                     Ok(())
                 }
             };
@@ -161,15 +161,15 @@ impl IncomingStream {
     }
 
     fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Event> {
-        if let Poll::Ready(Some((domains, outcome))) = self.checks.poll_next_unpin(cx) {
-            return Poll::Ready(Event::Checked(domains, outcome));
+        if let Poll::Ready(Some((domains, outcome))) = self.verifications.poll_next_unpin(cx) {
+            return Poll::Ready(Event::VerificationFinished(domains, outcome));
         }
         self.stream.poll_event(cx, None::<&StanzaQueue>).map(Event::Stream)
     }
 
-    async fn close(mut self, end: CloseReason) {
+    async fn close(mut self, reason: CloseReason) {
         self.acknowledge();
-        if let Some(error) = &end {
+        if let Some(error) = &reason {
             let condition = error.condition.as_str();
             base::metrics::S2S_STREAM_ERRORS.with(condition).increment();
             tracing::info!(
@@ -179,9 +179,9 @@ impl IncomingStream {
         // If acks are enabled, the remote server can tell which stanzas we did not receive before shutting down.
         // Otherwise, we must keep reading, or the stanzas still in flight would be lost silently.
         let must_drain = self.server.stopping.is_cancelled() && self.received.is_none() && self.peer.domain_count() > 0;
-        let error = match &end {
+        let error = match &reason {
             Some(error) if must_drain => error,
-            _ => return self.stream.close(end.as_ref()).await,
+            _ => return self.stream.close(reason.as_ref()).await,
         };
         self.stream.connection().write_error(error);
         let _ = tokio::time::timeout(LAST_STANZAS_TIMEOUT, self.read_last_stanzas()).await;
@@ -205,7 +205,7 @@ impl IncomingStream {
     async fn handle_frame(&mut self, frame: Frame) -> Result<(), StreamError> {
         match frame {
             Frame::Stanza(stanza) => self.handle_stanza(stanza).await,
-            Frame::Malformed(Malformed { stanza, error }) => {
+            Frame::Malformed(MalformedStanza { stanza, error }) => {
                 self.check_addresses(&stanza)?;
                 self.count_stanza(&stanza);
                 self.server.router.reject_malformed(&stanza, &error).await;
@@ -304,7 +304,7 @@ impl IncomingStream {
 
     async fn handle_dialback(&mut self, element: &Element) -> Result<(), StreamError> {
         match Dialback::parse(element) {
-            Some(Dialback::Claim { domains, key }) => self.check_assertion(domains, key),
+            Some(Dialback::Claim { domains, key }) => self.verify_claim(domains, key),
             Some(Dialback::Verify { domains, id, key }) => {
                 self.handle_verify(&domains, id, &key).await;
                 Ok(())
@@ -323,9 +323,9 @@ impl IncomingStream {
     }
 
     /// Starts verifying a dialback request with the claimed domain's authoritative server.
-    fn check_assertion(&mut self, domains: Domains, key: String) -> Result<(), StreamError> {
-        self.assertions += 1;
-        if self.assertions > DOMAINS_MAX {
+    fn verify_claim(&mut self, domains: Domains, key: String) -> Result<(), StreamError> {
+        self.claim_count += 1;
+        if self.claim_count > MAX_DOMAINS {
             let text = "too many domains on this stream; open another connection";
             return Err(StreamError::with_text(StreamCondition::PolicyViolation, text));
         }
@@ -340,29 +340,29 @@ impl IncomingStream {
             None
         };
         if let Some(condition) = rejection {
-            self.finish_assertion(domains, Outcome::Error(condition.into()));
+            self.finish_claim(domains, Outcome::Error(condition.into()));
             return Ok(());
         }
 
         let server = self.server.clone();
-        let stream = self.id.clone();
+        let stream_id = self.id.clone();
         let source = self.source;
-        let budget = self.check_budget.clone();
-        self.checks.push(Box::pin(async move {
-            let assertion = Assertion {
+        let budget = self.verification_budget.clone();
+        self.verifications.push(Box::pin(async move {
+            let claim = DialbackClaim {
                 domains,
-                stream,
+                stream_id,
                 key,
                 source,
             };
-            let outcome = verification::check(&server, &assertion, &budget).await;
-            (assertion.domains, outcome)
+            let outcome = verification::verify(&server, &claim, &budget).await;
+            (claim.domains, outcome)
         }));
         Ok(())
     }
 
     /// Sends the result of a dialback verification, and authenticates the claimed domain if its key was valid.
-    fn finish_assertion(&mut self, domains: Domains, mut outcome: Outcome) {
+    fn finish_claim(&mut self, domains: Domains, mut outcome: Outcome) {
         if outcome == Outcome::Valid
             && self
                 .accept(domains.from.clone(), Some(domains.to.clone()), AuthMethod::Dialback)
@@ -387,7 +387,7 @@ impl IncomingStream {
             .with(auth_method.as_str())
             .increment();
         tracing::info!(target: "s2s", remote, local, proof = auth_method.as_str(), "remote server authenticated");
-        self.server.retry_everywhere(&remote);
+        self.server.retry_on_all_nodes(&remote);
         self.peer.add_domain(AuthenticatedDomain {
             remote,
             local,

@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     AuthMethod, Settings,
     failure::Failure,
-    quotas::{LINKS, LINKS_MAX, LinkPermit, Party, QUEUE_DIVISOR, Quotas},
+    quotas::{LINKS, LinkPermit, MAX_LINKS, Party, QUEUE_DIVISOR, Quotas},
 };
 use outage::Outage;
 
@@ -35,7 +35,7 @@ const EVICTION_THRESHOLD: usize = 4_000;
 /// Memory overhead per queued stanza, in addition to its content.
 const STANZA_OVERHEAD_BYTES: usize = 512;
 
-pub(crate) const QUEUE: Limit = Limit {
+pub(crate) const QUEUE_LIMIT: Limit = Limit {
     name: "s2s_queue",
     subject: "Stanzas queued per outgoing s2s connection",
     unit: Unit::Count,
@@ -75,7 +75,7 @@ pub(crate) struct QueuedStanza {
     /// Whether the stanza results from a sender's action, as opposed to being requested by its recipient; see
     /// [`router::Flow::initiator`].
     pub(crate) has_initiator: bool,
-    memory: Option<Permit<String>>,
+    memory_permit: Option<Permit<String>>,
 }
 
 impl QueuedStanza {
@@ -86,7 +86,7 @@ impl QueuedStanza {
             retry_time,
             is_resend: false,
             has_initiator: false,
-            memory: None,
+            memory_permit: None,
         }
     }
 
@@ -209,7 +209,7 @@ impl Links {
         let permit = if state.is_running {
             None
         } else {
-            self.take_link(party, settings)?
+            self.acquire_link_permit(party, settings)?
         };
         if is_new {
             prune_idle(&mut links)?;
@@ -221,8 +221,9 @@ impl Links {
 
         state.used_at = Some(Instant::now());
         if mem::replace(&mut state.is_running, true) {
-            let is_other = |permit: &LinkPermit| party.is_some_and(|it| !it.is_remote && it != permit.party());
-            if state.stream.is_some() && state.permit.as_ref().is_some_and(is_other) {
+            let is_other_account =
+                |permit: &LinkPermit| party.is_some_and(|sender| !sender.is_remote && sender != permit.party());
+            if state.stream.is_some() && state.permit.as_ref().is_some_and(is_other_account) {
                 state.permit = None;
             }
             return Ok(None);
@@ -237,7 +238,11 @@ impl Links {
         Ok(Some(link))
     }
 
-    fn take_link(&self, party: Option<Party<'_>>, settings: &Settings) -> Result<Option<LinkPermit>, Rejection> {
+    fn acquire_link_permit(
+        &self,
+        party: Option<Party<'_>>,
+        settings: &Settings,
+    ) -> Result<Option<LinkPermit>, Rejection> {
         let text = "you are sending to too many remote servers; try again later";
         let permit = party.map(|party| self.quotas.take_link(party, settings));
         permit.transpose().map_err(|limit| Rejection::full(limit, text))
@@ -253,13 +258,13 @@ impl Links {
         let text = "too many of your stanzas are queued for remote servers; try again later";
         let bytes = queued.stanza.size() + STANZA_OVERHEAD_BYTES;
         let memory = party.map(|party| self.quotas.take_bytes(party, bytes, settings));
-        queued.memory = memory.transpose().map_err(|limit| Rejection::full(limit, text))?;
+        queued.memory_permit = memory.transpose().map_err(|limit| Rejection::full(limit, text))?;
         let mut limits = settings.queue;
         if party.is_some_and(|party| party.is_remote) {
             limits.stanzas /= QUEUE_DIVISOR;
         }
         link.queue.push(queued, limits).map_err(|_| {
-            QUEUE.count_rejection();
+            QUEUE_LIMIT.count_rejection();
             Rejection::full(None, "too many stanzas are queued for this domain")
         })
     }
@@ -305,10 +310,10 @@ impl Links {
 
 /// Removes idle links if the table is full. Fails if that frees no space.
 fn prune_idle(links: &mut HashMap<DomainPair, Arc<Link>>) -> Result<(), Rejection> {
-    if links.len() >= LINKS_MAX {
+    if links.len() >= MAX_LINKS {
         links.retain(|_, link| link.state.lock().is_running);
     }
-    if links.len() < LINKS_MAX {
+    if links.len() < MAX_LINKS {
         return Ok(());
     }
     LINKS.count_rejection();
@@ -316,17 +321,17 @@ fn prune_idle(links: &mut HashMap<DomainPair, Arc<Link>>) -> Result<(), Rejectio
     Err(Rejection::full(None, text))
 }
 
-/// Closes the least recently used stream whose party satisfies `is_eligible`, provided that more than `running_max`
+/// Closes the least recently used stream whose party satisfies `is_eligible`, provided that more than `threshold`
 /// links are running.
 ///
 /// Links in an outage are also eligible. The next stanza for an evicted link opens a new stream.
 fn evict_lru(
     links: &HashMap<DomainPair, Arc<Link>>,
-    running_max: usize,
+    threshold: usize,
     is_eligible: impl Fn(Option<Party<'_>>) -> bool,
 ) {
     let mut running = 0;
-    let open = links.values().filter_map(|link| {
+    let candidates = links.values().filter_map(|link| {
         let state = link.state.lock();
         running += usize::from(state.is_running);
         if state.stream.is_none() && state.outage.is_none() {
@@ -335,8 +340,8 @@ fn evict_lru(
         let used_at = state.used_at?;
         is_eligible(state.permit.as_ref().map(LinkPermit::party)).then_some((used_at, link))
     });
-    if let Some((_, link)) = open.min_by_key(|(used_at, _)| *used_at)
-        && running > running_max
+    if let Some((_, link)) = candidates.min_by_key(|(used_at, _)| *used_at)
+        && running > threshold
     {
         if let Some(outage) = &mut link.state.lock().outage {
             outage.is_evicted = true;
@@ -350,7 +355,7 @@ impl State {
     fn recent_failure(&self, settings: &Settings) -> Option<StanzaError> {
         let (failure, at) = self.failure.as_ref()?;
         let is_idle = !self.is_running || self.is_backing_off();
-        (is_idle && at.elapsed() < Duration::from_secs(settings.retry_secs)).then(|| failure.error())
+        (is_idle && at.elapsed() < Duration::from_secs(settings.retry_secs)).then(|| failure.to_stanza_error())
     }
 
     fn is_backing_off(&self) -> bool {

@@ -16,8 +16,8 @@ use crate::failure::Failure;
 
 /// The backoff is one tenth of the outage's duration so far.
 const BACKOFF_DIVISOR: u32 = 10;
-const BACKOFF_MIN: Duration = Duration::from_secs(1);
-const BACKOFF_MAX: Duration = Duration::from_secs(10 * 60);
+const MIN_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(10 * 60);
 
 /// A period during which a link holds stanzas but cannot connect.
 pub(super) struct Outage {
@@ -52,7 +52,7 @@ impl Links {
     }
 
     /// Removes and returns user-initiated stanzas, such as private messages, if the link is in an outage.
-    pub(crate) fn take_initiated(&self, pair: &DomainPair) -> Vec<Stanza> {
+    pub(crate) fn take_user_initiated(&self, pair: &DomainPair) -> Vec<Stanza> {
         let Some(link) = self.get(pair) else { return Vec::new() };
         let state = link.state.lock();
         match state.outage {
@@ -70,7 +70,7 @@ impl Links {
         let (failure, _) = state.outage.as_ref().and(state.failure.as_ref())?;
         // Only removal notices have a longer retry time than ordinary room stanzas.
         let bounced = link.keep_only(|queued| queued.retry_time > ROOM_RETRY_TIME);
-        Some((bounced, failure.error()))
+        Some((bounced, failure.to_stanza_error()))
     }
 }
 
@@ -98,7 +98,7 @@ impl Link {
             is_backing_off: true,
             is_evicted: false,
         });
-        let backoff = (since.elapsed() / BACKOFF_DIVISOR).clamp(BACKOFF_MIN, BACKOFF_MAX);
+        let backoff = (since.elapsed() / BACKOFF_DIVISOR).clamp(MIN_BACKOFF, MAX_BACKOFF);
         (bounced, Some(backoff))
     }
 
@@ -123,10 +123,10 @@ impl Link {
         }
     }
 
-    /// Removes and returns the stanzas for which `is_kept` returns `false`. The caller must hold the state lock to
+    /// Removes and returns the stanzas for which `should_keep` returns `false`. The caller must hold the state lock to
     /// prevent concurrent pushes.
-    fn keep_only(&self, is_kept: impl Fn(&QueuedStanza) -> bool) -> Vec<Stanza> {
-        let (kept, others): (Vec<_>, Vec<_>) = self.queue.take_all().into_iter().partition(is_kept);
+    fn keep_only(&self, should_keep: impl Fn(&QueuedStanza) -> bool) -> Vec<Stanza> {
+        let (kept, others): (Vec<_>, Vec<_>) = self.queue.take_all().into_iter().partition(should_keep);
         self.queue.put_back(kept);
         others.into_iter().map(|queued| queued.stanza).collect()
     }

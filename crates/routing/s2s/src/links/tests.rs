@@ -3,7 +3,7 @@ use protocol::MessageType;
 use tokio::time::timeout;
 
 use super::*;
-use crate::quotas::DOMAIN_LINKS_MAX;
+use crate::quotas::MAX_DOMAIN_LINKS;
 
 fn pair(remote: &str) -> DomainPair {
     DomainPair {
@@ -16,7 +16,7 @@ fn message() -> Stanza {
     Stanza::message(MessageType::Chat)
 }
 
-fn open() -> OpenLink {
+fn open_link() -> OpenLink {
     OpenLink {
         address: "192.0.2.1:5269".parse().unwrap(),
         auth_method: AuthMethod::Dialback,
@@ -97,17 +97,17 @@ async fn link_count_is_capped_and_idle_links_are_pruned() {
     let links = Links::default();
     let settings = Settings::default();
     let push = |number: usize| links.push(pair(&format!("n{number}.example")), message(), None, &settings);
-    for number in 0..LINKS_MAX {
+    for number in 0..MAX_LINKS {
         assert!(push(number).unwrap().is_some());
     }
     assert_eq!(
-        push(LINKS_MAX).err().unwrap().error.condition,
+        push(MAX_LINKS).err().unwrap().error.condition,
         Condition::ResourceConstraint
     );
     assert!(push(0).unwrap().is_none(), "an existing pair needs no new slot");
     let first = links.all().into_iter().next().unwrap();
     first.fail(Failure::unreachable("silent"), true);
-    assert!(push(LINKS_MAX).unwrap().is_some());
+    assert!(push(MAX_LINKS).unwrap().is_some());
 }
 
 #[tokio::test(start_paused = true)]
@@ -118,11 +118,15 @@ async fn new_link_evicts_lru_stream_above_threshold() {
     let mut closing = Vec::new();
     for number in 0..EVICTION_THRESHOLD {
         let link = push(number).unwrap().unwrap();
-        links.set_open(&link, open(), &settings);
+        links.set_open(&link, open_link(), &settings);
         closing.push(link.closing());
         tokio::time::advance(Duration::from_millis(1)).await;
     }
-    let closed = || -> Vec<usize> { (0..closing.len()).filter(|at| closing[*at].is_cancelled()).collect() };
+    let closed = || -> Vec<usize> {
+        (0..closing.len())
+            .filter(|index| closing[*index].is_cancelled())
+            .collect()
+    };
     push(0).unwrap();
     assert!(closed().is_empty());
     push(EVICTION_THRESHOLD).unwrap();
@@ -139,7 +143,7 @@ fn party(origin: &str) -> Party<'_> {
 #[tokio::test(start_paused = true)]
 async fn party_link_quota_evicts_only_own_links() {
     let settings = Settings {
-        account_links: DOMAIN_LINKS_MAX,
+        account_links: MAX_DOMAIN_LINKS,
         ..Settings::default()
     };
     for mallory in ["mallory@localhost", "spam.example"] {
@@ -148,28 +152,28 @@ async fn party_link_quota_evicts_only_own_links() {
             let pair = pair(&format!("n{number}.example"));
             links.push(pair, message(), Some(party(origin)), &settings)
         };
-        let own: Vec<Arc<Link>> = (0..DOMAIN_LINKS_MAX)
+        let mallory_links: Vec<Arc<Link>> = (0..MAX_DOMAIN_LINKS)
             .map(|number| push(number, mallory).unwrap().unwrap())
             .collect();
         let rejected = push(1000, mallory).err().unwrap();
         assert_eq!(rejected.error.condition, Condition::ResourceConstraint);
         assert!(rejected.limit.is_some());
-        assert_eq!(links.all().len(), DOMAIN_LINKS_MAX);
+        assert_eq!(links.all().len(), MAX_DOMAIN_LINKS);
         let romeo_link = push(1000, "romeo@localhost").unwrap().unwrap();
         assert!(push(1001, "honest.example").unwrap().is_some());
         for running in [0, 1000, 1001] {
             assert!(push(running, mallory).unwrap().is_none());
         }
 
-        let closing = [&romeo_link, &own[2], &own[1]].map(|link| link.closing());
+        let closing = [&romeo_link, &mallory_links[2], &mallory_links[1]].map(|link| link.closing());
         let closed = || closing.each_ref().map(CancellationToken::is_cancelled);
-        for link in [&romeo_link, &own[2], &own[1]] {
-            links.set_open(link, open(), &settings);
+        for link in [&romeo_link, &mallory_links[2], &mallory_links[1]] {
+            links.set_open(link, open_link(), &settings);
             tokio::time::advance(Duration::from_millis(1)).await;
         }
         assert_eq!(closed(), [false, true, false]);
-        own[2].queue.take_all();
-        assert!(own[2].try_stop());
+        mallory_links[2].queue.take_all();
+        assert!(mallory_links[2].try_stop());
         assert!(push(1002, mallory).unwrap().is_some());
         assert_eq!(closed(), [false, true, true]);
 
@@ -190,9 +194,9 @@ async fn remote_domains_leave_most_links_for_local_users() {
         let pair = pair(&format!("n{number}.example"));
         links.push(pair, message(), Some(party(origin)), &settings)
     };
-    let opened = (0..LINKS_MAX).filter(|number| push(*number, &format!("spam{number}.example")).is_ok());
-    assert!(opened.count() < LINKS_MAX / 2);
-    assert!(push(LINKS_MAX, "romeo@localhost").unwrap().is_some());
+    let opened = (0..MAX_LINKS).filter(|number| push(*number, &format!("spam{number}.example")).is_ok());
+    assert!(opened.count() < MAX_LINKS / 2);
+    assert!(push(MAX_LINKS, "romeo@localhost").unwrap().is_some());
 }
 
 #[tokio::test(start_paused = true)]
@@ -215,8 +219,8 @@ async fn outage_expires_stanzas_individually_and_backs_off() {
     let links = Links::default();
     let settings = Settings::default();
     let push = |id, secs| {
-        let waiting = QueuedStanza::new(message().id(id), Duration::from_secs(secs));
-        links.push(pair("a.example"), waiting, None, &settings)
+        let queued = QueuedStanza::new(message().id(id), Duration::from_secs(secs));
+        links.push(pair("a.example"), queued, None, &settings)
     };
     let link = push("request", 0).unwrap().unwrap();
     push("message", 300).unwrap();
@@ -225,15 +229,15 @@ async fn outage_expires_stanzas_individually_and_backs_off() {
     let mut bounced = Vec::new();
     let mut attempts = 0;
     loop {
-        let (stanzas, pause) = link.fail(Failure::unreachable("silent"), true);
+        let (stanzas, backoff) = link.fail(Failure::unreachable("silent"), true);
         bounced.extend(
             stanzas
                 .iter()
-                .map(|it| (it.id.clone().unwrap(), start.elapsed().as_secs())),
+                .map(|stanza| (stanza.id.clone().unwrap(), start.elapsed().as_secs())),
         );
-        let Some(pause) = pause else { break };
+        let Some(backoff) = backoff else { break };
         assert!(push("request", 0).is_err(), "only room stanzas are queued in an outage");
-        assert!(link.back_off(pause).await);
+        assert!(link.back_off(backoff).await);
         attempts += 1;
     }
     let expected = [("request", 0..1), ("message", 300..331), ("removal", 86_400..87_001)];
@@ -252,17 +256,21 @@ async fn links_in_outage_can_be_evicted() {
         origin: "spam.example",
         is_remote: true,
     };
-    let mut waiting = Vec::new();
-    for number in 0..DOMAIN_LINKS_MAX {
+    let mut failed_links = Vec::new();
+    for number in 0..MAX_DOMAIN_LINKS {
         let removal = QueuedStanza::new(message(), Duration::from_secs(86_400));
         let pushed = links.push(pair(&format!("{number}.spam.example")), removal, Some(party), &settings);
         let link = pushed.unwrap().unwrap();
         assert!(link.fail(Failure::unreachable("silent"), true).1.is_some());
-        waiting.push(link);
+        failed_links.push(link);
         tokio::time::advance(Duration::from_secs(1)).await;
     }
-    assert!(!waiting[0].back_off(Duration::from_secs(1)).await);
-    let (bounced, pause) = waiting[0].fail(Failure::unreachable("silent"), true);
-    assert_eq!((bounced.len(), pause), (1, None));
-    assert!(waiting[DOMAIN_LINKS_MAX - 1].back_off(Duration::from_secs(1)).await);
+    assert!(!failed_links[0].back_off(Duration::from_secs(1)).await);
+    let (bounced, backoff) = failed_links[0].fail(Failure::unreachable("silent"), true);
+    assert_eq!((bounced.len(), backoff), (1, None));
+    assert!(
+        failed_links[MAX_DOMAIN_LINKS - 1]
+            .back_off(Duration::from_secs(1))
+            .await
+    );
 }

@@ -89,7 +89,7 @@ pub(crate) async fn run(server: Arc<Server>, link: Arc<Link>) {
 async fn wait_for_retry(server: &Server, link: &Link, failure: &Failure) -> bool {
     loop {
         let (bounced, backoff) = link.fail(failure.clone(), !server.stopping.is_cancelled());
-        server.router.bounce_all(bounced, &failure.error()).await;
+        server.router.bounce_all(bounced, &failure.to_stanza_error()).await;
         let Some(backoff) = backoff else { return false };
         if server.stopping.run_until_cancelled(link.back_off(backoff)).await == Some(true) {
             return true;

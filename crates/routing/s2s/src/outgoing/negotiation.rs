@@ -11,7 +11,7 @@ use protocol::{
 use stream::{Connection, ConnectionError, SocketConnection};
 use transport::{Io, Socket, TlsTarget};
 
-use super::{is_offered, open::OutgoingStream, sent::SAFE_BYTES};
+use super::{is_offered, open::OutgoingStream, sent::SAFE_STANZA_BYTES};
 use crate::{AuthMethod, Server, failure::Failure, links::DomainPair};
 
 /// Parser limits before authentication, raised to accommodate a remote server's stream features.
@@ -245,7 +245,7 @@ impl<'a> Negotiation<'a> {
 fn advertised_max_bytes(features: &Element) -> Option<usize> {
     let limits = features.find("limits", ns::STREAM_LIMITS)?;
     let bytes = limits.find("max-bytes", ns::STREAM_LIMITS)?.own_text().trim().parse();
-    bytes.ok().filter(|bytes| *bytes >= SAFE_BYTES)
+    bytes.ok().filter(|bytes| *bytes >= SAFE_STANZA_BYTES)
 }
 
 /// Enables acks if the remote server offers them (XEP-0198 §3), and returns whether that succeeded.

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     reject_too_large,
-    sent::{Retained, SAFE_BYTES, Sent, Unconfirmed, find_too_large},
+    sent::{RetainedStanzas, SAFE_STANZA_BYTES, SentStanza, UnconfirmedStanzas, find_too_large},
 };
 use crate::{
     AuthMethod, Server,
@@ -30,11 +30,11 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Time allowed for the remote server to read and ack what was sent.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 /// Limits on the number and total size of unacked stanzas.
-const UNACKED_MAX: usize = 1000;
-const UNACKED_BYTES_MAX: usize = 1 << 20;
+const MAX_UNACKED_STANZAS: usize = 1000;
+const MAX_UNACKED_BYTES: usize = 1 << 20;
 /// Upper bound on the ratio of a stanza's serialized size to its [`Stanza::size`]. In the worst case, each byte is an
 /// apostrophe in an attribute, which is escaped as `&apos;`.
-const ESCAPED_BYTES_MAX: usize = 6;
+const MAX_ESCAPE_EXPANSION: usize = 6;
 
 /// An authenticated stream to a remote server.
 pub(super) struct OutgoingStream {
@@ -44,9 +44,9 @@ pub(super) struct OutgoingStream {
     /// The remote server's stanza size limit, if it advertised one.
     advertised_max_bytes: Option<usize>,
     /// Unacked stanzas, or `None` if acks are not enabled.
-    outbox: Option<Outbox<Sent>>,
+    outbox: Option<Outbox<SentStanza>>,
     /// Stanzas that are not awaiting an ack, but may still be in the output buffer or be rejected as too large.
-    retained: Retained,
+    retained: RetainedStanzas,
     /// Used for delivery traces. Set while the stream is being served.
     router: Option<Arc<Router>>,
     /// Whether any unacked stanza would be resent after a failure. If so, acks are requested eagerly to minimize
@@ -66,7 +66,7 @@ enum Phase {
     /// Flushing the queue during shutdown.
     Draining,
     /// No longer sending, and waiting for outstanding acks.
-    Ending,
+    Closing,
 }
 
 #[allow(clippy::large_enum_variant, reason = "events are never stored")]
@@ -102,7 +102,7 @@ impl OutgoingStream {
             is_encrypted,
             advertised_max_bytes,
             outbox: has_acks.then(Outbox::default),
-            retained: Retained::default(),
+            retained: RetainedStanzas::default(),
             router: None,
             needs_ack: false,
             progress_at: now,
@@ -119,29 +119,34 @@ impl OutgoingStream {
     }
 
     /// Sends stanzas until the stream ends, and returns those whose delivery is unconfirmed.
-    pub(super) async fn serve(mut self, server: &Arc<Server>, link: &Link, closing: &CancellationToken) -> Unconfirmed {
+    pub(super) async fn serve(
+        mut self,
+        server: &Arc<Server>,
+        link: &Link,
+        closing: &CancellationToken,
+    ) -> UnconfirmedStanzas {
         let idle = Duration::from_secs(server.settings.load().idle_secs);
         // Servers that advertise no limit usually have the same one as we do.
-        let bytes_max = self.advertised_max_bytes.unwrap_or(server.settings.load().stanza_bytes);
+        let max_bytes = self.advertised_max_bytes.unwrap_or(server.settings.load().stanza_bytes);
         let mut checks = interval(CHECK_INTERVAL);
         self.router = Some(server.router.clone());
         let mut phase = Phase::Open;
-        let end = loop {
-            if phase == Phase::Ending && self.is_acknowledged() {
+        let reason = loop {
+            if phase == Phase::Closing && self.is_acknowledged() {
                 break CloseReason::Closed;
             }
             tokio::select! {
-                event = poll_fn(|cx| self.poll_event(cx, link, phase, bytes_max)) => match event {
+                event = poll_fn(|cx| self.poll_event(cx, link, phase, max_bytes)) => match event {
                     Ok(Event::Frame(frame)) => {
-                        if let Some(end) = self.receive(frame) {
-                            break end;
+                        if let Some(reason) = self.receive(frame) {
+                            break reason;
                         }
-                        if phase == Phase::Ending {
+                        if phase == Phase::Closing {
                             // The last ack may not have covered every stanza.
                             self.request_ack();
                         }
                     }
-                    Ok(Event::TooLarge(waiting)) => reject_too_large(server, &link.pair, &waiting.stanza).await,
+                    Ok(Event::TooLarge(queued)) => reject_too_large(server, &link.pair, &queued.stanza).await,
                     Ok(Event::Drained) => phase = self.begin_close(),
                     Err(_) => break CloseReason::Lost,
                 },
@@ -153,33 +158,33 @@ impl OutgoingStream {
                         phase = self.begin_close();
                     }
                 }
-                () = closing.cancelled(), if phase != Phase::Ending => phase = self.begin_close(),
+                () = closing.cancelled(), if phase != Phase::Closing => phase = self.begin_close(),
                 () = server.stopping.cancelled(), if phase == Phase::Open => phase = Phase::Draining,
             }
         };
 
-        if let CloseReason::Error(condition) = end {
+        if let CloseReason::Error(condition) = reason {
             tracing::info!(
                 target: "s2s", local = link.pair.local, remote = link.pair.remote, condition = condition.as_str(),
                 "remote server closed the stream with an error"
             );
         }
-        let unconfirmed = self.take_unconfirmed(end);
+        let unconfirmed = self.take_unconfirmed(reason);
         let will_resend = !unconfirmed.not_sent.is_empty();
         // A graceful close would flush stanzas that are about to be resent, duplicating them.
-        if end != CloseReason::Lost && !will_resend {
+        if reason != CloseReason::Lost && !will_resend {
             self.connection.close().await;
         }
         unconfirmed
     }
 
-    fn take_unconfirmed(&mut self, end: CloseReason) -> Unconfirmed {
-        let unsent_bytes = match end {
+    fn take_unconfirmed(&mut self, reason: CloseReason) -> UnconfirmedStanzas {
+        let unsent_bytes = match reason {
             CloseReason::Closed => 0,
             CloseReason::Error(_) | CloseReason::Lost => self.connection.unsent_bytes(),
         };
         // RFC 6120 §13.12: an oversized stanza is reported as `policy-violation`.
-        let may_be_oversized = end == CloseReason::Error(StreamCondition::PolicyViolation);
+        let may_be_oversized = reason == CloseReason::Error(StreamCondition::PolicyViolation);
         self.retained.release(unsent_bytes, may_be_oversized);
         let stanzas = match &mut self.outbox {
             Some(outbox) => outbox.take(),
@@ -190,11 +195,11 @@ impl OutgoingStream {
         } else {
             None
         };
-        let mut unconfirmed = Unconfirmed::new(stanzas, too_large, unsent_bytes);
+        let mut unconfirmed = UnconfirmedStanzas::new(stanzas, too_large, unsent_bytes);
         // Resend in-doubt stanzas only if the stream was interrupted. A stream error other than those below means that
         // the remote server processed everything up to the stanza that it rejected.
         let is_interrupted = matches!(
-            end,
+            reason,
             CloseReason::Lost
                 | CloseReason::Closed
                 | CloseReason::Error(StreamCondition::SystemShutdown | StreamCondition::ConnectionTimeout)
@@ -208,24 +213,24 @@ impl OutgoingStream {
     /// Stops sending and requests an ack for any outstanding stanzas.
     fn begin_close(&mut self) -> Phase {
         self.request_ack();
-        Phase::Ending
+        Phase::Closing
     }
 
-    /// Polls for the next event while writing queued stanzas of up to `bytes_max` as fast as the remote server reads
+    /// Polls for the next event while writing queued stanzas of up to `max_bytes` as fast as the remote server reads
     /// them.
     fn poll_event(
         &mut self,
         cx: &mut Context<'_>,
         link: &Link,
         phase: Phase,
-        bytes_max: usize,
+        max_bytes: usize,
     ) -> Poll<Result<Event, ConnectionError>> {
         loop {
-            while phase != Phase::Ending
+            while phase != Phase::Closing
                 && self.may_write()
                 && let Poll::Ready(queued) = link.queue.poll_next(cx)
             {
-                if is_larger(&queued.stanza, bytes_max) || is_too_complex(&queued.stanza) {
+                if is_larger(&queued.stanza, max_bytes) || is_too_complex(&queued.stanza) {
                     return Poll::Ready(Ok(Event::TooLarge(queued)));
                 }
                 self.write(queued);
@@ -248,7 +253,7 @@ impl OutgoingStream {
     }
 
     fn may_write(&self) -> bool {
-        let is_full = |outbox: &Outbox<Sent>| outbox.is_full(UNACKED_MAX, UNACKED_BYTES_MAX);
+        let is_full = |outbox: &Outbox<SentStanza>| outbox.is_full(MAX_UNACKED_STANZAS, MAX_UNACKED_BYTES);
         !self.connection.is_congested() && !self.outbox.as_ref().is_some_and(is_full)
     }
 
@@ -256,7 +261,7 @@ impl OutgoingStream {
         // Request an ack before a large stanza, so that the earlier ones are confirmed even if it kills the stream.
         if let Some(outbox) = &mut self.outbox
             && !outbox.is_empty()
-            && is_larger(&queued.stanza, SAFE_BYTES)
+            && is_larger(&queued.stanza, SAFE_STANZA_BYTES)
         {
             outbox.request_ack(&mut *self.connection);
         }
@@ -273,17 +278,19 @@ impl OutgoingStream {
 
         self.needs_ack |= queued.can_resend();
         self.used_at = Instant::now();
-        let sent = Sent {
+        let sent = SentStanza {
             queued,
             bytes: self.connection.unsent_bytes().saturating_sub(unsent_bytes),
-            at: self.used_at,
+            sent_at: self.used_at,
         };
         if let Some(outbox) = &mut self.outbox {
             if outbox.is_empty() {
                 self.progress_at = self.used_at;
             }
             outbox.push(sent);
-            if outbox.should_request() || outbox.is_full(UNACKED_MAX, UNACKED_BYTES_MAX) && outbox.needs_request() {
+            if outbox.should_request_ack()
+                || outbox.is_full(MAX_UNACKED_STANZAS, MAX_UNACKED_BYTES) && outbox.can_request_ack()
+            {
                 outbox.request_ack(&mut *self.connection);
             }
         } else {
@@ -334,7 +341,7 @@ impl OutgoingStream {
     /// Requests an ack if there are unacked stanzas and no request is outstanding.
     fn request_ack(&mut self) {
         if let Some(outbox) = &mut self.outbox
-            && outbox.needs_request()
+            && outbox.can_request_ack()
         {
             outbox.request_ack(&mut *self.connection);
         }
@@ -353,7 +360,7 @@ impl OutgoingStream {
 
 /// Returns whether the serialized stanza exceeds `bytes`, skipping serialization if it is clearly small enough.
 fn is_larger(stanza: &Stanza, bytes: usize) -> bool {
-    stanza.size() * ESCAPED_BYTES_MAX > bytes && stanza.to_xml().len() > bytes
+    stanza.size() * MAX_ESCAPE_EXPANSION > bytes && stanza.to_xml().len() > bytes
 }
 
 #[cfg(test)]
@@ -462,7 +469,8 @@ mod tests {
             let event = poll_fn(|cx| stream.poll_event(cx, &link, Phase::Open, usize::MAX));
             assert!(timeout(CHECK_INTERVAL, event).await.is_err());
             let unconfirmed = stream.take_unconfirmed(CloseReason::Lost);
-            let ids = |list: &[QueuedStanza]| String::from_iter(list.iter().filter_map(|it| it.stanza.id.as_deref()));
+            let ids =
+                |list: &[QueuedStanza]| String::from_iter(list.iter().filter_map(|queued| queued.stanza.id.as_deref()));
             // The first stanza has already reached the remote end.
             assert_eq!(ids(&unconfirmed.in_doubt), if has_acks { "ab" } else { "b" });
             assert_eq!(ids(&unconfirmed.not_sent), "cd");

@@ -16,23 +16,23 @@ use tokio::time::Instant;
 use crate::links::QueuedStanza;
 
 /// Stanza size that every server must accept (RFC 6120 §13.12).
-pub(super) const SAFE_BYTES: usize = 10_000;
+pub(super) const SAFE_STANZA_BYTES: usize = 10_000;
 /// Time during which a server that does not send acks might still reject a large stanza.
 pub(super) const REJECTION_WINDOW: Duration = Duration::from_secs(15);
 /// Maximum total size of the stanzas retained after a large stanza that might be rejected.
-const RETAINED_BYTES_MAX: usize = 512 << 10;
+const MAX_RETAINED_BYTES: usize = 512 << 10;
 /// Allowance for non-stanza data in the output buffer, such as ack requests and TLS framing.
 const OVERHEAD_BYTES: usize = 256;
 
 /// A stanza that has been written to the stream.
-pub(super) struct Sent {
+pub(super) struct SentStanza {
     pub(super) queued: QueuedStanza,
     /// Serialized size.
     pub(super) bytes: usize,
-    pub(super) at: Instant,
+    pub(super) sent_at: Instant,
 }
 
-impl AsRef<Stanza> for Sent {
+impl AsRef<Stanza> for SentStanza {
     fn as_ref(&self) -> &Stanza {
         &self.queued.stanza
     }
@@ -41,14 +41,14 @@ impl AsRef<Stanza> for Sent {
 /// Written stanzas that are kept although no ack is expected for them, because they are still in the output buffer or
 /// might yet be rejected as too large. They count toward the memory quotas until they are released.
 #[derive(Default)]
-pub(super) struct Retained {
+pub(super) struct RetainedStanzas {
     /// Oldest first.
-    pub(super) stanzas: VecDeque<Sent>,
+    pub(super) stanzas: VecDeque<SentStanza>,
     bytes: usize,
 }
 
-impl Retained {
-    pub(super) fn push(&mut self, sent: Sent) {
+impl RetainedStanzas {
+    pub(super) fn push(&mut self, sent: SentStanza) {
         self.bytes += sent.bytes;
         self.stanzas.push_back(sent);
     }
@@ -58,12 +58,13 @@ impl Retained {
     /// If the remote server might still reject a recent large stanza, that stanza and everything after it are retained.
     pub(super) fn release(&mut self, unsent_bytes: usize, may_be_rejected: bool) {
         while let Some(oldest) = self.stanzas.front() {
-            let later = self.bytes - oldest.bytes;
-            let is_in_doubt = may_be_rejected && oldest.bytes > SAFE_BYTES && oldest.at.elapsed() < REJECTION_WINDOW;
-            if later < unsent_bytes || is_in_doubt && later < RETAINED_BYTES_MAX {
+            let newer_bytes = self.bytes - oldest.bytes;
+            let is_in_doubt =
+                may_be_rejected && oldest.bytes > SAFE_STANZA_BYTES && oldest.sent_at.elapsed() < REJECTION_WINDOW;
+            if newer_bytes < unsent_bytes || is_in_doubt && newer_bytes < MAX_RETAINED_BYTES {
                 break;
             }
-            self.bytes = later;
+            self.bytes = newer_bytes;
             self.stanzas.pop_front();
         }
         shrink_if_sparse(&mut self.stanzas);
@@ -72,7 +73,7 @@ impl Retained {
 
 /// The stanzas left unconfirmed when a stream ended. Each list is ordered oldest first.
 #[derive(Default)]
-pub(super) struct Unconfirmed {
+pub(super) struct UnconfirmedStanzas {
     /// Stanzas that may or may not have arrived.
     pub(super) in_doubt: Vec<QueuedStanza>,
     /// The oversized stanza that caused the remote server to close the stream.
@@ -81,11 +82,11 @@ pub(super) struct Unconfirmed {
     pub(super) not_sent: Vec<QueuedStanza>,
 }
 
-impl Unconfirmed {
+impl UnconfirmedStanzas {
     /// Classifies the stanzas of a failed stream. `too_large` is the result of [`find_too_large`].
     ///
     /// The first stanza is never classified as unsent, which rules out an endless resend loop.
-    pub(super) fn new(stanzas: VecDeque<Sent>, too_large: Option<usize>, unsent_bytes: usize) -> Self {
+    pub(super) fn new(stanzas: VecDeque<SentStanza>, too_large: Option<usize>, unsent_bytes: usize) -> Self {
         let mut bytes = OVERHEAD_BYTES;
         let in_output = stanzas.iter().skip(1).rev().take_while(|sent| {
             bytes += sent.bytes;
@@ -93,7 +94,7 @@ impl Unconfirmed {
         });
         let written = stanzas.len() - in_output.count();
         let mut in_doubt: Vec<QueuedStanza> = stanzas.into_iter().map(|sent| sent.queued).collect();
-        let not_sent = in_doubt.split_off(too_large.map_or(written, |at| at + 1));
+        let not_sent = in_doubt.split_off(too_large.map_or(written, |index| index + 1));
         Self {
             too_large: too_large.and_then(|_| in_doubt.pop()),
             in_doubt,
@@ -114,11 +115,14 @@ impl Unconfirmed {
 /// We do not know that limit, but if any stanza exceeded it, the largest one did. With acks we can be more precise. An
 /// ack is requested before every large stanza, so if the oldest unacked stanza is large, the remote server never got
 /// past it.
-pub(super) fn find_too_large(stanzas: &VecDeque<Sent>, has_acks: bool) -> Option<usize> {
-    let large = stanzas.iter().enumerate().filter(|(_, sent)| sent.bytes > SAFE_BYTES);
+pub(super) fn find_too_large(stanzas: &VecDeque<SentStanza>, has_acks: bool) -> Option<usize> {
+    let large = stanzas
+        .iter()
+        .enumerate()
+        .filter(|(_, sent)| sent.bytes > SAFE_STANZA_BYTES);
     match large.clone().next()? {
         (0, _) if has_acks => Some(0),
         // Reversing makes `max_by_key` return the earliest of equally large stanzas.
-        _ => large.rev().max_by_key(|(_, sent)| sent.bytes).map(|(at, _)| at),
+        _ => large.rev().max_by_key(|(_, sent)| sent.bytes).map(|(index, _)| index),
     }
 }

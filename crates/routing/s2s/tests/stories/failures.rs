@@ -6,7 +6,7 @@ use testkit::test_router::Client;
 use tokio::net::TcpListener;
 
 use crate::{
-    peer::{ACKS, HEADER, Peer, listener},
+    peer::{HEADER, Peer, SM_FEATURE, listener},
     test_server::{TestServer, one_server, plain},
 };
 
@@ -76,7 +76,7 @@ async fn messages_bounce_after_connection_timeout() {
 async fn unacked_message_bounces_on_connection_loss() {
     let (_server, mut juliet, listener) = setup(&plain()).await;
     juliet.sends(MESSAGE).await;
-    let mut peer = Peer::accept_stream(&listener, ACKS).await;
+    let mut peer = Peer::accept_stream(&listener, SM_FEATURE).await;
     assert!(matches!(peer.next().await.unwrap(), Frame::Stanza(_)));
     drop(peer);
     assert_eq!(error_for(&mut juliet).await, Condition::RemoteServerTimeout);
@@ -92,7 +92,7 @@ async fn connection_test_reports_failing_direction() {
     let (server, mut juliet, listener) = setup(&settings).await;
     let rome: Jid = "rome.example".parse().unwrap();
     let accept = async {
-        let mut peer = Peer::accept_stream(&listener, ACKS).await;
+        let mut peer = Peer::accept_stream(&listener, SM_FEATURE).await;
         assert!(matches!(peer.next().await.unwrap(), Frame::Stanza(_)));
         peer
     };
@@ -103,7 +103,7 @@ async fn connection_test_reports_failing_direction() {
     server.block(&["rome.example"]);
     let response = server.server.test_connection(&rome).await;
     assert!(
-        matches!(&response, Err(ConnectionTestError::Unreachable(why)) if why.contains("has blocked")),
+        matches!(&response, Err(ConnectionTestError::Unreachable(reason)) if reason.contains("has blocked")),
         "{response:?}"
     );
     let own = server.server.test_connection(&"localhost".parse().unwrap()).await;
@@ -120,7 +120,7 @@ async fn unacked_messages_bounce_in_order() {
             .sends(&MESSAGE.replace("id='a'", &format!("id='{number}'")))
             .await;
     }
-    let mut peer = Peer::accept_stream(&listener, ACKS).await;
+    let mut peer = Peer::accept_stream(&listener, SM_FEATURE).await;
     let mut count = 0;
     while count < 20 {
         // Ack requests are interleaved with the stanzas.

@@ -12,7 +12,7 @@ use testkit::{
 use tokio::net::TcpListener;
 
 use crate::{
-    peer::{ACKS, Peer, confirming_server, listener},
+    peer::{Peer, SM_FEATURE, confirming_server, listener},
     test_server::{TestServer, one_server, one_server_on, plain},
 };
 
@@ -29,7 +29,7 @@ async fn room(settings: &Settings) -> (TestServer, Client, TcpListener) {
     let join_presence = join(&format!("{ROOM}/remy")).replacen(' ', &format!(" from='{REMY}' "), 1);
     server.harness.inject(&join_presence).await;
     server.harness.router.settled().await;
-    let mut peer = Peer::accept_stream(&listener, ACKS).await;
+    let mut peer = Peer::accept_stream(&listener, SM_FEATURE).await;
     let mut count = 1;
     while !next_stanza(&mut peer).await.has("subject", ns::CLIENT) {
         count += 1;
@@ -75,7 +75,7 @@ async fn occupant_receives_messages_in_order_after_outage() {
     send_groupchat(&mut ann, "one").await;
     fail_attempt(&listener).await;
     send_groupchat(&mut ann, "two").await;
-    let mut peer = Peer::accept_stream(&listener, ACKS).await;
+    let mut peer = Peer::accept_stream(&listener, SM_FEATURE).await;
     send_groupchat(&mut ann, "three").await;
     expect_ids(&mut peer, &["one", "two", "three"]).await;
     ann.receives_nothing();
@@ -86,14 +86,14 @@ async fn unacked_room_message_is_resent_once() {
     let (_server, mut ann, listener) = room(&plain()).await;
     send_groupchat(&mut ann, "confirmed").await;
     send_groupchat(&mut ann, "doubtful").await;
-    let mut peer = Peer::accept_stream(&listener, ACKS).await;
+    let mut peer = Peer::accept_stream(&listener, SM_FEATURE).await;
     expect_ids(&mut peer, &["confirmed", "doubtful"]).await;
     close(peer, 1).await;
-    let mut peer = Peer::accept_stream(&listener, ACKS).await;
+    let mut peer = Peer::accept_stream(&listener, SM_FEATURE).await;
     expect_ids(&mut peer, &["doubtful"]).await;
     close(peer, 0).await;
     send_groupchat(&mut ann, "next").await;
-    expect_ids(&mut Peer::accept_stream(&listener, ACKS).await, &["next"]).await;
+    expect_ids(&mut Peer::accept_stream(&listener, SM_FEATURE).await, &["next"]).await;
 }
 
 /// Puts the room's link into an outage, with the message "first" in a queue that holds four. The returned connection
@@ -132,7 +132,11 @@ async fn private_messages_during_outage_do_not_remove_occupants() {
     ann.skips();
     send_groupchat(&mut ann, "second").await;
     drop(attempt);
-    expect_ids(&mut Peer::accept_stream(&listener, ACKS).await, &["first", "second"]).await;
+    expect_ids(
+        &mut Peer::accept_stream(&listener, SM_FEATURE).await,
+        &["first", "second"],
+    )
+    .await;
 }
 
 #[tokio::test]
@@ -143,7 +147,7 @@ async fn removal_notice_is_delivered_despite_full_queue() {
     }
     kick_remy(&mut ann).await;
     drop(attempt);
-    let notice = next_stanza(&mut Peer::accept_stream(&listener, ACKS).await).await;
+    let notice = next_stanza(&mut Peer::accept_stream(&listener, SM_FEATURE).await).await;
     assert!(notice.to_xml().contains("code='307'"), "{}", notice.to_xml());
 }
 
@@ -158,7 +162,7 @@ async fn rejoining_occupant_receives_no_stale_stanzas() {
     server.harness.inject(&join_presence).await;
     server.harness.router.settled().await;
     drop(attempt);
-    let first = next_stanza(&mut Peer::accept_stream(&listener, ACKS).await).await;
+    let first = next_stanza(&mut Peer::accept_stream(&listener, SM_FEATURE).await).await;
     assert_eq!(first.from.unwrap().resource(), Some("ann"));
     assert_eq!(first.kind, Kind::Presence(PresenceType::Available));
 }
@@ -172,7 +176,7 @@ async fn queue_overflow_removes_occupant_and_notifies_after_outage() {
     ann.waits_for_stanza().await;
     assert!(ann.next_stanza().unwrap().to_xml().contains("code='333'"));
     drop(attempt);
-    let notice = next_stanza(&mut Peer::accept_stream(&listener, ACKS).await)
+    let notice = next_stanza(&mut Peer::accept_stream(&listener, SM_FEATURE).await)
         .await
         .to_xml();
     for part in ["type='unavailable'", REMY, "code='110'", "code='333'"] {
@@ -190,7 +194,7 @@ async fn iq_to_unreachable_occupant_bounces_without_removal() {
     let error = StanzaError::from_stanza(&ann.next_stanza().unwrap()).unwrap();
     assert_eq!(error.condition, Condition::RemoteServerTimeout);
     send_groupchat(&mut ann, "later").await;
-    expect_ids(&mut Peer::accept_stream(&listener, ACKS).await, &["later"]).await;
+    expect_ids(&mut Peer::accept_stream(&listener, SM_FEATURE).await, &["later"]).await;
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use testkit::test_router::Client;
 use tokio::net::TcpListener;
 
 use crate::{
-    peer::{ACKS, Peer, listener},
+    peer::{Peer, SM_FEATURE, listener},
     test_server::{TestServer, one_server, plain, stanza},
 };
 
@@ -81,7 +81,7 @@ async fn iq_result_over_default_limit_becomes_error() {
 
 #[tokio::test]
 async fn stanzas_after_oversized_one_are_resent() {
-    for features in [ACKS, ""] {
+    for features in [SM_FEATURE, ""] {
         let (_server, mut ann, mut ben, listener) = server_with_ann_and_ben().await;
         send_message(&mut ben, "before", 10).await;
         send_message(&mut ann, "large", 200_000).await;
@@ -89,7 +89,7 @@ async fn stanzas_after_oversized_one_are_resent() {
         send_message(&mut ben, "b", 20_000).await;
         let mut peer = Peer::accept_stream(&listener, features).await;
         expect_ids(&mut peer, &["before"]).await;
-        if features == ACKS {
+        if features == SM_FEATURE {
             assert_eq!(peer.element().await.name, "r");
             peer.send("<a xmlns='urn:xmpp:sm:3' h='1'/>").await;
         }
@@ -123,7 +123,7 @@ async fn overly_nested_forward_bounces_without_closing_stream() {
 async fn unacked_stanza_bounces_as_in_doubt() {
     let (_server, mut ann, _ben, listener) = server_with_ann_and_ben().await;
     send_message(&mut ann, "a", 10).await;
-    let mut peer = Peer::accept_stream(&listener, ACKS).await;
+    let mut peer = Peer::accept_stream(&listener, SM_FEATURE).await;
     expect_ids(&mut peer, &["a"]).await;
     drop(peer);
     ann.waits_for_stanza().await;

@@ -13,8 +13,8 @@ use std::{
 use s2s::{LiveSettings, Route, SecretSource, Server, Settings, Tls};
 use testkit::test_router::{DOMAINS, Harness};
 use transport::{
-    CertificateDirectory, CertificateFiles, Certificates, ConnectionLimiter, ConnectionLimits, InvalidCertificate,
-    Listener, ListenerSettings, TlsClient, TlsServer, TlsSettings, TrustAnchors,
+    CertificateDirectory, CertificateFiles, Certificates, ConnectionLimiter, ConnectionLimits,
+    InvalidCertificatePolicy, Listener, ListenerSettings, TlsClient, TlsServer, TlsSettings, TrustAnchors,
 };
 
 /// The dialback secret.
@@ -76,7 +76,10 @@ impl TestServer {
     /// Replaces the blocklist with `domains`.
     pub(crate) fn block(&self, domains: &[&str]) {
         let domains = domains.iter().map(ToString::to_string);
-        self.harness.router.blocklist().set_configured(domains.collect());
+        self.harness
+            .router
+            .blocklist()
+            .set_configured_domains(domains.collect());
     }
 
     async fn start(
@@ -89,7 +92,7 @@ impl TestServer {
         let hosts = harness.router.storage().hosts().list().await.unwrap();
         let own = hosts.into_iter().filter(|host| host.domain == domain);
         harness.router.replace_hosts(own);
-        harness.router.announce_settings().await;
+        harness.router.notify_settings_changed().await;
 
         let certificates = Certificates::read(std::slice::from_ref(pair)).unwrap();
         let for_servers = TlsSettings {
@@ -99,7 +102,7 @@ impl TestServer {
         let timeout = Duration::from_secs(20);
         let tls = Tls {
             server: TlsServer::new(&certificates, anchors.clone(), &for_servers).unwrap(),
-            client: TlsClient::new(anchors.clone(), InvalidCertificate::Report, timeout).unwrap(),
+            client: TlsClient::new(anchors.clone(), InvalidCertificatePolicy::Report, timeout).unwrap(),
         };
         let settings = settings.clone().live();
         let has_secret = Arc::new(AtomicBool::new(true));

@@ -25,12 +25,12 @@ pub(super) struct EntryValue {
 }
 
 /// Returns the directory key for a session, which is its full JID.
-pub(super) fn key(full: &Jid) -> Bytes {
-    Bytes::copy_from_slice(full.as_str().as_bytes())
+pub(super) fn encode_key(full_jid: &Jid) -> Bytes {
+    Bytes::copy_from_slice(full_jid.as_str().as_bytes())
 }
 
 /// Parses a directory key back into a full JID.
-pub(super) fn jid(key: &[u8]) -> Option<Jid> {
+pub(super) fn decode_key(key: &[u8]) -> Option<Jid> {
     std::str::from_utf8(key).ok()?.parse().ok()
 }
 
@@ -45,7 +45,7 @@ pub(super) fn encode(session: &SessionEntry) -> DirectoryEntry<EntryValue> {
         bound_at: session.bound_at,
     };
     DirectoryEntry {
-        key: key(&session.jid),
+        key: encode_key(&session.jid),
         node: NodeId(session.node),
         generation: session.generation,
         value: fields,
@@ -56,7 +56,7 @@ pub(super) fn encode(session: &SessionEntry) -> DirectoryEntry<EntryValue> {
 pub(super) fn decode(entry: &DirectoryEntry<EntryValue>) -> Option<SessionEntry> {
     let fields = &entry.value;
     Some(SessionEntry {
-        jid: jid(&entry.key)?,
+        jid: decode_key(&entry.key)?,
         node: entry.node.0,
         generation: entry.generation,
         account: fields.account,
@@ -79,7 +79,7 @@ pub(super) const DESCRIPTION: CacheDescription = CacheDescription {
 };
 
 fn describe(key: &[u8], value: &[u8]) -> (String, String) {
-    match (jid(key), postcard::from_bytes::<EntryValue>(value)) {
+    match (decode_key(key), postcard::from_bytes::<EntryValue>(value)) {
         (Some(jid), Ok(value)) => (jid.to_string(), describe_session(&value)),
         _ => (CacheDescription::UNKNOWN.describe)(key, value),
     }
@@ -97,7 +97,7 @@ fn describe_session(entry: &EntryValue) -> String {
     };
     let account = match entry.account {
         0 => "a guest".to_owned(),
-        number => format!("account {number}"),
+        id => format!("account {id}"),
     };
     format!("{presence}{roster}; {account}")
 }

@@ -3,7 +3,7 @@
 
 use std::{collections::HashMap, net::IpAddr, sync::Arc};
 
-use auth::{Authenticator, CountedLogin, LoginKind, LoginSource, SharedFailures, SourceFailures};
+use auth::{Authenticator, LoginEvent, LoginKind, LoginSource, SharedFailures, SourceFailures};
 use base::rpc::Handlers;
 use cluster::{
     CacheDescription, CachedValue, ClusteredCache, Definition, Entries, ProposeError, Ttl, state::Bound, tables,
@@ -15,18 +15,18 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
 /// Maximum number of IP addresses tracked. Matches the limit on a standalone node.
-const ENTRIES_MAX: u64 = 16_384;
+const MAX_ENTRIES: u64 = 16_384;
 /// Maximum number of logins waiting to be replicated. Any excess is only counted locally.
-const QUEUE_MAX: usize = 4_096;
+const MAX_QUEUED_LOGINS: usize = 4_096;
 /// Maximum number of logins per batch. Logins from the same IP address are coalesced into one write.
-const BATCH_MAX: usize = 512;
+const MAX_BATCH_SIZE: usize = 512;
 
 type FailureCache = Entries<LoginSource, SourceFailures>;
 
 /// Reads failure counts from the local replica and queues new logins for replication.
 struct SharedCounter {
     failures: FailureCache,
-    logins: mpsc::Sender<CountedLogin>,
+    logins: mpsc::Sender<LoginEvent>,
 }
 
 /// Handle for clearing failed login counters, both cluster-wide and node-local.
@@ -38,17 +38,17 @@ pub struct FailedLogins {
 
 /// RPC that clears a node's local failure counters for one IP address, or for all if `None`.
 #[derive(Serialize, Deserialize)]
-pub struct ForgetFailures(pub Option<IpAddr>);
+pub struct ClearLoginFailures(pub Option<IpAddr>);
 
 base::rpc::requests! {
-    "hearth.forget-failures": ForgetFailures => ();
+    "hearth.forget-failures": ClearLoginFailures => ();
 }
 
 impl FailedLogins {
     /// Makes `authenticator` count failed logins in the clustered cache.
     pub(super) fn share(caches: &ClusteredCache, authenticator: &Authenticator) -> Self {
         let shared: FailureCache = caches.entries(definition());
-        let (logins, receiver) = mpsc::channel(QUEUE_MAX);
+        let (logins, receiver) = mpsc::channel(MAX_QUEUED_LOGINS);
         tokio::spawn(write_batches(shared.clone(), receiver));
         authenticator.share_failures(Arc::new(SharedCounter {
             failures: shared.clone(),
@@ -63,7 +63,7 @@ impl FailedLogins {
     /// Registers the RPC handler that clears this node's local counters.
     pub(super) fn register(&self, handlers: &Handlers) {
         let authenticator = self.authenticator.clone();
-        handlers.register(move |_, ForgetFailures(address)| {
+        handlers.register(move |_, ClearLoginFailures(address)| {
             authenticator.clear_failures(address);
             std::future::ready(Ok(()))
         });
@@ -82,7 +82,7 @@ fn definition() -> Definition {
     Definition {
         table: tables::FAILED_LOGINS,
         bound: Bound {
-            entries: Some(ENTRIES_MAX),
+            entries: Some(MAX_ENTRIES),
             bytes: None,
         },
         description: CacheDescription {
@@ -90,9 +90,9 @@ fn definition() -> Definition {
             // Administrators may clear this cache, which lifts lockouts and resets the counters.
             protected_reason: None,
             describe: |key, value| {
-                CacheDescription::decoded(key, value, |source: LoginSource, failures: SourceFailures| {
+                CacheDescription::describe_decoded(key, value, |source: LoginSource, failures: SourceFailures| {
                     let LoginSource { kind, network } = source;
-                    let accounts = counted(failures.accounts(), "account", "accounts");
+                    let accounts = counted(failures.account_count(), "account", "accounts");
                     (format!("{network} ({kind})"), format!("failed logins to {accounts}"))
                 })
             },
@@ -112,17 +112,17 @@ impl SharedFailures for SharedCounter {
             .collect()
     }
 
-    fn record(&self, login: CountedLogin) {
+    fn record(&self, login: LoginEvent) {
         if self.logins.try_send(login).is_err() {
             base::metrics::AUTH_LOGINS_NOT_SHARED.increment();
         }
     }
 }
 
-async fn write_batches(failures: FailureCache, mut receiver: mpsc::Receiver<CountedLogin>) {
+async fn write_batches(failures: FailureCache, mut receiver: mpsc::Receiver<LoginEvent>) {
     let mut logins = Vec::new();
-    while receiver.recv_many(&mut logins, BATCH_MAX).await > 0 {
-        let mut by_source: HashMap<LoginSource, Vec<CountedLogin>> = HashMap::new();
+    while receiver.recv_many(&mut logins, MAX_BATCH_SIZE).await > 0 {
+        let mut by_source: HashMap<LoginSource, Vec<LoginEvent>> = HashMap::new();
         for login in logins.drain(..) {
             by_source.entry(login.source).or_default().push(login);
         }
@@ -135,15 +135,15 @@ async fn write_batches(failures: FailureCache, mut receiver: mpsc::Receiver<Coun
     }
 }
 
-async fn write(failures: &FailureCache, source: &LoginSource, logins: &[CountedLogin]) {
+async fn write(failures: &FailureCache, source: &LoginSource, logins: &[LoginEvent]) {
     let change = |cached: Option<&CachedValue<SourceFailures>>| {
         let mut failures = cached.map(|cached| cached.value.clone()).unwrap_or_default();
-        logins.iter().for_each(|login| failures.count(login));
+        logins.iter().for_each(|login| failures.apply(login));
         // The window starts at the first failure; later failures do not extend it.
-        let until = cached
+        let expires_at = cached
             .and_then(|cached| cached.expires_at)
             .or_else(|| logins.iter().map(|login| login.until).max());
-        (!failures.is_empty()).then(|| (failures, until.map_or(Ttl::Forever, Ttl::Until)))
+        (!failures.is_empty()).then(|| (failures, expires_at.map_or(Ttl::Forever, Ttl::Until)))
     };
     if let Err(error) = failures.update(source, change).await {
         tracing::debug!(target: "auth", %error, "failed to replicate login failures to peers");

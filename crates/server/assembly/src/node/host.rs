@@ -6,7 +6,7 @@ use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use cluster::{
     Claims, ClusterHandler, Directory, DirectoryChange, Fence, Membership, NodeId,
-    state::{Change, Machine},
+    state::{Change, StateMachine},
     tables,
 };
 use futures_util::FutureExt as _;
@@ -22,19 +22,19 @@ use super::{
     peers::{ClusterPeers, FenceGate},
 };
 
-type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// The [`ClusterHandler`] that keeps the router in sync with the cluster.
-pub struct ClusterHost {
+pub struct ClusterEventHandler {
     router: Arc<Router>,
     settings: watch::Receiver<cluster::Settings>,
     runtime: Handle,
     sessions: Arc<Directory<EntryValue>>,
     losses: mpsc::UnboundedSender<NodeLossEvent>,
     /// The current membership, if this node is in a cluster.
-    current: ArcSwapOption<Membership>,
+    current_membership: ArcSwapOption<Membership>,
     /// Records, for each domain, the one node that is allowed to write its PubSub data.
-    writers: Arc<Claims<String>>,
+    pubsub_writers: Arc<Claims<String>>,
 }
 
 /// The loss of a node, of its sessions or of messages sent to it. The router must notify the affected users.
@@ -51,7 +51,7 @@ enum NodeLossEvent {
     Sessions(Vec<Arc<SessionEntry>>, HashSet<u64>),
 }
 
-impl ClusterHost {
+impl ClusterEventHandler {
     /// Creates the handler. Must be called within the tokio runtime.
     pub(super) fn new(
         router: &Arc<Router>,
@@ -64,23 +64,23 @@ impl ClusterHost {
                 .upgrade()
                 .map_or((0, 0), |router| router.session_table().remote_lookups())
         };
-        let (losses, lost) = mpsc::unbounded_channel();
+        let (losses, receiver) = mpsc::unbounded_channel();
         let runtime = Handle::current();
-        runtime.spawn(handle_losses(Arc::clone(router), lost));
+        runtime.spawn(handle_losses(Arc::clone(router), receiver));
         Arc::new(Self {
             router: Arc::clone(router),
             settings,
             runtime,
             sessions: Arc::new(caches.directory(tables::SESSIONS, entry::DESCRIPTION, lookups)),
             losses,
-            current: ArcSwapOption::empty(),
-            writers: Arc::new(caches.claims(tables::PUBSUB)),
+            current_membership: ArcSwapOption::empty(),
+            pubsub_writers: Arc::new(caches.claims(tables::PUBSUB)),
         })
     }
 
     /// Returns this node's membership, or `None` if it is not in a cluster.
     pub fn membership(&self) -> Option<Arc<Membership>> {
-        self.current.load_full()
+        self.current_membership.load_full()
     }
 
     /// Counts the sessions that the directory lists for `node`.
@@ -94,7 +94,7 @@ impl ClusterHost {
         ClusterPeers {
             membership: Arc::clone(membership),
             sessions: Arc::new(self.sessions.writer(membership)),
-            writers: Arc::clone(&self.writers),
+            pubsub_writers: Arc::clone(&self.pubsub_writers),
             runtime: self.runtime.clone(),
         }
     }
@@ -105,7 +105,7 @@ impl ClusterHost {
     }
 
     /// Replaces the router's remote sessions with those in the cluster's state.
-    fn replace_remote_sessions(&self, machine: &Machine) {
+    fn replace_remote_sessions(&self, machine: &StateMachine) {
         let _guard = self.runtime.enter();
         let mut current = HashSet::new();
         for entry in self.sessions.entries(machine) {
@@ -120,18 +120,18 @@ impl ClusterHost {
         self.queue_loss(NodeLossEvent::Sessions(lost, nodes));
     }
 
-    fn apply_change(&self, machine: &Machine, change: &Change) {
+    fn apply_change(&self, machine: &StateMachine, change: &Change) {
         let _guard = self.runtime.enter();
-        match self.sessions.change(change) {
+        match self.sessions.decode_change(change) {
             Some(DirectoryChange::Put(entry)) => {
                 if let Some(session) = entry::decode(&entry) {
                     self.router.on_remote_session(session);
                 }
             }
             Some(DirectoryChange::Removed(entry)) => {
-                if let Some(full) = entry::jid(&entry.key) {
+                if let Some(full_jid) = entry::decode_key(&entry.key) {
                     self.router
-                        .on_remote_session_ended(&full, entry.node.0, entry.generation);
+                        .on_remote_session_ended(&full_jid, entry.node.0, entry.generation);
                 }
             }
             Some(DirectoryChange::Reset) => self.replace_remote_sessions(machine),
@@ -142,12 +142,14 @@ impl ClusterHost {
 }
 
 /// Processes node and session losses in order.
-async fn handle_losses(router: Arc<Router>, mut lost: mpsc::UnboundedReceiver<NodeLossEvent>) {
-    while let Some(loss) = lost.recv().await {
+async fn handle_losses(router: Arc<Router>, mut receiver: mpsc::UnboundedReceiver<NodeLossEvent>) {
+    while let Some(loss) = receiver.recv().await {
         match loss {
             NodeLossEvent::Node(node, undelivered) => router.on_node_gone(node.0, undelivered).await,
             NodeLossEvent::Undelivered(node, messages) => router.on_undelivered(node.0, messages).await,
-            NodeLossEvent::Sessions(lost, nodes) => router.on_sessions_lost(lost, |node| !nodes.contains(&node)).await,
+            NodeLossEvent::Sessions(receiver, nodes) => {
+                router.on_sessions_lost(receiver, |node| !nodes.contains(&node)).await;
+            }
         }
     }
 }
@@ -156,28 +158,29 @@ async fn handle_losses(router: Arc<Router>, mut lost: mpsc::UnboundedReceiver<No
 /// left behind when its session ends while the cluster cannot accept writes.
 fn stale_entries(router: &Router, sessions: &Directory<EntryValue>, membership: &Membership) -> Vec<(Jid, u64)> {
     let own_node = membership.me();
-    let own: Vec<(Jid, u64)> = membership.with_state(|machine| {
+    let own_entries: Vec<(Jid, u64)> = membership.with_state(|machine| {
         let entries = sessions.entries(machine).filter(|entry| entry.node == own_node);
         entries
-            .filter_map(|entry| Some((entry::jid(&entry.key)?, entry.generation)))
+            .filter_map(|entry| Some((entry::decode_key(&entry.key)?, entry.generation)))
             .collect()
     });
-    let exists = |full: &Jid, generation: u64| {
-        let session = router.directory().find(full);
+    let exists = |full_jid: &Jid, generation: u64| {
+        let session = router.directory().find(full_jid);
         session.is_some_and(|session| session.generation == generation)
     };
-    own.into_iter()
-        .filter(|(full, generation)| !exists(full, *generation))
+    own_entries
+        .into_iter()
+        .filter(|(full_jid, generation)| !exists(full_jid, *generation))
         .collect()
 }
 
-impl ClusterHandler for ClusterHost {
-    fn on_joined(&self, membership: &Arc<Membership>, machine: &Machine) {
-        self.current.store(Some(Arc::clone(membership)));
+impl ClusterHandler for ClusterEventHandler {
+    fn on_joined(&self, membership: &Arc<Membership>, machine: &StateMachine) {
+        self.current_membership.store(Some(Arc::clone(membership)));
         self.replace_remote_sessions(machine);
     }
 
-    fn publish(&self, membership: Arc<Membership>, undelivered: Vec<(NodeId, Vec<Bytes>)>) -> Boxed<()> {
+    fn publish(&self, membership: Arc<Membership>, undelivered: Vec<(NodeId, Vec<Bytes>)>) -> BoxFuture<()> {
         let router = Arc::clone(&self.router);
         let peers = self.to_peers(&membership);
         let joining = self.runtime.spawn(async move {
@@ -190,7 +193,7 @@ impl ClusterHandler for ClusterHost {
         })
     }
 
-    fn on_state_changed(&self, _membership: &Arc<Membership>, machine: &Machine, changes: &[Change]) {
+    fn on_state_changed(&self, _membership: &Arc<Membership>, machine: &StateMachine, changes: &[Change]) {
         for change in changes {
             self.apply_change(machine, change);
         }
@@ -215,22 +218,22 @@ impl ClusterHandler for ClusterHost {
             router.membership().on_fenced(&router, grace).await;
             let Some(peers) = peers else { return };
             peers.membership.fence().opened().await;
-            for (full, generation) in stale_entries(&router, &sessions, &peers.membership) {
-                peers.sessions.remove(entry::key(&full), generation).await;
+            for (full_jid, generation) in stale_entries(&router, &sessions, &peers.membership) {
+                peers.sessions.remove(entry::encode_key(&full_jid), generation).await;
             }
         });
     }
 
     fn on_excluded(&self) {
-        if self.settings.borrow().sends_clients_away {
+        if self.settings.borrow().disconnect_clients_early {
             let router = Arc::clone(&self.router);
             self.runtime
                 .spawn(async move { router.membership().disconnect_clients(&router) });
         }
     }
 
-    fn on_left(&self, fence: Arc<Fence>) -> Boxed<()> {
-        self.current.store(None);
+    fn on_left(&self, fence: Arc<Fence>) -> BoxFuture<()> {
+        self.current_membership.store(None);
         let router = Arc::clone(&self.router);
         let leaving = self.runtime.spawn(async move { set_standalone(&router, &fence).await });
         Box::pin(async move {
@@ -239,7 +242,7 @@ impl ClusterHandler for ClusterHost {
         })
     }
 
-    fn on_message(&self, from: NodeId, body: Bytes) -> Boxed<()> {
+    fn on_message(&self, from: NodeId, body: Bytes) -> BoxFuture<()> {
         let router = Arc::clone(&self.router);
         Box::pin(async move {
             let handled = AssertUnwindSafe(router.on_message(from.0, body)).catch_unwind().await;

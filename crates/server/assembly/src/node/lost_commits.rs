@@ -5,7 +5,7 @@ use std::sync::Arc;
 use router::Router;
 
 /// Logs each loss and makes the router reconcile its in-memory state with the database. Returns when storage is closed.
-pub(super) async fn follow(router: Arc<Router>) {
+pub(super) async fn watch(router: Arc<Router>) {
     let mut changes = router.storage().cluster().changes();
     let mut last_seen = None;
     while let Some(versions) = changes.changed().await {

@@ -17,7 +17,7 @@ mod shutdown;
 use std::sync::Arc;
 
 use antispam::Antispam;
-use base::settings::Current;
+use base::settings::CurrentProperties;
 use c2s::TlsMode;
 use cluster::{Cluster, ClusterServices, Options, Settings, StartError};
 use push::Devices;
@@ -26,9 +26,9 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use transport::Listener;
 
-use crate::{Background, Platform, Server};
-pub use failed_logins::{FailedLogins, ForgetFailures};
-pub use host::ClusterHost;
+use crate::{BackgroundTasks, Platform, Server};
+pub use failed_logins::{ClearLoginFailures, FailedLogins};
+pub use host::ClusterEventHandler;
 
 /// A server with a running cluster engine.
 ///
@@ -39,7 +39,7 @@ pub struct Node {
     /// The cluster engine.
     pub cluster: Arc<Cluster>,
     /// Tasks that run until [`Node::stop`].
-    pub background: Background,
+    pub background: BackgroundTasks,
 }
 
 /// A node that peers cannot reach yet, so RPC handlers can be registered before any request arrives.
@@ -47,7 +47,7 @@ pub struct PendingNode {
     server: Server,
     settings: watch::Receiver<Settings>,
     /// Passes cluster events to the router.
-    pub host: Arc<ClusterHost>,
+    pub cluster_handler: Arc<ClusterEventHandler>,
     /// The cluster-wide lockout counters.
     pub failed_logins: FailedLogins,
     /// Handlers for RPCs from peers.
@@ -57,7 +57,7 @@ pub struct PendingNode {
 impl PendingNode {
     /// Prepares a node that joins or leaves the cluster according to `properties`. Requires a tokio runtime.
     #[must_use]
-    pub fn new(server: &Server, properties: &Current) -> Self {
+    pub fn new(server: &Server, properties: &CurrentProperties) -> Self {
         let (sender, settings) = watch::channel(properties.read::<Settings>());
         properties.subscribe(move |values| {
             sender.send_if_modified(|settings| std::mem::replace(settings, values.read()) != *settings);
@@ -69,7 +69,7 @@ impl PendingNode {
         outage_logins::register(&rpc, server.router.storage().accounts());
         Self {
             server: server.clone(),
-            host: ClusterHost::new(&server.router, &server.cache, settings.clone()),
+            cluster_handler: ClusterEventHandler::new(&server.router, &server.cache, settings.clone()),
             settings,
             failed_logins,
             rpc,
@@ -83,10 +83,12 @@ impl PendingNode {
     pub async fn start(self, platform: &Platform, options: Options) -> Result<Node, StartError> {
         let server = self.server;
         let storage = server.router.storage();
-        Devices::of(&server.router).records.set_node_key(&options.server_key);
+        Devices::from_router(&server.router)
+            .records
+            .set_node_key(&options.server_key);
 
         let services = ClusterServices {
-            handler: self.host,
+            handler: self.cluster_handler,
             caches: server.cache.clone(),
             rpc: self.rpc,
         };
@@ -94,13 +96,13 @@ impl PendingNode {
         let registry = storage.cluster().clone();
         let cluster = Arc::new(Cluster::start_on(runtime, options, self.settings, registry, services).await?);
 
-        outage_logins::join(&cluster, storage.accounts());
+        outage_logins::connect(&cluster, storage.accounts());
         storage.log().set_node(cluster.status().node.0);
         host::set_standalone(&server.router, cluster.fence()).await;
         Ok(Node {
             server,
             cluster,
-            background: Background::default(),
+            background: BackgroundTasks::default(),
         })
     }
 }
@@ -108,10 +110,10 @@ impl PendingNode {
 impl Node {
     /// Accepts c2s connections once the fence has opened.
     pub fn serve_clients(&self, starttls: Vec<Listener>, direct_tls: Vec<Listener>) {
-        for (begin, listeners) in [(TlsMode::StartTls, starttls), (TlsMode::DirectTls, direct_tls)] {
+        for (tls_mode, listeners) in [(TlsMode::StartTls, starttls), (TlsMode::DirectTls, direct_tls)] {
             for listener in listeners {
                 let clients = Arc::clone(self.server.clients());
-                self.spawn_when_active(async move { clients.serve(listener, begin).await });
+                self.spawn_when_active(async move { clients.serve(listener, tls_mode).await });
             }
         }
     }
@@ -155,17 +157,17 @@ impl Node {
         background.spawn_until_stopped(follow_blocklist(Arc::clone(router)));
         background.spawn(|stop| write_traces(Arc::clone(router), stop));
         if router.storage().kind().is_shared() {
-            background.spawn_until_stopped(lost_commits::follow(Arc::clone(router)));
+            background.spawn_until_stopped(lost_commits::watch(Arc::clone(router)));
         }
     }
 }
 
 async fn adopt_sessions(router: Arc<Router>) {
-    Devices::of(&router).hibernator.adopt_sessions(&router).await;
+    Devices::from_router(&router).hibernator.adopt_sessions(&router).await;
 }
 
 async fn follow_blocklist(router: Arc<Router>) {
-    Antispam::of(&router).blocklist.follow(&router).await;
+    Antispam::from_router(&router).blocklist.watch_changes(&router).await;
 }
 
 async fn write_traces(router: Arc<Router>, stop: CancellationToken) {

@@ -27,7 +27,7 @@ pub(super) fn register(handlers: &Handlers, accounts: &Accounts) {
 }
 
 /// Enables `accounts` to send login queries to peers.
-pub(super) fn join(cluster: &Arc<Cluster>, accounts: &Accounts) {
+pub(super) fn connect(cluster: &Arc<Cluster>, accounts: &Accounts) {
     let cluster = Arc::downgrade(cluster);
     accounts.connect_peers(Box::new(move |query| {
         let cluster = cluster.upgrade();

@@ -18,7 +18,7 @@ pub(super) struct FenceGate(pub(super) Arc<Fence>);
 pub(super) struct ClusterPeers {
     pub(super) membership: Arc<Membership>,
     pub(super) sessions: Arc<DirectoryWriter<EntryValue>>,
-    pub(super) writers: Arc<Claims<String>>,
+    pub(super) pubsub_writers: Arc<Claims<String>>,
     pub(super) runtime: Handle,
 }
 
@@ -45,14 +45,14 @@ impl Peers for ClusterPeers {
         // When this node rejoins the cluster, it gets a new `Membership`, and the fence reopens shortly before the
         // router switches over to it. Stanzas sent through the old membership in that window would be lost, so an open
         // fence alone is not enough.
-        self.membership.fence().is_open() && !self.membership.is_over()
+        self.membership.fence().is_open() && !self.membership.has_ended()
     }
 
     fn until_active(&self) -> BoxFuture<()> {
         let membership = Arc::clone(&self.membership);
         Box::pin(async move {
             membership.fence().opened().await;
-            if membership.is_over() {
+            if membership.has_ended() {
                 std::future::pending::<()>().await;
             }
         })
@@ -62,8 +62,8 @@ impl Peers for ClusterPeers {
         self.membership.others().into_iter().map(|node| node.0).collect()
     }
 
-    fn writer_of(&self, domain: &str) -> BoxFuture<Option<u64>> {
-        let writers = Arc::clone(&self.writers);
+    fn writer_node(&self, domain: &str) -> BoxFuture<Option<u64>> {
+        let writers = Arc::clone(&self.pubsub_writers);
         let domain = domain.to_owned();
         Box::pin(async move { Some(writers.owner_or_claim(&domain).await.ok()??.0) })
     }
@@ -91,9 +91,9 @@ impl Peers for ClusterPeers {
         self.sessions.update(&entry::encode(&entry), &self.runtime);
     }
 
-    fn withdraw(&self, full: Jid, generation: u64) -> BoxFuture<()> {
+    fn withdraw(&self, full_jid: Jid, generation: u64) -> BoxFuture<()> {
         let sessions = Arc::clone(&self.sessions);
-        let key = entry::key(&full);
+        let key = entry::encode_key(&full_jid);
         let removing = self
             .runtime
             .spawn(async move { sessions.remove(key, generation).await });

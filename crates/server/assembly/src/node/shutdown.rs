@@ -25,11 +25,11 @@ const TASKS_TIMEOUT: Duration = Duration::from_secs(2);
 const STORAGE_TIMEOUT: Duration = Duration::from_secs(8);
 
 impl Node {
-    /// Stops the node and closes its database. Stops waiting for client streams to close as soon as `hurry` completes.
+    /// Stops the node and closes its database. Stops waiting for client streams to close as soon as `force_stop` completes.
     ///
     /// # Errors
     /// Fails if pending messages could not be flushed to the database.
-    pub async fn stop(&self, hurry: impl Future<Output = ()>) -> anyhow::Result<()> {
+    pub async fn stop(&self, force_stop: impl Future<Output = ()>) -> anyhow::Result<()> {
         let server = &self.server;
         if let Some(rooms) = &server.rooms {
             rooms.begin_drain();
@@ -37,7 +37,7 @@ impl Node {
         if let Some(clients) = &server.clients {
             tokio::select! {
                 () = clients.stop(STREAMS_TIMEOUT) => {}
-                () = hurry => {}
+                () = force_stop => {}
             }
         }
         if let Some(rooms) = &server.rooms {
@@ -50,8 +50,14 @@ impl Node {
             }
         }
 
-        let remote_servers = server.remote_servers.as_ref().map(|it| it.stop(REMOTE_SERVERS_TIMEOUT));
-        let components = server.components.as_ref().map(|it| it.stop(REMOTE_SERVERS_TIMEOUT));
+        let remote_servers = server
+            .remote_servers
+            .as_ref()
+            .map(|subsystem| subsystem.stop(REMOTE_SERVERS_TIMEOUT));
+        let components = server
+            .components
+            .as_ref()
+            .map(|subsystem| subsystem.stop(REMOTE_SERVERS_TIMEOUT));
         tokio::join!(OptionFuture::from(remote_servers), OptionFuture::from(components));
 
         self.cluster.stop(CLUSTER_TIMEOUT).await;

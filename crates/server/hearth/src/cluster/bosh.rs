@@ -15,7 +15,7 @@ use std::{
 use base::rpc::Handlers;
 use bytes::Bytes;
 use cluster::{Cluster, ClusterStatus, MemberStatus, NodeId, Targets};
-use http_server::{Bosh, BoshCondition, BoshNodes, BoshResponse, BoxFuture};
+use http_server::{Bosh, BoshCondition, BoshForwarder, BoshResponse, BoxFuture};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
@@ -23,7 +23,7 @@ use tokio::sync::oneshot;
 /// Timeout for each of the two RPCs.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Largest response that fits into an RPC.
-const RESPONSE_BYTES_MAX: usize = 1_000_000;
+const MAX_RESPONSE_BYTES: usize = 1_000_000;
 
 /// A forwarded BOSH request. The RPC reply only acknowledges receipt.
 #[derive(Serialize, Deserialize)]
@@ -53,7 +53,7 @@ pub(crate) struct BoshForwarding {
     cluster: OnceLock<Weak<Cluster>>,
     next_id: AtomicU64,
     /// Local clients waiting for a peer's response, by request ID.
-    waiting: Mutex<HashMap<u64, oneshot::Sender<BoshResponse>>>,
+    pending_responses: Mutex<HashMap<u64, oneshot::Sender<BoshResponse>>>,
     /// In-flight requests from peers. Used to drop duplicates, which can arrive after a link failure.
     in_flight: Mutex<HashSet<(NodeId, u64)>>,
 }
@@ -66,7 +66,7 @@ struct WaitGuard<'a> {
 
 impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
-        self.forwarding.waiting.lock().remove(&self.id);
+        self.forwarding.pending_responses.lock().remove(&self.id);
     }
 }
 
@@ -77,7 +77,7 @@ impl BoshForwarding {
             bosh: Arc::downgrade(bosh),
             cluster: OnceLock::new(),
             next_id: AtomicU64::new(1),
-            waiting: Mutex::default(),
+            pending_responses: Mutex::default(),
             in_flight: Mutex::default(),
         });
         let this = Arc::clone(&forwarding);
@@ -90,7 +90,7 @@ impl BoshForwarding {
         });
         let this = Arc::clone(&forwarding);
         handlers.register(move |_, Response { id, response }| {
-            if let Some(client) = this.waiting.lock().remove(&id) {
+            if let Some(client) = this.pending_responses.lock().remove(&id) {
                 // A client that has disconnected will retry the request.
                 let _ = client.send(response);
             }
@@ -104,7 +104,7 @@ impl BoshForwarding {
         // Only the first call sets the cluster.
         let _ = self.cluster.set(Arc::downgrade(cluster));
         if let Some(bosh) = self.bosh.upgrade() {
-            bosh.set_nodes(self);
+            bosh.set_forwarder(self);
         }
     }
 
@@ -117,7 +117,7 @@ impl BoshForwarding {
         let Request { id, body, is_encrypted } = request;
         if let Some(bosh) = self.bosh.upgrade() {
             let mut response = bosh.handle_forwarded(body, is_encrypted).await;
-            if response.body.len() > RESPONSE_BYTES_MAX {
+            if response.body.len() > MAX_RESPONSE_BYTES {
                 tracing::warn!(target: "bosh", bytes = response.body.len(), "response is too large to forward to a peer");
                 response = BoshResponse::terminated(BoshCondition::UndefinedCondition);
             }
@@ -137,8 +137,8 @@ impl BoshForwarding {
         };
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let (client, response) = oneshot::channel();
-        self.waiting.lock().insert(id, client);
-        let _waiting = WaitGuard { forwarding: self, id };
+        self.pending_responses.lock().insert(id, client);
+        let _guard = WaitGuard { forwarding: self, id };
 
         let to = Targets::Nodes(vec![node]);
         let acks = cluster
@@ -170,7 +170,7 @@ fn is_gone(status: &ClusterStatus, node: NodeId) -> bool {
     matches!(status.member_status, MemberStatus::Member | MemberStatus::Standalone) && !is_member(status, node)
 }
 
-impl BoshNodes for BoshForwarding {
+impl BoshForwarder for BoshForwarding {
     fn local_node_id(&self) -> u64 {
         self.cluster().map_or(0, |cluster| cluster.status().node.0)
     }

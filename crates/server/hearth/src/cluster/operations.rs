@@ -2,26 +2,26 @@
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
-use assembly::{ClusterHost, FailedLogins, ForgetFailures};
+use assembly::{ClearLoginFailures, ClusterEventHandler, FailedLogins};
 use base::rpc::{Request, RpcError};
 use cluster::{Cluster, ClusteredCache, MemberStatus, NodeId, Targets, tables};
 use i18n::{Text, Translatable};
 use ops::{
     certificates::{CertificateAction, CertificateRejection, CertificateResponse},
     cluster::{
-        AfterDrain, BackupPart, CacheInfo, ClusterLive, ClusterMember, EntriesFilter, EntriesPage, LocalClusterState,
-        NodeReplies, NodeReply, NodeReport, RejectedNode,
+        AfterDrain, BackupPart, CacheInfo, ClusterControl, ClusterMember, EntriesFilter, EntriesPage,
+        LocalClusterState, NodeReplies, NodeReply, NodeReport, RejectedNode,
     },
     server::{JobInfo, LogFilter, LogLevelChange, LogPage},
-    sessions::{Announcement, Inspected, Inspection, SessionFilter, SessionList},
+    sessions::{Announcement, InspectionRequest, InspectionState, SessionFilter, SessionList},
 };
 use storage::NodeStatus;
 
 use super::{
     drain::Drain,
     requests::{
-        Announce, Certify, GetBackupPart, GetCaches, GetEntries, GetJobs, GetLog, GetReport, GetSessions, Inspect,
-        OverrideLogLevel, cache_infos,
+        Announce, GetBackupPart, GetCaches, GetEntries, GetJobs, GetLog, GetReport, GetSessions, Inspect,
+        ManageCertificates, OverrideLogLevel, cache_infos,
     },
 };
 use crate::latency::LatencyMonitor;
@@ -33,10 +33,10 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for announcements, which are delivered to a potentially large number of sessions in small batches.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Implements [`ClusterLive`] for a running node.
+/// Implements [`ClusterControl`] for a running node.
 pub(crate) struct LocalCluster {
     pub(crate) cluster: Arc<Cluster>,
-    pub(crate) host: Arc<ClusterHost>,
+    pub(crate) cluster_handler: Arc<ClusterEventHandler>,
     pub(crate) caches: ClusteredCache,
     pub(crate) failed_logins: FailedLogins,
     pub(crate) latency: Arc<LatencyMonitor>,
@@ -63,12 +63,12 @@ impl LocalCluster {
     }
 }
 
-impl ClusterLive for LocalCluster {
+impl ClusterControl for LocalCluster {
     fn local_state(&self) -> LocalClusterState {
         let status = self.cluster.status();
         let members = status.members.iter().map(|member| ClusterMember {
             node: member.node.0,
-            sessions: self.host.sessions(member.node),
+            sessions: self.cluster_handler.sessions(member.node),
             joined_at: Some(member.joined_at),
             is_voter: member.is_voter,
         });
@@ -85,7 +85,7 @@ impl ClusterLive for LocalCluster {
                 MemberStatus::Leaving => NodeStatus::Draining,
             },
             node: Some(status.node.0),
-            group: status.group,
+            cluster_id: status.group,
             leader: status.leader.map(|leader| leader.0),
             problem: status.problem.map(Text::untranslated),
             members: members.collect(),
@@ -98,7 +98,7 @@ impl ClusterLive for LocalCluster {
         cache_infos(&self.caches)
     }
 
-    fn caches_of(&self, node: u64) -> NodeReply<'_, Result<Vec<CacheInfo>, Text>> {
+    fn peer_caches(&self, node: u64) -> NodeReply<'_, Result<Vec<CacheInfo>, Text>> {
         Box::pin(async move { self.call_one(node, &GetCaches, PAGE_TIMEOUT).await })
     }
 
@@ -106,16 +106,16 @@ impl ClusterLive for LocalCluster {
         Box::pin(async move { self.call(node, &GetReport { is_recent }, PAGE_TIMEOUT).await })
     }
 
-    fn entries(&self, node: u64, filter: EntriesFilter) -> NodeReply<'_, Result<Option<EntriesPage>, Text>> {
+    fn cache_entries(&self, node: u64, filter: EntriesFilter) -> NodeReply<'_, Result<Option<EntriesPage>, Text>> {
         Box::pin(async move { self.call_one(node, &GetEntries(filter), PAGE_TIMEOUT).await })
     }
 
-    fn clear(&self, cache: String) -> NodeReply<'_, Result<u64, Text>> {
+    fn clear_cache(&self, cache: String) -> NodeReply<'_, Result<u64, Text>> {
         Box::pin(async move {
             let cleared = self.caches.clear(&cache).await.map_err(|error| error.text())?;
             if cache == tables::FAILED_LOGINS.name {
                 // Each node also keeps local counters.
-                for (_, result) in self.call(None, &ForgetFailures(None), TIMEOUT).await {
+                for (_, result) in self.call(None, &ClearLoginFailures(None), TIMEOUT).await {
                     result?;
                 }
             }
@@ -125,7 +125,7 @@ impl ClusterLive for LocalCluster {
 
     fn clear_failed_logins(&self, address: IpAddr) -> NodeReplies<'_, ()> {
         Box::pin(async move {
-            let mut replies = self.call(None, &ForgetFailures(Some(address)), TIMEOUT).await;
+            let mut replies = self.call(None, &ClearLoginFailures(Some(address)), TIMEOUT).await;
             if let Err(error) = self.failed_logins.remove_shared(address).await {
                 replies.push((self.cluster.status().node.0, Err(error.text())));
             }
@@ -137,7 +137,7 @@ impl ClusterLive for LocalCluster {
         Box::pin(async move { self.call(node, &Announce(announcement), ANNOUNCE_TIMEOUT).await })
     }
 
-    fn inspect(&self, inspection: Inspection) -> NodeReplies<'_, Option<Inspected>> {
+    fn inspect(&self, inspection: InspectionRequest) -> NodeReplies<'_, Option<InspectionState>> {
         Box::pin(async move { self.call(None, &Inspect(inspection), PAGE_TIMEOUT).await })
     }
 
@@ -154,7 +154,7 @@ impl ClusterLive for LocalCluster {
         node: u64,
         params: CertificateAction,
     ) -> NodeReply<'_, Result<Result<CertificateResponse, CertificateRejection>, Text>> {
-        Box::pin(async move { self.call_one(node, &Certify(params), TIMEOUT).await })
+        Box::pin(async move { self.call_one(node, &ManageCertificates(params), TIMEOUT).await })
     }
 
     fn log(&self, node: u64, filter: LogFilter) -> NodeReply<'_, Result<LogPage, Text>> {

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use base::{jobs::Runner, logging::Logs, rpc::Handlers};
 use certificates::{CertificateManager, LocalCertificates as _};
-use cluster::{ClusteredCache, FoundEntries, Search};
+use cluster::{CacheQuery, CacheSearchResults, ClusteredCache};
 use i18n::{Text, text};
 use ops::{
     certificates::{CertificateAction, CertificateRejection, CertificateResponse},
     cluster::{BackupPart, CacheInfo, EntriesFilter, EntriesPage, EntryInfo, NodeReport},
     server::{JobInfo, LogFilter, LogLevelChange, LogPage},
-    sessions::{Announcement, Inspected, Inspection, LocalSessions, SessionFilter, SessionList},
+    sessions::{Announcement, InspectionRequest, InspectionState, LocalSessions, SessionFilter, SessionList},
 };
 use router::Router;
 use serde::{Deserialize, Serialize};
@@ -23,8 +23,8 @@ base::rpc::requests! {
     "hearth.report": GetReport => NodeReport;
     "hearth.entries": GetEntries => Option<EntriesPage>;
     "hearth.announce": Announce => u64;
-    "hearth.inspect": Inspect => Option<Inspected>;
-    "hearth.certify": Certify => Result<CertificateResponse, CertificateRejection>;
+    "hearth.inspect": Inspect => Option<InspectionState>;
+    "hearth.certify": ManageCertificates => Result<CertificateResponse, CertificateRejection>;
     "hearth.log": GetLog => LogPage;
     "hearth.log-level": OverrideLogLevel => ();
     "hearth.jobs": GetJobs => Vec<JobInfo>;
@@ -55,15 +55,15 @@ pub(super) struct Announce(pub(super) Announcement);
 
 /// Inspects a session. The response is `None` if the session is not on this node.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Inspect(pub(super) Inspection);
+pub(super) struct Inspect(pub(super) InspectionRequest);
 
 /// Performs a certificate operation on the node.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Certify(pub(super) CertificateAction);
+pub(super) struct ManageCertificates(pub(super) CertificateAction);
 
 pub(super) fn register_certificates(handlers: &Handlers, manager: &CertificateManager) {
     let manager = manager.clone();
-    handlers.register(move |_, Certify(params)| {
+    handlers.register(move |_, ManageCertificates(params)| {
         let manager = manager.clone();
         async move { Ok(manager.handle(params).await) }
     });
@@ -147,7 +147,7 @@ pub(super) fn register(
         let caches = all_caches.clone();
         async move {
             // The search scans the whole cache, so keep it off the async workers.
-            let page = tokio::task::spawn_blocking(move || entries(&caches, filter));
+            let page = tokio::task::spawn_blocking(move || search_entries(&caches, filter));
             page.await.map_err(|_| text!("failed to read the cache"))
         }
     });
@@ -183,13 +183,13 @@ pub(super) fn cache_infos(caches: &ClusteredCache) -> Vec<CacheInfo> {
         .collect()
 }
 
-fn entries(caches: &ClusteredCache, filter: EntriesFilter) -> Option<EntriesPage> {
-    let search = Search {
+fn search_entries(caches: &ClusteredCache, filter: EntriesFilter) -> Option<EntriesPage> {
+    let search = CacheQuery {
         text: filter.text,
         after: filter.after,
-        limit: filter.limit.min(ops::PAGE_MAX + 1) as usize,
+        limit: filter.limit.min(ops::MAX_PAGE_SIZE + 1) as usize,
     };
-    let FoundEntries { total, entries } = caches.search(&filter.cache, &search)?;
+    let CacheSearchResults { total, entries } = caches.search(&filter.cache, &search)?;
     let entries = entries.into_iter().map(|entry| EntryInfo {
         key: entry.key,
         value: entry.value,

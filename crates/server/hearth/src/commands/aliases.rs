@@ -73,14 +73,14 @@ fn notices(path: &str, arguments: &[&str]) -> Vec<String> {
 
 /// Returns the old and new spelling of each renamed flag of a command, including the global configuration flags.
 fn renamed_flags(path: &str) -> Vec<(String, String)> {
-    let own = NameKind::Flag.aliases().filter_map(|alias| {
+    let command_flags = NameKind::Flag.aliases().filter_map(|alias| {
         let (command, flag) = alias.new.rsplit_once(' ')?;
         (command == path).then(|| (last_word(alias.old).to_owned(), flag.to_owned()))
     });
     let global = NameKind::ConfigKey
         .aliases()
         .map(|alias| (flag_name(alias.old), flag_name(alias.new)));
-    own.chain(global).collect()
+    command_flags.chain(global).collect()
 }
 
 fn last_word(name: &str) -> &str {
@@ -95,7 +95,7 @@ mod tests {
     use crate::{
         commands::parser,
         config::{ConfigSources, show},
-        properties::catalogue,
+        properties::catalog,
     };
 
     const NAMES_0_1_0: &str = include_str!("../../../../../tests/upgrade/0.1.0/names.txt");
@@ -103,13 +103,13 @@ mod tests {
     #[test]
     fn every_public_name_of_0_1_0_resolves() {
         let program = parser();
-        let properties = catalogue();
+        let properties = catalog();
         let keys = show(
             &ConfigSources::default()
                 .load(&properties)
                 .expect("the defaults are valid"),
         );
-        let endpoints = api::table();
+        let endpoints = api::all_endpoints();
 
         for line in NAMES_0_1_0.lines().filter(|line| !line.starts_with('#')) {
             let words: Vec<&str> = line.split(' ').collect();
@@ -121,7 +121,7 @@ mod tests {
                     properties.find(current).is_some() && NameKind::Property.original(current) == *name
                 }
                 ["backend", kind, names @ ..] => {
-                    let settings = auth_backends::Kind::named(kind).expect(line).settings();
+                    let settings = auth_backends::Kind::from_name(kind).expect(line).settings();
                     names.iter().all(|name| {
                         settings
                             .iter()

@@ -7,7 +7,7 @@ use anyhow::{Context, bail, ensure};
 use api::LocalApi;
 use assembly::Platform;
 use backup::LocalFiles;
-use base::settings::Current;
+use base::settings::CurrentProperties;
 use certificates::CertificateManager;
 use cli::Connection;
 use nix::unistd::Uid;
@@ -25,7 +25,7 @@ use super::owner_process::OwnerProcess;
 use crate::{
     config::{Config, Configuration, DataDir, DataDirLock, absolute, mask_url},
     control::local_actor,
-    links::{Links, WebAddresses},
+    links::{UrlServices, WebAddresses},
     wiring,
 };
 
@@ -40,7 +40,7 @@ pub(crate) enum Backend {
 }
 
 /// Maximum time to wait for a starting server to open its control socket.
-const TIMEOUT: Duration = Duration::from_secs(15);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Backend {
@@ -49,15 +49,15 @@ impl Backend {
     pub(crate) async fn connect(configuration: &Configuration, may_create: bool) -> anyhow::Result<(Connection, Self)> {
         let config = &configuration.config;
         let data_dir = DataDir::new(&config.data_dir);
-        if !may_create && config.database.missing_file().is_some() && data_dir.holder().is_none() {
-            bail!(no_database(config));
+        if !may_create && config.database.missing_file().is_some() && data_dir.lock_holder().is_none() {
+            bail!(no_database_message(config));
         }
         data_dir.create()?;
 
-        let deadline = tokio::time::Instant::now() + TIMEOUT;
+        let deadline = tokio::time::Instant::now() + STARTUP_TIMEOUT;
         loop {
             if data_dir.other_owner().is_some() {
-                if data_dir.holder().is_none() {
+                if data_dir.lock_holder().is_none() {
                     let (process, stream) = OwnerProcess::start().await?;
                     return Ok((
                         Connection::Process(Connection::handshake(stream).await?),
@@ -71,7 +71,7 @@ impl Backend {
                 return Ok((running, Self::Running));
             }
             if tokio::time::Instant::now() >= deadline {
-                let holder = data_dir.holder().unwrap_or_default();
+                let holder = data_dir.lock_holder().unwrap_or_default();
                 bail!("the data directory is locked by a server that is not responding: {holder}");
             }
             tokio::time::sleep(RETRY_INTERVAL).await;
@@ -90,10 +90,10 @@ impl Backend {
         if config.database.missing_file().is_some()
             || diagnostics::explain_open_error(&options, Storage::inspect(&options).await)
                 .await?
-                .found
+                .current_version
                 == 0
         {
-            ensure!(may_create, no_database(config));
+            ensure!(may_create, no_database_message(config));
             eprintln!("hearth: creating the database {}", database_name(config));
         }
 
@@ -101,29 +101,29 @@ impl Backend {
         let hosts = storage.hosts().seed(&config.domains).await?;
         let domains = wiring::enabled_domains(&hosts);
         let key = config.key_file();
-        let sealing = key.sealing(&storage);
-        let (properties, _) = configuration.properties(&storage, &sealing);
-        let settings = Current::default();
+        let cipher = key.cipher(&storage);
+        let (properties, _) = configuration.properties(&storage, &cipher);
+        let settings = CurrentProperties::default();
         settings.replace(properties.values().await?);
-        let certificates = CertificateManager::new(configuration.certificate_origins(), domains, None);
+        let certificates = CertificateManager::new(configuration.certificate_sources(), domains, None);
         let web_addresses = WebAddresses {
             plain: &config.http.listen,
             encrypted: &config.http.tls_listen,
         };
-        let links = Links::new(config, &web_addresses, &storage, &sealing, &certificates, &settings);
+        let links = UrlServices::new(config, &web_addresses, &storage, &cipher, &certificates, &settings);
         let authenticator = wiring::authenticator(&Platform::system(), &storage, &settings, None).await?;
-        let sources =
-            wiring::authentication_backends(config, &storage, &sealing, &authenticator, &certificates, &settings);
+        let backends =
+            wiring::authentication_backends(config, &storage, &cipher, &authenticator, &certificates, &settings);
         let integrations =
-            wiring::integrations(config, &storage, &sealing, &authenticator, &certificates, &settings).await?;
+            wiring::integrations(config, &storage, &cipher, &authenticator, &certificates, &settings).await?;
         let services = wiring::services(wiring::ServiceParts {
             storage: &storage,
             properties: &properties,
             authenticator: &authenticator,
-            auth_backends: &sources,
+            auth_backends: &backends,
             integrations: &integrations,
             router: None,
-            live: Arc::new(NoSessions),
+            sessions: Arc::new(NoSessions),
             cluster: Arc::new(NoCluster),
             components: Arc::new(NoComponents),
             remote_servers: Arc::new(NoRemoteServers),
@@ -131,7 +131,7 @@ impl Backend {
             server: Arc::new(NoServer),
             certificates: &certificates,
             has_acme_listener: !configuration.config.acme.listen.is_empty(),
-            sealing: &sealing,
+            cipher: &cipher,
             links: &links,
             server_files: Arc::new(LocalFiles::new(&key, DataDir::new(&config.data_dir).certificates())),
             settings: &settings,
@@ -139,8 +139,8 @@ impl Backend {
         });
 
         // Nothing needs to wait on this tracker, because the in-process client awaits every response.
-        let changes = TaskTracker::new();
-        let api = LocalApi::new(Arc::new(services), &changes);
+        let tasks = TaskTracker::new();
+        let api = LocalApi::new(Arc::new(services), &tasks);
         let connection = Connection::Database(api, local_actor(Uid::effective()));
         Ok((connection, Self::Database { storage, _lock: lock }))
     }
@@ -156,7 +156,7 @@ impl Backend {
 }
 
 /// Returns the error message for a missing or uninitialized database.
-fn no_database(config: &Config) -> String {
+fn no_database_message(config: &Config) -> String {
     let database = database_name(config);
     format!(
         "the database {database} has not been initialized: start the server with `hearth run`, or select an \

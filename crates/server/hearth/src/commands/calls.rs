@@ -19,11 +19,11 @@ use tokio::process::Command;
 
 use crate::config::{Configuration, DataDir};
 
-const SECRET: &str = "external_services.secret";
-const SERVERS: &str = "external_services.servers";
+const SECRET_PROPERTY: &str = "external_services.secret";
+const SERVERS_PROPERTY: &str = "external_services.servers";
 /// Environment variable that marks the child process spawned by `read_secret`. The leading underscore keeps it from
 /// being parsed as a configuration key.
-const SECRET_READER: &str = "_HEARTH_SECRET_READER";
+const SECRET_READER_VARIABLE: &str = "_HEARTH_SECRET_READER";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum CallsCommand {
@@ -66,7 +66,7 @@ pub(crate) async fn run(command: CallsCommand, client: &mut Client) -> Result<()
     let file = setup.file()?;
     let machine = Machine::detect(file.as_ref())?;
     let relay = setup.relay(&machine, client).await?;
-    let configuration = relay.configuration(&secret(client).await?);
+    let configuration = relay.configuration(&get_or_create_secret(client).await?);
     let state = match &file {
         Some(file) => setup.install(file, &configuration, &machine).await?,
         None => {
@@ -128,7 +128,7 @@ impl Setup {
         if self.ports_overlap() {
             return Err(Failure::Usage("--relay-ports must not contain --port".to_owned()));
         }
-        let resolved = diagnostics::addresses_of(&name).await;
+        let resolved = diagnostics::resolve_addresses(&name).await;
         Ok(Relay {
             addresses: machine.addresses(&name, &resolved, self.public_address, self.local_address)?,
             name,
@@ -146,11 +146,11 @@ impl Setup {
     async fn install(&self, file: &ConfigFile, configuration: &str, machine: &Machine) -> anyhow::Result<String> {
         let is_changed = file.write(configuration)?;
         let path = file.path().display();
-        let written = match is_changed {
+        let file_status = match is_changed {
             true => format!("Wrote {path}."),
             false => format!("{path} is up to date."),
         };
-        let started = if machine.is_containerized() {
+        let service_status = if machine.is_containerized() {
             "The coturn container will load it within a few seconds."
         } else if self.output.is_none() && Path::new("/run/systemd/system").exists() {
             systemctl("enable").await?;
@@ -160,7 +160,7 @@ impl Setup {
         } else {
             "Start or restart coturn with this file."
         };
-        Ok(format!("{written} {started}"))
+        Ok(format!("{file_status} {service_status}"))
     }
 }
 
@@ -176,21 +176,21 @@ async fn systemctl(verb: &str) -> anyhow::Result<()> {
 }
 
 /// Returns the secret shared by all relays, generating it on first use.
-async fn secret(client: &mut Client) -> Result<String, Failure> {
+async fn get_or_create_secret(client: &mut Client) -> Result<String, Failure> {
     let property = client
         .call(&ShowProperty {
-            name: SECRET.to_owned(),
+            name: SECRET_PROPERTY.to_owned(),
         })
         .await?;
     if let Some(problem) = property.problem {
-        return Err(Failure::Operation(format!("{SECRET}: {problem}")));
+        return Err(Failure::Operation(format!("{SECRET_PROPERTY}: {problem}")));
     }
     let stored = read_secret().await?;
     if !stored.is_empty() {
         return Ok(stored);
     }
     let secret = HEXLOWER.encode(&base::random::bytes::<32>());
-    set(SECRET, &secret, client).await?;
+    set_property(SECRET_PROPERTY, &secret, client).await?;
     Ok(secret)
 }
 
@@ -202,25 +202,25 @@ async fn read_secret() -> anyhow::Result<String> {
     let mut reader = Command::new(env::current_exe()?);
     let output = reader
         .args(env::args_os().skip(1))
-        .env(SECRET_READER, "1")
+        .env(SECRET_READER_VARIABLE, "1")
         .output()
         .await?;
     ensure!(
         output.status.success(),
-        "failed to read {SECRET}: run hearth check for details"
+        "failed to read {SECRET_PROPERTY}: run hearth check for details"
     );
     let secret = String::from_utf8(output.stdout)?;
     // A newline would let the server's system user inject directives into coturn's configuration.
     ensure!(
         secret.bytes().all(|byte| byte.is_ascii_graphic()),
-        "{SECRET} contains invalid characters: set a new value"
+        "{SECRET_PROPERTY} contains invalid characters: set a new value"
     );
     Ok(secret)
 }
 
 /// Returns whether this process was spawned by `read_secret`.
 pub(super) fn is_secret_reader() -> bool {
-    env::var_os(SECRET_READER).is_some()
+    env::var_os(SECRET_READER_VARIABLE).is_some()
 }
 
 /// Prints the secret, or nothing if it is unset. This is the entry point of the `read_secret` child process.
@@ -247,10 +247,10 @@ pub(super) async fn print_secret(configuration: &Configuration) -> Result<(), Fa
 async fn advertise(relay: &Relay, former_name: Option<&str>, client: &mut Client) -> Result<Vec<String>, Failure> {
     let property = client
         .call(&ShowProperty {
-            name: SERVERS.to_owned(),
+            name: SERVERS_PROPERTY.to_owned(),
         })
         .await?;
-    let before = match property.value {
+    let old_servers = match property.value {
         Value::List(list) => list,
         _ => Vec::new(),
     };
@@ -271,17 +271,17 @@ async fn advertise(relay: &Relay, former_name: Option<&str>, client: &mut Client
         transport,
     });
 
-    let mut servers = before.clone();
+    let mut servers = old_servers.clone();
     servers.retain(|server| !server.parse().is_ok_and(is_replaced));
     servers.extend(entries.iter().map(ToString::to_string));
-    if servers.len() == before.len() && servers.iter().all(|server| before.contains(server)) {
-        return Ok(before);
+    if servers.len() == old_servers.len() && servers.iter().all(|server| old_servers.contains(server)) {
+        return Ok(old_servers);
     }
-    set(SERVERS, &servers.join(","), client).await?;
+    set_property(SERVERS_PROPERTY, &servers.join(","), client).await?;
     Ok(servers)
 }
 
-async fn set(name: &str, value: &str, client: &mut Client) -> Result<(), Failure> {
+async fn set_property(name: &str, value: &str, client: &mut Client) -> Result<(), Failure> {
     client.call(&SetProperty::new(name, value)).await.map(drop)
 }
 

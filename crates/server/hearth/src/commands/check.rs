@@ -21,7 +21,7 @@ const CONFIGURATION: StaticText = StaticText("configuration");
 pub(super) async fn run(configuration: &Configuration, output: Output) -> Result<(), Failure> {
     let path = &configuration.config.data_dir;
     let data = DataDir::new(path);
-    let connection = match data.holder() {
+    let connection = match data.lock_holder() {
         Some(_) => Connection::to_server(&data.control_socket()).await,
         None => None,
     };
@@ -30,7 +30,7 @@ pub(super) async fn run(configuration: &Configuration, output: Output) -> Result
     let running = status.as_ref().map(|status| &status.server);
 
     let mut findings = configuration_findings(configuration);
-    findings.push(diagnostics::data_dir(path, data.holder().as_deref(), running));
+    findings.push(diagnostics::data_dir(path, data.lock_holder().as_deref(), running));
     findings.extend(diagnostics::run(&deployment::describe(configuration), status.as_ref()).await);
 
     print(&findings, output);
@@ -113,24 +113,24 @@ async fn server_status(client: Option<&mut Client>) -> Option<ServerStatus> {
 }
 
 /// Tests each external authentication backend.
-async fn test_auth_backends(server: &mut Client) -> Vec<Finding> {
-    let list = server.call(&ListBackends::default()).await;
+async fn test_auth_backends(client: &mut Client) -> Vec<Finding> {
+    let list = client.call(&ListBackends::default()).await;
     let mut findings = Vec::new();
     for backend in list.map(|list| list.sources).unwrap_or_default() {
         if !backend.is_local() {
-            findings.push(test_auth_backend(server, backend).await);
+            findings.push(test_auth_backend(client, backend).await);
         }
     }
     findings
 }
 
-async fn test_auth_backend(server: &mut Client, BackendInfo { host, name, .. }: BackendInfo) -> Finding {
+async fn test_auth_backend(client: &mut Client, BackendInfo { host, name, .. }: BackendInfo) -> Finding {
     let request = TestBackend {
         host: host.clone(),
         name: name.clone(),
         ..TestBackend::default()
     };
-    let problem = match server.call(&request).await {
+    let problem = match client.call(&request).await {
         Ok(report) => report.problems.into_iter().next(),
         Err(Failure::Operation(reason) | Failure::Usage(reason)) => Some(Text::untranslated(reason)),
     };

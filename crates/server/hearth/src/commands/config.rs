@@ -5,7 +5,7 @@ use clap::Subcommand;
 use cli::{Failure, Output};
 
 use super::Invocation;
-use crate::config::{ShownKey, sample, show};
+use crate::config::{ConfigEntry, sample, show};
 
 #[derive(Debug, Clone, Copy, Subcommand)]
 pub(crate) enum ConfigCommand {
@@ -16,14 +16,17 @@ pub(crate) enum ConfigCommand {
 }
 
 /// Example line for the sample file's `[properties]` section, which pins properties to fixed values.
-const PIN: &str = "\"registration.enabled\" = true";
+const PINNED_PROPERTY_EXAMPLE: &str = "\"registration.enabled\" = true";
 
 pub(crate) fn run(command: ConfigCommand, invocation: &Invocation, output: Output) -> Result<(), Failure> {
     match command {
-        ConfigCommand::Sample => output.print(&sample(PIN), sample(PIN).trim_end()),
+        ConfigCommand::Sample => output.print(
+            &sample(PINNED_PROPERTY_EXAMPLE),
+            sample(PINNED_PROPERTY_EXAMPLE).trim_end(),
+        ),
         ConfigCommand::Show => {
             let shown = show(&invocation.configuration()?);
-            output.table(&shown, ["KEY", "VALUE", "FROM"], |key: &ShownKey| {
+            output.table(&shown, ["KEY", "VALUE", "FROM"], |key: &ConfigEntry| {
                 [key.name.clone(), key.value.to_string(), key.origin.clone()]
             })
         }

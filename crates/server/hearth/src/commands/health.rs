@@ -30,7 +30,7 @@ pub(crate) async fn run(config: &Config, output: Output) -> Result<(), Failure> 
     }
     let reasons = server.not_ready.iter();
     let reasons: Vec<String> = reasons
-        .map(|it| format!("not ready: {}: {}", it.part, it.reason))
+        .map(|problem| format!("not ready: {}: {}", problem.part, problem.reason))
         .collect();
     Err(Failure::Operation(reasons.join("\n")))
 }

@@ -43,7 +43,7 @@ pub(super) fn with_grouped_help(program: clap::Command) -> clap::Command {
     let order = order();
     let others = program.get_subcommands().map(clap::Command::get_name);
     let others: Vec<&str> = others
-        .filter(|name| !order.split(' ').any(|known| known == *name))
+        .filter(|name| !order.split(' ').any(|listed_name| listed_name == *name))
         .collect();
     let others = others.join(" ");
     let mut template = "{about}\n\n{usage-heading} {usage}\n\nCommands:\n".to_owned();

@@ -97,9 +97,9 @@ impl Invocation {
     pub(crate) fn read() -> (Self, Command) {
         let matches = parser()
             .try_get_matches()
-            .unwrap_or_else(|error| suggestions::improve(error, &parser(), std::env::args_os()).exit());
+            .unwrap_or_else(|error| suggestions::replace_suggestions(error, &parser(), std::env::args_os()).exit());
         // Child processes inherit the arguments, and their parent has already printed the notices.
-        if !owner_process::is_current() && !calls::is_secret_reader() {
+        if !owner_process::is_child() && !calls::is_secret_reader() {
             aliases::print_notices(&matches);
         }
         let options = Options::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
@@ -120,16 +120,19 @@ impl Invocation {
 
     pub(crate) fn configuration(&self) -> Result<Configuration, Failure> {
         self.sources
-            .load(&crate::properties::catalogue())
+            .load(&crate::properties::catalog())
             .map_err(|problems| Failure::Usage(problems.to_string()))
     }
 }
 
 /// Builds the full command tree, without the configuration flags.
 fn command_tree() -> clap::Command {
-    let own = Command::augment_subcommands(clap::Command::new("hearth"));
-    let all = own.get_subcommands().cloned().chain(Commands::default().top_level());
-    Options::command().subcommands(Commands::in_order(all.collect(), &help::order()))
+    let builtin = Command::augment_subcommands(clap::Command::new("hearth"));
+    let all = builtin
+        .get_subcommands()
+        .cloned()
+        .chain(Commands::default().top_level());
+    Options::command().subcommands(Commands::sort_by_order(all.collect(), &help::order()))
 }
 
 /// Builds the argument parser: the command tree plus configuration flags, aliases and grouped help.
@@ -150,7 +153,7 @@ pub(crate) fn run(command: Command, invocation: &Invocation) -> Result<(), Failu
         _ => {}
     }
 
-    let configuration = match invocation.sources.load(&crate::properties::catalogue()) {
+    let configuration = match invocation.sources.load(&crate::properties::catalog()) {
         Err(problems) if matches!(command, Command::Check) => {
             return Err(check::invalid_configuration(&problems, output));
         }
@@ -168,8 +171,10 @@ pub(crate) fn run(command: Command, invocation: &Invocation) -> Result<(), Failu
 async fn run_configured(command: Command, configuration: &Configuration, output: Output) -> Result<(), Failure> {
     // An import can run before the server has ever started.
     let may_create = matches!(&command, Command::Other(arguments) if arguments.subcommand_name() == Some("import"));
-    if owner_process::is_current() {
-        return owner_process::serve(configuration, may_create).await.map_err(failure);
+    if owner_process::is_child() {
+        return owner_process::serve(configuration, may_create)
+            .await
+            .map_err(to_failure);
     }
     if calls::is_secret_reader() {
         return calls::print_secret(configuration).await;
@@ -187,11 +192,11 @@ async fn run_configured(command: Command, configuration: &Configuration, output:
         _ => {}
     }
 
-    let (connection, backend) = Backend::connect(configuration, may_create).await.map_err(failure)?;
+    let (connection, backend) = Backend::connect(configuration, may_create).await.map_err(to_failure)?;
     let mut client = cli::Client::new(connection, output);
     let result = match command {
         Command::Calls(command) => calls::run(command, &mut client).await,
-        Command::Other(arguments) => match cli::with_full_names(parser(), arguments, &mut client).await {
+        Command::Other(arguments) => match cli::expand_short_names(parser(), arguments, &mut client).await {
             Ok(arguments) => Commands::default().run(&arguments, &mut client).await,
             Err(failure) => Err(failure),
         },
@@ -199,12 +204,12 @@ async fn run_configured(command: Command, configuration: &Configuration, output:
     };
     drop(client);
     let closed = backend.close().await;
-    result.and(closed.map_err(failure))
+    result.and(closed.map_err(to_failure))
 }
 
 /// Converts an error to a `Failure`, treating permanent schema errors as usage errors.
 #[expect(clippy::needless_pass_by_value, reason = "passed to `map_err`")]
-pub(crate) fn failure(error: anyhow::Error) -> Failure {
+pub(crate) fn to_failure(error: anyhow::Error) -> Failure {
     let text = format!("{error:#}");
     match error.downcast_ref() {
         None | Some(SchemaError::OldNodeRunning { .. } | SchemaError::NeedsOfflineUpgrade { .. }) => {

@@ -33,7 +33,7 @@ const MARKER_VARIABLE: &str = "_HEARTH_OWNER_PROCESS";
 /// Byte that the child sends once the database is open.
 const READY: u8 = 1;
 /// Error reported by the parent. The child has already printed the cause.
-const FAILED: &str = "failed to access the database as the owner of the data directory";
+const FAILURE_MESSAGE: &str = "failed to access the database as the owner of the data directory";
 
 /// Handle to the child process, which exits when its connection is closed.
 pub(crate) struct OwnerProcess(Child);
@@ -48,24 +48,24 @@ impl OwnerProcess {
             .env(MARKER_VARIABLE, "1")
             .stdin(OwnedFd::from(theirs.into_std()?))
             .spawn()
-            .context(FAILED)?;
+            .context(FAILURE_MESSAGE)?;
         let process = Self(process);
         if ours.read_u8().await.is_err() {
             process.wait().await?;
-            bail!(FAILED);
+            bail!(FAILURE_MESSAGE);
         }
         Ok((process, ours))
     }
 
     /// Waits for the child to close the database and exit.
     pub(super) async fn wait(mut self) -> anyhow::Result<()> {
-        ensure!(self.0.wait().await?.success(), FAILED);
+        ensure!(self.0.wait().await?.success(), FAILURE_MESSAGE);
         Ok(())
     }
 }
 
 /// Returns whether the current process is the child.
-pub(super) fn is_current() -> bool {
+pub(super) fn is_child() -> bool {
     env::var_os(MARKER_VARIABLE).is_some()
 }
 

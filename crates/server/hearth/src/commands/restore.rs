@@ -8,15 +8,15 @@ use clap::Args;
 use cli::{Confirmation, Failure, Output};
 use cluster::secrets::KeyStore as _;
 use nix::unistd::Uid;
-use ops::{audit::Audit, time_text};
+use ops::{audit::Audit, format_timestamp};
 use serde_json::json;
 use storage::{RestoreError, Storage};
 
-use super::failure;
+use super::to_failure;
 use crate::{
     config::{Configuration, DataDir, mask_url},
     control::local_actor,
-    links::{Links, WebAddresses},
+    links::{UrlServices, WebAddresses},
 };
 
 #[derive(Debug, Args)]
@@ -62,12 +62,12 @@ pub(super) async fn run(
     }
 
     let created_at = backup.info().created_at;
-    let created = time_text(created_at);
+    let created = format_timestamp(created_at);
     let data_dir = DataDir::new(&config.data_dir);
     data_dir.become_owner().map_err(anyhow::Error::from)?;
     data_dir.create().map_err(anyhow::Error::from)?;
     if data_dir.lock_for_command().map_err(anyhow::Error::from)?.is_none() {
-        let holder = data_dir.holder().unwrap_or_default();
+        let holder = data_dir.lock_holder().unwrap_or_default();
         return Err(Failure::Operation(format!(
             "the server is running ({holder}): stop it first"
         )));
@@ -85,28 +85,28 @@ pub(super) async fn run(
     // timeout.
     diagnostics::explain_open_error(&storage_options, Storage::inspect(&storage_options).await)
         .await
-        .map_err(failure)?;
+        .map_err(to_failure)?;
     let restored = backup.restore_tables(&storage_options, options.replace).await;
-    restored.map_err(|error| describe(&error))?;
+    restored.map_err(|error| restore_failure(&error))?;
     LocalFiles::new(&key, DataDir::new(&config.data_dir).certificates())
         .write(restored_key.as_ref(), backup.server_files())?;
 
     let storage = diagnostics::explain_open_error(&storage_options, Storage::open(&storage_options).await)
         .await
-        .map_err(failure)?;
-    let certificates = CertificateManager::new(configuration.certificate_origins(), Vec::new(), None);
+        .map_err(to_failure)?;
+    let certificates = CertificateManager::new(configuration.certificate_sources(), Vec::new(), None);
     let web_addresses = WebAddresses {
         plain: &config.http.listen,
         encrypted: &config.http.tls_listen,
     };
-    let sealing = key.sealing(&storage);
-    let links = Links::new(
+    let cipher = key.cipher(&storage);
+    let links = UrlServices::new(
         config,
         &web_addresses,
         &storage,
-        &sealing,
+        &cipher,
         &certificates,
-        &base::settings::Current::default(),
+        &base::settings::CurrentProperties::default(),
     );
     let audit = Audit::new(storage.clone(), config.node_name.clone());
     let files = record_restore(
@@ -131,7 +131,7 @@ pub(super) async fn run(
 }
 
 /// Converts a restore error to a `Failure`, suggesting `--replace` where it would help.
-fn describe(error: &BackupError) -> Failure {
+fn restore_failure(error: &BackupError) -> Failure {
     let hint = match error {
         BackupError::Database(RestoreError::NotEmpty(_)) => "; pass --replace to delete its contents",
         _ => "",

@@ -30,7 +30,11 @@ const SYNONYMS: &[&[&str]] = &[
 ];
 
 /// Replaces clap's suggestions if `error` is about an unknown command. `arguments` start with the binary's name.
-pub(super) fn improve(mut error: Error, program: &Command, arguments: impl Iterator<Item = OsString>) -> Error {
+pub(super) fn replace_suggestions(
+    mut error: Error,
+    program: &Command,
+    arguments: impl Iterator<Item = OsString>,
+) -> Error {
     let word = match (error.kind(), error.get(ContextKind::InvalidSubcommand)) {
         (ErrorKind::InvalidSubcommand, Some(ContextValue::String(word))) => word.clone(),
         _ => return error,
@@ -69,6 +73,6 @@ fn candidates(parent: &Command, word: &str) -> Vec<String> {
 }
 
 fn is_typo(word: &str, name: &str) -> bool {
-    let edits_max = if word.len() < 8 { 1 } else { 2 };
-    (word.len() >= 3 && name.starts_with(word)) || strsim::osa_distance(word, name) <= edits_max
+    let max_edits = if word.len() < 8 { 1 } else { 2 };
+    (word.len() >= 3 && name.starts_with(word)) || strsim::osa_distance(word, name) <= max_edits
 }

@@ -47,7 +47,7 @@ mod tests {
     use super::*;
     use crate::{
         config::{ConfigSources, Configuration, Problems, show, to_toml, warnings},
-        properties::catalogue,
+        properties::catalog,
     };
 
     #[test]
@@ -63,7 +63,7 @@ mod tests {
                 ),
             ] {
                 let configuration = loaded.expect(alias.old);
-                assert_ne!(origin_of(&configuration, &new), Origin::Default.to_string());
+                assert_ne!(find_origin(&configuration, &new), Origin::Default.to_string());
                 assert!(warnings(&configuration).concat().contains(&expected), "{alias}");
             }
         }
@@ -82,13 +82,13 @@ mod tests {
             }
 
             let layered = load(&[&new], &[&old], &value).expect(alias.old);
-            assert_eq!(origin_of(&layered, &new), variable_name(&old));
+            assert_eq!(find_origin(&layered, &new), variable_name(&old));
         }
     }
 
     /// Returns every renamed key and property with its prefix in the file and a valid value.
     fn cases() -> Vec<(&'static str, &'static Alias, Value)> {
-        let definitions = catalogue();
+        let definitions = catalog();
         let keys = NameKind::ConfigKey
             .aliases()
             .map(|alias| ("", alias, Value::Text("chat1".to_owned())));
@@ -116,10 +116,10 @@ mod tests {
                 .collect(),
             flags: Vec::new(),
         };
-        sources.load(&catalogue())
+        sources.load(&catalog())
     }
 
-    fn origin_of(configuration: &Configuration, name: &str) -> String {
+    fn find_origin(configuration: &Configuration, name: &str) -> String {
         show(configuration)
             .into_iter()
             .find(|key| key.name == name)

@@ -44,7 +44,7 @@ pub enum DataDirError {
 }
 
 /// Maximum time that a starting server waits for running commands to release the lock.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 impl DataDir {
@@ -124,7 +124,7 @@ impl DataDir {
     /// [`DataDirError::InUse`] if another server holds the lock or commands do not release it in time.
     /// [`DataDirError::Unusable`] if the lock file cannot be written.
     pub async fn lock_for_server(&self) -> Result<DataDirLock, DataDirError> {
-        let deadline = tokio::time::Instant::now() + TIMEOUT;
+        let deadline = tokio::time::Instant::now() + LOCK_TIMEOUT;
         loop {
             let mut file = self.lock_file()?;
             match file.try_lock() {
@@ -166,7 +166,7 @@ impl DataDir {
     }
 
     /// Describes the server process that holds the lock, or returns `None` if there is none.
-    pub fn holder(&self) -> Option<String> {
+    pub fn lock_holder(&self) -> Option<String> {
         let mut file = File::open(self.path.join("lock")).ok()?;
         match file.try_lock_shared() {
             Err(TryLockError::WouldBlock) => {
@@ -207,9 +207,9 @@ fn change_user(user: Uid, group: Gid) -> io::Result<()> {
 
     use nix::unistd::{initgroups, setgid, setgroups, setuid};
 
-    if let Some(known) = User::from_uid(user).ok().flatten() {
-        initgroups(&CString::new(known.name)?, known.gid)?;
-        setgid(known.gid)?;
+    if let Some(passwd_entry) = User::from_uid(user).ok().flatten() {
+        initgroups(&CString::new(passwd_entry.name)?, passwd_entry.gid)?;
+        setgid(passwd_entry.gid)?;
     } else {
         setgroups(&[])?;
         setgid(group)?;

@@ -17,7 +17,7 @@ pub const CONFIG_VARIABLE: &str = "HEARTH_CONFIG";
 const PREFIX: &str = "HEARTH_";
 
 /// Maximum number of unknown variables listed in the warning.
-const NAMES_MAX: usize = 20;
+const MAX_NAMES: usize = 20;
 
 /// Reads every `HEARTH_` variable, including unknown ones, and loads the secrets that `_FILE` variables point to.
 pub(super) fn read(variables: &[(OsString, OsString)]) -> (Vec<RawSetting>, Vec<Problem>) {
@@ -72,7 +72,7 @@ fn read_secret_file(variable: &RawSetting, all: &[RawSetting]) -> Result<Option<
 /// Maps `<name>_file` to `<name>` if that is a secret key or property. Real keys that end in `_file`, such as
 /// `secret_key_file`, are not mapped.
 fn secret_name(name: &str) -> Option<&str> {
-    let key = |name: &str| KEYS.iter().find(|key| key.setting.name == name);
+    let key = |name: &str| KEYS.iter().find(|key| key.field.name == name);
     if key(name).is_some() {
         return None;
     }
@@ -92,9 +92,9 @@ pub(super) fn variable_name(name: &str) -> String {
 /// Builds the warning about unknown variables. They are not errors, because other software also sets variables with
 /// this prefix.
 pub(super) fn warning(unknown: &[Problem]) -> Option<String> {
-    let mut names: Vec<String> = unknown.iter().take(NAMES_MAX).map(with_suggestion).collect();
-    if unknown.len() > NAMES_MAX {
-        names.push(format!("and {} more", unknown.len() - NAMES_MAX));
+    let mut names: Vec<String> = unknown.iter().take(MAX_NAMES).map(with_suggestion).collect();
+    if unknown.len() > MAX_NAMES {
+        names.push(format!("and {} more", unknown.len() - MAX_NAMES));
     }
     (!names.is_empty()).then(|| {
         format!(

@@ -6,7 +6,7 @@ use i18n::Translatable;
 use crate::config::Config;
 
 /// Metadata and accessor for one `Config` field.
-pub(super) struct Setting {
+pub(super) struct ConfigField {
     /// Full name, such as `c2s.tls_listen`.
     pub(super) name: &'static str,
     /// Description for administrators, in full sentences.
@@ -17,16 +17,16 @@ pub(super) struct Setting {
     pub(super) slot: fn(&mut Config) -> &mut dyn Slot,
 }
 
-impl Setting {
+impl ConfigField {
     /// Reads this field's value from a configuration.
-    pub(super) fn get(&self, settings: &Config) -> Value {
-        (self.slot)(&mut settings.clone()).get()
+    pub(super) fn get(&self, config: &Config) -> Value {
+        (self.slot)(&mut config.clone()).get()
     }
 
     /// Validates `value` and stores it in this field of a configuration.
-    pub(super) fn set(&self, settings: &mut Config, value: Value) -> Result<(), BadValue> {
+    pub(super) fn set(&self, config: &mut Config, value: Value) -> Result<(), BadValue> {
         let value = self.kind.validate(value)?;
-        match (self.slot)(settings).set(&value) {
+        match (self.slot)(config).set(&value) {
             Some(()) => Ok(()),
             None => Err(BadValue {
                 allowed: self.kind.text(),

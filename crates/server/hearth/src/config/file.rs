@@ -27,7 +27,7 @@ pub const SYSTEM_FILE: &str = "/etc/hearth/hearth.toml";
 const INSTALL_DIRECTORIES: [&str; 2] = ["/usr/bin", "/usr/local/bin"];
 
 /// Maximum file size, far above that of any real configuration.
-const BYTES_MAX: u64 = 1024 * 1024;
+const MAX_BYTES: u64 = 1024 * 1024;
 
 /// Returns the path of the file to read. A `requested` path is returned even if it is missing, so that reading it
 /// reports the error.
@@ -70,9 +70,9 @@ fn read_text(path: &Path) -> Result<String, String> {
         _ => format!("failed to read the file: {error}"),
     };
     let metadata = std::fs::metadata(path).map_err(unreadable)?;
-    if metadata.len() > BYTES_MAX {
+    if metadata.len() > MAX_BYTES {
         return Err(format!(
-            "the file is too large: {} bytes, but the limit is {BYTES_MAX}",
+            "the file is too large: {} bytes, but the limit is {MAX_BYTES}",
             metadata.len()
         ));
     }
@@ -80,13 +80,13 @@ fn read_text(path: &Path) -> Result<String, String> {
 }
 
 fn parse(path: &Path, text: &str) -> (Vec<RawSetting>, Vec<Problem>) {
-    let at = |span: Range<usize>| Origin::File {
+    let origin_at = |span: Range<usize>| Origin::File {
         path: path.to_owned(),
         line: line_number(text, span.start),
     };
     let (table, errors) = DeTable::parse_recoverable(text);
     let problem = |error: &toml::de::Error| Problem {
-        origin: at(error.span().unwrap_or_default()),
+        origin: origin_at(error.span().unwrap_or_default()),
         kind: ProblemKind::Unreadable(format!("invalid TOML: {}", error.message())),
     };
     // Values recovered from a file with syntax errors are unreliable, so report only the errors.
@@ -98,7 +98,7 @@ fn parse(path: &Path, text: &str) -> (Vec<RawSetting>, Vec<Problem>) {
         settings.push(RawSetting {
             name,
             value: raw_value(value, text),
-            origin: at(value.span()),
+            origin: origin_at(value.span()),
         });
     });
     (settings, Vec::new())

@@ -49,6 +49,6 @@ fn names() -> impl Iterator<Item = (&'static str, &'static str)> {
         let singular = key
             .singular
             .map(|singular| (singular, "The domain to serve, if there is only one."));
-        std::iter::once((key.setting.name, key.setting.doc)).chain(singular)
+        std::iter::once((key.field.name, key.field.doc)).chain(singular)
     })
 }

@@ -9,12 +9,12 @@ use i18n::StaticText;
 use protocol::Jid;
 
 use super::{Config, Ports};
-use crate::config::field::Setting;
+use crate::config::field::ConfigField;
 
 /// A configuration key.
 pub(super) struct Key {
     /// Name, description, range and field.
-    pub(super) setting: Setting,
+    pub(super) field: ConfigField,
     /// Alternative name that takes a single value, such as `domain` for `domains`.
     pub(super) singular: Option<&'static str>,
     /// Value for the sample file if the key has no default.
@@ -344,7 +344,7 @@ const fn key(
     slot: fn(&mut Config) -> &mut dyn base::settings::Slot,
 ) -> Key {
     Key {
-        setting: Setting { name, doc, kind, slot },
+        field: ConfigField { name, doc, kind, slot },
         singular: None,
         example: None,
         mask: None,
@@ -515,15 +515,15 @@ mod tests {
         let defaults = Config::default();
         let mut names = std::collections::HashSet::new();
         for key in KEYS {
-            let name = key.setting.name;
+            let name = key.field.name;
             assert!(names.insert(name), "{name} is defined twice");
-            let default = key.setting.get(&defaults);
+            let default = key.field.get(&defaults);
             assert!(
-                key.setting.kind.validate(default.clone()).is_ok() || key.example.is_some(),
+                key.field.kind.validate(default.clone()).is_ok() || key.example.is_some(),
                 "{name}: {default}"
             );
             assert!(
-                key.setting.doc.ends_with('.'),
+                key.field.doc.ends_with('.'),
                 "{name}: the description must end with a period"
             );
         }

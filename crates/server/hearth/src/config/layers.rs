@@ -35,9 +35,9 @@ pub struct Configuration {
     /// Path of the configuration file, if one was read.
     pub file: Option<PathBuf>,
     /// Properties pinned by the file or the environment.
-    pub pins: Vec<PinnedProperty>,
+    pub pinned_properties: Vec<PinnedProperty>,
     /// Definitions of all properties.
-    pub catalogue: Arc<Catalogue>,
+    pub catalog: Arc<Catalogue>,
     /// `HEARTH_` variables that match no key or property.
     pub(super) unknown_variables: Vec<Problem>,
     /// One notice for each deprecated name in the file or the environment.
@@ -110,16 +110,16 @@ impl ConfigSources {
     pub fn load(&self, properties: &Catalogue) -> Result<Configuration, Problems> {
         let mut loader = Loader::new(properties);
         if let Some(path) = file::find(self.file.as_deref()) {
-            loader.layer(file::read(&path));
+            loader.add_layer(file::read(&path));
             loader.configuration.file = Some(path);
         }
-        loader.layer(environment::read(&self.environment));
-        loader.layer((self.flags.iter().map(flag).collect(), Vec::new()));
+        loader.add_layer(environment::read(&self.environment));
+        loader.add_layer((self.flags.iter().map(flag_setting).collect(), Vec::new()));
         loader.finish()
     }
 }
 
-fn flag((name, text): &(&'static str, String)) -> RawSetting {
+fn flag_setting((name, text): &(&'static str, String)) -> RawSetting {
     let origin = Origin::Flag(super::flags::flag_name(name));
     RawSetting {
         name: (*name).to_owned(),
@@ -133,8 +133,8 @@ impl<'a> Loader<'a> {
         let configuration = Configuration {
             config: Config::default(),
             file: None,
-            pins: Vec::new(),
-            catalogue: Arc::new(properties.clone()),
+            pinned_properties: Vec::new(),
+            catalog: Arc::new(properties.clone()),
             unknown_variables: Vec::new(),
             deprecations: Vec::new(),
             origins: HashMap::new(),
@@ -147,7 +147,7 @@ impl<'a> Loader<'a> {
     }
 
     /// Adds a layer that overrides the earlier ones.
-    fn layer(&mut self, (mut entries, problems): (Vec<RawSetting>, Vec<Problem>)) {
+    fn add_layer(&mut self, (mut entries, problems): (Vec<RawSetting>, Vec<Problem>)) {
         self.problems.extend(problems);
         let notices = aliases::resolve(&mut entries, &mut self.problems);
         self.configuration.deprecations.extend(notices);
@@ -179,25 +179,25 @@ impl<'a> Loader<'a> {
         }
         let Some(key) = KEYS
             .iter()
-            .find(|key| key.setting.name == entry.name || key.singular == Some(&entry.name))
+            .find(|key| key.field.name == entry.name || key.singular == Some(&entry.name))
         else {
-            let known = KEYS.iter().map(|key| key.setting.name);
-            let nearest = misplaced_key(&entry.name).or_else(|| nearest(&entry.name, known));
+            let key_names = KEYS.iter().map(|key| key.field.name);
+            let nearest = misplaced_key(&entry.name).or_else(|| nearest(&entry.name, key_names));
             return Err(ProblemKind::UnknownKey {
                 nearest: nearest.map(str::to_owned),
                 name: entry.name,
             });
         };
-        if let (Some(other), Some(singular)) = (names.insert(key.setting.name, entry.name.clone()), key.singular)
+        if let (Some(other), Some(singular)) = (names.insert(key.field.name, entry.name.clone()), key.singular)
             && other != entry.name
         {
             return Err(ProblemKind::Duplicate {
-                name: key.setting.name,
+                name: key.field.name,
                 singular,
             });
         }
         set(key, &mut self.configuration.config, &entry)?;
-        self.configuration.origins.insert(key.setting.name, entry.origin);
+        self.configuration.origins.insert(key.field.name, entry.origin);
         Ok(())
     }
 
@@ -206,7 +206,7 @@ impl<'a> Loader<'a> {
             let nearest = nearest(&name, self.properties.names()).map(str::to_owned);
             return Err(ProblemKind::UnknownProperty { name, nearest });
         };
-        let bad = |value: String| ProblemKind::BadValue {
+        let bad_value = |value: String| ProblemKind::BadValue {
             value: if base::settings::is_secret_name(&name) {
                 "****".to_owned()
             } else {
@@ -216,12 +216,15 @@ impl<'a> Loader<'a> {
             allowed: definition.kind.to_string(),
         };
         let value = match &entry.value {
-            RawValue::Typed(value) => definition.kind.validate(value.clone()).map_err(|_| bad(to_toml(value))),
-            RawValue::Text(text) => definition.kind.parse(text).map_err(|_| bad(format!("{text:?}"))),
-            RawValue::Unsupported(text) => Err(bad(text.clone())),
+            RawValue::Typed(value) => definition
+                .kind
+                .validate(value.clone())
+                .map_err(|_| bad_value(to_toml(value))),
+            RawValue::Text(text) => definition.kind.parse(text).map_err(|_| bad_value(format!("{text:?}"))),
+            RawValue::Unsupported(text) => Err(bad_value(text.clone())),
         }?;
-        self.configuration.pins.retain(|pin| pin.name != name);
-        self.configuration.pins.push(PinnedProperty {
+        self.configuration.pinned_properties.retain(|pin| pin.name != name);
+        self.configuration.pinned_properties.push(PinnedProperty {
             name,
             value,
             origin: entry.origin,
@@ -260,7 +263,7 @@ impl<'a> Loader<'a> {
             });
         }
         self.configuration.resolve_paths();
-        self.configuration.config.complete();
+        self.configuration.config.apply_derived_defaults();
         self.problems.extend(self.configuration.unsupported_pins());
         if self.problems.is_empty() {
             Ok(self.configuration)
@@ -274,13 +277,13 @@ impl<'a> Loader<'a> {
 fn misplaced_key(name: &str) -> Option<&'static str> {
     let mut keys = KEYS
         .iter()
-        .flat_map(|key| key.singular.into_iter().chain([key.setting.name]));
+        .flat_map(|key| key.singular.into_iter().chain([key.field.name]));
     keys.find(|key| is_in_section(name, key))
 }
 
 fn set(key: &Key, config: &mut Config, entry: &RawSetting) -> Result<(), ProblemKind> {
-    let kind = key.setting.kind;
-    let bad = |value: String| {
+    let kind = key.field.kind;
+    let bad_value = |value: String| {
         let name = entry.name.clone();
         ProblemKind::BadValue {
             name,
@@ -294,10 +297,12 @@ fn set(key: &Key, config: &mut Config, entry: &RawSetting) -> Result<(), Problem
             Value::List(vec![text.clone()])
         }
         RawValue::Typed(value) => value.clone(),
-        RawValue::Text(text) => kind.parse(text).map_err(|_| bad(format!("{text:?}")))?,
-        RawValue::Unsupported(text) => return Err(bad(text.clone())),
+        RawValue::Text(text) => kind.parse(text).map_err(|_| bad_value(format!("{text:?}")))?,
+        RawValue::Unsupported(text) => return Err(bad_value(text.clone())),
     };
-    key.setting.set(config, value.clone()).map_err(|_| bad(to_toml(&value)))
+    key.field
+        .set(config, value.clone())
+        .map_err(|_| bad_value(to_toml(&value)))
 }
 
 /// Formats a value in TOML syntax.
@@ -332,7 +337,7 @@ impl Configuration {
     /// Reports pinned values that the configured database does not support.
     fn unsupported_pins(&self) -> impl Iterator<Item = Problem> {
         let database = DatabaseKind::from_url(&self.config.database.url);
-        self.pins.iter().filter_map(move |pin| {
+        self.pinned_properties.iter().filter_map(move |pin| {
             let reason = ops::cluster::unsupported_value(&pin.name, &pin.value, database?)?;
             let kind = ProblemKind::Unsupported {
                 name: pin.name.clone(),

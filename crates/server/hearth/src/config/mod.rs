@@ -39,7 +39,7 @@ use problem::ProblemKind;
 pub use problem::{Problem, Problems};
 pub use sample::sample;
 pub use sections::*;
-pub use show::{ShownKey, show};
+pub use show::{ConfigEntry, show};
 pub use warnings::warnings;
 
 /// Makes a path absolute for display, so that it is usable from any working directory.

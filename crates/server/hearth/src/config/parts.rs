@@ -8,9 +8,9 @@ use base::settings::Live;
 use certificates::CertificateSources;
 use cluster::{
     link::LinkSettings,
-    secrets::{KeyFile, Sealing},
+    secrets::{KeyFile, SecretCipher},
 };
-use ops::properties::{Pinned, Pins, Properties};
+use ops::properties::{PinnedValue, PinnedValues, Properties};
 use storage::Storage;
 
 use crate::config::{Config, Configuration, DataDir, Origin};
@@ -52,19 +52,19 @@ impl Configuration {
     /// Builds the property service with this configuration's pinned properties. Also returns a handle for replacing
     /// them on reload.
     #[must_use]
-    pub fn properties(&self, storage: &Storage, sealing: &Sealing) -> (Properties, Live<Pins>) {
-        let catalogue = Arc::clone(&self.catalogue);
-        let pins = Arc::new(ArcSwap::from_pointee(self.pinned()));
+    pub fn properties(&self, storage: &Storage, cipher: &SecretCipher) -> (Properties, Live<PinnedValues>) {
+        let catalogue = Arc::clone(&self.catalog);
+        let pins = Arc::new(ArcSwap::from_pointee(self.pins_by_name()));
         let node = self.config.node_name.clone();
         (
-            Properties::new(storage.clone(), sealing.clone(), catalogue, Arc::clone(&pins), node),
+            Properties::new(storage.clone(), cipher.clone(), catalogue, Arc::clone(&pins), node),
             pins,
         )
     }
 
     /// Returns the locations that this node loads certificates from.
     #[must_use]
-    pub fn certificate_origins(&self) -> CertificateSources {
+    pub fn certificate_sources(&self) -> CertificateSources {
         CertificateSources {
             tls: self.config.tls.clone(),
             configured_by: self.origin("tls.certificate").to_string(),
@@ -74,12 +74,12 @@ impl Configuration {
 
     /// Returns the pinned properties by name.
     #[must_use]
-    pub fn pinned(&self) -> Pins {
-        let pins = self.pins.iter().cloned();
+    pub fn pins_by_name(&self) -> PinnedValues {
+        let pins = self.pinned_properties.iter().cloned();
         pins.map(|pin| {
             (
                 pin.name,
-                Pinned {
+                PinnedValue {
                     value: pin.value,
                     by: pin.origin.to_string(),
                 },

@@ -86,11 +86,7 @@ impl fmt::Display for ProblemKind {
             }
             Self::MissingCompanion { name, missing } => write!(f, "{name} requires {missing}: set both or neither"),
             Self::Empty { name } => write!(f, "{name} must not be empty"),
-            Self::Unsupported {
-                name,
-                value,
-                reason,
-            } => write!(f, "{name} = {value} is not supported: {reason}"),
+            Self::Unsupported { name, value, reason } => write!(f, "{name} = {value} is not supported: {reason}"),
             Self::Unreadable(reason) => f.write_str(reason),
             Self::OldAndNewName(Alias { old, new, .. }) => {
                 write!(f, "`{old}` is a deprecated name for `{new}`; set only one of them")

@@ -8,7 +8,7 @@ use super::{
     layers::to_toml,
 };
 
-const HEAD: &str = "\
+const HEADER: &str = "\
 # Hearth configuration: the keys that the server needs before it can open its database.
 # Commented-out keys show their defaults. Each key can also be set as an environment variable
 # (HEARTH_C2S__LISTEN) or, except for secrets, as a flag (--c2s-listen). Flags override the
@@ -17,7 +17,7 @@ const HEAD: &str = "\
 # Relative paths are resolved against the directory of this file.
 ";
 
-const TAIL: &str = "
+const FOOTER: &str = "
 # Properties are stored in the database and can be changed at runtime: list them with
 # `hearth property list` and change them with `hearth property set`. Properties in this section are
 # pinned: they override the database and can only be changed here.
@@ -26,26 +26,26 @@ const TAIL: &str = "
 
 const WIDTH: usize = 100;
 
-/// Renders the sample file. `pin` is the example line for the `[properties]` section.
-pub fn sample(pin: &str) -> String {
-    let mut text = HEAD.to_owned();
+/// Renders the sample file. `property_example` is the example line for the `[properties]` section.
+pub fn sample(property_example: &str) -> String {
+    let mut text = HEADER.to_owned();
     let mut section = "";
     for key in KEYS {
-        let (key_section, name) = key.setting.name.split_once('.').unwrap_or(("", key.setting.name));
+        let (key_section, name) = key.field.name.split_once('.').unwrap_or(("", key.field.name));
         if key_section != section {
             section = key_section;
             let _ = write!(text, "\n[{section}]");
         }
-        let _ = write!(text, "\n{}#{name} = {}\n", comment(key.setting.doc), value(key));
+        let _ = write!(text, "\n{}#{name} = {}\n", comment(key.field.doc), value(key));
     }
-    text.push_str(TAIL);
-    let _ = writeln!(text, "#{pin}");
+    text.push_str(FOOTER);
+    let _ = writeln!(text, "#{property_example}");
     text
 }
 
 fn value(key: &Key) -> String {
     key.example
-        .map_or_else(|| to_toml(&key.setting.get(&Config::default())), str::to_owned)
+        .map_or_else(|| to_toml(&key.field.get(&Config::default())), str::to_owned)
 }
 
 /// Formats `doc` as a TOML comment wrapped at `WIDTH` columns.

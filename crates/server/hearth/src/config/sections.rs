@@ -137,10 +137,12 @@ impl Database {
 
     /// Returns whether the database is a file inside `directory`, after resolving symbolic links.
     pub fn is_in(&self, directory: &Path) -> bool {
-        let real = |path: &Path| path.canonicalize().ok();
-        let location = self.file().and_then(|path| real(path).or_else(|| real(path.parent()?)));
+        let canonical = |path: &Path| path.canonicalize().ok();
+        let location = self
+            .file()
+            .and_then(|path| canonical(path).or_else(|| canonical(path.parent()?)));
         location
-            .zip(real(directory))
+            .zip(canonical(directory))
             .is_some_and(|(location, directory)| location.starts_with(directory))
     }
 
@@ -209,7 +211,7 @@ impl Default for Config {
                 name: "admin".into(),
                 password: None,
             },
-            // The URL depends on `data_dir`, so `complete` fills it in later.
+            // The URL depends on `data_dir`, so `apply_derived_defaults` fills it in later.
             database: Database {
                 url: String::new(),
                 max_connections: storage::Options::DEFAULT_CONNECTIONS,
@@ -263,7 +265,7 @@ impl Config {
     }
 
     /// Sets defaults that depend on other keys.
-    pub(super) fn complete(&mut self) {
+    pub(super) fn apply_derived_defaults(&mut self) {
         self.domains = normalize_domains(&self.domains);
         if self.database.url.is_empty() {
             self.database.url = format!("sqlite:{}", self.data_dir.join("hearth.db").display());
@@ -273,16 +275,16 @@ impl Config {
 
 /// Normalizes domains (RFC 7622) and removes duplicates, preserving order.
 fn normalize_domains(domains: &[String]) -> Vec<String> {
-    let mut prepared: Vec<String> = Vec::new();
+    let mut normalized: Vec<String> = Vec::new();
     for domain in domains
         .iter()
         .filter_map(|domain| Jid::from_parts(None, domain, None).ok())
     {
-        if !prepared.iter().any(|other| other == domain.domain()) {
-            prepared.push(domain.domain().to_owned());
+        if !normalized.iter().any(|other| other == domain.domain()) {
+            normalized.push(domain.domain().to_owned());
         }
     }
-    prepared
+    normalized
 }
 
 fn hostname() -> String {

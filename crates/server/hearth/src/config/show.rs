@@ -7,7 +7,7 @@ use super::{Configuration, keys::KEYS};
 
 /// One row of `hearth config show`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct ShownKey {
+pub struct ConfigEntry {
     /// The configuration key, or `properties.<name>` for a pinned property.
     pub name: String,
     /// The effective value, with secrets redacted.
@@ -17,20 +17,20 @@ pub struct ShownKey {
 }
 
 /// Lists all configuration keys, followed by the pinned properties.
-pub fn show(configuration: &Configuration) -> Vec<ShownKey> {
+pub fn show(configuration: &Configuration) -> Vec<ConfigEntry> {
     let keys = KEYS.iter().map(|key| {
-        let value = match key.setting.get(&configuration.config) {
+        let value = match key.field.get(&configuration.config) {
             Value::Text(text) => Value::Text(key.masked(&text)),
             other => other,
         };
-        let origin = configuration.origin(key.setting.name).to_string();
-        ShownKey {
-            name: key.setting.name.to_owned(),
+        let origin = configuration.origin(key.field.name).to_string();
+        ConfigEntry {
+            name: key.field.name.to_owned(),
             value,
             origin,
         }
     });
-    let pins = configuration.pins.iter().map(|pin| ShownKey {
+    let pins = configuration.pinned_properties.iter().map(|pin| ConfigEntry {
         name: format!("properties.{}", pin.name),
         value: if base::settings::is_secret_name(&pin.name) {
             Value::Text("****".to_owned())

@@ -46,21 +46,21 @@ fn properties() -> Catalogue {
         is_allowed: |_| true,
     };
     let doc = StaticText("");
-    let mut catalogue = Catalogue::default();
+    let mut catalog = Catalogue::default();
     for (name, kind, default) in [
         ("registration.enabled", Kind::Bool, Value::Bool(false)),
         ("cluster.enabled", Kind::Bool, Value::Bool(false)),
         ("sm.resume_secs", Kind::Int { min: 0, max: 3600 }, Value::Int(600)),
         ("ldap.password", Kind::Text(any), Value::Text(String::new())),
     ] {
-        catalogue.add(
+        catalog.add(
             Declaration {
                 name,
                 label: doc,
                 doc,
                 kind,
                 applies: Applies::Live,
-                has_lines: false,
+                is_multiline: false,
                 effects: &[],
                 managed_by: None,
                 sent_to: &[],
@@ -68,7 +68,7 @@ fn properties() -> Catalogue {
             default,
         );
     }
-    catalogue
+    catalog
 }
 
 fn assert_rejected(fixture: &Fixture, expected: &str) {
@@ -108,12 +108,12 @@ fn sample_yields_defaults_commented_or_uncommented() {
     expected.cluster.advertise = Some("chat1.example.org:5701".into());
     expected.cluster.secret = Some("a passphrase shared by all cluster nodes".into());
     assert_eq!(loaded.config, expected);
-    assert_eq!(loaded.pins.len(), 1);
+    assert_eq!(loaded.pinned_properties.len(), 1);
     for key in keys::KEYS {
         assert!(
-            !matches!(loaded.origin(key.setting.name), Origin::Default),
+            !matches!(loaded.origin(key.field.name), Origin::Default),
             "{} is not in the sample",
-            key.setting.name
+            key.field.name
         );
     }
 }
@@ -230,7 +230,7 @@ fn pinned_properties_record_origin() {
         .load()
         .unwrap();
     let pins: Vec<_> = loaded
-        .pins
+        .pinned_properties
         .iter()
         .map(|pin| (pin.name.as_str(), pin.value.clone()))
         .collect();
@@ -241,8 +241,11 @@ fn pinned_properties_record_origin() {
             ("sm.resume_secs", Value::Int(90))
         ]
     );
-    assert!(loaded.pins[0].origin.to_string().ends_with("test.toml:2"));
-    assert_eq!(loaded.pins[1].origin.to_string(), "HEARTH_PROPERTIES__SM__RESUME_SECS");
+    assert!(loaded.pinned_properties[0].origin.to_string().ends_with("test.toml:2"));
+    assert_eq!(
+        loaded.pinned_properties[1].origin.to_string(),
+        "HEARTH_PROPERTIES__SM__RESUME_SECS"
+    );
 }
 
 #[test]
@@ -507,7 +510,7 @@ fn unknown_variables_are_ignored_with_one_warning() {
 fn variables_do_not_collide_with_kubernetes_or_docker() {
     let names = keys::KEYS
         .iter()
-        .flat_map(|key| std::iter::once(key.setting.name).chain(key.singular));
+        .flat_map(|key| std::iter::once(key.field.name).chain(key.singular));
     for name in names {
         let variable = environment::variable_name(name);
         let is_set_by_others = variable.ends_with("_PORT")
@@ -580,15 +583,15 @@ fn detects_database_inside_data_directory() {
     std::os::unix::fs::symlink(data, elsewhere.join("home")).unwrap();
     std::fs::write(elsewhere.join("theirs.db"), "").unwrap();
     std::os::unix::fs::symlink(elsewhere.join("theirs.db"), data.join("linked.db")).unwrap();
-    let at = |path: PathBuf| format!("sqlite:{}", path.display());
+    let sqlite_url = |path: PathBuf| format!("sqlite:{}", path.display());
     for (url, is_in) in [
-        (at(data.join("hearth.db")), true),
+        (sqlite_url(data.join("hearth.db")), true),
         (format!("sqlite://{}", data.join("hearth.db").display()), true),
-        (at(elsewhere.join("home/hearth.db")), true),
-        (at(data.join("away/hearth.db")), false),
-        (at(data.join("linked.db")), false),
-        (at(data.join("../hearth.db")), false),
-        (at(elsewhere.join("hearth.db")), false),
+        (sqlite_url(elsewhere.join("home/hearth.db")), true),
+        (sqlite_url(data.join("away/hearth.db")), false),
+        (sqlite_url(data.join("linked.db")), false),
+        (sqlite_url(data.join("../hearth.db")), false),
+        (sqlite_url(elsewhere.join("hearth.db")), false),
         ("postgres://h:p@db/hearth".to_owned(), false),
         ("mysql://h:p@db/hearth".to_owned(), false),
     ] {
@@ -633,7 +636,7 @@ fn file_variables_load_secrets() {
     ];
     let loaded = fixture("", &variables, &[]).load().unwrap();
     assert_eq!(loaded.config.cluster.secret.as_deref(), Some(" a long secret "));
-    assert_eq!(loaded.pins[0].value, Value::Text(" a long secret ".into()));
+    assert_eq!(loaded.pinned_properties[0].value, Value::Text(" a long secret ".into()));
     assert_eq!(
         (loaded.config.secret.key, loaded.config.secret.file),
         (None, Some(path.clone()))

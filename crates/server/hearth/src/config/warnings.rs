@@ -23,7 +23,7 @@ pub fn warnings(configuration: &Configuration) -> Vec<String> {
     let in_file = secrets
         .into_iter()
         .filter(|(name, is_set, _)| *is_set && matches!(configuration.origin(name), Origin::File { .. }));
-    let in_file = in_file.filter_map(|(_, _, what)| Some((file?, what)));
+    let in_file = in_file.filter_map(|(_, _, description)| Some((file?, description)));
     let key = config.tls.key.as_deref().map(|path| (path, "the private key"));
     let in_data_dir = config.data_dir.join("secret.key");
     let secret_key = config.secret.file.as_deref().unwrap_or(&in_data_dir);
@@ -37,9 +37,9 @@ pub fn warnings(configuration: &Configuration) -> Vec<String> {
         .collect()
 }
 
-fn warning((path, what): (&Path, &str)) -> String {
+fn warning((path, description): (&Path, &str)) -> String {
     let path = path.display();
-    format!("{path} contains {what} and is world-readable; run chmod o= {path}")
+    format!("{path} contains {description} and is world-readable; run chmod o= {path}")
 }
 
 fn is_world_readable(path: &Path) -> bool {

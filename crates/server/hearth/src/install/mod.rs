@@ -7,7 +7,7 @@ use std::{path::PathBuf, sync::Arc};
 
 use anyhow::Context;
 use diagnostics::RunningServer;
-use logins::{CheckResults, CurrentConfig, Install, Setup, WriteOutcome};
+use logins::{CheckResults, CurrentConfig, Installer, Setup, WriteOutcome};
 use ops::accounts::Password;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -18,16 +18,16 @@ use crate::{
     listeners::Addresses,
 };
 
-/// Implements [`Install`] for the setup wizard.
+/// Implements [`Installer`] for the setup wizard.
 pub(crate) struct Installation {
     configuration: Configuration,
     running: RunningServer,
-    restart: Restart,
+    restart: RestartHandle,
 }
 
 /// Shared handle for requesting and awaiting a process restart.
 #[derive(Clone, Default)]
-pub(crate) struct Restart(Arc<RestartRequest>);
+pub(crate) struct RestartHandle(Arc<RestartRequest>);
 
 #[derive(Default)]
 struct RestartRequest {
@@ -35,7 +35,7 @@ struct RestartRequest {
     token: Mutex<Option<String>>,
 }
 
-impl Restart {
+impl RestartHandle {
     /// Requests a restart. `token` is the setup wizard's access token, which remains valid afterward.
     pub(crate) fn request(&self, token: &str) {
         *self.0.token.lock() = Some(token.to_owned());
@@ -54,7 +54,7 @@ impl Restart {
 }
 
 impl Installation {
-    pub(crate) fn new(configuration: &Configuration, addresses: &Addresses, restart: Restart) -> Self {
+    pub(crate) fn new(configuration: &Configuration, addresses: &Addresses, restart: RestartHandle) -> Self {
         Self {
             configuration: configuration.clone(),
             running: RunningServer {
@@ -79,12 +79,12 @@ impl Installation {
     }
 }
 
-impl Install for Installation {
-    fn configured(&self) -> CurrentConfig {
+impl Installer for Installation {
+    fn current_config(&self) -> CurrentConfig {
         CurrentConfig {
             database: self.database(),
-            database_by: self.set_by("database.url"),
-            domains_by: self.set_by("domains"),
+            database_pinned_by: self.set_by("database.url"),
+            domains_pinned_by: self.set_by("domains"),
         }
     }
 
@@ -96,7 +96,7 @@ impl Install for Installation {
         })
     }
 
-    fn try_database<'a>(&'a self, url: &'a str) -> CheckResults<'a> {
+    fn test_database<'a>(&'a self, url: &'a str) -> CheckResults<'a> {
         Box::pin(async move {
             let mut candidate = self.configuration.clone();
             url.clone_into(&mut candidate.config.database.url);
@@ -108,10 +108,10 @@ impl Install for Installation {
         })
     }
 
-    fn write(&self, database: &str, domain: &str) -> WriteOutcome {
+    fn write_config(&self, database: &str, domain: &str) -> WriteOutcome {
         let path = self.configuration.file.clone();
         let domain = self.set_by("domains").is_none().then_some(domain);
-        write::add(path.unwrap_or_else(|| PathBuf::from(DEFAULT_FILE)), database, domain)
+        write::prepend_settings(path.unwrap_or_else(|| PathBuf::from(DEFAULT_FILE)), database, domain)
     }
 
     fn restart(&self, token: &str) {

@@ -16,15 +16,15 @@ use crate::config::{is_toml, to_toml};
 ///
 /// If the file is not writable or would become invalid TOML, returns the lines so that the administrator can add them
 /// by hand.
-pub(super) fn add(path: PathBuf, database: &str, domain: Option<&str>) -> WriteOutcome {
-    let lines = lines(database, domain);
-    match add_lines(&path, &lines) {
-        Ok(()) => WriteOutcome::Done(path),
+pub(super) fn prepend_settings(path: PathBuf, database: &str, domain: Option<&str>) -> WriteOutcome {
+    let lines = format_settings(database, domain);
+    match prepend_lines(&path, &lines) {
+        Ok(()) => WriteOutcome::Written(path),
         Err(reason) => WriteOutcome::Skipped { path, reason, lines },
     }
 }
 
-fn lines(database: &str, domain: Option<&str>) -> String {
+fn format_settings(database: &str, domain: Option<&str>) -> String {
     let mut lines = String::new();
     let pairs = [("domain", domain), ("database.url", Some(database))];
     for (key, value) in pairs.into_iter().filter_map(|(key, value)| Some((key, value?))) {
@@ -33,13 +33,13 @@ fn lines(database: &str, domain: Option<&str>) -> String {
     lines
 }
 
-fn add_lines(path: &Path, lines: &str) -> Result<(), Text> {
-    let before = match fs::read_to_string(path) {
+fn prepend_lines(path: &Path, lines: &str) -> Result<(), Text> {
+    let old_contents = match fs::read_to_string(path) {
         Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
         Err(error) => return Err(text!("failed to read the file: {error}")),
     };
-    let text = format!("# Added by the setup wizard.\n{lines}\n{before}");
+    let text = format!("# Added by the setup wizard.\n{lines}\n{old_contents}");
     if !is_toml(&text) {
         return Err(text!(
             "the file already has a [database] section: add the URL there as url = …"
@@ -82,10 +82,10 @@ mod tests {
         if let Some(text) = before {
             fs::write(&path, text).expect("failed to write the configuration");
         }
-        let written = add(path.clone(), "postgres://h:p\"w@db/hearth", Some("chat.example.org"));
+        let written = prepend_settings(path.clone(), "postgres://h:p\"w@db/hearth", Some("chat.example.org"));
         let after = fs::read_to_string(&path).unwrap_or_default();
         match (written, expected) {
-            (WriteOutcome::Done(_), Ok(end)) => {
+            (WriteOutcome::Written(_), Ok(end)) => {
                 assert!(
                     after.contains("domain = \"chat.example.org\"\ndatabase.url = \"postgres://h:p\\\"w@db/hearth\"\n")
                 );

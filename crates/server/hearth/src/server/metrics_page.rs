@@ -5,7 +5,7 @@
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
-use assembly::ClusterHost;
+use assembly::ClusterEventHandler;
 use backup::{BackupSettings, LastBackup};
 use base::metrics::{Exporter, Scrape};
 use cluster::{Cluster, ClusteredCache};
@@ -34,7 +34,7 @@ struct MetricSources {
     components: Arc<component::Server>,
     cluster: Arc<Cluster>,
     clustering: Clustering,
-    host: Arc<ClusterHost>,
+    cluster_handler: Arc<ClusterEventHandler>,
     caches: ClusteredCache,
     certificates: Arc<Certificates>,
     backup_settings: Arc<ArcSwap<BackupSettings>>,
@@ -59,7 +59,7 @@ impl Startup<'_> {
             components: Arc::clone(xmpp.server.components()),
             cluster: Arc::clone(&node.core.cluster),
             clustering: services.clustering.clone(),
-            host: Arc::clone(&node.host),
+            cluster_handler: Arc::clone(&node.cluster_handler),
             caches: xmpp.server.cache.clone(),
             certificates: Arc::clone(&xmpp.certificates),
             backup_settings: Arc::clone(&self.backup_settings),
@@ -75,7 +75,7 @@ impl MetricSources {
     fn scrape(&self) -> Scrape {
         let mut scrape = Scrape::default();
         // The task that watches for failed nodes keeps this summary up to date.
-        let summary = self.clustering.last_summary();
+        let summary = self.clustering.cached_summary();
         self.process(&mut scrape);
         self.xmpp(&mut scrape);
         self.cluster(&mut scrape, &summary);
@@ -138,7 +138,11 @@ impl MetricSources {
     }
 
     fn links(&self, scrape: &mut Scrape) {
-        let mut links = self.host.membership().map(|it| it.stats().links).unwrap_or_default();
+        let mut links = self
+            .cluster_handler
+            .membership()
+            .map(|membership| membership.stats().links)
+            .unwrap_or_default();
         // A restarted peer can briefly have two links. Sort by node ID so that the newer link's values win.
         links.sort_by_key(|link| link.node);
         for link in links {
@@ -148,7 +152,7 @@ impl MetricSources {
             scrape.set_for(&base::metrics::LINK_UP, [peer], link.control_is_up && link.data_is_up);
             scrape.set_for(&base::metrics::LINK_BYTES, [peer, "in"], link.bytes_in);
             scrape.set_for(&base::metrics::LINK_BYTES, [peer, "out"], link.bytes_out);
-            scrape.set_for(&base::metrics::LINK_UNHANDLED, [peer], link.unhandled_messages);
+            scrape.set_for(&base::metrics::LINK_UNHANDLED, [peer], link.unacked_messages);
             if let Some(time) = link.round_trip {
                 scrape.set_for(&base::metrics::LINK_ROUND_TRIP, [peer], time);
             }
@@ -200,7 +204,7 @@ impl MetricSources {
         );
         scrape.set(
             &base::metrics::BACKUP_FAILED,
-            self.last_backup.failure().is_some_and(|failure| failure.is_retried),
+            self.last_backup.failure().is_some_and(|failure| failure.will_retry),
         );
         scrape.set(
             &base::metrics::BACKUP_LAST_SUCCESS,
@@ -223,14 +227,16 @@ impl MetricSources {
                     .entry((&*self.health.node_name, warning.topic(), severity))
                     .or_default() += 1;
             }
-            for server in &warning.nodes {
-                *counts.entry((server.as_str(), warning.topic(), severity)).or_default() += 1;
+            for node_name in &warning.nodes {
+                *counts
+                    .entry((node_name.as_str(), warning.topic(), severity))
+                    .or_default() += 1;
             }
         }
-        for ((server, subject, severity), count) in counts {
+        for ((node_name, subject, severity), count) in counts {
             scrape.set_for(
                 &base::metrics::WARNINGS,
-                [server, subject_label(&subject), severity],
+                [node_name, subject_label(&subject), severity],
                 count,
             );
         }

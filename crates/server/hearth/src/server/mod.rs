@@ -30,8 +30,8 @@ use transport::{ConnectionLimiter, ConnectionLimits};
 use crate::{
     config::{ConfigSources, Configuration, DataDir, DataDirLock, warnings},
     control::ControlServer,
-    install::Restart,
-    links::{Links, WebAddresses},
+    install::RestartHandle,
+    links::{UrlServices, WebAddresses},
     listeners::{Addresses, Listeners},
     maintenance, process,
     reload::Reloader,
@@ -48,9 +48,9 @@ pub(crate) struct Server {
     pub(crate) storage: Storage,
     pub(crate) readiness: Arc<Readiness>,
     pub(crate) setup: Setup,
-    pub(crate) chat_page: WebClient,
-    pub(crate) reload: Reloader,
-    pub(crate) restart: Restart,
+    pub(crate) web_client: WebClient,
+    pub(crate) reloader: Reloader,
+    pub(crate) restart: RestartHandle,
     /// Keeps the data directory locked.
     pub(crate) _lock: DataDirLock,
 }
@@ -98,11 +98,11 @@ impl Server {
             encrypted: &addresses.http_tls,
         };
         let certificates = &xmpp.certificate_manager;
-        let links = Links::new(
+        let links = UrlServices::new(
             config,
             &web_addresses,
             &store.storage,
-            &store.sealing,
+            &store.cipher,
             certificates,
             &store.settings,
         );
@@ -145,17 +145,17 @@ impl Server {
         readiness.set_ready("server");
         background.spawn(|stop| control.serve(console.control_api, stop));
 
-        let reload = Reloader {
+        let reloader = Reloader {
             sources,
             domains: Arc::clone(&xmpp.certificate_manager.domains),
             certificates: xmpp.certificates,
-            certificate_origins: Arc::clone(&xmpp.certificate_manager.sources),
+            certificate_sources: Arc::clone(&xmpp.certificate_manager.sources),
             tls: xmpp.tls,
             remote_tls: xmpp.remote_tls,
             logs,
             pinned_properties: store.pins,
             pins_changed,
-            running: configuration,
+            configuration,
         };
         Ok(Self {
             addresses,
@@ -163,8 +163,8 @@ impl Server {
             storage: store.storage,
             readiness,
             setup: console.setup,
-            chat_page: services.web_client.clone(),
-            reload,
+            web_client: services.web_client.clone(),
+            reloader,
             restart: console.restart,
             _lock: lock,
         })

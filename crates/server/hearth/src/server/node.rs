@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use assembly::{ClusterHost, FailedLogins, PendingNode, Platform};
+use assembly::{ClusterEventHandler, FailedLogins, PendingNode, Platform};
 use base::logging::Logs;
 use diagnostics::HealthMonitor;
-use ops::cluster::History;
+use ops::cluster::HistoryRecorder;
 use transport::ConnectionLimiter;
 
 use super::{store::Store, xmpp::Xmpp};
@@ -20,10 +20,10 @@ use crate::{
 pub(super) struct Node {
     pub(super) core: assembly::Node,
     pub(super) failed_logins: FailedLogins,
-    pub(super) host: Arc<ClusterHost>,
+    pub(super) cluster_handler: Arc<ClusterEventHandler>,
     pub(super) metrics: Arc<MetricsCollector>,
     pub(super) latency: Arc<LatencyMonitor>,
-    pub(super) history: History,
+    pub(super) history: HistoryRecorder,
     pub(super) health: HealthMonitor,
     pub(super) jobs: base::jobs::Runner,
 }
@@ -39,12 +39,12 @@ impl Node {
         logs: &Arc<Logs>,
     ) -> anyhow::Result<Self> {
         let pending = PendingNode::new(&xmpp.server, &store.settings);
-        let host = Arc::clone(&pending.host);
+        let cluster_handler = Arc::clone(&pending.cluster_handler);
         let failed_logins = pending.failed_logins.clone();
         let latency = Arc::<LatencyMonitor>::default();
-        let metrics = MetricsCollector::new(&xmpp.server.router, &host, limiter, &latency);
+        let metrics = MetricsCollector::new(&xmpp.server.router, &cluster_handler, limiter, &latency);
         let options = cluster::options(config, &store.data_dir)?;
-        let history = History::new(store.storage.clone(), options.server_key.clone());
+        let history = HistoryRecorder::new(store.storage.clone(), options.server_key.clone());
 
         cluster::register(
             &pending.rpc,
@@ -69,7 +69,7 @@ impl Node {
         Ok(Self {
             core,
             failed_logins,
-            host,
+            cluster_handler,
             metrics,
             latency,
             history,

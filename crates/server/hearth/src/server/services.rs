@@ -4,10 +4,10 @@ use std::{net::SocketAddr, sync::Arc};
 
 use ::console::Channel;
 use arc_swap::ArcSwap;
-use assembly::Background;
+use assembly::BackgroundTasks;
 use backup::{BackupJob, BackupManager, BackupSettings, LastBackup, LocalFiles};
 use base::{logging::Logs, metrics::Exporter};
-use certificates::{Acme, AcmeJob, AcmeLocal, CHALLENGE_LIMITS, SharedCertificates, Vault};
+use certificates::{Acme, AcmeJob, CHALLENGE_LIMITS, NodeAcme, SharedCertificates, Vault};
 use cluster::secrets::{KeyStatus, KeyWatch};
 use diagnostics::{StoredState, self_test::SelfTester};
 use http_server::{HttpLimits, HttpListener, HttpSettings, MonitoringPages, Readiness};
@@ -25,12 +25,12 @@ use crate::{
     console::{self, LocalServer},
     failed_nodes::watch_failed_nodes,
     host_services::HostServices,
-    install::{self, Installation, Restart},
-    links::Links,
+    install::{self, Installation, RestartHandle},
+    links::UrlServices,
     listeners::Addresses,
     maintenance, process,
-    properties::PropertyWatch,
-    remote_servers::{LocalComponents, LocalRemoteServers},
+    properties::PropertyWatcher,
+    remote_servers::{LocalComponents, LocalFederation},
     rooms::LocalRooms,
     statistics::Statistics,
     systemd, wiring,
@@ -43,18 +43,18 @@ pub(super) struct Startup<'a> {
     pub(super) xmpp: &'a Xmpp,
     pub(super) node: &'a Node,
     pub(super) addresses: &'a Addresses,
-    pub(super) links: &'a Links,
+    pub(super) links: &'a UrlServices,
     pub(super) http_settings: Arc<ArcSwap<HttpSettings>>,
     pub(super) backup_settings: Arc<ArcSwap<BackupSettings>>,
     pub(super) readiness: Arc<Readiness>,
     pub(super) last_backup: Arc<LastBackup>,
-    pub(super) background: &'a Background,
+    pub(super) background: &'a BackgroundTasks,
 }
 
 /// Handles created along with the admin console that later startup steps need.
 pub(super) struct Console {
     pub(super) setup: Setup,
-    pub(super) restart: Restart,
+    pub(super) restart: RestartHandle,
     /// The REST API for the control socket.
     pub(super) control_api: api::LocalApi,
 }
@@ -68,10 +68,10 @@ impl Startup<'_> {
             first.local_addr().port(),
             self.background.stop.clone(),
         );
-        let configured = Arc::clone(&proxy);
+        let shared_proxy = Arc::clone(&proxy);
         self.store
             .settings
-            .subscribe(move |values| configured.configure(values.read()));
+            .subscribe(move |values| shared_proxy.configure(values.read()));
         for listener in listeners {
             let proxy = Arc::clone(&proxy);
             self.node
@@ -91,16 +91,16 @@ impl Startup<'_> {
             auth_backends: &xmpp.auth_backends,
             integrations: &xmpp.integrations,
             router: Some(Arc::clone(&xmpp.server.router)),
-            live: Arc::new(LocalSessions(Arc::clone(&xmpp.server.router))),
+            sessions: Arc::new(LocalSessions(Arc::clone(&xmpp.server.router))),
             cluster: Arc::new(LocalCluster {
                 cluster: Arc::clone(&node.core.cluster),
-                host: Arc::clone(&node.host),
+                cluster_handler: Arc::clone(&node.cluster_handler),
                 caches: xmpp.server.cache.clone(),
                 failed_logins: node.failed_logins.clone(),
                 latency: Arc::clone(&node.latency),
             }),
             components: Arc::new(LocalComponents(Arc::clone(xmpp.server.components()))),
-            remote_servers: Arc::new(LocalRemoteServers(Arc::clone(xmpp.server.remote_servers()))),
+            remote_servers: Arc::new(LocalFederation(Arc::clone(xmpp.server.remote_servers()))),
             rooms: Arc::new(LocalRooms {
                 rooms: xmpp.server.rooms().clone(),
                 settings: Arc::clone(&xmpp.room_settings),
@@ -116,7 +116,7 @@ impl Startup<'_> {
             )),
             certificates: &xmpp.certificate_manager,
             has_acme_listener: !self.addresses.acme.is_empty(),
-            sealing: &store.sealing,
+            cipher: &store.cipher,
             links: self.links,
             server_files: Arc::new(LocalFiles::new(
                 &store.key,
@@ -159,7 +159,7 @@ impl Startup<'_> {
         tls_listeners: Vec<TcpListener>,
     ) -> anyhow::Result<Console> {
         let Self { store, xmpp, .. } = self;
-        let restart = Restart::default();
+        let restart = RestartHandle::default();
         let setup = Setup::new(
             Services::clone(services),
             Arc::new(Installation::new(self.configuration, self.addresses, restart.clone())),
@@ -174,16 +174,16 @@ impl Startup<'_> {
             readiness: Arc::clone(&self.readiness),
             metrics: self.metrics_page(services, metrics),
         };
-        let Background { stop, tasks } = self.background;
+        let BackgroundTasks { stop, tasks } = self.background;
         let api = |scope| ::api::router(services.clone(), scope, tasks);
         let openfire = |scope| ::api::openfire_router(services.clone(), scope, tasks);
-        let manual = crate::links::installed_files().join("manual");
+        let manual = crate::links::share_directory().join("manual");
         let pages = |channel| ::console::pages(services.clone(), setup.clone(), &manual, channel, stop, tasks);
         let plain = monitoring
             .into_router()
             .merge(pages(Channel::Plain))
-            .nest(::api::PREFIX, api(::api::ListenerScope::ThisMachine))
-            .nest(::api::OPENFIRE_PREFIX, openfire(::api::ListenerScope::ThisMachine));
+            .nest(::api::PREFIX, api(::api::ListenerScope::Loopback))
+            .nest(::api::OPENFIRE_PREFIX, openfire(::api::ListenerScope::Loopback));
         let encrypted = pages(Channel::Tls)
             .nest(::api::PREFIX, api(::api::ListenerScope::Anywhere))
             .nest(::api::OPENFIRE_PREFIX, openfire(::api::ListenerScope::Anywhere));
@@ -214,22 +214,22 @@ impl Startup<'_> {
     /// Checks the encryption key now and periodically, and reports the result in `/readyz` and the health warnings.
     /// Notifies `changed` when the properties must be reloaded.
     pub(super) async fn watch_encryption_key(&self, changed: &Arc<Notify>) {
-        const PART: &str = ops::server::KEY_TOPIC.0;
+        const COMPONENT: &str = ops::server::KEY_TOPIC.0;
         let readiness = Arc::clone(&self.readiness);
         let health = self.node.health.clone();
         let report = move |status: KeyStatus| {
             health.set_key_status(&status);
             match status {
-                KeyStatus::Ready => readiness.set_ready(PART),
-                KeyStatus::Awaited => readiness.set_not_ready(PART, "this node is waiting for the key"),
-                KeyStatus::Failed(reason) => readiness.set_not_ready(PART, reason.to_string()),
+                KeyStatus::Ready => readiness.set_ready(COMPONENT),
+                KeyStatus::Pending => readiness.set_not_ready(COMPONENT, "this node is waiting for the key"),
+                KeyStatus::Failed(reason) => readiness.set_not_ready(COMPONENT, reason.to_string()),
             }
         };
 
         let store = self.store;
         let mut watch = KeyWatch::new(
             store.key.clone(),
-            store.sealing.clone(),
+            store.cipher.clone(),
             store.token_pepper.clone(),
             Arc::clone(changed),
         );
@@ -251,7 +251,9 @@ impl Startup<'_> {
         let services = HostServices::new(prefix, service, &self.xmpp.server.router);
         let domains = Arc::clone(&self.xmpp.certificate_manager.domains);
         // Host changes trigger the same callback as property changes.
-        self.store.settings.subscribe(move |_| services.serve(&domains.load()));
+        self.store
+            .settings
+            .subscribe(move |_| services.set_hosts(&domains.load()));
     }
 
     /// Spawns the task that applies property and host changes at runtime.
@@ -262,7 +264,7 @@ impl Startup<'_> {
             background,
             ..
         } = self;
-        let watch = PropertyWatch {
+        let watch = PropertyWatcher {
             changes: store.storage.cluster().changes(),
             properties: store.properties.clone(),
             settings: store.settings.clone(),
@@ -287,16 +289,16 @@ impl Startup<'_> {
         } = self;
         let config = &self.configuration.config;
         let changes = || store.storage.cluster().changes();
-        let vault = Vault::new(store.storage.clone(), store.sealing.clone());
+        let vault = Vault::new(store.storage.clone(), store.cipher.clone());
         let fence = Arc::clone(node.core.cluster.fence());
-        let shared = SharedCertificates {
+        let shared_certificates = SharedCertificates {
             vault: vault.clone(),
             certificates: xmpp.certificate_manager.clone(),
         };
         let orders = AcmeJob {
             services: Arc::clone(services),
             vault,
-            local: AcmeLocal {
+            local: NodeAcme {
                 certificates: xmpp.certificate_manager.clone(),
                 is_listening: !self.addresses.acme.is_empty(),
             },
@@ -324,7 +326,7 @@ impl Startup<'_> {
 
         let runner = node.jobs.clone();
         let clustering = services.clustering.clone();
-        let Background { stop, tasks } = Background::clone(background);
+        let BackgroundTasks { stop, tasks } = BackgroundTasks::clone(background);
         let is_leader = move || clustering.is_leader();
         let may_sync = {
             let is_leader = is_leader.clone();
@@ -336,12 +338,17 @@ impl Startup<'_> {
         // again, so that they catch up.
         let jobs = jobs
             .into_iter()
-            .map(|job| job.woken_by(store.storage.clock().resumptions()))
+            .map(|job| job.woken_by(store.storage.clock().trust_restored_events()))
             .collect();
 
         // Install certificates even if the node cannot join its cluster, since the admin console and the first clients
         // need them.
-        runner.start(vec![shared.job(changes())], is_leader.clone(), &tasks, &stop);
+        runner.start(
+            vec![shared_certificates.job(changes())],
+            is_leader.clone(),
+            &tasks,
+            &stop,
+        );
         background.spawn_until_stopped(async move {
             fence.opened().await;
             runner.start(jobs, is_leader, &tasks, &stop);
@@ -369,11 +376,11 @@ impl Startup<'_> {
 
         node.core.spawn_routing_tasks();
         let integrations = || Arc::clone(&xmpp.integrations);
-        background.spawn(|stop| integrations().follow(stop));
-        background.spawn_until_stopped(integrations().serve(Arc::clone(&xmpp.server.router), xmpp.event_node.clone()));
+        background.spawn(|stop| integrations().watch_changes(stop));
+        background
+            .spawn_until_stopped(integrations().serve(Arc::clone(&xmpp.server.router), xmpp.sequencer_table.clone()));
         background.spawn_until_stopped(node.health.clone().watch_integrations(Arc::clone(services)));
-        xmpp.integrations
-            .follow_cluster(&xmpp.server.router, &node.core.cluster);
+        xmpp.integrations.watch_cluster(&xmpp.server.router, &node.core.cluster);
         background.spawn_until_stopped(node.health.clone().watch_clock(storage()));
         self.start_jobs(services);
 

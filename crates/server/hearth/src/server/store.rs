@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use assembly::Platform;
-use cluster::secrets::Sealing;
+use cluster::secrets::SecretCipher;
 use ops::{
-    properties::{Pins, Properties},
+    properties::{PinnedValues, Properties},
     server::DatabaseSettings,
 };
 use storage::{Host, Storage};
 
-use base::settings::Current;
+use base::settings::CurrentProperties;
 use cluster::secrets::{KeyFile, KeyPepper};
 
 use crate::{
@@ -25,14 +25,14 @@ pub(super) struct Store {
     pub(super) storage: Storage,
     pub(super) hosts: Vec<Host>,
     pub(super) key: KeyFile,
-    pub(super) sealing: Sealing,
+    pub(super) cipher: SecretCipher,
     pub(super) token_pepper: KeyPepper,
     pub(super) properties: Properties,
     /// Properties whose values are fixed by the configuration file or the environment.
-    pub(super) pins: Arc<ArcSwap<Pins>>,
+    pub(super) pins: Arc<ArcSwap<PinnedValues>>,
     /// The property version that `settings` was initially loaded from.
     pub(super) properties_version: i64,
-    pub(super) settings: Current,
+    pub(super) settings: CurrentProperties,
 }
 
 impl Store {
@@ -55,10 +55,10 @@ impl Store {
         wiring::warn_of_missing_hosts(configuration, &hosts);
 
         let key = config.key_file().for_server();
-        let sealing = key.sealing(&storage);
-        let (properties, pins) = configuration.properties(&storage, &sealing);
+        let cipher = key.cipher(&storage);
+        let (properties, pins) = configuration.properties(&storage, &cipher);
         let properties_version = storage.properties().version().await?;
-        let settings = Current::default();
+        let settings = CurrentProperties::default();
         settings.replace(properties.values().await?);
         let database = storage.clone();
         settings.subscribe(move |values| {
@@ -70,8 +70,8 @@ impl Store {
             storage,
             hosts,
             key,
-            token_pepper: KeyPepper::new(sealing.clone()),
-            sealing,
+            token_pepper: KeyPepper::new(cipher.clone()),
+            cipher,
             properties,
             pins,
             properties_version,

@@ -58,7 +58,7 @@ impl Startup<'_> {
                     .merge(user_pages)
                     .merge(::api::room_webhook_router(Arc::clone(services), tasks))
                     .merge(provider_file.clone()),
-                for_browsers: ::console::start_pages(Arc::clone(&self_service), channel),
+                browser_routes: ::console::start_pages(Arc::clone(&self_service), channel),
             };
             for listener in listeners {
                 let pages = pages.clone();

@@ -4,12 +4,14 @@
 use std::sync::Arc;
 
 use anyhow::Context;
-use assembly::{Clients, Federation, Parts, Platform, Server};
+use assembly::{C2sConfig, Platform, S2sConfig, Server, ServerParts};
 use auth::{PepperFuture, TokenPepper};
-use base::settings::Current;
+use base::settings::CurrentProperties;
 use certificates::{CertificateManager, TrustedCas};
 use http_server::Bosh;
-use transport::{Certificates, ConnectionLimiter, InvalidCertificate, TlsClient, TlsServer, TlsSettings, TrustAnchors};
+use transport::{
+    Certificates, ConnectionLimiter, InvalidCertificatePolicy, TlsClient, TlsServer, TlsSettings, TrustAnchors,
+};
 
 use super::store::Store;
 use crate::{config::Configuration, statistics::MessageCounts, wiring};
@@ -25,7 +27,7 @@ pub(super) struct Xmpp {
     pub(super) tls: TlsServer,
     pub(super) auth_backends: Arc<auth_backends::BackendRegistry>,
     pub(super) integrations: Arc<integrations::Integrations>,
-    pub(super) event_node: integrations::SequencerTable,
+    pub(super) sequencer_table: integrations::SequencerTable,
     /// Ad-hoc commands, which become available once the administrative services are built.
     pub(super) commands: Arc<adhoc::Commands>,
     /// Message counters for the per-host statistics.
@@ -44,9 +46,9 @@ impl Xmpp {
     ) -> anyhow::Result<Self> {
         let settings = &store.settings;
         let domains = wiring::enabled_domains(&store.hosts);
-        let origins = configuration.certificate_origins();
-        let certificates = Certificates::read(&origins.files(&domains)?)?;
-        let mut certificate_manager = CertificateManager::new(origins, domains, Some(&certificates));
+        let certificate_sources = configuration.certificate_sources();
+        let certificates = Certificates::read(&certificate_sources.files(&domains)?)?;
+        let mut certificate_manager = CertificateManager::new(certificate_sources, domains, Some(&certificates));
         let cas = TrustedCas::read(&configuration.config.tls)?;
         let tls = TlsServer::new(&certificates, cas.for_clients, &settings.read())?;
 
@@ -55,7 +57,7 @@ impl Xmpp {
         let auth_backends = wiring::authentication_backends(
             &configuration.config,
             &store.storage,
-            &store.sealing,
+            &store.cipher,
             &authenticator,
             &certificate_manager,
             settings,
@@ -71,7 +73,7 @@ impl Xmpp {
         let integrations = wiring::integrations(
             config,
             storage,
-            &store.sealing,
+            &store.cipher,
             &authenticator,
             &certificate_manager,
             settings,
@@ -82,17 +84,17 @@ impl Xmpp {
         let room_settings: muc::LiveSettings = settings.live();
         let remote_tls = remote_tls(cas.for_servers, settings, &certificates)?;
 
-        let parts = Parts {
+        let parts = ServerParts {
             router: settings.read(),
             features: settings.live(),
             extra_features: vec![commands.clone(), message_counts.clone()],
             integrations: Some(integrations.clone()),
             rooms: Some(Arc::clone(&room_settings)),
-            clients: Some(Clients {
+            clients: Some(C2sConfig {
                 tls: tls.clone(),
                 settings: settings.live(),
             }),
-            federation: Some(Federation {
+            federation: Some(S2sConfig {
                 tls: remote_tls.clone(),
                 certificates: Arc::clone(&certificates),
                 settings: settings.live_from(|values| s2s::Settings {
@@ -107,8 +109,8 @@ impl Xmpp {
         let server = Server::assemble(storage.clone(), store.hosts.clone(), authenticator, parts).await?;
 
         certificate_manager.router = Some(Arc::clone(&server.router));
-        auth_backends.connect(&server.router);
-        let event_node = integrations::SequencerTable::new(&server.cache);
+        auth_backends.attach_router(&server.router);
+        let sequencer_table = integrations::SequencerTable::new(&server.cache);
         let bosh = Bosh::new(Arc::clone(server.clients()), Arc::clone(limiter));
         Ok(Self {
             server,
@@ -117,7 +119,7 @@ impl Xmpp {
             tls,
             auth_backends,
             integrations,
-            event_node,
+            sequencer_table,
             commands,
             message_counts,
             room_settings,
@@ -138,7 +140,11 @@ fn dialback_secret(pepper: cluster::secrets::KeyPepper) -> s2s::SecretSource {
 
 /// Builds the TLS configuration for inbound and outbound s2s streams. Public CAs are trusted here, since they validate
 /// domain ownership.
-fn remote_tls(anchors: TrustAnchors, settings: &Current, certificates: &Arc<Certificates>) -> anyhow::Result<s2s::Tls> {
+fn remote_tls(
+    anchors: TrustAnchors,
+    settings: &CurrentProperties,
+    certificates: &Arc<Certificates>,
+) -> anyhow::Result<s2s::Tls> {
     let server = TlsSettings {
         alpn: vec![SERVER_ALPN.to_vec()],
         request_client_certificate: true,
@@ -147,7 +153,7 @@ fn remote_tls(anchors: TrustAnchors, settings: &Current, certificates: &Arc<Cert
     let timeout = server.handshake_timeout;
     Ok(s2s::Tls {
         server: TlsServer::new(certificates, anchors.clone(), &server)?,
-        client: TlsClient::new(anchors, InvalidCertificate::Report, timeout)?,
+        client: TlsClient::new(anchors, InvalidCertificatePolicy::Report, timeout)?,
     })
 }
 

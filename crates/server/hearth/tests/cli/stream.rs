@@ -48,7 +48,7 @@ impl Stream {
     pub(crate) fn authenticate(&mut self, user: &str, password: &str) -> String {
         self.features();
         let client = Client::new(Hash::Sha256, user, "rOprNGfwEbeRWgbNEkqO");
-        let first = STANDARD.encode(client.first());
+        let first = STANDARD.encode(client.first_message());
         self.send(&format!(
             "<auth xmlns='urn:ietf:params:xml:ns:xmpp-sasl' mechanism='SCRAM-SHA-256'>{first}</auth>"
         ));

@@ -55,7 +55,7 @@ impl AccountFilter {
                 .as_deref()
                 .map(|names| indexed(localpart_list(kind, "IN", names))),
             self.login.map(|login| inactive(kind, host, login)),
-            self.backend.as_deref().map(|source| match source {
+            self.backend.as_deref().map(|backend| match backend {
                 "" => indexed(Fragment::new("in_directory = 0", [])),
                 name => indexed(Fragment::new("in_directory = 1 AND source_name = ?", [name.into()])),
             }),
@@ -102,7 +102,7 @@ fn ids_where(host: HostId, predicate: Fragment) -> Fragment {
         "SELECT id AS found FROM accounts WHERE host_id = ? AND ",
         [host.get().into()],
     )
-    .then(predicate)
+    .append(predicate)
 }
 
 fn prefix_range(column: &str, prefix: &str) -> Fragment {
@@ -114,10 +114,11 @@ fn prefix_range(column: &str, prefix: &str) -> Fragment {
 }
 
 fn member_of(group: GroupNumber) -> Condition {
-    const TEST: &str = "EXISTS (SELECT 1 FROM roster_group_members WHERE group_id = ? AND account_id = accounts.id)";
+    const PREDICATE: &str =
+        "EXISTS (SELECT 1 FROM roster_group_members WHERE group_id = ? AND account_id = accounts.id)";
     const IDS: &str = "SELECT account_id AS found FROM roster_group_members WHERE group_id = ?";
-    let [test, ids] = [TEST, IDS].map(|text| Fragment::new(text, [group.get().into()]));
-    Condition::new(test, Some(ids))
+    let [predicate, ids] = [PREDICATE, IDS].map(|text| Fragment::new(text, [group.get().into()]));
+    Condition::new(predicate, Some(ids))
 }
 
 fn inactive(kind: DatabaseKind, host: HostId, login: LoginFilter) -> Condition {
@@ -137,7 +138,7 @@ fn inactive(kind: DatabaseKind, host: HostId, login: LoginFilter) -> Condition {
             [time.into(), time.into()],
         ),
     };
-    Condition::new(by_index.clone().then(rest), Some(ids_where(host, by_index)))
+    Condition::new(by_index.clone().append(rest), Some(ids_where(host, by_index)))
 }
 
 /// Builds an `IN` or `NOT IN` predicate on the localpart. The names are bound as one JSON parameter, so their number is
@@ -176,11 +177,11 @@ fn contains(kind: DatabaseKind, text: &str) -> Fragment {
         false => "localpart".to_owned(),
     };
     let names = joined(&["first_name_folded", "' '", "last_name_folded", "' '", "email_folded"]);
-    let test = format!(
+    let predicate = format!(
         "({find}({address}, ?) > 0 OR \
          EXISTS (SELECT 1 FROM vcard_names WHERE account_id = accounts.id AND {find}({names}, ?) > 0))"
     );
-    Fragment::new(test, [text.into(), text.into()])
+    Fragment::new(predicate, [text.into(), text.into()])
 }
 
 /// Selects the IDs of accounts with a name that starts with the first word of `text`. The vCard matches span all hosts.
@@ -199,11 +200,11 @@ fn starting_with(kind: DatabaseKind, host: HostId, text: &str) -> Fragment {
     names.into_iter().fold(
         ids_where(host, prefix_range("localpart", word)),
         |all, (column, start)| {
-            all.then(Fragment::new(
+            all.append(Fragment::new(
                 " UNION ALL SELECT account_id FROM vcard_names WHERE ",
                 [],
             ))
-            .then(prefix_range(&format!("{column}{collation}"), start))
+            .append(prefix_range(&format!("{column}{collation}"), start))
         },
     )
 }
@@ -217,7 +218,7 @@ impl Fragment {
     }
 
     /// Appends `next` and its parameters.
-    pub(super) fn then(mut self, next: Self) -> Self {
+    pub(super) fn append(mut self, next: Self) -> Self {
         self.text.push_str(&next.text);
         self.parameters.extend(next.parameters);
         self

@@ -79,7 +79,7 @@ pub enum Cursor {
 /// A capped count of matching accounts.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct AccountCount {
-    /// Number of accounts, at most [`Accounts::COUNTED_MAX`].
+    /// Number of accounts, at most [`Accounts::MAX_COUNT`].
     pub count: u64,
     /// Whether the true count may be higher.
     pub is_truncated: bool,
@@ -89,7 +89,7 @@ pub struct AccountCount {
 struct Candidates {
     /// Subquery that selects the candidates' IDs.
     ids: Fragment,
-    /// Whether the subquery yields more than [`Accounts::COUNTED_MAX`] rows. The excess is ignored.
+    /// Whether the subquery yields more than [`Accounts::MAX_COUNT`] rows. The excess is ignored.
     is_truncated: bool,
 }
 
@@ -107,11 +107,11 @@ impl AccountFilter {
 
 impl Accounts {
     /// Maximum number of accounts that a list query counts or sorts. Large enough to cover any group.
-    pub const COUNTED_MAX: u32 = 10_000;
+    pub const MAX_COUNT: u32 = 10_000;
 
     /// Reads a page of at most `limit` accounts.
     ///
-    /// A cursor for a different sort key is ignored. The list may be incomplete if more than [`Self::COUNTED_MAX`]
+    /// A cursor for a different sort key is ignored. The list may be incomplete if more than [`Self::MAX_COUNT`]
     /// names start with [`AccountFilter::text`].
     #[crate::boxed]
     pub async fn list(&self, host: HostId, filter: &AccountFilter, limit: u32) -> Result<Vec<Account>, StorageError> {
@@ -125,9 +125,9 @@ impl Accounts {
             _ => format!(" ORDER BY {key} {direction}, id {direction} LIMIT ?"),
         };
         let query = Fragment::new(select!(), [])
-            .then(matching(host, candidates, index, conditions))
-            .then(filter.after_cursor())
-            .then(Fragment::new(order, [i64::from(limit).into()]));
+            .append(from_and_where(host, candidates, index, conditions))
+            .append(filter.after_cursor())
+            .append(Fragment::new(order, [i64::from(limit).into()]));
         self.read(query).await?.iter().map(Account::read).collect()
     }
 
@@ -136,7 +136,7 @@ impl Accounts {
     pub async fn count_matching(&self, host: HostId, filter: &AccountFilter) -> Result<AccountCount, StorageError> {
         let conditions = filter.conditions(self.db.kind(), host, self.clock.now());
         let candidates = self.candidates(&conditions).await?;
-        let max = u64::from(Self::COUNTED_MAX);
+        let max = u64::from(Self::MAX_COUNT);
         let is_truncated = candidates.as_ref().is_some_and(|found| found.is_truncated);
         // With the last-login index, SQLite would first scan all recently created accounts that have never logged in.
         let is_inactive = matches!(filter.login, Some(LoginFilter::NotSince(_)));
@@ -145,7 +145,7 @@ impl Accounts {
         } else {
             ""
         };
-        let query = Fragment::new("SELECT 1 AS found", []).then(matching(host, candidates, index, conditions));
+        let query = Fragment::new("SELECT 1 AS found", []).append(from_and_where(host, candidates, index, conditions));
         let count = self.count_capped(query).await?;
         Ok(AccountCount {
             count: count.min(max),
@@ -153,7 +153,7 @@ impl Accounts {
         })
     }
 
-    /// Returns the number of accounts on a host. Above [`Self::COUNTED_MAX`], returns the value last cached by
+    /// Returns the number of accounts on a host. Above [`Self::MAX_COUNT`], returns the value last cached by
     /// [`Self::store_count`].
     #[crate::boxed]
     pub async fn recent_count(&self, host: HostId) -> Result<u64, StorageError> {
@@ -179,7 +179,7 @@ impl Accounts {
         );
         const DELETE: &str = "DELETE FROM account_counts WHERE host_id = ?";
         let count = self.count(host).await?;
-        match count > u64::from(Self::COUNTED_MAX) {
+        match count > u64::from(Self::MAX_COUNT) {
             true => self.db.execute(STORE, args![host.get(), count.cast_signed()]).await?,
             false => self.db.execute(DELETE, args![host.get()]).await?,
         };
@@ -192,7 +192,7 @@ impl Accounts {
         let mut truncated = None;
         for condition in conditions {
             let Some(ids) = condition.ids.clone() else { continue };
-            let is_truncated = self.count_capped(ids.clone()).await? > u64::from(Self::COUNTED_MAX);
+            let is_truncated = self.count_capped(ids.clone()).await? > u64::from(Self::MAX_COUNT);
             if !is_truncated {
                 return Ok(Some(Candidates { ids, is_truncated }));
             }
@@ -203,11 +203,11 @@ impl Accounts {
         Ok(truncated)
     }
 
-    /// Counts a query's rows, stopping at [`Self::COUNTED_MAX`] + 1.
+    /// Counts a query's rows, stopping at [`Self::MAX_COUNT`] + 1.
     async fn count_capped(&self, query: Fragment) -> Result<u64, StorageError> {
-        let end = Fragment::new(" LIMIT ?) counted", [i64::from(Self::COUNTED_MAX + 1).into()]);
+        let end = Fragment::new(" LIMIT ?) counted", [i64::from(Self::MAX_COUNT + 1).into()]);
         let rows = self
-            .read(Fragment::new("SELECT COUNT(*) FROM (", []).then(query).then(end))
+            .read(Fragment::new("SELECT COUNT(*) FROM (", []).append(query).append(end))
             .await?;
         Ok(rows.first().map_or(Ok(0), |row| row.int(0))?.unsigned_abs())
     }
@@ -219,20 +219,18 @@ impl Accounts {
 
 /// Builds the `FROM` and `WHERE` clauses. SQLite has no planner statistics, so the query plan is forced: by
 /// `CROSS JOIN` if there are candidates, and otherwise by the index hint in `index`.
-fn matching(host: HostId, candidates: Option<Candidates>, index: &str, conditions: Vec<Condition>) -> Fragment {
+fn from_and_where(host: HostId, candidates: Option<Candidates>, index: &str, conditions: Vec<Condition>) -> Fragment {
     let source = match candidates {
-        Some(Candidates { ids, .. }) => {
-            Fragment::new(" FROM (SELECT DISTINCT found FROM (", [])
-                .then(ids)
-                .then(Fragment::new(
-                    " LIMIT ?) ids) few CROSS JOIN accounts WHERE id = few.found AND host_id = ?",
-                    [i64::from(Accounts::COUNTED_MAX).into(), host.get().into()],
-                ))
-        }
+        Some(Candidates { ids, .. }) => Fragment::new(" FROM (SELECT DISTINCT found FROM (", [])
+            .append(ids)
+            .append(Fragment::new(
+                " LIMIT ?) ids) few CROSS JOIN accounts WHERE id = few.found AND host_id = ?",
+                [i64::from(Accounts::MAX_COUNT).into(), host.get().into()],
+            )),
         None => Fragment::new(format!(" FROM accounts{index} WHERE host_id = ?"), [host.get().into()]),
     };
     conditions.into_iter().fold(source, |all, condition| {
-        all.then(Fragment::new(" AND ", [])).then(condition.predicate)
+        all.append(Fragment::new(" AND ", [])).append(condition.predicate)
     })
 }
 

@@ -37,18 +37,18 @@ async fn fill(storage: &Storage, host: HostId, [from, to]: [i64; 2]) {
 fn filters(group: GroupNumber) -> Vec<AccountFilter> {
     let changes: [&dyn Fn(&mut AccountFilter); 13] = [
         &|_| {},
-        &|it| it.is_locked = true,
-        &|it| it.login = Some(LoginFilter::Never),
-        &|it| it.login = Some(LoginFilter::NotSince(crate::time(15_000))),
-        &|it| it.group = Some(group),
-        &|it| it.backend = Some("ldap".to_owned()),
-        &|it| it.backend = Some(String::new()),
-        &|it| it.among = Some(vec!["u000007".to_owned()]),
-        &|it| it.prefix = "u00001".to_owned(),
-        &|it| (it.text, it.is_text_at_start) = ("l00007".to_owned(), true),
-        &|it| (it.text, it.is_text_at_start) = ("ann".to_owned(), true),
-        &|it| (it.text, it.is_text_at_start) = ("nobody".to_owned(), true),
-        &|it| (it.login, it.is_locked) = (Some(LoginFilter::Never), true),
+        &|f| f.is_locked = true,
+        &|f| f.login = Some(LoginFilter::Never),
+        &|f| f.login = Some(LoginFilter::NotSince(crate::time(15_000))),
+        &|f| f.group = Some(group),
+        &|f| f.backend = Some("ldap".to_owned()),
+        &|f| f.backend = Some(String::new()),
+        &|f| f.among = Some(vec!["u000007".to_owned()]),
+        &|f| f.prefix = "u00001".to_owned(),
+        &|f| (f.text, f.is_text_at_start) = ("l00007".to_owned(), true),
+        &|f| (f.text, f.is_text_at_start) = ("ann".to_owned(), true),
+        &|f| (f.text, f.is_text_at_start) = ("nobody".to_owned(), true),
+        &|f| (f.login, f.is_locked) = (Some(LoginFilter::Never), true),
     ];
     let filters = changes.map(|change| {
         let mut filter = AccountFilter::default();
@@ -61,8 +61,8 @@ fn filters(group: GroupNumber) -> Vec<AccountFilter> {
 /// Runs the admin console's queries and returns the cost of each.
 async fn measure(storage: &Storage, host: HostId, group: GroupNumber, steps: &AtomicU64) -> Vec<(String, u64)> {
     let accounts = storage.accounts();
-    let mut found = Vec::new();
-    let mut record = |name: String| found.push((name, steps.swap(0, Ordering::Relaxed)));
+    let mut costs = Vec::new();
+    let mut record = |name: String| costs.push((name, steps.swap(0, Ordering::Relaxed)));
     steps.store(0, Ordering::Relaxed);
     for filter in filters(group) {
         accounts.count_matching(host, &filter).await.unwrap();
@@ -115,7 +115,7 @@ async fn measure(storage: &Storage, host: HostId, group: GroupNumber, steps: &At
         .await
         .unwrap();
     record("files".to_owned());
-    found
+    costs
 }
 
 #[tokio::test]

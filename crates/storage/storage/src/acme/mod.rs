@@ -10,7 +10,7 @@ use std::time::Duration;
 use i18n::StaticText;
 use jiff::Timestamp;
 
-use crate::db::{Db, MAX_PART_BYTES, Sql, args, key};
+use crate::db::{Db, MAX_PART_BYTES, Sql, args, checked_key};
 use crate::{Clock, StorageError};
 
 pub use orders::{AcmeFailure, AcmeOrder};
@@ -37,7 +37,7 @@ pub struct AcmeAccount {
 
 impl Acme {
     /// Maximum number of pending challenges, far more than CAs issue in practice.
-    const CHALLENGES_MAX: i64 = 1000;
+    const MAX_CHALLENGES: i64 = 1000;
 
     pub(crate) fn new(db: Db, clock: Arc<dyn Clock>) -> Self {
         Self { db, clock }
@@ -64,7 +64,7 @@ impl Acme {
     /// # Errors
     /// [`StorageError::TooLarge`] if the directory URL is too long.
     #[crate::boxed]
-    pub async fn accept_terms(&self, directory: &str, terms: &str, by: &str) -> Result<(), StorageError> {
+    pub async fn accept_terms(&self, directory: &str, terms: &str, accepted_by: &str) -> Result<(), StorageError> {
         const AGREE: Sql = Sql::with_mysql(
             "INSERT INTO acme_accounts (directory, terms, agreed_by, agreed_at) VALUES (?, ?, ?, ?) ON CONFLICT \
              (directory) DO UPDATE SET terms = excluded.terms, agreed_by = excluded.agreed_by, \
@@ -73,10 +73,11 @@ impl Acme {
              ON DUPLICATE KEY UPDATE terms = VALUES(terms), agreed_by = VALUES(agreed_by), \
              agreed_at = VALUES(agreed_at)",
         );
-        let directory = key(StaticText("the directory URL, in bytes,"), directory, MAX_PART_BYTES)?;
+        let directory = checked_key(StaticText("the directory URL, in bytes,"), directory, MAX_PART_BYTES)?;
         let mut tx = self.db.begin().await?;
         crate::certificates::announce_change(&mut tx).await?;
-        tx.execute(AGREE, args![directory, terms, by, self.clock.now()]).await?;
+        tx.execute(AGREE, args![directory, terms, accepted_by, self.clock.now()])
+            .await?;
         tx.commit().await?;
         self.db.notify().await;
         Ok(())
@@ -116,7 +117,7 @@ impl Acme {
     #[crate::boxed]
     pub async fn put_challenge(&self, token: &str, response: &str, ttl: Duration) -> Result<(), StorageError> {
         const TOKEN_BYTES: usize = 255;
-        let token = key(StaticText("the challenge token, in bytes,"), token, TOKEN_BYTES)?;
+        let token = checked_key(StaticText("the challenge token, in bytes,"), token, TOKEN_BYTES)?;
         let now = self.clock.now();
         let mut tx = self.db.begin().await?;
         tx.execute("DELETE FROM acme_challenges WHERE expires_at <= ?", args![now])
@@ -124,7 +125,7 @@ impl Acme {
         tx.execute("DELETE FROM acme_challenges WHERE token = ?", args![token])
             .await?;
         let count = tx.row("SELECT COUNT(*) FROM acme_challenges", args![]).await?;
-        if count.map_or(Ok(0), |row| row.int(0))? >= Self::CHALLENGES_MAX {
+        if count.map_or(Ok(0), |row| row.int(0))? >= Self::MAX_CHALLENGES {
             return Err(StorageError::TooLarge {
                 what: StaticText("the number of challenges"),
                 limit: 1000,

@@ -92,7 +92,12 @@ impl Acme {
     }
 
     /// Stores a failure and releases the claim. Returns `false` if the claim is no longer valid.
-    pub async fn fail(&self, host: HostId, claim: &str, failure: &AcmeFailure<'_>) -> Result<bool, StorageError> {
+    pub async fn record_failure(
+        &self,
+        host: HostId,
+        claim: &str,
+        failure: &AcmeFailure<'_>,
+    ) -> Result<bool, StorageError> {
         const FAIL: &str = "UPDATE acme_orders SET failures = failures + 1, failed_at = ?, error = ?, next_at = ?, \
                             held_until = ?, requested_at = NULL, claim = '', claimed_until = 0 \
                             WHERE host_id = ? AND claim = ?";
@@ -109,7 +114,7 @@ impl Acme {
     /// Stores the new certificate for all nodes and releases the claim. Returns `false` and stores nothing if the claim
     /// is no longer valid.
     #[crate::boxed]
-    pub async fn succeed(
+    pub async fn record_success(
         &self,
         host: HostId,
         claim: &str,

@@ -50,7 +50,7 @@ pub(super) async fn for_version(version: i64) -> Result<Vec<TableColumns>, Stora
     const AUTO_INCREMENT: &str = "SELECT c.name FROM sqlite_master t JOIN pragma_table_info(t.name) c \
                           WHERE t.name = ? AND t.sql LIKE '%AUTOINCREMENT%' AND c.pk = 1";
     const REFERENCE: &str = "SELECT \"from\" FROM pragma_foreign_key_list(?) WHERE \"table\" = ?";
-    let db = migrate::empty(version).await?;
+    let db = migrate::reference_database(version).await?;
     let mut tables = Vec::new();
     for table in TABLES.iter().filter(|table| table.content != Content::Index) {
         let rows = db.rows(COLUMNS, args![table.name]).await?;
@@ -101,7 +101,7 @@ impl IdColumn {
     fn find(row: Option<&Row>, names: &[String]) -> Result<Option<Self>, StorageError> {
         let Some(row) = row else { return Ok(None) };
         let name = row.text(0)?;
-        let position = names.iter().position(|known| *known == name);
+        let position = names.iter().position(|column| *column == name);
         Ok(position.map(|position| Self { name, position }))
     }
 }
@@ -235,16 +235,16 @@ mod tests {
     #[tokio::test]
     async fn auto_increment_and_self_reference_columns_are_detected() {
         let tables = for_version(migrate::newest_version()).await.unwrap();
-        for (name, number, reference) in [
+        for (name, auto_increment, reference) in [
             ("accounts", Some("id"), None),
             ("blocked", None, None),
             ("pubsub_items", Some("ordinal"), None),
             ("pubsub_nodes", Some("id"), Some("parent_id")),
         ] {
             let table = tables.iter().find(|table| table.table.name == name).unwrap();
-            let name_of = |column: &Option<IdColumn>| column.as_ref().map(|column| column.name.clone());
-            assert_eq!(name_of(&table.auto_increment).as_deref(), number, "{name}");
-            assert_eq!(name_of(&table.self_reference).as_deref(), reference, "{name}");
+            let column_name = |column: &Option<IdColumn>| column.as_ref().map(|column| column.name.clone());
+            assert_eq!(column_name(&table.auto_increment).as_deref(), auto_increment, "{name}");
+            assert_eq!(column_name(&table.self_reference).as_deref(), reference, "{name}");
         }
     }
 

@@ -92,27 +92,29 @@ impl RowSelector {
     /// Returns whether `row` is needed, and records any IDs that later tables may reference.
     fn select(&mut self, row: NamedRow<'_>) -> bool {
         let references = |column: &str, id: Option<i64>| id.is_some() && row.number(column) == id;
-        let is_own = references("account_id", self.account);
+        let belongs_to_account = references("account_id", self.account);
         match row.0.table.name {
             "hosts" | "accounts" | "rooms" => {
                 self.find_subject(row);
                 true
             }
             "roster_groups" | "room_affiliations" => true,
-            "rosters" | "roster_items" | "blocked" | "vcards" | "private_xml" | "roster_group_members" => is_own,
+            "rosters" | "roster_items" | "blocked" | "vcards" | "private_xml" | "roster_group_members" => {
+                belongs_to_account
+            }
             "room_hats" | "room_groups" => references("room_id", self.room),
-            "pubsub_nodes" => is_own && row.number("id").is_some_and(|id| self.pubsub_nodes.insert(id)),
+            "pubsub_nodes" => belongs_to_account && row.number("id").is_some_and(|id| self.pubsub_nodes.insert(id)),
             "pubsub_items" | "pubsub_affiliations" | "pubsub_subscriptions" => {
                 row.number("node_id").is_some_and(|id| self.pubsub_nodes.contains(&id))
             }
-            "files" => is_own && row.text("id").is_some_and(|id| self.files.insert(id.to_owned())),
+            "files" => belongs_to_account && row.text("id").is_some_and(|id| self.files.insert(id.to_owned())),
             "file_pieces" => row.text("file_id").is_some_and(|id| self.files.contains(id)),
             "message_log" => {
                 let account = self.account.map(|id| LogOwner::Account(AccountId::new(id)));
                 let owner = account.or(self.room.map(LogOwner::Room)).map(LogOwner::columns);
                 owner.is_some() && row.number("owner_kind").zip(row.number("owner_id")) == owner
             }
-            other => is_own && ACCOUNT_TABLES.contains(&other),
+            other => belongs_to_account && ACCOUNT_TABLES.contains(&other),
         }
     }
 

@@ -6,8 +6,8 @@ use jiff::Timestamp;
 
 use super::columns::{self, ColumnValue};
 use super::{Backups, restore::insert};
-use crate::db::{Access, LongTransaction, args};
-use crate::{AccountId, FileLocation, RoomNumber, StorageError, StoredFile, migrate};
+use crate::db::{AccessMode, LongTransaction, args};
+use crate::{AccountId, FileLocation, RoomId, StorageError, StoredFile, migrate};
 
 /// Tables that reference nothing but the owning account, so their rows can be copied verbatim.
 pub(super) const ACCOUNT_TABLES: [&str; 7] = [
@@ -35,8 +35,8 @@ impl Backups {
     ) -> Result<(), StorageError> {
         let mut tables = columns::for_version(migrate::newest_version()).await?;
         tables.retain(|table| ACCOUNT_TABLES.contains(&table.table.name));
-        let mut source = LongTransaction::begin(&extract.db, &extract.options, Access::Read).await?;
-        let mut target = LongTransaction::on_pool(&self.db, Access::Write).await?;
+        let mut source = LongTransaction::begin(&extract.db, &extract.options, AccessMode::Read).await?;
+        let mut target = LongTransaction::begin_with_idle_timeout(&self.db, AccessMode::Write).await?;
         let set_times = "UPDATE accounts SET created_at = ?, last_login = ?, last_logout = ? WHERE id = ?";
         target
             .execute(
@@ -66,7 +66,7 @@ impl Backups {
 
     /// Sets a restored room's creation time to the value from the backup.
     #[crate::boxed]
-    pub async fn restore_room_creation_time(&self, room: RoomNumber, at: Timestamp) -> Result<(), StorageError> {
+    pub async fn restore_room_creation_time(&self, room: RoomId, at: Timestamp) -> Result<(), StorageError> {
         const SET: &str = "UPDATE rooms SET created_at = ? WHERE id = ?";
         self.db.execute(SET, args![at, room.get()]).await.map(drop)
     }

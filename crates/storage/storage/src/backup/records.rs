@@ -69,7 +69,7 @@ macro_rules! select {
 
 impl Backups {
     /// Number of restores kept in the history.
-    pub const RESTORES_KEPT: i64 = 10;
+    pub const MAX_RESTORE_RECORDS: i64 = 10;
 
     /// Lists backups, newest first. The query's row limit exceeds any configurable retention.
     #[crate::boxed]
@@ -150,7 +150,7 @@ impl Backups {
                 busy_until: row.time(4)?,
             })
         };
-        let rows = self.db.rows(LIST, args![Self::RESTORES_KEPT]).await?;
+        let rows = self.db.rows(LIST, args![Self::MAX_RESTORE_RECORDS]).await?;
         rows.iter().map(read).collect()
     }
 
@@ -166,7 +166,7 @@ impl Backups {
         let mut tx = self.db.begin().await?;
         tx.execute(ADD, args![record.started_at, backup, address, record.busy_until])
             .await?;
-        if let Some(row) = tx.row(SURPLUS, args![Self::RESTORES_KEPT]).await? {
+        if let Some(row) = tx.row(SURPLUS, args![Self::MAX_RESTORE_RECORDS]).await? {
             tx.execute(PRUNE, args![row.int(0)?]).await?;
         }
         tx.commit().await

@@ -7,15 +7,15 @@ use sqlx::{AssertSqlSafe, Executor, MySqlConnection};
 
 use super::SnapshotInfo;
 use super::columns::{self, ColumnValue, TableColumns};
-use crate::db::{Access, Connection, Db, LongTransaction, args};
+use crate::db::{AccessMode, Connection, Db, LongTransaction, args};
 use crate::grants::RevokedAccounts;
 use crate::tables::Content;
 use crate::{DatabaseKind, Options, StorageError, migrate};
 
 /// Maximum rows per `INSERT`.
-const ROWS_MAX: usize = 100;
+const MAX_ROWS: usize = 100;
 /// Maximum bind parameters per statement. SQLite allows 32,766.
-const PARAMETERS_MAX: usize = 2_000;
+const MAX_PARAMETERS: usize = 2_000;
 /// Size at which a pending `INSERT` is flushed. MariaDB allows 16 MiB per statement.
 const STATEMENT_BYTES: usize = 1024 * 1024;
 
@@ -96,7 +96,7 @@ impl Restore {
 
         let mut db = Db::connect(options).await?;
         let now = options.clock.now();
-        let previous_version = migrate::inspect(&db).await?.found;
+        let previous_version = migrate::inspect(&db).await?.current_version;
         if previous_version > version && !migrate::accepts_rows_from(previous_version, version) {
             return Err(RestoreError::TooOld(previous_version));
         }
@@ -119,7 +119,7 @@ impl Restore {
             set_next_ids(&db, last_ids(&tables, info)).await?;
         }
 
-        let mut tx = LongTransaction::begin(&db, options, Access::Write).await?;
+        let mut tx = LongTransaction::begin(&db, options, AccessMode::Write).await?;
         migrate::lock_migrations(&mut tx, db.kind()).await?;
         // The nodes will rebuild the full-text index.
         tx.execute("DELETE FROM message_words".to_owned(), args![]).await?;
@@ -159,7 +159,7 @@ impl Restore {
         let table = tables.find(|columns| columns.table.name == table && columns.table.content != Content::Volatile);
         let table = table.ok_or_else(bad_row)?;
 
-        let rows_max = (PARAMETERS_MAX / table.kinds.len()).clamp(1, ROWS_MAX);
+        let max_rows = (MAX_PARAMETERS / table.kinds.len()).clamp(1, MAX_ROWS);
         let mut rows = Vec::new();
         let mut bytes = 0;
         for line in lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
@@ -172,7 +172,7 @@ impl Restore {
             }
             bytes += row.iter().map(ColumnValue::bytes).sum::<usize>();
             rows.push(row);
-            if rows.len() >= rows_max || bytes >= STATEMENT_BYTES {
+            if rows.len() >= max_rows || bytes >= STATEMENT_BYTES {
                 insert(&mut self.tx, table, &std::mem::take(&mut rows)).await?;
                 bytes = 0;
             }
@@ -252,7 +252,7 @@ async fn set_next_ids<'a>(
     last_ids: impl Iterator<Item = (&'static str, &'a str, i64)>,
 ) -> Result<(), RestoreError> {
     let mut pooled = db.pool.acquire().await?;
-    pooled.use_once();
+    pooled.close_on_drop();
     let Connection::Mysql(connection) = pooled.connection() else {
         return Ok(());
     };

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use super::SnapshotInfo;
 use super::columns::{self, TableColumns};
-use crate::db::{Access, Db, LongTransaction};
+use crate::db::{AccessMode, Db, LongTransaction};
 use crate::tables::Content;
 use crate::{DatabaseKind, Options, SchemaError, StorageError, migrate};
 
@@ -54,7 +54,7 @@ impl Backups {
     #[crate::boxed]
     pub async fn snapshot(&self, with_files: bool) -> Result<Snapshot, StorageError> {
         const VERSION: &str = "SELECT COALESCE(MAX(version), 0) FROM schema_versions";
-        let mut tx = LongTransaction::begin(&self.db, &self.options, Access::Read).await?;
+        let mut tx = LongTransaction::begin(&self.db, &self.options, AccessMode::Read).await?;
         // The first query establishes the transaction's snapshot.
         let schema_version = tx.query_int(VERSION.to_owned()).await?;
         if schema_version > migrate::newest_version() {

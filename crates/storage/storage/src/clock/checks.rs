@@ -17,7 +17,7 @@ use tokio::sync::Mutex;
 
 use super::server_clock::Assessment;
 use super::timeline::{Correction, Timeline};
-use super::{ClockStatus, DAY, JUMP_MAX, SECOND, SKEW_MAX, ServerClock};
+use super::{ClockStatus, DAY, MAX_JUMP, MAX_SKEW, SECOND, ServerClock};
 use crate::db::{Db, Sql, args, timed};
 use crate::log_id::EPOCH_MICROS;
 use crate::{LogClock, LogId, StorageError};
@@ -26,12 +26,12 @@ use crate::{LogClock, LogId, StorageError};
 const CHECKPOINT_INTERVAL: i64 = 30 * SECOND;
 /// How far ticks may run ahead of the clock before a correction is stored. Must exceed the skew between any two nodes
 /// with trusted clocks, or they would keep correcting each other's IDs forever.
-const ID_LEAD_MAX: i64 = 4 * SKEW_MAX;
+const MAX_ID_LEAD: i64 = 4 * MAX_SKEW;
 /// The latest tick (in about 2060) that an unconfirmed forward jump may reach. Ticks overflow in 2096 and cannot be set
 /// back, so a wildly wrong clock must not use up the ID space.
-const UNCONFIRMED_TICK_MAX: i64 = EPOCH_MICROS + 35 * 365 * DAY;
+const MAX_UNCONFIRMED_TICK: i64 = EPOCH_MICROS + 35 * 365 * DAY;
 /// Stored IDs dated after about 2090 are ignored, because continuing from them would leave too little ID space.
-const STORED_TICK_MAX: i64 = EPOCH_MICROS + 65 * 365 * DAY;
+const MAX_STORED_TICK: i64 = EPOCH_MICROS + 65 * 365 * DAY;
 
 /// Keeps a [`ServerClock`] up to date.
 pub struct ClockChecks {
@@ -44,7 +44,7 @@ pub struct ClockChecks {
 }
 
 /// A sample of the database's clock state. Times are in microseconds.
-struct Reading {
+struct ClockReading {
     /// System time when the response arrived.
     system: i64,
     /// System clock minus database clock; zero if they agree.
@@ -74,7 +74,7 @@ impl ClockChecks {
             checkpoint: Mutex::new(0),
         };
         checks.load_corrections().await?;
-        if let Some(id) = checks.last_id_before(STORED_TICK_MAX).await? {
+        if let Some(id) = checks.last_id_before(MAX_STORED_TICK).await? {
             checks.ids.observe(id);
         }
         if checks.is_simulated() {
@@ -102,7 +102,7 @@ impl ClockChecks {
         if self.is_simulated() {
             return Ok(ClockStatus::Trusted);
         }
-        let mut known = self.checkpoint.lock().await;
+        let mut cached_checkpoint = self.checkpoint.lock().await;
         self.clock.publish(self.clock.current());
 
         // Read the latest tick before querying the database. The result then includes any correction that was in effect
@@ -113,14 +113,14 @@ impl ClockChecks {
             self.load_corrections().await?;
         }
 
-        let checkpoint_changed = reading.checkpoint != *known && reading.checkpoint != 0;
+        let checkpoint_changed = reading.checkpoint != *cached_checkpoint && reading.checkpoint != 0;
         let expected = if checkpoint_changed {
             reading.checkpoint
         } else {
             self.clock.current().expected
         };
         let assessment = self.assess(&reading, expected);
-        *known = reading.checkpoint;
+        *cached_checkpoint = reading.checkpoint;
 
         // Even if no node trusts its clock, the checkpoint advances with uptime, so that a clock corrected weeks later
         // still agrees with it.
@@ -133,7 +133,7 @@ impl ClockChecks {
         if (assessment.expected - reading.checkpoint).abs() >= interval
             && self.replace_checkpoint(reading.checkpoint, assessment.expected).await?
         {
-            *known = assessment.expected;
+            *cached_checkpoint = assessment.expected;
         }
 
         if is_trusted {
@@ -162,7 +162,7 @@ impl ClockChecks {
         self.clock.system.monotonic_micros().is_none()
     }
 
-    async fn read(&self) -> Result<Reading, StorageError> {
+    async fn read(&self) -> Result<ClockReading, StorageError> {
         const READ: Sql = timed!("SELECT " now ", (SELECT value FROM counters WHERE name = 'clock_checkpoint'), \
             (SELECT value FROM counters WHERE name = 'clock_jumped_from'), \
             (SELECT value FROM counters WHERE name = 'clock_jumped_to'), (SELECT COUNT(*) FROM clock_corrections)");
@@ -174,8 +174,8 @@ impl ClockChecks {
 
         // The database read its clock at some point during the query. SQLite has no clock of its own.
         let skew = system - row.int(0)? * 1000;
-        let agrees = !self.db.kind().is_shared() || (-SKEW_MAX..=SKEW_MAX + latency).contains(&skew);
-        Ok(Reading {
+        let agrees = !self.db.kind().is_shared() || (-MAX_SKEW..=MAX_SKEW + latency).contains(&skew);
+        Ok(ClockReading {
             system,
             skew: if agrees { 0 } else { skew },
             checkpoint: row.int(1)?,
@@ -187,35 +187,40 @@ impl ClockChecks {
 
     /// Decides which time to use and whether to trust it, and publishes the result. `expected` is the current time as
     /// estimated from the checkpoint.
-    fn assess(&self, reading: &Reading, expected: i64) -> Assessment {
+    fn assess(&self, reading: &ClockReading, expected: i64) -> Assessment {
         let database = reading.system - reading.skew;
-        let best = std::cmp::min_by_key(database, reading.system, |time| (time - expected).abs());
+        let closest = std::cmp::min_by_key(database, reading.system, |time| (time - expected).abs());
         // If an administrator confirmed a wrong time, setting the clock back needs no second confirmation.
         let undoes_confirmation = reading.jumped_from < reading.jumped_to
             && is_near(expected, reading.jumped_to)
-            && is_near(best, reading.jumped_from);
-        let is_plausible = is_near(best, expected) || undoes_confirmation;
+            && is_near(closest, reading.jumped_from);
+        let is_plausible = is_near(closest, expected) || undoes_confirmation;
 
         let status = if reading.skew != 0 {
             ClockStatus::Skewed(SignedDuration::from_micros(reading.skew))
         } else if is_plausible {
             ClockStatus::Trusted
         } else {
-            ClockStatus::Jumped(SignedDuration::from_micros(best - expected))
+            ClockStatus::Jumped(SignedDuration::from_micros(closest - expected))
         };
 
         // A forward jump may be real downtime, and a correction can undo it. Never follow a backward jump: new data
         // would look old and be deleted once the clock is fixed.
-        let may_be_downtime = best > expected && best + self.clock.timeline.load().offset() < UNCONFIRMED_TICK_MAX;
+        let may_be_downtime =
+            closest > expected && closest + self.clock.timeline.load().offset() < MAX_UNCONFIRMED_TICK;
         let assessment = Assessment {
             status,
             monotonic: self.clock.current().monotonic,
             now: if is_plausible || may_be_downtime {
-                best
+                closest
             } else {
                 expected
             },
-            expected: if status == ClockStatus::Trusted { best } else { expected },
+            expected: if status == ClockStatus::Trusted {
+                closest
+            } else {
+                expected
+            },
         };
         self.clock.publish(assessment);
         assessment
@@ -231,12 +236,12 @@ impl ClockChecks {
     async fn infer_checkpoint(&self, now: i64) -> Result<i64, StorageError> {
         // If the recorded activity stops around `now`, the current clock is right, and any rows dated far in the future
         // were written under a wrong one. If the activity continues past `now`, the current clock is behind.
-        if let Some(recent) = self.last_activity_before(now + JUMP_MAX).await?
-            && (now - JUMP_MAX..now + DAY).contains(&recent)
+        if let Some(recent) = self.last_activity_before(now + MAX_JUMP).await?
+            && (now - MAX_JUMP..now + DAY).contains(&recent)
         {
             return Ok(recent);
         }
-        Ok(self.last_activity_before(STORED_TICK_MAX).await?.unwrap_or(now))
+        Ok(self.last_activity_before(MAX_STORED_TICK).await?.unwrap_or(now))
     }
 
     async fn last_activity_before(&self, end: i64) -> Result<Option<i64>, StorageError> {
@@ -245,7 +250,7 @@ impl ClockChecks {
             "SELECT MAX(created_at) FROM accounts WHERE created_at < ?",
         ];
         let last_id = self.last_id_before(end).await?;
-        Ok(self.greatest(queries, end).await?.max(last_id.map(LogId::tick)))
+        Ok(self.query_max(queries, end).await?.max(last_id.map(LogId::tick)))
     }
 
     async fn last_id_before(&self, tick: i64) -> Result<Option<LogId>, StorageError> {
@@ -253,12 +258,12 @@ impl ClockChecks {
             "SELECT MAX(id) FROM message_log WHERE id < ?",
             "SELECT MAX(id) FROM audit_log WHERE id < ?",
         ];
-        let last = self.greatest(queries, LogId::first_at_tick(tick).raw()).await?;
+        let last = self.query_max(queries, LogId::first_at_tick(tick).raw()).await?;
         Ok(last.map(LogId::from_raw))
     }
 
     /// Runs both queries with `bound` as their parameter and returns the larger result.
-    async fn greatest(&self, queries: [&'static str; 2], bound: i64) -> Result<Option<i64>, StorageError> {
+    async fn query_max(&self, queries: [&'static str; 2], bound: i64) -> Result<Option<i64>, StorageError> {
         let mut greatest = None;
         for query in queries {
             if let Some(row) = self.db.row(query, args![bound]).await? {
@@ -272,19 +277,19 @@ impl ClockChecks {
     async fn correct_ids(&self, last_tick: i64, now: i64) -> Result<(), StorageError> {
         let timeline = self.clock.timeline.load_full();
         // Another node may have just corrected these IDs.
-        let is_covered = timeline
+        let is_already_corrected = timeline
             .corrections()
             .last()
             .is_some_and(|last| last_tick < last.first_tick);
-        if is_covered || timeline.time_of(last_tick) - now <= ID_LEAD_MAX {
+        if is_already_corrected || timeline.tick_to_time(last_tick) - now <= MAX_ID_LEAD {
             return Ok(());
         }
 
-        let stored = self.last_id_before(STORED_TICK_MAX).await?;
+        let stored = self.last_id_before(MAX_STORED_TICK).await?;
         let last_tick = stored.map_or(last_tick, |id| id.tick().max(last_tick));
         self.store_correction(timeline.correction(last_tick, now)).await?;
         tracing::warn!(
-            ahead_secs = (timeline.time_of(last_tick) - now) / SECOND,
+            ahead_secs = (timeline.tick_to_time(last_tick) - now) / SECOND,
             "message timestamps were ahead of the clock; new messages get the current time again"
         );
         self.load_corrections().await
@@ -301,7 +306,7 @@ impl ClockChecks {
             correction.first_tick,
             correction.offset,
             correction.at,
-            correction.redates
+            correction.clamps_earlier_ids
         ];
         self.db.execute(ADD, values).await.map(drop)
     }
@@ -315,15 +320,15 @@ impl ClockChecks {
                 first_tick: row.int(0)?,
                 offset: row.int(1)?,
                 at: row.int(2)?,
-                redates: row.flag(3)?,
+                clamps_earlier_ids: row.flag(3)?,
             });
         }
 
         let previous = self.clock.timeline.load_full();
-        for known in previous.corrections() {
-            if corrections.iter().all(|stored| stored.first_tick != known.first_tick) {
-                self.store_correction(*known).await?;
-                corrections.push(*known);
+        for cached in previous.corrections() {
+            if corrections.iter().all(|stored| stored.first_tick != cached.first_tick) {
+                self.store_correction(*cached).await?;
+                corrections.push(*cached);
             }
         }
 
@@ -338,5 +343,5 @@ impl ClockChecks {
 }
 
 fn is_near(time: i64, other: i64) -> bool {
-    (time - other).abs() <= JUMP_MAX
+    (time - other).abs() <= MAX_JUMP
 }

@@ -31,9 +31,9 @@ const SECOND: i64 = 1_000_000;
 const HOUR: i64 = 3_600 * SECOND;
 const DAY: i64 = 24 * HOUR;
 /// Maximum skew at which two clocks are considered to agree, in microseconds.
-const SKEW_MAX: i64 = 15 * SECOND;
+const MAX_SKEW: i64 = 15 * SECOND;
 /// Largest clock jump accepted without confirmation, in microseconds. Allows for downtime over a long weekend.
-const JUMP_MAX: i64 = 5 * DAY;
+const MAX_JUMP: i64 = 5 * DAY;
 
 /// A source of the current time.
 pub trait Clock: Send + Sync + 'static {
@@ -115,16 +115,16 @@ pub fn earlier(time: Timestamp, by: Duration) -> Timestamp {
 
 /// Fixed-length time slots, such as days, numbered from the Unix epoch.
 #[derive(Clone, Copy)]
-pub(crate) struct Slots(pub(crate) Duration);
+pub(crate) struct TimeSlots(pub(crate) Duration);
 
-impl Slots {
+impl TimeSlots {
     /// Returns the number of the slot that contains `time`.
     pub(crate) fn number_at(self, time: Timestamp) -> i64 {
         time.as_microsecond().div_euclid(self.micros())
     }
 
     /// Returns the start time of slot `number`.
-    pub(crate) fn start_of(self, number: i64) -> Timestamp {
+    pub(crate) fn start_time(self, number: i64) -> Timestamp {
         time(number.saturating_mul(self.micros()))
     }
 

@@ -10,7 +10,7 @@ use jiff::{SignedDuration, Timestamp};
 use tokio::sync::watch;
 
 use super::timeline::Timeline;
-use super::{Clock, JUMP_MAX, SKEW_MAX, earlier, time};
+use super::{Clock, MAX_JUMP, MAX_SKEW, earlier, time};
 use crate::LogId;
 
 /// The system clock, cross-checked by [`ClockChecks`](super::ClockChecks).
@@ -21,7 +21,7 @@ pub struct ServerClock {
     pub(super) timeline: ArcSwap<Timeline>,
     assessment: ArcSwap<Assessment>,
     /// Signaled when the clock becomes trusted again, which lets age-based deletion resume.
-    resumed: watch::Sender<()>,
+    trust_restored: watch::Sender<()>,
 }
 
 /// Result of the last clock check. Age-based deletion is paused in every state but `Trusted`.
@@ -64,7 +64,7 @@ impl ServerClock {
                 expected: now,
             }),
             timeline: ArcSwap::from_pointee(Timeline::new([])),
-            resumed: watch::Sender::new(()),
+            trust_restored: watch::Sender::new(()),
             system,
         }
     }
@@ -97,7 +97,7 @@ impl ServerClock {
     #[must_use]
     pub fn content_time(&self) -> Timestamp {
         let current = self.current();
-        if current.now - current.expected > JUMP_MAX {
+        if current.now - current.expected > MAX_JUMP {
             time(current.expected)
         } else {
             time(current.now)
@@ -111,8 +111,8 @@ impl ServerClock {
     }
 
     /// Returns a stream that yields an item whenever the clock becomes trusted again.
-    pub fn resumptions(&self) -> impl Stream<Item = ()> + Send + use<> {
-        stream::unfold(self.resumed.subscribe(), |mut resumed| async move {
+    pub fn trust_restored_events(&self) -> impl Stream<Item = ()> + Send + use<> {
+        stream::unfold(self.trust_restored.subscribe(), |mut resumed| async move {
             resumed.changed().await.ok()?;
             Some(((), resumed))
         })
@@ -135,8 +135,8 @@ impl ServerClock {
 
     /// Returns the time at which `id` was assigned.
     #[must_use]
-    pub fn time_of(&self, id: LogId) -> Timestamp {
-        time(self.timeline.load().time_of(id.tick()))
+    pub fn id_to_time(&self, id: LogId) -> Timestamp {
+        time(self.timeline.load().tick_to_time(id.tick()))
     }
 
     /// Returns the inclusive lower bound of IDs dated `time` or later.
@@ -176,14 +176,14 @@ impl ServerClock {
 
         // Checks run every few seconds, so a longer interval means that the monotonic clock has jumped too.
         let elapsed = match monotonic - last.monotonic {
-            elapsed @ 0..=JUMP_MAX => elapsed,
+            elapsed @ 0..=MAX_JUMP => elapsed,
             _ => 0,
         };
         let predicted = last.now + elapsed;
         Assessment {
             status: last.status,
             monotonic,
-            now: if (system - predicted).abs() <= SKEW_MAX {
+            now: if (system - predicted).abs() <= MAX_SKEW {
                 system
             } else {
                 predicted
@@ -195,7 +195,7 @@ impl ServerClock {
     pub(super) fn publish(&self, assessment: Assessment) {
         let previous = self.assessment.swap(Arc::new(assessment));
         if previous.status != ClockStatus::Trusted && assessment.status == ClockStatus::Trusted {
-            self.resumed.send_replace(());
+            self.trust_restored.send_replace(());
         }
     }
 }

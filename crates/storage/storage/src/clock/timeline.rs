@@ -7,7 +7,7 @@
 //!
 //! All values are Unix time in microseconds. A *tick* is the uncorrected time in an ID.
 
-use super::{HOUR, JUMP_MAX};
+use super::{HOUR, MAX_JUMP};
 
 /// Records that IDs were found to be ahead of a trusted clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,7 +19,7 @@ pub(super) struct Correction {
     /// Time of the correction.
     pub(super) at: i64,
     /// Whether earlier IDs that are dated after `at` are reported as dated `at` instead.
-    pub(super) redates: bool,
+    pub(super) clamps_earlier_ids: bool,
 }
 
 /// All corrections, ordered by tick. The first entry covers the IDs from before any correction.
@@ -32,7 +32,7 @@ impl Timeline {
             first_tick: i64::MIN,
             offset: 0,
             at: i64::MIN,
-            redates: false,
+            clamps_earlier_ids: false,
         }];
         all.extend(corrections);
         all.sort_unstable();
@@ -60,25 +60,25 @@ impl Timeline {
             at: now,
             // If the clock was set back only a little, we cannot tell whether the old or the new time is the wrong one,
             // so existing IDs keep their timestamps.
-            redates: self.time_of(last_tick) - now > JUMP_MAX,
+            clamps_earlier_ids: self.tick_to_time(last_tick) - now > MAX_JUMP,
         }
     }
 
     /// Returns the corrected time for `tick`.
-    pub(super) fn time_of(&self, tick: i64) -> i64 {
+    pub(super) fn tick_to_time(&self, tick: i64) -> i64 {
         let next = self.0.partition_point(|correction| correction.first_tick <= tick);
         let current = self.0[next - 1];
         let written_at = tick.saturating_sub(current.offset).max(current.at);
         self.0[next..]
             .iter()
-            .filter(|later| later.redates)
+            .filter(|later| later.clamps_earlier_ids)
             .fold(written_at, |time, later| time.min(later.at))
     }
 
     /// Returns the first tick dated `time` or later.
     pub(super) fn first_tick_at(&self, time: i64) -> i64 {
         self.boundaries(time)
-            .filter(|tick| self.time_of(*tick) >= time)
+            .filter(|tick| self.tick_to_time(*tick) >= time)
             .min()
             .unwrap_or(i64::MAX)
     }
@@ -86,7 +86,7 @@ impl Timeline {
     /// Returns one past the last tick dated before `time`.
     pub(super) fn end_tick_at(&self, time: i64) -> i64 {
         self.boundaries(time)
-            .filter(|tick| self.time_of(tick.saturating_sub(1)) < time)
+            .filter(|tick| self.tick_to_time(tick.saturating_sub(1)) < time)
             .max()
             .unwrap_or(i64::MIN)
     }

@@ -62,11 +62,11 @@ impl Versions {
 
 /// A subscription to changes.
 #[derive(Debug, Clone)]
-pub struct Changes {
+pub struct ChangeSubscription {
     versions: watch::Receiver<Option<Versions>>,
 }
 
-impl Changes {
+impl ChangeSubscription {
     /// Waits for the next change and returns the new versions, or `None` once storage is closed.
     ///
     /// The first call returns as soon as the versions are known. Changes may be coalesced. This method is cancel-safe.
@@ -80,7 +80,7 @@ impl Changes {
         }
     }
 
-    /// Converts the subscription into a stream of [`Changes::changed`] results.
+    /// Converts the subscription into a stream of [`ChangeSubscription::changed`] results.
     pub fn into_stream(self) -> impl Stream<Item = Versions> {
         stream::unfold(self, |mut changes| async { Some((changes.changed().await?, changes)) })
     }
@@ -89,14 +89,14 @@ impl Changes {
 impl Cluster {
     /// Subscribes to changes. All subscribers share one polling task. Must be called within a Tokio runtime.
     #[must_use]
-    pub fn changes(&self) -> Changes {
-        self.watchers.subscribe()
+    pub fn changes(&self) -> ChangeSubscription {
+        self.watcher.subscribe()
     }
 }
 
 /// Runs the polling task for as long as there are subscribers.
 #[derive(Clone)]
-pub(super) struct Watchers {
+pub(super) struct ChangeWatcher {
     db: Db,
     logins: LoginCache,
     sender: Arc<Mutex<Option<Sender>>>,
@@ -104,7 +104,7 @@ pub(super) struct Watchers {
 
 type Sender = watch::Sender<Option<Versions>>;
 
-impl Watchers {
+impl ChangeWatcher {
     pub(super) fn new(db: Db, logins: LoginCache) -> Self {
         Self {
             db,
@@ -113,7 +113,7 @@ impl Watchers {
         }
     }
 
-    fn subscribe(&self) -> Changes {
+    fn subscribe(&self) -> ChangeSubscription {
         let mut slot = self.sender.lock();
         let sender = slot.get_or_insert_with(|| {
             let sender = Sender::new(None);
@@ -122,13 +122,13 @@ impl Watchers {
         });
         let mut versions = sender.subscribe();
         versions.mark_changed();
-        Changes { versions }
+        ChangeSubscription { versions }
     }
 
     async fn run(self, sender: Sender) {
         tokio::select! {
             () = self.poll(&sender) => {}
-            never = self.db.follow() => match never {},
+            never = self.db.run_background_tasks() => match never {},
         }
     }
 
@@ -140,8 +140,8 @@ impl Watchers {
                 _ = ticks.tick() => {}
                 () = self.db.notified() => {}
             }
-            let known = *sender.borrow();
-            match with_timeout(&self.db, self.check(known)).await {
+            let last_seen = *sender.borrow();
+            match with_timeout(&self.db, self.check(last_seen)).await {
                 Ok(versions) => {
                     sender.send_if_modified(|last| last.replace(versions) != Some(versions));
                 }
@@ -162,26 +162,26 @@ impl Watchers {
     }
 
     /// Reads the versions, and reports lost commits.
-    async fn check(&self, known: Option<Versions>) -> Result<Versions, StorageError> {
+    async fn check(&self, last_seen: Option<Versions>) -> Result<Versions, StorageError> {
         let versions = self.versions().await?;
         let Some(marks) = self.db.primary().map(|primary| &primary.marks) else {
             return Ok(versions);
         };
-        let known = known.unwrap_or(versions);
-        if versions.lost_commits != known.lost_commits {
+        let last_seen = last_seen.unwrap_or(versions);
+        if versions.lost_commits != last_seen.lost_commits {
             self.logins.clear();
         }
-        if !marks.has_unreported_loss() && !versions.is_behind(known) {
+        if !marks.has_unreported_loss() && !versions.is_behind(last_seen) {
             return Ok(versions);
         }
         self.logins.clear();
-        self.report_loss(known).await?;
+        self.report_loss(last_seen).await?;
         marks.set_reported();
         self.versions().await
     }
 
     /// Records that commits were lost, and raises every version above any value that a node has seen.
-    async fn report_loss(&self, known: Versions) -> Result<(), StorageError> {
+    async fn report_loss(&self, last_seen: Versions) -> Result<(), StorageError> {
         const CLUSTER: &str = "UPDATE cluster SET version = CASE WHEN version > ? THEN version ELSE ? END + 1, \
                                next_node_id = next_node_id + ? WHERE id = 1";
         const COUNTER: &str =
@@ -191,9 +191,9 @@ impl Watchers {
         // block lease renewals if this process stalled inside it.
         self.db.execute(RECORD_LOSS, args![]).await?;
         self.db
-            .execute(CLUSTER, args![known.cluster, known.cluster, SKIPPED_NODE_IDS])
+            .execute(CLUSTER, args![last_seen.cluster, last_seen.cluster, SKIPPED_NODE_IDS])
             .await?;
-        for (name, value) in known.counters() {
+        for (name, value) in last_seen.counters() {
             self.db.execute(COUNTER, args![value, value, name]).await?;
         }
         Ok(())

@@ -19,15 +19,15 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-pub use changes::{Changes, Versions};
+pub use changes::{ChangeSubscription, Versions};
 pub use names::node_name;
-pub use registry::{HeartbeatState, NodeRegistration, NodeStatus, RegisteredNode, SlowCause, Slowness};
+pub use registry::{HeartbeatState, NodeRegistration, NodeStatus, RegisteredNode, Slowdown, SlowdownCause};
 pub use row::{ClusterRow, GroupId, ListedMember, Takeover, TakeoverReason};
 
 use crate::StorageError;
 use crate::db::{Db, Row, Transaction, args};
 use crate::login_cache::LoginCache;
-use changes::Watchers;
+use changes::ChangeWatcher;
 
 /// Timeout for every operation. Shorter than a lease, so that a response is still valid when it arrives and outages are
 /// detected in time.
@@ -41,7 +41,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Clone)]
 pub struct Cluster {
     db: Db,
-    watchers: Watchers,
+    watcher: ChangeWatcher,
     /// Serializes renewals, so that renewals blocked on the row lock always leave a connection free for reads.
     renewal_lock: Arc<tokio::sync::Mutex<()>>,
 }
@@ -49,7 +49,7 @@ pub struct Cluster {
 impl Cluster {
     pub(crate) fn new(db: Db, logins: LoginCache) -> Self {
         Self {
-            watchers: Watchers::new(db.clone(), logins),
+            watcher: ChangeWatcher::new(db.clone(), logins),
             renewal_lock: Arc::default(),
             db,
         }

@@ -9,7 +9,7 @@ use std::sync::{Mutex, PoisonError};
 use super::RegisteredNode;
 
 /// Maximum number of cached names. The oldest nodes are evicted first.
-const NAMES_MAX: usize = 1000;
+const MAX_NAMES: usize = 1000;
 
 static NAMES: Mutex<BTreeMap<u64, String>> = Mutex::new(BTreeMap::new());
 
@@ -20,10 +20,10 @@ pub fn node_name(node: u64) -> String {
     names.get(&node).cloned().unwrap_or_else(|| format!("node {node}"))
 }
 
-pub(super) fn remember(nodes: &[RegisteredNode]) {
+pub(super) fn cache_names(nodes: &[RegisteredNode]) {
     let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
     names.extend(nodes.iter().map(|node| (node.id, node.name.clone())));
-    while names.len() > NAMES_MAX {
+    while names.len() > MAX_NAMES {
         names.pop_first();
     }
 }

@@ -4,7 +4,7 @@ use i18n::StaticText;
 use jiff::Timestamp;
 
 use super::{Cluster, read_u64, to_column, with_timeout};
-use crate::db::{Row, Sql, Transaction, args, key, timed};
+use crate::db::{Row, Sql, Transaction, args, checked_key, timed};
 use crate::{OutageCause, StorageError, node_outages};
 
 /// Parameters for registering a node.
@@ -54,16 +54,16 @@ pub enum NodeStatus {
 
 /// A node's report that it is running slowly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Slowness {
+pub struct Slowdown {
     /// The bottleneck.
-    pub cause: SlowCause,
+    pub cause: SlowdownCause,
     /// When the node detected the slowdown.
     pub since: Timestamp,
 }
 
 /// The resource that a slow node is waiting for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SlowCause {
+pub enum SlowdownCause {
     /// The node or its machine is short of CPU time.
     Cpu,
     /// Database latency is high, or the connection pool is exhausted.
@@ -90,11 +90,11 @@ pub struct RegisteredNode {
     /// State reported in the last heartbeat.
     pub state: HeartbeatState,
     /// Time since the node first registered, across restarts, according to the database clock.
-    pub known_millis: i64,
+    pub age_millis: i64,
     /// Time since the last heartbeat, according to the database clock.
     pub silent_millis: i64,
     /// Set while the node reports that it is slow.
-    pub slowness: Option<Slowness>,
+    pub slowdown: Option<Slowdown>,
 }
 
 /// Maximum length of a node's key or version string.
@@ -142,18 +142,18 @@ impl Cluster {
                                  VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, " now " - ?, " now ")");
         const PREVIOUS: Sql =
             timed!("SELECT " now " - registered_at, id, link_key FROM cluster_node WHERE server_key = ?");
-        let server_key = key(StaticText("the node key, in bytes,"), &node.server_key, MAX_KEY_BYTES)?;
-        let name = key(StaticText("the node name, in bytes,"), &node.name, MAX_NAME_BYTES)?;
-        let version = key(StaticText("the node version, in bytes,"), &node.version, MAX_KEY_BYTES)?;
+        let server_key = checked_key(StaticText("the node key, in bytes,"), &node.server_key, MAX_KEY_BYTES)?;
+        let name = checked_key(StaticText("the node name, in bytes,"), &node.name, MAX_NAME_BYTES)?;
+        let version = checked_key(StaticText("the node version, in bytes,"), &node.version, MAX_KEY_BYTES)?;
         let addresses = node.state.encode_addresses()?;
 
         let (mut tx, _) = self.begin().await?;
         let previous = tx.row(PREVIOUS, args![server_key]).await?;
-        let known_millis = previous.as_ref().map_or(Ok(0), |row| row.int(0))?;
+        let age_millis = previous.as_ref().map_or(Ok(0), |row| row.int(0))?;
         // A process keeps its link key when it rejoins the cluster, and deregisters when it stops cleanly. An entry
         // with a different key was therefore left behind by a process that failed.
         if let Some(row) = previous
-            && link_key(&row, 2)? != node.link_key
+            && read_link_key(&row, 2)? != node.link_key
         {
             node_outages::begin(&mut tx, row.int(1)?, OutageCause::Failed).await?;
         }
@@ -176,8 +176,8 @@ impl Cluster {
             i64::from(node.protocol_min),
             i64::from(node.protocol_max),
             node.link_key.as_slice(),
-            node.state.node_status.column(),
-            known_millis,
+            node.state.node_status.to_column(),
+            age_millis,
         ];
         tx.execute(ADD, values).await?;
         record_id(&mut tx, to_column(id), server_key).await?;
@@ -198,14 +198,15 @@ impl Cluster {
     /// entry was removed or replaced by a newer process.
     #[crate::boxed]
     pub async fn heartbeat(&self, id: u64, state: &HeartbeatState) -> Result<bool, StorageError> {
-        const UNCHANGED: Sql = timed!("UPDATE cluster_node SET heartbeat_at = " now
+        const TOUCH_IF_UNCHANGED: Sql = timed!("UPDATE cluster_node SET heartbeat_at = " now
                                       " WHERE id = ? AND status = ? AND addresses = ?");
-        const WRITTEN: &str = "SELECT heartbeat_at FROM cluster_node WHERE id = ?";
-        let node_status = state.node_status.column();
+        const READ_HEARTBEAT: &str = "SELECT heartbeat_at FROM cluster_node WHERE id = ?";
+        let node_status = state.node_status.to_column();
         let addresses = state.encode_addresses()?;
         let write = async {
             let values = args![to_column(id), node_status, addresses.as_str()];
-            Ok(self.db.execute(UNCHANGED, values).await? > 0 || self.change_state(id, node_status, &addresses).await?)
+            Ok(self.db.execute(TOUCH_IF_UNCHANGED, values).await? > 0
+                || self.change_state(id, node_status, &addresses).await?)
         };
         let Some(primary) = self.db.primary() else {
             return with_timeout(&self.db, write).await;
@@ -215,7 +216,7 @@ impl Cluster {
             // failover first, because the new heartbeat would overwrite that evidence.
             primary.detect_promotion(&self.db).await?;
             let is_registered = write.await?;
-            if let Some(row) = self.db.row(WRITTEN, args![to_column(id)]).await? {
+            if let Some(row) = self.db.row(READ_HEARTBEAT, args![to_column(id)]).await? {
                 primary.marks.set_heartbeat(to_column(id), row.int(0)?);
             }
             Ok(is_registered)
@@ -241,10 +242,10 @@ impl Cluster {
     /// # Errors
     /// Fails if the database is unavailable.
     #[crate::boxed]
-    pub async fn set_slowness(&self, server_key: &str, slowness: Option<Slowness>) -> Result<(), StorageError> {
+    pub async fn set_slowdown(&self, server_key: &str, slowdown: Option<Slowdown>) -> Result<(), StorageError> {
         const SET: &str = "UPDATE cluster_node SET slow_cause = ?, slow_since = ? WHERE server_key = ?";
-        let (cause, since) = slowness.map_or((0, Timestamp::UNIX_EPOCH), |slowness| {
-            (slowness.cause.column(), slowness.since)
+        let (cause, since) = slowdown.map_or((0, Timestamp::UNIX_EPOCH), |slowdown| {
+            (slowdown.cause.to_column(), slowdown.since)
         });
         with_timeout(&self.db, self.db.execute(SET, args![cause, since, server_key])).await?;
         Ok(())
@@ -258,13 +259,13 @@ impl Cluster {
                                  FROM cluster_node ORDER BY id");
         let rows = with_timeout(&self.db, self.db.rows(ALL, args![])).await?;
         let nodes: Vec<RegisteredNode> = rows.iter().map(RegisteredNode::read).collect::<Result<_, _>>()?;
-        super::names::remember(&nodes);
+        super::names::cache_names(&nodes);
         Ok(nodes)
     }
 
     /// Looks up the key of the node that has this ID, or had it before a restart.
     #[crate::boxed]
-    pub async fn server_key_of(&self, id: u64) -> Result<Option<String>, StorageError> {
+    pub async fn find_server_key(&self, id: u64) -> Result<Option<String>, StorageError> {
         let find = "SELECT server_key FROM server_ids WHERE id = ?";
         let row = with_timeout(&self.db, self.db.row(find, args![to_column(id)])).await?;
         row.map(|row| row.text(0)).transpose()
@@ -323,7 +324,7 @@ impl HeartbeatState {
             return Err(StorageError::TooLarge { what, limit });
         }
         for address in &self.addresses {
-            key(
+            checked_key(
                 StaticText("a node's socket address, in bytes,"),
                 address,
                 MAX_ADDRESS_BYTES,
@@ -342,7 +343,7 @@ impl NodeStatus {
         Self::Draining,
     ];
 
-    fn column(self) -> i64 {
+    fn to_column(self) -> i64 {
         match self {
             Self::Standalone => 0,
             Self::Joining => 1,
@@ -353,25 +354,25 @@ impl NodeStatus {
         }
     }
 
-    fn read(column: i64) -> Self {
-        let known = Self::KNOWN
+    fn from_column(column: i64) -> Self {
+        let status = Self::KNOWN
             .into_iter()
-            .find(|node_status| node_status.column() == column);
-        known.unwrap_or(Self::Unknown)
+            .find(|node_status| node_status.to_column() == column);
+        status.unwrap_or(Self::Unknown)
     }
 }
 
-impl SlowCause {
-    fn column(self) -> i64 {
+impl SlowdownCause {
+    fn to_column(self) -> i64 {
         match self {
             Self::Cpu => 1,
             Self::Database => 2,
         }
     }
 
-    fn read(column: i64) -> Option<Self> {
-        let mut known = [Self::Cpu, Self::Database].into_iter();
-        known.find(|cause| cause.column() == column)
+    fn from_column(column: i64) -> Option<Self> {
+        let mut causes = [Self::Cpu, Self::Database].into_iter();
+        causes.find(|cause| cause.to_column() == column)
     }
 }
 
@@ -383,25 +384,25 @@ impl RegisteredNode {
             server_key: row.text(1)?,
             name: row.text(2)?,
             version: row.text(4)?,
-            protocol_min: protocol(row, 5)?,
-            protocol_max: protocol(row, 6)?,
-            link_key: link_key(row, 10)?,
+            protocol_min: read_protocol_version(row, 5)?,
+            protocol_max: read_protocol_version(row, 6)?,
+            link_key: read_link_key(row, 10)?,
             state: HeartbeatState {
-                node_status: NodeStatus::read(row.int(7)?),
+                node_status: NodeStatus::from_column(row.int(7)?),
                 addresses: row.text(3)?.lines().map(str::to_owned).collect(),
             },
-            known_millis: row.int(8)?,
+            age_millis: row.int(8)?,
             silent_millis: row.int(9)?,
-            slowness: SlowCause::read(row.int(11)?).map(|cause| Slowness { cause, since }),
+            slowdown: SlowdownCause::from_column(row.int(11)?).map(|cause| Slowdown { cause, since }),
         })
     }
 }
 
-fn protocol(row: &Row, column: usize) -> Result<u32, StorageError> {
+fn read_protocol_version(row: &Row, column: usize) -> Result<u32, StorageError> {
     u32::try_from(row.int(column)?).map_err(|_| StorageError::corrupt("a node's link protocol version is out of range"))
 }
 
-fn link_key(row: &Row, column: usize) -> Result<[u8; 32], StorageError> {
+fn read_link_key(row: &Row, column: usize) -> Result<[u8; 32], StorageError> {
     <[u8; 32]>::try_from(row.bytes(column)?)
         .map_err(|_| StorageError::corrupt("a node's key hash is not 32 bytes long"))
 }

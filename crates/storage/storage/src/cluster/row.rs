@@ -55,7 +55,7 @@ pub enum TakeoverReason {
     /// All other members are provably dead, so the lease is ignored.
     AllDead {
         /// The ID under which the caller is listed as a member.
-        listed: u64,
+        member_id: u64,
     },
     /// The lease is vacant; see [`ClusterRow::is_released`].
     Released,
@@ -100,15 +100,15 @@ impl Cluster {
         .await
     }
 
-    /// Renews the lease and, in the same transaction, adds the members in `list` and removes those whose IDs are in
-    /// `unlist`. Returns `false` if `group` is no longer current.
+    /// Renews the lease and, in the same transaction, adds the members in `to_add` and removes those whose IDs are in
+    /// `to_remove`. Returns `false` if `group` is no longer current.
     #[crate::boxed]
-    pub async fn renew_with(
+    pub async fn renew_and_update_members(
         &self,
         group: GroupId,
         lease_millis: u32,
-        list: &[ListedMember],
-        unlist: &[u64],
+        to_add: &[ListedMember],
+        to_remove: &[u64],
     ) -> Result<bool, StorageError> {
         const RENEW: Sql = timed!("UPDATE cluster SET lease_seq = lease_seq + 1, lease_until = " now
                                   " + ?, members = ? WHERE id = 1");
@@ -120,13 +120,13 @@ impl Cluster {
                 return Ok(false);
             }
             let mut members = row.members;
-            members.retain(|member| !unlist.contains(&member.id));
-            for new in list {
+            members.retain(|member| !to_remove.contains(&member.id));
+            for new in to_add {
                 if !members.contains(new) {
                     members.push(*new);
                 }
             }
-            let members = checked_members(&members)?;
+            let members = try_format_members(&members)?;
             tx.execute(RENEW, args![i64::from(lease_millis), members.as_str()])
                 .await?;
             self.commit(tx).await?;
@@ -212,7 +212,7 @@ impl Cluster {
         if members == row.members {
             return Ok(true);
         }
-        let members = checked_members(&members)?;
+        let members = try_format_members(&members)?;
         tx.execute("UPDATE cluster SET members = ? WHERE id = 1", args![members.as_str()])
             .await?;
         self.commit(tx).await?;
@@ -276,7 +276,7 @@ impl TakeoverReason {
     fn is_valid(self, row: &ClusterRow) -> bool {
         match self {
             Self::Expired => row.lease_left_millis < 0,
-            Self::AllDead { listed } => row.members.iter().any(|member| member.id == listed),
+            Self::AllDead { member_id } => row.members.iter().any(|member| member.id == member_id),
             Self::Released => row.is_released,
         }
     }
@@ -301,7 +301,7 @@ impl ClusterRow {
     }
 }
 
-fn checked_members(members: &[ListedMember]) -> Result<String, StorageError> {
+fn try_format_members(members: &[ListedMember]) -> Result<String, StorageError> {
     if members.len() > Cluster::MAX_MEMBERS {
         let what = StaticText("the cluster, in members,");
         let limit = Cluster::MAX_MEMBERS;

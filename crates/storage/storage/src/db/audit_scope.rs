@@ -2,7 +2,7 @@
 //! partway through the action.
 //!
 //! An action's audit entry is created before the action runs and gets its outcome afterwards. In between, the action's
-//! first write *marks* the entry: it sets the provisional outcome `CHANGED` in the same transaction.
+//! first write *marks* the entry: it sets the provisional outcome `PROVISIONAL_OUTCOME` in the same transaction.
 //!
 //! The entry's ID is held in a task-local rather than passed as an argument, so that no write path can forget the mark.
 //! Spawned tasks do not inherit it.
@@ -30,10 +30,10 @@ struct Action {
 
 /// Provisional outcome between an action's first write and its completion. Remains in place if the node stops in
 /// between.
-pub(crate) const CHANGED: &str = "changed the database; whether it came to its end is not known";
+pub(crate) const PROVISIONAL_OUTCOME: &str = "changed the database; whether it came to its end is not known";
 
 /// Runs `work` in the scope of the audit entry `entry`.
-pub(crate) async fn during<T>(entry: i64, work: impl Future<Output = T>) -> T {
+pub(crate) async fn with_entry<T>(entry: i64, work: impl Future<Output = T>) -> T {
     let action = Action {
         entry,
         is_marked: AtomicBool::new(false),
@@ -42,19 +42,19 @@ pub(crate) async fn during<T>(entry: i64, work: impl Future<Output = T>) -> T {
 }
 
 /// Runs `work` outside any audit scope. Used for writes to the audit log itself.
-pub(crate) async fn outside<T>(work: impl Future<Output = T>) -> T {
+pub(crate) async fn without_entry<T>(work: impl Future<Output = T>) -> T {
     ACTION.scope(None, work).await
 }
 
 /// Returns the current action if its entry has not been marked yet.
-fn unmarked() -> Option<Arc<Action>> {
+fn unmarked_action() -> Option<Arc<Action>> {
     let action = ACTION.try_with(Clone::clone).ok().flatten();
     action.filter(|action| !action.is_marked.load(Ordering::Relaxed))
 }
 
 /// Returns `true` if the next write must mark an audit entry.
 pub(super) fn needs_mark() -> bool {
-    unmarked().is_some()
+    unmarked_action().is_some()
 }
 
 /// A mark that has been written but not yet committed.
@@ -62,7 +62,7 @@ pub(super) struct PendingMark(Option<Arc<Action>>);
 
 impl PendingMark {
     /// Records that the transaction committed, so that later writes skip the mark.
-    pub(super) fn committed(self) {
+    pub(super) fn set_committed(self) {
         if let Some(action) = self.0 {
             action.is_marked.store(true, Ordering::Relaxed);
         }
@@ -75,10 +75,14 @@ impl PendingMark {
 /// Fails if the entry is missing or cannot be written, in which case the change must not be committed either.
 pub(super) async fn mark(tx: &mut Transaction) -> Result<PendingMark, StorageError> {
     const MARK: &str = "UPDATE audit_log SET outcome = ? WHERE id = ? AND (outcome IS NULL OR outcome = ?)";
-    let Some(action) = unmarked() else {
+    let Some(action) = unmarked_action() else {
         return Ok(PendingMark(None));
     };
-    if tx.execute(MARK, args![CHANGED, action.entry, CHANGED]).await? == 0 {
+    if tx
+        .execute(MARK, args![PROVISIONAL_OUTCOME, action.entry, PROVISIONAL_OUTCOME])
+        .await?
+        == 0
+    {
         return Err(StorageError::corrupt("the audit log has no entry for this change"));
     }
     Ok(PendingMark(Some(action)))

@@ -22,7 +22,7 @@ use crate::{LogId, LogOwner, StorageError};
 
 /// The mark for a message or login change is checked only if the database failed within this time of the commit. An
 /// older row may be missing because it was deleted deliberately.
-const AGE_MAX: Duration = Duration::from_secs(10);
+const MAX_AGE: Duration = Duration::from_secs(10);
 
 /// This node's most recent writes.
 #[derive(Default)]
@@ -84,11 +84,11 @@ impl CommitMarks {
             message,
             login_change,
         } = *self.marks.lock();
-        let is_recent = |at: &Instant| health.has_failed_within(*at, AGE_MAX);
+        let is_recent = |at: &Instant| health.has_failed_within(*at, MAX_AGE);
         // Each query returns a row only if its write is missing.
-        let mut missing = Vec::new();
+        let mut queries = Vec::new();
         if let Some((id, at)) = heartbeat {
-            missing.push(format!(
+            queries.push(format!(
                 "SELECT id FROM cluster_node WHERE id = {id} AND heartbeat_at < {at}"
             ));
         }
@@ -100,21 +100,21 @@ impl CommitMarks {
             };
             let id = id.raw();
             let (_, owner) = owner.columns();
-            missing.push(format!(
+            queries.push(format!(
                 "SELECT id FROM {table} WHERE id = {owner} AND NOT EXISTS (SELECT 1 FROM message_log WHERE id = {id})"
             ));
         }
         // `login_changes` rows are deleted after an hour, so only check those that are well below that age.
-        let is_kept = |at: &Instant| at.elapsed() < Duration::from_mins(30);
-        if let Some((account, time, _)) = login_change.filter(|(_, _, at)| is_recent(at) && is_kept(at)) {
-            missing.push(format!(
+        let is_retained = |at: &Instant| at.elapsed() < Duration::from_mins(30);
+        if let Some((account, time, _)) = login_change.filter(|(_, _, at)| is_recent(at) && is_retained(at)) {
+            queries.push(format!(
                 "SELECT id FROM cluster WHERE NOT EXISTS \
                  (SELECT 1 FROM login_changes WHERE account_id = {account} AND changed_at >= {time})"
             ));
         }
-        if !missing.is_empty()
+        if !queries.is_empty()
             && connection
-                .first_row(AssertSqlSafe(missing.join(" UNION ALL ")))
+                .first_row(AssertSqlSafe(queries.join(" UNION ALL ")))
                 .await?
                 .is_some()
         {

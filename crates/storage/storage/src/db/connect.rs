@@ -37,9 +37,9 @@ impl PoolSizes {
     const LOG: usize = 1;
 
     fn new(kind: DatabaseKind, max: u32) -> Self {
-        let max = max.max(Options::CONNECTIONS_MIN) as usize;
+        let max = max.max(Options::MIN_CONNECTIONS) as usize;
         let cluster = (max / 4).clamp(2, 4);
-        let notifications = usize::from(kind == DatabaseKind::Postgres && max > Options::CONNECTIONS_MIN as usize);
+        let notifications = usize::from(kind == DatabaseKind::Postgres && max > Options::MIN_CONNECTIONS as usize);
         Self {
             general: max - cluster - notifications - Self::LOG,
             cluster,
@@ -61,7 +61,7 @@ impl Db {
             Target::SqliteMemory => (sqlite(memory_options(), Purpose::General, 1), None),
             Target::SqliteFile(path) => {
                 create_private_file(&path)?;
-                let readers = sqlite(file_options(&path), Purpose::Reading, Options::SQLITE_READERS);
+                let readers = sqlite(file_options(&path), Purpose::ReadOnly, Options::SQLITE_READERS);
                 (sqlite(writer_options(&path), Purpose::General, 1), Some(readers))
             }
             Target::Servers(endpoints) => {
@@ -149,13 +149,15 @@ fn writer_options(path: &Path) -> SqliteConnectOptions {
 /// Creates the file and its directory, if missing, with owner-only permissions because the database contains keys.
 /// SQLite gives its `-wal` and `-shm` files the same permissions.
 fn create_private_file(path: &Path) -> Result<(), StorageError> {
-    let failed = |what: &Path, error: io::Error| {
-        StorageError::Url(text!("cannot create {path}: {error}", path = what.display()))
+    let create_error = |target: &Path, error: io::Error| {
+        StorageError::Url(text!("cannot create {path}: {error}", path = target.display()))
     };
     if let Some(directory) = path.parent().filter(|directory| !directory.as_os_str().is_empty()) {
         let mut builder = std::fs::DirBuilder::new();
         builder.recursive(true).mode(0o700);
-        builder.create(directory).map_err(|error| failed(directory, error))?;
+        builder
+            .create(directory)
+            .map_err(|error| create_error(directory, error))?;
     }
     let file = std::fs::OpenOptions::new()
         .write(true)
@@ -163,7 +165,7 @@ fn create_private_file(path: &Path) -> Result<(), StorageError> {
         .truncate(false)
         .mode(0o600)
         .open(path);
-    file.map(|_| ()).map_err(|error| failed(path, error))
+    file.map(|_| ()).map_err(|error| create_error(path, error))
 }
 
 #[cfg(test)]
@@ -173,7 +175,7 @@ mod tests {
     #[test]
     fn pool_sizes_sum_to_max_connections() {
         for kind in [DatabaseKind::Postgres, DatabaseKind::Mysql] {
-            for max in Options::CONNECTIONS_MIN..100 {
+            for max in Options::MIN_CONNECTIONS..100 {
                 let PoolSizes {
                     general,
                     cluster,

@@ -121,15 +121,15 @@ impl Connection {
         &mut self,
         sql: Sql,
         args: &[Value<'_>],
-        wanted: Fetch,
+        fetch: Fetch,
     ) -> Result<QueryOutput, sqlx::Error> {
         Ok(match self {
-            Self::Sqlite(connection) => run_query!(sqlx::query(sql.sqlite()), args, connection, wanted, Row::Sqlite),
+            Self::Sqlite(connection) => run_query!(sqlx::query(sql.sqlite()), args, connection, fetch, Row::Sqlite),
             Self::Postgres { connection, has_pooler } => {
                 let query = sqlx::query(sql.postgres()).persistent(!*has_pooler);
-                run_query!(query, args, connection, wanted, Row::Postgres)
+                run_query!(query, args, connection, fetch, Row::Postgres)
             }
-            Self::Mysql(connection) => run_query!(sqlx::query(sql.mysql()), args, connection, wanted, Row::Mysql),
+            Self::Mysql(connection) => run_query!(sqlx::query(sql.mysql()), args, connection, fetch, Row::Mysql),
         })
     }
 

@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 use crate::StorageError;
 
 /// Idle time after which a connection is pinged before use, in case a firewall has closed it.
-const TRUSTED_IDLE_MAX: Duration = Duration::from_secs(10);
+const PING_AFTER_IDLE: Duration = Duration::from_secs(10);
 /// How long the database counts as unavailable after a timeout, unless it responds sooner. A running node sends queries
 /// more often than this, so the state persists for as long as the outage does.
 const OUTAGE_TTL: Duration = Duration::from_secs(5);
@@ -61,7 +61,7 @@ impl Default for ConnectionHealth {
 impl ConnectionHealth {
     /// Records a failed connection.
     pub(super) fn record_failure(&self) {
-        let now = self.millis(Instant::now()) + 1;
+        let now = self.millis_since_start(Instant::now()) + 1;
         if self.last_failure.swap(now, Ordering::AcqRel) <= self.last_response.load(Ordering::Acquire) {
             self.first_failure.store(now, Ordering::Release);
         }
@@ -70,15 +70,17 @@ impl ConnectionHealth {
     /// Records that a statement started at `since` has timed out.
     pub(super) fn record_timeout(&self, since: Instant) {
         self.record_failure();
-        if self.last_response.load(Ordering::Acquire) <= self.millis(since) {
-            self.last_timeout.store(self.millis(Instant::now()), Ordering::Release);
+        if self.last_response.load(Ordering::Acquire) <= self.millis_since_start(since) {
+            self.last_timeout
+                .store(self.millis_since_start(Instant::now()), Ordering::Release);
             self.is_unreachable.store(true, Ordering::Release);
         }
     }
 
     /// Records a response from the database, which ends any outage.
     fn record_response(&self) {
-        self.last_response.store(self.millis(Instant::now()), Ordering::Release);
+        self.last_response
+            .store(self.millis_since_start(Instant::now()), Ordering::Release);
         if self.is_unreachable.load(Ordering::Acquire) && self.is_unreachable.swap(false, Ordering::AcqRel) {
             self.record_recovery();
         }
@@ -87,15 +89,15 @@ impl ConnectionHealth {
     /// Records that the database is reachable again, possibly at a different endpoint.
     pub(super) fn record_recovery(&self) {
         self.last_failure
-            .store(self.millis(Instant::now()) + 1, Ordering::Release);
+            .store(self.millis_since_start(Instant::now()) + 1, Ordering::Release);
         self.recoveries.send_modify(|recoveries| *recoveries += 1);
     }
 
     /// Returns `true` if a connection that has been idle for `idle` should be pinged before use.
     pub(super) fn needs_ping(&self, idle: Duration) -> bool {
-        let failed = self.last_failure.load(Ordering::Acquire);
+        let last_failure = self.last_failure.load(Ordering::Acquire);
         let idle_since = Instant::now().checked_sub(idle).unwrap_or(self.started);
-        idle > TRUSTED_IDLE_MAX || (failed > 0 && self.millis(idle_since) <= failed)
+        idle > PING_AFTER_IDLE || (last_failure > 0 && self.millis_since_start(idle_since) <= last_failure)
     }
 
     /// Returns `true` if queries have gone without a response for several seconds.
@@ -106,7 +108,8 @@ impl ConnectionHealth {
 
     /// Returns `true` if the latest run of failures began within `period` after `from`.
     pub(super) fn has_failed_within(&self, from: Instant, period: Duration) -> bool {
-        (self.millis(from) + 1..=self.millis(from + period)).contains(&self.first_failure.load(Ordering::Acquire))
+        (self.millis_since_start(from) + 1..=self.millis_since_start(from + period))
+            .contains(&self.first_failure.load(Ordering::Acquire))
     }
 
     /// Runs a database operation with a timeout. The operation is boxed to keep the outer futures small.
@@ -116,12 +119,12 @@ impl ConnectionHealth {
     ) -> impl Future<Output = Result<T, StorageError>> + Send + 'a {
         let mut work: Pin<Box<dyn Future<Output = _> + Send + 'a>> = Box::pin(work);
         async move {
-            let before = *self.recoveries.borrow();
+            let initial_recoveries = *self.recoveries.borrow();
             let result = match timeout(SLOW_AFTER, &mut work).await {
                 Ok(result) => result,
                 Err(_) => tokio::select! {
                     result = &mut work => result,
-                    () = self.wait_for_catch_up_timeout(before) => Err(no_response_error()),
+                    () = self.wait_for_catch_up_timeout(initial_recoveries) => Err(no_response_error()),
                     () = sleep(STATEMENT_TIMEOUT - SLOW_AFTER) => {
                         return Err(StorageError::timed_out("no response within 30 seconds"));
                     }
@@ -134,16 +137,20 @@ impl ConnectionHealth {
         }
     }
 
-    /// Waits until an outage ends, which moves the recovery count past `before`, and then for [`CATCH_UP_TIMEOUT`].
-    async fn wait_for_catch_up_timeout(&self, before: u64) {
+    /// Waits until an outage ends, which moves the recovery count past `initial_recoveries`, and then for [`CATCH_UP_TIMEOUT`].
+    async fn wait_for_catch_up_timeout(&self, initial_recoveries: u64) {
         let mut recoveries = self.recoveries.subscribe();
-        if recoveries.wait_for(|recoveries| *recoveries != before).await.is_err() {
+        if recoveries
+            .wait_for(|recoveries| *recoveries != initial_recoveries)
+            .await
+            .is_err()
+        {
             pending::<()>().await;
         }
         sleep(CATCH_UP_TIMEOUT).await;
     }
 
-    fn millis(&self, at: Instant) -> u64 {
+    fn millis_since_start(&self, at: Instant) -> u64 {
         u64::try_from(at.saturating_duration_since(self.started).as_millis()).unwrap_or(u64::MAX - 1)
     }
 }
@@ -165,9 +172,9 @@ mod tests {
             ..ConnectionHealth::default()
         };
         assert!(!health.needs_ping(Duration::from_secs(1)));
-        assert!(health.needs_ping(TRUSTED_IDLE_MAX + Duration::from_secs(1)));
+        assert!(health.needs_ping(PING_AFTER_IDLE + Duration::from_secs(1)));
         health.last_failure.store(
-            health.millis(Instant::now() - Duration::from_secs(3)) + 1,
+            health.millis_since_start(Instant::now() - Duration::from_secs(3)) + 1,
             Ordering::Release,
         );
         assert!(health.needs_ping(Duration::from_secs(5)));
@@ -188,7 +195,9 @@ mod tests {
         health.record_timeout(since);
         health.record_response();
         assert_eq!(recoveries(), 0, "no outage while other statements get responses");
-        health.last_response.store(health.millis(since), Ordering::Release);
+        health
+            .last_response
+            .store(health.millis_since_start(since), Ordering::Release);
         health.record_timeout(since);
         health.record_response();
         health.record_response();
@@ -214,7 +223,7 @@ mod tests {
         let lost = lost.expect_err("statement should be canceled");
         assert!(lost.is_broken_connection(), "error should be retryable: {lost}");
         late.expect("statement should complete within the grace period");
-        let never = stalled().await.expect_err("statement should time out");
-        assert!(!never.is_broken_connection(), "{never}");
+        let timeout_error = stalled().await.expect_err("statement should time out");
+        assert!(!timeout_error.is_broken_connection(), "{timeout_error}");
     }
 }

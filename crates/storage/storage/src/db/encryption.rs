@@ -15,28 +15,28 @@ use sqlx::{ConnectOptions as _, Executor as _, MySqlConnection, Row as _};
 use crate::{DatabaseKind, StorageError};
 
 /// Example URL parameters to suggest in error messages.
-struct Parameters {
+struct SuggestedParameters {
     no_encryption: &'static str,
     any_certificate: &'static str,
-    any_name: &'static str,
+    any_hostname: &'static str,
     ca: &'static str,
 }
 
-const POSTGRES: Parameters = Parameters {
+const POSTGRES: SuggestedParameters = SuggestedParameters {
     no_encryption: "sslmode=disable",
     any_certificate: "sslmode=require",
-    any_name: "sslmode=verify-ca",
+    any_hostname: "sslmode=verify-ca",
     ca: "sslrootcert=/etc/hearth/database-ca.pem",
 };
-const MYSQL: Parameters = Parameters {
+const MYSQL: SuggestedParameters = SuggestedParameters {
     no_encryption: "ssl-mode=DISABLED",
     any_certificate: "ssl-mode=REQUIRED",
-    any_name: "ssl-mode=VERIFY_CA",
+    any_hostname: "ssl-mode=VERIFY_CA",
     ca: "ssl-ca=/etc/hearth/database-ca.pem",
 };
 
 /// Defaults to `verify-full` for a non-local PostgreSQL server, unless the URL sets a TLS mode.
-pub(crate) fn postgres(url: &str, options: PgConnectOptions) -> PgConnectOptions {
+pub(crate) fn apply_postgres_defaults(url: &str, options: PgConnectOptions) -> PgConnectOptions {
     let host = without_brackets(options.get_host()).to_owned();
     let is_local = options.get_socket().is_some() || is_local_host(&host);
     let options = options.host(&host);
@@ -48,7 +48,7 @@ pub(crate) fn postgres(url: &str, options: PgConnectOptions) -> PgConnectOptions
 }
 
 /// Defaults to `VERIFY_IDENTITY` for a non-local MySQL or MariaDB server, unless the URL sets a TLS mode.
-pub(crate) fn mysql(url: &str, options: MySqlConnectOptions) -> MySqlConnectOptions {
+pub(crate) fn apply_mysql_defaults(url: &str, options: MySqlConnectOptions) -> MySqlConnectOptions {
     let host = without_brackets(options.get_host()).to_owned();
     let is_local = options.get_socket().is_some() || is_local_host(&host);
     let options = options.host(&host);
@@ -117,7 +117,7 @@ fn has_tls_mode(url: &str) -> bool {
 
 /// Converts an error from the initial connection attempt. For TLS problems, the message suggests a URL parameter that
 /// fixes them.
-pub(crate) fn explain(url: &str, host: &str, error: sqlx::Error) -> StorageError {
+pub(crate) fn explain_connect_error(url: &str, host: &str, error: sqlx::Error) -> StorageError {
     let parameters = match DatabaseKind::from_url(url) {
         Some(DatabaseKind::Mysql) => MYSQL,
         _ => POSTGRES,
@@ -146,7 +146,7 @@ pub(crate) fn explain(url: &str, host: &str, error: sqlx::Error) -> StorageError
         sqlx::Error::Io(why) if why.kind() == io::ErrorKind::InvalidData && is_hostname_mismatch(why) => text!(
             "the database server {host} presented a certificate for a different hostname ({why}): use that \
              hostname in the URL, or add {parameter} to the end of the URL",
-            parameter = url_suffix(parameters.any_name)
+            parameter = url_suffix(parameters.any_hostname)
         ),
         sqlx::Error::Io(why) if why.kind() == io::ErrorKind::InvalidData => text!(
             "the database server {host} presented an untrusted certificate ({why}): add {authority} to the end of \

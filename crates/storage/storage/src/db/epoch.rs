@@ -103,7 +103,11 @@ impl Epoch {
     }
 
     /// Prepares a new connection to a writable server, starting a new epoch if the instance has changed.
-    pub(super) async fn admit(&self, connection: &mut Connection, is_galera: bool) -> Result<(), StorageError> {
+    pub(super) async fn prepare_connection(
+        &self,
+        connection: &mut Connection,
+        is_galera: bool,
+    ) -> Result<(), StorageError> {
         if !self.is_enforced() {
             return Ok(());
         }

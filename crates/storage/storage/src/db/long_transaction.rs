@@ -4,14 +4,14 @@ use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt};
 use sqlx::AssertSqlSafe;
 
-use super::pool::Pooled;
+use super::pool::PooledConnection;
 use super::sql::number_placeholders;
 use super::{Connection, Db, Pool, Row, Value, bind_all, reject_nul};
 use crate::{DatabaseKind, Options, StorageError};
 
 /// Access mode of a [`LongTransaction`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Access {
+pub(crate) enum AccessMode {
     /// Reads a snapshot taken at the first statement, without blocking writers.
     Read,
     /// Reads and writes.
@@ -20,7 +20,7 @@ pub(crate) enum Access {
 
 /// A transaction without statement timeouts. Rolls back if dropped without [`LongTransaction::commit`].
 pub(crate) struct LongTransaction {
-    connection: Pooled,
+    connection: PooledConnection,
     /// The pool behind this transaction's dedicated SQLite connection, if any.
     dedicated_pool: Option<Pool>,
 }
@@ -28,19 +28,19 @@ pub(crate) struct LongTransaction {
 impl LongTransaction {
     /// Begins a transaction that may sit idle for up to an hour, and so must not lock anything that running nodes need.
     /// On SQLite it uses a dedicated connection to avoid blocking other work.
-    pub(crate) async fn begin(db: &Db, options: &Options, access: Access) -> Result<Self, StorageError> {
+    pub(crate) async fn begin(db: &Db, options: &Options, access: AccessMode) -> Result<Self, StorageError> {
         const POSTGRES: &str =
             "SET LOCAL idle_in_transaction_session_timeout = '1h'; SET LOCAL tcp_user_timeout = '1h'";
         const MYSQL: &str = "SET SESSION wait_timeout = 3600, net_read_timeout = 3600, net_write_timeout = 3600";
         let dedicated_pool = db.dedicated_sqlite_pool(options);
-        let mut tx = Self::on(dedicated_pool.as_ref().unwrap_or(&db.pool), access).await?;
+        let mut tx = Self::begin_on_pool(dedicated_pool.as_ref().unwrap_or(&db.pool), access).await?;
         tx.dedicated_pool = dedicated_pool;
 
         match db.kind() {
             DatabaseKind::Sqlite => {}
             DatabaseKind::Postgres => tx.execute_script(POSTGRES).await?,
             DatabaseKind::Mysql => {
-                tx.connection.use_once();
+                tx.connection.close_on_drop();
                 let connection = tx.connection.connection();
                 connection.script(MYSQL).await?;
                 // Unlike MariaDB, MySQL caches table statistics, which include the `AUTO_INCREMENT` values.
@@ -54,15 +54,15 @@ impl LongTransaction {
 
     /// Begins a transaction with the usual idle timeout, so the database aborts it if this process hangs between
     /// statements.
-    pub(crate) async fn on_pool(db: &Db, access: Access) -> Result<Self, StorageError> {
-        Self::on(&db.pool, access).await
+    pub(crate) async fn begin_with_idle_timeout(db: &Db, access: AccessMode) -> Result<Self, StorageError> {
+        Self::begin_on_pool(&db.pool, access).await
     }
 
-    async fn on(pool: &Pool, access: Access) -> Result<Self, StorageError> {
+    async fn begin_on_pool(pool: &Pool, access: AccessMode) -> Result<Self, StorageError> {
         let mut connection = pool.acquire().await?;
         let script = match access {
-            Access::Read => connection.connection().begin_snapshot_script(),
-            Access::Write => connection.connection().begin_script(),
+            AccessMode::Read => connection.connection().begin_snapshot_script(),
+            AccessMode::Write => connection.connection().begin_script(),
         };
         connection.begin(script).await?;
         if matches!(connection.connection(), Connection::Postgres { .. }) {

@@ -40,7 +40,7 @@ impl Transaction {
         rows: &[[Value<'_>; COLUMNS]],
     ) -> Result<(), StorageError> {
         for chunk in rows.chunks(ROWS_PER_STATEMENT) {
-            self.execute(statement, &padded(chunk)).await?;
+            self.execute(statement, &padded_params(chunk)).await?;
         }
         Ok(())
     }
@@ -65,7 +65,7 @@ impl Transaction {
 }
 
 /// Flattens `rows` into the parameters for a `many!` statement, repeating the last row to fill the chunk.
-pub(crate) fn padded<'a, const COLUMNS: usize>(rows: &[[Value<'a>; COLUMNS]]) -> Vec<Value<'a>> {
+pub(crate) fn padded_params<'a, const COLUMNS: usize>(rows: &[[Value<'a>; COLUMNS]]) -> Vec<Value<'a>> {
     (0..ROWS_PER_STATEMENT)
         .flat_map(|index| rows[index.min(rows.len() - 1)])
         .collect()

@@ -31,9 +31,9 @@ use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
 pub(crate) use connection::Connection;
-pub(crate) use long_transaction::{Access, LongTransaction};
-pub(crate) use many_rows::{InsertRows, ROWS_PER_STATEMENT, insert_missing, insert_rows, many, padded};
-pub(crate) use pool::{CLIENT_QUOTA, Counts, Pool};
+pub(crate) use long_transaction::{AccessMode, LongTransaction};
+pub(crate) use many_rows::{InsertRows, ROWS_PER_STATEMENT, insert_missing, insert_rows, many, padded_params};
+pub(crate) use pool::{CLIENT_QUOTA, Pool, PoolCounts};
 pub use primary::FailoverRisk;
 pub(crate) use primary::{Endpoint, Primary};
 pub(crate) use query_stats::QueryStats;
@@ -41,7 +41,7 @@ pub use query_stats::SlowStatement;
 pub(crate) use row::Row;
 pub(crate) use sql::{Sql, timed};
 pub(crate) use transaction::{Reader, Transaction};
-pub(crate) use value::{MAX_JID_BYTES, MAX_PART_BYTES, Value, args, bind_all, key, reject_nul};
+pub(crate) use value::{MAX_JID_BYTES, MAX_PART_BYTES, Value, args, bind_all, checked_key, reject_nul};
 
 use crate::{DatabaseKind, StorageError};
 use connect::PoolSizes;
@@ -133,7 +133,7 @@ impl Db {
         pool: &Pool,
         sql: Sql,
         args: &[Value<'_>],
-        wanted: Fetch,
+        fetch: Fetch,
     ) -> Result<QueryOutput, StorageError> {
         reject_nul(args)?;
         let started = Instant::now();
@@ -143,8 +143,8 @@ impl Db {
                 Ok(connection) => connection,
                 Err(error) => break Err(error),
             };
-            match query_autocommit(&mut connection, sql, args, wanted).await {
-                Err(error) if error.is_broken_connection() && wanted == Fetch::Count && pool.needs_barrier() => {
+            match query_autocommit(&mut connection, sql, args, fetch).await {
+                Err(error) if error.is_broken_connection() && fetch == Fetch::Count && pool.needs_barrier() => {
                     drop(connection);
                     break self.retry_write(sql, args).await;
                 }
@@ -246,17 +246,17 @@ impl Db {
 /// Behind a connection pooler such as PgBouncer, the statement is wrapped in a transaction anyway. The driver prepares
 /// and executes it in two steps, which must both reach the same server connection.
 async fn query_autocommit(
-    connection: &mut pool::Pooled,
+    connection: &mut pool::PooledConnection,
     sql: Sql,
     args: &[Value<'_>],
-    wanted: Fetch,
+    fetch: Fetch,
 ) -> Result<QueryOutput, StorageError> {
     if !connection.has_pooler() {
-        return connection.query(sql, args, wanted).await;
+        return connection.query(sql, args, fetch).await;
     }
     let script = connection.connection().begin_script();
     connection.begin(script).await?;
-    let response = connection.query(sql, args, wanted).await?;
+    let response = connection.query(sql, args, fetch).await?;
     connection.commit().await?;
     Ok(response)
 }

@@ -37,7 +37,7 @@ impl Db {
 
     /// Monitors the database's standbys, and forwards other processes' notifications to [`Db::notified`]. Never
     /// returns.
-    pub(crate) async fn follow(&self) -> Infallible {
+    pub(crate) async fn run_background_tasks(&self) -> Infallible {
         let Some(primary) = self.primary() else {
             return std::future::pending().await;
         };
@@ -50,7 +50,7 @@ impl Db {
     async fn listen(&self, primary: &Primary) -> Infallible {
         while self.pool_sizes.notifications > 0 && !self.pool.is_closed() {
             let generation = primary.generation();
-            if let Some(options) = primary.for_notifications() {
+            if let Some(options) = primary.listen_options() {
                 tokio::select! {
                     Err(error) = self.listen_once(options) => {
                         debug!(%error, "database notification connection lost; reconnecting");

@@ -55,7 +55,7 @@ pub(super) enum Purpose {
     /// The message log writer.
     Log,
     /// Read-only SQLite queries.
-    Reading,
+    ReadOnly,
 }
 
 /// The database that a pool connects to.
@@ -96,7 +96,7 @@ enum State {
 }
 
 /// A checked-out connection. Dropping it rolls back any open transaction and returns it to the pool.
-pub(crate) struct Pooled {
+pub(crate) struct PooledConnection {
     /// `None` only during `drop`.
     slot: Option<Object<Connector>>,
     pool: Pool,
@@ -104,7 +104,7 @@ pub(crate) struct Pooled {
 
 /// Pool occupancy: connection counts and the number of waiting callers.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Counts {
+pub(crate) struct PoolCounts {
     pub(crate) open: usize,
     pub(crate) idle: usize,
     pub(crate) waiting: usize,
@@ -144,13 +144,13 @@ impl Pool {
 
     /// Waits for a connection. On timeout, returns the last connection error if there is one.
     #[crate::boxed]
-    pub(crate) async fn acquire(&self) -> Result<Pooled, StorageError> {
+    pub(crate) async fn acquire(&self) -> Result<PooledConnection, StorageError> {
         let connector = self.0.manager();
         let started = Instant::now();
         let limit = match connector.purpose {
             Purpose::General if connector.health.is_unavailable() => OUTAGE_ACQUIRE_TIMEOUT,
             Purpose::General | Purpose::Cluster | Purpose::Log => ACQUIRE_TIMEOUT,
-            Purpose::Reading => READER_ACQUIRE_TIMEOUT,
+            Purpose::ReadOnly => READER_ACQUIRE_TIMEOUT,
         };
         if let Ok(result) = timeout(limit, self.get()).await {
             return result;
@@ -166,17 +166,17 @@ impl Pool {
         }))
     }
 
-    async fn get(&self) -> Result<Pooled, StorageError> {
+    async fn get(&self) -> Result<PooledConnection, StorageError> {
         // The queue is FIFO, so a flood from one IP address would starve all others. The permit is held only while
         // waiting, so on an idle node one client can still use every connection.
         let _permit = match base::limits::current_client() {
-            Some(client) => Some(self.0.manager().client_quotas.take(client, 1).await),
+            Some(client) => Some(self.0.manager().client_quotas.acquire(client, 1).await),
             None => None,
         };
         loop {
             match self.0.get().await {
                 Ok(slot) => {
-                    let mut pooled = Pooled {
+                    let mut pooled = PooledConnection {
                         slot: Some(slot),
                         pool: self.clone(),
                     };
@@ -196,9 +196,9 @@ impl Pool {
         }
     }
 
-    pub(crate) fn counts(&self) -> Counts {
+    pub(crate) fn counts(&self) -> PoolCounts {
         let status = self.0.status();
-        Counts {
+        PoolCounts {
             open: status.size,
             idle: status.available,
             waiting: status.waiting,
@@ -283,8 +283,8 @@ impl managed::Manager for Connector {
     }
 }
 
-impl Pooled {
-    /// Returns the underlying connection. Outside a transaction, call [`Pooled::finish`] after using it.
+impl PooledConnection {
+    /// Returns the underlying connection. Outside a transaction, call [`PooledConnection::finish`] after using it.
     pub(crate) fn connection(&mut self) -> &mut Connection {
         let slot = self.slot();
         if slot.state == State::Ready {
@@ -377,7 +377,7 @@ impl Pooled {
     }
 
     /// Marks the connection to be closed instead of reused. Call this when changing its session settings.
-    pub(crate) fn use_once(&mut self) {
+    pub(crate) fn close_on_drop(&mut self) {
         self.slot().state = State::Unusable;
     }
 
@@ -424,7 +424,7 @@ impl Pooled {
     }
 }
 
-impl Drop for Pooled {
+impl Drop for PooledConnection {
     fn drop(&mut self) {
         let Some(mut slot) = self.slot.take() else { return };
         slot.used_at = Instant::now();
@@ -432,28 +432,28 @@ impl Drop for Pooled {
             (State::Unusable, _) => drop(Object::take(slot)),
             // Reset in the background so that locks are released now rather than on the connection's next use.
             (State::Busy | State::InTransaction, Ok(runtime)) => {
-                let mut resetting = Resetting(Self {
+                let mut guard = ResetGuard(Self {
                     slot: Some(slot),
                     pool: self.pool.clone(),
                 });
-                runtime.spawn(async move { resetting.run().await });
+                runtime.spawn(async move { guard.run().await });
             }
             _ => {}
         }
     }
 }
 
-/// Owns a connection during its background reset, and keeps `Pooled::drop` from spawning another task if the runtime
+/// Owns a connection during its background reset, and keeps `PooledConnection::drop` from spawning another task if the runtime
 /// cancels this one.
-struct Resetting(Pooled);
+struct ResetGuard(PooledConnection);
 
-impl Resetting {
+impl ResetGuard {
     async fn run(&mut self) {
         self.0.reset().await;
     }
 }
 
-impl Drop for Resetting {
+impl Drop for ResetGuard {
     fn drop(&mut self) {
         self.0.slot.take_if(|slot| slot.state != State::Unusable);
     }

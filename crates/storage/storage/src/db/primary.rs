@@ -34,7 +34,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 ///
 /// A promotion may have lost commits. The lease protocol (see the `cluster` README) allows for that only if it was
 /// unable to read the database for more than 2.4 s, so this delay ensures that it notices even a fast failover.
-const PROMOTION_GAP: Duration = Duration::from_millis(2_500);
+const POST_PROMOTION_DELAY: Duration = Duration::from_millis(2_500);
 
 const STUCK_COMMITS: &str =
     "commits are waiting for a synchronous standby; start the standby or clear synchronous_standby_names";
@@ -95,15 +95,19 @@ impl Primary {
     /// Waits until `generation` is no longer current.
     pub(super) async fn invalidated(&self, generation: u64) {
         // The sender exists as long as `self`.
-        let _ = self.generation.subscribe().wait_for(|now| *now != generation).await;
+        let _ = self
+            .generation
+            .subscribe()
+            .wait_for(|current| *current != generation)
+            .await;
     }
 
     /// Invalidates all connections of `generation`, typically because a write was rejected on one of them. Their
     /// endpoint may now resolve to a different server.
     pub(super) fn invalidate(&self, generation: u64) {
-        self.generation.send_if_modified(|now| {
-            let is_current = *now == generation;
-            *now += u64::from(is_current);
+        self.generation.send_if_modified(|current| {
+            let is_current = *current == generation;
+            *current += u64::from(is_current);
             is_current
         });
     }
@@ -142,11 +146,11 @@ impl Primary {
         self.active.lock().write_error.clone()
     }
 
-    /// Waits until `PROMOTION_GAP` has elapsed since the last promotion.
+    /// Waits until `POST_PROMOTION_DELAY` has elapsed since the last promotion.
     pub(super) async fn wait_after_promotion(&self) {
         let promoted_at = self.active.lock().promoted_at;
         if let Some(at) = promoted_at {
-            sleep_until(at + PROMOTION_GAP).await;
+            sleep_until(at + POST_PROMOTION_DELAY).await;
         }
     }
 
@@ -165,7 +169,7 @@ impl Primary {
     }
 
     /// Returns the options for a `LISTEN` connection, or `None` if the active endpoint cannot provide one.
-    pub(super) fn for_notifications(&self) -> Option<PgConnectOptions> {
+    pub(super) fn listen_options(&self) -> Option<PgConnectOptions> {
         let active = self.active.lock();
         match &self.endpoints[active.index?] {
             Endpoint::Postgres { options, .. } if !active.has_pooler => Some(PgConnectOptions::clone(options)),
@@ -177,20 +181,22 @@ impl Primary {
     /// standby is accepted as well.
     pub(super) async fn connect(&self) -> Result<(Connection, u64), StorageError> {
         let connecting = async {
-            let mut found = self.find().await?;
-            if found.has_stuck_commits().await? {
-                let _ = found.connection.close().await;
+            let mut candidate = self.find().await?;
+            if candidate.has_stuck_commits().await? {
+                let _ = candidate.connection.close().await;
                 return Err(StorageError::unavailable(STUCK_COMMITS.to_owned()));
             }
-            requirements::check_postgres_version(&found.connection)?;
-            found.connection.configure().await?;
-            if found.is_writable {
-                self.marks.check(&mut found.connection, &self.health).await?;
-                self.epoch.admit(&mut found.connection, found.is_galera).await?;
+            requirements::check_postgres_version(&candidate.connection)?;
+            candidate.connection.configure().await?;
+            if candidate.is_writable {
+                self.marks.check(&mut candidate.connection, &self.health).await?;
+                self.epoch
+                    .prepare_connection(&mut candidate.connection, candidate.is_galera)
+                    .await?;
             } else {
-                found.connection.make_read_only().await?;
+                candidate.connection.make_read_only().await?;
             }
-            Ok((self.activate(&found)?, found.connection))
+            Ok((self.activate(&candidate)?, candidate.connection))
         };
         let result: Result<_, StorageError> = connecting.await;
         self.active.lock().error = result.as_ref().err().cloned();
@@ -201,25 +207,25 @@ impl Primary {
         if self.endpoints.len() == 1 {
             return self.open(0).await;
         }
-        let in_use = self.active.lock().index;
-        if let Some(index) = in_use
-            && let Ok(Ok(found)) = timeout(PROBE_TIMEOUT, self.open_writable(index)).await
+        let active_index = self.active.lock().index;
+        if let Some(index) = active_index
+            && let Ok(Ok(candidate)) = timeout(PROBE_TIMEOUT, self.open_writable(index)).await
         {
-            return Ok(found);
+            return Ok(candidate);
         }
-        self.probe_all(in_use).await
+        self.probe_all(active_index).await
     }
 
     /// Probes all endpoints concurrently. Among the writable ones, prefers the most recently promoted, then the active
     /// one, then the first in the URL.
-    async fn probe_all(&self, in_use: Option<usize>) -> Result<Candidate, StorageError> {
+    async fn probe_all(&self, active_index: Option<usize>) -> Result<Candidate, StorageError> {
         let probe = |index| async move { (index, self.open_writable(index).await) };
         let mut probes: FuturesUnordered<_> = (0..self.endpoints.len()).map(probe).collect();
-        let mut found = Vec::new();
+        let mut candidates = Vec::new();
         let mut errors = vec![None; self.endpoints.len()];
         let deadline = Instant::now() + PROBE_TIMEOUT;
-        let grace_period = |found: &[Candidate]| {
-            if found.is_empty() {
+        let grace_period = |candidates: &[Candidate]| {
+            if candidates.is_empty() {
                 PROBE_TIMEOUT / 2
             } else {
                 Duration::ZERO
@@ -227,37 +233,43 @@ impl Primary {
         };
         // Bound the wait, so that a hung endpoint cannot keep us from noticing a standby that is promoted after its
         // probe. The pool will retry, which probes all endpoints again.
-        while let Ok(Some((index, result))) = timeout_at(deadline + grace_period(&found), probes.next()).await {
+        while let Ok(Some((index, result))) = timeout_at(deadline + grace_period(&candidates), probes.next()).await {
             match result {
-                Ok(candidate) => found.push(candidate),
+                Ok(candidate) => candidates.push(candidate),
                 Err(error) => errors[index] = Some(error),
             }
         }
 
-        found.sort_by_key(|one| (one.timeline, Some(one.index) == in_use, std::cmp::Reverse(one.index)));
-        let best = found.pop();
-        for other in found {
+        candidates.sort_by_key(|entry| {
+            (
+                entry.timeline,
+                Some(entry.index) == active_index,
+                std::cmp::Reverse(entry.index),
+            )
+        });
+        let best = candidates.pop();
+        for other in candidates {
             // Close gracefully, or MariaDB logs an aborted connection.
             let _ = timeout(PROBE_TIMEOUT, other.connection.close()).await;
         }
-        best.ok_or_else(|| self.no_primary(errors))
+        best.ok_or_else(|| self.no_primary_error(errors))
     }
 
     /// Builds the error for when no endpoint is writable, listing each one's failure. Configuration errors are reported
     /// as non-transient.
-    fn no_primary(&self, errors: Vec<Option<StorageError>>) -> StorageError {
+    fn no_primary_error(&self, errors: Vec<Option<StorageError>>) -> StorageError {
         let is_misconfigured = errors.iter().flatten().any(|error| !error.is_transient());
         let reasons = self.endpoints.iter().zip(errors).map(|(endpoint, error)| {
             let reason = error.map_or_else(|| "no response".to_owned(), |error| error.reason());
             format!("{}: {reason}", endpoint.address())
         });
-        let why = text!(
+        let message = text!(
             "no database server accepts writes from this node ({reasons})",
             reasons = reasons.collect::<Vec<_>>().join("; ")
         );
         match is_misconfigured {
-            true => StorageError::Url(why),
-            false => StorageError::unavailable(why.to_string()),
+            true => StorageError::Url(message),
+            false => StorageError::unavailable(message.to_string()),
         }
     }
 
@@ -278,34 +290,34 @@ impl Primary {
         let endpoint = &self.endpoints[index];
         let opened = endpoint.open(index).await;
         opened.map_err(|error| match self.active.lock().index {
-            None => encryption::explain(&self.url, endpoint.host(), error),
+            None => encryption::explain_connect_error(&self.url, endpoint.host(), error),
             // The URL has worked before, so treat any error as transient. A proxy with no upstream server, for example,
             // causes a protocol error.
             Some(_) => StorageError::Unavailable(Arc::new(error)),
         })
     }
 
-    /// Makes `found` the active endpoint and returns the current connection generation.
-    fn activate(&self, found: &Candidate) -> Result<u64, StorageError> {
+    /// Makes `candidate` the active endpoint and returns the current connection generation.
+    fn activate(&self, candidate: &Candidate) -> Result<u64, StorageError> {
         let mut active = self.active.lock();
         // Reject an older timeline, because another task may have found a newer primary in the meantime. If the URL
         // lists only one endpoint, accept it anyway: it may now point at a fresh copy of the database.
-        if found.timeline < active.timeline && self.endpoints.len() > 1 {
+        if candidate.timeline < active.timeline && self.endpoints.len() > 1 {
             return Err(StorageError::unavailable(FORMER_PRIMARY.to_owned()));
         }
-        active.is_read_only = !found.is_writable;
-        active.has_pooler = found.connection.has_pooler();
-        let has_new_timeline = found.timeline != 0 && found.timeline != active.timeline;
+        active.is_read_only = !candidate.is_writable;
+        active.has_pooler = candidate.connection.has_pooler();
+        let has_new_timeline = candidate.timeline != 0 && candidate.timeline != active.timeline;
         if has_new_timeline {
-            active.timeline = found.timeline;
+            active.timeline = candidate.timeline;
         }
-        let before = active.index.replace(found.index);
-        if let Some(before) = before.filter(|before| *before != found.index || has_new_timeline) {
-            let from = self.endpoints[before].address();
-            let to = self.endpoints[found.index].address();
+        let previous = active.index.replace(candidate.index);
+        if let Some(previous) = previous.filter(|previous| *previous != candidate.index || has_new_timeline) {
+            let from = self.endpoints[previous].address();
+            let to = self.endpoints[candidate.index].address();
             warn!(from, to, "database primary changed");
             base::metrics::DATABASE_FAILOVERS.increment();
-            active.promoted_at = (!found.is_galera).then(Instant::now);
+            active.promoted_at = (!candidate.is_galera).then(Instant::now);
             self.generation.send_modify(|generation| *generation += 1);
             self.health.record_recovery();
         }

@@ -10,9 +10,9 @@ use parking_lot::Mutex;
 use crate::{Clock, SystemClock};
 
 /// Maximum number of statements tracked. The least recently seen is evicted to make room.
-const SLOW_MAX: usize = 100;
+const MAX_SLOW_STATEMENTS: usize = 100;
 /// Default threshold at which a statement counts as slow.
-const SLOW_MILLIS: u64 = 500;
+const DEFAULT_THRESHOLD_MILLIS: u64 = 500;
 
 /// Statistics for one slow statement. Never includes parameter values.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,7 +38,7 @@ impl Default for QueryStats {
     fn default() -> Self {
         Self {
             slow: Mutex::default(),
-            slow_millis: AtomicU64::new(SLOW_MILLIS),
+            slow_millis: AtomicU64::new(DEFAULT_THRESHOLD_MILLIS),
         }
     }
 }
@@ -66,7 +66,7 @@ impl QueryStats {
         tracing::debug!(statement, millis, "slow statement");
         let micros = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
         let mut slow = self.slow.lock();
-        if slow.len() >= SLOW_MAX && !slow.contains_key(statement) {
+        if slow.len() >= MAX_SLOW_STATEMENTS && !slow.contains_key(statement) {
             let oldest = slow.values().min_by_key(|slow| slow.last_at).map(|slow| slow.statement);
             oldest.and_then(|oldest| slow.remove(oldest));
         }
@@ -82,7 +82,7 @@ impl QueryStats {
     }
 
     /// Returns the tracked statements, slowest first.
-    pub(crate) fn slow(&self) -> Vec<SlowStatement> {
+    pub(crate) fn slow_statements(&self) -> Vec<SlowStatement> {
         let mut slow: Vec<_> = self.slow.lock().values().cloned().collect();
         slow.sort_by(|a, b| (b.worst_micros, a.statement).cmp(&(a.worst_micros, b.statement)));
         slow
@@ -103,7 +103,7 @@ mod tests {
         stats.record_slow(STATEMENTS[0], Duration::from_millis(700));
         stats.record_slow(STATEMENTS[1], Duration::from_millis(900));
         stats.record_slow(STATEMENTS[0], Duration::from_millis(600));
-        let slow = stats.slow();
+        let slow = stats.slow_statements();
         let entries: Vec<_> = slow
             .iter()
             .map(|slow| (slow.statement, slow.count, slow.worst_micros))
@@ -115,19 +115,19 @@ mod tests {
     fn fast_statements_are_not_recorded() {
         let stats = QueryStats::default();
         stats.record(STATEMENTS[0], Instant::now());
-        assert_eq!(stats.slow(), []);
+        assert_eq!(stats.slow_statements(), []);
         stats.set_slow_millis(0);
         stats.record(STATEMENTS[0], Instant::now());
-        assert_eq!(stats.slow().len(), 1);
+        assert_eq!(stats.slow_statements().len(), 1);
     }
 
     #[test]
     fn slow_statement_list_is_bounded() {
         let stats = QueryStats::default();
-        for number in 0..SLOW_MAX + 10 {
+        for number in 0..MAX_SLOW_STATEMENTS + 10 {
             let statement: &'static str = Box::leak(format!("SELECT {number}").into_boxed_str());
             stats.record_slow(statement, Duration::from_secs(1));
         }
-        assert_eq!(stats.slow().len(), SLOW_MAX);
+        assert_eq!(stats.slow_statements().len(), MAX_SLOW_STATEMENTS);
     }
 }

@@ -12,23 +12,23 @@ use crate::{DatabaseKind, StorageError};
 /// A constraint on a database server variable. If it is violated, the error message suggests the bound as the new
 /// value.
 #[derive(Clone, Copy)]
-enum Required {
+enum Constraint {
     AtLeast(u64),
     AtMost(u64),
     Off,
 }
 
 /// Constraints for MySQL and MariaDB. A variable that the server does not have is skipped.
-const MYSQL: &[(&str, Required)] = &[
+const MYSQL_CONSTRAINTS: &[(&str, Constraint)] = &[
     // Stanzas can be up to 10 MiB. The server drops the connection on an oversized packet, which looks like an outage.
-    ("max_allowed_packet", Required::AtLeast(16 << 20)),
+    ("max_allowed_packet", Constraint::AtLeast(16 << 20)),
     // Index keys can be up to 3,072 bytes long.
-    ("innodb_page_size", Required::AtLeast(16 << 10)),
+    ("innodb_page_size", Constraint::AtLeast(16 << 10)),
     // The shortest and longest tokens that `log::words` indexes.
-    ("innodb_ft_min_token_size", Required::AtMost(6)),
-    ("innodb_ft_max_token_size", Required::AtLeast(80)),
-    ("transaction_read_only", Required::Off),
-    ("tx_read_only", Required::Off),
+    ("innodb_ft_min_token_size", Constraint::AtMost(6)),
+    ("innodb_ft_max_token_size", Constraint::AtLeast(80)),
+    ("transaction_read_only", Constraint::Off),
+    ("tx_read_only", Constraint::Off),
 ];
 
 /// Fails with [`StorageError::Unsupported`] if Hearth cannot work on this database.
@@ -113,12 +113,12 @@ impl Settings {
             return Err(wrong_setting("binlog_format", "STATEMENT", "ROW"));
         }
 
-        for &(name, required) in MYSQL {
+        for &(name, constraint) in MYSQL_CONSTRAINTS {
             let found = self.get(name);
-            let fix = match (required, found.parse::<u64>()) {
-                (Required::AtLeast(min), Ok(number)) if number < min => min.to_string(),
-                (Required::AtMost(max), Ok(number)) if number > max => max.to_string(),
-                (Required::Off, _) if found == "ON" => "OFF".to_owned(),
+            let fix = match (constraint, found.parse::<u64>()) {
+                (Constraint::AtLeast(min), Ok(number)) if number < min => min.to_string(),
+                (Constraint::AtMost(max), Ok(number)) if number > max => max.to_string(),
+                (Constraint::Off, _) if found == "ON" => "OFF".to_owned(),
                 _ => continue,
             };
             return Err(wrong_setting(name, found, &fix));
@@ -167,7 +167,7 @@ async fn check_engines(db: &Db) -> Result<(), StorageError> {
         "SELECT table_name FROM information_schema.tables WHERE table_schema = DATABASE() AND engine <> 'InnoDB'";
     for row in db.rows(NOT_INNODB, args![]).await? {
         let table = row.text(0)?;
-        if TABLES.iter().any(|known| known.name == table) {
+        if TABLES.iter().any(|schema_table| schema_table.name == table) {
             return Err(StorageError::Unsupported(text!(
                 "the table {table} uses an unsupported storage engine. Run ALTER TABLE {table} ENGINE = InnoDB"
             )));
@@ -204,9 +204,9 @@ mod tests {
 
     #[test]
     fn binlog_settings_are_ignored_without_binlog() {
-        let without = settings("version=10.11.19-MariaDB log_bin=OFF binlog_format=STATEMENT sync_binlog=0");
-        assert_eq!(without.check_mysql(), Ok(()));
-        assert!(without.durability_fixes().is_empty());
+        let without_binlog = settings("version=10.11.19-MariaDB log_bin=OFF binlog_format=STATEMENT sync_binlog=0");
+        assert_eq!(without_binlog.check_mysql(), Ok(()));
+        assert!(without_binlog.durability_fixes().is_empty());
         assert_eq!(
             settings("log_bin=ON sync_binlog=0").durability_fixes(),
             ["sync_binlog = 1"]

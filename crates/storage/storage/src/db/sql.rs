@@ -45,8 +45,8 @@ impl Sql {
     pub(crate) fn interned(text: String) -> Self {
         static INTERNED: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
         let mut interned = INTERNED.lock();
-        if let Some(known) = interned.get(text.as_str()) {
-            return Self::from(*known);
+        if let Some(existing) = interned.get(text.as_str()) {
+            return Self::from(*existing);
         }
         let text: &'static str = text.leak();
         interned.insert(text);

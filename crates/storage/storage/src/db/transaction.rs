@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use super::connection::{Fetch, QueryOutput};
-use super::pool::Pooled;
+use super::pool::PooledConnection;
 use super::{Db, QueryStats, Row, Sql, Value, args, audit_scope, reject_nul};
 use crate::StorageError;
 
@@ -13,7 +13,7 @@ use crate::StorageError;
 /// PostgreSQL and MySQL run at READ COMMITTED, so read a row with [`Sql::for_update`] if it must not change before the
 /// commit.
 pub(crate) struct Transaction {
-    pub(crate) connection: Pooled,
+    pub(crate) connection: PooledConnection,
     stats: Arc<QueryStats>,
     version_floor: i64,
 }
@@ -38,7 +38,7 @@ impl Reader<'_> {
 }
 
 impl Transaction {
-    pub(super) fn new(connection: Pooled, db: &Db) -> Self {
+    pub(super) fn new(connection: PooledConnection, db: &Db) -> Self {
         Self {
             connection,
             stats: Arc::clone(&db.stats),
@@ -65,10 +65,10 @@ impl Transaction {
     }
 
     #[crate::boxed]
-    async fn query(&mut self, sql: Sql, args: &[Value<'_>], wanted: Fetch) -> Result<QueryOutput, StorageError> {
+    async fn query(&mut self, sql: Sql, args: &[Value<'_>], fetch: Fetch) -> Result<QueryOutput, StorageError> {
         reject_nul(args)?;
         let started = Instant::now();
-        let result = self.connection.query(sql, args, wanted).await;
+        let result = self.connection.query(sql, args, fetch).await;
         self.stats.record(sql.standard(), started);
         result
     }
@@ -98,7 +98,7 @@ impl Transaction {
     /// Commits the transaction. If it is part of an administrative action, this also records in the action's audit
     /// entry that the database was changed (see `audit_scope`).
     pub(crate) async fn commit(mut self) -> Result<(), StorageError> {
-        let marked = if audit_scope::needs_mark() {
+        let pending_mark = if audit_scope::needs_mark() {
             Some(Box::pin(audit_scope::mark(&mut self)).await?)
         } else {
             None
@@ -107,8 +107,8 @@ impl Transaction {
         let result = self.connection.commit().await;
         self.stats.record("COMMIT", started);
         result?;
-        if let Some(marked) = marked {
-            marked.committed();
+        if let Some(pending_mark) = pending_mark {
+            pending_mark.set_committed();
         }
         Ok(())
     }

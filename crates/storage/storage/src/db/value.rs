@@ -24,10 +24,10 @@ pub(crate) const MAX_PART_BYTES: usize = 1_023;
 /// Maximum length of a JID. Slightly below the RFC's limit so that it fits in a PostgreSQL index entry.
 pub(crate) const MAX_JID_BYTES: usize = 2_600;
 
-/// Checks that `text` fits a key column of `limit` bytes. `what` names the value in the error message.
-pub(crate) fn key(what: StaticText, text: &str, limit: usize) -> Result<&str, StorageError> {
+/// Checks that `text` fits a key column of `limit` bytes. `label` names the value in the error message.
+pub(crate) fn checked_key(label: StaticText, text: &str, limit: usize) -> Result<&str, StorageError> {
     if text.len() > limit {
-        Err(StorageError::TooLarge { what, limit })
+        Err(StorageError::TooLarge { what: label, limit })
     } else {
         Ok(text)
     }

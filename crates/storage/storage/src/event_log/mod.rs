@@ -23,7 +23,7 @@ use arc_swap::ArcSwap;
 use crate::{
     AccountId, LogClock, LogId, StorageError,
     db::{Db, Sql, Transaction, args},
-    events::{AccountData, Content, EventData, EventType, EventTypes, Filter, Subject},
+    events::{AccountData, Content, EventAttributes, EventData, EventType, EventTypes, Filter},
 };
 
 pub use record::EventRecord;
@@ -95,20 +95,20 @@ impl Events {
         data: &EventData,
         content: impl FnOnce() -> Option<Content>,
     ) -> Option<NewEvent> {
-        let subject = Subject {
+        let attributes = EventAttributes {
             kind: data.kind(),
             hosts,
             addresses: data.addresses(),
         };
         let filters = self.subscribers.filters.load();
-        let matching = filters.iter().filter(|filter| filter.matches(&subject));
+        let matching = filters.iter().filter(|filter| filter.matches(&attributes));
         let content = matching
             .map(|filter| filter.include_content)
             .max()?
             .then(content)
             .flatten();
         base::metrics::EVENTS.increment();
-        let bytes = EventRecord::encode(id, &subject, data, content.as_ref());
+        let bytes = EventRecord::encode(id, &attributes, data, content.as_ref());
         Some(NewEvent { id, bytes })
     }
 
@@ -121,7 +121,7 @@ impl Events {
         event: fn(AccountData) -> EventData,
     ) -> Result<(), StorageError> {
         if self.has_subscribers(event(AccountData { jid: String::new() }).kind())
-            && let Some((jid, host)) = tx.jid_of(account).await?
+            && let Some((jid, host)) = tx.account_jid_and_host(account).await?
         {
             let event = self.create(&host, &event(AccountData { jid }));
             tx.write_events(event.as_slice()).await?;
@@ -138,7 +138,7 @@ impl Transaction {
             "INSERT INTO new_events (id, last_id, bytes, events) VALUES (?, ?, ?, ?) ON CONFLICT (id) DO NOTHING",
             "INSERT INTO new_events (id, last_id, bytes, events) VALUES (?, ?, ?, ?) ON DUPLICATE KEY UPDATE id = id",
         );
-        let events: Vec<_> = events.iter().map(|it| (it.id, it.bytes.as_slice())).collect();
+        let events: Vec<_> = events.iter().map(|event| (event.id, event.bytes.as_slice())).collect();
         self.add_new_events(ADD, &events).await
     }
 
@@ -152,7 +152,10 @@ impl Transaction {
     }
 
     /// Returns an account's bare JID and host domain.
-    pub(crate) async fn jid_of(&mut self, account: AccountId) -> Result<Option<(String, String)>, StorageError> {
+    pub(crate) async fn account_jid_and_host(
+        &mut self,
+        account: AccountId,
+    ) -> Result<Option<(String, String)>, StorageError> {
         const JID: &str =
             "SELECT a.localpart, h.domain FROM accounts a JOIN hosts h ON h.id = a.host_id WHERE a.id = ?";
         let Some(row) = self.row(JID, args![account]).await? else {
@@ -163,10 +166,10 @@ impl Transaction {
 }
 
 /// An event's ID and serialized record.
-type Encoded<'a> = (LogId, &'a [u8]);
+type EncodedEvent<'a> = (LogId, &'a [u8]);
 
 /// Splits `events` into blocks, yielding each block's events and their concatenated bytes.
-fn blocks<'a, 'e>(mut events: &'a [Encoded<'e>]) -> impl Iterator<Item = (&'a [Encoded<'e>], Vec<u8>)> {
+fn blocks<'a, 'e>(mut events: &'a [EncodedEvent<'e>]) -> impl Iterator<Item = (&'a [EncodedEvent<'e>], Vec<u8>)> {
     std::iter::from_fn(move || {
         let mut bytes = Vec::new();
         let mut count = 0;

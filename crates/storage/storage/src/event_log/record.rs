@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     LogId, ServerClock,
-    events::{Content, EventData, EventType, Filter, Subject},
+    events::{Content, EventAttributes, EventData, EventType, Filter},
 };
 
 /// A stored event. It borrows from its *block*, the run of encoded events that makes up one database row.
@@ -29,15 +29,20 @@ pub struct EventRecord<'a> {
 }
 
 impl<'a> EventRecord<'a> {
-    pub(super) fn encode(id: LogId, subject: &Subject<'_>, data: &EventData, content: Option<&Content>) -> Vec<u8> {
+    pub(super) fn encode(
+        id: LogId,
+        attributes: &EventAttributes<'_>,
+        data: &EventData,
+        content: Option<&Content>,
+    ) -> Vec<u8> {
         const INFALLIBLE: &str = "events contain only strings and numbers";
         let data = serde_json::to_string(data).expect(INFALLIBLE);
         let content = content.map_or_else(String::new, |content| serde_json::to_string(content).expect(INFALLIBLE));
         let record = EventRecord {
             id: id.raw(),
-            kind: subject.kind.name(),
-            hosts: subject.hosts,
-            addresses: subject.addresses,
+            kind: attributes.kind.name(),
+            hosts: attributes.hosts,
+            addresses: attributes.addresses,
             data: &data,
             content: &content,
         };
@@ -66,18 +71,18 @@ impl<'a> EventRecord<'a> {
     /// excludes it or its type is unknown.
     #[must_use]
     pub fn to_json(&self, position: i64, filter: &Filter, clock: &ServerClock) -> Option<String> {
-        let subject = Subject {
+        let attributes = EventAttributes {
             kind: EventType::named(self.kind)?,
             hosts: self.hosts,
             addresses: self.addresses,
         };
-        if !filter.matches(&subject) {
+        if !filter.matches(&attributes) {
             return None;
         }
         let id = self.id();
         let members = self.data.strip_prefix('{')?.strip_suffix('}')?;
         let mut json = String::with_capacity(members.len() + self.content.len() + 120);
-        let time = clock.time_of(id);
+        let time = clock.id_to_time(id);
         let _ = write!(
             json,
             r#"{{"id":"{id}","timestamp":"{time}","cursor":"{position}",{members}"#

@@ -15,13 +15,13 @@ use crate::db::{Row, Sql, args, many};
 use crate::{Cutoff, LogId, StorageError};
 
 /// Maximum `(blocks, bytes)` sequenced per transaction.
-const SEQUENCE_MAX: (i64, i64) = (1_000, 8 << 20);
+const SEQUENCE_LIMITS: (i64, i64) = (1_000, 8 << 20);
 
 /// Maximum `(blocks, bytes)` returned per read.
-const READ_MAX: (i64, i64) = (500, 512 << 10);
+const READ_LIMITS: (i64, i64) = (500, 512 << 10);
 
 /// Maximum number of blocks deleted per statement.
-const DELETED_MAX: i64 = 100;
+const DELETE_BATCH_SIZE: i64 = 100;
 
 /// A run of consecutive events in the stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub struct Backlog {
     /// Total size in bytes.
     pub bytes: u64,
     /// If events expired before the reader got to them, the position of the last such event.
-    pub expired: Option<i64>,
+    pub last_expired: Option<i64>,
 }
 
 impl EventBlock {
@@ -72,28 +72,28 @@ impl Events {
         const ADD: &str = "INSERT INTO event_blocks (last_position, first_position, after_position, bytes_before, \
                            bytes, events) VALUES (?, ?, ?, ?, ?, ?)";
         const SET: &str = "UPDATE counters SET value = ? WHERE name = ?";
-        let sizes = self.db.rows(SIZES, args![up_to, SEQUENCE_MAX.0 + 1]).await?;
+        let sizes = self.db.rows(SIZES, args![up_to, SEQUENCE_LIMITS.0 + 1]).await?;
         let first_deferred = sizes
-            .get(count_fitting(&sizes, SEQUENCE_MAX)?)
+            .get(count_fitting(&sizes, SEQUENCE_LIMITS)?)
             .map(|row| row.int(0))
             .transpose()?;
-        let horizon = first_deferred.map_or(up_to, |id| LogId::from_raw(id - 1));
+        let max_id = first_deferred.map_or(up_to, |id| LogId::from_raw(id - 1));
 
         let mut tx = self.db.begin().await?;
         let mut last = counter(tx.row(LAST, args![]).await?)?;
         let mut total = counter(tx.row(TOTAL, args![]).await?)?;
-        let rows = tx.rows(READ, args![horizon]).await?;
+        let rows = tx.rows(READ, args![max_id]).await?;
         let ids = rows.iter().map(|row| Ok([row.int(0)?.into()]));
         let ids: Vec<_> = ids.collect::<Result<_, StorageError>>()?;
         tx.execute_for_rows(DELETE.into(), &ids).await?;
 
-        let read: Vec<Vec<u8>> = rows.iter().map(|row| row.bytes(1)).collect::<Result<_, _>>()?;
-        let events = read.iter().flat_map(|block| EventRecord::decode(block));
+        let staged_blocks: Vec<Vec<u8>> = rows.iter().map(|row| row.bytes(1)).collect::<Result<_, _>>()?;
+        let events = staged_blocks.iter().flat_map(|block| EventRecord::decode(block));
         let mut events: Vec<_> = events.map(|(record, bytes)| (record.id(), bytes)).collect();
         events.sort_by_key(|(id, _)| *id);
         events.dedup_by_key(|(id, _)| *id);
-        // A staged block can also contain events beyond `horizon`. Stage those again for a later call.
-        let (due, later) = events.split_at(events.partition_point(|(id, _)| *id <= horizon));
+        // A staged block can also contain events beyond `max_id`. Stage those again for a later call.
+        let (due, later) = events.split_at(events.partition_point(|(id, _)| *id <= max_id));
         tx.add_new_events(RESTAGE.into(), later).await?;
 
         for (block, bytes) in blocks(due) {
@@ -127,8 +127,8 @@ impl Events {
             "SELECT last_position, bytes FROM event_blocks WHERE last_position > ? ORDER BY last_position LIMIT ?";
         const READ: &str = "SELECT after_position, first_position, events FROM event_blocks \
                             WHERE last_position > ? AND last_position <= ? ORDER BY last_position";
-        let sizes = self.db.rows(SIZES, args![after, READ_MAX.0]).await?;
-        let Some(last) = sizes[..count_fitting(&sizes, READ_MAX)?].last() else {
+        let sizes = self.db.rows(SIZES, args![after, READ_LIMITS.0]).await?;
+        let Some(last) = sizes[..count_fitting(&sizes, READ_LIMITS)?].last() else {
             return Ok(Vec::new());
         };
         let read = |row: &Row| {
@@ -159,7 +159,7 @@ impl Events {
         Ok(Backlog {
             since: row.as_ref().map(|row| row.time(1)).transpose()?,
             bytes: row.map_or(Ok(0), |row| row.int(2))?.unsigned_abs(),
-            expired: (expired > after).then_some(expired),
+            last_expired: (expired > after).then_some(expired),
         })
     }
 
@@ -174,7 +174,7 @@ impl Events {
         let mut deleted = 0;
         loop {
             let mut last = None;
-            for row in self.db.rows(OLDEST, args![DELETED_MAX]).await? {
+            for row in self.db.rows(OLDEST, args![DELETE_BATCH_SIZE]).await? {
                 if row.time(0)? < before.time() || row.int(1)?.unsigned_abs() > max_bytes {
                     last = Some(row.int(0)?);
                 }

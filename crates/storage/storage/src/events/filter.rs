@@ -10,7 +10,7 @@ pub struct EventTypes(pub u64);
 
 /// The event attributes that a filter matches against. Unused array elements are empty strings.
 #[derive(Debug, Clone, Copy)]
-pub struct Subject<'a> {
+pub struct EventAttributes<'a> {
     /// Type of the event.
     pub kind: EventType,
     /// The hosts whose administrators may see the event.
@@ -39,9 +39,9 @@ impl EventTypes {
     pub fn matching(pattern: &str) -> Self {
         let prefix = pattern
             .strip_suffix('*')
-            .filter(|it| it.is_empty() || it.ends_with('.'));
-        let is_named = |name: &str| prefix.map_or(name == pattern, |prefix| name.starts_with(prefix));
-        let types = EventType::ALL.iter().filter(|kind| is_named(kind.name()));
+            .filter(|stem| stem.is_empty() || stem.ends_with('.'));
+        let matches_pattern = |name: &str| prefix.map_or(name == pattern, |prefix| name.starts_with(prefix));
+        let types = EventType::ALL.iter().filter(|kind| matches_pattern(kind.name()));
         Self(types.fold(0, |all, kind| all | 1 << *kind as u32))
     }
 
@@ -67,14 +67,14 @@ impl FromIterator<Self> for EventTypes {
 impl Filter {
     /// Returns whether the subscriber should receive the event.
     #[must_use]
-    pub fn matches(&self, subject: &Subject<'_>) -> bool {
+    pub fn matches(&self, attributes: &EventAttributes<'_>) -> bool {
         let is_listed = |jid: &str| {
             let domain = jid.split_once('@').map_or(jid, |(_, domain)| domain);
             self.addresses.contains(jid) || self.addresses.contains(domain)
         };
-        self.types.contains(subject.kind)
-            && self.host.as_deref().is_none_or(|host| subject.hosts.contains(&host))
-            && (self.addresses.is_empty() || subject.addresses.into_iter().any(is_listed))
+        self.types.contains(attributes.kind)
+            && self.host.as_deref().is_none_or(|host| attributes.hosts.contains(&host))
+            && (self.addresses.is_empty() || attributes.addresses.into_iter().any(is_listed))
     }
 }
 
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn filter_must_match_type_host_and_jid() {
-        let subject = Subject {
+        let attributes = EventAttributes {
             kind: EventType::MessageSent,
             hosts: ["a.example", ""],
             addresses: ["ann@a.example", "bob@b.example"],
@@ -122,7 +122,7 @@ mod tests {
                 addresses: address.map(str::to_owned).into_iter().collect(),
                 include_content: false,
             };
-            assert_eq!(filter.matches(&subject), is_match, "{filter:?}");
+            assert_eq!(filter.matches(&attributes), is_match, "{filter:?}");
         }
     }
 }

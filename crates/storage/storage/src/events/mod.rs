@@ -13,7 +13,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 pub use data::*;
-pub use filter::{EventTypes, Filter, Subject};
+pub use filter::{EventAttributes, EventTypes, Filter};
 
 /// An event delivered to a subscriber.
 #[derive(Debug, Serialize, ToSchema)]

@@ -15,7 +15,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::{
     AccountId, Events, HostId, ServerClock, StorageError,
-    db::{Db, MAX_PART_BYTES, Row, Transaction, Value, args, key},
+    db::{Db, MAX_PART_BYTES, Row, Transaction, Value, args, checked_key},
     events::{EventData, EventType, FileData},
 };
 
@@ -56,9 +56,9 @@ pub struct NewFile {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BeginUploadOutcome {
     /// The upload may begin.
-    Done,
+    Accepted,
     /// A file with this ID already exists.
-    Exists,
+    AlreadyExists,
     /// The upload would exceed the given quota.
     OverQuota(FileQuotaCheck),
 }
@@ -68,7 +68,7 @@ pub enum BeginUploadOutcome {
 pub struct StoredFile {
     /// Random ID that is part of the download URL. Treat it as a secret, because it grants access to the file.
     pub id: String,
-    /// Identifier shown to administrators, which does not reveal the ID. See [`Files::id_of`].
+    /// Identifier shown to administrators, which does not reveal the ID. See [`Files::resolve_handle`].
     pub handle: String,
     /// The uploader's localpart.
     pub localpart: String,
@@ -110,7 +110,7 @@ impl Files {
     pub const MAX_ID_BYTES: usize = 64;
     /// Maximum length of a media type, in bytes.
     pub const MAX_TYPE_BYTES: usize = 255;
-    /// Maximum number of files that [`Files::expired`] returns.
+    /// Maximum number of files that [`Files::list_expired`] returns.
     pub const EXPIRED_BATCH_SIZE: u32 = 200;
 
     pub(crate) fn new(db: Db, clock: Arc<ServerClock>, events: Events) -> Self {
@@ -125,9 +125,9 @@ impl Files {
     pub async fn begin(&self, file: &NewFile, quota: &FileQuota) -> Result<BeginUploadOutcome, StorageError> {
         const ADD: &str = "INSERT INTO files (id, account_id, name, media_type, bytes, place, is_complete, created_at, \
                            expires_at) VALUES (?, ?, ?, ?, ?, ?, 0, ?, ?)";
-        let id = key(StaticText("the file ID, in bytes,"), &file.id, Self::MAX_ID_BYTES)?;
-        let name = key(StaticText("the file name, in bytes,"), &file.name, MAX_PART_BYTES)?;
-        let media_type = key(
+        let id = checked_key(StaticText("the file ID, in bytes,"), &file.id, Self::MAX_ID_BYTES)?;
+        let name = checked_key(StaticText("the file name, in bytes,"), &file.name, MAX_PART_BYTES)?;
+        let media_type = checked_key(
             StaticText("the media type, in bytes,"),
             &file.media_type,
             Self::MAX_TYPE_BYTES,
@@ -141,7 +141,7 @@ impl Files {
         // Serialize the account's uploads so that they cannot race past its quota.
         tx.lock_account(file.account).await?;
         if tx.row("SELECT id FROM files WHERE id = ?", args![id]).await?.is_some() {
-            return Ok(BeginUploadOutcome::Exists);
+            return Ok(BeginUploadOutcome::AlreadyExists);
         }
         let last_day = tx
             .row(quota::LAST_DAY, args![file.account, quota::day_before(now)])
@@ -163,7 +163,7 @@ impl Files {
         ];
         tx.execute(ADD, values).await?;
         tx.commit().await?;
-        Ok(BeginUploadOutcome::Done)
+        Ok(BeginUploadOutcome::Accepted)
     }
 
     /// Makes an uploaded file readable until `expires_at`. Returns `false` if the upload deadline has passed or the
@@ -230,7 +230,7 @@ impl Files {
 
     /// Resolves a [handle](StoredFile::handle) to the file's ID.
     #[crate::boxed]
-    pub async fn id_of(&self, handle: &str) -> Result<Option<String>, StorageError> {
+    pub async fn resolve_handle(&self, handle: &str) -> Result<Option<String>, StorageError> {
         const IDS: &str = "SELECT id FROM files WHERE account_id = ?";
         let Some(account) = handle
             .split_once('-')
@@ -240,7 +240,7 @@ impl Files {
         };
         let rows = self.db.rows(IDS, args![account]).await?;
         let ids: Vec<String> = rows.iter().map(|row| row.text(0)).collect::<Result<_, _>>()?;
-        Ok(ids.into_iter().find(|id| handle_of(account, id) == handle))
+        Ok(ids.into_iter().find(|id| file_handle(account, id) == handle))
     }
 
     /// Reads a page of a host's files, largest first.
@@ -286,7 +286,7 @@ impl Files {
     /// Finds files whose content can be deleted: expired files, interrupted uploads and files of deleted accounts.
     /// Returns at most [`Files::EXPIRED_BATCH_SIZE`], with IDs greater than `after`.
     #[crate::boxed]
-    pub async fn expired(&self, after: &str) -> Result<Vec<(String, FileLocation)>, StorageError> {
+    pub async fn list_expired(&self, after: &str) -> Result<Vec<(String, FileLocation)>, StorageError> {
         const EXPIRED: &str = "SELECT id, place FROM files WHERE (expires_at <= ? OR (account_id IS NULL AND id NOT \
                                LIKE 'self-test-%')) AND id > ? ORDER BY id LIMIT ?";
         let limit = i64::from(Self::EXPIRED_BATCH_SIZE);
@@ -330,12 +330,12 @@ impl StoredFile {
     fn read(row: &Row) -> Result<Self, StorageError> {
         Ok(Self {
             id: row.text(0)?,
-            handle: handle_of(row.int(9)?, &row.text(0)?),
+            handle: file_handle(row.int(9)?, &row.text(0)?),
             localpart: row.text(1)?,
             domain: row.text(2)?,
             name: row.text(3)?,
             media_type: row.text(4)?,
-            bytes: unsigned(row.int(5)?)?,
+            bytes: to_u64(row.int(5)?)?,
             location: FileLocation::read(&row.text(6)?)?,
             created_at: row.time(7)?,
             expires_at: row.time(8)?,
@@ -364,12 +364,12 @@ impl FileLocation {
 
 /// Builds a file's handle from its account ID and a hash of its file ID. The hash cannot be reversed, so the account ID
 /// is included to limit the files that must be searched to resolve the handle.
-fn handle_of(account: i64, id: &str) -> String {
+fn file_handle(account: i64, id: &str) -> String {
     let digest = Sha256::digest(format!("handle {id}"));
     let hash = u64::from_be_bytes(std::array::from_fn(|index| digest[index]));
     format!("{account}-{hash:016x}")
 }
 
-fn unsigned(number: i64) -> Result<u64, StorageError> {
+fn to_u64(number: i64) -> Result<u64, StorageError> {
     u64::try_from(number).map_err(|_| StorageError::corrupt("negative file size"))
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::{Files, unsigned};
+use super::{Files, to_u64};
 use crate::db::{Row, Sql, args};
 use crate::{AccountId, HostId, StorageError};
 
@@ -12,9 +12,9 @@ use crate::{AccountId, HostId, StorageError};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FileQuota {
     /// Maximum number of files per account in 24 hours.
-    pub day_files: u64,
+    pub files_per_day: u64,
     /// Maximum bytes per account in 24 hours.
-    pub day_bytes: u64,
+    pub bytes_per_day: u64,
     /// Maximum bytes across all accounts.
     pub total_bytes: u64,
 }
@@ -25,9 +25,9 @@ pub enum FileQuotaCheck {
     /// The file fits.
     WithinQuota,
     /// The account has reached a daily quota. Some capacity frees up at the given time.
-    AccountFull(Timestamp),
+    DailyQuotaExceeded(Timestamp),
     /// The file would exceed the server-wide quota.
-    Full,
+    TotalQuotaExceeded,
 }
 
 /// Storage used by uploaded files.
@@ -69,13 +69,13 @@ impl FileQuota {
     ) -> Result<FileQuotaCheck, StorageError> {
         let missing = || StorageError::corrupt("the database did not return the total file size");
         let (last_day, total) = last_day.zip(total).ok_or_else(missing)?;
-        let files = unsigned(last_day.int(0)?)?;
-        let day_bytes = unsigned(last_day.int(1)?)?;
-        if files >= self.day_files || day_bytes.saturating_add(bytes) > self.day_bytes {
-            return Ok(FileQuotaCheck::AccountFull(last_day.time(2)? + DAY));
+        let files = to_u64(last_day.int(0)?)?;
+        let day_bytes = to_u64(last_day.int(1)?)?;
+        if files >= self.files_per_day || day_bytes.saturating_add(bytes) > self.bytes_per_day {
+            return Ok(FileQuotaCheck::DailyQuotaExceeded(last_day.time(2)? + DAY));
         }
-        if unsigned(total.int(0)?)?.saturating_add(bytes) > self.total_bytes {
-            return Ok(FileQuotaCheck::Full);
+        if to_u64(total.int(0)?)?.saturating_add(bytes) > self.total_bytes {
+            return Ok(FileQuotaCheck::TotalQuotaExceeded);
         }
         Ok(FileQuotaCheck::WithinQuota)
     }
@@ -112,8 +112,8 @@ impl Files {
             return Ok(FileUsage::default());
         };
         Ok(FileUsage {
-            files: unsigned(row.int(0)?)?,
-            bytes: unsigned(row.int(1)?)?,
+            files: to_u64(row.int(0)?)?,
+            bytes: to_u64(row.int(1)?)?,
         })
     }
 }

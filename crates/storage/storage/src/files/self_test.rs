@@ -2,7 +2,7 @@
 //!
 //! They belong to no account, so they never appear in listings or events.
 
-use super::{FileLocation, Files, NewFile, StoredFile, unsigned};
+use super::{FileLocation, Files, NewFile, StoredFile, to_u64};
 use crate::StorageError;
 use crate::db::{Row, args};
 
@@ -10,7 +10,7 @@ impl Files {
     /// ID prefix for self-test uploads.
     pub const SELF_TEST_PREFIX: &str = "self-test-";
 
-    /// Registers a self-test upload, ignoring `file.account`. If the file is never removed, [`Files::expired`]
+    /// Registers a self-test upload, ignoring `file.account`. If the file is never removed, [`Files::list_expired`]
     /// eventually returns it.
     ///
     /// # Errors
@@ -44,7 +44,7 @@ impl Files {
                 domain: String::new(),
                 name: row.text(0)?,
                 media_type: row.text(1)?,
-                bytes: unsigned(row.int(2)?)?,
+                bytes: to_u64(row.int(2)?)?,
                 location: FileLocation::read(&row.text(3)?)?,
                 created_at: row.time(4)?,
                 expires_at: row.time(5)?,

@@ -5,21 +5,21 @@
 //!
 //! **Invariant:** an event and its revocations commit together, and every node enforces what the database says.
 //!
-//! 1. The transaction that causes a [`RevocationEvent`] calls `Transaction::revoke`. That applies [`GrantKind::after`]
+//! 1. The transaction that causes a [`RevocationEvent`] calls `Transaction::revoke`. That applies [`GrantKind::outcome_after`]
 //!    to every kind of grant and records the change in the journal, a table that all nodes poll.
 //! 2. Tokens, cookies and links are looked up on each use, so they stop working as soon as the transaction commits.
 //! 3. Each node revalidates an account's sessions against [`AccountAccess`](crate::AccountAccess) when the account
 //!    appears in the journal.
-//! 4. A transaction that creates a grant first locks the account's row, and then checks that the login or [`Parent`]
+//! 4. A transaction that creates a grant first locks the account's row, and then checks that the login or [`GrantParent`]
 //!    that authorized it is still valid. A new grant therefore cannot slip past a concurrent revocation.
 
 mod parents;
 mod restore;
 mod revoke;
 
-pub use parents::{ChildGrant, Parent};
+pub use parents::{ChildGrant, GrantParent};
 pub(crate) use restore::RevokedAccounts;
-pub(crate) use revoke::{Extent, Holders};
+pub(crate) use revoke::{GrantHolders, RevocationScope};
 
 /// Declares an enum together with the list of its variants and their descriptions for the manual.
 macro_rules! described {
@@ -114,7 +114,7 @@ impl GrantKind {
     /// Console logins, API tokens and ad-hoc commands always act with the account's current role.
     #[must_use]
     #[rustfmt::skip]
-    pub fn after(self, event: RevocationEvent) -> GrantOutcome {
+    pub fn outcome_after(self, event: RevocationEvent) -> GrantOutcome {
         use GrantKind::*;
         use GrantOutcome::*;
         use RevocationEvent::*;

@@ -5,16 +5,16 @@
 
 use jiff::Timestamp;
 
-use super::revoke::Rows;
-use super::{GrantKind, Holders};
+use super::revoke::RowSelection;
+use super::{GrantHolders, GrantKind};
 use crate::accounts::select;
-use crate::administrators::ROLE_OF;
+use crate::administrators::SELECT_ROLE;
 use crate::db::{Sql, Transaction, args};
 use crate::{Account, AccountId, Administrators, Role, StorageError};
 
 /// The creator of a link, API token or integration, and the access with which they created it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Parent {
+pub struct GrantParent {
     /// The creator, or `None` for the server itself and the CLI, whose access cannot be revoked.
     pub account: Option<AccountId>,
     /// The role that the creator acts with, if any.
@@ -32,7 +32,7 @@ pub struct ChildGrant {
     pub name: String,
 }
 
-impl Parent {
+impl GrantParent {
     /// The server itself, or the CLI.
     pub const SERVER: Self = Self {
         account: None,
@@ -66,7 +66,7 @@ impl Administrators {
 
         let mut grants = Vec::new();
         for &kind in GrantKind::ALL {
-            let Some(rows) = Rows::for_kind(kind, Holders::Account(account)) else {
+            let Some(rows) = RowSelection::for_kind(kind, GrantHolders::Account(account)) else {
                 continue;
             };
             match kind {
@@ -102,7 +102,7 @@ impl Transaction {
     ///
     /// Any later revocation waits for this transaction, and therefore sees the new grant.
     #[crate::boxed]
-    pub(crate) async fn lock_parent(&mut self, parent: &Parent, now: Timestamp) -> Result<(), StorageError> {
+    pub(crate) async fn lock_parent(&mut self, parent: &GrantParent, now: Timestamp) -> Result<(), StorageError> {
         const LOCK: Sql = Sql::for_update(select!("", "WHERE id = ?"));
         const TOKEN: &str = "SELECT name FROM api_tokens WHERE name = ? AND account_id = ?";
         let Some(id) = parent.account else { return Ok(()) };
@@ -111,7 +111,7 @@ impl Transaction {
         let account = row.as_ref().map(Account::read).transpose()?;
         let mut is_valid = account.is_some_and(|account| !account.is_locked(now) && account.link.left_at.is_none());
         if parent.role.is_some() {
-            let role = self.role_of(id).await?;
+            let role = self.read_role(id).await?;
             is_valid &= role == Some(Role::Owner) || role == parent.role;
         }
         if let Some(token) = parent.token.as_deref() {
@@ -119,11 +119,11 @@ impl Transaction {
         }
         is_valid
             .then_some(())
-            .ok_or_else(|| StorageError::gone("the access that authorized this request has been revoked"))
+            .ok_or_else(|| StorageError::missing_reference("the access that authorized this request has been revoked"))
     }
 
-    pub(crate) async fn role_of(&mut self, account: AccountId) -> Result<Option<Role>, StorageError> {
-        let row = self.row(ROLE_OF, args![account]).await?;
+    pub(crate) async fn read_role(&mut self, account: AccountId) -> Result<Option<Role>, StorageError> {
+        let row = self.row(SELECT_ROLE, args![account]).await?;
         row.map(|row| Role::read(&row, 0)).transpose()
     }
 
@@ -131,7 +131,7 @@ impl Transaction {
     pub(crate) async fn transfer_grants(&mut self, from: AccountId, to: AccountId) -> Result<(), StorageError> {
         for &kind in GrantKind::ALL {
             if kind.is_transferable()
-                && let Some(rows) = Rows::for_kind(kind, Holders::Account(from))
+                && let Some(rows) = RowSelection::for_kind(kind, GrantHolders::Account(from))
             {
                 self.update_grants(&rows, "parent_account = ?, parent_token = NULL", args![to])
                     .await?;

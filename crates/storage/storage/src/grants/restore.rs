@@ -19,7 +19,7 @@ struct RevokedAccount {
     domain: String,
     localpart: String,
     /// Expiry of a temporary lock.
-    until: Option<Timestamp>,
+    locked_until: Option<Timestamp>,
     /// Deletion time. A restored account that was created after this time is a different one with the same name.
     deleted_at: Option<Timestamp>,
     /// Whether the account was deleted or dropped by its backend, rather than just locked.
@@ -38,7 +38,7 @@ impl Lock {
 }
 
 impl RevokedAccounts {
-    pub(crate) async fn read(db: &Db, schema: i64, now: Timestamp) -> Result<Self, StorageError> {
+    pub(crate) async fn read(db: &Db, schema_version: i64, now: Timestamp) -> Result<Self, StorageError> {
         const REVOKED: &str = "SELECT h.domain, a.localpart, CASE WHEN a.left_source_at IS NULL THEN a.locked_until END, \
              NULL, a.left_source_at FROM accounts a JOIN hosts h ON h.id = a.host_id \
              WHERE a.left_source_at IS NOT NULL OR (a.locked = 1 AND (a.locked_until IS NULL OR a.locked_until > ?)) \
@@ -46,7 +46,7 @@ impl RevokedAccounts {
              FROM deleted_accounts d JOIN hosts h ON h.id = d.host_id \
              WHERE NOT EXISTS (SELECT 1 FROM accounts a WHERE a.host_id = d.host_id AND a.localpart = d.localpart \
              AND a.created_at <= d.deleted_at)";
-        if schema < OLDEST_SCHEMA {
+        if schema_version < OLDEST_SCHEMA {
             return Ok(Self(Vec::new()));
         }
         let rows = db.rows(REVOKED, args![now]).await?;
@@ -68,12 +68,12 @@ impl RevokedAccounts {
         for RevokedAccount {
             domain,
             localpart,
-            until,
+            locked_until,
             deleted_at,
             is_gone,
         } in self.0
         {
-            let end = until.unwrap_or(Timestamp::MAX);
+            let end = locked_until.unwrap_or(Timestamp::MAX);
             let values = args![
                 domain.as_str(),
                 localpart.as_str(),
@@ -83,7 +83,11 @@ impl RevokedAccounts {
                 continue;
             };
             let account = row.account(0)?;
-            if tx.execute(LOCK, args![reason.as_deref(), until, account, end]).await? > 0 {
+            if tx
+                .execute(LOCK, args![reason.as_deref(), locked_until, account, end])
+                .await?
+                > 0
+            {
                 tx.revoke(account, RevocationEvent::Locked).await?;
             }
             if is_gone {
@@ -99,7 +103,7 @@ impl RevokedAccount {
         Ok(Self {
             domain: row.text(0)?,
             localpart: row.text(1)?,
-            until: row.maybe_time(2)?,
+            locked_until: row.maybe_time(2)?,
             deleted_at: row.maybe_time(3)?,
             is_gone: row.maybe_int(4)?.is_some(),
         })

@@ -6,11 +6,11 @@
 
 use super::{GrantKind, GrantOutcome, RevocationEvent};
 use crate::db::{Sql, Transaction, Value, args};
-use crate::{AccountId, Accounts, Changed, Device, HostId, PushDevice, StorageError};
+use crate::{AccountId, Accounts, Device, HostId, Invalidation, PushDevice, StorageError};
 
 /// The accounts that an event applies to.
 #[derive(Clone, Copy)]
-pub(crate) enum Holders<'a> {
+pub(crate) enum GrantHolders<'a> {
     Account(AccountId),
     Host(HostId),
     /// The accounts of the named authentication backend.
@@ -21,16 +21,16 @@ pub(crate) enum Holders<'a> {
 ///
 /// Each variant narrows only the kinds of grant that it is relevant to. The policy applies in full to all other kinds.
 #[derive(Clone, Copy)]
-pub(crate) enum Extent<'a> {
+pub(crate) enum RevocationScope<'a> {
     All,
     /// Spares this device's push registrations.
-    ExceptPushOf(PushDevice<'a>),
+    ExceptDevicePush(PushDevice<'a>),
     /// Spares the recovery email address, which received the password reset link.
     ExceptRecoveryAddress,
     /// Spares the role itself.
     ExceptRole,
     /// Spares grants that an administrator of this host could create.
-    BeyondHost(HostId),
+    ExceptWithinHost(HostId),
     /// Affects only this device.
     Device(&'a Device),
     /// Spares the device passwords of other SSO providers.
@@ -40,7 +40,7 @@ pub(crate) enum Extent<'a> {
 }
 
 /// A set of rows: `table WHERE condition`, with the condition's parameters.
-pub(super) struct Rows<'a> {
+pub(super) struct RowSelection<'a> {
     pub(super) table: &'static str,
     pub(super) condition: String,
     pub(super) values: Vec<Value<'a>>,
@@ -66,29 +66,30 @@ impl Transaction {
     /// Applies an event to all of an account's grants. Call this within `LoginCache::with_invalidation` if the event affects
     /// logins.
     pub(crate) async fn revoke(&mut self, account: AccountId, event: RevocationEvent) -> Result<(), StorageError> {
-        self.revoke_within(Holders::Account(account), event, Extent::All).await
+        self.revoke_within(GrantHolders::Account(account), event, RevocationScope::All)
+            .await
     }
 
-    /// Like [`Self::revoke`], but for any set of holders and limited to `extent`.
+    /// Like [`Self::revoke`], but for any set of holders and limited to `scope`.
     pub(crate) async fn revoke_within(
         &mut self,
-        holders: Holders<'_>,
+        holders: GrantHolders<'_>,
         event: RevocationEvent,
-        extent: Extent<'_>,
+        scope: RevocationScope<'_>,
     ) -> Result<(), StorageError> {
-        if let Holders::Account(account) = holders {
+        if let GrantHolders::Account(account) = holders {
             self.lock_credentials(account).await?;
         }
-        if GrantKind::Session.after(event) == GrantOutcome::End {
-            self.end_sessions(holders, event, extent).await?;
+        if GrantKind::Session.outcome_after(event) == GrantOutcome::End {
+            self.end_sessions(holders, event, scope).await?;
         }
 
         for &kind in GrantKind::ALL {
-            let Some(rows) = Rows::for_kind(kind, holders) else {
+            let Some(rows) = RowSelection::for_kind(kind, holders) else {
                 continue;
             };
-            let rows = rows.within(kind, extent);
-            match kind.after(event) {
+            let rows = rows.limit_to(kind, scope);
+            match kind.outcome_after(event) {
                 GrantOutcome::End => self.end_grants(kind, &rows).await?,
                 GrantOutcome::Disable if kind == GrantKind::RecoveryAddress => {
                     self.update_grants(&rows, "suspended = 1", args![]).await?;
@@ -104,7 +105,7 @@ impl Transaction {
     /// Deletes stored grants that their holder is replacing or giving up. The caller must hold the account's row lock.
     pub(crate) async fn discard_grants(&mut self, account: AccountId, kinds: &[GrantKind]) -> Result<(), StorageError> {
         for &kind in kinds {
-            if let Some(rows) = Rows::for_kind(kind, Holders::Account(account)) {
+            if let Some(rows) = RowSelection::for_kind(kind, GrantHolders::Account(account)) {
                 self.end_grants(kind, &rows).await?;
             }
         }
@@ -115,19 +116,21 @@ impl Transaction {
     /// not bound a resource yet or are waiting to be resumed.
     async fn end_sessions(
         &mut self,
-        holders: Holders<'_>,
+        holders: GrantHolders<'_>,
         event: RevocationEvent,
-        extent: Extent<'_>,
+        scope: RevocationScope<'_>,
     ) -> Result<(), StorageError> {
         const NEXT_VERSION: &str =
             "credentials_version = CASE WHEN credentials_version < ? THEN ? ELSE credentials_version END + 1";
-        match (holders, event, extent) {
-            (Holders::Account(account), _, Extent::Device(device)) => {
+        match (holders, event, scope) {
+            (GrantHolders::Account(account), _, RevocationScope::Device(device)) => {
                 self.record_revocation(account, Some(device)).await?;
             }
             // Leave the credentials version alone, so that tokens work again after an unlock. Record the revocation
             // instead, so that a node still closes the sessions if the account is unlocked before it sees the lock.
-            (Holders::Account(account), RevocationEvent::Locked, _) => self.record_revocation(account, None).await?,
+            (GrantHolders::Account(account), RevocationEvent::Locked, _) => {
+                self.record_revocation(account, None).await?;
+            }
             (_, RevocationEvent::HostDisabled, _) => {}
             _ => {
                 let floor = self.version_floor();
@@ -137,19 +140,19 @@ impl Transaction {
         }
 
         match holders {
-            Holders::Account(account) => {
-                self.journal(Changed::Access(account)).await?;
+            GrantHolders::Account(account) => {
+                self.journal(Invalidation::Access(account)).await?;
                 // Nodes cache the push registrations as part of the account's profile.
-                self.journal(Changed::Profile(account)).await
+                self.journal(Invalidation::Profile(account)).await
             }
-            Holders::Backend(..) => self.journal(Changed::Everything).await,
+            GrantHolders::Backend(..) => self.journal(Invalidation::Everything).await,
             // Nodes poll the host list and close the sessions of any host that they no longer serve.
-            Holders::Host(_) => Ok(()),
+            GrantHolders::Host(_) => Ok(()),
         }
     }
 
-    async fn end_grants(&mut self, kind: GrantKind, rows: &Rows<'_>) -> Result<(), StorageError> {
-        let Rows {
+    async fn end_grants(&mut self, kind: GrantKind, rows: &RowSelection<'_>) -> Result<(), StorageError> {
+        let RowSelection {
             table,
             condition,
             values,
@@ -186,7 +189,7 @@ impl Transaction {
     /// Runs `UPDATE … SET assignments` on `rows`. If they are integrations, this also makes all nodes reload them.
     pub(super) async fn update_grants(
         &mut self,
-        rows: &Rows<'_>,
+        rows: &RowSelection<'_>,
         assignments: &str,
         values: &[Value<'_>],
     ) -> Result<(), StorageError> {
@@ -209,8 +212,8 @@ impl Transaction {
     }
 }
 
-impl<'a> Holders<'a> {
-    fn accounts(self) -> Rows<'a> {
+impl<'a> GrantHolders<'a> {
+    fn accounts(self) -> RowSelection<'a> {
         let (condition, values) = match self {
             Self::Account(account) => ("id = ?", args![account].to_vec()),
             Self::Host(host) => ("host_id = ?", args![host.get()].to_vec()),
@@ -219,7 +222,7 @@ impl<'a> Holders<'a> {
                 args![host.get(), name].to_vec(),
             ),
         };
-        Rows {
+        RowSelection {
             table: "accounts",
             condition: condition.to_owned(),
             values,
@@ -227,7 +230,7 @@ impl<'a> Holders<'a> {
     }
 
     /// Selects the rows in `table` whose `column` references one of these accounts.
-    fn rows(self, table: &'static str, column: &str) -> Rows<'a> {
+    fn rows(self, table: &'static str, column: &str) -> RowSelection<'a> {
         let accounts = self.accounts();
         let condition = match self {
             Self::Account(_) => format!("{column} = ?"),
@@ -235,7 +238,7 @@ impl<'a> Holders<'a> {
                 format!("{column} IN (SELECT id FROM accounts WHERE {})", accounts.condition)
             }
         };
-        Rows {
+        RowSelection {
             table,
             condition,
             values: accounts.values,
@@ -243,67 +246,73 @@ impl<'a> Holders<'a> {
     }
 }
 
-impl<'a> Rows<'a> {
+impl<'a> RowSelection<'a> {
     /// Selects the rows that store the holders' grants of this kind. Returns `None` for streams, which exist only in
     /// memory.
-    pub(super) fn for_kind(kind: GrantKind, holders: Holders<'a>) -> Option<Self> {
-        let held = |table| holders.rows(table, "account_id");
-        let created = |table| holders.rows(table, "parent_account");
+    pub(super) fn for_kind(kind: GrantKind, holders: GrantHolders<'a>) -> Option<Self> {
+        let held_in = |table| holders.rows(table, "account_id");
+        let created_in = |table| holders.rows(table, "parent_account");
         Some(match kind {
             GrantKind::Session | GrantKind::UnboundStream | GrantKind::DetachedSession => return None,
-            GrantKind::PushRegistration => held("push_services"),
-            GrantKind::FastToken => held("tokens"),
+            GrantKind::PushRegistration => held_in("push_services"),
+            GrantKind::FastToken => held_in("tokens"),
             GrantKind::DevicePassword => {
-                held("devices").and("password_hash IS NOT NULL AND password_expires_at IS NULL", &[])
+                held_in("devices").and("password_hash IS NOT NULL AND password_expires_at IS NULL", &[])
             }
-            GrantKind::WebChatLogin => held("devices").and("password_expires_at IS NOT NULL", &[]),
-            GrantKind::PortalCookie => held("user_sessions"),
-            GrantKind::ConsoleCookie => held("console_sessions"),
-            GrantKind::Role => held("administrators"),
-            GrantKind::ApiToken => held("api_tokens").and("name NOT IN (SELECT token_name FROM api_token_scopes)", &[]),
-            GrantKind::ScopedToken => held("api_tokens").and("name IN (SELECT token_name FROM api_token_scopes)", &[]),
-            GrantKind::RecoveryAddress => held("recovery_addresses"),
-            GrantKind::RecoveryConfirmation => held("recovery_confirmations"),
-            GrantKind::PasswordLink => held("invitations").and("purpose = 'password'", &[]),
-            GrantKind::IssuedPasswordLink => created("invitations").and("purpose = 'password'", &[]),
-            GrantKind::Invitation => created("invitations").and("purpose = 'account'", &[]),
-            GrantKind::Webhook => created("integrations").and("kind = 'webhook'", &[]),
-            GrantKind::Hook => created("integrations").and("kind = 'hook'", &[]),
-            GrantKind::RoomWebhook => created("room_webhooks"),
+            GrantKind::WebChatLogin => held_in("devices").and("password_expires_at IS NOT NULL", &[]),
+            GrantKind::PortalCookie => held_in("user_sessions"),
+            GrantKind::ConsoleCookie => held_in("console_sessions"),
+            GrantKind::Role => held_in("administrators"),
+            GrantKind::ApiToken => {
+                held_in("api_tokens").and("name NOT IN (SELECT token_name FROM api_token_scopes)", &[])
+            }
+            GrantKind::ScopedToken => {
+                held_in("api_tokens").and("name IN (SELECT token_name FROM api_token_scopes)", &[])
+            }
+            GrantKind::RecoveryAddress => held_in("recovery_addresses"),
+            GrantKind::RecoveryConfirmation => held_in("recovery_confirmations"),
+            GrantKind::PasswordLink => held_in("invitations").and("purpose = 'password'", &[]),
+            GrantKind::IssuedPasswordLink => created_in("invitations").and("purpose = 'password'", &[]),
+            GrantKind::Invitation => created_in("invitations").and("purpose = 'account'", &[]),
+            GrantKind::Webhook => created_in("integrations").and("kind = 'webhook'", &[]),
+            GrantKind::Hook => created_in("integrations").and("kind = 'hook'", &[]),
+            GrantKind::RoomWebhook => created_in("room_webhooks"),
         })
     }
 
-    fn within(self, kind: GrantKind, extent: Extent<'a>) -> Self {
+    fn limit_to(self, kind: GrantKind, scope: RevocationScope<'a>) -> Self {
         use GrantKind::*;
 
-        match (extent, kind) {
-            (Extent::ExceptPushOf(device), PushRegistration) => {
+        match (scope, kind) {
+            (RevocationScope::ExceptDevicePush(device), PushRegistration) => {
                 self.and("resource <> ? OR client <> ?", args![device.resource, device.client])
             }
-            (Extent::ExceptRole, Role) | (Extent::ExceptRecoveryAddress, RecoveryAddress) => self.and("1 = 0", &[]),
-            (Extent::BeyondHost(host), IssuedPasswordLink) => self.and(
+            (RevocationScope::ExceptRole, Role) | (RevocationScope::ExceptRecoveryAddress, RecoveryAddress) => {
+                self.and("1 = 0", &[])
+            }
+            (RevocationScope::ExceptWithinHost(host), IssuedPasswordLink) => self.and(
                 "host_id <> ? OR account_id IN (SELECT d.account_id FROM administrators d)",
                 args![host.get()],
             ),
-            (Extent::BeyondHost(host), Invitation) => self.and("host_id <> ?", args![host.get()]),
-            (Extent::BeyondHost(host), Webhook | Hook) => {
+            (RevocationScope::ExceptWithinHost(host), Invitation) => self.and("host_id <> ?", args![host.get()]),
+            (RevocationScope::ExceptWithinHost(host), Webhook | Hook) => {
                 self.and("is_of_owner = 1 OR host_id IS NULL OR host_id <> ?", args![host.get()])
             }
-            (Extent::BeyondHost(host), RoomWebhook) => self.and(
+            (RevocationScope::ExceptWithinHost(host), RoomWebhook) => self.and(
                 "room_id NOT IN (SELECT id FROM rooms WHERE host_id = ?)",
                 args![host.get()],
             ),
             // Clients without an ID can only be distinguished by resource.
-            (Extent::Device(device), PushRegistration) => self.and(
+            (RevocationScope::Device(device), PushRegistration) => self.and(
                 "resource = ? OR (client = ? AND client <> '')",
                 args![device.resource.as_str(), device.client.as_str()],
             ),
-            (Extent::Device(device), FastToken | DevicePassword | WebChatLogin) => {
+            (RevocationScope::Device(device), FastToken | DevicePassword | WebChatLogin) => {
                 self.and("client = ?", args![device.client.as_str()])
             }
-            (Extent::Provider(name), DevicePassword) => self.and("password_source IN (?, '')", args![name]),
-            (Extent::Token(name), ApiToken | ScopedToken) => self.and("name = ?", args![name]),
-            (Extent::Token(name), IssuedPasswordLink | Invitation | Webhook | Hook | RoomWebhook) => {
+            (RevocationScope::Provider(name), DevicePassword) => self.and("password_source IN (?, '')", args![name]),
+            (RevocationScope::Token(name), ApiToken | ScopedToken) => self.and("name = ?", args![name]),
+            (RevocationScope::Token(name), IssuedPasswordLink | Invitation | Webhook | Hook | RoomWebhook) => {
                 self.and("parent_token = ?", args![name])
             }
             _ => self,

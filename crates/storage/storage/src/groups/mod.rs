@@ -14,7 +14,7 @@ pub(crate) use members::{IS_MEMBER, MARK_GROUPS_CHANGED};
 pub use members::{Member, Membership};
 pub use shared::{SharedGroup, SharedGroups};
 
-use crate::db::{Db, MAX_PART_BYTES, Row, Sql, Transaction, args, key};
+use crate::db::{Db, MAX_PART_BYTES, Row, Sql, Transaction, args, checked_key};
 use crate::{Clock, HostId, StorageError};
 
 /// Primary key of a group. IDs are never reused.
@@ -75,7 +75,7 @@ pub struct Group {
     /// Display name, description and visibility.
     pub config: GroupConfig,
     /// Number of members.
-    pub members: u64,
+    pub member_count: u64,
     /// Creation time.
     pub created_at: Timestamp,
     /// Name of the authentication backend that the group is synced from, if any.
@@ -142,12 +142,12 @@ impl Groups {
     /// [`StorageError::TooLarge`] if the name is too long or the host already has [`Self::MAX_PER_HOST`] groups.
     #[crate::boxed]
     pub async fn create(&self, host: HostId, name: &str, config: &GroupConfig) -> Result<bool, StorageError> {
-        self.create_from(None, host, name, config).await
+        self.create_with_backend(None, host, name, config).await
     }
 
     /// Like [`Self::create`], but optionally links the group to an authentication backend.
     #[crate::boxed]
-    pub async fn create_from(
+    pub async fn create_with_backend(
         &self,
         backend: Option<&str>,
         host: HostId,
@@ -157,8 +157,8 @@ impl Groups {
         const ADD: &str = "INSERT INTO roster_groups (host_id, name, display_name, description, shown_to, version, \
                            created_at) VALUES (?, ?, ?, ?, ?, ?, ?)";
         const COUNT: &str = "SELECT COUNT(*) FROM roster_groups WHERE host_id = ?";
-        let name = key(StaticText("the group's name, in bytes,"), name, Self::MAX_NAME_BYTES)?;
-        config.check()?;
+        let name = checked_key(StaticText("the group's name, in bytes,"), name, Self::MAX_NAME_BYTES)?;
+        config.validate()?;
 
         let (mut tx, version) = self.begin().await?;
         if tx.row(FIND_ID, args![host.get(), name]).await?.is_some() {
@@ -197,10 +197,10 @@ impl Groups {
 
     /// Updates a group's settings. Returns `false` if the group does not exist.
     #[crate::boxed]
-    pub async fn change(&self, host: HostId, name: &str, config: &GroupConfig) -> Result<bool, StorageError> {
-        const CHANGE: &str = "UPDATE roster_groups SET display_name = ?, description = ?, shown_to = ?, version = ? \
+    pub async fn update(&self, host: HostId, name: &str, config: &GroupConfig) -> Result<bool, StorageError> {
+        const UPDATE: &str = "UPDATE roster_groups SET display_name = ?, description = ?, shown_to = ?, version = ? \
                               WHERE id = ?";
-        config.check()?;
+        config.validate()?;
         let (mut tx, version) = self.begin().await?;
         let Some(row) = tx.row(FIND_ID, args![host.get(), name]).await? else {
             return Ok(false);
@@ -209,7 +209,7 @@ impl Groups {
         let display_name = config.display_name.as_str();
         let description = config.description.as_str();
         let values = args![display_name, description, config.shown_to.as_str(), version, number];
-        tx.execute(CHANGE, values).await?;
+        tx.execute(UPDATE, values).await?;
         put_viewers(&mut tx, host, number, config).await?;
         self.commit(tx).await?;
         Ok(true)
@@ -309,7 +309,7 @@ async fn put_viewers(
 }
 
 impl GroupConfig {
-    fn check(&self) -> Result<(), StorageError> {
+    fn validate(&self) -> Result<(), StorageError> {
         let name = (
             StaticText("the display name, in bytes,"),
             &self.display_name,
@@ -321,7 +321,7 @@ impl GroupConfig {
             Groups::MAX_DESCRIPTION_BYTES,
         );
         for (what, text, limit) in [name, description] {
-            key(what, text, limit)?;
+            checked_key(what, text, limit)?;
         }
         if self.viewers.len() > Groups::MAX_PER_HOST {
             return Err(StorageError::TooLarge {
@@ -376,7 +376,7 @@ impl Group {
             config,
             created_at: row.time(5)?,
             backend: row.flag(6)?.then_some(row.text(8)?),
-            members: u64::try_from(row.int(7)?).unwrap_or(0),
+            member_count: u64::try_from(row.int(7)?).unwrap_or(0),
         })
     }
 }

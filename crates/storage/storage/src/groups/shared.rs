@@ -50,11 +50,14 @@ impl Groups {
     /// Reads a consistent snapshot of all groups that affect rosters. Writers are blocked during the read. Otherwise
     /// the snapshot could carry a change's version while containing only part of that change.
     ///
-    /// `known` lists the IDs and versions of groups whose members the caller already has. Those members are not
+    /// `cached_versions` lists the IDs and versions of groups whose members the caller already has. Those members are not
     /// reloaded, because with many large groups that would stall writers after every change.
     #[crate::boxed]
-    pub async fn shared(&self, known: &HashSet<(GroupNumber, i64)>) -> Result<SharedGroups, StorageError> {
-        const HOLD: Sql = Sql::for_share("SELECT value FROM counters WHERE name = 'groups'");
+    pub async fn shared_snapshot(
+        &self,
+        cached_versions: &HashSet<(GroupNumber, i64)>,
+    ) -> Result<SharedGroups, StorageError> {
+        const LOCK_VERSION: Sql = Sql::for_share("SELECT value FROM counters WHERE name = 'groups'");
         const GROUPS: &str = "SELECT g.id, g.version, h.domain, g.display_name, g.shown_to FROM roster_groups g \
                               JOIN hosts h ON h.id = g.host_id WHERE g.shown_to <> 'nobody' \
                               OR EXISTS (SELECT 1 FROM roster_group_viewers v WHERE v.viewer_id = g.id) ORDER BY g.id";
@@ -63,7 +66,7 @@ impl Groups {
                                JOIN accounts a ON a.id = m.account_id \
                                WHERE m.group_id IN (SELECT id FROM roster_groups WHERE version >= ?)";
         let mut tx = self.db.begin().await?;
-        let counter = tx.row(HOLD, args![]).await?;
+        let counter = tx.row(LOCK_VERSION, args![]).await?;
         let version = counter.map_or(Ok(0), |row| row.int(0))?;
 
         let mut groups = Vec::new();
@@ -86,7 +89,8 @@ impl Groups {
             }
         }
 
-        positions.retain(|_, position| !known.contains(&(groups[*position].number, groups[*position].version)));
+        positions
+            .retain(|_, position| !cached_versions.contains(&(groups[*position].number, groups[*position].version)));
         let oldest = positions.values().map(|position| groups[*position].version).min();
         let mut names = HashMap::new();
         for row in tx.rows(MEMBERS, args![oldest.unwrap_or(i64::MAX)]).await? {

@@ -145,7 +145,7 @@ impl Log {
     /// # Errors
     /// Fails if the database is unavailable.
     #[crate::boxed]
-    pub async fn archived(
+    pub async fn archived_messages(
         &self,
         owner: LogOwner,
         filter: &ArchiveFilter,
@@ -159,7 +159,7 @@ impl Log {
         Ok(page.rows)
     }
 
-    /// Like [`Log::archived`], but stops after [`LOG_PAGE_BYTES`](super::LOG_PAGE_BYTES).
+    /// Like [`Log::archived_messages`], but stops after [`LOG_PAGE_BYTES`](super::LOG_PAGE_BYTES).
     ///
     /// # Errors
     /// Fails if the database is unavailable.

@@ -54,7 +54,7 @@ const INSERT: &str = insert!();
 const ACKNOWLEDGE: &str = concat!(mark!("$1", "$2", "$3"), " ", delete!("$1"));
 /// Combines acks and inserts. The two sets are disjoint, because `Batch::take_unneeded` handles rows that are acked
 /// before being written.
-const BOTH: &str = concat!(
+const INSERT_AND_ACKNOWLEDGE: &str = concat!(
     mark!("$11", "$12", "$13"),
     ", deleted AS (",
     delete!("$11"),
@@ -77,7 +77,7 @@ pub(super) async fn write(
         ([], []) => return Ok(()),
         (rows, []) => bind_rows(sqlx::query(INSERT), rows),
         ([], keys) => bind_keys(sqlx::query(ACKNOWLEDGE), keys),
-        (rows, keys) => bind_keys(bind_rows(sqlx::query(BOTH), rows), keys),
+        (rows, keys) => bind_keys(bind_rows(sqlx::query(INSERT_AND_ACKNOWLEDGE), rows), keys),
     };
     db.with_timeout(query.persistent(!has_pooler).execute(connection))
         .await

@@ -5,9 +5,9 @@ use std::collections::{HashMap, hash_map::Entry};
 use bytes::Bytes;
 
 use super::batch::Updates;
-use super::statements::Statements;
+use super::statements::BatchExecutor;
 use super::{Log, StoredMessage};
-use crate::db::{ROWS_PER_STATEMENT, Value, args, many, padded};
+use crate::db::{ROWS_PER_STATEMENT, Value, args, many, padded_params};
 use crate::{LogId, StorageError};
 
 /// Raw difference between two IDs that are one microsecond apart.
@@ -27,45 +27,45 @@ impl Log {
     #[crate::boxed]
     pub async fn add_backdated(&self, rows: Vec<StoredMessage>) -> Result<Vec<bool>, StorageError> {
         let mut is_new = vec![false; rows.len()];
-        let mut new = Vec::with_capacity(rows.len());
-        let mut unplaced: Vec<_> = rows.into_iter().enumerate().collect();
-        let mut taken = TakenIds::with_capacity(unplaced.len());
-        while !unplaced.is_empty() {
-            self.read_taken(unplaced.iter().map(|(_, row)| row.id).collect(), &mut taken)
+        let mut new_rows = Vec::with_capacity(rows.len());
+        let mut pending_rows: Vec<_> = rows.into_iter().enumerate().collect();
+        let mut taken_ids = TakenIds::with_capacity(pending_rows.len());
+        while !pending_rows.is_empty() {
+            self.load_taken_ids(pending_rows.iter().map(|(_, row)| row.id).collect(), &mut taken_ids)
                 .await?;
-            for (index, mut row) in std::mem::take(&mut unplaced) {
+            for (index, mut row) in std::mem::take(&mut pending_rows) {
                 let content = (row.owner.columns(), row.stanza.clone());
-                match taken.entry(row.id) {
+                match taken_ids.entry(row.id) {
                     Entry::Vacant(free) => {
                         free.insert(content);
                         is_new[index] = true;
-                        new.push(row);
+                        new_rows.push(row);
                     }
                     Entry::Occupied(other) if *other.get() == content => {}
                     Entry::Occupied(_) => {
                         row.id = LogId::from_raw(row.id.raw() + MICROSECOND);
-                        unplaced.push((index, row));
+                        pending_rows.push((index, row));
                     }
                 }
             }
         }
 
-        new.sort_unstable_by_key(|row| row.id);
+        new_rows.sort_unstable_by_key(|row| row.id);
         // The search indexes cover account and room archives (owner kinds 0 and 1), and must catch up from here.
-        let indexed = new.iter().find(|row| row.is_archived && row.owner.columns().0 < 2);
-        let written = Statements::backdated(self.db.clone(), indexed.map(|row| row.id))
-            .write(&new, &[], &Updates::default())
+        let first_searchable = new_rows.iter().find(|row| row.is_archived && row.owner.columns().0 < 2);
+        let written = BatchExecutor::for_import(self.db.clone(), first_searchable.map(|row| row.id))
+            .write(&new_rows, &[], &Updates::default())
             .await;
         // The new rows may lie before the point that the retention sweep has reached, so restart it. Do so even after
         // an error, since the commit may have succeeded.
-        if indexed.is_some() {
-            self.swept.lock().clear();
+        if first_searchable.is_some() {
+            self.sweep_positions.lock().clear();
         }
         written.map(|()| is_new)
     }
 
-    /// Loads any existing rows with these IDs into `taken`.
-    async fn read_taken(&self, mut ids: Vec<LogId>, taken: &mut TakenIds) -> Result<(), StorageError> {
+    /// Loads any existing rows with these IDs into `taken_ids`.
+    async fn load_taken_ids(&self, mut ids: Vec<LogId>, taken_ids: &mut TakenIds) -> Result<(), StorageError> {
         const NEXT: &str = "SELECT id FROM message_log WHERE id >= ? ORDER BY id LIMIT 1";
         const BY_IDS: &str = concat!(
             "SELECT id, owner_kind, owner_id, stanza FROM message_log WHERE id IN (",
@@ -84,8 +84,8 @@ impl Log {
             let (params, others) = rest.split_at(rest.len().min(ROWS_PER_STATEMENT));
             let params: Vec<_> = params.iter().map(|id| [Value::from(*id)]).collect();
             if !params.is_empty() {
-                for row in self.db.rows(BY_IDS, &padded(&params)).await? {
-                    taken.insert(row.log_id(0)?, ((row.int(1)?, row.int(2)?), row.bytes(3)?.into()));
+                for row in self.db.rows(BY_IDS, &padded_params(&params)).await? {
+                    taken_ids.insert(row.log_id(0)?, ((row.int(1)?, row.int(2)?), row.bytes(3)?.into()));
                 }
             }
             rest = others;

@@ -13,14 +13,14 @@ pub(super) type Callback = Box<dyn FnOnce(Result<(), StorageError>) + Send>;
 
 /// Rows to insert, each with its completion callback.
 #[derive(Default)]
-pub(super) struct Appends {
+pub(super) struct PendingAppends {
     rows: Vec<StoredMessage>,
     /// One entry per row: its callback, and the number of events that had been queued up to and including the row's
     /// own. If the batch is split, those events must not commit later than the row.
     callbacks: Vec<(Callback, usize)>,
 }
 
-impl Appends {
+impl PendingAppends {
     pub(super) fn push(&mut self, row: StoredMessage, callback: (Callback, usize)) {
         self.rows.push(row);
         self.callbacks.push(callback);
@@ -84,7 +84,7 @@ impl PendingEvents {
 
     /// Takes over the callbacks of rows that no longer need to be written, and runs them once the events are committed.
     /// They cannot run earlier, because some of the events may describe those rows' messages.
-    pub(super) fn defer_callbacks(&mut self, rows: Appends) {
+    pub(super) fn defer_callbacks(&mut self, rows: PendingAppends) {
         self.callbacks
             .extend(rows.callbacks.into_iter().map(|(callback, _)| callback));
     }
@@ -131,34 +131,34 @@ impl LastSeen {
 /// rows are purged last.
 #[derive(Default)]
 pub(super) struct Updates {
-    pub(super) acknowledged: Vec<(LogOwner, LogId)>,
+    pub(super) acks: Vec<(LogOwner, LogId)>,
     /// Sorted so that every node locks accounts in the same order, which prevents deadlocks.
-    pub(super) seen: BTreeMap<AccountId, LastSeen>,
+    pub(super) last_seen: BTreeMap<AccountId, LastSeen>,
     /// Deleted accounts whose rows must be purged.
     pub(super) deleted_accounts: Vec<AccountId>,
 }
 
 impl Updates {
     pub(super) fn is_empty(&self) -> bool {
-        self.acknowledged.is_empty() && self.seen.is_empty() && self.deleted_accounts.is_empty()
+        self.acks.is_empty() && self.last_seen.is_empty() && self.deleted_accounts.is_empty()
     }
 
     /// Returns whether any update modifies message rows.
     pub(super) fn affect_messages(&self) -> bool {
-        !self.acknowledged.is_empty() || !self.deleted_accounts.is_empty()
+        !self.acks.is_empty() || !self.deleted_accounts.is_empty()
     }
 
     /// Removes and returns the acks for `rows`.
     pub(super) fn take_acks_for(&mut self, rows: &[StoredMessage]) -> Self {
-        if self.acknowledged.is_empty() {
+        if self.acks.is_empty() {
             return Self::default();
         }
         let keys: HashSet<_> = rows.iter().map(StoredMessage::key).collect();
-        let all = std::mem::take(&mut self.acknowledged);
-        let (acknowledged, others) = all.into_iter().partition(|key| keys.contains(key));
-        self.acknowledged = others;
+        let all = std::mem::take(&mut self.acks);
+        let (acks, others) = all.into_iter().partition(|key| keys.contains(key));
+        self.acks = others;
         Self {
-            acknowledged,
+            acks,
             ..Self::default()
         }
     }
@@ -177,8 +177,8 @@ const UPDATES_PER_COMMIT: usize = 500;
 /// Rows, events, updates and flush requests accumulated since the last commit.
 #[derive(Default)]
 pub(super) struct Batch {
-    pub(super) appends: Appends,
-    pub(super) published: PendingEvents,
+    pub(super) appends: PendingAppends,
+    pub(super) pending_events: PendingEvents,
     pub(super) updates: Updates,
     pub(super) flushes: Vec<oneshot::Sender<Result<(), StorageError>>>,
 }
@@ -194,7 +194,7 @@ impl Batch {
     }
 
     pub(super) fn has_rows_or_events(&self) -> bool {
-        !self.appends.is_empty() || !self.published.is_empty()
+        !self.appends.is_empty() || !self.pending_events.is_empty()
     }
 
     /// Returns whether the batch should be committed soon, because a caller is waiting or many updates have built up.
@@ -206,8 +206,8 @@ impl Batch {
     pub(super) fn must_write_updates(&self) -> bool {
         !self.flushes.is_empty()
             || !self.updates.deleted_accounts.is_empty()
-            || self.updates.acknowledged.len() >= UPDATES_PER_COMMIT
-            || self.updates.seen.len() >= UPDATES_PER_COMMIT
+            || self.updates.acks.len() >= UPDATES_PER_COMMIT
+            || self.updates.last_seen.len() >= UPDATES_PER_COMMIT
     }
 
     /// Splits off the rows, acks and deletions if the batch also contains last-seen updates.
@@ -215,12 +215,12 @@ impl Batch {
     /// The two need separate commits. On MySQL, writing a message locks its account's row until the commit, and
     /// last-seen updates write to account rows. Two nodes doing both in one transaction could block each other.
     pub(super) fn split_off_messages(&mut self) -> Option<Self> {
-        if self.appends.is_empty() || self.updates.seen.is_empty() {
+        if self.appends.is_empty() || self.updates.last_seen.is_empty() {
             return None;
         }
         let rest = Self {
             updates: Updates {
-                seen: std::mem::take(&mut self.updates.seen),
+                last_seen: std::mem::take(&mut self.updates.last_seen),
                 ..Updates::default()
             },
             flushes: std::mem::take(&mut self.flushes),
@@ -231,34 +231,34 @@ impl Batch {
 
     /// Splits off one commit's worth of acks if there are too many for a single commit.
     pub(super) fn split_off_acknowledgements(&mut self) -> Option<Self> {
-        let all = &mut self.updates.acknowledged;
+        let all = &mut self.updates.acks;
         let rest = all
             .len()
             .checked_sub(ACKNOWLEDGEMENTS_PER_COMMIT)
             .filter(|rest| *rest > 0)?;
         let mut part = Self::default();
-        part.updates.acknowledged = all.split_off(rest);
+        part.updates.acks = all.split_off(rest);
         Some(part)
     }
 
     /// Applies acks to rows that are still unwritten, then removes and returns the rows that no longer need storing
     /// because they are delivered and not archived.
-    pub(super) fn take_unneeded(&mut self) -> Appends {
-        if !self.updates.acknowledged.is_empty() {
+    pub(super) fn take_unneeded(&mut self) -> PendingAppends {
+        if !self.updates.acks.is_empty() {
             self.mark_delivered();
         }
         if self.appends.rows.iter().all(StoredMessage::is_needed) {
-            return Appends::default();
+            return PendingAppends::default();
         }
         self.appends.extract(|row| !row.is_needed())
     }
 
     fn mark_delivered(&mut self) {
-        let mut acknowledged: HashSet<_> = self.updates.acknowledged.iter().copied().collect();
+        let mut acknowledged: HashSet<_> = self.updates.acks.iter().copied().collect();
         for row in &mut self.appends.rows {
             row.is_delivered |= acknowledged.remove(&row.key());
         }
-        self.updates.acknowledged.retain(|key| acknowledged.contains(key));
+        self.updates.acks.retain(|key| acknowledged.contains(key));
     }
 }
 
@@ -291,13 +291,13 @@ mod tests {
         }
         // The second ack is for a row written earlier, and the third is for another account.
         let acknowledged = keys(&[(7, 2), (7, 9), (8, 1)]);
-        batch.updates.acknowledged.extend(&acknowledged);
+        batch.updates.acks.extend(&acknowledged);
 
         batch.take_unneeded().report(&Ok(()));
 
         assert_eq!(results.try_iter().collect::<Vec<_>>(), [(2, true)]);
         assert_eq!(batch.appends.rows(), [row(7, 1), row(7, 3)]);
-        assert_eq!(batch.updates.acknowledged, acknowledged[1..]);
+        assert_eq!(batch.updates.acks, acknowledged[1..]);
     }
 
     #[test]
@@ -308,7 +308,7 @@ mod tests {
             ..row(7, 1)
         };
         batch.appends.push(archived.clone(), (Box::new(|_| {}), 0));
-        batch.updates.acknowledged = keys(&[(7, 1)]);
+        batch.updates.acks = keys(&[(7, 1)]);
 
         assert!(batch.take_unneeded().is_empty());
 
@@ -323,11 +323,11 @@ mod tests {
     #[test]
     fn many_acknowledgements_are_split_into_commits() {
         let mut batch = Batch::default();
-        batch.updates.acknowledged = keys(&(0..2_001).map(|id| (7, id)).collect::<Vec<_>>());
+        batch.updates.acks = keys(&(0..2_001).map(|id| (7, id)).collect::<Vec<_>>());
         let parts = std::iter::from_fn(|| batch.split_off_acknowledgements());
-        let sizes: Vec<_> = parts.map(|part| part.updates.acknowledged.len()).collect();
+        let sizes: Vec<_> = parts.map(|part| part.updates.acks.len()).collect();
         assert_eq!(sizes, [1_000, 1_000]);
-        assert_eq!(batch.updates.acknowledged, keys(&[(7, 0)]));
+        assert_eq!(batch.updates.acks, keys(&[(7, 0)]));
     }
 
     #[test]

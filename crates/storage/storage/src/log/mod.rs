@@ -53,7 +53,7 @@ pub use archive::{ArchiveEnds, ArchiveFilter, PageEnd};
 pub use names::Conversation;
 pub use page::{LOG_PAGE_BYTES, LogPage};
 pub use queue::QueueUsage;
-pub(crate) use queue::{QUEUE, QUEUE_BYTES};
+pub(crate) use queue::{QUEUE_BYTES, QUEUE_LIMIT};
 pub use row::{LogDirection, LogOwner, StoredMessage};
 pub use words::{SearchTerms, TextExtractor};
 
@@ -74,9 +74,9 @@ pub struct Log {
     pub(crate) events: Events,
     clock: Arc<ServerClock>,
     /// Number of archive retention runs so far.
-    limit_runs: Arc<AtomicU32>,
+    retention_runs: Arc<AtomicU32>,
     /// Progress of age-based deletion. Maps each retention period, in days, to the ID at which `sweep` will resume.
-    swept: Arc<parking_lot::Mutex<std::collections::HashMap<u32, LogId>>>,
+    sweep_positions: Arc<parking_lot::Mutex<std::collections::HashMap<u32, LogId>>>,
     /// Closes the queue when the last clone is dropped, which stops the writer.
     handle: Arc<Handle>,
 }
@@ -100,8 +100,8 @@ pub(crate) fn start(db: Db, ids: Arc<LogClock>, clock: Arc<ServerClock>, options
         db,
         ids,
         clock,
-        limit_runs: Arc::default(),
-        swept: Arc::default(),
+        retention_runs: Arc::default(),
+        sweep_positions: Arc::default(),
         handle: Arc::new(Handle { queue }),
     }
 }
@@ -134,52 +134,52 @@ impl Log {
     ///
     /// # Errors
     /// Returns [`StorageError::Full`] immediately if the queue is full.
-    pub fn append(&self, row: StoredMessage) -> Result<Appended, StorageError> {
-        self.append_with(row, Vec::new())
+    pub fn append(&self, row: StoredMessage) -> Result<AppendFuture, StorageError> {
+        self.append_with_events(row, Vec::new())
     }
 
     /// Like [`Log::append`], but also writes `events`, which commit no later than the row.
     ///
     /// # Errors
     /// See [`Log::append`].
-    pub fn append_with(&self, row: StoredMessage, events: Vec<NewEvent>) -> Result<Appended, StorageError> {
+    pub fn append_with_events(&self, row: StoredMessage, events: Vec<NewEvent>) -> Result<AppendFuture, StorageError> {
         let (sender, receiver) = oneshot::channel();
-        self.append_then(row, events, move |result| {
+        self.append_with_callback(row, events, move |result| {
             // The future may have been dropped.
             let _ = sender.send(result);
         })?;
-        Ok(Appended(receiver))
+        Ok(AppendFuture(receiver))
     }
 
-    /// Queues a row and its events, and calls `then` with the commit result. The callback runs on the writer task, so
+    /// Queues a row and its events, and calls `on_commit` with the commit result. The callback runs on the writer task, so
     /// it must return quickly.
     ///
-    /// While the database is unavailable, the writer retries and `then` is not called.
+    /// While the database is unavailable, the writer retries and `on_commit` is not called.
     ///
     /// # Errors
-    /// Returns [`StorageError::Full`] if the queue is full. `then` is never called if this method fails.
-    pub fn append_then(
+    /// Returns [`StorageError::Full`] if the queue is full. `on_commit` is never called if this method fails.
+    pub fn append_with_callback(
         &self,
         row: StoredMessage,
         events: Vec<NewEvent>,
-        then: impl FnOnce(Result<(), StorageError>) + Send + 'static,
+        on_commit: impl FnOnce(Result<(), StorageError>) + Send + 'static,
     ) -> Result<(), StorageError> {
         if row.peer.contains('\0') || row.peer_resource.contains('\0') {
             return Err(StorageError::Nul);
         }
-        self.handle.queue.append(row, events, Box::new(then))
+        self.handle.queue.append(row, events, Box::new(on_commit))
     }
 
-    /// Like [`Log::append_then`], but writes only the event, for a message that is not stored.
+    /// Like [`Log::append_with_callback`], but writes only the event, for a message that is not stored.
     ///
     /// # Errors
-    /// See [`Log::append_then`].
-    pub fn publish_then(
+    /// See [`Log::append_with_callback`].
+    pub fn publish_with_callback(
         &self,
         event: NewEvent,
-        then: impl FnOnce(Result<(), StorageError>) + Send + 'static,
+        on_commit: impl FnOnce(Result<(), StorageError>) + Send + 'static,
     ) -> Result<(), StorageError> {
-        self.handle.queue.publish(event, Some(Box::new(then)))
+        self.handle.queue.publish(event, Some(Box::new(on_commit)))
     }
 
     /// Queues an event for something that has already happened, such as a logout. Unlike a message, it cannot be
@@ -236,7 +236,7 @@ impl Log {
     /// the database's write rate, and is zero while the queue is short.
     #[must_use]
     pub fn backpressure_delay(&self, message_bytes: usize) -> Duration {
-        self.handle.queue.pause(message_bytes)
+        self.handle.queue.backpressure_delay(message_bytes)
     }
 
     /// Returns the queue's occupancy and the error, if any, from the writer's last attempt.
@@ -265,9 +265,9 @@ impl Log {
 
 /// Future returned by [`Log::append`], which resolves to the commit result.
 #[derive(Debug)]
-pub struct Appended(oneshot::Receiver<Result<(), StorageError>>);
+pub struct AppendFuture(oneshot::Receiver<Result<(), StorageError>>);
 
-impl Future for Appended {
+impl Future for AppendFuture {
     type Output = Result<(), StorageError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {

@@ -24,7 +24,7 @@ pub struct Conversation<'a> {
     /// Exclusive upper bound for indexing. All messages before this ID must already be written.
     pub end: LogId,
     /// Extracts a message's lookup name. Must return the same name on every lookup.
-    pub name_of: &'a (dyn Fn(&StoredMessage) -> String + Sync),
+    pub extract_name: &'a (dyn Fn(&StoredMessage) -> String + Sync),
 }
 
 impl Log {
@@ -33,7 +33,7 @@ impl Log {
     /// # Errors
     /// Fails if the database is unavailable, or if a message is deleted while being indexed.
     #[crate::boxed]
-    pub async fn find_named(
+    pub async fn find_by_name(
         &self,
         conversation: &Conversation<'_>,
         name: &str,
@@ -47,21 +47,21 @@ impl Log {
         let key = conversation.hash("");
         let name = conversation.hash(name);
         // Cursors for extending the indexed range in each direction. `None` means that there is nothing left to index.
-        let mut older = Some(conversation.end);
-        let mut newer = None;
+        let mut backward_cursor = Some(conversation.end);
+        let mut forward_cursor = None;
         if let Some(range) = self.db.row(RANGE, args![key, key]).await? {
-            older = range.maybe_int(0)?.map(LogId::from_raw).or(older);
-            newer = range.maybe_int(1)?.map(LogId::from_raw);
+            backward_cursor = range.maybe_int(0)?.map(LogId::from_raw).or(backward_cursor);
+            forward_cursor = range.maybe_int(1)?.map(LogId::from_raw);
         }
-        while newer.is_some() {
-            newer = self.index_names(conversation, newer, conversation.end).await?;
+        while forward_cursor.is_some() {
+            forward_cursor = self.index_names(conversation, forward_cursor, conversation.end).await?;
         }
         loop {
             if let Some(found) = self.db.rows_descending(FIND, args![name, before]).await?.pop() {
                 return self.get(conversation.owner, found.log_id(0)?).await;
             }
-            let Some(oldest) = older else { return Ok(None) };
-            older = self.index_names(conversation, None, oldest).await?;
+            let Some(oldest) = backward_cursor else { return Ok(None) };
+            backward_cursor = self.index_names(conversation, None, oldest).await?;
         }
     }
 
@@ -90,7 +90,7 @@ impl Log {
         if !page.rows.is_empty() {
             let key = conversation.hash("");
             let entry = |row: &StoredMessage| {
-                let name = conversation.hash(&(conversation.name_of)(row));
+                let name = conversation.hash(&(conversation.extract_name)(row));
                 [Value::from(row.id), key.into(), name.into()]
             };
             let entries: Vec<_> = page.rows.iter().map(entry).collect();

@@ -13,7 +13,7 @@ pub const LOG_PAGE_BYTES: usize = 1024 * 1024;
 pub(super) const SMALL_STANZA_BYTES: usize = 16 * 1024;
 /// Maximum number of large stanzas per page. Each costs an extra query, and callers apply one timeout to the whole
 /// page.
-const LARGE_STANZAS_MAX: usize = 16;
+const MAX_LARGE_STANZAS: usize = 16;
 
 /// One page of query results. A page may be shorter than requested even if more messages follow.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -85,7 +85,7 @@ impl Log {
                 // Charge large stanzas a minimum size, which limits their number per page.
                 let bytes = match row.stanza.len() {
                     small @ ..=SMALL_STANZA_BYTES => small,
-                    large => large.max(LOG_PAGE_BYTES / LARGE_STANZAS_MAX),
+                    large => large.max(LOG_PAGE_BYTES / MAX_LARGE_STANZAS),
                 };
                 bytes_left = bytes_left.saturating_sub(bytes);
                 rows.push(row);
@@ -112,7 +112,7 @@ impl Log {
             stanza = found.map(|found| found.bytes(0)).transpose()?;
         }
         stanza
-            .map(|stanza| StoredMessage::read_with(owner, row, stanza))
+            .map(|stanza| StoredMessage::read_with_stanza(owner, row, stanza))
             .transpose()
     }
 }

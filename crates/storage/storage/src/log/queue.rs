@@ -36,7 +36,7 @@ const ACKS_PER_ROW: usize = 4;
 const UPDATE_DELAY: Duration = Duration::from_millis(250);
 
 /// Delay between a sender's messages when the queue is nearly full.
-const PAUSE_MAX: Duration = Duration::from_millis(100);
+const MAX_BACKPRESSURE_DELAY: Duration = Duration::from_millis(100);
 
 /// Per-sender rate limit while the queue is busy. Keeps large messages from filling the queue while barely delaying
 /// small ones.
@@ -47,7 +47,7 @@ const BUSY_BYTES_PER_SECOND: u32 = 512 * 1024;
 const BUSY_BYTES: (usize, usize) = (8 << 20, 2 << 20);
 
 /// Maximum size of a short message, in bytes.
-const SHORT_BYTES_MAX: usize = 4 << 10;
+const MAX_SHORT_BYTES: usize = 4 << 10;
 
 /// Events that cannot be rejected, such as logouts, may exceed the queue's byte limit by
 /// `max_bytes / EVENT_RESERVE_DIVISOR`.
@@ -59,7 +59,7 @@ const STUCK_TIMEOUT: Duration = Duration::from_secs(5);
 /// Default queue capacity in bytes.
 pub(crate) const QUEUE_BYTES: usize = 32 << 20;
 
-pub(crate) const QUEUE: Limit = Limit {
+pub(crate) const QUEUE_LIMIT: Limit = Limit {
     name: "database_log_queue",
     subject: "Messages waiting to be written to the database",
     unit: Unit::Bytes,
@@ -117,14 +117,14 @@ pub struct QueueUsage {
 }
 
 /// The writer's next action.
-enum Next {
+enum NextAction {
     Write(Batch),
     /// Commit at the given time.
     WaitUntil(Instant),
     /// Only updates are pending. Wait until the given deadline, in case a message arrives that can share their commit.
     WaitForMessages(Instant),
     Sleep,
-    End,
+    Stop,
 }
 
 impl Queue {
@@ -155,15 +155,16 @@ impl Queue {
     }
 
     /// Returns the backpressure delay for a sender that has queued a message of this size.
-    pub(super) fn pause(&self, message_bytes: usize) -> Duration {
+    pub(super) fn backpressure_delay(&self, message_bytes: usize) -> Duration {
         let (rows, bytes) = {
             let state = self.state.lock();
             (state.rows, state.bytes)
         };
-        let row_delay = PAUSE_MAX.mul_f64(pressure(rows, self.max_rows).max(pressure(bytes, self.max_bytes)));
+        let row_delay =
+            MAX_BACKPRESSURE_DELAY.mul_f64(pressure(rows, self.max_rows).max(pressure(bytes, self.max_bytes)));
         let size_delay = Duration::from_secs(message_bytes as u64) / BUSY_BYTES_PER_SECOND;
         let (for_short, for_long) = BUSY_BYTES;
-        let busy_bytes = if message_bytes > SHORT_BYTES_MAX {
+        let busy_bytes = if message_bytes > MAX_SHORT_BYTES {
             for_long
         } else {
             for_short
@@ -185,13 +186,13 @@ impl Queue {
             }
             if state.rows >= self.max_rows || state.bytes.saturating_add(bytes) > self.max_bytes {
                 base::metrics::LOG_FULL.increment();
-                QUEUE.count_rejection();
+                QUEUE_LIMIT.count_rejection();
                 return Err(StorageError::Full);
             }
             state.rows += 1;
             state.bytes += bytes;
-            state.pending.published.events.extend(events);
-            let events_end = state.pending.published.events.len();
+            state.pending.pending_events.events.extend(events);
+            let events_end = state.pending.pending_events.events.len();
             state.pending.appends.push(row, (callback, events_end));
             (state.pending.appends.rows().len() == 1, self.is_batch_full(&state))
         };
@@ -216,13 +217,13 @@ impl Queue {
             return Err(StorageError::Closed);
         }
         if state.bytes + event.bytes.len() > self.max_bytes + reserve {
-            QUEUE.count_rejection();
+            QUEUE_LIMIT.count_rejection();
             return Err(StorageError::Full);
         }
         let is_first = !state.pending.has_rows_or_events();
         state.bytes += event.bytes.len();
-        state.pending.published.events.push(event);
-        state.pending.published.callbacks.extend(callback);
+        state.pending.pending_events.events.push(event);
+        state.pending.pending_events.callbacks.extend(callback);
         drop(state);
         if is_first {
             self.wake.notify_one();
@@ -240,8 +241,8 @@ impl Queue {
         let capacity = self.max_rows.saturating_mul(ACKS_PER_ROW);
         self.queue_update(|updates| {
             for id in ids {
-                if updates.acknowledged.len() < capacity {
-                    updates.acknowledged.push((owner, id));
+                if updates.acks.len() < capacity {
+                    updates.acks.push((owner, id));
                 } else {
                     base::metrics::LOG_ACKNOWLEDGEMENTS_DROPPED.increment();
                 }
@@ -252,8 +253,8 @@ impl Queue {
     pub(super) fn record_seen(&self, account: AccountId, seen: LastSeen) {
         let capacity = self.max_rows;
         self.queue_update(|updates| {
-            if updates.seen.len() < capacity {
-                updates.seen.entry(account).or_default().update(seen);
+            if updates.last_seen.len() < capacity {
+                updates.last_seen.entry(account).or_default().update(seen);
             }
         });
     }
@@ -334,37 +335,41 @@ impl Queue {
     pub(super) async fn next_batch(&self) -> Option<Batch> {
         loop {
             match self.next_action() {
-                Next::Write(batch) => return Some(batch),
-                Next::End => return None,
-                Next::Sleep => self.wake.notified().await,
-                Next::WaitForMessages(until) => _ = timeout_at(until, self.wake.notified()).await,
+                NextAction::Write(batch) => return Some(batch),
+                NextAction::Stop => return None,
+                NextAction::Sleep => self.wake.notified().await,
+                NextAction::WaitForMessages(until) => _ = timeout_at(until, self.wake.notified()).await,
                 // New rows interrupt this wait only if they fill the batch.
-                Next::WaitUntil(at) => _ = timeout_at(at, self.commit_now.notified()).await,
+                NextAction::WaitUntil(at) => _ = timeout_at(at, self.commit_now.notified()).await,
             }
         }
     }
 
-    fn next_action(&self) -> Next {
+    fn next_action(&self) -> NextAction {
         let now = Instant::now();
         let mut state = self.state.lock();
         (state.is_writing_updates, state.is_changing_rows) = (false, false);
         if state.pending.is_empty() {
-            return if state.is_closed { Next::End } else { Next::Sleep };
+            return if state.is_closed {
+                NextAction::Stop
+            } else {
+                NextAction::Sleep
+            };
         }
         if state.pending.has_only_flushes() {
-            return Next::Write(std::mem::take(&mut state.pending));
+            return NextAction::Write(std::mem::take(&mut state.pending));
         }
 
         let updates_due_at = state.oldest_update_at.map_or(now, |queued_at| queued_at + UPDATE_DELAY);
         if !state.is_closed {
             if !state.pending.is_due() && now < updates_due_at {
-                return Next::WaitForMessages(updates_due_at);
+                return NextAction::WaitForMessages(updates_due_at);
             }
             if let Some(at) = state.next_commit_at
                 && now < at
                 && !self.is_batch_full(&state)
             {
-                return Next::WaitUntil(at);
+                return NextAction::WaitUntil(at);
             }
         }
 
@@ -373,11 +378,11 @@ impl Queue {
         } else {
             state.take_rows()
         };
-        let is_busy = batch.appends.rows().len().max(batch.published.events.len()) >= BUSY_ROWS;
+        let is_busy = batch.appends.rows().len().max(batch.pending_events.events.len()) >= BUSY_ROWS;
         state.next_commit_at = Some(now + if is_busy { BUSY_COMMIT_INTERVAL } else { COMMIT_INTERVAL });
         state.is_writing_updates = !batch.updates.is_empty();
         state.is_changing_rows = batch.updates.affect_messages();
-        Next::Write(batch)
+        NextAction::Write(batch)
     }
 
     /// Releases the capacity held by completed writes.
@@ -434,7 +439,7 @@ impl State {
         }
         Batch {
             appends,
-            published: std::mem::take(&mut self.pending.published),
+            pending_events: std::mem::take(&mut self.pending.pending_events),
             updates,
             flushes: Vec::new(),
         }
@@ -481,11 +486,11 @@ mod tests {
             let mut pauses = Vec::new();
             for _ in 0..100 {
                 queue.append(row(100), Vec::new(), Box::new(|_| {})).unwrap();
-                pauses.push(queue.pause(100));
+                pauses.push(queue.backpressure_delay(100));
             }
             assert!(pauses[..50].iter().all(Duration::is_zero), "{pauses:?}");
             assert!(pauses[50..].is_sorted_by(|one, next| one < next), "{pauses:?}");
-            assert_eq!(pauses[99], PAUSE_MAX);
+            assert_eq!(pauses[99], MAX_BACKPRESSURE_DELAY);
             assert!(queue.append(row(100), Vec::new(), Box::new(|_| {})).is_err());
         }
     }
@@ -496,19 +501,19 @@ mod tests {
         let queue = Queue::new(50_000, 32 << 20);
         let add = |bytes| queue.append(row(bytes), Vec::new(), Box::new(|_| {})).unwrap();
         add(1_000_000);
-        assert!(queue.pause(LONG).is_zero());
+        assert!(queue.backpressure_delay(LONG).is_zero());
         add(2 << 20);
-        assert_eq!(queue.pause(LONG), Duration::from_millis(500));
-        assert!(queue.pause(SHORT_BYTES_MAX).is_zero());
+        assert_eq!(queue.backpressure_delay(LONG), Duration::from_millis(500));
+        assert!(queue.backpressure_delay(MAX_SHORT_BYTES).is_zero());
         add(6 << 20);
-        assert_eq!(queue.pause(1024), Duration::from_secs(1) / 512);
+        assert_eq!(queue.backpressure_delay(1024), Duration::from_secs(1) / 512);
     }
 
     #[test]
     fn pause_is_bounded_for_single_row_queue() {
         let queue = Queue::new(1, 1000);
         queue.append(row(1), Vec::new(), Box::new(|_| {})).unwrap();
-        assert!(queue.pause(1) <= PAUSE_MAX);
+        assert!(queue.backpressure_delay(1) <= MAX_BACKPRESSURE_DELAY);
     }
 
     #[tokio::test(start_paused = true)]
@@ -542,22 +547,22 @@ mod tests {
         queue.acknowledge(owner, [LogId::from_raw(7)]);
         append(&queue, 1);
         let batch = queue.next_batch().await.unwrap();
-        assert_eq!((batch.appends.rows().len(), batch.updates.acknowledged.len()), (1, 0));
+        assert_eq!((batch.appends.rows().len(), batch.updates.acks.len()), (1, 0));
         let batch = queue.next_batch().await.unwrap();
-        assert_eq!(batch.updates.acknowledged, [(owner, LogId::from_raw(7))]);
+        assert_eq!(batch.updates.acks, [(owner, LogId::from_raw(7))]);
         assert_eq!(began.elapsed(), UPDATE_DELAY);
 
         queue.acknowledge(owner, [LogId::from_raw(8)]);
         append(&queue, 1);
         let _flushed = queue.flush();
         let batch = queue.next_batch().await.unwrap();
-        assert_eq!((batch.appends.rows().len(), batch.updates.acknowledged.len()), (1, 1));
+        assert_eq!((batch.appends.rows().len(), batch.updates.acks.len()), (1, 1));
 
         append(&queue, 1);
         queue.acknowledge(owner, [LogId::from_raw(1)]);
         let batch = queue.next_batch().await.unwrap();
         assert_eq!(
-            batch.updates.acknowledged,
+            batch.updates.acks,
             [(owner, LogId::from_raw(1))],
             "an ack for an unwritten row is batched with that row"
         );

@@ -16,7 +16,7 @@ impl Log {
     /// Returns up to `limit` of an owner's undelivered (offline) messages following `after`, in order.
     ///
     /// Includes everything previously queued on this node. For client requests, use [`Log::undelivered_page`].
-    pub async fn undelivered(
+    pub async fn undelivered_messages(
         &self,
         owner: LogOwner,
         after: Option<LogId>,
@@ -26,7 +26,7 @@ impl Log {
         Ok(page.rows)
     }
 
-    /// Like [`Log::undelivered`], but stops after [`LOG_PAGE_BYTES`].
+    /// Like [`Log::undelivered_messages`], but stops after [`LOG_PAGE_BYTES`].
     ///
     /// # Errors
     /// Fails if the database is unavailable.
@@ -63,7 +63,7 @@ impl Log {
         self.read_page(owner, rows, PageEnd::Oldest, size).await
     }
 
-    /// Returns the IDs of an owner's undelivered messages in `range`. Cheaper than [`Log::undelivered`].
+    /// Returns the IDs of an owner's undelivered messages in `range`. Cheaper than [`Log::undelivered_messages`].
     ///
     /// # Errors
     /// Fails if the database is unavailable.
@@ -82,7 +82,7 @@ impl Log {
     }
 
     /// Returns the subset of `accounts` that have undelivered messages, including those sent but not yet acked.
-    pub async fn with_undelivered(&self, accounts: &[AccountId]) -> Result<Vec<AccountId>, StorageError> {
+    pub async fn accounts_with_undelivered(&self, accounts: &[AccountId]) -> Result<Vec<AccountId>, StorageError> {
         const CHUNK_SIZE: usize = 16;
         const WITH_MESSAGES: &str = "SELECT id FROM accounts WHERE id IN (?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?) \
                                      AND EXISTS (SELECT 1 FROM message_log WHERE owner_kind = 0 \
@@ -172,7 +172,7 @@ impl Log {
         let (kind, owner_id) = owner.columns();
         let mut rows = Vec::new();
         let mut bytes = 0;
-        let mut tried = 0;
+        let mut next_index = 0;
         for chunk in ids.chunks(CHUNK_SIZE) {
             let mut values = Vec::from([SMALL_STANZA_BYTES as i64, kind, owner_id].map(Value::from));
             // Pad a short chunk with its last ID so that one prepared statement suffices.
@@ -182,9 +182,9 @@ impl Log {
             let mut found: HashMap<LogId, Row> = found.collect::<Result<_, StorageError>>()?;
             for id in chunk {
                 if bytes >= LOG_PAGE_BYTES {
-                    return Ok((rows, ids[tried..].to_vec()));
+                    return Ok((rows, ids[next_index..].to_vec()));
                 }
-                tried += 1;
+                next_index += 1;
                 let Some(row) = found.remove(id) else { continue };
                 if let Some(row) = self.read_row(owner, &row).await? {
                     self.ids.observe(row.id);

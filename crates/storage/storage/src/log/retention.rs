@@ -35,7 +35,7 @@ macro_rules! newest_first {
 }
 
 /// An account's archive and its effective retention limits.
-struct LimitedArchive {
+struct ArchiveWithLimits {
     owner: AccountId,
     limits: ArchiveLimits,
     /// `None` if the archive is empty.
@@ -44,7 +44,7 @@ struct LimitedArchive {
     newest: Option<LogId>,
 }
 
-impl LimitedArchive {
+impl ArchiveWithLimits {
     fn read(row: &Row, defaults: ArchiveLimits) -> Result<Self, StorageError> {
         let limit = |column, default: u32| {
             let limit = row.maybe_int(column)?;
@@ -92,7 +92,7 @@ impl Log {
             FROM accounts a LEFT JOIN archive_account_limits l ON l.account_id = a.id \
             LEFT JOIN archive_host_limits h ON h.host_id = a.host_id WHERE a.id > ? ORDER BY a.id LIMIT ?";
         let must_count_all = self
-            .limit_runs
+            .retention_runs
             .fetch_add(1, Ordering::Relaxed)
             .is_multiple_of(RUNS_PER_FULL_COUNT);
         self.flush_messages().await?;
@@ -102,7 +102,7 @@ impl Log {
             let started = Instant::now();
             let rows = self.db.rows(ARCHIVES, args![after, i64::from(BATCH_SIZE)]).await?;
             for row in &rows {
-                let archive = LimitedArchive::read(row, defaults)?;
+                let archive = ArchiveWithLimits::read(row, defaults)?;
                 after = archive.owner;
                 deleted += self.apply_limits(&archive, must_count_all).await?;
             }
@@ -115,7 +115,7 @@ impl Log {
 
     /// Enforces one archive's age and count limits. Unless `must_count` is set, the count limit is skipped for an
     /// archive without recent messages.
-    async fn apply_limits(&self, archive: &LimitedArchive, must_count: bool) -> Result<u64, StorageError> {
+    async fn apply_limits(&self, archive: &ArchiveWithLimits, must_count: bool) -> Result<u64, StorageError> {
         let Some(oldest) = archive.oldest else {
             return Ok(0);
         };
@@ -130,7 +130,7 @@ impl Log {
         }
         let has_recent_messages = archive
             .newest
-            .is_none_or(|id| self.clock.time_of(id) > now - crate::days(1));
+            .is_none_or(|id| self.clock.id_to_time(id) > now - crate::days(1));
         if archive.limits.max_messages > 0 && (must_count || has_recent_messages) {
             deleted += self.trim_to_count(owner, archive.limits.max_messages).await?;
         }
@@ -139,13 +139,18 @@ impl Log {
 
     /// Trims an archive to its newest `max` messages.
     async fn trim_to_count(&self, owner: LogOwner, max: u32) -> Result<u64, StorageError> {
-        const BEYOND: &str = "SELECT id FROM message_log WHERE owner_kind = ? AND owner_id = ? AND archived = 1 \
+        const FIRST_OVER_LIMIT: &str = "SELECT id FROM message_log WHERE owner_kind = ? AND owner_id = ? AND archived = 1 \
                               ORDER BY id LIMIT 1 OFFSET ?";
         const OLDEST_KEPT: &str = newest_first!("m.id", "", "1 OFFSET ?");
         let (kind, owner_id) = owner.columns();
         let max = i64::from(max);
         // Most archives are below the limit, so start with a cheap index-only check.
-        if self.db.row(BEYOND, args![kind, owner_id, max]).await?.is_none() {
+        if self
+            .db
+            .row(FIRST_OVER_LIMIT, args![kind, owner_id, max])
+            .await?
+            .is_none()
+        {
             return Ok(0);
         }
         let values = args![kind, owner_id, i64::MAX, max - 1];

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use jiff::Timestamp;
 
 use crate::db::Row;
-use crate::{AccountId, HostId, LogId, RoomNumber, StorageError};
+use crate::{AccountId, HostId, LogId, RoomId, StorageError};
 
 /// The account, room or host that a row belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -51,7 +51,7 @@ pub struct StoredMessage {
     /// domain whose quota the message counts against (see [`Log::trim_strangers`](super::Log)).
     ///
     /// Always `None` in rows read from the database.
-    pub stranger: Option<String>,
+    pub stranger_origin: Option<String>,
 }
 
 impl LogOwner {
@@ -71,8 +71,8 @@ impl From<AccountId> for LogOwner {
     }
 }
 
-impl From<RoomNumber> for LogOwner {
-    fn from(room: RoomNumber) -> Self {
+impl From<RoomId> for LogOwner {
+    fn from(room: RoomId) -> Self {
         Self::Room(room.get())
     }
 }
@@ -118,7 +118,7 @@ impl StoredMessage {
             is_archived: false,
             is_delivered: false,
             expires_at: None,
-            stranger: None,
+            stranger_origin: None,
         }
     }
 
@@ -149,11 +149,11 @@ impl StoredMessage {
     }
 
     pub(super) fn read(owner: LogOwner, row: &Row) -> Result<Self, StorageError> {
-        Self::read_with(owner, row, row.bytes(4)?)
+        Self::read_with_stanza(owner, row, row.bytes(4)?)
     }
 
     /// Decodes a row whose stanza was read separately.
-    pub(super) fn read_with(owner: LogOwner, row: &Row, stanza: Vec<u8>) -> Result<Self, StorageError> {
+    pub(super) fn read_with_stanza(owner: LogOwner, row: &Row, stanza: Vec<u8>) -> Result<Self, StorageError> {
         Ok(Self {
             owner,
             id: row.log_id(0)?,
@@ -164,7 +164,7 @@ impl StoredMessage {
             is_archived: row.flag(5)?,
             is_delivered: row.flag(6)?,
             expires_at: row.maybe_time(7)?,
-            stranger: None,
+            stranger_origin: None,
         })
     }
 

@@ -96,7 +96,7 @@ impl SizedStatements {
                               archived, delivered, expires_at) VALUES ";
         const KEY: &str = "(id=? AND owner_kind=? AND owner_id=?)";
         // Each `OR` branch is a primary key lookup, whereas a list of tuples would cause a full table scan.
-        let by_keys = |before| build_statements(before, KEY, " OR ", ")");
+        let by_keys = |prefix| build_statements(prefix, KEY, " OR ", ")");
         Self {
             inserts: build_statements(INSERT, "(?,?,?,?,?,?,?,?,?,?)", ",", ""),
             deletes: by_keys("DELETE FROM message_log WHERE archived = 0 AND ("),

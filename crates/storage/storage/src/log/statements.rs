@@ -8,11 +8,11 @@ use super::batch::{LastSeen, Updates};
 use super::read::GET;
 use super::sized::SizedStatements;
 use super::{StoredMessage, arrays};
-use crate::db::{Connection, Db, ROWS_PER_STATEMENT, Sql, Value, args, many, padded};
+use crate::db::{Connection, Db, ROWS_PER_STATEMENT, Sql, Value, args, many, padded_params};
 use crate::{AccountId, LogId, NewEvent, StorageError};
 
 /// Executes SQL on behalf of the log writer.
-pub(super) struct Statements {
+pub(super) struct BatchExecutor {
     db: Db,
     sized: SizedStatements,
     /// Whether a failed attempt may have committed anyway, without being replicated. If so, the next transaction
@@ -23,7 +23,7 @@ pub(super) struct Statements {
     reindex_from: Option<LogId>,
 }
 
-impl Statements {
+impl BatchExecutor {
     pub(super) fn new(db: Db) -> Self {
         Self {
             sized: SizedStatements::new(),
@@ -35,7 +35,7 @@ impl Statements {
 
     /// Like [`Self::new`], but for importing old messages. If `reindex_from` is set, each write also rewinds the search
     /// indexes to that ID.
-    pub(super) fn backdated(db: Db, reindex_from: Option<LogId>) -> Self {
+    pub(super) fn for_import(db: Db, reindex_from: Option<LogId>) -> Self {
         Self {
             reindex_from,
             ..Self::new(db)
@@ -101,23 +101,24 @@ impl Statements {
         if !events.is_empty() || self.is_in_doubt || self.reindex_from.is_some() {
             return self.write_transaction(rows, events, updates).await;
         }
-        if rows.is_empty() && !updates.affect_messages() && (1..=ROWS_PER_STATEMENT).contains(&updates.seen.len()) {
+        if rows.is_empty() && !updates.affect_messages() && (1..=ROWS_PER_STATEMENT).contains(&updates.last_seen.len())
+        {
             return self
                 .db
-                .execute(RECORD_SEEN, &padded(&seen_rows(&updates.seen)))
+                .execute(RECORD_SEEN, &padded_params(&seen_rows(&updates.last_seen)))
                 .await
                 .map(drop);
         }
-        if updates.seen.is_empty()
+        if updates.last_seen.is_empty()
             && updates.deleted_accounts.is_empty()
-            && rows.iter().all(|row| row.stranger.is_none())
+            && rows.iter().all(|row| row.stranger_origin.is_none())
         {
             let mut pooled = self.db.pool.acquire().await?;
             let written = match pooled.connection() {
                 Connection::Postgres {
                     connection,
                     has_pooler: false,
-                } => Some(arrays::write(&self.db, connection, false, rows, &updates.acknowledged).await),
+                } => Some(arrays::write(&self.db, connection, false, rows, &updates.acks).await),
                 Connection::Sqlite(connection) if updates.is_empty() && SizedStatements::is_one_statement(rows) => {
                     Some(self.db.with_timeout(self.sized.insert(connection, rows)).await)
                 }
@@ -143,7 +144,7 @@ impl Statements {
             tx.lock_search_index().await?;
         }
         let db = &self.db;
-        let acknowledged = &updates.acknowledged;
+        let acknowledged = &updates.acks;
         let written = match tx.connection.connection() {
             Connection::Sqlite(connection) => self.sized.write_sqlite(db, connection, rows, acknowledged).await,
             Connection::Mysql(connection) => self.sized.write_mysql(db, connection, rows, acknowledged).await,
@@ -154,7 +155,7 @@ impl Statements {
         tx.connection.finish(written)?;
         tx.mark_strangers(rows).await?;
         tx.write_events(events).await?;
-        tx.execute_for_rows(RECORD_SEEN, &seen_rows(&updates.seen)).await?;
+        tx.execute_for_rows(RECORD_SEEN, &seen_rows(&updates.last_seen)).await?;
         for account in &updates.deleted_accounts {
             tx.delete_log(*account).await?;
         }

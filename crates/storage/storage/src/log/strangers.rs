@@ -84,26 +84,26 @@ impl Log {
 
         let (kind, owner_id) = owner.columns();
         let rows = self.db.rows(OLDEST, args![kind, owner_id, origin, BATCH_SIZE]).await?;
-        let mut unmarked = Vec::new();
-        let mut deleted = Vec::new();
+        let mut ids_to_unmark = Vec::new();
+        let mut ids_to_delete = Vec::new();
         for row in &rows {
             if excess == 0 {
                 break;
             }
             let id: LogId = row.log_id(0)?;
             excess = excess.saturating_sub(row.int(1)?.unsigned_abs());
-            unmarked.push([Value::from(id)]);
+            ids_to_unmark.push([Value::from(id)]);
             if !is_known(&row.maybe_text(2)?.unwrap_or_default()) {
-                deleted.push([Value::from(id)]);
+                ids_to_delete.push([Value::from(id)]);
             }
         }
 
         let mut tx = self.db.begin().await?;
         tx.lock_search_index().await?;
         for statement in [DELETE_WORDS, UNARCHIVE.into(), DELETE.into()] {
-            tx.execute_for_rows(statement, &deleted).await?;
+            tx.execute_for_rows(statement, &ids_to_delete).await?;
         }
-        tx.execute_for_rows(UNMARK.into(), &unmarked).await?;
+        tx.execute_for_rows(UNMARK.into(), &ids_to_unmark).await?;
         tx.commit().await?;
         Ok(if rows.is_empty() { 0 } else { excess })
     }
@@ -117,7 +117,7 @@ impl Transaction {
             "(?, ?, ?, ?, ?)"
         );
         let marks = rows.iter().filter_map(|row| {
-            let origin = row.stranger.as_deref()?;
+            let origin = row.stranger_origin.as_deref()?;
             let (kind, owner_id) = row.owner.columns();
             let bytes = i64::try_from(StoredMessage::archived_bytes(row.stanza.len())).unwrap_or(i64::MAX);
             Some([

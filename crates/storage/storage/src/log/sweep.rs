@@ -12,7 +12,7 @@ use crate::{DatabaseKind, LogId, StorageError};
 /// Number of messages per deletion batch. A batch takes tens of milliseconds.
 pub(super) const STEP_ROWS: i64 = 2_000;
 /// Minimum pause between batches.
-const PAUSE_MIN: Duration = Duration::from_millis(5);
+const MIN_PAUSE: Duration = Duration::from_millis(5);
 
 /// SQL condition for the archived and delivered account messages in an ID range whose archive has a given age limit.
 ///
@@ -72,7 +72,7 @@ impl Log {
 
         let first_kept = self.first_retained_id(days);
         // Resume where the last run stopped, to avoid rescanning retained rows such as room messages.
-        let mut from = self.swept.lock().get(&days).copied().unwrap_or(LogId::MIN);
+        let mut from = self.sweep_positions.lock().get(&days).copied().unwrap_or(LogId::MIN);
         let mut deleted = 0;
         while from < first_kept {
             let started = Instant::now();
@@ -86,7 +86,7 @@ impl Log {
             }
             deleted += tx.execute(DELETE, values).await?;
             tx.commit().await?;
-            self.swept.lock().insert(days, end);
+            self.sweep_positions.lock().insert(days, end);
             from = end;
             if from < first_kept {
                 self.pause_after_step(started).await;
@@ -106,6 +106,6 @@ impl Log {
     /// there the pause is as long as the batch. On other databases it is an eighth of that.
     pub(super) async fn pause_after_step(&self, started: Instant) {
         let divisor = if self.db.kind() == DatabaseKind::Sqlite { 1 } else { 8 };
-        tokio::time::sleep(PAUSE_MIN.max(started.elapsed() / divisor)).await;
+        tokio::time::sleep(MIN_PAUSE.max(started.elapsed() / divisor)).await;
     }
 }

@@ -22,11 +22,11 @@ const PAUSE: Duration = Duration::from_millis(5);
 /// How far before the last indexed message to rescan, since peers may commit messages slightly out of ID order.
 const OVERLAP: Duration = Duration::from_secs(10);
 /// Maximum number of distinct words indexed per message.
-const WORDS_MAX: usize = 1000;
+const MAX_WORDS: usize = 1000;
 /// Maximum length of an encoded word. MySQL ignores words longer than 84 bytes.
-const WORD_BYTES_MAX: usize = 80;
+const MAX_WORD_BYTES: usize = 80;
 /// Minimum length for a search term to match as a prefix.
-const PREFIX_CHARS_MIN: usize = 3;
+const MIN_PREFIX_CHARS: usize = 3;
 
 /// Case-insensitive search terms, all of which must occur in a matching message.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,14 +43,14 @@ impl SearchTerms {
     #[must_use]
     pub fn matches(&self, text: &str) -> bool {
         let words = split_words(text);
-        let has = |term: &String| match matches_as_prefix(term) {
+        let contains_term = |term: &String| match matches_as_prefix(term) {
             true => words
                 .range(term.clone()..)
                 .next()
                 .is_some_and(|word| word.starts_with(term)),
             false => words.contains(term),
         };
-        !self.0.is_empty() && self.0.iter().all(has)
+        !self.0.is_empty() && self.0.iter().all(contains_term)
     }
 }
 
@@ -122,7 +122,7 @@ impl Log {
         Ok((rows.len() as u64, last))
     }
 
-    /// Like [`Log::archived_page`], but returns only indexed messages that contain all of `words`.
+    /// Like [`Log::archived_page`], but returns only indexed messages that contain all of `terms`.
     ///
     /// Regardless of `limit`, the database reads every index entry for each term in the owner's archive.
     ///
@@ -133,7 +133,7 @@ impl Log {
         &self,
         owner: LogOwner,
         filter: &ArchiveFilter,
-        words: &SearchTerms,
+        terms: &SearchTerms,
         end: PageEnd,
         limit: u32,
     ) -> Result<LogPage, StorageError> {
@@ -144,10 +144,10 @@ impl Log {
             search_mysql!(" DESC"),
         );
         let (kind, owner_id) = owner.columns();
-        if words.0.is_empty() {
+        if terms.0.is_empty() {
             return Ok(LogPage::default());
         }
-        let condition = self.match_expression(&owner_prefix(kind, owner_id), words);
+        let condition = self.match_expression(&owner_prefix(kind, owner_id), terms);
         let peer = filter.peer.as_deref().unwrap_or_default();
         let resource = filter.peer_resource.as_deref().unwrap_or_default();
         let size = PageSize::limited(limit);
@@ -176,14 +176,14 @@ impl Log {
         self.read_page(owner, rows, end, size).await
     }
 
-    /// Builds an expression that matches all of `words`, in the database's full-text query syntax.
-    fn match_expression(&self, owner: &str, words: &SearchTerms) -> String {
+    /// Builds an expression that matches all of `terms`, in the database's full-text query syntax.
+    fn match_expression(&self, owner: &str, terms: &SearchTerms) -> String {
         let (operator, separator, wildcard) = match self.db.kind() {
             DatabaseKind::Sqlite => ("", " ", "*"),
             DatabaseKind::Postgres => ("", " & ", ":*"),
             DatabaseKind::Mysql => ("+", " ", "*"),
         };
-        let condition = words.0.iter().map(|word| {
+        let condition = terms.0.iter().map(|word| {
             let end = if matches_as_prefix(word) { wildcard } else { "" };
             format!("{operator}{}{end}", encode(owner, word))
         });
@@ -214,7 +214,7 @@ impl Transaction {
         row.map_or(Ok(0), |row| row.int(0))
     }
 
-    /// Makes [`Log::index_words`] and [`Log::find_named`] rescan all messages starting at `first`. The caller must hold
+    /// Makes [`Log::index_words`] and [`Log::find_by_name`] rescan all messages starting at `first`. The caller must hold
     /// the index lock.
     pub(super) async fn reindex_from(&mut self, first: LogId) -> Result<(), StorageError> {
         const REWIND: &str = "UPDATE counters SET value = ? WHERE name = 'message_words' AND value > ?";
@@ -250,7 +250,7 @@ impl Transaction {
 fn indexed_words(kind: i64, owner_id: i64, text: &str) -> String {
     let owner = owner_prefix(kind, owner_id);
     let words = split_words(text);
-    let words = words.iter().take(WORDS_MAX).map(|word| encode(&owner, word));
+    let words = words.iter().take(MAX_WORDS).map(|word| encode(&owner, word));
     words.collect::<Vec<_>>().join(" ")
 }
 
@@ -261,7 +261,7 @@ fn owner_prefix(kind: i64, owner_id: i64) -> String {
 
 /// Returns whether a search term is long enough to match as a prefix.
 fn matches_as_prefix(word: &str) -> bool {
-    word.chars().count() >= PREFIX_CHARS_MIN
+    word.chars().count() >= MIN_PREFIX_CHARS
 }
 
 /// Splits `text` into distinct lowercase words. Chinese and Japanese are written without spaces, so each of their
@@ -303,7 +303,7 @@ fn encode(owner: &str, word: &str) -> String {
             let _ = write!(encoded, "_{:05x}", u32::from(character));
         }
     }
-    encoded.truncate(WORD_BYTES_MAX);
+    encoded.truncate(MAX_WORD_BYTES);
     encoded
 }
 
@@ -447,8 +447,8 @@ mod tests {
             ("art juliet", false),
             ("", false),
         ] {
-            let words = SearchTerms::parse(query);
-            assert_eq!(words.matches("Wherefore art thou Romeo?"), is_found, "{query}");
+            let terms = SearchTerms::parse(query);
+            assert_eq!(terms.matches("Wherefore art thou Romeo?"), is_found, "{query}");
         }
     }
 
@@ -463,13 +463,13 @@ mod tests {
             assert!(encoded.starts_with(&encode("o0_7_", prefix)), "{encoded}");
         }
         assert_ne!(encode("", "a"), encode("", "ä"));
-        assert_eq!(encode("o0_7_", &"x".repeat(1000)).len(), WORD_BYTES_MAX);
+        assert_eq!(encode("o0_7_", &"x".repeat(1000)).len(), MAX_WORD_BYTES);
     }
 
     #[test]
     fn indexed_words_per_message_are_capped() {
         let text: String = (0..5000).map(|number| format!("{number} ")).collect();
-        assert_eq!(indexed_words(0, 7, &text).split(' ').count(), WORDS_MAX);
+        assert_eq!(indexed_words(0, 7, &text).split(' ').count(), MAX_WORDS);
         assert_eq!(indexed_words(0, 7, "hi you"), "o0_7_hi o0_7_you");
     }
 }

@@ -6,21 +6,21 @@ use std::time::{Duration, Instant};
 use tracing::{error, warn};
 
 use super::StoredMessage;
-use super::batch::{Appends, BYTES_PER_COMMIT, Batch, PendingEvents, ROWS_PER_COMMIT, event_bytes};
+use super::batch::{BYTES_PER_COMMIT, Batch, PendingAppends, PendingEvents, ROWS_PER_COMMIT, event_bytes};
 use super::queue::Queue;
-use super::statements::Statements;
+use super::statements::BatchExecutor;
 use crate::StorageError;
 use crate::db::Db;
 
 /// Maximum number of immediate retries after transaction conflicts, before the database is treated as unavailable.
-const COLLISION_RETRIES: usize = 10;
+const MAX_CONFLICT_RETRIES: usize = 10;
 /// Initial and maximum backoff while the database is unavailable.
 const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
 
 /// Writes batches until the queue is closed and empty.
 pub(super) async fn run(db: Db, queue: Arc<Queue>) {
     let mut writer = Writer {
-        statements: Statements::new(db.clone()),
+        executor: BatchExecutor::new(db.clone()),
         queue,
     };
     while let Some(batch) = writer.queue.next_batch().await {
@@ -33,7 +33,7 @@ pub(super) async fn run(db: Db, queue: Arc<Queue>) {
 }
 
 struct Writer {
-    statements: Statements,
+    executor: BatchExecutor,
     queue: Arc<Queue>,
 }
 
@@ -41,22 +41,22 @@ impl Writer {
     /// Writes a batch in as many commits as it needs, and reports all results.
     async fn write(&mut self, mut batch: Batch) {
         // Unarchived rows that are already acked need not be written, but their senders must still wait for any events.
-        let unneeded = batch.take_unneeded();
-        if batch.published.is_empty() {
-            self.report(unneeded, &Ok(()));
+        let skipped_rows = batch.take_unneeded();
+        if batch.pending_events.is_empty() {
+            self.report(skipped_rows, &Ok(()));
         } else {
-            self.release(&unneeded, &Ok(()));
-            batch.published.defer_callbacks(unneeded);
+            self.release(&skipped_rows, &Ok(()));
+            batch.pending_events.defer_callbacks(skipped_rows);
         }
 
         let mut events_written = 0;
         while let Some(count) = split_point(batch.appends.rows()) {
             let appends = batch.appends.split_to(count);
-            let events = appends.events_end() - std::mem::replace(&mut events_written, appends.events_end());
+            let event_count = appends.events_end() - std::mem::replace(&mut events_written, appends.events_end());
             let part = Batch {
                 appends,
-                published: PendingEvents {
-                    events: batch.published.events.drain(..events).collect(),
+                pending_events: PendingEvents {
+                    events: batch.pending_events.events.drain(..event_count).collect(),
                     callbacks: Vec::new(),
                 },
                 ..Batch::default()
@@ -66,11 +66,11 @@ impl Writer {
 
         // PostgreSQL re-sorts the acks for every row that a peer changed concurrently, which is cheapest if they are
         // presorted.
-        batch.updates.acknowledged.sort_unstable_by_key(|(_, id)| *id);
+        batch.updates.acks.sort_unstable_by_key(|(_, id)| *id);
         while let Some(part) = batch.split_off_acknowledgements() {
             self.commit_part(part, &mut batch).await;
         }
-        if self.statements.has_other_writers()
+        if self.executor.has_other_writers()
             && let Some(messages) = batch.split_off_messages()
         {
             self.commit_part(messages, &mut batch).await;
@@ -115,23 +115,23 @@ impl Writer {
     async fn commit_one_by_one(&mut self, mut batch: Batch, error: &StorageError) {
         warn!(rows = batch.appends.rows().len(), %error, "database rejected a message batch; writing messages individually");
         let mut events = Batch {
-            published: std::mem::take(&mut batch.published),
+            pending_events: std::mem::take(&mut batch.pending_events),
             ..Batch::default()
         };
         let result = self.persist(&mut events).await;
         if let Err(error) = &result {
-            base::metrics::EVENTS_DROPPED.add(events.published.events.len() as u64);
+            base::metrics::EVENTS_DROPPED.add(events.pending_events.events.len() as u64);
             error!(target: "events", %error, "database rejected events; dropping them");
         }
         self.finish(events, &result);
 
         while !batch.appends.is_empty() {
-            let mut one = Batch {
+            let mut single_row = Batch {
                 appends: batch.appends.split_to(1),
                 ..Batch::default()
             };
-            let result = self.persist(&mut one).await;
-            self.finish(one, &result);
+            let result = self.persist(&mut single_row).await;
+            self.finish(single_row, &result);
         }
 
         if let Err(error) = self.persist(&mut batch).await {
@@ -143,20 +143,20 @@ impl Writer {
     /// Writes a batch, retrying with exponential backoff while the database is unavailable and the queue is open.
     async fn persist(&mut self, batch: &mut Batch) -> Result<(), StorageError> {
         let mut delay = RETRY_DELAYS.0;
-        let mut collisions = 0;
+        let mut conflicts = 0;
         loop {
             let started = Instant::now();
             let result = self
-                .statements
-                .write(batch.appends.rows(), &batch.published.events, &batch.updates)
+                .executor
+                .write(batch.appends.rows(), &batch.pending_events.events, &batch.updates)
                 .await;
             let Err(error @ StorageError::Unavailable(_)) = &result else {
                 self.queue.record_attempt(None);
                 base::metrics::LOG_COMMIT_TIME.record(started.elapsed());
                 return result;
             };
-            if error.is_collision() && collisions < COLLISION_RETRIES {
-                collisions += 1;
+            if error.is_transaction_conflict() && conflicts < MAX_CONFLICT_RETRIES {
+                conflicts += 1;
                 base::metrics::LOG_COLLISIONS.increment();
                 continue;
             }
@@ -175,7 +175,7 @@ impl Writer {
 
     /// Releases a batch's queue capacity and reports the result to all waiting callers.
     fn finish(&self, batch: Batch, result: &Result<(), StorageError>) {
-        let PendingEvents { events, callbacks } = batch.published;
+        let PendingEvents { events, callbacks } = batch.pending_events;
         self.queue.release(0, event_bytes(&events));
         self.report(batch.appends, result);
         for callback in callbacks {
@@ -186,12 +186,12 @@ impl Writer {
         }
     }
 
-    fn report(&self, appends: Appends, result: &Result<(), StorageError>) {
+    fn report(&self, appends: PendingAppends, result: &Result<(), StorageError>) {
         self.release(&appends, result);
         appends.report(result);
     }
 
-    fn release(&self, appends: &Appends, result: &Result<(), StorageError>) {
+    fn release(&self, appends: &PendingAppends, result: &Result<(), StorageError>) {
         if appends.is_empty() {
             return;
         }

@@ -16,8 +16,8 @@ fn login(account: i64) -> Arc<Login> {
         credentials_version: 0,
         revocations_version: 0,
         link: crate::BackendLink::default(),
-        young_until: None,
-        moving_in_since: None,
+        new_until: None,
+        imported_at: None,
     })
 }
 
@@ -64,14 +64,20 @@ async fn read_racing_with_change_is_not_cached() {
     let poll = change.as_mut().poll(&mut Context::from_waker(Waker::noop()));
     assert!(poll.is_pending());
     let during = logins.generation();
-    for (since, what) in [(before, "read before"), (during, "read during the change")] {
+    for (since, description) in [(before, "read before"), (during, "read during the change")] {
         logins.insert(since, HOST, "juliet", &login(1));
-        assert!(!is_cached(&logins, "juliet"), "{what}, inserted during the change");
+        assert!(
+            !is_cached(&logins, "juliet"),
+            "{description}, inserted during the change"
+        );
     }
     change.await.unwrap();
-    for (since, what) in [(before, "read before"), (during, "read during the change")] {
+    for (since, description) in [(before, "read before"), (during, "read during the change")] {
         logins.insert(since, HOST, "juliet", &login(1));
-        assert!(!is_cached(&logins, "juliet"), "{what}, inserted after the change");
+        assert!(
+            !is_cached(&logins, "juliet"),
+            "{description}, inserted after the change"
+        );
     }
     insert(&logins, "juliet", 1);
     assert!(is_cached(&logins, "juliet"), "read after the change");
@@ -117,7 +123,7 @@ async fn canceled_change_disables_caching_until_later_change_completes() {
 #[test]
 fn full_cache_evicts_oldest_half() {
     let logins = LoginCache::new(true);
-    for account in 0..=ENTRIES_MAX {
+    for account in 0..=MAX_ENTRIES {
         insert(&logins, &format!("user{account}"), account as i64);
         insert(&logins, "user0", 0);
     }
@@ -126,7 +132,7 @@ fn full_cache_evicts_oldest_half() {
     let state = logins.state.as_ref().unwrap().lock();
     assert_eq!(
         (state.ids.len(), state.entries.len()),
-        (ENTRIES_MAX / 2 + 1, ENTRIES_MAX / 2 + 1)
+        (MAX_ENTRIES / 2 + 1, MAX_ENTRIES / 2 + 1)
     );
 }
 

@@ -20,17 +20,17 @@ pub enum SchemaError {
         found: i64,
     },
     /// An applied migration's checksum differs from that of the copy in this binary.
-    Edited {
+    ChecksumMismatch {
         /// Version of the mismatched migration.
         version: i64,
     },
     /// The schema was created by a development build that predates immutable migrations.
-    Unreleased {
+    UnreleasedSchema {
         /// A table that differs from the released schema.
         table: String,
     },
     /// The database has no schema version, but contains a table whose name conflicts with one of Hearth's.
-    Foreign {
+    ConflictingTable {
         /// The conflicting table.
         table: String,
     },
@@ -68,17 +68,17 @@ impl Translatable for SchemaError {
                 "a newer version of Hearth has upgraded the database to schema version {found}, so a backup \
                  created by this version would be incomplete. Create the backup on a node running the newer version"
             ),
-            Self::Edited { version } => text!(
+            Self::ChecksumMismatch { version } => text!(
                 "the checksum of migration {version} differs between this binary and the database, so one of them \
                  comes from modified source code. Run the binary that created the database, or restore a backup \
                  into an empty database"
             ),
-            Self::Unreleased { table } => text!(
+            Self::UnreleasedSchema { table } => text!(
                 "this database was created by a development version older than Hearth 0.1.0 and cannot be upgraded: \
                  the table {table} differs. Export the accounts with that version (hearth account export), and \
                  import them into an empty database"
             ),
-            Self::Foreign { table } => text!(
+            Self::ConflictingTable { table } => text!(
                 "the database contains a table named {table} that Hearth did not create. Set database.url to an \
                  empty database"
             ),

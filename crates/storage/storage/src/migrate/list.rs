@@ -106,12 +106,12 @@ impl Migration {
 }
 
 /// Returns the schema version that results from applying all of `migrations`.
-pub(super) fn newest(migrations: &[Migration]) -> i64 {
+pub(super) fn last_version(migrations: &[Migration]) -> i64 {
     migrations.last().map_or(0, |migration| migration.version)
 }
 
 /// Returns the migrations up to and including `version`.
-pub(super) fn until(migrations: &[Migration], version: i64) -> &[Migration] {
+pub(super) fn migrations_up_to(migrations: &[Migration], version: i64) -> &[Migration] {
     &migrations[..migrations.partition_point(|migration| migration.version <= version)]
 }
 

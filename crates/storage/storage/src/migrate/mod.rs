@@ -24,9 +24,9 @@ use jiff::Timestamp;
 use tracing::{info, warn};
 
 pub use self::error::SchemaError;
-use self::list::{MIGRATIONS, Migration, newest, until};
+use self::list::{MIGRATIONS, Migration, last_version, migrations_up_to};
 use self::schema::Schema;
-use crate::db::{Access, Db, LongTransaction, Sql, args, timed};
+use crate::db::{AccessMode, Db, LongTransaction, Sql, args, timed};
 use crate::{DatabaseKind, Options, StorageError};
 
 /// How long to wait for another process to finish migrating. This process's own migrations have no time limit.
@@ -41,18 +41,18 @@ const STOPPED_AFTER_MILLIS: i64 = 10_000;
 
 /// A database's schema version and writability.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Inspection {
+pub struct SchemaStatus {
     /// The current schema version, or 0 if no migration has been applied.
-    pub found: i64,
+    pub current_version: i64,
     /// The latest version this binary supports. The next startup migrates to it.
-    pub known: i64,
+    pub latest_version: i64,
     /// The database's error message if it is not writable.
     pub write_error: Option<String>,
 }
 
 /// An applied migration.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Applied {
+pub struct AppliedMigration {
     /// The schema version that the migration produced.
     pub version: i64,
     /// Short description.
@@ -68,29 +68,29 @@ pub(crate) async fn run(db: &Db, now: Timestamp) -> Result<(), StorageError> {
 
 /// Applies pending migrations up to `version`, in preparation for restoring an older backup.
 pub(crate) async fn run_until(db: &Db, version: i64, now: Timestamp) -> Result<(), StorageError> {
-    apply(db, until(MIGRATIONS, version), now).await
+    apply(db, migrations_up_to(MIGRATIONS, version), now).await
 }
 
 /// Returns the latest schema version this binary supports.
 pub(crate) fn newest_version() -> i64 {
-    newest(MIGRATIONS)
+    last_version(MIGRATIONS)
 }
 
-/// Returns whether rows from a backup with the older schema `version` can be restored directly into a database at
-/// `found`.
-pub(crate) fn accepts_rows_from(found: i64, version: i64) -> bool {
-    let mut applied = until(MIGRATIONS, found).iter();
-    found <= newest_version() && applied.all(|migration| migration.needs.oldest_backup <= version)
+/// Returns whether rows from a backup with the older schema `backup_version` can be restored directly into a database at
+/// `database_version`.
+pub(crate) fn accepts_rows_from(database_version: i64, backup_version: i64) -> bool {
+    let mut applied = migrations_up_to(MIGRATIONS, database_version).iter();
+    database_version <= newest_version() && applied.all(|migration| migration.needs.oldest_backup <= backup_version)
 }
 
-/// Returns the backfill SQL of the migrations after `version`, up to and including `found`.
+/// Returns the backfill SQL of the migrations after `backup_version`, up to and including `database_version`.
 ///
 /// A migration's backfill is the part after its `-- Backfill` line, which updates existing rows. It must be rerun for
 /// rows that are restored from an older backup.
-pub(crate) fn backfills(kind: DatabaseKind, version: i64, found: i64) -> Vec<&'static str> {
-    let missed = until(MIGRATIONS, found)
+pub(crate) fn backfills(kind: DatabaseKind, backup_version: i64, database_version: i64) -> Vec<&'static str> {
+    let missed = migrations_up_to(MIGRATIONS, database_version)
         .iter()
-        .filter(|migration| migration.version > version);
+        .filter(|migration| migration.version > backup_version);
     missed
         .filter_map(|migration| Some(migration.sql(kind).split_once("\n-- Backfill\n")?.1))
         .collect()
@@ -98,14 +98,14 @@ pub(crate) fn backfills(kind: DatabaseKind, version: i64, found: i64) -> Vec<&'s
 
 /// Reads the schema version and checks write access without modifying anything. Like [`run`], fails if the schema is
 /// incompatible.
-pub(crate) async fn inspect(db: &Db) -> Result<Inspection, StorageError> {
-    inspect_for(db, MIGRATIONS).await
+pub(crate) async fn inspect(db: &Db) -> Result<SchemaStatus, StorageError> {
+    inspect_with(db, MIGRATIONS).await
 }
 
-async fn inspect_for(db: &Db, migrations: &[Migration]) -> Result<Inspection, StorageError> {
+async fn inspect_with(db: &Db, migrations: &[Migration]) -> Result<SchemaStatus, StorageError> {
     // Fails on a standby or for a read-only user.
     const WRITE_NOTHING: &str = "UPDATE schema_versions SET applied_at = applied_at WHERE 1 = 0";
-    let mut tx = LongTransaction::on_pool(db, Access::Read).await?;
+    let mut tx = LongTransaction::begin_with_idle_timeout(db, AccessMode::Read).await?;
     let schema = Schema::read(&mut tx, db.kind()).await?;
     tx.commit().await?;
     schema.check(migrations).await?;
@@ -113,24 +113,24 @@ async fn inspect_for(db: &Db, migrations: &[Migration]) -> Result<Inspection, St
         0 => None,
         _ => db.execute(WRITE_NOTHING, args![]).await.err(),
     };
-    Ok(Inspection {
-        found: schema.version,
-        known: newest(migrations),
+    Ok(SchemaStatus {
+        current_version: schema.version,
+        latest_version: last_version(migrations),
         write_error: write_error.map(|error| error.to_string()),
     })
 }
 
 /// Reads the applied migrations in order.
-pub(crate) async fn applied(db: &Db) -> Result<Vec<Applied>, StorageError> {
+pub(crate) async fn applied_migrations(db: &Db) -> Result<Vec<AppliedMigration>, StorageError> {
     const ALL: &str = "SELECT version, applied_at FROM schema_versions ORDER BY version";
     let rows = db.rows(ALL, args![]).await?;
     rows.iter()
         .map(|row| {
             let version = row.int(0)?;
-            let known = MIGRATIONS.iter().find(|migration| migration.version == version);
-            Ok(Applied {
+            let embedded = MIGRATIONS.iter().find(|migration| migration.version == version);
+            Ok(AppliedMigration {
                 version,
-                name: known.map_or("unknown, from a newer version", |migration| migration.name),
+                name: embedded.map_or("unknown, from a newer version", |migration| migration.name),
                 at: row.time(1)?,
             })
         })
@@ -139,13 +139,13 @@ pub(crate) async fn applied(db: &Db) -> Result<Vec<Applied>, StorageError> {
 
 /// Creates an empty in-memory database at the given schema version. All supported databases have the same tables and
 /// columns, so it serves as a reference for any of them.
-pub(crate) async fn empty(version: i64) -> Result<Db, StorageError> {
-    in_memory(until(MIGRATIONS, version)).await
+pub(crate) async fn reference_database(version: i64) -> Result<Db, StorageError> {
+    in_memory_database(migrations_up_to(MIGRATIONS, version)).await
 }
 
-async fn in_memory(migrations: &[Migration]) -> Result<Db, StorageError> {
+async fn in_memory_database(migrations: &[Migration]) -> Result<Db, StorageError> {
     let db = Db::connect(&Options::new("sqlite::memory:")).await?;
-    let mut tx = LongTransaction::on_pool(&db, Access::Write).await?;
+    let mut tx = LongTransaction::begin_with_idle_timeout(&db, AccessMode::Write).await?;
     for migration in migrations {
         tx.execute_script(migration.sqlite).await?;
     }
@@ -197,7 +197,7 @@ async fn apply(db: &Db, migrations: &[Migration], now: Timestamp) -> Result<(), 
     let mut pause = INITIAL_BACKOFF;
     loop {
         match try_apply(db, migrations, now).await {
-            Err(error) if error.is_lock_timeout() || error.is_collision() => {
+            Err(error) if error.is_lock_timeout() || error.is_transaction_conflict() => {
                 warn!(%error, ?pause, "migration is blocked by a table lock, possibly held by a backup; retrying");
             }
             result => return result,
@@ -210,7 +210,7 @@ async fn apply(db: &Db, migrations: &[Migration], now: Timestamp) -> Result<(), 
 /// Applies pending migrations in a single transaction. MySQL has no transactional DDL, so its statements are idempotent
 /// and can be rerun after an interruption.
 async fn try_apply(db: &Db, migrations: &[Migration], now: Timestamp) -> Result<(), StorageError> {
-    let mut tx = LongTransaction::on_pool(db, Access::Write).await?;
+    let mut tx = LongTransaction::begin_with_idle_timeout(db, AccessMode::Write).await?;
     lock_migrations(&mut tx, db.kind()).await?;
     let result = apply_locked(db, &mut tx, migrations, now).await;
     if db.kind() == DatabaseKind::Mysql {
@@ -234,8 +234,8 @@ async fn apply_locked(
     if schema.has_table("cluster_node") {
         ensure_0_1_0_has_stopped(tx, db.kind()).await?;
     }
-    let missing = &migrations[until(migrations, schema.version).len()..];
-    if let Some(release) = required_release(missing, schema.version)
+    let pending = &migrations[migrations_up_to(migrations, schema.version).len()..];
+    if let Some(release) = required_release(pending, schema.version)
         && let Some(server) = running_node(db).await?
     {
         return Err(SchemaError::OldNodeRunning { server, release }.into());
@@ -249,13 +249,13 @@ async fn apply_locked(
         DatabaseKind::Postgres => Some("SET LOCAL lock_timeout = '2s'"),
         DatabaseKind::Mysql => Some("SET SESSION lock_wait_timeout = 2"),
     };
-    if !missing.is_empty()
+    if !pending.is_empty()
         && let Some(timeouts) = timeouts
     {
         tx.execute_script(timeouts).await?;
     }
 
-    for migration in missing {
+    for migration in pending {
         let Migration { version, name, .. } = *migration;
         info!(version, name, "applying a database migration");
         tx.execute_script(migration.sql(db.kind())).await?;
@@ -287,10 +287,10 @@ async fn ensure_0_1_0_has_stopped(tx: &mut LongTransaction, kind: DatabaseKind) 
     Ok(())
 }
 
-/// Checks whether the `missing` migrations would break nodes that only support the schema version `present`. If so,
+/// Checks whether the `pending` migrations would break nodes that only support the schema version `current_version`. If so,
 /// returns the oldest release that can keep running.
-fn required_release(missing: &[Migration], present: i64) -> Option<&'static str> {
-    let needs = missing.iter().map(|migration| migration.needs);
+fn required_release(pending: &[Migration], current_version: i64) -> Option<&'static str> {
+    let needs = pending.iter().map(|migration| migration.needs);
     let needs = needs.max_by_key(|release| release.schema_version)?;
-    (present > 0 && needs.schema_version > present).then_some(needs.release)
+    (current_version > 0 && needs.schema_version > current_version).then_some(needs.release)
 }

@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::TryStreamExt as _;
 use jiff::Timestamp;
 
-use super::list::{Migration, newest, until};
-use super::{SchemaError, in_memory};
-use crate::db::{Access, LongTransaction, args};
+use super::list::{Migration, last_version, migrations_up_to};
+use super::{SchemaError, in_memory_database};
+use crate::db::{AccessMode, LongTransaction, args};
 use crate::{DatabaseKind, StorageError};
 
 const VERSIONS: &str = "schema_versions";
@@ -48,17 +48,17 @@ impl Schema {
             kind,
             version: 0,
             checksums: BTreeMap::new(),
-            columns: columns(tx, kind).await?,
+            columns: read_columns(tx, kind).await?,
         };
         if let Some(columns) = schema.columns.get(VERSIONS) {
             if !columns.iter().eq(["applied_at", "version"]) {
-                return Err(SchemaError::Foreign { table: VERSIONS.into() }.into());
+                return Err(SchemaError::ConflictingTable { table: VERSIONS.into() }.into());
             }
             let version = "SELECT COALESCE(MAX(version), 0) FROM schema_versions";
             schema.version = tx.query_int(version.to_owned()).await?;
         }
         if schema.columns.contains_key(CHECKSUMS) {
-            schema.checksums = checksums(tx, schema.version).await?;
+            schema.checksums = read_checksums(tx, schema.version).await?;
         }
         Ok(schema)
     }
@@ -77,11 +77,11 @@ impl Schema {
             recorded.is_some_and(|recorded| recorded.value != migration.checksum(self.kind))
         };
         if let Some(&Migration { version, .. }) = migrations.iter().find(is_edited) {
-            return Err(SchemaError::Edited { version }.into());
+            return Err(SchemaError::ChecksumMismatch { version }.into());
         }
         let strictest = self.checksums.values().max_by_key(|row| row.needs_schema_version);
         let strictest = strictest.unwrap_or(last);
-        if strictest.needs_schema_version > newest(migrations) {
+        if strictest.needs_schema_version > last_version(migrations) {
             let found = self.version;
             let release = strictest.needs_release.clone();
             return Err(SchemaError::TooNew { found, release }.into());
@@ -95,20 +95,20 @@ impl Schema {
     /// migration.
     async fn check_columns(&self, migrations: &[Migration]) -> Result<(), StorageError> {
         if self.version > 1 {
-            return Err(SchemaError::Unreleased { table: VERSIONS.into() }.into());
+            return Err(SchemaError::UnreleasedSchema { table: VERSIONS.into() }.into());
         }
         if self.version == 0 && self.columns.is_empty() {
             return Ok(());
         }
-        let expected = expected_columns(until(migrations, 1)).await?;
+        let expected = expected_columns(migrations_up_to(migrations, 1)).await?;
         let differing = expected.into_iter().find(|(table, columns)| {
             let found = self.columns.get(table);
             found.map_or(self.version == 1, |found| found != columns)
         });
         match differing {
             None => Ok(()),
-            Some((table, _)) if self.version == 0 => Err(SchemaError::Foreign { table }.into()),
-            Some((table, _)) => Err(SchemaError::Unreleased { table }.into()),
+            Some((table, _)) if self.version == 0 => Err(SchemaError::ConflictingTable { table }.into()),
+            Some((table, _)) => Err(SchemaError::UnreleasedSchema { table }.into()),
         }
     }
 
@@ -117,7 +117,7 @@ impl Schema {
         if !self.columns.contains_key(CHECKSUMS) {
             tx.execute_script(CREATE).await?;
         }
-        for migration in until(migrations, self.version) {
+        for migration in migrations_up_to(migrations, self.version) {
             if !self.checksums.contains_key(&migration.version) {
                 self.record_checksum(tx, migration).await?;
             }
@@ -152,9 +152,9 @@ impl Schema {
     }
 }
 
-async fn checksums(tx: &mut LongTransaction, until: i64) -> Result<BTreeMap<i64, Checksum>, StorageError> {
+async fn read_checksums(tx: &mut LongTransaction, max_version: i64) -> Result<BTreeMap<i64, Checksum>, StorageError> {
     let mut rows = tx.stream(format!(
-        "SELECT version, checksum, needs_schema_version, needs_release FROM schema_checksums WHERE version <= {until}"
+        "SELECT version, checksum, needs_schema_version, needs_release FROM schema_checksums WHERE version <= {max_version}"
     ));
     let mut checksums = BTreeMap::new();
     while let Some(row) = rows.try_next().await? {
@@ -168,7 +168,7 @@ async fn checksums(tx: &mut LongTransaction, until: i64) -> Result<BTreeMap<i64,
     Ok(checksums)
 }
 
-async fn columns(tx: &mut LongTransaction, kind: DatabaseKind) -> Result<Columns, StorageError> {
+async fn read_columns(tx: &mut LongTransaction, kind: DatabaseKind) -> Result<Columns, StorageError> {
     let sql = match kind {
         DatabaseKind::Sqlite => {
             "SELECT t.name, c.name FROM sqlite_master t JOIN pragma_table_info(t.name) c WHERE t.type = 'table'"
@@ -192,9 +192,9 @@ async fn columns(tx: &mut LongTransaction, kind: DatabaseKind) -> Result<Columns
 
 /// Returns the columns that `migrations` create on every supported database.
 async fn expected_columns(migrations: &[Migration]) -> Result<Columns, StorageError> {
-    let db = in_memory(migrations).await?;
-    let mut tx = LongTransaction::on_pool(&db, Access::Read).await?;
-    let mut columns = columns(&mut tx, DatabaseKind::Sqlite).await?;
+    let db = in_memory_database(migrations).await?;
+    let mut tx = LongTransaction::begin_with_idle_timeout(&db, AccessMode::Read).await?;
+    let mut columns = read_columns(&mut tx, DatabaseKind::Sqlite).await?;
     tx.commit().await?;
     db.close().await;
     // The full-text index tables differ between databases.

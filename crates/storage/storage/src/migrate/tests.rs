@@ -36,7 +36,7 @@ async fn database() -> Db {
 }
 
 async fn schema_error(db: &Db, migrations: &[Migration]) -> SchemaError {
-    let inspected = inspect_for(db, migrations).await.unwrap_err();
+    let inspected = inspect_with(db, migrations).await.unwrap_err();
     match (inspected, apply(db, migrations, crate::time(99)).await.unwrap_err()) {
         (StorageError::Schema(inspected), StorageError::Schema(applied)) if inspected == applied => applied,
         others => panic!("{others:?}"),
@@ -47,16 +47,23 @@ async fn schema_error(db: &Db, migrations: &[Migration]) -> SchemaError {
 async fn newer_release_applies_pending_migrations_once() {
     let db = database().await;
     let state = async |count| {
-        let Inspection { found, known, .. } = inspect_for(&db, &release_with(count)).await.unwrap();
-        (found, known)
+        let SchemaStatus {
+            current_version,
+            latest_version,
+            ..
+        } = inspect_with(&db, &release_with(count)).await.unwrap();
+        (current_version, latest_version)
     };
     assert_eq!(state(1).await, (0, 1));
     apply(&db, &release_with(1), crate::time(10)).await.unwrap();
     assert_eq!(state(4).await, (1, 4));
     apply(&db, &release_with(4), crate::time(20)).await.unwrap();
     apply(&db, &release_with(4), crate::time(30)).await.unwrap();
-    let applied = applied(&db).await.unwrap();
-    let applied: Vec<_> = applied.iter().map(|it| (it.version, it.at.as_microsecond())).collect();
+    let applied = applied_migrations(&db).await.unwrap();
+    let applied: Vec<_> = applied
+        .iter()
+        .map(|migration| (migration.version, migration.at.as_microsecond()))
+        .collect();
     assert_eq!(applied, [(1, 10), (2, 20), (3, 20), (4, 20)]);
     let sender = db.row("SELECT sender FROM letters", args![]).await.unwrap().unwrap();
     assert_eq!(sender.text(0).unwrap(), "romeo");
@@ -68,7 +75,7 @@ async fn previous_release_starts_and_older_one_reports_required_release() {
     for (count, release) in [(3, "2.0"), (4, "3.0")] {
         apply(&db, &release_with(count), crate::time(10)).await.unwrap();
         apply(&db, &release_with(count - 1), crate::time(20)).await.unwrap();
-        let found = newest(&release_with(count));
+        let found = last_version(&release_with(count));
         let release = release.to_owned();
         let rejected = schema_error(&db, &release_with(count - 2)).await;
         assert_eq!(rejected, SchemaError::TooNew { found, release });
@@ -81,8 +88,11 @@ async fn edited_migration_is_rejected_and_blocks_later_ones() {
     apply(&db, &release_with(2), crate::time(10)).await.unwrap();
     let mut edited = release_with(3);
     edited[1].sqlite = "ALTER TABLE letters ADD COLUMN sender blob";
-    assert_eq!(schema_error(&db, &edited).await, SchemaError::Edited { version: 2 });
-    assert_eq!(applied(&db).await.unwrap().len(), 2);
+    assert_eq!(
+        schema_error(&db, &edited).await,
+        SchemaError::ChecksumMismatch { version: 2 }
+    );
+    assert_eq!(applied_migrations(&db).await.unwrap().len(), 2);
 }
 
 #[tokio::test]
@@ -91,7 +101,7 @@ async fn failed_migration_is_rolled_back() {
     let mut migrations = release_with(2);
     migrations[1].sqlite = "CREATE TABLE half (id integer); SELECT nonsense";
     apply(&db, &migrations, crate::time(10)).await.unwrap_err();
-    assert_eq!(inspect_for(&db, &migrations).await.unwrap().found, 0);
+    assert_eq!(inspect_with(&db, &migrations).await.unwrap().current_version, 0);
     apply(&db, &release_with(2), crate::time(20)).await.unwrap();
 }
 
@@ -106,7 +116,7 @@ fn only_skipping_release_requires_stopping_nodes() {
         (2, 4, Some("3.0")),
     ] {
         let migrations = release_with(count);
-        let missing = &migrations[until(&migrations, present).len()..];
+        let missing = &migrations[migrations_up_to(&migrations, present).len()..];
         assert_eq!(required_release(missing, present), expected, "{present} to {count}");
     }
 }
@@ -115,7 +125,7 @@ fn only_skipping_release_requires_stopping_nodes() {
 #[tokio::test]
 async fn version_0_1_0_rejects_upgraded_schema_with_offline_upgrade_hint() {
     let db = database().await;
-    let released = until(MIGRATIONS, 22);
+    let released = migrations_up_to(MIGRATIONS, 22);
     apply(&db, released, crate::time(10)).await.unwrap();
     run(&db, crate::time(20)).await.unwrap();
 

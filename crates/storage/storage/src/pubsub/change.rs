@@ -11,16 +11,16 @@ use jiff::Timestamp;
 use super::members::{AFFILIATIONS, SUBSCRIPTION_COUNT, SUBSCRIPTIONS, read_count};
 use super::{NodeOwner, NodeOwnerId, NodeRelation, Pubsub, PubsubAffiliation, PubsubNode, PubsubSubscription, node};
 use crate::StorageError;
-use crate::db::{MAX_JID_BYTES, Sql, Transaction, args, key};
+use crate::db::{MAX_JID_BYTES, Sql, Transaction, args, checked_key};
 
 /// Maximum length of an owner's JID, constrained by PostgreSQL's limit on index entry size.
-const OWNER_BYTES_MAX: usize = 1600;
+const MAX_OWNER_BYTES: usize = 1600;
 
-/// A transaction on one owner's PubSub nodes. Rolls back if dropped without [`PubsubChange::commit`].
+/// A transaction on one owner's PubSub nodes. Rolls back if dropped without [`PubsubTransaction::commit`].
 ///
 /// Transactions on an account's PEP nodes run one at a time. On a PubSub service, only those that touch the same node
 /// wait for each other.
-pub struct PubsubChange {
+pub struct PubsubTransaction {
     pub(super) tx: Transaction,
     pub(super) owner: NodeOwner,
     now: Timestamp,
@@ -57,17 +57,17 @@ impl Pubsub {
     /// # Errors
     /// Returns [`StorageError::TooLarge`] if the owner's JID is too long.
     #[crate::boxed]
-    pub async fn change(&self, owner: &NodeOwner) -> Result<PubsubChange, StorageError> {
-        key(
+    pub async fn begin(&self, owner: &NodeOwner) -> Result<PubsubTransaction, StorageError> {
+        checked_key(
             StaticText("the PubSub owner JID, in bytes,"),
             &owner.jid,
-            OWNER_BYTES_MAX,
+            MAX_OWNER_BYTES,
         )?;
         let mut tx = self.db.begin().await?;
         if let NodeOwnerId::Account(account) = owner.id {
             tx.lock_account(account).await?;
         }
-        Ok(PubsubChange {
+        Ok(PubsubTransaction {
             tx,
             owner: owner.clone(),
             now: self.clock.now(),
@@ -76,10 +76,14 @@ impl Pubsub {
 }
 
 /// Nodes.
-impl PubsubChange {
+impl PubsubTransaction {
     /// Looks up and locks a node. Also returns the affiliation and subscription that `entity` (a bare JID) has with it.
     #[crate::boxed]
-    pub async fn node(&mut self, name: &str, entity: &str) -> Result<Option<(PubsubNode, NodeRelation)>, StorageError> {
+    pub async fn lock_node(
+        &mut self,
+        name: &str,
+        entity: &str,
+    ) -> Result<Option<(PubsubNode, NodeRelation)>, StorageError> {
         let values = args![entity, entity, self.owner.jid.as_str(), name];
         let row = self.tx.row(node::LOCK, values).await?;
         row.map(|row| node::read_with_relation(&row)).transpose()
@@ -109,7 +113,7 @@ impl PubsubChange {
                 (None, Some(host.get()))
             }
         };
-        if self.node(name, creator).await?.is_some() {
+        if self.lock_node(name, creator).await?.is_some() {
             return Ok(None);
         }
 
@@ -117,7 +121,7 @@ impl PubsubChange {
         let owner = self.owner.jid.as_str();
         let values = args![owner, name, account, host, creator, parent, config, self.now];
         self.tx.execute(ADD, values).await?;
-        let created = self.node(name, creator).await?;
+        let created = self.lock_node(name, creator).await?;
         let (created, _) =
             created.ok_or_else(|| StorageError::corrupt("PubSub node not found immediately after creation"))?;
         Ok(Some(created))
@@ -198,17 +202,17 @@ impl PubsubChange {
 }
 
 /// Items.
-impl PubsubChange {
+impl PubsubTransaction {
     /// Stores an item as the node's most recent.
     ///
     /// # Errors
     /// Returns [`StorageError::TooLarge`] if the item ID is too long.
     #[crate::boxed]
-    pub async fn put(&mut self, node: &PubsubNode, item: &NewPubsubItem<'_>) -> Result<(), StorageError> {
+    pub async fn put_item(&mut self, node: &PubsubNode, item: &NewPubsubItem<'_>) -> Result<(), StorageError> {
         const ADD: &str = "INSERT INTO pubsub_items (node_id, item_id, publisher, published_at, expires_at, size, \
                            payload) VALUES (?, ?, ?, ?, ?, ?, ?)";
-        let id = key(StaticText("the item ID, in bytes,"), item.id, MAX_JID_BYTES)?;
-        self.remove(node, id).await?;
+        let id = checked_key(StaticText("the item ID, in bytes,"), item.id, MAX_JID_BYTES)?;
+        self.remove_item(node, id).await?;
         let size = i64::try_from(item.payload.len()).unwrap_or(i64::MAX);
         let expires_at = item.lifetime.map(|lifetime| crate::later(self.now, lifetime));
         let values = args![node.id, id, item.publisher, self.now, expires_at, size, item.payload];
@@ -218,7 +222,7 @@ impl PubsubChange {
 
     /// Removes an item. Returns whether it existed.
     #[crate::boxed]
-    pub async fn remove(&mut self, node: &PubsubNode, id: &str) -> Result<bool, StorageError> {
+    pub async fn remove_item(&mut self, node: &PubsubNode, id: &str) -> Result<bool, StorageError> {
         const SIZE: &str = "SELECT size FROM pubsub_items WHERE node_id = ? AND item_id = ?";
         const DELETE: &str = "DELETE FROM pubsub_items WHERE node_id = ? AND item_id = ?";
         let Some(row) = self.tx.row(SIZE, args![node.id, id]).await? else {
@@ -246,12 +250,12 @@ impl PubsubChange {
         const DELETE: &str = "DELETE FROM pubsub_items WHERE node_id = ? AND ordinal <= ?";
         let count = self.tx.row(COUNT, args![node.id]).await?;
         // Read only the excess items: most nodes have none, and some nodes are very large.
-        let surplus = count.map_or(Ok(0), |row| row.int(0))? - i64::from(max_items);
-        if surplus <= 0 {
+        let excess = count.map_or(Ok(0), |row| row.int(0))? - i64::from(max_items);
+        if excess <= 0 {
             return Ok(Vec::new());
         }
 
-        let oldest = self.tx.rows(OLDEST, args![node.id, surplus]).await?;
+        let oldest = self.tx.rows(OLDEST, args![node.id, excess]).await?;
         let Some(last) = oldest.last() else {
             return Ok(Vec::new());
         };
@@ -286,7 +290,7 @@ impl PubsubChange {
 }
 
 /// Affiliations and subscriptions.
-impl PubsubChange {
+impl PubsubTransaction {
     /// Returns a node's affiliations, ordered by JID.
     #[crate::boxed]
     pub async fn affiliations(&mut self, node: &PubsubNode) -> Result<Vec<PubsubAffiliation>, StorageError> {
@@ -310,7 +314,7 @@ impl PubsubChange {
 
     /// Counts the subscriptions that `entity` (a bare JID) has to a node.
     #[crate::boxed]
-    pub async fn count_subscriptions_of(&mut self, node: &PubsubNode, entity: &str) -> Result<u64, StorageError> {
+    pub async fn count_entity_subscriptions(&mut self, node: &PubsubNode, entity: &str) -> Result<u64, StorageError> {
         const COUNT: &str = "SELECT COUNT(*) FROM pubsub_subscriptions WHERE subscriber = ? AND node_id = ?";
         let row = self.tx.row(COUNT, args![entity, node.id]).await?;
         read_count(row.as_ref())
@@ -321,7 +325,7 @@ impl PubsubChange {
     /// # Errors
     /// Returns [`StorageError::TooLarge`] if the JID is too long.
     #[crate::boxed]
-    pub async fn affiliate(
+    pub async fn set_affiliation(
         &mut self,
         node: &PubsubNode,
         jid: &str,
@@ -329,7 +333,7 @@ impl PubsubChange {
     ) -> Result<(), StorageError> {
         const ADD: &str = "INSERT INTO pubsub_affiliations (node_id, jid, affiliation) VALUES (?, ?, ?)";
         const BUMP_VERSION: &str = "UPDATE pubsub_nodes SET version = version + 1 WHERE id = ?";
-        let jid = key(StaticText("the affiliated JID, in bytes,"), jid, MAX_JID_BYTES)?;
+        let jid = checked_key(StaticText("the affiliated JID, in bytes,"), jid, MAX_JID_BYTES)?;
         let remove = "DELETE FROM pubsub_affiliations WHERE node_id = ? AND jid = ?";
         self.tx.execute(remove, args![node.id, jid]).await?;
         if let Some(affiliation) = affiliation {
@@ -351,7 +355,7 @@ impl PubsubChange {
     ) -> Result<(), StorageError> {
         const ADD: &str = "INSERT INTO pubsub_subscriptions (node_id, jid, subscriber, state, options, created_at) \
                            VALUES (?, ?, ?, ?, ?, ?)";
-        let jid = key(
+        let jid = checked_key(
             StaticText("the subscriber JID, in bytes,"),
             &subscription.jid,
             MAX_JID_BYTES,
@@ -384,7 +388,7 @@ impl PubsubChange {
     }
 }
 
-impl PubsubChange {
+impl PubsubTransaction {
     /// Commits the transaction.
     #[crate::boxed]
     pub async fn commit(self) -> Result<(), StorageError> {

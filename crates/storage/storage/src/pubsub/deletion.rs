@@ -58,7 +58,7 @@ pub(crate) async fn delete_nodes(tx: &mut Transaction, host: HostId, limit: u32)
 
 /// Removes an account from other owners' nodes, so that a new account with the same name inherits nothing. Must be
 /// called before the account's row is deleted.
-pub(crate) async fn leave_nodes(tx: &mut Transaction, account: AccountId) -> Result<(), StorageError> {
+pub(crate) async fn purge_account_references(tx: &mut Transaction, account: AccountId) -> Result<(), StorageError> {
     const JID: &str = "SELECT a.localpart, h.domain FROM accounts a JOIN hosts h ON h.id = a.host_id WHERE a.id = ?";
     const REPLACE_CREATOR: &str = "UPDATE pubsub_nodes SET creator = ? WHERE creator = ? AND host_id IS NOT NULL";
     let Some(row) = tx.row(JID, args![account]).await? else {

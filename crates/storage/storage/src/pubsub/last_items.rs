@@ -13,9 +13,9 @@ const NAMES_PER_QUERY: usize = 32;
 /// Maximum number of groups per query. Longer lists are split.
 const GROUPS_PER_QUERY: usize = 16;
 /// Maximum number of items per query. The account's own items take priority.
-const ITEMS_MAX: i64 = 1_000;
+const MAX_ITEMS: i64 = 1_000;
 /// Largest payload that the query returns inline, in bytes. Nearly all payloads are smaller.
-const PAYLOAD_BYTES_MAX: i64 = 4 * 1024;
+const MAX_PAYLOAD_BYTES: i64 = 4 * 1024;
 
 /// An entity that is coming online, and the PubSub nodes it is interested in.
 #[derive(Debug, Clone, Copy)]
@@ -25,14 +25,14 @@ pub struct LastItemsQuery<'a> {
     /// The entity's domain.
     pub domain: &'a str,
     /// The entity's full JID.
-    pub full: &'a str,
+    pub full_jid: &'a str,
     /// The accounts whose nodes are matched against `names`.
     pub owners: LastItemOwners<'a>,
     /// Node names of interest. Nodes that the entity is explicitly subscribed to are included regardless.
     pub names: &'a [String],
     /// Prefilter for nodes on a PubSub service: they are included only if their serialized configuration contains this
     /// string. The caller passes the option value that means "send the last item on presence".
-    pub service_config: &'a str,
+    pub service_config_filter: &'a str,
 }
 
 /// Owners whose last items are read.
@@ -117,21 +117,21 @@ impl Pubsub {
     #[crate::boxed]
     pub async fn last_items(&self, query: &LastItemsQuery<'_>) -> Result<Vec<LastItem>, StorageError> {
         let now = self.clock.content_time();
-        let pattern = format!("%{}%", query.service_config);
-        let mut found: Vec<LastItem> = Vec::new();
+        let pattern = format!("%{}%", query.service_config_filter);
+        let mut last_items: Vec<LastItem> = Vec::new();
         for names in chunks(query.names, NAMES_PER_QUERY) {
             let statements = if names.is_empty() {
                 vec![(SUBSCRIBED, Vec::new())]
             } else {
-                query.owners.parameters()
+                query.owners.statements()
             };
             for (sql, owners) in statements {
                 let mut values = vec![
-                    Value::from(PAYLOAD_BYTES_MAX),
+                    Value::from(MAX_PAYLOAD_BYTES),
                     Value::from(query.jid),
-                    Value::from(query.full),
+                    Value::from(query.full_jid),
                     Value::from(query.jid),
-                    Value::from(query.full),
+                    Value::from(query.full_jid),
                 ];
                 values.extend(owners);
                 let count = if names.is_empty() { 0 } else { NAMES_PER_QUERY };
@@ -139,33 +139,33 @@ impl Pubsub {
                 let rest: [Value<'_>; 12] = [
                     query.jid.into(),
                     query.jid.into(),
-                    query.full.into(),
+                    query.full_jid.into(),
                     pattern.as_str().into(),
                     query.jid.into(),
                     query.jid.into(),
                     now.into(),
                     query.jid.into(),
-                    query.full.into(),
+                    query.full_jid.into(),
                     query.domain.into(),
                     query.jid.into(),
-                    ITEMS_MAX.into(),
+                    MAX_ITEMS.into(),
                 ];
                 values.extend(rest);
                 for row in self.db.rows(sql, &values).await? {
-                    found.push(LastItem::read(&row)?);
+                    last_items.push(LastItem::read(&row)?);
                 }
             }
         }
         // Several queries may find the same node.
-        found.sort_by_key(|last| (last.node.owner != query.jid, last.node.id));
-        found.dedup_by_key(|last| last.node.id);
-        Ok(found)
+        last_items.sort_by_key(|last| (last.node.owner != query.jid, last.node.id));
+        last_items.dedup_by_key(|last| last.node.id);
+        Ok(last_items)
     }
 }
 
 impl<'a> LastItemOwners<'a> {
     /// Returns the statements to run for these owners, each with its owner parameters.
-    fn parameters(self) -> Vec<(&'static str, Vec<Value<'a>>)> {
+    fn statements(self) -> Vec<(&'static str, Vec<Value<'a>>)> {
         match self {
             Self::One(owner) => vec![(SINGLE_OWNER, vec![owner.into()])],
             Self::VisibleTo(account, groups) => chunks(groups, GROUPS_PER_QUERY)
@@ -199,10 +199,10 @@ fn padded<'a, T>(
 
 impl LastItem {
     fn read(row: &Row) -> Result<Self, StorageError> {
-        const SIZE: usize = node::COLUMNS + items::COLUMNS;
+        const SIZE_COLUMN: usize = node::COLUMNS + items::COLUMNS;
         // The remaining columns are the affiliation, subscription state, subscription options, roster owner and roster
         // item.
-        const AFTER_ITEM: usize = SIZE + 1;
+        const AFTER_ITEM: usize = SIZE_COLUMN + 1;
         let contact = match row.maybe_int(AFTER_ITEM + 3)? {
             Some(_) => Some(RosterItem::read(row, AFTER_ITEM + 4)?),
             None => None,
@@ -210,7 +210,7 @@ impl LastItem {
         Ok(Self {
             node: PubsubNode::read(row, 0)?,
             item: PubsubItem::read(row, node::COLUMNS)?,
-            has_large_payload: row.int(SIZE)? > PAYLOAD_BYTES_MAX,
+            has_large_payload: row.int(SIZE_COLUMN)? > MAX_PAYLOAD_BYTES,
             relation: NodeRelation {
                 affiliation: row.maybe_text(AFTER_ITEM)?,
                 subscription: row.maybe_text(AFTER_ITEM + 1)?,

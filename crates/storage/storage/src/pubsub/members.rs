@@ -1,14 +1,14 @@
 //! Queries for PubSub affiliations and subscriptions. To read them in a transaction, use
-//! [`PubsubChange`](super::PubsubChange).
+//! [`PubsubTransaction`](super::PubsubTransaction).
 
 use super::{Pubsub, PubsubNode};
 use crate::StorageError;
 use crate::db::{Row, args};
 
 /// Maximum number of affiliations or node names returned for one entity.
-const ROWS_MAX: i64 = 10_000;
+const MAX_ROWS: i64 = 10_000;
 /// Maximum number of subscriptions returned for one entity. Each carries a node name and a full JID.
-const ENTITY_SUBSCRIPTIONS_MAX: i64 = 2_000;
+const MAX_ENTITY_SUBSCRIPTIONS: i64 = 2_000;
 
 /// An affiliation with a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -98,18 +98,18 @@ impl Pubsub {
 
     /// Returns an entity's affiliations with an owner's nodes, ordered by node name.
     #[crate::boxed]
-    pub async fn affiliations_of(&self, owner: &str, entity: &str) -> Result<Vec<PubsubAffiliation>, StorageError> {
+    pub async fn entity_affiliations(&self, owner: &str, entity: &str) -> Result<Vec<PubsubAffiliation>, StorageError> {
         const BY_ENTITY: &str = "SELECT n.name, a.jid, a.affiliation FROM pubsub_affiliations a \
                           JOIN pubsub_nodes n ON n.id = a.node_id WHERE a.jid = ? AND n.owner = ? \
                           ORDER BY n.name LIMIT ?";
-        let rows = self.db.rows(BY_ENTITY, args![entity, owner, ROWS_MAX]).await?;
+        let rows = self.db.rows(BY_ENTITY, args![entity, owner, MAX_ROWS]).await?;
         rows.iter().map(PubsubAffiliation::read).collect()
     }
 
     /// Returns up to 2,000 of an entity's subscriptions to `node`, or to all of the owner's nodes if `None`, ordered by
     /// node name.
     #[crate::boxed]
-    pub async fn subscriptions_of(
+    pub async fn entity_subscriptions(
         &self,
         owner: &str,
         entity: &str,
@@ -121,7 +121,7 @@ impl Pubsub {
         let node = node.unwrap_or_default();
         let rows = self
             .db
-            .rows(BY_ENTITY, args![entity, owner, node, node, ENTITY_SUBSCRIPTIONS_MAX])
+            .rows(BY_ENTITY, args![entity, owner, node, node, MAX_ENTITY_SUBSCRIPTIONS])
             .await?;
         rows.iter().map(PubsubSubscription::read).collect()
     }
@@ -140,7 +140,7 @@ impl Pubsub {
                             WHERE a.jid = ? AND a.affiliation = ? AND n.owner = ? AND EXISTS \
                             (SELECT 1 FROM pubsub_subscriptions s WHERE s.node_id = n.id AND s.state = ?) \
                             ORDER BY n.name LIMIT ?";
-        let values = args![entity, affiliation, owner, state, ROWS_MAX];
+        let values = args![entity, affiliation, owner, state, MAX_ROWS];
         let rows = self.db.rows(NODES, values).await?;
         rows.iter().map(|row| row.text(0)).collect()
     }

@@ -25,8 +25,8 @@ use std::sync::Arc;
 use crate::ServerClock;
 use crate::db::Db;
 
-pub use change::{NewPubsubItem, PubsubChange, PubsubUsage};
-pub(crate) use deletion::{delete_nodes, leave_nodes};
+pub use change::{NewPubsubItem, PubsubTransaction, PubsubUsage};
+pub(crate) use deletion::{delete_nodes, purge_account_references};
 pub use items::{ItemStart, PubsubItem};
 pub use last_items::{LastItem, LastItemOwners, LastItemsQuery};
 pub use members::{PubsubAffiliation, PubsubSubscription};

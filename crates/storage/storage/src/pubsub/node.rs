@@ -4,7 +4,7 @@ use i18n::StaticText;
 use jiff::Timestamp;
 
 use super::Pubsub;
-use crate::db::{MAX_PART_BYTES, Row, Sql, args, key};
+use crate::db::{MAX_PART_BYTES, Row, Sql, args, checked_key};
 use crate::{AccountId, HostId, StorageError};
 
 /// An account or service that owns PubSub nodes.
@@ -39,7 +39,7 @@ pub struct PubsubNode {
     pub creator: String,
     /// Name of the parent collection, if any.
     pub collection: Option<String>,
-    /// Opaque configuration, as passed to [`super::PubsubChange::create`].
+    /// Opaque configuration, as passed to [`super::PubsubTransaction::create`].
     pub config: String,
     /// Creation time.
     pub created_at: Timestamp,
@@ -63,7 +63,7 @@ pub struct NodeRelation {
 impl PubsubNode {
     /// Returns the node's database ID, which is never reused, even for a node with the same name.
     #[must_use]
-    pub fn number(&self) -> i64 {
+    pub fn id(&self) -> i64 {
         self.id
     }
 
@@ -128,7 +128,7 @@ pub(super) fn read_with_relation(row: &Row) -> Result<(PubsubNode, NodeRelation)
 
 /// Checks that a node name is within the length limit.
 pub(super) fn check_name(name: &str) -> Result<&str, StorageError> {
-    key(StaticText("the PubSub node name, in bytes,"), name, MAX_PART_BYTES)
+    checked_key(StaticText("the PubSub node name, in bytes,"), name, MAX_PART_BYTES)
 }
 
 impl Pubsub {
@@ -144,15 +144,11 @@ impl Pubsub {
         row.map(|row| read_with_relation(&row)).transpose()
     }
 
-    /// Looks up a node by [`PubsubNode::number`], along with the relation that `entity` (a bare JID) has to it.
+    /// Looks up a node by [`PubsubNode::id`], along with the relation that `entity` (a bare JID) has to it.
     #[crate::boxed]
-    pub async fn node_by_number(
-        &self,
-        number: i64,
-        entity: &str,
-    ) -> Result<Option<(PubsubNode, NodeRelation)>, StorageError> {
-        const BY_NUMBER: &str = find!("n.id = ?");
-        let row = self.db.row(BY_NUMBER, args![entity, entity, number]).await?;
+    pub async fn node_by_id(&self, id: i64, entity: &str) -> Result<Option<(PubsubNode, NodeRelation)>, StorageError> {
+        const BY_ID: &str = find!("n.id = ?");
+        let row = self.db.row(BY_ID, args![entity, entity, id]).await?;
         row.map(|row| read_with_relation(&row)).transpose()
     }
 

@@ -4,12 +4,12 @@
 //! the origin `example.com` covers `example.com`, `a@example.com` and `b@chat.example.com`.
 
 use super::members::read_count;
-use super::{PubsubChange, PubsubNode};
+use super::{PubsubNode, PubsubTransaction};
 use crate::StorageError;
 use crate::db::{Sql, args};
 
 /// Builds a statement with a condition that matches a bare JID column against an origin. The condition's parameters are
-/// the origin and its two [`patterns`].
+/// the origin and its two [`like_patterns`].
 macro_rules! with_origin_filter {
     ($start:literal, $column:literal, $end:literal) => {
         concat!(
@@ -26,7 +26,7 @@ macro_rules! with_origin_filter {
     };
 }
 
-impl PubsubChange {
+impl PubsubTransaction {
     /// Counts an origin's subscriptions to a node, including pending ones.
     #[crate::boxed]
     pub async fn count_subscriptions_from(&mut self, node: &PubsubNode, origin: &str) -> Result<u64, StorageError> {
@@ -35,7 +35,7 @@ impl PubsubChange {
             "subscriber",
             ""
         );
-        let [users, subdomains] = patterns(origin);
+        let [users, subdomains] = like_patterns(origin);
         let values = args![node.id, origin, users.as_str(), subdomains.as_str()];
         read_count(self.tx.row(COUNT, values).await?.as_ref())
     }
@@ -57,7 +57,7 @@ impl PubsubChange {
                 ""
             ),
         );
-        let [users, subdomains] = patterns(origin);
+        let [users, subdomains] = like_patterns(origin);
         let values = args![
             creator,
             self.owner.jid.as_str(),
@@ -81,7 +81,7 @@ impl PubsubChange {
             "publisher",
             " ORDER BY ordinal LIMIT ?"
         );
-        let [users, subdomains] = patterns(origin);
+        let [users, subdomains] = like_patterns(origin);
         let values = args![node.id, origin, users.as_str(), subdomains.as_str(), i64::from(limit)];
         let rows = self.tx.rows(IDS, values).await?;
         rows.iter().map(|row| row.text(0)).collect()
@@ -90,7 +90,7 @@ impl PubsubChange {
 
 /// Returns `LIKE` patterns for a domain's users and for its subdomains (including their users). Both are empty for a
 /// bare JID.
-fn patterns(origin: &str) -> [String; 2] {
+fn like_patterns(origin: &str) -> [String; 2] {
     if origin.contains('@') {
         return Default::default();
     }

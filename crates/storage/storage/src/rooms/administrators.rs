@@ -7,7 +7,7 @@ use crate::{GroupNumber, HostId, StorageError};
 impl Rooms {
     /// Returns the sorted names of a host's room administrator groups.
     #[crate::boxed]
-    pub async fn administrators(&self, host: HostId) -> Result<Vec<String>, StorageError> {
+    pub async fn administrator_groups(&self, host: HostId) -> Result<Vec<String>, StorageError> {
         const ALL: &str = "SELECT g.name FROM room_administrators r JOIN roster_groups g ON g.id = r.group_id \
                            WHERE g.host_id = ? ORDER BY g.name";
         let rows = self.db.rows(ALL, args![host.get()]).await?;
@@ -16,7 +16,11 @@ impl Rooms {
 
     /// Grants or revokes a group's right to administer all rooms on its host.
     #[crate::boxed]
-    pub async fn set_administrators(&self, group: GroupNumber, is_administrator: bool) -> Result<(), StorageError> {
+    pub async fn set_administrator_group(
+        &self,
+        group: GroupNumber,
+        is_administrator: bool,
+    ) -> Result<(), StorageError> {
         let mut tx = self.db.begin().await?;
         // Nodes watch this version number and reload their groups when it changes.
         tx.next_groups_version().await?;

@@ -2,9 +2,9 @@
 
 use i18n::StaticText;
 
-use super::{RoomNumber, Rooms};
-use crate::db::{MAX_JID_BYTES, MAX_PART_BYTES, Sql, Transaction, args, key};
-use crate::{Changed, StorageError};
+use super::{RoomId, Rooms};
+use crate::db::{MAX_JID_BYTES, MAX_PART_BYTES, Sql, Transaction, args, checked_key};
+use crate::{Invalidation, StorageError};
 
 /// A user's affiliation with a room. Unaffiliated users normally have no row.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,7 +43,7 @@ impl Rooms {
     /// Returns all of a room's affiliations, ordered by JID. The query has no limit, so callers must cap the number
     /// that they store.
     #[crate::boxed]
-    pub async fn affiliations(&self, room: RoomNumber) -> Result<Vec<RoomAffiliation>, StorageError> {
+    pub async fn affiliations(&self, room: RoomId) -> Result<Vec<RoomAffiliation>, StorageError> {
         const ALL: &str = "SELECT jid, affiliation, nick, reason, is_granted, gets_messages FROM room_affiliations \
                            WHERE room_id = ? ORDER BY jid";
         let rows = self.db.rows(ALL, args![room.get()]).await?;
@@ -65,7 +65,7 @@ impl Rooms {
     #[crate::boxed]
     pub async fn set_affiliations(
         &self,
-        room: RoomNumber,
+        room: RoomId,
         changed: &[RoomAffiliation],
         removed: &[String],
     ) -> Result<(), StorageError> {
@@ -78,17 +78,13 @@ impl Rooms {
             put(&mut tx, room, affiliation).await?;
         }
         tx.write_events(&self.events).await?;
-        tx.journal(Changed::Room(room)).await?;
+        tx.journal(Invalidation::Room(room)).await?;
         tx.commit().await
     }
 }
 
 /// Inserts or updates an affiliation.
-pub(super) async fn put(
-    tx: &mut Transaction,
-    room: RoomNumber,
-    affiliation: &RoomAffiliation,
-) -> Result<(), StorageError> {
+pub(super) async fn put(tx: &mut Transaction, room: RoomId, affiliation: &RoomAffiliation) -> Result<(), StorageError> {
     const PUT: Sql = Sql::with_mysql(
         "INSERT INTO room_affiliations (room_id, jid, affiliation, nick, reason, is_granted, gets_messages) \
          VALUES (?, ?, ?, ?, ?, ?, ?) \
@@ -99,9 +95,9 @@ pub(super) async fn put(
          ON DUPLICATE KEY UPDATE affiliation = VALUES(affiliation), nick = VALUES(nick), reason = VALUES(reason), \
          is_granted = VALUES(is_granted), gets_messages = VALUES(gets_messages)",
     );
-    let jid = key(StaticText("the JID, in bytes,"), &affiliation.jid, MAX_JID_BYTES)?;
+    let jid = checked_key(StaticText("the JID, in bytes,"), &affiliation.jid, MAX_JID_BYTES)?;
     let nick = affiliation.nick.as_deref();
-    let nick = nick.map(|nick| key(StaticText("the nickname, in bytes,"), nick, MAX_PART_BYTES));
+    let nick = nick.map(|nick| checked_key(StaticText("the nickname, in bytes,"), nick, MAX_PART_BYTES));
     let values = args![
         room.get(),
         jid,

@@ -4,7 +4,7 @@
 //! store the bookmarks themselves. It records which ones the server added, so that they can be updated or removed
 //! later.
 
-use super::{RoomNumber, RoomService, Rooms};
+use super::{RoomId, RoomService, Rooms};
 use crate::db::{Row, Sql, args};
 use crate::{AccountId, StorageError};
 
@@ -24,7 +24,7 @@ macro_rules! rooms_of_members {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupRoom {
     /// Database ID.
-    pub number: RoomNumber,
+    pub id: RoomId,
     /// See [`RoomService::subdomain`].
     pub subdomain: String,
     /// Localpart of the room's JID.
@@ -39,7 +39,7 @@ pub struct GroupRoom {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupBookmark {
     /// The bookmarked room, which may no longer exist.
-    pub room: RoomNumber,
+    pub room: RoomId,
     /// The room's JID.
     pub jid: String,
     /// The room's title when the bookmark was written; `None` until then.
@@ -98,7 +98,7 @@ impl Rooms {
         &self,
         account: AccountId,
         changed: &[GroupBookmark],
-        removed: &[RoomNumber],
+        removed: &[RoomId],
     ) -> Result<(), StorageError> {
         const REMOVE: &str = "DELETE FROM group_bookmarks WHERE account_id = ? AND room_id = ?";
         const PUT: Sql = Sql::with_mysql(
@@ -126,22 +126,22 @@ impl Rooms {
 
     /// Records that the user deleted a room's bookmark. Any later bookmark for that room is treated as user-managed.
     #[crate::boxed]
-    pub async fn release_group_bookmark(&self, account: AccountId, room: RoomNumber) -> Result<(), StorageError> {
+    pub async fn mark_bookmark_user_managed(&self, account: AccountId, room: RoomId) -> Result<(), StorageError> {
         const RELEASE: &str = "UPDATE group_bookmarks SET is_users = 1 WHERE account_id = ? AND room_id = ?";
         self.db.execute(RELEASE, args![account, room.get()]).await.map(|_| ())
     }
 
     /// Notifies all nodes of a room change that affects group bookmarks. Does nothing if the room has no groups.
     #[crate::boxed]
-    pub async fn announce_to_groups(&self, room: RoomNumber) -> Result<(), StorageError> {
+    pub async fn notify_group_room_changed(&self, room: RoomId) -> Result<(), StorageError> {
         if self.groups(room).await?.is_empty() {
             return Ok(());
         }
-        self.announce_groups().await
+        self.notify_groups_changed().await
     }
 
     /// Makes all nodes reload the groups.
-    pub(super) async fn announce_groups(&self) -> Result<(), StorageError> {
+    pub(super) async fn notify_groups_changed(&self) -> Result<(), StorageError> {
         let mut tx = self.db.begin().await?;
         tx.next_groups_version().await?;
         tx.commit().await?;
@@ -155,7 +155,7 @@ impl GroupRoom {
         let key = row.text(1)?;
         let (subdomain, name) = RoomService::split_key(&key);
         Ok(Self {
-            number: RoomNumber(row.int(0)?),
+            id: RoomId(row.int(0)?),
             subdomain: subdomain.to_owned(),
             name: name.to_owned(),
             title: row.text(2)?,
@@ -167,7 +167,7 @@ impl GroupRoom {
 impl GroupBookmark {
     fn read(row: &Row) -> Result<Self, StorageError> {
         Ok(Self {
-            room: RoomNumber(row.int(0)?),
+            room: RoomId(row.int(0)?),
             jid: row.text(1)?,
             title: row.maybe_text(2)?,
             is_user_managed: row.flag(4)?,

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use i18n::StaticText;
 
-use super::{RoomAffiliation, RoomNumber, Rooms};
+use super::{RoomAffiliation, RoomId, Rooms};
 use crate::db::{Row, args};
 use crate::{GroupNumber, HostId, StorageError};
 
@@ -23,7 +23,7 @@ pub struct RoomGroup {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct GroupAffiliations {
     /// Rooms with at least one directly affiliated group. Use [`Rooms::group_members`] to read the members.
-    pub rooms: BTreeSet<RoomNumber>,
+    pub rooms: BTreeSet<RoomId>,
     /// Members of each host's room administrator groups. A user appears once per group.
     pub administrators: BTreeMap<HostId, Vec<RoomAffiliation>>,
 }
@@ -34,7 +34,7 @@ impl Rooms {
 
     /// Returns the groups affiliated with a room, ordered by name.
     #[crate::boxed]
-    pub async fn groups(&self, room: RoomNumber) -> Result<Vec<RoomGroup>, StorageError> {
+    pub async fn groups(&self, room: RoomId) -> Result<Vec<RoomGroup>, StorageError> {
         const ALL: &str = "SELECT g.name, r.affiliation FROM room_groups r JOIN roster_groups g ON g.id = r.group_id \
                            WHERE r.room_id = ? ORDER BY g.name";
         let rows = self.db.rows(ALL, args![room.get()]).await?;
@@ -44,7 +44,7 @@ impl Rooms {
     /// Returns the affiliations that users hold through groups, including room administrator groups. A user appears
     /// once per group.
     #[crate::boxed]
-    pub async fn group_members(&self, room: RoomNumber) -> Result<Vec<RoomAffiliation>, StorageError> {
+    pub async fn group_members(&self, room: RoomId) -> Result<Vec<RoomAffiliation>, StorageError> {
         const MEMBERS: &str = "SELECT a.localpart, h.domain, r.affiliation FROM room_groups r \
                                JOIN roster_group_members m ON m.group_id = r.group_id \
                                JOIN accounts a ON a.id = m.account_id JOIN hosts h ON h.id = a.host_id \
@@ -72,16 +72,16 @@ impl Rooms {
                                       JOIN roster_groups g ON g.id = o.group_id \
                                       JOIN roster_group_members m ON m.group_id = g.id \
                                       JOIN accounts a ON a.id = m.account_id JOIN hosts h ON h.id = a.host_id";
-        let mut found = GroupAffiliations::default();
+        let mut affiliations = GroupAffiliations::default();
         for row in self.db.rows(ROOMS, args![]).await? {
-            found.rooms.insert(RoomNumber(row.int(0)?));
+            affiliations.rooms.insert(RoomId(row.int(0)?));
         }
         for row in self.db.rows(ADMINISTRATORS, args![]).await? {
             let jid = format!("{}@{}", row.text(1)?, row.text(2)?);
-            let administrators = found.administrators.entry(HostId::new(row.int(0)?)).or_default();
+            let administrators = affiliations.administrators.entry(HostId::new(row.int(0)?)).or_default();
             administrators.push(RoomAffiliation::new(&jid, "owner"));
         }
-        Ok(found)
+        Ok(affiliations)
     }
 
     /// Sets a group's affiliation with a room, or removes it if `None`.
@@ -91,7 +91,7 @@ impl Rooms {
     #[crate::boxed]
     pub async fn set_group(
         &self,
-        room: RoomNumber,
+        room: RoomId,
         group: GroupNumber,
         affiliation: Option<&str>,
     ) -> Result<(), StorageError> {

@@ -2,9 +2,9 @@
 
 use i18n::StaticText;
 
-use super::{RoomNumber, Rooms};
-use crate::db::{MAX_JID_BYTES, args, key};
-use crate::{Changed, StorageError};
+use super::{RoomId, Rooms};
+use crate::db::{MAX_JID_BYTES, args, checked_key};
+use crate::{Invalidation, StorageError};
 
 /// A hat assigned to a user in a room.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,7 +21,7 @@ impl Rooms {
     /// Returns all of a room's hats, ordered by JID and then by position. The query has no limit, so callers must cap
     /// the number that they store.
     #[crate::boxed]
-    pub async fn hats(&self, room: RoomNumber) -> Result<Vec<RoomHat>, StorageError> {
+    pub async fn hats(&self, room: RoomId) -> Result<Vec<RoomHat>, StorageError> {
         const ALL: &str = "SELECT jid, uri, title FROM room_hats WHERE room_id = ? ORDER BY jid, number";
         let rows = self.db.rows(ALL, args![room.get()]).await?;
         rows.iter()
@@ -40,19 +40,19 @@ impl Rooms {
     /// # Errors
     /// Returns [`StorageError::TooLarge`] if a JID is too long.
     #[crate::boxed]
-    pub async fn set_hats(&self, room: RoomNumber, users: &[String], hats: &[RoomHat]) -> Result<(), StorageError> {
+    pub async fn set_hats(&self, room: RoomId, users: &[String], hats: &[RoomHat]) -> Result<(), StorageError> {
         const REMOVE: &str = "DELETE FROM room_hats WHERE room_id = ? AND jid = ?";
         const ADD: &str = "INSERT INTO room_hats (room_id, jid, number, uri, title) VALUES (?, ?, ?, ?, ?)";
         let mut tx = self.db.begin().await?;
         for jid in users {
             tx.execute(REMOVE, args![room.get(), jid.as_str()]).await?;
         }
-        for (number, hat) in (0_i64..).zip(hats) {
-            let jid = key(StaticText("the JID, in bytes,"), &hat.jid, MAX_JID_BYTES)?;
-            let values = args![room.get(), jid, number, hat.uri.as_str(), hat.title.as_str()];
+        for (position, hat) in (0_i64..).zip(hats) {
+            let jid = checked_key(StaticText("the JID, in bytes,"), &hat.jid, MAX_JID_BYTES)?;
+            let values = args![room.get(), jid, position, hat.uri.as_str(), hat.title.as_str()];
             tx.execute(ADD, values).await?;
         }
-        tx.journal(Changed::Room(room)).await?;
+        tx.journal(Invalidation::Room(room)).await?;
         tx.commit().await
     }
 }

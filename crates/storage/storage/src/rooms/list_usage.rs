@@ -1,6 +1,6 @@
 //! Storage used by room affiliations and hats, which counts against the room creator's quota.
 
-use super::{RoomNumber, Rooms};
+use super::{RoomId, Rooms};
 use crate::StorageError;
 use crate::db::{Sql, args};
 
@@ -35,7 +35,7 @@ impl Rooms {
     /// # Errors
     /// Fails if the database is unavailable.
     #[crate::boxed]
-    pub async fn creator(&self, room: RoomNumber) -> Result<Option<String>, StorageError> {
+    pub async fn creator(&self, room: RoomId) -> Result<Option<String>, StorageError> {
         const CREATOR: &str = "SELECT creator FROM rooms WHERE id = ?";
         let row = self.db.row(CREATOR, args![room.get()]).await?;
         row.map(|row| row.text(0)).transpose()
@@ -44,7 +44,7 @@ impl Rooms {
     /// Returns the combined size of the affiliation and hat lists in all rooms created by a bare JID, excluding the
     /// room `except` and destroyed rooms.
     #[crate::boxed]
-    pub async fn list_usage(&self, creator: &str, except: RoomNumber) -> Result<RoomListUsage, StorageError> {
+    pub async fn list_usage(&self, creator: &str, except: RoomId) -> Result<RoomListUsage, StorageError> {
         const USAGE: Sql = Sql::with_mysql(usage!("bigint"), usage!("SIGNED"));
         let values = args![creator, except.get(), creator, except.get()];
         let Some(row) = self.db.row(USAGE, values).await? else {

@@ -38,24 +38,24 @@ pub use list_usage::RoomListUsage;
 pub use occupants::{OccupantsChange, RoomOccupant};
 use removal::JID_RELEASED;
 pub(crate) use removal::{purge_account, purge_domain};
-pub use search::{FoundRoom, RoomFilter, RoomOrder};
+pub use search::{RoomFilter, RoomOrder, RoomSearchResult};
 use services::of_service;
 pub use services::{RoomService, RoomServiceConfig};
-pub use visits::{PastRoom, RoomVisit, RoomVisitor, RoomVisitors, VisitFilter, VisitorsChange};
+pub use visits::{OccupancyChange, OccupancyEvent, PastRoom, RoomVisit, RoomVisitor, VisitFilter};
 pub use webhooks::{StoredRoomWebhook, WebhookRoom};
 
-use crate::db::{Db, MAX_JID_BYTES, MAX_PART_BYTES, Row, Sql, Transaction, args, key};
-use crate::{Changed, Clock, Log, StorageError};
+use crate::db::{Db, MAX_JID_BYTES, MAX_PART_BYTES, Row, Sql, Transaction, args, checked_key};
+use crate::{Clock, Invalidation, Log, StorageError};
 
 /// A room's database ID. IDs are never reused, so a new room with a destroyed room's JID inherits nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct RoomNumber(i64);
+pub struct RoomId(i64);
 
-impl RoomNumber {
+impl RoomId {
     /// Wraps a raw database ID.
     #[must_use]
-    pub const fn new(number: i64) -> Self {
-        Self(number)
+    pub const fn new(id: i64) -> Self {
+        Self(id)
     }
 
     /// Returns the raw database ID.
@@ -93,7 +93,7 @@ impl RoomConfig {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredRoom {
     /// Database ID.
-    pub number: RoomNumber,
+    pub id: RoomId,
     /// The current configuration.
     pub config: RoomConfig,
     /// The message that set the subject, as XML.
@@ -134,7 +134,7 @@ pub enum RoomList {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListedRoom {
     /// Database ID.
-    pub number: RoomNumber,
+    pub id: RoomId,
     /// See [`RoomService::subdomain`].
     pub subdomain: String,
     /// Localpart of the room's JID.
@@ -210,27 +210,27 @@ impl Rooms {
         name: &str,
         owner: &str,
         config: &RoomConfig,
-    ) -> Result<Option<RoomNumber>, StorageError> {
+    ) -> Result<Option<RoomId>, StorageError> {
         const TOMBSTONE: &str = "SELECT id FROM rooms WHERE host_id = ? AND name = ? AND destroyed_at IS NOT NULL";
         const DELETE: &str = "DELETE FROM rooms WHERE host_id = ? AND name = ? AND destroyed_at IS NOT NULL";
-        const NUMBER: &str = "SELECT id FROM rooms WHERE host_id = ? AND name = ?";
+        const SELECT_ID: &str = "SELECT id FROM rooms WHERE host_id = ? AND name = ?";
         const ADD: &str = "INSERT INTO rooms (host_id, name, title, title_folded, settings, creator, is_public, \
                            is_persistent, is_locked, created_at) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)";
         let service = service.into();
         let host = service.host;
         let name = service.key(name);
-        let name = key(StaticText("the room name, in bytes,"), &name, MAX_PART_BYTES)?;
-        let creator = key(StaticText("the JID, in bytes,"), owner, MAX_JID_BYTES)?;
+        let name = checked_key(StaticText("the room name, in bytes,"), &name, MAX_PART_BYTES)?;
+        let creator = checked_key(StaticText("the JID, in bytes,"), owner, MAX_JID_BYTES)?;
         let title_folded = config.title.to_lowercase();
 
         if let Some(row) = self.db.row(TOMBSTONE, args![host.get(), name]).await? {
             // Deleting the tombstone first would orphan the old room's messages.
-            self.clear(RoomNumber(row.int(0)?)).await?;
+            self.clear(RoomId(row.int(0)?)).await?;
         }
 
         let mut tx = self.db.begin().await?;
         tx.execute(DELETE, args![host.get(), name]).await?;
-        if tx.row(NUMBER, args![host.get(), name]).await?.is_some() {
+        if tx.row(SELECT_ID, args![host.get(), name]).await?.is_some() {
             return Ok(None);
         }
         let values = args![
@@ -247,13 +247,13 @@ impl Rooms {
         ];
         tx.execute(ADD, values).await?;
 
-        let row = tx.row(NUMBER, args![host.get(), name]).await?;
+        let row = tx.row(SELECT_ID, args![host.get(), name]).await?;
         let row = row.ok_or_else(|| StorageError::corrupt("room not found immediately after creation"))?;
-        let number = RoomNumber(row.int(0)?);
-        affiliations::put(&mut tx, number, &RoomAffiliation::new(owner, "owner")).await?;
+        let id = RoomId(row.int(0)?);
+        affiliations::put(&mut tx, id, &RoomAffiliation::new(owner, "owner")).await?;
         tx.write_events(&self.events).await?;
         tx.commit().await?;
-        Ok(Some(number))
+        Ok(Some(id))
     }
 
     /// Counts the rooms created by a bare JID, regardless of current ownership. Destroyed rooms are excluded.
@@ -280,7 +280,7 @@ impl Rooms {
 
     /// Replaces a room's configuration.
     #[crate::boxed]
-    pub async fn configure(&self, room: RoomNumber, config: &RoomConfig) -> Result<(), StorageError> {
+    pub async fn configure(&self, room: RoomId, config: &RoomConfig) -> Result<(), StorageError> {
         const SET: &str = "UPDATE rooms SET title = ?, title_folded = ?, settings = ?, is_public = ?, \
                            is_persistent = ?, is_locked = ? WHERE id = ?";
         let title_folded = config.title.to_lowercase();
@@ -294,21 +294,21 @@ impl Rooms {
             room.get(),
         ];
         self.db
-            .execute_journaled(Changed::Room(room), SET, values)
+            .execute_journaled(Invalidation::Room(room), SET, values)
             .await
             .map(|_| ())
     }
 
     /// Stores the message that set a room's subject.
     #[crate::boxed]
-    pub async fn set_subject(&self, room: RoomNumber, subject: &[u8]) -> Result<(), StorageError> {
+    pub async fn set_subject(&self, room: RoomId, subject: &[u8]) -> Result<(), StorageError> {
         let sql = "UPDATE rooms SET subject = ? WHERE id = ?";
         self.db.execute(sql, args![subject, room.get()]).await.map(|_| ())
     }
 
     /// Returns the vCard containing a room's avatar, if any.
     #[crate::boxed]
-    pub async fn avatar(&self, room: RoomNumber) -> Result<Option<Vec<u8>>, StorageError> {
+    pub async fn avatar(&self, room: RoomId) -> Result<Option<Vec<u8>>, StorageError> {
         let row = self
             .db
             .row("SELECT avatar FROM rooms WHERE id = ?", args![room.get()])
@@ -318,7 +318,7 @@ impl Rooms {
 
     /// Stores a room's vCard, or removes it if `None`.
     #[crate::boxed]
-    pub async fn set_avatar(&self, room: RoomNumber, avatar: Option<&[u8]>) -> Result<(), StorageError> {
+    pub async fn set_avatar(&self, room: RoomId, avatar: Option<&[u8]>) -> Result<(), StorageError> {
         let sql = "UPDATE rooms SET avatar = ? WHERE id = ?";
         self.db.execute(sql, args![avatar, room.get()]).await.map(|_| ())
     }
@@ -362,12 +362,12 @@ impl Rooms {
         after: &str,
         limit: u32,
     ) -> Result<Vec<Row>, StorageError> {
-        let [after, before, others] = service.range(after);
+        let [after, before, exclude_pattern] = service.range(after);
         let values = args![
             service.host.get(),
             after.as_str(),
             before.as_str(),
-            others.as_str(),
+            exclude_pattern.as_str(),
             i64::from(limit)
         ];
         self.db.rows(sql, values).await
@@ -375,7 +375,7 @@ impl Rooms {
 }
 
 /// Locks a room against deletion until the transaction ends. Returns `false` if it has been destroyed.
-async fn lock_existing(tx: &mut Transaction, room: RoomNumber) -> Result<bool, StorageError> {
+async fn lock_existing(tx: &mut Transaction, room: RoomId) -> Result<bool, StorageError> {
     const ROOM: Sql = Sql::per_dialect(
         "SELECT id FROM rooms WHERE id = ? AND destroyed_at IS NULL",
         "SELECT id FROM rooms WHERE id = ? AND destroyed_at IS NULL FOR KEY SHARE",
@@ -415,7 +415,7 @@ impl StoredRoom {
         let alternate = row.maybe_text(10)?;
         let destroyed_at = row.maybe_int(9)?;
         Ok(Self {
-            number: RoomNumber(row.int(0)?),
+            id: RoomId(row.int(0)?),
             config: RoomConfig {
                 title: row.text(1)?,
                 settings: row.bytes(2)?,
@@ -436,7 +436,7 @@ impl ListedRoom {
         let key = row.text(1)?;
         let (subdomain, name) = RoomService::split_key(&key);
         Ok(Self {
-            number: RoomNumber(row.int(0)?),
+            id: RoomId(row.int(0)?),
             subdomain: subdomain.to_owned(),
             name: name.to_owned(),
             title: row.text(2)?,

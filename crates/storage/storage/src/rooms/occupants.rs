@@ -1,6 +1,6 @@
 //! Persisted occupant state, which keeps occupants in a room when the node running it goes down.
 
-use super::{RoomNumber, Rooms, lock_existing};
+use super::{RoomId, Rooms, lock_existing};
 use crate::db::{MAX_JID_BYTES, args};
 use crate::{RoomService, StorageError};
 
@@ -25,7 +25,7 @@ pub struct RoomOccupant {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OccupantsChange {
     /// The room to update.
-    pub room: RoomNumber,
+    pub room: RoomId,
     /// Sessions that have joined or changed.
     pub put: Vec<RoomOccupant>,
     /// Full JIDs of the sessions that have left.
@@ -36,7 +36,7 @@ impl Rooms {
     /// Returns a room's stored occupants, ordered by JID. The query has no limit, so callers must cap the number that
     /// they store.
     #[crate::boxed]
-    pub async fn occupants(&self, room: RoomNumber) -> Result<Vec<RoomOccupant>, StorageError> {
+    pub async fn occupants(&self, room: RoomId) -> Result<Vec<RoomOccupant>, StorageError> {
         const ALL: &str = "SELECT jid, nick, role, affiliation, version, presence FROM room_occupants \
                            WHERE room_id = ? ORDER BY jid";
         let rows = self.db.rows(ALL, args![room.get()]).await?;

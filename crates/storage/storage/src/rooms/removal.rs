@@ -4,9 +4,9 @@
 //! so a new account with the same name inherits nothing. This can leave a room without an owner. Such a room is
 //! otherwise unchanged and appears in [`RoomList::WithoutOwner`](super::RoomList).
 
-use super::{DestroyedRoom, RoomNumber, RoomService, Rooms};
+use super::{DestroyedRoom, RoomId, RoomService, Rooms};
 use crate::db::{Sql, Transaction, args};
-use crate::{Changed, Cutoff, HostId, Hosts, StorageError};
+use crate::{Cutoff, HostId, Hosts, Invalidation, StorageError};
 
 /// Number of rooms or affiliations deleted per batch.
 const BATCH_SIZE: i64 = 100;
@@ -21,12 +21,7 @@ impl Rooms {
     /// [`Rooms::purge_destroyed`] removes it. The tombstone records the room's owners and `alternate`, the JID of a
     /// replacement room.
     #[crate::boxed]
-    pub async fn destroy(
-        &self,
-        room: RoomNumber,
-        reserve_jid: bool,
-        alternate: Option<&str>,
-    ) -> Result<(), StorageError> {
+    pub async fn destroy(&self, room: RoomId, reserve_jid: bool, alternate: Option<&str>) -> Result<(), StorageError> {
         const MARK: &str =
             "UPDATE rooms SET destroyed_at = ?, alternate = ?, subject = NULL, avatar = NULL WHERE id = ?";
         const NON_OWNERS: &str = "DELETE FROM room_affiliations WHERE room_id = ? AND affiliation <> 'owner'";
@@ -45,11 +40,11 @@ impl Rooms {
         let had_groups = tx.execute(GROUPS, args![room.get()]).await? > 0;
         tx.execute(OCCUPANTS, args![room.get()]).await?;
         tx.write_events(&self.events).await?;
-        tx.journal(Changed::Room(room)).await?;
+        tx.journal(Invalidation::Room(room)).await?;
         tx.commit().await?;
 
         // If the announcement fails, members' bookmarks are removed at their next login instead.
-        if had_groups && let Err(error) = self.announce_groups().await {
+        if had_groups && let Err(error) = self.notify_groups_changed().await {
             tracing::warn!(target: "muc", %error, "failed to announce room destruction to affiliated groups");
         }
         Ok(())
@@ -60,7 +55,7 @@ impl Rooms {
     ///
     /// This can be slow for large rooms. If it is interrupted, [`Rooms::purge_destroyed`] completes the cleanup.
     #[crate::boxed]
-    pub async fn clear(&self, room: RoomNumber) -> Result<(), StorageError> {
+    pub async fn clear(&self, room: RoomId) -> Result<(), StorageError> {
         const IS_FREE: &str = "SELECT id FROM rooms WHERE id = ? AND destroyed_at = ?";
         self.move_visits(room).await?;
         self.log.delete_archived(room.into(), None).await?;
@@ -73,7 +68,7 @@ impl Rooms {
     /// Deletes all of a destroyed room's data except its messages.
     ///
     /// Works in batches to let other writers proceed, since one user leaving can destroy hundreds of rooms.
-    async fn delete_metadata(&self, room: RoomNumber) -> Result<(), StorageError> {
+    async fn delete_metadata(&self, room: RoomId) -> Result<(), StorageError> {
         const AFFILIATIONS: Sql = Sql::with_mysql(
             "DELETE FROM room_affiliations WHERE (room_id, jid) IN \
              (SELECT room_id, jid FROM room_affiliations WHERE room_id = ? LIMIT ?)",
@@ -89,7 +84,7 @@ impl Rooms {
     /// Returns up to `limit` tombstones with their keys (see [`RoomService::split_key`]) in key order, starting after
     /// `after`.
     #[crate::boxed]
-    pub async fn destroyed(
+    pub async fn tombstones(
         &self,
         host: HostId,
         after: &str,
@@ -111,7 +106,7 @@ impl Rooms {
     /// Releases a destroyed room's JID for anyone to use, leaving [`Rooms::purge_destroyed`] to delete its data. Returns
     /// `false` if the JID is not reserved.
     #[crate::boxed]
-    pub async fn release(
+    pub async fn release_jid(
         &self,
         service: impl Into<RoomService> + Send + 'static,
         name: &str,
@@ -131,7 +126,7 @@ impl Rooms {
         loop {
             let rows = self.db.rows(NEXT_BATCH, args![before, BATCH_SIZE]).await?;
             for row in &rows {
-                let room = RoomNumber(row.int(0)?);
+                let room = RoomId(row.int(0)?);
                 self.move_visits(room).await?;
                 self.log.delete_archived(room.into(), None).await?;
                 self.delete_metadata(room).await?;
@@ -152,7 +147,7 @@ impl Hosts {
         loop {
             let rows = self.db.rows(NEXT_BATCH, args![host.get(), BATCH_SIZE]).await?;
             for row in &rows {
-                let room = RoomNumber(row.int(0)?);
+                let room = RoomId(row.int(0)?);
                 rooms.destroy(room, false, None).await?;
                 rooms.clear(room).await?;
             }
@@ -168,8 +163,8 @@ pub(crate) async fn purge_account(tx: &mut Transaction, jid: &str) -> Result<(),
     const ROOMS: &str =
         "SELECT room_id FROM room_affiliations WHERE jid = ? UNION SELECT room_id FROM room_hats WHERE jid = ?";
     for row in tx.rows(ROOMS, args![jid, jid]).await? {
-        let room = RoomNumber::new(row.int(0)?);
-        tx.journal(Changed::Room(room)).await?;
+        let room = RoomId::new(row.int(0)?);
+        tx.journal(Invalidation::Room(room)).await?;
     }
     for sql in [
         "UPDATE rooms SET creator = '' WHERE creator = ?",
@@ -207,6 +202,6 @@ pub(crate) async fn purge_domain(tx: &mut Transaction, domain: &str) -> Result<(
     for sql in [CREATORS, AFFILIATIONS, HATS, OCCUPANTS] {
         tx.execute(sql, args![domain]).await?;
     }
-    tx.journal(Changed::Everything).await?;
+    tx.journal(Invalidation::Everything).await?;
     Ok(())
 }

@@ -33,7 +33,7 @@ pub enum RoomOrder {
 
 /// A room search result.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FoundRoom {
+pub struct RoomSearchResult {
     /// The host that the room belongs to.
     pub host: HostId,
     /// The room's name, title and flags.
@@ -95,7 +95,12 @@ const BY_LAST_MESSAGE: [Sql; 2] = [sorted!("last_message, r.id"), sorted!("last_
 impl Rooms {
     /// Returns up to `limit` matching rooms, skipping the first `skip`. Destroyed rooms are excluded.
     #[crate::boxed]
-    pub async fn search(&self, filter: &RoomFilter, skip: u32, limit: u32) -> Result<Vec<FoundRoom>, StorageError> {
+    pub async fn search(
+        &self,
+        filter: &RoomFilter,
+        skip: u32,
+        limit: u32,
+    ) -> Result<Vec<RoomSearchResult>, StorageError> {
         let queries = match filter.order {
             RoomOrder::Name => BY_NAME,
             RoomOrder::Created => BY_CREATION,
@@ -110,7 +115,7 @@ impl Rooms {
             i64::from(skip)
         ];
         let rows = self.db.rows(queries[usize::from(filter.is_descending)], values).await?;
-        rows.iter().map(FoundRoom::read).collect()
+        rows.iter().map(RoomSearchResult::read).collect()
     }
 
     /// Looks up a room by localpart. Returns `None` for destroyed rooms.
@@ -119,18 +124,18 @@ impl Rooms {
         &self,
         service: impl Into<RoomService> + Send + 'static,
         name: &str,
-    ) -> Result<Option<FoundRoom>, StorageError> {
+    ) -> Result<Option<RoomSearchResult>, StorageError> {
         const GET: &str = select!("AND r.host_id = ? AND r.name = ?");
         let service = service.into();
         let row = self
             .db
             .row(GET, args![service.host.get(), service.key(name).as_str()])
             .await?;
-        row.as_ref().map(FoundRoom::read).transpose()
+        row.as_ref().map(RoomSearchResult::read).transpose()
     }
 }
 
-impl FoundRoom {
+impl RoomSearchResult {
     fn read(row: &Row) -> Result<Self, StorageError> {
         Ok(Self {
             host: HostId::new(row.int(6)?),

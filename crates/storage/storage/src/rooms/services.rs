@@ -100,13 +100,17 @@ impl Rooms {
         let subdomain = service.subdomain.as_str();
         let title = service.title.as_str();
         let values = args![host.get(), subdomain, title, service.is_hidden, service.is_restricted];
-        self.db.change_host(SET, values).await.map(drop)
+        self.db.execute_config_change(SET, values).await.map(drop)
     }
 
     /// Removes an additional service and notifies all nodes. Returns `false` if it does not exist.
     #[crate::boxed]
     pub async fn remove_service(&self, host: HostId, subdomain: &str) -> Result<bool, StorageError> {
         const REMOVE: &str = "DELETE FROM room_services WHERE host_id = ? AND subdomain = ?";
-        Ok(self.db.change_host(REMOVE.into(), args![host.get(), subdomain]).await? > 0)
+        Ok(self
+            .db
+            .execute_config_change(REMOVE.into(), args![host.get(), subdomain])
+            .await?
+            > 0)
     }
 }

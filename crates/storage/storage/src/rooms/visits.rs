@@ -9,7 +9,7 @@ use std::{collections::HashMap, time::Duration};
 
 use jiff::Timestamp;
 
-use super::{RoomNumber, RoomService, Rooms};
+use super::{RoomId, RoomService, Rooms};
 use crate::db::{Row, Sql, Transaction, args};
 use crate::{Cutoff, HostId, StorageError};
 
@@ -27,18 +27,18 @@ pub struct RoomVisitor {
 
 /// A change in a room's occupancy.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct VisitorsChange {
+pub struct OccupancyChange {
     /// The affected room.
-    pub room: RoomNumber,
+    pub room: RoomId,
     /// Time of the change.
     pub at: Timestamp,
     /// Who joined, left or is present.
-    pub users: RoomVisitors,
+    pub event: OccupancyEvent,
 }
 
 /// A join, a leave or a full occupancy snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum RoomVisitors {
+pub enum OccupancyEvent {
     /// An occupant joined.
     Joined(RoomVisitor),
     /// An occupant left.
@@ -55,11 +55,11 @@ pub struct RoomVisit {
     /// The occupant's JID and nickname.
     pub visitor: RoomVisitor,
     /// When the occupant joined.
-    pub entered_at: Timestamp,
+    pub joined_at: Timestamp,
     /// When the occupant left, or `None` if still present.
     pub left_at: Option<Timestamp>,
     /// Whether the room has been destroyed. A newer room may have the same JID.
-    pub has_room_ended: bool,
+    pub is_room_destroyed: bool,
 }
 
 /// A destroyed room whose visits are still retained.
@@ -91,7 +91,7 @@ impl Rooms {
 
     /// Records occupancy changes in a single transaction, skipping rooms that have been deleted.
     #[crate::boxed]
-    pub async fn record_visits(&self, changes: &[VisitorsChange]) -> Result<(), StorageError> {
+    pub async fn record_visits(&self, changes: &[OccupancyChange]) -> Result<(), StorageError> {
         // Destroyed rooms must match, since a room's final changes arrive after its destruction.
         const LOCK: Sql = Sql::per_dialect(
             "SELECT id FROM rooms WHERE id = ?",
@@ -102,14 +102,14 @@ impl Rooms {
         let mut changes: Vec<_> = changes.iter().collect();
         changes.sort_by_key(|change| change.room.get());
         let mut tx = self.db.begin().await?;
-        for VisitorsChange { room, at, users } in changes {
+        for OccupancyChange { room, at, event } in changes {
             if tx.row(LOCK, args![room.get()]).await?.is_none() {
                 continue;
             }
-            match users {
-                RoomVisitors::Joined(visitor) => join(&mut tx, *room, *at, visitor).await?,
-                RoomVisitors::Left(visitor) => leave(&mut tx, *room, *at, visitor).await?,
-                RoomVisitors::Present(visitors) => confirm(&mut tx, *room, *at, visitors).await?,
+            match event {
+                OccupancyEvent::Joined(visitor) => record_join(&mut tx, *room, *at, visitor).await?,
+                OccupancyEvent::Left(visitor) => record_leave(&mut tx, *room, *at, visitor).await?,
+                OccupancyEvent::Present(visitors) => confirm_present(&mut tx, *room, *at, visitors).await?,
             }
         }
         tx.commit().await
@@ -158,22 +158,22 @@ impl Rooms {
         let mut visits = Vec::new();
         for row in self.db.rows(PRESENT, values).await? {
             let visit = RoomVisit::read(&row)?;
-            let has_room_ended = row.maybe_int(6)?.is_some();
+            let is_room_destroyed = row.maybe_int(6)?.is_some();
             // A visit that was not confirmed in time has ended.
-            let is_present = row.flag(5)? && !has_room_ended && row.time(4)? >= confirmed_since;
+            let is_present = row.flag(5)? && !is_room_destroyed && row.time(4)? >= confirmed_since;
             let left_at = if is_present { None } else { visit.left_at };
             visits.push(RoomVisit {
                 left_at,
-                has_room_ended,
+                is_room_destroyed,
                 ..visit
             });
         }
 
         let before = if before < 0 { before.saturating_neg() } else { i64::MAX };
-        let rest = limit - i64::try_from(visits.len()).unwrap_or(limit);
+        let remaining = limit - i64::try_from(visits.len()).unwrap_or(limit);
         for row in self
             .db
-            .rows(PAST, args![host, key, before, until, since, jid, jid, rest])
+            .rows(PAST, args![host, key, before, until, since, jid, jid, remaining])
             .await?
         {
             let visit = RoomVisit::read(&row)?;
@@ -206,7 +206,7 @@ impl Rooms {
     }
 
     /// Moves a destroyed room's visits to `past_room_visits` in small batches.
-    pub(super) async fn move_visits(&self, room: RoomNumber) -> Result<(), StorageError> {
+    pub(super) async fn move_visits(&self, room: RoomId) -> Result<(), StorageError> {
         const LOCK: Sql = Sql::for_update("SELECT id FROM rooms WHERE id = ?");
         const LAST: &str =
             "SELECT MAX(id) FROM (SELECT id FROM room_visits WHERE room_id = ? ORDER BY id LIMIT ?) step";
@@ -256,9 +256,9 @@ impl Rooms {
 const CONFIRMATION_TTL: Duration = Rooms::VISIT_INTERVAL.saturating_mul(2);
 
 /// Opens a visit, first closing any earlier one whose end was never recorded.
-async fn join(
+async fn record_join(
     tx: &mut Transaction,
-    room: RoomNumber,
+    room: RoomId,
     at: Timestamp,
     visitor: &RoomVisitor,
 ) -> Result<(), StorageError> {
@@ -273,9 +273,9 @@ async fn join(
     tx.execute(INSERT, values).await.map(|_| ())
 }
 
-async fn leave(
+async fn record_leave(
     tx: &mut Transaction,
-    room: RoomNumber,
+    room: RoomId,
     at: Timestamp,
     visitor: &RoomVisitor,
 ) -> Result<(), StorageError> {
@@ -287,38 +287,38 @@ async fn leave(
 
 /// Reconciles open visits with the current occupants. Closes the visits of absent users as of their last confirmation,
 /// and opens any that are missing.
-async fn confirm(
+async fn confirm_present(
     tx: &mut Transaction,
-    room: RoomNumber,
+    room: RoomId,
     at: Timestamp,
     visitors: &[RoomVisitor],
 ) -> Result<(), StorageError> {
     const PRESENT: &str = "SELECT id, jid, nick FROM room_visits WHERE room_id = ? AND is_present = 1";
     const END: &str = "UPDATE room_visits SET is_present = 0 WHERE id = ?";
     const CONFIRM: &str = "UPDATE room_visits SET seen_at = ? WHERE room_id = ? AND is_present = 1";
-    let mut known = HashMap::new();
+    let mut open_visits = HashMap::new();
     for row in tx.rows(PRESENT, args![room.get()]).await? {
         let jid = row.text(1)?;
         let nick = row.text(2)?;
-        known.insert(RoomVisitor { jid, nick }, row.int(0)?);
+        open_visits.insert(RoomVisitor { jid, nick }, row.int(0)?);
     }
     let missing: Vec<&RoomVisitor> = visitors
         .iter()
-        .filter(|visitor| known.remove(*visitor).is_none())
+        .filter(|visitor| open_visits.remove(*visitor).is_none())
         .collect();
-    for id in known.into_values() {
+    for id in open_visits.into_values() {
         tx.execute(END, args![id]).await?;
     }
     tx.execute(CONFIRM, args![at, room.get()]).await?;
     for visitor in missing {
-        join(tx, room, at, visitor).await?;
+        record_join(tx, room, at, visitor).await?;
     }
     Ok(())
 }
 
 impl RoomVisit {
     /// Decodes a row, assuming that the visit is over and the room destroyed. Callers override `left_at` and
-    /// `has_room_ended` for rooms that still exist.
+    /// `is_room_destroyed` for rooms that still exist.
     fn read(row: &Row) -> Result<Self, StorageError> {
         Ok(Self {
             id: row.int(0)?,
@@ -326,9 +326,9 @@ impl RoomVisit {
                 jid: row.text(1)?,
                 nick: row.text(2)?,
             },
-            entered_at: row.time(3)?,
+            joined_at: row.time(3)?,
             left_at: Some(row.time(4)?),
-            has_room_ended: true,
+            is_room_destroyed: true,
         })
     }
 }

@@ -2,9 +2,9 @@
 
 use jiff::Timestamp;
 
-use super::{RoomNumber, RoomService, Rooms};
+use super::{RoomId, RoomService, Rooms};
 use crate::db::{Row, Sql, args};
-use crate::{HostId, Parent, StorageError};
+use crate::{GrantParent, HostId, StorageError};
 
 /// The room that an incoming webhook posts to.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub struct StoredRoomWebhook {
 impl Rooms {
     /// Returns a room's incoming webhooks, ordered by name.
     #[crate::boxed]
-    pub async fn webhooks(&self, room: RoomNumber) -> Result<Vec<StoredRoomWebhook>, StorageError> {
+    pub async fn webhooks(&self, room: RoomId) -> Result<Vec<StoredRoomWebhook>, StorageError> {
         const LIST: &str = "SELECT name, created_at, is_disabled FROM room_webhooks WHERE room_id = ? ORDER BY name";
         let rows = self.db.rows(LIST, args![room.get()]).await?;
         let read = |row: &Row| {
@@ -51,10 +51,10 @@ impl Rooms {
     #[crate::boxed]
     pub async fn put_webhook(
         &self,
-        room: RoomNumber,
+        room: RoomId,
         name: &str,
         secret_hash: &[u8],
-        parent: &Parent,
+        parent: &GrantParent,
     ) -> Result<(), StorageError> {
         const PUT: Sql = Sql::with_mysql(
             "INSERT INTO room_webhooks (room_id, name, secret_hash, created_at) VALUES (?, ?, ?, ?) \
@@ -63,14 +63,14 @@ impl Rooms {
             "INSERT INTO room_webhooks (room_id, name, secret_hash, created_at) VALUES (?, ?, ?, ?) \
              ON DUPLICATE KEY UPDATE secret_hash = VALUES(secret_hash), created_at = VALUES(created_at)",
         );
-        const ADOPT: &str =
+        const SET_PARENT: &str =
             "UPDATE room_webhooks SET parent_account = ?, parent_token = ?, is_disabled = 0 WHERE secret_hash = ?";
         let values = args![room.get(), name, secret_hash, self.clock.now()];
         let mut tx = self.db.begin().await?;
         tx.lock_parent(parent, self.clock.now()).await?;
         tx.execute(PUT, values).await?;
         tx.execute(
-            ADOPT,
+            SET_PARENT,
             args![parent.account_column(), parent.token.as_deref(), secret_hash],
         )
         .await?;
@@ -79,7 +79,7 @@ impl Rooms {
 
     /// Removes an incoming webhook. Returns `false` if it does not exist.
     #[crate::boxed]
-    pub async fn remove_webhook(&self, room: RoomNumber, name: &str) -> Result<bool, StorageError> {
+    pub async fn remove_webhook(&self, room: RoomId, name: &str) -> Result<bool, StorageError> {
         const REMOVE: &str = "DELETE FROM room_webhooks WHERE room_id = ? AND name = ?";
         Ok(self.db.execute(REMOVE, args![room.get(), name]).await? > 0)
     }

@@ -41,8 +41,11 @@ impl Bucket {
     #[crate::boxed]
     pub async fn read(&self, name: &str, range: Range<u64>) -> Result<Content, StoreError> {
         let options = GetOptions::new().with_range(Some(range));
-        let found = self.0.get_opts(&Path::from(name), options).await?;
-        Ok(found.into_stream().map(|bytes| bytes.map_err(StoreError::from)).boxed())
+        let object = self.0.get_opts(&Path::from(name), options).await?;
+        Ok(object
+            .into_stream()
+            .map(|bytes| bytes.map_err(StoreError::from))
+            .boxed())
     }
 
     /// Deletes an object. Succeeds if it does not exist.

@@ -76,8 +76,8 @@ impl Directory {
     }
 }
 
-fn ignore_missing(deleted: io::Result<()>) -> io::Result<()> {
-    match deleted {
+fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
+    match result {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }

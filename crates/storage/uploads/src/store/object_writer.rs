@@ -21,9 +21,9 @@ const PART_BYTES: usize = 5 * 1024 * 1024;
 /// Size of the per-upload buffer for temporary file I/O.
 const BUFFER_BYTES: usize = 64 * 1024;
 /// Maximum number of parts in memory at a time.
-const PARTS_MAX: usize = 8;
+const MAX_PARTS: usize = 8;
 /// Maximum number of parts in memory per account.
-const PARTS_PER_ACCOUNT_MAX: usize = 1;
+const MAX_PARTS_PER_ACCOUNT: usize = 1;
 /// How long a part may wait for a permit.
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -32,8 +32,8 @@ pub(crate) const PARTS: Limit = Limit {
     subject: "Concurrent S3 part uploads",
     unit: Unit::Count,
     bounds: &[
-        ("server", Bound::Fixed(PARTS_MAX)),
-        ("account", Bound::Fixed(PARTS_PER_ACCOUNT_MAX)),
+        ("server", Bound::Fixed(MAX_PARTS)),
+        ("account", Bound::Fixed(MAX_PARTS_PER_ACCOUNT)),
     ],
     when_exceeded: "The upload is queued, and fails if it waits too long.",
 };
@@ -44,13 +44,13 @@ pub(super) struct PartPermits(Budget<Option<AccountId>>);
 
 impl Default for PartPermits {
     fn default() -> Self {
-        Self(Budget::new(&PARTS, PARTS_MAX, PARTS_PER_ACCOUNT_MAX))
+        Self(Budget::new(&PARTS, MAX_PARTS, MAX_PARTS_PER_ACCOUNT))
     }
 }
 
 impl PartPermits {
     async fn acquire(&self, account: Option<AccountId>) -> Result<Permit<Option<AccountId>>, StoreError> {
-        let permit = timeout(PERMIT_TIMEOUT, self.0.take(account, 1)).await;
+        let permit = timeout(PERMIT_TIMEOUT, self.0.acquire(account, 1)).await;
         permit.map_err(|_| StoreError::TooSlow)
     }
 }

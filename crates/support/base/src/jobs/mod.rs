@@ -22,7 +22,7 @@ pub const MINUTE: Duration = Duration::from_secs(60);
 pub const HOUR: Duration = Duration::from_secs(3600);
 
 /// The result of a single run. The error is boxed so that jobs can use `?` on any error type.
-pub type Outcome = Result<Done, Box<dyn std::error::Error + Send + Sync>>;
+pub type Outcome = Result<JobSuccess, Box<dyn std::error::Error + Send + Sync>>;
 
 /// A periodic task. By default it runs at startup and then once per period, and in a cluster only on the leader.
 pub struct Job {
@@ -38,7 +38,7 @@ pub struct Job {
 
 /// The outcome of a successful run.
 #[derive(Debug, Default)]
-pub struct Done {
+pub struct JobSuccess {
     summary: Option<Text>,
     next_delay: Option<Duration>,
     is_skipped: bool,
@@ -115,7 +115,7 @@ impl Job {
 
     /// Lets a run in progress finish on shutdown instead of canceling it.
     #[must_use]
-    pub fn never_cancelled(self) -> Self {
+    pub fn non_cancellable(self) -> Self {
         Self {
             is_cancellable: false,
             ..self
@@ -123,10 +123,10 @@ impl Job {
     }
 }
 
-impl Done {
+impl JobSuccess {
     /// Reports success without a summary.
     #[must_use]
-    pub fn quietly() -> Self {
+    pub fn without_summary() -> Self {
         Self::default()
     }
 
@@ -143,7 +143,7 @@ impl Done {
     #[must_use]
     pub fn deleted(count: u64) -> Self {
         match count {
-            0 => Self::quietly(),
+            0 => Self::without_summary(),
             _ => Self::with_summary(i18n::text!("deleted: {count}")),
         }
     }
@@ -159,7 +159,7 @@ impl Done {
 
     /// Schedules the next run after `delay` instead of the usual period.
     #[must_use]
-    pub fn again_in(self, delay: Duration) -> Self {
+    pub fn with_next_delay(self, delay: Duration) -> Self {
         Self {
             next_delay: Some(delay),
             ..self

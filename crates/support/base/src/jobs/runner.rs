@@ -105,7 +105,7 @@ impl Runner {
                 let Some(outcome) = outcome else { return };
                 delay = outcome
                     .as_ref()
-                    .map_or(job.retry_delay, |done| done.next_delay.unwrap_or(job.period));
+                    .map_or(job.retry_delay, |success| success.next_delay.unwrap_or(job.period));
                 self.record(index, outcome);
             }
             cooldown_end = Instant::now() + EVENT_COOLDOWN;
@@ -118,8 +118,8 @@ impl Runner {
         let Report { name, last, .. } = &mut reports[index];
         let last_run_failed = last.as_ref().is_some_and(|last| last.result.is_err());
         let result = match outcome {
-            Ok(done) if done.is_skipped && !last_run_failed => return,
-            Ok(done) => Ok(done.summary),
+            Ok(success) if success.is_skipped && !last_run_failed => return,
+            Ok(success) => Ok(success.summary),
             Err(error) => Err(error.downcast::<Text>().map_or_else(Text::untranslated, |text| *text)),
         };
 
@@ -146,7 +146,7 @@ mod tests {
     use futures_util::stream;
 
     use super::*;
-    use crate::jobs::{Done, HOUR, MINUTE};
+    use crate::jobs::{HOUR, JobSuccess, MINUTE};
 
     /// A runner with a single job that returns scripted outcomes and takes one second per run.
     #[derive(Clone, Default)]
@@ -172,7 +172,7 @@ mod tests {
                     .outcomes
                     .lock()
                     .pop_front()
-                    .unwrap_or_else(|| Ok(Done::skipped()))
+                    .unwrap_or_else(|| Ok(JobSuccess::skipped()))
             });
             let is_follower = Arc::clone(&fixture.is_follower);
             let is_leader = move || !is_follower.load(Ordering::Relaxed);
@@ -201,15 +201,15 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn outcome_schedules_next_run_and_skipped_run_keeps_last_result() {
         let outcomes = vec![
-            Ok(Done::quietly()),
-            Ok(Done::deleted(2).again_in(Duration::ZERO)),
+            Ok(JobSuccess::without_summary()),
+            Ok(JobSuccess::deleted(2).with_next_delay(Duration::ZERO)),
             Err("no space".into()),
-            Ok(Done::deleted(3).again_in(MINUTE)),
+            Ok(JobSuccess::deleted(3).with_next_delay(MINUTE)),
         ];
         let fixture = Fixture::start(outcomes, |job| job.with_retry_delay(MINUTE));
         assert_eq!(fixture.result(), None);
         assert_eq!(fixture.runs_within(2 * HOUR).await, [1, 3602, 3603, 3664, 3725]);
-        assert_eq!(fixture.result(), Some(Ok(Done::deleted(3).summary)));
+        assert_eq!(fixture.result(), Some(Ok(JobSuccess::deleted(3).summary)));
     }
 
     #[tokio::test(start_paused = true)]
@@ -240,7 +240,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn shutdown_cancels_only_cancellable_runs() {
-        for (adjust, expected) in [((|job| job) as fn(Job) -> Job, 0), (Job::never_cancelled, 1)] {
+        for (adjust, expected) in [((|job| job) as fn(Job) -> Job, 0), (Job::non_cancellable, 1)] {
             let fixture = Fixture::start(Vec::new(), adjust);
             sleep(Duration::from_millis(100)).await;
             fixture.stop.cancel();
@@ -252,9 +252,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_failure_stays_translatable() {
-        let why = Text::new("no space");
-        let fixture = Fixture::start(vec![Err(why.clone().into())], |job| job);
+        let error = Text::new("no space");
+        let fixture = Fixture::start(vec![Err(error.clone().into())], |job| job);
         fixture.runs_within(MINUTE).await;
-        assert_eq!(fixture.result(), Some(Err(why)));
+        assert_eq!(fixture.result(), Some(Err(error)));
     }
 }

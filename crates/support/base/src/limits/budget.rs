@@ -27,7 +27,7 @@ pub struct Permit<K: Eq + Hash> {
 
 /// The bound that a request would exceed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Full {
+pub enum BudgetExceeded {
     /// The per-key quota.
     Quota,
     /// The capacity shared by all keys.
@@ -107,7 +107,7 @@ impl<K: Eq + Hash + Clone> Budget<K> {
     ///
     /// # Errors
     /// Returns the exhausted bound and counts a rejection.
-    pub fn try_take(&self, key: K, amount: usize) -> Result<Permit<K>, Full> {
+    pub fn try_acquire(&self, key: K, amount: usize) -> Result<Permit<K>, BudgetExceeded> {
         let mut permit = self.empty_permit(key);
         permit.try_grow(amount)?;
         Ok(permit)
@@ -117,7 +117,7 @@ impl<K: Eq + Hash + Clone> Budget<K> {
     /// metric.
     ///
     /// An amount that exceeds the quota or the total is clamped to it. This method is cancel safe.
-    pub async fn take(&self, key: K, amount: usize) -> Permit<K> {
+    pub async fn acquire(&self, key: K, amount: usize) -> Permit<K> {
         let mut permit = self.empty_permit(key);
         if permit.try_grow(amount).is_err() {
             // Boxed so that the rare slow path does not enlarge every caller's future.
@@ -128,7 +128,7 @@ impl<K: Eq + Hash + Clone> Budget<K> {
 
     /// Acquires `amount` even if that exceeds the bounds, for work that must not be rejected but should still be
     /// accounted for.
-    pub fn force(&self, key: K, amount: usize) -> Permit<K> {
+    pub fn force_acquire(&self, key: K, amount: usize) -> Permit<K> {
         let mut permit = self.empty_permit(key);
         permit.set(amount);
         permit
@@ -170,12 +170,12 @@ impl<K: Eq + Hash + Clone> Permit<K> {
     /// Acquires additional capacity without waiting.
     ///
     /// # Errors
-    /// Fails like [`Budget::try_take`], leaving the permit unchanged.
-    pub fn try_grow(&mut self, additional: usize) -> Result<(), Full> {
+    /// Fails like [`Budget::try_acquire`], leaving the permit unchanged.
+    pub fn try_grow(&mut self, additional: usize) -> Result<(), BudgetExceeded> {
         let mut state = self.budget.state.lock();
-        if let Err(full) = state.check(&self.key, additional) {
+        if let Err(exceeded) = state.check(&self.key, additional) {
             self.budget.meter.rejections.increment();
-            return Err(full);
+            return Err(exceeded);
         }
         self.budget.add(&mut state, &self.key, additional);
         self.amount += additional;
@@ -185,7 +185,7 @@ impl<K: Eq + Hash + Clone> Permit<K> {
     /// Resizes the permit, even if that exceeds the bounds.
     pub fn set(&mut self, amount: usize) {
         match amount.checked_sub(self.amount) {
-            Some(more) => self.budget.add(&mut self.budget.state.lock(), &self.key, more),
+            Some(additional) => self.budget.add(&mut self.budget.state.lock(), &self.key, additional),
             None => self.budget.release(&self.key, self.amount - amount),
         }
         self.amount = amount;
@@ -254,13 +254,13 @@ impl<K: Eq + Hash> Shared<K> {
 }
 
 impl<K: Eq + Hash> State<K> {
-    fn check(&self, key: &K, amount: usize) -> Result<(), Full> {
+    fn check(&self, key: &K, amount: usize) -> Result<(), BudgetExceeded> {
         let (used, waiting) = self.keys.get(key).map_or((0, 0), |usage| (usage.used, usage.waiting));
         if waiting > 0 || !fits(used, amount, self.quota) {
-            return Err(Full::Quota);
+            return Err(BudgetExceeded::Quota);
         }
         if self.waiting > 0 || !fits(self.used, amount, self.total) {
-            return Err(Full::Total);
+            return Err(BudgetExceeded::Total);
         }
         Ok(())
     }

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use crate::limits::{Limit, Rate, RateLimit, limit::Meter};
 
 /// Maximum number of tracked keys, which takes about 1 MB if the keys are short.
-const KEYS_MAX: usize = 14_000;
+const MAX_KEYS: usize = 14_000;
 
 /// A token bucket per key. The rate is passed to each call so that property changes take effect immediately.
 ///
@@ -88,15 +88,15 @@ impl<K: Eq + Hash> KeyedRate<K> {
         Q: Eq + Hash + ToOwned<Owned = K> + ?Sized,
     {
         let mut table = self.full_at.lock();
-        let known = table.get_mut(key);
-        let full_at = known.as_deref().copied();
+        let entry = table.get_mut(key);
+        let full_at = entry.as_deref().copied();
         let mut bucket = RateLimit { rate, full_at };
         let result = change(&mut bucket);
 
-        match (known, bucket.full_at.filter(|at| *at > now)) {
-            (Some(known), Some(full_at)) => *known = full_at,
+        match (entry, bucket.full_at.filter(|at| *at > now)) {
+            (Some(entry), Some(full_at)) => *entry = full_at,
             (None, Some(full_at)) => {
-                if table.len() >= table.capacity().min(KEYS_MAX) {
+                if table.len() >= table.capacity().min(MAX_KEYS) {
                     self.evict(&mut table, now);
                 }
                 table.insert(key.to_owned(), full_at);
@@ -111,9 +111,9 @@ impl<K: Eq + Hash> KeyedRate<K> {
     fn evict(&self, table: &mut HashMap<K, Instant>, now: Instant) {
         let before = table.len();
         table.retain(|_, full_at| *full_at > now);
-        if table.len() > KEYS_MAX / 2 {
+        if table.len() > MAX_KEYS / 2 {
             let mut times: Vec<Instant> = table.values().copied().collect();
-            let cutoff = *times.select_nth_unstable(table.len() - KEYS_MAX / 2 - 1).1;
+            let cutoff = *times.select_nth_unstable(table.len() - MAX_KEYS / 2 - 1).1;
             table.retain(|_, full_at| *full_at > cutoff);
         }
         self.meter.used.subtract(before - table.len());
@@ -170,9 +170,9 @@ mod tests {
         let rates = KeyedRate::new(&TEST_LIMIT);
         let start = Instant::now();
         assert_eq!(rates.try_spend(&0, RATE, start, 5), Ok(()));
-        for key in 1..5 * KEYS_MAX {
+        for key in 1..5 * MAX_KEYS {
             assert_eq!(rates.try_spend(&key, RATE, start, 1), Ok(()));
-            assert!(rates.full_at.lock().len() <= KEYS_MAX);
+            assert!(rates.full_at.lock().len() <= MAX_KEYS);
         }
         assert!(rates.try_spend(&0, RATE, start, 1).is_err());
     }

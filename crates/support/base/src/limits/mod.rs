@@ -16,8 +16,8 @@ mod limit;
 mod rate;
 
 pub use batcher::{Batcher, Batches};
-pub use budget::{Budget, Full, Permit, UNLIMITED};
+pub use budget::{Budget, BudgetExceeded, Permit, UNLIMITED};
 pub use client::{current_client, with_client};
 pub use keyed_rate::KeyedRate;
 pub use limit::{Bound, Limit, Unit};
-pub use rate::{Rate, RateLimit, THROTTLE_DELAY_MAX};
+pub use rate::{MAX_THROTTLE_DELAY, Rate, RateLimit};

@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 /// Upper bound on throttling delays, which also limits the effect of the clock jumping backward.
-pub const THROTTLE_DELAY_MAX: Duration = Duration::from_secs(60);
+pub const MAX_THROTTLE_DELAY: Duration = Duration::from_secs(60);
 
 const NANOS_PER_SECOND: u128 = 1_000_000_000;
 
@@ -83,7 +83,7 @@ impl RateLimit {
         }
         let burst = self.rate.burst_time();
         let debt = self.debt(now).saturating_add(self.rate.refill_time(amount));
-        let debt = debt.min(burst.saturating_add(THROTTLE_DELAY_MAX));
+        let debt = debt.min(burst.saturating_add(MAX_THROTTLE_DELAY));
         self.full_at = now.checked_add(debt);
         debt.saturating_sub(burst)
     }
@@ -190,7 +190,7 @@ mod tests {
 
     #[test]
     fn extreme_values_saturate_and_delay_is_capped() {
-        let longest = u64::try_from(THROTTLE_DELAY_MAX.as_millis()).unwrap();
+        let longest = u64::try_from(MAX_THROTTLE_DELAY.as_millis()).unwrap();
         check(
             RATE,
             &[(0, usize::MAX, longest), (0, usize::MAX, longest), (longest, 0, 0)],
@@ -202,7 +202,7 @@ mod tests {
     #[test]
     fn clock_jump_causes_bounded_delay() {
         let day = 86_400_000;
-        let longest = u64::try_from(THROTTLE_DELAY_MAX.as_millis()).unwrap();
+        let longest = u64::try_from(MAX_THROTTLE_DELAY.as_millis()).unwrap();
         check(
             RATE,
             &[(day, 600, 100), (0, 1, longest), (longest, 0, 0), (day, 500, 0)],
@@ -236,7 +236,7 @@ mod tests {
                 // A single read worth more than the longest delay would exceed the rate.
                 let amount = amount.min(50 * usize::try_from(per_second).unwrap());
                 let wait = limit.spend(now, amount);
-                prop_assert!(wait <= THROTTLE_DELAY_MAX);
+                prop_assert!(wait <= MAX_THROTTLE_DELAY);
                 passed += u128::try_from(amount).unwrap();
                 now += wait;
                 let refilled = u128::from(per_second) * (now - start).as_nanos() / NANOS_PER_SECOND;
@@ -252,7 +252,7 @@ mod tests {
             let start = Instant::now();
             let mut limit = RateLimit::new(Rate::per_second(per_second, burst));
             for (amount, millis) in spent {
-                prop_assert!(limit.spend(at(start, millis.into()), amount) <= THROTTLE_DELAY_MAX);
+                prop_assert!(limit.spend(at(start, millis.into()), amount) <= MAX_THROTTLE_DELAY);
             }
         }
     }

@@ -13,12 +13,12 @@ use jiff::Timestamp;
 use serde_json::{Map, Value};
 
 use super::line::{LineFilter, LineText};
-use crate::logging::{LOG_PAGE_MAX, LogFilter, LogLevel, LogLine, LogPage};
+use crate::logging::{LogFilter, LogLevel, LogLine, LogPage, MAX_LOG_PAGE};
 
 /// Path to this process's standard error on Linux.
 const STDERR_PATH: &str = "/proc/self/fd/2";
 /// Maximum number of bytes scanned per page. The next page resumes where the scan stopped.
-const SCANNED_BYTES_MAX: u64 = 4 * 1024 * 1024;
+const MAX_SCANNED_BYTES: u64 = 4 * 1024 * 1024;
 /// Number of bytes read at a time. Longer lines are split.
 const BLOCK_BYTES: u64 = 128 * 1024;
 
@@ -39,13 +39,13 @@ pub(super) fn open() -> Option<File> {
 /// In the log file, a line's `number` is its byte offset plus 1, so that 0 can mean "no cursor".
 pub(super) fn page(file: &File, filter: &LogFilter) -> io::Result<LogPage> {
     let line_filter = LineFilter::new(filter);
-    let limit = filter.limit.clamp(1, LOG_PAGE_MAX) as usize;
+    let limit = filter.limit.clamp(1, MAX_LOG_PAGE) as usize;
     let size = file.metadata()?.size();
     let mut end = match filter.before {
         0 => size,
         before => size.min(before - 1),
     };
-    let stop = end.saturating_sub(SCANNED_BYTES_MAX);
+    let stop = end.saturating_sub(MAX_SCANNED_BYTES);
 
     let mut lines: Vec<LogLine> = Vec::new();
     while end > stop && lines.len() < limit {
@@ -229,11 +229,11 @@ mod tests {
         let count = 6_000;
         let file = file_with(&(0..count).map(line).collect::<String>());
         let filter = LogFilter {
-            limit: LOG_PAGE_MAX,
+            limit: MAX_LOG_PAGE,
             ..LogFilter::default()
         };
         let pages = pages(&file, &filter);
-        assert_eq!(pages.len(), count / LOG_PAGE_MAX as usize);
+        assert_eq!(pages.len(), count / MAX_LOG_PAGE as usize);
         let all: Vec<String> = pages.into_iter().rev().flatten().collect();
         let expected = (0..count).map(|number| format!("line {number} jid=\"a@b\""));
         assert!(all.into_iter().eq(expected));

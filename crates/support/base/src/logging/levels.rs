@@ -6,7 +6,7 @@ use i18n::{Text, text};
 use tokio::time::Instant;
 use tracing_subscriber::filter::{LevelFilter, ParseError, Targets};
 
-use crate::logging::{LEVEL_OVERRIDES_MAX, LevelOverride, LogLevel, LogLevelChange, aliases};
+use crate::logging::{LevelOverride, LogLevel, LogLevelChange, MAX_LEVEL_OVERRIDES, aliases};
 
 pub(super) struct Levels {
     /// Filter directives from `log.level`, such as `info,c2s=warn`.
@@ -33,10 +33,10 @@ impl Levels {
         self.remove_expired(now);
         self.overrides.retain(|entry| entry.target != params.target);
         let Some(level) = params.level else { return Ok(()) };
-        if self.overrides.len() == LEVEL_OVERRIDES_MAX {
+        if self.overrides.len() == MAX_LEVEL_OVERRIDES {
             return Err(text!(
                 "{max} log targets already have a temporary level: reset one of them first",
-                max = LEVEL_OVERRIDES_MAX
+                max = MAX_LEVEL_OVERRIDES
             ));
         }
         self.overrides.push(Override {
@@ -147,7 +147,7 @@ mod tests {
         assert_eq!(levels.active_overrides(now).len(), 1);
         levels.set_override(&params("c2s", None), now).unwrap();
         assert_eq!(levels.active_overrides(now), []);
-        for number in 0..LEVEL_OVERRIDES_MAX {
+        for number in 0..MAX_LEVEL_OVERRIDES {
             levels
                 .set_override(&params(&format!("c2s::a{number}"), Some(LogLevel::Debug)), now)
                 .unwrap();

@@ -5,7 +5,7 @@ use std::fmt;
 use crate::logging::{LogFilter, LogLine, aliases};
 
 /// Length in bytes at which a line is truncated.
-const LINE_BYTES_MAX: usize = 2_000;
+const MAX_LINE_BYTES: usize = 2_000;
 
 /// A length-limited log message. Control characters are escaped to prevent terminal injection.
 #[derive(Default)]
@@ -36,7 +36,7 @@ impl fmt::Write for LineText {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         const TRUNCATION_MARKER: &str = " … cut";
         for character in text.chars() {
-            if self.0.len() >= LINE_BYTES_MAX {
+            if self.0.len() >= MAX_LINE_BYTES {
                 // Returning an error stops the formatter, which discards the remaining text.
                 if !self.0.ends_with(TRUNCATION_MARKER) {
                     self.0.push_str(TRUNCATION_MARKER);
@@ -78,9 +78,9 @@ mod tests {
             "\\u{202e}abc\\u{2066}\\u{2028}\\u{200b}"
         );
         assert_eq!(line("ünï <b>&"), "ünï <b>&");
-        let long = line(&"ü".repeat(LINE_BYTES_MAX));
+        let long = line(&"ü".repeat(MAX_LINE_BYTES));
         assert!(
-            long.ends_with(" … cut") && long.len() < LINE_BYTES_MAX + 16,
+            long.ends_with(" … cut") && long.len() < MAX_LINE_BYTES + 16,
             "{}",
             long.len()
         );

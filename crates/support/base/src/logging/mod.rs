@@ -30,8 +30,8 @@ use i18n::{Text, quoted, text};
 use levels::Levels;
 use parking_lot::Mutex;
 pub use query::{
-    LEVEL_OVERRIDES_MAX, LOG_PAGE_MAX, LOG_TARGETS, LevelOverride, LogFilter, LogLevel, LogLevelChange, LogLine,
-    LogPage, is_log_target,
+    LOG_TARGETS, LevelOverride, LogFilter, LogLevel, LogLevelChange, LogLine, LogPage, MAX_LEVEL_OVERRIDES,
+    MAX_LOG_PAGE, is_log_target,
 };
 use ring::Ring;
 use tokio::sync::Notify;
@@ -45,7 +45,7 @@ use tracing_subscriber::{
 };
 
 /// Maximum number of lines queued for the writer thread.
-const QUEUE_MAX: usize = 8192;
+const MAX_QUEUE: usize = 8192;
 
 /// Timeout for flushing the queue on exit.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -57,10 +57,10 @@ pub struct Logs {
     /// Wakes the expiry task when a temporary override changes.
     overrides_changed: Notify,
     ring: Ring,
-    queue: SyncSender<Line>,
+    queue: SyncSender<WriterMessage>,
 }
 
-enum Line {
+enum WriterMessage {
     Text(Vec<u8>),
     /// Acknowledged once all earlier lines have been written.
     Flush(SyncSender<()>),
@@ -72,7 +72,7 @@ impl Logs {
     /// # Errors
     /// Fails if `level` is invalid or a subscriber is already installed.
     pub fn start(format: &str, level: &str) -> anyhow::Result<Self> {
-        let (queue, lines) = sync_channel(QUEUE_MAX);
+        let (queue, lines) = sync_channel(MAX_QUEUE);
         thread::Builder::new()
             .name("log".to_owned())
             .spawn(move || run_writer(&lines))?;
@@ -160,7 +160,7 @@ impl Logs {
         let levels = self.levels.lock();
         Ok(LogPage {
             configured: levels.configured.clone(),
-            switched: levels.active_overrides(tokio::time::Instant::now()),
+            overrides: levels.active_overrides(tokio::time::Instant::now()),
             file_bytes: file::size(),
             ..page
         })
@@ -176,26 +176,26 @@ impl Logs {
     pub fn flush(&self) {
         let (done_tx, done_rx) = sync_channel(1);
         let deadline = Instant::now() + FLUSH_TIMEOUT;
-        let mut line = Line::Flush(done_tx);
-        while let Err(TrySendError::Full(returned)) = self.queue.try_send(line) {
+        let mut message = WriterMessage::Flush(done_tx);
+        while let Err(TrySendError::Full(returned)) = self.queue.try_send(message) {
             if Instant::now() > deadline {
                 return;
             }
-            line = returned;
+            message = returned;
             thread::sleep(Duration::from_millis(5));
         }
         let _ = done_rx.recv_timeout(deadline.saturating_duration_since(Instant::now()));
     }
 }
 
-fn run_writer(lines: &Receiver<Line>) {
+fn run_writer(lines: &Receiver<WriterMessage>) {
     let mut stderr = io::stderr();
-    while let Ok(line) = lines.recv() {
-        match line {
-            Line::Text(text) => {
+    while let Ok(message) = lines.recv() {
+        match message {
+            WriterMessage::Text(text) => {
                 let _ = stderr.write_all(&text);
             }
-            Line::Flush(done) => {
+            WriterMessage::Flush(done) => {
                 let _ = done.send(());
             }
         }
@@ -203,11 +203,11 @@ fn run_writer(lines: &Receiver<Line>) {
 }
 
 /// Creates a writer for each log line.
-struct LogWriter(SyncSender<Line>);
+struct LogWriter(SyncSender<WriterMessage>);
 
 /// Buffers one log line and queues it on drop.
 struct LineWriter<'a> {
-    queue: &'a SyncSender<Line>,
+    queue: &'a SyncSender<WriterMessage>,
     text: Vec<u8>,
 }
 
@@ -236,7 +236,7 @@ impl Write for LineWriter<'_> {
 impl Drop for LineWriter<'_> {
     fn drop(&mut self) {
         let text = std::mem::take(&mut self.text);
-        if !text.is_empty() && self.queue.try_send(Line::Text(text)).is_err() {
+        if !text.is_empty() && self.queue.try_send(WriterMessage::Text(text)).is_err() {
             crate::metrics::LOG_LINES_DROPPED.increment();
         }
     }

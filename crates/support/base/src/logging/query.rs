@@ -59,7 +59,7 @@ pub struct LogFilter {
     pub target: String,
     /// Case-insensitive search text. An empty string matches all lines.
     pub text: String,
-    /// Page size, capped at [`LOG_PAGE_MAX`]. The most recent matches are returned.
+    /// Page size, capped at [`MAX_LOG_PAGE`]. The most recent matches are returned.
     pub limit: u32,
     /// Exclusive upper bound on line numbers, or 0 for no bound.
     pub before: u64,
@@ -78,12 +78,12 @@ pub struct LogPage {
     pub missed: u64,
     /// Capacity of the node's in-memory buffer, in lines.
     #[serde(rename = "remembers")]
-    pub remembers: u64,
+    pub buffer_capacity: u64,
     /// Configured filter directives.
     pub configured: String,
     /// Active temporary overrides.
     #[serde(rename = "switched")]
-    pub switched: Vec<LevelOverride>,
+    pub overrides: Vec<LevelOverride>,
     /// Cursor to pass as [`LogFilter::before`] to fetch older lines, or `None` on the last page.
     pub older: Option<u64>,
     /// Log file size in bytes, or `None` if the node has no accessible log file.
@@ -113,10 +113,10 @@ pub struct LogLevelChange {
 }
 
 /// Maximum number of log lines per response.
-pub const LOG_PAGE_MAX: u32 = 200;
+pub const MAX_LOG_PAGE: u32 = 200;
 
 /// Maximum number of targets with a temporary override.
-pub const LEVEL_OVERRIDES_MAX: usize = 16;
+pub const MAX_LEVEL_OVERRIDES: usize = 16;
 
 /// Targets whose level can be overridden. Third-party crates are excluded because their `debug` and `trace` output may
 /// contain secrets.
@@ -193,11 +193,11 @@ impl FromStr for LogLevel {
 /// Returns whether `target` is one of [`LOG_TARGETS`] or a submodule of one.
 #[must_use]
 pub fn is_log_target(target: &str) -> bool {
-    const BYTES_MAX: usize = 64;
+    const MAX_BYTES: usize = 64;
     let mut names = target.split("::");
     let is_name =
         |name: &str| !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-    target.len() <= BYTES_MAX && names.next().is_some_and(|first| LOG_TARGETS.contains(&first)) && names.all(is_name)
+    target.len() <= MAX_BYTES && names.next().is_some_and(|first| LOG_TARGETS.contains(&first)) && names.all(is_name)
 }
 
 /// Encodes a time as RFC 3339 in JSON, and as Unix microseconds between nodes.

@@ -15,10 +15,10 @@ use tracing::{
 use tracing_subscriber::{Layer, layer::Context};
 
 use super::line::{LineFilter, LineText};
-use crate::logging::{LOG_PAGE_MAX, LogFilter, LogLevel, LogLine, LogPage};
+use crate::logging::{LogFilter, LogLevel, LogLine, LogPage, MAX_LOG_PAGE};
 
 /// Buffer capacity. With maximum-length lines, this takes 4 MB.
-const LINES_MAX: usize = 2_000;
+const MAX_LINES: usize = 2_000;
 
 /// A tracing layer that retains the most recent lines. Clones share the buffer.
 #[derive(Clone, Default)]
@@ -43,7 +43,7 @@ impl Ring {
             target,
             text,
         };
-        if buffer.lines.len() == LINES_MAX {
+        if buffer.lines.len() == MAX_LINES {
             buffer.lines.pop_front();
         }
         buffer.lines.push_back(line);
@@ -52,7 +52,7 @@ impl Ring {
     /// Returns the latest lines that match the filter.
     pub(super) fn page(&self, filter: &LogFilter) -> LogPage {
         let line_filter = LineFilter::new(filter);
-        let limit = filter.limit.clamp(1, LOG_PAGE_MAX) as usize;
+        let limit = filter.limit.clamp(1, MAX_LOG_PAGE) as usize;
         let buffer = self.0.lock();
         let newer = buffer.lines.iter().rev().take_while(|line| line.number > filter.after);
         let mut matching = newer
@@ -71,7 +71,7 @@ impl Ring {
                 0 => 0,
                 after => first.saturating_sub(after + 1),
             },
-            remembers: LINES_MAX as u64,
+            buffer_capacity: MAX_LINES as u64,
             ..LogPage::default()
         }
     }
@@ -210,8 +210,8 @@ mod tests {
 
     #[test]
     fn old_lines_are_dropped_and_reported_as_missed() {
-        let ring = ring(LINES_MAX + 100);
-        assert_eq!(ring.0.lock().lines.len(), LINES_MAX);
+        let ring = ring(MAX_LINES + 100);
+        assert_eq!(ring.0.lock().lines.len(), MAX_LINES);
         assert_eq!(ring.page(&filter_after(0)).missed, 0);
         assert_eq!(ring.page(&filter_after(50)).missed, 50);
         assert_eq!(ring.page(&filter_after(100)).missed, 0);
@@ -219,6 +219,6 @@ mod tests {
             limit: u32::MAX,
             ..filter_after(0)
         };
-        assert_eq!(ring.page(&unbounded).lines.len(), LOG_PAGE_MAX as usize);
+        assert_eq!(ring.page(&unbounded).lines.len(), MAX_LOG_PAGE as usize);
     }
 }

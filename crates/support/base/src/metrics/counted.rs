@@ -93,7 +93,7 @@ declare! {
     /// Stanzas rejected with an error.
     STANZAS_REJECTED: LabelledCounter = Counter "hearth_stanzas_refused_total" [STANZA_ERROR];
     /// Stanzas that were accepted but later bounced as undeliverable.
-    STANZAS_RETURNED: LabelledCounter = Counter "hearth_stanzas_returned_total" [STANZA_ERROR];
+    STANZAS_BOUNCED: LabelledCounter = Counter "hearth_stanzas_returned_total" [STANZA_ERROR];
     /// Client stanzas that had to wait, usually for the database, and completed in the background.
     STANZAS_SLOW: Counter = Counter "hearth_stanzas_slow_total";
     /// Stanzas dropped because their session had just ended.
@@ -167,7 +167,7 @@ declare! {
     /// Errors while handling cluster membership changes.
     CLUSTER_EVENT_FAILURES: Counter = Counter "hearth_cluster_event_failures_total";
     /// Connections rejected on the cluster port.
-    CLUSTER_STRANGERS: LabelledCounter = Counter "hearth_cluster_strangers_total" [CLUSTER_REJECTION];
+    CLUSTER_CONNECTIONS_REJECTED: LabelledCounter = Counter "hearth_cluster_strangers_total" [CLUSTER_REJECTION];
     /// Multicast announcements ignored.
     CLUSTER_BEACONS_REJECTED: LabelledCounter = Counter "hearth_cluster_beacons_refused_total" [BEACON_REJECTION];
 

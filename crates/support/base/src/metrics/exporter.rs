@@ -9,7 +9,7 @@ use metrics_exporter_prometheus::{
 };
 
 use crate::metrics::{
-    COUNTED, Declaration, Kind, MEASURED, Measured, Number,
+    COUNTED, Declaration, Kind, MEASURED, Number, SampledMetric,
     metric::{METADATA, key},
 };
 
@@ -73,14 +73,14 @@ impl Exporter {
 
 impl Scrape {
     /// Sets the value of a metric without labels.
-    pub fn set(&mut self, metric: &Measured<0>, value: impl Number) {
+    pub fn set(&mut self, metric: &SampledMetric<0>, value: impl Number) {
         self.set_for(metric, [], value);
     }
 
     /// Sets the value of one series. `labels` holds the label values in declaration order.
     pub fn set_for<const LABELS: usize>(
         &mut self,
-        metric: &Measured<LABELS>,
+        metric: &SampledMetric<LABELS>,
         labels: [&str; LABELS],
         value: impl Number,
     ) {

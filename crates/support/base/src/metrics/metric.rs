@@ -70,7 +70,7 @@ pub struct Histogram(Declaration);
 
 /// A counter or gauge with `LABELS` labels, sampled into a [`Scrape`](crate::metrics::Scrape).
 #[derive(Debug)]
-pub struct Measured<const LABELS: usize>(pub(super) Declaration);
+pub struct SampledMetric<const LABELS: usize>(pub(super) Declaration);
 
 /// A type usable as a metric value. Durations convert to seconds, and `true` to 1.
 pub trait Number {
@@ -253,7 +253,7 @@ impl Histogram {
     }
 }
 
-impl<const LABELS: usize> Measured<LABELS> {
+impl<const LABELS: usize> SampledMetric<LABELS> {
     pub(super) const fn new(declaration: Declaration) -> Self {
         Self(declaration.checked(declaration.kind, LABELS))
     }

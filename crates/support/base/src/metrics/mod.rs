@@ -18,7 +18,7 @@ pub use exporter::{Exporter, ExporterError, Scrape};
 pub use measured::*;
 pub use metric::{
     Counter, CounterSeries, Declaration, Gauge, GaugeSeries, Histogram, Kind, Label, LabelledCounter, LabelledGauge,
-    Measured, Number,
+    Number, SampledMetric,
 };
 
 /// Returns all metric declarations, sorted by name.

@@ -11,7 +11,7 @@ use crate::rpc::{Request, RpcError};
 #[derive(Serialize, Deserialize)]
 pub(super) enum RemoteError {
     /// The node has no handler for the request, or cannot decode it.
-    Unknown,
+    UnsupportedRequest,
     /// The handler returned an error.
     Failed(Text),
 }
@@ -38,7 +38,7 @@ pub fn decode_response<R: Request>(node: u64, received: Result<Bytes, RpcError>)
     match decode::<Result<R::Response, RemoteError>>(node, &bytes) {
         Some(Ok(response)) => Ok(response),
         Some(Err(RemoteError::Failed(reason))) => Err(RpcError::Failed(reason)),
-        Some(Err(RemoteError::Unknown)) => Err(RpcError::Unknown),
+        Some(Err(RemoteError::UnsupportedRequest)) => Err(RpcError::UnsupportedRequest),
         // The handler may have run, so the caller must not treat the request as unhandled.
         None => Err(RpcError::Failed(text!("malformed response"))),
     }

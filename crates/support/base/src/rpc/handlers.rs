@@ -87,7 +87,7 @@ impl Handlers {
     pub async fn handle(&self, from: u64, request: Bytes) -> Bytes {
         match self.dispatch(from, &request) {
             Some(response) => response.await,
-            None => RemoteError::Unknown.into_response(),
+            None => RemoteError::UnsupportedRequest.into_response(),
         }
     }
 

@@ -76,7 +76,7 @@ pub enum RpcError {
     /// The node is not, or is no longer, a cluster member.
     Gone,
     /// The node has no handler for the request, or cannot decode it.
-    Unknown,
+    UnsupportedRequest,
     /// The handler failed, or its response is malformed.
     Failed(Text),
 }
@@ -86,7 +86,7 @@ impl Translatable for RpcError {
         match self {
             Self::Timeout => text!("the request timed out"),
             Self::Gone => text!("the node is not a cluster member"),
-            Self::Unknown => text!("the node's version does not support this request"),
+            Self::UnsupportedRequest => text!("the node's version does not support this request"),
             Self::Failed(reason) => reason.clone(),
         }
     }

@@ -12,7 +12,7 @@ pub type Live<S> = Arc<ArcSwap<S>>;
 
 /// The current values of all properties. Clones share the same state.
 #[derive(Clone, Default)]
-pub struct Current(Arc<Mutex<State>>);
+pub struct CurrentProperties(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
@@ -22,7 +22,7 @@ struct State {
 
 type Listener = Box<dyn Fn(&Values) + Send>;
 
-impl Current {
+impl CurrentProperties {
     /// Returns a snapshot of the settings.
     #[must_use]
     pub fn read<S: Properties>(&self) -> S {
@@ -45,7 +45,7 @@ impl Current {
 
     /// Calls `listener` immediately and after every change.
     ///
-    /// Listeners run in registration order with the lock held, so they must not call back into this [`Current`].
+    /// Listeners run in registration order with the lock held, so they must not call back into this [`CurrentProperties`].
     pub fn subscribe(&self, listener: impl Fn(&Values) + Send + 'static) {
         let mut state = self.0.lock();
         listener(&state.values);
@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn listeners_see_initial_values_and_changes_in_registration_order() {
-        let current = Current::default();
+        let current = CurrentProperties::default();
         let seen = Arc::new(Mutex::new(Vec::new()));
         let set = |number| current.replace(Values([("number", Value::Int(number))].into()));
         set(1);

@@ -16,7 +16,7 @@ pub enum Effect {
     /// Creates privileged access or weakens a safeguard, and remains in effect after the caller's credential is
     /// revoked. Managing ordinary accounts does not count.
     #[serde(rename = "lasting_access")]
-    LastingAccess,
+    PersistentAccess,
     /// Exposes password hashes or backups, or offers a way to log in with the owner role, which can download both.
     FullControl,
     /// Makes the server connect to a destination chosen by an administrator.
@@ -28,7 +28,7 @@ impl fmt::Display for Effect {
         f.write_str(match self {
             Self::RevealsContent => "reveals content",
             Self::RevealsMetadata => "reveals metadata",
-            Self::LastingAccess => "creates persistent access",
+            Self::PersistentAccess => "creates persistent access",
             Self::FullControl => "gives full control",
             Self::Outbound => "makes outbound connections",
         })

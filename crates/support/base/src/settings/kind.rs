@@ -50,7 +50,7 @@ impl Translatable for BadValue {
 }
 
 /// Maximum number of entries in a list.
-const LIST_MAX: usize = 256;
+const MAX_LIST: usize = 256;
 
 impl Kind {
     /// Creates an integer type restricted to `range`.
@@ -84,10 +84,10 @@ impl Kind {
         let is_allowed = match (self, &value) {
             (Self::Bool, Value::Bool(_)) => true,
             (Self::Int { min, max }, Value::Int(value)) => (min..=max).contains(value),
-            (Self::Choice(words), Value::Text(text)) => words().iter().any(|(word, _)| word == text),
+            (Self::Choice(keywords), Value::Text(text)) => keywords().iter().any(|(keyword, _)| keyword == text),
             (Self::Text(check), Value::Text(text)) => (check.is_allowed)(text),
             (Self::List(check), Value::List(texts)) => {
-                texts.len() <= LIST_MAX && texts.iter().all(|text| (check.is_allowed)(text))
+                texts.len() <= MAX_LIST && texts.iter().all(|text| (check.is_allowed)(text))
             }
             _ => false,
         };
@@ -105,9 +105,13 @@ impl Translatable for Kind {
         match self {
             Self::Bool => text!("true or false"),
             Self::Int { min, max } => text!("an integer from {min} to {max}"),
-            Self::Choice(words) => {
-                Text::untranslated(words().iter().map(|(word, _)| *word).collect::<Vec<_>>().join(", "))
-            }
+            Self::Choice(keywords) => Text::untranslated(
+                keywords()
+                    .iter()
+                    .map(|(keyword, _)| *keyword)
+                    .collect::<Vec<_>>()
+                    .join(", "),
+            ),
             Self::Text(check) => check.allowed.text(),
             Self::List(check) => text!("a list of {what}", what = check.allowed),
         }

@@ -20,14 +20,14 @@ mod slot;
 mod value;
 
 pub use catalogue::{Applies, Catalogue, Definition, is_secret_name};
-pub use current::{Current, Live};
+pub use current::{CurrentProperties, Live};
 pub use effect::Effect;
 pub use i18n::StaticText;
 pub use kind::{BadValue, Check, Kind};
 pub use macros::Properties;
 pub use nearest::nearest;
 pub use properties::{Declaration, Properties, Values};
-pub use slot::{AsList, AsText, Choice, Closed, Slot};
+pub use slot::{AsList, AsText, Choice, Enumerable, Slot};
 pub use value::Value;
 
 /// Seconds per day, for use in property ranges.

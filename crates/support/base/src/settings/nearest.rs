@@ -1,14 +1,14 @@
 //! Suggestions for misspelled names.
 
 /// Minimum Jaro–Winkler similarity for a useful suggestion.
-const SIMILARITY_MIN: f64 = 0.8;
+const MIN_SIMILARITY: f64 = 0.8;
 
-/// Returns the entry in `known` most similar to `name`, or `None` if none is close enough.
+/// Returns the entry in `candidates` most similar to `name`, or `None` if none is close enough.
 #[must_use]
-pub fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    known
+pub fn nearest<'a>(name: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    candidates
         .map(|candidate| (strsim::jaro_winkler(name, candidate), candidate))
-        .filter(|(similarity, _)| *similarity >= SIMILARITY_MIN)
+        .filter(|(similarity, _)| *similarity >= MIN_SIMILARITY)
         .max_by(|a, b| a.0.total_cmp(&b.0))
         .map(|(_, candidate)| candidate)
 }

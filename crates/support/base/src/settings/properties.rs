@@ -73,7 +73,7 @@ pub struct Declaration {
     /// Whether a change takes effect immediately or after a restart.
     pub applies: Applies,
     /// Whether a string value may span multiple lines.
-    pub has_lines: bool,
+    pub is_multiline: bool,
     /// Effects of changing the property, which determine who may change it.
     pub effects: &'static [Effect],
     /// The command that manages the value. If set, the property cannot be written directly.
@@ -158,17 +158,17 @@ mod tests {
     #[test]
     fn fields_are_described_with_their_defaults() {
         let catalogue = Catalogue::default().with::<Settings>();
-        let lines = catalogue.iter().map(|it| {
+        let lines = catalogue.iter().map(|definition| {
             let Declaration {
                 name,
                 doc,
                 kind,
                 applies,
                 ..
-            } = it.declaration;
+            } = definition.declaration;
             format!(
                 "{} {name} = {} ({kind}; {applies:?}; {}): {}",
-                it.position, it.default, it.is_secret, doc.0
+                definition.position, definition.default, definition.is_secret, doc.0
             )
         });
         let expected = [

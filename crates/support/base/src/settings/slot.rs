@@ -179,11 +179,11 @@ pub trait Choice: Copy + PartialEq + 'static {
 impl<T: Choice> Slot for T {
     fn get(&self) -> Value {
         let found = T::ALL.iter().find(|(variant, ..)| variant == self);
-        Value::Text(found.map_or("", |(_, word, _)| word).to_owned())
+        Value::Text(found.map_or("", |(_, keyword, _)| keyword).to_owned())
     }
 
     fn set(&mut self, value: &Value) -> Option<()> {
-        (*self, _, _) = *T::ALL.iter().find(|(_, word, _)| value.as_text() == Some(word))?;
+        (*self, _, _) = *T::ALL.iter().find(|(_, keyword, _)| value.as_text() == Some(keyword))?;
         Some(())
     }
 }
@@ -193,15 +193,15 @@ impl<T: Choice> Slot for T {
     message = "a property of type `{Self}` needs `range = …`, `text = …` or `list = …`",
     note = "for an enum, implement `base::settings::Choice`"
 )]
-pub trait Closed {
+pub trait Enumerable {
     /// The allowed values.
     const KIND: Kind;
 }
 
-impl Closed for bool {
+impl Enumerable for bool {
     const KIND: Kind = Kind::Bool;
 }
 
-impl<T: Choice> Closed for T {
+impl<T: Choice> Enumerable for T {
     const KIND: Kind = Kind::Choice(|| T::ALL.iter().map(|(_, keyword, label)| (*keyword, *label)).collect());
 }

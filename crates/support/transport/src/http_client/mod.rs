@@ -32,7 +32,7 @@ use resolver::Resolver;
 /// Idle timeout for pooled connections. It is shorter than most servers' so that requests rarely race with a close.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Maximum number of idle connections per server.
-const IDLE_MAX: usize = 16;
+const MAX_IDLE: usize = 16;
 /// Per-connection buffer size, kept small because there may be thousands of slow downloads.
 const BUFFER_BYTES: usize = 16 * 1024;
 
@@ -50,9 +50,9 @@ pub struct Client(legacy::Client<Connector, UnsyncBoxBody<Bytes, BoxError>>);
 #[allow(missing_docs, reason = "all variants have the same fields")]
 pub enum Error {
     /// DNS resolution, the TCP connection or the TLS handshake failed, so the request was not sent.
-    Connect { server: String, why: String },
+    Connect { server: String, reason: String },
     /// The connection closed early, or the response was invalid or too large.
-    Response { server: String, why: String },
+    Response { server: String, reason: String },
     /// The request timed out.
     Timeout { server: String, limit: Duration },
 }
@@ -60,8 +60,8 @@ pub enum Error {
 impl Translatable for Error {
     fn text(&self) -> Text {
         match self {
-            Self::Connect { server, why } => text!("failed to connect to {server}: {why}"),
-            Self::Response { server, why } => text!("failed to read the response from {server}: {why}"),
+            Self::Connect { server, reason } => text!("failed to connect to {server}: {reason}"),
+            Self::Response { server, reason } => text!("failed to read the response from {server}: {reason}"),
             Self::Timeout { server, limit } => {
                 text!("{server} did not respond within {secs} s", secs = limit.as_secs_f32())
             }
@@ -110,7 +110,7 @@ impl Client {
         builder
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
-            .pool_max_idle_per_host(IDLE_MAX);
+            .pool_max_idle_per_host(MAX_IDLE);
         Self(builder.http1_max_buf_size(BUFFER_BYTES).build(connector))
     }
 
@@ -127,11 +127,11 @@ impl Client {
             Ok(Ok(response)) => Ok(response),
             Ok(Err(error)) if error.is_connect() => Err(Error::Connect {
                 server,
-                why: root_cause(&error),
+                reason: root_cause(&error),
             }),
             Ok(Err(error)) => Err(Error::Response {
                 server,
-                why: root_cause(&error),
+                reason: root_cause(&error),
             }),
             Err(_) => Err(Error::Timeout { server, limit }),
         }
@@ -162,7 +162,7 @@ impl Client {
             Ok(Ok(body)) => Ok(Response::from_parts(head, body.to_bytes())),
             Ok(Err(error)) => Err(Error::Response {
                 server,
-                why: root_cause(&*error),
+                reason: root_cause(&*error),
             }),
             Err(_) => Err(Error::Timeout { server, limit }),
         }

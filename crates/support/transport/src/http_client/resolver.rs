@@ -14,7 +14,7 @@ use tokio::{sync::Semaphore, task::spawn_blocking};
 use tower_service::Service;
 
 /// Maximum concurrent lookups per client. Each occupies a thread, even after its request has been canceled.
-const LOOKUPS_MAX: usize = 16;
+const MAX_LOOKUPS: usize = 16;
 
 /// A filtering resolver. Connections use exactly the IP addresses that were checked, which prevents DNS rebinding.
 #[derive(Clone)]
@@ -25,7 +25,7 @@ pub(super) struct Resolver {
 
 impl Resolver {
     pub(super) fn new(is_allowed: fn(IpAddr) -> bool) -> Self {
-        let lookups = Arc::new(Semaphore::new(LOOKUPS_MAX));
+        let lookups = Arc::new(Semaphore::new(MAX_LOOKUPS));
         Self { is_allowed, lookups }
     }
 
@@ -53,8 +53,8 @@ impl Service<Name> for Resolver {
             let permit = lookups.acquire_owned().await;
             let lookup = spawn_blocking(move || {
                 let _permit = permit;
-                let found = (name.as_str(), 0).to_socket_addrs()?;
-                let allowed: Vec<_> = found.filter(|address| is_allowed(address.ip())).collect();
+                let resolved = (name.as_str(), 0).to_socket_addrs()?;
+                let allowed: Vec<_> = resolved.filter(|address| is_allowed(address.ip())).collect();
                 (!allowed.is_empty())
                     .then(|| allowed.into_iter())
                     .ok_or_else(not_public)

@@ -10,15 +10,15 @@ use nix::errno::Errno;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::{Accepted, Listener, RejectionFormatter, proxy};
+use super::{AcceptedConnection, Listener, RejectionFormatter, proxy};
 use crate::connection_limiter::{ConnectionRejection, Slot};
 use crate::socket::{ListenSocket, Socket};
 
-/// Initial backoff after `accept` fails for lack of file descriptors or memory. Doubles up to `RETRY_DELAY_MAX`.
-const RETRY_DELAY_MIN: Duration = Duration::from_millis(20);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(1);
+/// Initial backoff after `accept` fails for lack of file descriptors or memory. Doubles up to `MAX_RETRY_DELAY`.
+const MIN_RETRY_DELAY: Duration = Duration::from_millis(20);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-type Handler = dyn Fn(Accepted) + Send + Sync;
+type Handler = dyn Fn(AcceptedConnection) + Send + Sync;
 
 pub(super) async fn serve(listener: Listener, stop: CancellationToken, handler: Arc<Handler>) {
     let mut accept_loop = AcceptLoop {
@@ -26,7 +26,7 @@ pub(super) async fn serve(listener: Listener, stop: CancellationToken, handler: 
         stop: stop.clone(),
         handler,
         spare: spare_descriptor(),
-        retry_delay: RETRY_DELAY_MIN,
+        retry_delay: MIN_RETRY_DELAY,
     };
     // Cancellation is safe: connections that have not been accepted remain in the backlog.
     stop.run_until_cancelled(accept_loop.run()).await;
@@ -46,7 +46,7 @@ impl AcceptLoop {
         loop {
             match self.listener.socket.accept().await {
                 Ok((socket, peer)) => {
-                    self.retry_delay = RETRY_DELAY_MIN;
+                    self.retry_delay = MIN_RETRY_DELAY;
                     self.on_accepted(socket, peer);
                     self.wait_for_rate().await;
                 }
@@ -66,7 +66,7 @@ impl AcceptLoop {
         let slot = match self.listener.limiter.reserve() {
             Ok(slot) => slot,
             Err(rejection) => {
-                send_reason(&socket, self.listener.explain, rejection);
+                send_reason(&socket, self.listener.format_rejection, rejection);
                 return self.record_rejection(peer, rejection);
             }
         };
@@ -74,7 +74,7 @@ impl AcceptLoop {
             socket,
             peer,
             slot,
-            explain: self.listener.explain,
+            format_rejection: self.listener.format_rejection,
         };
         if self
             .listener
@@ -162,12 +162,12 @@ impl AcceptLoop {
     }
 
     async fn back_off(&mut self, error: &io::Error) {
-        if self.retry_delay == RETRY_DELAY_MIN {
+        if self.retry_delay == MIN_RETRY_DELAY {
             let local = self.listener.local;
             tracing::error!(target: "transport", %local, "failed to accept connections; retrying: {error}");
         }
         sleep(self.retry_delay).await;
-        self.retry_delay = (self.retry_delay * 2).min(RETRY_DELAY_MAX);
+        self.retry_delay = (self.retry_delay * 2).min(MAX_RETRY_DELAY);
     }
 }
 
@@ -176,17 +176,17 @@ struct PendingConnection {
     socket: Socket,
     peer: SocketAddr,
     slot: Slot,
-    explain: Option<RejectionFormatter>,
+    format_rejection: Option<RejectionFormatter>,
 }
 
 impl PendingConnection {
     fn admit(self, peer: SocketAddr, handler: &Handler) -> Result<(), ConnectionRejection> {
         let permit = self.slot.admit(peer.ip(), Instant::now().into_std());
-        let permit = permit.inspect_err(|rejection| send_reason(&self.socket, self.explain, *rejection))?;
+        let permit = permit.inspect_err(|rejection| send_reason(&self.socket, self.format_rejection, *rejection))?;
         // Both calls fail only on a dead connection, which the session will detect on its first read.
         let _ = self.socket.set_nodelay(true);
         let local = self.socket.local_addr().unwrap_or(peer);
-        handler(Accepted {
+        handler(AcceptedConnection {
             socket: self.socket,
             peer,
             local,
@@ -197,12 +197,12 @@ impl PendingConnection {
 }
 
 /// Sends the rejection reason to the client without blocking. Blocked networks get no explanation.
-fn send_reason(socket: &Socket, explain: Option<RejectionFormatter>, rejection: ConnectionRejection) {
+fn send_reason(socket: &Socket, format_rejection: Option<RejectionFormatter>, rejection: ConnectionRejection) {
     if rejection != ConnectionRejection::Blocked
-        && let Some(explain) = explain
+        && let Some(format_rejection) = format_rejection
     {
         // A new socket's send buffer has room, and errors are irrelevant if the client is already gone.
-        let reason = explain(rejection);
+        let reason = format_rejection(rejection);
         let _ = match socket {
             Socket::Tcp(socket) => socket2::SockRef::from(socket).send(reason.as_bytes()),
             Socket::Virtual(socket) => socket.try_write(reason.as_bytes()),

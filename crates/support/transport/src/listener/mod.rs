@@ -17,7 +17,7 @@ use crate::virtual_network::installed_network;
 
 /// An incoming connection that has passed admission control.
 #[derive(Debug)]
-pub struct Accepted {
+pub struct AcceptedConnection {
     /// The socket, with `TCP_NODELAY` set. Nothing has been read from it except the PROXY header, if any.
     pub socket: Socket,
     /// The client's socket address, taken from the PROXY header when behind a trusted load balancer.
@@ -63,7 +63,7 @@ pub struct Listener {
     local: SocketAddr,
     settings: Arc<ListenerSettings>,
     limiter: Arc<ConnectionLimiter>,
-    explain: Option<RejectionFormatter>,
+    format_rejection: Option<RejectionFormatter>,
 }
 
 /// Renders a rejection as an error message in the listener's protocol.
@@ -93,7 +93,7 @@ impl Listener {
             local,
             settings: Arc::new(settings),
             limiter,
-            explain: None,
+            format_rejection: None,
         })
     }
 
@@ -110,12 +110,12 @@ impl Listener {
         Ok(())
     }
 
-    /// Sends the output of `explain` to each client that a limit rejects.
+    /// Sends the output of `format_rejection` to each client that a limit rejects.
     ///
     /// Only use this for protocols that start in plaintext, since a TLS handshake would make rejections too expensive.
     #[must_use]
-    pub fn with_rejection_message(mut self, explain: fn(ConnectionRejection) -> String) -> Self {
-        self.explain = Some(explain);
+    pub fn with_rejection_message(mut self, format_rejection: fn(ConnectionRejection) -> String) -> Self {
+        self.format_rejection = Some(format_rejection);
         self
     }
 
@@ -128,7 +128,7 @@ impl Listener {
     ///
     /// `handler` must return quickly because it runs in the accept loop. Only connections from a load balancer get a
     /// task of their own.
-    pub async fn serve(self, stop: CancellationToken, handler: impl Fn(Accepted) + Send + Sync + 'static) {
+    pub async fn serve(self, stop: CancellationToken, handler: impl Fn(AcceptedConnection) + Send + Sync + 'static) {
         accept::serve(self, stop, Arc::new(handler)).await;
     }
 }

@@ -13,9 +13,9 @@ use crate::socket::Socket;
 /// The v2 signature, which no text protocol starts with.
 const SIGNATURE: [u8; 12] = *b"\r\n\r\n\0\r\nQUIT\n";
 /// Maximum length of a v1 header, including the CRLF.
-const V1_LINE_MAX: usize = 107;
+const MAX_V1_LINE: usize = 107;
 /// Maximum accepted length of a v2 body (addresses and extensions). The specification requires at least 520 bytes.
-const V2_BODY_MAX: usize = 2048;
+const MAX_V2_BODY: usize = 2048;
 
 /// An error reading or parsing a PROXY header.
 #[derive(Debug, thiserror::Error)]
@@ -46,7 +46,7 @@ pub(super) async fn read(socket: &mut Socket) -> Result<Option<SocketAddr>, Prox
 }
 
 async fn read_line(socket: &mut Socket, start: [u8; 12]) -> Result<Option<SocketAddr>, ProxyError> {
-    let mut line = [0; V1_LINE_MAX];
+    let mut line = [0; MAX_V1_LINE];
     line[..start.len()].copy_from_slice(&start);
     let mut length = start.len();
     // Peek before reading, to avoid consuming client data after the newline.
@@ -67,7 +67,7 @@ async fn read_binary(socket: &mut Socket) -> Result<Option<SocketAddr>, ProxyErr
     socket.read_exact(&mut fixed).await?;
     let [command, family, high, low] = fixed;
     let length = usize::from(u16::from_be_bytes([high, low]));
-    if length > V2_BODY_MAX {
+    if length > MAX_V2_BODY {
         return Err(ProxyError::Binary("header too long"));
     }
     let mut body = vec![0; length];
@@ -126,7 +126,7 @@ fn parse_port(text: &str) -> Result<u16, ProxyError> {
 fn parse_binary(command: u8, family: u8, body: &[u8]) -> Result<Option<SocketAddr>, ProxyError> {
     match command {
         0x20 => return Ok(None), // LOCAL: the load balancer's own connection, so ignore the addresses.
-        0x21 => {} // PROXY: a relayed client connection.
+        0x21 => {}               // PROXY: a relayed client connection.
         _ if command >> 4 != 2 => return Err(ProxyError::Binary("unsupported version")),
         _ => return Err(ProxyError::Binary("command must be LOCAL or PROXY")),
     }

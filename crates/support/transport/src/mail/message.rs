@@ -5,7 +5,7 @@ use jiff::{Timestamp, fmt::rfc2822::DateTimePrinter};
 use lettre::Address;
 
 /// Maximum length of a base64 line (RFC 2045 §6.8).
-const LINE_CHARS_MAX: usize = 76;
+const MAX_LINE_CHARS: usize = 76;
 
 /// Renders a complete message. `subject` is an ASCII constant, which rules out header injection.
 pub(super) fn render(sender: &Address, to: &[Address], subject: &'static str, body: &str) -> String {
@@ -33,7 +33,7 @@ pub(super) fn render(sender: &Address, to: &[Address], subject: &'static str, bo
     let encoded = STANDARD.encode(body.replace('\n', "\r\n"));
     let mut rest = encoded.as_str();
     while !rest.is_empty() {
-        let (line, after) = rest.split_at(rest.len().min(LINE_CHARS_MAX));
+        let (line, after) = rest.split_at(rest.len().min(MAX_LINE_CHARS));
         mail.push_str(line);
         mail.push_str("\r\n");
         rest = after;

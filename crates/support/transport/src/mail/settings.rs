@@ -10,7 +10,7 @@ const SERVER_ADDRESS: &[&str] = &["mail.server", "mail.port"];
 
 /// The `mail.*` properties.
 #[derive(Clone, PartialEq, Eq, Properties)]
-#[effects(LastingAccess, FullControl, Outbound)]
+#[effects(PersistentAccess, FullControl, Outbound)]
 pub struct Settings {
     /// Hostname or IP address of the SMTP server. Leave empty to disable outgoing email.
     #[property("mail.server", "Mail server", text = SHORT)]
@@ -33,8 +33,8 @@ pub struct Settings {
     pub sender: String,
     /// These email addresses are notified of each new serious warning, such as a failed node or backup.
     #[property("mail.warning_recipients", "Email recipients for serious warnings", list = ADDRESSES)]
-    #[effects(LastingAccess, Outbound)]
-    pub warn: Vec<String>,
+    #[effects(PersistentAccess, Outbound)]
+    pub warning_recipients: Vec<String>,
 }
 
 /// Encryption mode for the SMTP connection.

@@ -66,7 +66,7 @@ impl Certificates {
     pub fn reload(&self, files: &[CertificateFiles]) -> Result<(), CertificateError> {
         let pairs = read_all(files)?;
         let current = self.pairs();
-        let is_new = |pair: &&CertificateAndKey| !current.iter().any(|known| known.chain() == pair.chain());
+        let is_new = |pair: &&CertificateAndKey| !current.iter().any(|active| active.chain() == pair.chain());
         pairs
             .iter()
             .filter(is_new)

@@ -16,7 +16,7 @@ use super::certificate_info::CertificateInfo;
 use super::certificates::normalize_domain;
 
 /// Maximum file size in bytes, which no legitimate chain or key exceeds.
-const FILE_BYTES_MAX: u64 = 1 << 20;
+const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// Paths to a certificate chain and its private key, which may be in the same file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -94,15 +94,15 @@ pub enum CertificateError {
 impl Translatable for CertificateError {
     fn text(&self) -> Text {
         match self {
-            Self::Read(file, why) => text!("cannot read {file}: {why}", file = file.display()),
-            Self::Write(file, why) => text!("cannot write {file}: {why}", file = file.display()),
+            Self::Read(file, reason) => text!("cannot read {file}: {reason}", file = file.display()),
+            Self::Write(file, reason) => text!("cannot write {file}: {reason}", file = file.display()),
             Self::TooLong(file) => {
                 text!(
                     "{file} is larger than 1 MiB, so it cannot be a certificate chain or key",
                     file = file.display()
                 )
             }
-            Self::Pem(file, why) => text!("{file} contains a malformed PEM block: {why}", file = file.display()),
+            Self::Pem(file, reason) => text!("{file} contains a malformed PEM block: {reason}", file = file.display()),
             Self::NoCertificate { file, hint: None } => {
                 text!("no CERTIFICATE block in {file}", file = file.display())
             }
@@ -113,22 +113,22 @@ impl Translatable for CertificateError {
             Self::NoKey { file, hint: Some(hint) } => {
                 text!("no PRIVATE KEY block in {file}; found {hint}", file = file.display())
             }
-            Self::Malformed(file, why) => {
+            Self::Malformed(file, reason) => {
                 text!(
-                    "failed to parse the certificate in {file}: {why}",
+                    "failed to parse the certificate in {file}: {reason}",
                     file = file.display()
                 )
             }
             Self::NoRevocationList(file) => text!("no X509 CRL block in {file}", file = file.display()),
-            Self::RevocationList(file, why) => {
-                text!("invalid revocation list in {file}: {why}", file = file.display())
+            Self::RevocationList(file, reason) => {
+                text!("invalid revocation list in {file}: {reason}", file = file.display())
             }
             Self::NoDomain(file) => text!(
                 "the certificate in {file} has no domain in its subject alternative names or common name",
                 file = file.display()
             ),
-            Self::UnusableKey(file, why) => text!(
-                "unsupported key in {file}: {why}; use ECDSA (P-256, P-384), RSA (2048 bits or more) or Ed25519",
+            Self::UnusableKey(file, reason) => text!(
+                "unsupported key in {file}: {reason}; use ECDSA (P-256, P-384), RSA (2048 bits or more) or Ed25519",
                 file = file.display()
             ),
             Self::Mismatch { chain, key } => text!(
@@ -144,7 +144,7 @@ impl Translatable for CertificateError {
                 file = file.display()
             ),
             Self::None => text!("no certificate is configured"),
-            Self::Generate(name, why) => text!("failed to generate a certificate for {name}: {why}"),
+            Self::Generate(name, reason) => text!("failed to generate a certificate for {name}: {reason}"),
         }
     }
 }
@@ -297,7 +297,7 @@ pub(super) fn pem_error(file: &Path, error: &pem::Error) -> CertificateError {
 
 pub(super) fn read(file: &Path) -> Result<Vec<u8>, CertificateError> {
     let read_error = |error| CertificateError::Read(file.to_owned(), error);
-    if fs::metadata(file).map_err(read_error)?.len() > FILE_BYTES_MAX {
+    if fs::metadata(file).map_err(read_error)?.len() > MAX_FILE_BYTES {
         return Err(CertificateError::TooLong(file.to_owned()));
     }
     fs::read(file).map_err(read_error)

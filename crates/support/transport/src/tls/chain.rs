@@ -53,8 +53,8 @@ impl Translatable for ChainError {
                  certificate first, and follow each certificate with its issuer's certificate",
                 place = position
             ),
-            Self::Signatures(why) => text!("invalid signature in the certificate chain: {why}"),
-            Self::Malformed(place, why) => text!("failed to parse certificate {place} in the chain: {why}"),
+            Self::Signatures(reason) => text!("invalid signature in the certificate chain: {reason}"),
+            Self::Malformed(place, reason) => text!("failed to parse certificate {place} in the chain: {reason}"),
         }
     }
 }

@@ -27,11 +27,11 @@ const EXPORTER_LABEL: &[u8] = b"EXPORTER-Channel-Binding";
 
 /// Policy for server certificates that are untrusted, outside their validity period or issued for another name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum InvalidCertificate {
+pub enum InvalidCertificatePolicy {
     /// Abort the handshake.
     #[default]
     Reject,
-    /// Complete the handshake and report the problem in [`TlsConnected::certificate_error`]. Only for callers that
+    /// Complete the handshake and report the problem in [`TlsClientConnection::certificate_error`]. Only for callers that
     /// authenticate the server by other means, such as Server Dialback (XEP-0220).
     Report,
 }
@@ -58,12 +58,12 @@ pub struct TlsTarget<'a> {
 
 /// An established outgoing TLS connection.
 #[derive(Debug)]
-pub struct TlsConnected {
+pub struct TlsClientConnection {
     /// The encrypted connection.
     pub io: Io,
     /// Negotiated parameters and channel binding data.
     pub info: TlsInfo,
-    /// The certificate verification error, if any. Always `None` with [`InvalidCertificate::Reject`].
+    /// The certificate verification error, if any. Always `None` with [`InvalidCertificatePolicy::Reject`].
     pub certificate_error: Option<String>,
     /// The server's leaf certificate, for which it has proven possession of the private key.
     pub certificate: Option<CertificateDer<'static>>,
@@ -76,7 +76,7 @@ impl TlsClient {
     /// Fails if rustls rejects the configuration.
     pub fn new(
         anchors: TrustAnchors,
-        invalid_certificate: InvalidCertificate,
+        invalid_certificate: InvalidCertificatePolicy,
         handshake_timeout: Duration,
     ) -> Result<Self, rustls::Error> {
         let verifier = Arc::new(ServerVerifier::new(provider(), anchors, invalid_certificate));
@@ -105,7 +105,11 @@ impl TlsClient {
     /// # Errors
     /// Returns a [`TlsError`] if the handshake fails or times out. A target domain that is not a valid DNS name is
     /// reported as [`TlsError::Protocol`].
-    pub async fn connect(&self, socket: impl Into<Socket>, target: TlsTarget<'_>) -> Result<TlsConnected, TlsError> {
+    pub async fn connect(
+        &self,
+        socket: impl Into<Socket>,
+        target: TlsTarget<'_>,
+    ) -> Result<TlsClientConnection, TlsError> {
         let name = ServerName::try_from(normalize_domain(target.domain))
             .map_err(|_| TlsError::Protocol(rustls::Error::General("invalid server name".to_owned())))?;
         let mut config = self.config.clone();
@@ -121,7 +125,7 @@ impl TlsClient {
             .map_err(|_| TlsError::Timeout)??;
         let (info, certificate_error) = self.inspect(stream.session(), &name)?;
         let certificate = stream.session().peer_certificates().and_then(<[_]>::first).cloned();
-        Ok(TlsConnected {
+        Ok(TlsClientConnection {
             io: Io::TlsClient(stream),
             info,
             certificate_error,
@@ -137,7 +141,12 @@ impl TlsClient {
     /// # Errors
     /// Returns [`TlsError::Pipelined`] if `unread` is not empty, [`TlsError::AlreadyEncrypted`] if `io` is already encrypted, or
     /// any error from [`Self::connect`].
-    pub async fn start_tls(&self, io: Io, unread: &[u8], target: TlsTarget<'_>) -> Result<TlsConnected, TlsError> {
+    pub async fn start_tls(
+        &self,
+        io: Io,
+        unread: &[u8],
+        target: TlsTarget<'_>,
+    ) -> Result<TlsClientConnection, TlsError> {
         self.connect(plain_socket(io, unread)?, target).await
     }
 

@@ -10,9 +10,9 @@ use super::certificate_info::name_covers;
 use super::certificates::normalize_domain;
 
 /// Maximum number of SANs read per type.
-const NAMES_MAX: usize = 100;
+const MAX_NAMES: usize = 100;
 /// Maximum length of a name in bytes, equal to the maximum JID length.
-const NAME_BYTES_MAX: usize = 3071;
+const MAX_NAME_BYTES: usize = 3071;
 
 /// A certificate for which the client has proven possession of the private key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -98,7 +98,7 @@ impl ClientCertificate {
 }
 
 fn add_name(names: &mut Vec<String>, name: &str) {
-    if names.len() < NAMES_MAX && !name.is_empty() && name.len() <= NAME_BYTES_MAX {
+    if names.len() < MAX_NAMES && !name.is_empty() && name.len() <= MAX_NAME_BYTES {
         names.push(name.to_owned());
     }
 }

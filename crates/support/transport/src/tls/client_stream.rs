@@ -16,7 +16,7 @@ use crate::thread_buffers;
 use crate::write_buffer::WriteBuffer;
 
 /// Maximum number of bytes a server may send during the handshake. Certificate chains rarely reach 8 KiB.
-const HANDSHAKE_BYTES_MAX: usize = 64 << 10;
+const MAX_HANDSHAKE_BYTES: usize = 64 << 10;
 
 /// A TLS connection to a server.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ impl TlsClientStream {
         let socket = BufferedSocket {
             tcp: socket,
             unsent: WriteBuffer::default(),
-            handshake_budget: Some(HANDSHAKE_BYTES_MAX),
+            handshake_budget: Some(MAX_HANDSHAKE_BYTES),
         };
         let connector = TlsConnector::from(Arc::new(config));
         match connector.connect(name, socket).into_fallible().await {
@@ -63,12 +63,12 @@ impl TlsClientStream {
         &mut self,
         cx: &mut Context<'_>,
         budget: usize,
-        mut take: impl FnMut(&[u8]),
+        mut on_data: impl FnMut(&[u8]),
     ) -> Poll<io::Result<usize>> {
         let mut total = 0;
         while total < budget {
             let take_all = |bytes: &[u8]| {
-                take(bytes);
+                on_data(bytes);
                 bytes.len()
             };
             match self.poll_chunk(cx, take_all)? {
@@ -116,7 +116,7 @@ impl TlsClientStream {
     }
 
     pub(crate) fn queue(&mut self, render: impl FnOnce(&mut Vec<u8>)) -> io::Result<()> {
-        thread_buffers::outgoing(|buffers| {
+        thread_buffers::with_write_buffers(|buffers| {
             render(&mut buffers.plain);
             // `BufferedSocket` accepts every write, so one poll encrypts the whole batch.
             let mut cx = Context::from_waker(Waker::noop());

@@ -19,9 +19,9 @@ use super::client_certificate::{ClientCertificate, Verdict};
 use super::trust::TrustAnchors;
 
 /// Maximum number of intermediates in a chain.
-const INTERMEDIATES_MAX: usize = 9;
+const MAX_INTERMEDIATES: usize = 9;
 /// Maximum size of a leaf certificate in bytes.
-const LEAF_BYTES_MAX: usize = 16 << 10;
+const MAX_LEAF_BYTES: usize = 16 << 10;
 
 /// Verifies client certificates against trust anchors that can be replaced at runtime.
 #[derive(Debug)]
@@ -46,14 +46,14 @@ impl ClientVerifier {
     pub(super) fn check(&self, chain: &[CertificateDer<'_>], now: UnixTime) -> Option<ClientCertificate> {
         let (leaf, intermediates) = chain.split_first()?;
         let mut certificate = ClientCertificate::without_names(leaf, self.check_chain(leaf, intermediates, now));
-        if leaf.len() <= LEAF_BYTES_MAX {
+        if leaf.len() <= MAX_LEAF_BYTES {
             certificate.read_names(leaf);
         }
         Some(certificate)
     }
 
     fn check_chain(&self, leaf: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>], now: UnixTime) -> Verdict {
-        if leaf.len() > LEAF_BYTES_MAX || intermediates.len() > INTERMEDIATES_MAX {
+        if leaf.len() > MAX_LEAF_BYTES || intermediates.len() > MAX_INTERMEDIATES {
             return Verdict::Untrusted("the chain is too large".to_owned());
         }
         let anchors = self.anchors.load();

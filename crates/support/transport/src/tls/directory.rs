@@ -20,7 +20,7 @@ use std::time::SystemTime;
 use super::certificates::normalize_domain;
 use super::certified_key::{CertificateAndKey, CertificateError, CertificateFiles, parse_chain};
 use super::details::CertificateDetails;
-use super::generate::{self, CertificateSubject, Generated, KeyKind};
+use super::generate::{self, CertificateSubject, GeneratedPem, KeyKind};
 
 /// A directory of certificates, keys and signing requests, named by domain.
 #[derive(Debug, Clone)]
@@ -73,7 +73,7 @@ impl CertificateDirectory {
             .read()
             .is_ok_and(|pair| pair.check_dates(now).is_ok() && pair.info().covers(&name));
         if !is_usable {
-            let Generated { public, key } = generate::self_signed(domain)?;
+            let GeneratedPem { public, key } = generate::self_signed(domain)?;
             self.write(&files.key, &key, 0o600)?;
             self.write(&files.chain, &public, 0o644)?;
         }
@@ -131,7 +131,7 @@ impl CertificateDirectory {
     /// # Errors
     /// Returns [`CertificateError::Generate`] or [`CertificateError::Write`].
     pub fn install_self_signed(&self, domain: &str) -> Result<CertificateFiles, CertificateError> {
-        let Generated { public, key } = generate::self_signed(domain)?;
+        let GeneratedPem { public, key } = generate::self_signed(domain)?;
         self.install(domain, &public, &key)
     }
 
@@ -149,7 +149,7 @@ impl CertificateDirectory {
         let Some(domain) = domains.first() else {
             return Err(CertificateError::None);
         };
-        let Generated { public, key } = generate::request(domains, kind, subject)?;
+        let GeneratedPem { public, key } = generate::request(domains, kind, subject)?;
         // Write the key first: a request is useless without its key, whereas an orphaned key is harmless.
         self.write(&self.file(domain, "csr.key"), &key, 0o600)?;
         self.write(&self.file(domain, "csr"), &public, 0o644)?;

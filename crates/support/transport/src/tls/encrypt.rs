@@ -20,7 +20,7 @@ const RECORD_OVERHEAD: usize = 64;
 
 impl TlsStream {
     pub(crate) fn send(&mut self, render: impl FnOnce(&mut Vec<u8>)) -> io::Result<()> {
-        thread_buffers::outgoing(|buffers| {
+        thread_buffers::with_write_buffers(|buffers| {
             render(&mut buffers.plain);
             let filled = self.encrypt(&buffers.plain, &mut buffers.encrypted)?;
             self.ticket_bytes = 0;
@@ -29,7 +29,7 @@ impl TlsStream {
     }
 
     pub(crate) fn queue(&mut self, render: impl FnOnce(&mut Vec<u8>)) -> io::Result<()> {
-        thread_buffers::outgoing(|buffers| {
+        thread_buffers::with_write_buffers(|buffers| {
             render(&mut buffers.plain);
             let filled = self.encrypt(&buffers.plain, &mut buffers.encrypted)?;
             self.unsent.push(&buffers.encrypted[..filled]);

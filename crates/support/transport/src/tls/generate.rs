@@ -43,14 +43,14 @@ pub struct CertificateSubject {
 }
 
 /// A PEM-encoded certificate or signing request, together with its private key.
-pub(super) struct Generated {
+pub(super) struct GeneratedPem {
     /// The certificate or signing request.
     pub(super) public: String,
     pub(super) key: String,
 }
 
 /// Generates a self-signed certificate.
-pub(super) fn self_signed(domain: &str) -> Result<Generated, CertificateError> {
+pub(super) fn self_signed(domain: &str) -> Result<GeneratedPem, CertificateError> {
     let name = normalize_domain(domain);
     let generate_error = |error: rcgen::Error| CertificateError::Generate(name.clone(), error.to_string());
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(generate_error)?;
@@ -60,7 +60,7 @@ pub(super) fn self_signed(domain: &str) -> Result<Generated, CertificateError> {
     parameters.not_before = (now - DAY).into();
     parameters.not_after = (now + LIFETIME).into();
     let certificate = parameters.self_signed(&key).map_err(generate_error)?;
-    Ok(Generated {
+    Ok(GeneratedPem {
         public: certificate.pem(),
         key: key.serialize_pem(),
     })
@@ -71,7 +71,7 @@ pub(super) fn request(
     domains: &[String],
     kind: KeyKind,
     subject: &CertificateSubject,
-) -> Result<Generated, CertificateError> {
+) -> Result<GeneratedPem, CertificateError> {
     let names: Vec<String> = domains.iter().map(|domain| normalize_domain(domain)).collect();
     let generate_error = |error: rcgen::Error| CertificateError::Generate(names.join(", "), error.to_string());
     let key = match kind {
@@ -95,7 +95,7 @@ pub(super) fn request(
     }
 
     let request = parameters.serialize_request(&key).map_err(generate_error)?;
-    Ok(Generated {
+    Ok(GeneratedPem {
         public: request.pem().map_err(generate_error)?,
         key: key.serialize_pem(),
     })

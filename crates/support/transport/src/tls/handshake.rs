@@ -20,7 +20,7 @@ use crate::socket::Socket;
 ///
 /// A `ClientHello` takes at most 2 KiB and certificate chains rarely reach 8 KiB, whereas rustls would buffer up to 64
 /// KiB per message.
-const HANDSHAKE_BYTES_MAX: usize = 32 << 10;
+const MAX_HANDSHAKE_BYTES: usize = 32 << 10;
 
 /// An incoming connection whose handshake is in progress.
 pub(super) struct Handshake {
@@ -59,7 +59,7 @@ impl Handshake {
                 0 => return Poll::Ready(Err(TlsError::HungUp)),
                 read => self.received_bytes += read,
             }
-            if self.received_bytes > HANDSHAKE_BYTES_MAX {
+            if self.received_bytes > MAX_HANDSHAKE_BYTES {
                 return Poll::Ready(Err(TlsError::TooLarge));
             }
         }

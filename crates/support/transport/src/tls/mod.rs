@@ -30,7 +30,7 @@ pub use certificate_info::CertificateInfo;
 pub use certificates::Certificates;
 pub use certified_key::{CertificateAndKey, CertificateError, CertificateFiles};
 pub use chain::{ChainError, TrustStatus, check_chain, trust_status};
-pub use client::{InvalidCertificate, TlsClient, TlsConnected, TlsTarget};
+pub use client::{InvalidCertificatePolicy, TlsClient, TlsClientConnection, TlsTarget};
 pub use client_certificate::{ClientCertificate, Verdict};
 pub use client_stream::TlsClientStream;
 pub use config::{tls_client_config, tls_server_config};

@@ -20,7 +20,7 @@ use super::certified_key::{CertificateError, pem_error};
 use super::config::provider;
 
 /// Maximum file size in bytes. CRLs from large CAs reach 10 MB.
-const FILE_BYTES_MAX: u64 = 32 << 20;
+const MAX_FILE_BYTES: u64 = 32 << 20;
 /// The ASN.1 SEQUENCE tag, with which every DER-encoded CRL starts.
 const DER_TAG: u8 = 0x30;
 
@@ -101,7 +101,7 @@ fn files_in(directory: &Path) -> io::Result<Vec<PathBuf>> {
 
 pub(super) fn read_file(file: &Path) -> Result<Vec<CertificateRevocationListDer<'static>>, CertificateError> {
     let read_error = |error| CertificateError::Read(file.to_owned(), error);
-    if fs::metadata(file).map_err(read_error)?.len() > FILE_BYTES_MAX {
+    if fs::metadata(file).map_err(read_error)?.len() > MAX_FILE_BYTES {
         return Err(read_error(io::Error::other("the file is larger than 32 MiB")));
     }
     let bytes = fs::read(file).map_err(read_error)?;

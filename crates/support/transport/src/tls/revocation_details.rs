@@ -27,7 +27,7 @@ pub struct RevocationListDetails {
 }
 
 /// Maximum number of entries in [`RevocationListDetails::latest`].
-const LATEST_MAX: usize = 10;
+const MAX_LATEST: usize = 10;
 
 impl RevocationListDetails {
     /// Summarizes the PEM or DER CRLs in the given files and directories.
@@ -50,7 +50,7 @@ impl RevocationListDetails {
         let revoked = list.iter_revoked_certificates();
         let mut revoked: Vec<_> = revoked.map(|entry| (timestamp(entry.revocation_date), entry)).collect();
         revoked.sort_by_key(|(at, _)| Reverse(*at));
-        let latest = revoked.iter().take(LATEST_MAX);
+        let latest = revoked.iter().take(MAX_LATEST);
         Self {
             issuer: list.issuer().to_string(),
             issued_at: timestamp(list.last_update()),

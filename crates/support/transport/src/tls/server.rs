@@ -152,8 +152,8 @@ pub(super) fn plain_socket(io: Io, unread: &[u8]) -> Result<Socket, TlsError> {
     let Io::Plain(plain) = io else {
         return Err(TlsError::AlreadyEncrypted);
     };
-    let unwritten = || TlsError::Socket(io::Error::other("plaintext output was not flushed before STARTTLS"));
-    plain.into_socket().ok_or_else(unwritten)
+    let unflushed_error = || TlsError::Socket(io::Error::other("plaintext output was not flushed before STARTTLS"));
+    plain.into_socket().ok_or_else(unflushed_error)
 }
 
 fn record_metrics(outcome: Result<(Io, TlsInfo), TlsError>) -> Result<(Io, TlsInfo), TlsError> {

@@ -11,7 +11,7 @@ use rustls::{CertificateError, DigitallySignedStruct, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use webpki::KeyUsage;
 
-use super::client::InvalidCertificate;
+use super::client::InvalidCertificatePolicy;
 use super::client_certificate::{ClientCertificate, Verdict};
 use super::trust::TrustAnchors;
 
@@ -20,14 +20,14 @@ use super::trust::TrustAnchors;
 pub(super) struct ServerVerifier {
     provider: Arc<CryptoProvider>,
     anchors: ArcSwap<TrustAnchors>,
-    invalid_certificate: InvalidCertificate,
+    invalid_certificate: InvalidCertificatePolicy,
 }
 
 impl ServerVerifier {
     pub(super) fn new(
         provider: Arc<CryptoProvider>,
         anchors: TrustAnchors,
-        invalid_certificate: InvalidCertificate,
+        invalid_certificate: InvalidCertificatePolicy,
     ) -> Self {
         Self {
             provider,
@@ -47,7 +47,7 @@ impl ServerVerifier {
         name: &ServerName<'_>,
         now: UnixTime,
     ) -> Option<String> {
-        if self.invalid_certificate == InvalidCertificate::Reject {
+        if self.invalid_certificate == InvalidCertificatePolicy::Reject {
             return None;
         }
         let checked = match chain.split_first() {
@@ -98,7 +98,7 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        if self.invalid_certificate == InvalidCertificate::Reject {
+        if self.invalid_certificate == InvalidCertificatePolicy::Reject {
             self.check(leaf, intermediates, name, now)?;
         }
         Ok(ServerCertVerified::assertion())

@@ -21,11 +21,11 @@ use crate::write_buffer::WriteBuffer;
 
 /// Maximum size of a buffered partial record or handshake message. A full record is slightly over 16 KiB, and
 /// handshakes have their own, lower limit.
-const PARTIAL_BYTES_MAX: usize = 40 << 10;
+const MAX_PARTIAL_BYTES: usize = 40 << 10;
 /// Read size during the handshake, which fits most `ClientHello` messages without reading far ahead.
 const HANDSHAKE_READ_BYTES: usize = 4 << 10;
 /// Minimum read size regardless of the remaining budget, enough for a record containing a chat message.
-const READ_BYTES_MIN: usize = 4 << 10;
+const MIN_READ_BYTES: usize = 4 << 10;
 
 /// The server side of a TLS connection.
 pub struct TlsStream {
@@ -82,7 +82,7 @@ impl TlsStream {
     /// later.
     pub(super) fn poll_handshake(&mut self, cx: &mut Context<'_>) -> Poll<Result<usize, Failure>> {
         let mut early = std::mem::take(&mut self.unread);
-        let read = thread_buffers::incoming(|buffer| {
+        let read = thread_buffers::with_read_buffer(|buffer| {
             self.poll_receive(cx, buffer, HANDSHAKE_READ_BYTES, |bytes| early.extend_from_slice(bytes))
         });
         self.unread = early;
@@ -93,21 +93,21 @@ impl TlsStream {
         &mut self,
         cx: &mut Context<'_>,
         budget: usize,
-        mut take: impl FnMut(&[u8]),
+        mut on_data: impl FnMut(&[u8]),
     ) -> Poll<io::Result<usize>> {
         if !self.unread.is_empty() {
             let unread = std::mem::take(&mut self.unread);
-            take(&unread);
+            on_data(&unread);
             return Poll::Ready(Ok(unread.len()));
         }
 
         let mut total = 0;
-        thread_buffers::incoming(|buffer| {
+        thread_buffers::with_read_buffer(|buffer| {
             while total < budget && !self.received_close_notify {
-                let read_size = (budget - total).clamp(READ_BYTES_MIN, buffer.len());
+                let read_size = (budget - total).clamp(MIN_READ_BYTES, buffer.len());
                 let read = self.poll_receive(cx, buffer, read_size, |bytes| {
                     total += bytes.len();
-                    take(bytes);
+                    on_data(bytes);
                 });
                 if self.unsent.len() > self.ticket_bytes {
                     self.flush_replies(cx)?;
@@ -124,29 +124,29 @@ impl TlsStream {
         })
     }
 
-    /// Reads once, passes the decrypted bytes to `take` and returns the number of bytes read from the socket.
+    /// Reads once, passes the decrypted bytes to `on_data` and returns the number of bytes read from the socket.
     fn poll_receive(
         &mut self,
         cx: &mut Context<'_>,
         buffer: &mut [u8],
         read_size: usize,
-        take: impl FnMut(&[u8]),
+        on_data: impl FnMut(&[u8]),
     ) -> Poll<Result<usize, Failure>> {
-        let kept = self.partial_record.len();
-        let end = (kept + read_size).min(buffer.len());
-        let mut free = ReadBuf::new(&mut buffer[kept..end]);
+        let partial_len = self.partial_record.len();
+        let end = (partial_len + read_size).min(buffer.len());
+        let mut free = ReadBuf::new(&mut buffer[partial_len..end]);
         ready!(Pin::new(&mut self.socket).poll_read(cx, &mut free)).map_err(Failure::Socket)?;
         let read = free.filled().len();
 
-        let incoming = &mut buffer[..kept + read];
-        incoming[..kept].copy_from_slice(&self.partial_record);
-        let used = self.process(incoming, take).map_err(Failure::Tls)?;
+        let incoming = &mut buffer[..partial_len + read];
+        incoming[..partial_len].copy_from_slice(&self.partial_record);
+        let used = self.process(incoming, on_data).map_err(Failure::Tls)?;
         self.save_partial_record(&incoming[used..])?;
         Poll::Ready(Ok(read))
     }
 
     /// Feeds records to rustls and returns the number of bytes consumed. Any replies are appended to `unsent`.
-    fn process(&mut self, incoming: &mut [u8], mut take: impl FnMut(&[u8])) -> Result<usize, rustls::Error> {
+    fn process(&mut self, incoming: &mut [u8], mut on_data: impl FnMut(&[u8])) -> Result<usize, rustls::Error> {
         let mut used = 0;
         loop {
             let UnbufferedStatus { mut discard, state } = self.session.process_tls_records(&mut incoming[used..]);
@@ -156,7 +156,7 @@ impl TlsStream {
                     while let Some(record) = traffic.next_record() {
                         let record = record?;
                         discard += record.discard;
-                        take(record.payload);
+                        on_data(record.payload);
                     }
                 }
                 Ok(ConnectionState::EncodeTlsData(data)) => queue_record(data, &mut self.unsent),
@@ -183,7 +183,7 @@ impl TlsStream {
     }
 
     fn save_partial_record(&mut self, rest: &[u8]) -> Result<(), Failure> {
-        if rest.len() > PARTIAL_BYTES_MAX {
+        if rest.len() > MAX_PARTIAL_BYTES {
             return Err(Failure::Tls(rustls::Error::General(
                 "the handshake message is too large".to_owned(),
             )));

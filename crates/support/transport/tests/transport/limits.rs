@@ -7,15 +7,15 @@ use std::time::Duration;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
-use transport::{Accepted, BindError, ConnectionLimiter, ConnectionLimits, Listener, ListenerSettings};
+use transport::{AcceptedConnection, BindError, ConnectionLimiter, ConnectionLimits, Listener, ListenerSettings};
 
 use super::support::{default_limiter, eventually, listen, with_timeout};
 
 /// Opens connections until one is rejected, and returns the accepted connections and their count.
 async fn connect_until_rejected(
     address: SocketAddr,
-    accepted: &mut mpsc::Receiver<Accepted>,
-) -> (Vec<(Accepted, TcpStream)>, usize) {
+    accepted: &mut mpsc::Receiver<AcceptedConnection>,
+) -> (Vec<(AcceptedConnection, TcpStream)>, usize) {
     let mut open = Vec::new();
     loop {
         let mut client = TcpStream::connect(address).await.unwrap();

@@ -5,8 +5,8 @@ use std::time::Duration;
 use rcgen::{CertificateParams, KeyPair, OtherNameValue, SanType, date_time_ymd};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use transport::{
-    CertificateAndKey, Certificates, InvalidCertificate, Io, RevocationLists, TlsClient, TlsConnected, TlsError,
-    TlsInfo, TlsServer, TlsSettings, TlsTarget, TrustAnchors, Verdict,
+    CertificateAndKey, Certificates, InvalidCertificatePolicy, Io, RevocationLists, TlsClient, TlsClientConnection,
+    TlsError, TlsInfo, TlsServer, TlsSettings, TlsTarget, TrustAnchors, Verdict,
 };
 
 use crate::support::{TestCa, socket_pair, test_ca, with_timeout};
@@ -19,7 +19,7 @@ fn server(ca: &TestCa, pair: CertificateAndKey) -> TlsServer {
 }
 
 fn client(anchors: TrustAnchors) -> TlsClient {
-    TlsClient::new(anchors, InvalidCertificate::Reject, TIMEOUT).unwrap()
+    TlsClient::new(anchors, InvalidCertificatePolicy::Reject, TIMEOUT).unwrap()
 }
 
 fn target(domain: &str) -> TlsTarget<'_> {
@@ -34,7 +34,7 @@ async fn connect(
     client: &TlsClient,
     server: &TlsServer,
     target: TlsTarget<'_>,
-) -> (Result<TlsConnected, TlsError>, Result<(Io, TlsInfo), TlsError>) {
+) -> (Result<TlsClientConnection, TlsError>, Result<(Io, TlsInfo), TlsError>) {
     let (client_socket, server_socket) = socket_pair().await;
     with_timeout(async { tokio::join!(client.connect(client_socket, target), server.accept(server_socket)) }).await
 }
@@ -44,7 +44,7 @@ async fn both_ends_agree_on_parameters_and_exchange_data() {
     let ca = test_ca();
     let server = server(&ca, ca.pair(&["example.org"]));
     let (connected, accepted) = connect(&client(ca.anchors()), &server, target("example.org")).await;
-    let TlsConnected {
+    let TlsClientConnection {
         io: mut near,
         info,
         certificate_error,
@@ -107,7 +107,7 @@ async fn invalid_certificates_are_rejected_or_reported() {
             }
             other => panic!("{reason}: {other:?}"),
         }
-        let lenient = TlsClient::new(trusted.anchors(), InvalidCertificate::Report, TIMEOUT).unwrap();
+        let lenient = TlsClient::new(trusted.anchors(), InvalidCertificatePolicy::Report, TIMEOUT).unwrap();
         let (reported, _) = connect(&lenient, &server, target("example.org")).await;
         let error = reported.unwrap().certificate_error.unwrap();
         assert!(error.contains(reason), "{reason}: {error}");
@@ -209,7 +209,7 @@ async fn unresponsive_server_times_out() {
     let (client_socket, _server_socket) = socket_pair().await;
     let client = TlsClient::new(
         TrustAnchors::default(),
-        InvalidCertificate::Reject,
+        InvalidCertificatePolicy::Reject,
         Duration::from_millis(50),
     )
     .unwrap();

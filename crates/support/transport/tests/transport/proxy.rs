@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
-use transport::{Accepted, ConnectionLimiter, ConnectionLimits, ListenerSettings, Network};
+use transport::{AcceptedConnection, ConnectionLimiter, ConnectionLimits, ListenerSettings, Network};
 
 use super::support::{default_limiter, eventually, listen, with_timeout};
 
@@ -36,7 +36,7 @@ async fn connect_with_header(pieces: &[&[u8]]) -> Option<(SocketAddr, SocketAddr
     let _ = balancer.write_all(b"<stream>").await;
     let _ = balancer.shutdown().await;
     let rejected = async { balancer.read(&mut [0; 1]).await.unwrap_or(0) };
-    let mut connection: Accepted = with_timeout(async {
+    let mut connection: AcceptedConnection = with_timeout(async {
         tokio::select! {
             biased;
             connection = accepted.recv() => connection,
@@ -193,7 +193,7 @@ async fn header_from_untrusted_ip_is_treated_as_payload() {
         .write_all(b"PROXY TCP4 192.0.2.7 198.51.100.1 50000 5222\r\n")
         .await
         .unwrap();
-    let mut connection: Accepted = with_timeout(accepted.recv()).await.unwrap();
+    let mut connection: AcceptedConnection = with_timeout(accepted.recv()).await.unwrap();
     assert_eq!(connection.peer, client.local_addr().unwrap());
     let mut text = [0; 6];
     with_timeout(connection.socket.read_exact(&mut text)).await.unwrap();

@@ -21,8 +21,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use transport::{
-    Accepted, CertificateAndKey, CertificateFiles, Certificates, ConnectionLimiter, ConnectionLimits, Io, Listener,
-    ListenerSettings, TlsError, TlsInfo, TlsServer, TlsSettings, TrustAnchors,
+    AcceptedConnection, CertificateAndKey, CertificateFiles, Certificates, ConnectionLimiter, ConnectionLimits, Io,
+    Listener, ListenerSettings, TlsError, TlsInfo, TlsServer, TlsSettings, TrustAnchors,
 };
 
 use verifier::AcceptAnyCertificate;
@@ -140,7 +140,7 @@ pub(crate) fn default_limiter() -> Arc<ConnectionLimiter> {
 pub(crate) fn listen(
     settings: ListenerSettings,
     limiter: &Arc<ConnectionLimiter>,
-    handler: impl Fn(Accepted) + Send + Sync + 'static,
+    handler: impl Fn(AcceptedConnection) + Send + Sync + 'static,
 ) -> (SocketAddr, tokio_util::sync::DropGuard) {
     let listener = Listener::bind("127.0.0.1:0".parse().unwrap(), settings, Arc::clone(limiter)).unwrap();
     let address = listener.local_addr();

@@ -41,7 +41,7 @@ pub(super) fn files(directory: &str, extension: &str) -> Vec<(String, String)> {
             let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
             if path.is_dir() && name != "tests" {
                 directories.push(path);
-            } else if path.extension().is_some_and(|it| it == extension) && !name.ends_with("tests.rs") {
+            } else if path.extension().is_some_and(|ext| ext == extension) && !name.ends_with("tests.rs") {
                 let mut text = fs::read_to_string(&path).expect("readable UTF-8 file");
                 text.truncate(text.find("#[cfg(test)]\nmod tests {").unwrap_or(text.len()));
                 found.push((path.display().to_string(), text));
@@ -176,7 +176,7 @@ fn translations() -> impl Iterator<Item = &'static Language> {
 fn between(text: &str, begin: char, end: char) -> BTreeSet<&str> {
     let parts = text.split(begin).skip(1);
     parts
-        .filter_map(|part| part.split_once(end).map(|(it, _)| it))
+        .filter_map(|part| part.split_once(end).map(|(inner, _)| inner))
         .collect()
 }
 

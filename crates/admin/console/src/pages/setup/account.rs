@@ -80,8 +80,8 @@ pub(crate) async fn create_owner(State(console): State<Console>, request: Reques
     }
 
     let mut response = Redirect::to("/welcome").into_response();
-    let used = [Cookie::Setup, Cookie::SetupDomain, Cookie::Form];
-    let mut cookies: Vec<_> = used.map(|cookie| cookie.unset(channel)).into();
+    let obsolete = [Cookie::Setup, Cookie::SetupDomain, Cookie::Form];
+    let mut cookies: Vec<_> = obsolete.map(|cookie| cookie.unset(channel)).into();
     if let Some(client) = client
         && let Ok(LoginStep::Complete(token, owner)) = console
             .services
@@ -113,36 +113,36 @@ fn parse_form(form: &Fields) -> Result<(String, Password), FormError> {
 }
 
 fn form_error(error: &OpsError) -> FormError {
-    let text = translate_message(error);
+    let message = translate_message(error);
     match error {
-        OpsError::Exists(jid) => FormError::Name(t2(
+        OpsError::AccountExists(jid) => FormError::Name(t2(
             "{0}. Choose another name, or make that account an administrator by running this on the server: hearth \
              admin grant {1} --role owner",
-            text,
+            message,
             jid,
         )),
-        OpsError::LooksLike { other } => FormError::Name(t1(
+        OpsError::LookalikeName { other } => FormError::Name(t1(
             "this name resembles the existing account {0}; choose a different one",
             other,
         )),
-        OpsError::InvalidAccountJid(_) | OpsError::NoHost { .. } => FormError::Name(text),
-        OpsError::Password(_) => FormError::Password(text),
-        _ => FormError::Other(text),
+        OpsError::InvalidAccountJid(_) | OpsError::NoHost { .. } => FormError::Name(message),
+        OpsError::Password(_) => FormError::Password(message),
+        _ => FormError::Other(message),
     }
 }
 
 async fn show(step: &Step, status: StatusCode, failure: Option<FormError>) -> Response {
     let domains = match step.console.setup.domains().await {
         Ok(domains) => domains,
-        Err(error) => return error_page::bare(error_page::status(&error), &translate_message(&error)),
+        Err(error) => return error_page::without_layout(error_page::status(&error), &translate_message(&error)),
     };
     let mut name_error = None;
     let mut password_error = None;
     let mut error = None;
     match failure {
-        Some(FormError::Name(text)) => name_error = Some(text),
-        Some(FormError::Password(text)) => password_error = Some(text),
-        Some(FormError::Other(text)) => error = Some(text),
+        Some(FormError::Name(message)) => name_error = Some(message),
+        Some(FormError::Password(message)) => password_error = Some(message),
+        Some(FormError::Other(message)) => error = Some(message),
         None => {}
     }
     let page = Page {

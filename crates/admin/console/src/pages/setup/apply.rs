@@ -5,7 +5,7 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Redirect, Response},
 };
-use logins::{Applied, WriteOutcome};
+use logins::{ApplyOutcome, WriteOutcome};
 use ops::OpsError;
 
 use super::Step;
@@ -41,9 +41,9 @@ struct ManualEditPage {
 /// Applies the choices and returns the next page: the account step, a restart notice or manual instructions.
 pub(super) async fn apply(step: &Step) -> Result<Response, OpsError> {
     Ok(match step.console.setup.apply(&step.grant).await? {
-        Applied::Unchanged => Redirect::to("/setup/account").into_response(),
-        Applied::Restarting => restart_page(step),
-        Applied::Manual(written) => manual_edit_page(step, written),
+        ApplyOutcome::Unchanged => Redirect::to("/setup/account").into_response(),
+        ApplyOutcome::Restarting => restart_page(step),
+        ApplyOutcome::Manual(outcome) => manual_edit_page(step, outcome),
     })
 }
 
@@ -57,8 +57,8 @@ fn restart_page(step: &Step) -> Response {
     step.show(StatusCode::OK, &page)
 }
 
-fn manual_edit_page(step: &Step, written: WriteOutcome) -> Response {
-    let WriteOutcome::Skipped { path, reason, lines } = written else {
+fn manual_edit_page(step: &Step, outcome: WriteOutcome) -> Response {
+    let WriteOutcome::Skipped { path, reason, lines } = outcome else {
         return restart_page(step);
     };
     let page = ManualEditPage {

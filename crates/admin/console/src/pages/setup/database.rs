@@ -64,21 +64,21 @@ pub(crate) async fn choose(State(console): State<Console>, request: Request) -> 
     let is_test = step.form.raw("do") == "check";
     let url = match url(&step.form) {
         Ok(url) => url,
-        Err(why) => {
+        Err(message) => {
             return show(
                 &step,
                 StatusCode::UNPROCESSABLE_ENTITY,
                 Vec::new(),
-                Some(why.to_owned()),
+                Some(message.to_owned()),
             )
             .await;
         }
     };
     if let Some(url) = &url {
-        let findings = setup.try_database(&step.grant, url).await;
-        let is_bad = findings.iter().any(|finding| finding.severity == "bad");
-        if is_test || is_bad {
-            let status = if is_bad {
+        let findings = setup.test_database(&step.grant, url).await;
+        let has_failed = findings.iter().any(|finding| finding.severity == "bad");
+        if is_test || has_failed {
+            let status = if has_failed {
                 StatusCode::UNPROCESSABLE_ENTITY
             } else {
                 StatusCode::OK
@@ -121,9 +121,9 @@ fn url(form: &Fields) -> Result<Option<String>, &'static str> {
     let server = form.get("server");
     let name = form.get("name");
     let user = form.get("user");
-    if let Some((given, _)) = server.split_once("://") {
+    if let Some((url_scheme, _)) = server.split_once("://") {
         let is_same_kind =
-            given == scheme || [("postgresql", "postgres"), ("mariadb", "mysql")].contains(&(given, scheme));
+            url_scheme == scheme || [("postgresql", "postgres"), ("mariadb", "mysql")].contains(&(url_scheme, scheme));
         return if is_same_kind {
             Ok(Some(server))
         } else {
@@ -147,24 +147,24 @@ fn url(form: &Fields) -> Result<Option<String>, &'static str> {
 }
 
 fn percent_encode(text: &str) -> PercentEncode<'_> {
-    const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
-    utf8_percent_encode(text, ENCODED)
+    const ESCAPED_CHARS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+    utf8_percent_encode(text, ESCAPED_CHARS)
 }
 
 async fn show(step: &Step, status: StatusCode, findings: Vec<Finding>, error: Option<String>) -> Response {
     let info = match step.console.setup.info().await {
         Ok(info) => info,
-        Err(error) => return error_page::bare(error_page::status(&error), &translate_message(&error)),
+        Err(error) => return error_page::without_layout(error_page::status(&error), &translate_message(&error)),
     };
     let form = &step.form;
     let page = Page {
         style: assets::style(),
         icon: assets::icon(),
         form_token: &step.form_token,
-        now: info.configured.database,
+        now: info.current_config.database,
         accounts: info.accounts,
         leaves_accounts: form.is_set("leave"),
-        fixed_by: info.configured.database_by,
+        fixed_by: info.current_config.database_pinned_by,
         kind: form.raw("kind"),
         server: &form.get("server"),
         name: &form.get("name"),

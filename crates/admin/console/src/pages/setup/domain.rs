@@ -13,7 +13,7 @@ use crate::{
     Console, assets,
     cookies::Cookie,
     error_page,
-    fields::segment,
+    fields::encode_segment,
     language::{filters, translate_message},
 };
 
@@ -71,7 +71,7 @@ pub(crate) async fn choose(State(console): State<Console>, request: Request) -> 
                 Ok(response) => response,
                 Err(error) => return show_error(&step, &error).await,
             };
-            if let Some(cookie) = Cookie::SetupDomain.set(&segment(&domain), console.channel) {
+            if let Some(cookie) = Cookie::SetupDomain.set(&encode_segment(&domain), console.channel) {
                 response.headers_mut().append(SET_COOKIE, cookie);
             }
             response
@@ -88,7 +88,7 @@ async fn show_error(step: &Step, error: &OpsError) -> Response {
 async fn show(step: &Step, status: StatusCode, findings: Vec<Finding>, error: Option<String>) -> Response {
     let info = match step.console.setup.info().await {
         Ok(info) => info,
-        Err(error) => return error_page::bare(error_page::status(&error), &translate_message(&error)),
+        Err(error) => return error_page::without_layout(error_page::status(&error), &translate_message(&error)),
     };
     let domain = step.domain();
     let (passed, findings) = findings.into_iter().partition(|finding| finding.severity == "good");
@@ -97,8 +97,8 @@ async fn show(step: &Step, status: StatusCode, findings: Vec<Finding>, error: Op
         icon: assets::icon(),
         form_token: &step.form_token,
         domain: if domain.is_empty() { &info.domain } else { &domain },
-        fixed_by: info.configured.domains_by,
-        database: info.configured.database,
+        fixed_by: info.current_config.domains_pinned_by,
+        database: info.current_config.database,
         findings,
         passed,
         error,

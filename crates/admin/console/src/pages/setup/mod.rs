@@ -22,7 +22,7 @@ use ops::Grant;
 use crate::{
     Console, auth,
     cookies::{self, Cookie},
-    error_page::{self, rendered},
+    error_page::{self, render_html},
     fields::Fields,
     language::{Label, t, translate_message},
     request_checks,
@@ -65,10 +65,15 @@ impl Step<()> {
         match console.setup.is_open().await {
             Ok(true) => {}
             Ok(false) => return Err(Redirect::to("/login").into_response()),
-            Err(error) => return Err(error_page::bare(error_page::status(&error), &translate_message(&error))),
+            Err(error) => {
+                return Err(error_page::without_layout(
+                    error_page::status(&error),
+                    &translate_message(&error),
+                ));
+            }
         }
         let Some(client) = request_checks::client_ip(&request) else {
-            return Err(error_page::bare(
+            return Err(error_page::without_layout(
                 StatusCode::FORBIDDEN,
                 t("Could not determine your IP address."),
             ));
@@ -107,7 +112,7 @@ impl<G> Step<G> {
     }
 
     fn show(&self, status: StatusCode, page: &impl Template) -> Response {
-        let mut response = (status, rendered(page)).into_response();
+        let mut response = (status, render_html(page)).into_response();
         if let Some(cookie) = Cookie::Form.set(&self.form_token, self.console.channel) {
             response.headers_mut().append(SET_COOKIE, cookie);
         }

@@ -32,8 +32,8 @@ impl Importer<'_> {
         data: &NewAccountData<'_>,
     ) -> Result<Option<AccountId>, StorageError> {
         let accounts = self.cx.storage.accounts();
-        let found = accounts.find(candidate.host, &candidate.local).await?;
-        let Some(account) = found.filter(|account| account.last_login.is_none()) else {
+        let existing = accounts.find(candidate.host, &candidate.localpart).await?;
+        let Some(account) = existing.filter(|account| account.last_login.is_none()) else {
             return Ok(None);
         };
         let is_incomplete = if account.link.source.is_some() && account.lock.is_none() {

@@ -34,7 +34,7 @@ pub struct ExportAccount {
 impl Operation for ExportAccount {
     const NAME: &str = "account.export.portable";
     const ROUTE: Route = Route::get("/export/{jid}").local();
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[Effect::RevealsContent, Effect::FullControl];
     type Output = Download;
 
@@ -43,15 +43,15 @@ impl Operation for ExportAccount {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Download, OpsError> {
-        let found = cx.account(&self.jid).await?;
+        let target = cx.account(&self.jid).await?;
         let parts = crate::xep0227::export(
             &cx.storage,
-            found.account.id,
-            &found.jid,
+            target.account.id,
+            &target.jid,
             crate::xep0227::PasswordKeys::Included,
         )
         .await?;
-        Ok(parts.ok_or(OpsError::NoAccount(found.jid))?.err_into().boxed())
+        Ok(parts.ok_or(OpsError::NoAccount(target.jid))?.err_into().boxed())
     }
 }
 
@@ -69,7 +69,7 @@ pub struct ImportArchive {
 impl Operation for ImportArchive {
     const NAME: &str = "account.archive.import";
     const ROUTE: Route = Route::post("/import/{jid}/archive").body("NewArchive").local();
-    const NEEDS: Needs = Needs::Owner;
+    const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = ImportResult;
 
@@ -81,13 +81,13 @@ impl Operation for ImportArchive {
         if self.archive.len() > DOCUMENT_MAX_BYTES {
             return Err(too_large().into());
         }
-        let found = cx.account(&self.jid).await?;
+        let target = cx.account(&self.jid).await?;
         let mut omissions = Omissions::default();
-        let messages =
-            crate::xep0227::read_archive(&self.archive, &found.jid, &mut omissions).map_err(OpsError::Record)?;
-        crate::xep0227::store_archive(&cx.storage, found.account.id, messages).await?;
+        let messages = crate::xep0227::read_archive(&self.archive, &target.jid, &mut omissions)
+            .map_err(OpsError::InvalidRecord)?;
+        crate::xep0227::store_archive(&cx.storage, target.account.id, messages).await?;
         let omission = |what| OmittedData {
-            jid: found.jid.to_string(),
+            jid: target.jid.to_string(),
             what,
         };
         Ok(ImportResult {

@@ -6,11 +6,11 @@ use storage::ListQuota;
 use super::Importer;
 
 /// Maximum number of roster items in an imported account. This is far more than any server allows in practice.
-const CONTACTS_MAX: usize = 100_000;
+const MAX_CONTACTS: usize = 100_000;
 /// Maximum number of blocklist entries in an imported account.
-const BLOCKED_MAX: usize = 100_000;
+const MAX_BLOCKED_JIDS: usize = 100_000;
 /// Size limit that applies when the corresponding property is unavailable.
-const BYTES_MAX: usize = super::DOCUMENT_MAX_BYTES;
+const MAX_BYTES: usize = super::DOCUMENT_MAX_BYTES;
 
 /// Per-account quotas that apply during an import.
 #[derive(Clone, Copy)]
@@ -27,12 +27,12 @@ impl Importer<'_> {
         let number = |name: &str| usize::try_from(values.get(name)?.value.as_int()?).ok();
         let quota = |items: usize, name: &str| ListQuota {
             items,
-            bytes: number(name).unwrap_or(BYTES_MAX),
+            bytes: number(name).unwrap_or(MAX_BYTES),
         };
         Ok(ImportQuotas {
-            roster_max_items: number("roster.max_items").unwrap_or(CONTACTS_MAX),
-            contacts: quota(CONTACTS_MAX, "roster.max_bytes"),
-            blocked: quota(BLOCKED_MAX, "blocking.max_bytes"),
+            roster_max_items: number("roster.max_items").unwrap_or(MAX_CONTACTS),
+            contacts: quota(MAX_CONTACTS, "roster.max_bytes"),
+            blocked: quota(MAX_BLOCKED_JIDS, "blocking.max_bytes"),
         })
     }
 }

@@ -12,7 +12,7 @@ use std::{mem, thread, time::Duration};
 use futures_util::future::try_join_all;
 use i18n::{Text, Translatable, text};
 use ops::{OpsError, accounts::CreationResult, lookup::parse_account_jid};
-use protocol::{Jid, stream::tree, xep::search::names_in_vcard};
+use protocol::{Jid, stream::tree, xep::search::fields_from_vcard};
 use storage::{AccountId, NewAccount, NewAccountData, StorageError, StoredMessage, VcardNames};
 
 use super::{incomplete, quotas::ImportQuotas};
@@ -48,18 +48,18 @@ impl PreparedAccount {
         let AccountData {
             private,
             nodes,
-            messages,
+            offline_messages,
             archive,
             ..
         } = &self.data;
-        !(private.is_empty() && nodes.is_empty() && messages.is_empty() && archive.is_empty())
+        !(private.is_empty() && nodes.is_empty() && offline_messages.is_empty() && archive.is_empty())
     }
 
     /// Returns how many rows the account counts as toward [`ROWS_PER_TRANSACTION`].
     ///
     /// An account with other data uses the whole budget, so that it gets a batch of its own. Every other account has a
     /// minimum cost, which limits a batch to `ACCOUNTS_PER_TRANSACTION` accounts.
-    fn rows(&self) -> usize {
+    fn row_cost(&self) -> usize {
         if self.has_other_data() {
             return ROWS_PER_TRANSACTION;
         }
@@ -73,7 +73,7 @@ impl PreparedAccount {
             contacts_quota: quotas.contacts,
             blocked: &self.data.blocked,
             blocked_quota: quotas.blocked,
-            card: self.data.card.as_deref(),
+            vcard: self.data.vcard.as_deref(),
             names: self.names.as_ref(),
         }
     }
@@ -86,36 +86,33 @@ impl Importer<'_> {
         if xml.len() > DOCUMENT_MAX_BYTES {
             return Err(too_large().into());
         }
-        let accounts = crate::xep0227::read(xml).map_err(OpsError::Record)?;
+        let accounts = crate::xep0227::read(xml).map_err(OpsError::InvalidRecord)?;
         let quotas = self.import_quotas().await?;
 
         // Key derivation is CPU-bound, so prepare as many accounts at a time as there are CPUs.
         let concurrency = thread::available_parallelism().map_or(1, usize::from);
         let mut accounts = accounts.into_iter();
-        let mut imported = ImportResult::default();
+        let mut summary = ImportResult::default();
         let mut batch = Vec::new();
         let mut batch_rows = 0;
         loop {
             let pending = accounts.by_ref().take(concurrency);
-            let pending: Vec<_> = pending
-                .map(|(address, data)| self.check_entry(address, data, quotas))
-                .collect();
+            let pending: Vec<_> = pending.map(|(jid, data)| self.check_entry(jid, data, quotas)).collect();
             if pending.is_empty() {
                 break;
             }
             for entry in try_join_all(pending).await? {
-                let rows = entry.1.as_ref().map_or(0, PreparedAccount::rows);
+                let rows = entry.1.as_ref().map_or(0, PreparedAccount::row_cost);
                 if batch_rows + rows > ROWS_PER_TRANSACTION {
-                    self.create_entries(mem::take(&mut batch), quotas, &mut imported)
-                        .await?;
+                    self.create_entries(mem::take(&mut batch), quotas, &mut summary).await?;
                     batch_rows = 0;
                 }
                 batch.push(entry);
                 batch_rows += rows;
             }
         }
-        self.create_entries(batch, quotas, &mut imported).await?;
-        Ok(imported)
+        self.create_entries(batch, quotas, &mut summary).await?;
+        Ok(summary)
     }
 
     /// Validates one account from a document.
@@ -130,7 +127,7 @@ impl Importer<'_> {
     ) -> Result<Entry, OpsError> {
         let prepared = match data {
             Ok(data) => self.prepare(&jid, data, quotas).await,
-            Err(reason) => Err(OpsError::Record(reason)),
+            Err(reason) => Err(OpsError::InvalidRecord(reason)),
         };
         match prepared {
             Err(error) if error.is_unavailable() => Err(error),
@@ -145,7 +142,7 @@ impl Importer<'_> {
         mut data: AccountData,
         quotas: ImportQuotas,
     ) -> Result<PreparedAccount, OpsError> {
-        let (jid, local) = parse_account_jid(raw_jid)?;
+        let (jid, localpart) = parse_account_jid(raw_jid)?;
         let host = self.cx.host(jid.domain()).await?;
         let is_in_backend = self.is_in_backend(&jid, &data).await?;
 
@@ -172,18 +169,18 @@ impl Importer<'_> {
             Some(password) => self.cx.authenticator.derive_credentials(password).await?,
             None => data.credentials.clone(),
         };
-        let card = data.card.as_ref().and_then(|card| tree::parse(card, "").ok());
+        let card = data.vcard.as_ref().and_then(|card| tree::parse(card, "").ok());
         Ok(PreparedAccount {
             candidate: Candidate {
                 jid,
-                local,
+                localpart,
                 host,
                 credentials,
                 lock: data.lock.take(),
             },
             has_password: is_in_backend || data.has_password(),
             is_sha_1_only: data.has_only_sha_1_keys(),
-            names: card.map(|card| names_in_vcard(&card)),
+            names: card.map(|card| fields_from_vcard(&card)),
             data,
         })
     }
@@ -199,33 +196,35 @@ impl Importer<'_> {
         }
         match self.cx.authenticator.exists_in_backend(jid).await {
             Some(true) => Ok(true),
-            Some(false) => Err(OpsError::Record(text!(
+            Some(false) => Err(OpsError::InvalidRecord(text!(
                 "no password or keys were given, and no authentication backend on {host} has this user"
             ))),
-            None => Err(OpsError::Record(text!("an authentication backend did not respond"))),
+            None => Err(OpsError::InvalidRecord(text!(
+                "an authentication backend did not respond"
+            ))),
         }
     }
 
-    /// Creates a batch of accounts and adds the results to `imported` in document order.
+    /// Creates a batch of accounts and adds the results to `summary` in document order.
     async fn create_entries(
         &self,
         entries: Vec<Entry>,
         quotas: ImportQuotas,
-        imported: &mut ImportResult,
+        summary: &mut ImportResult,
     ) -> Result<(), OpsError> {
         let mut created = self.create_prepared(&entries, quotas).await?.into_iter();
         for (jid, prepared) in entries {
             let result = match prepared {
                 Ok(account) => {
                     let created = created.next().expect("each prepared account has a result");
-                    self.finish(&jid, account, created, quotas, imported).await
+                    self.finish(&jid, account, created, quotas, summary).await
                 }
                 Err(error) => Err(error),
             };
             match result {
                 Ok(()) => {}
                 Err(error) if error.is_unavailable() => return Err(error),
-                Err(error) => imported.refused.push(RefusedAccount {
+                Err(error) => summary.refused.push(RefusedAccount {
                     jid,
                     reason: error.text(),
                 }),
@@ -262,14 +261,14 @@ impl Importer<'_> {
         self.expects_archives || account.has_other_data()
     }
 
-    /// Stores the remaining data for a new or incomplete account and records the result in `imported`.
+    /// Stores the remaining data for a new or incomplete account and records the result in `summary`.
     async fn finish(
         &self,
         jid: &str,
         account: PreparedAccount,
         created: CreationResult,
         quotas: ImportQuotas,
-        imported: &mut ImportResult,
+        summary: &mut ImportResult,
     ) -> Result<(), OpsError> {
         let (id, is_incomplete) = match created? {
             Some(id) => (Some(id), self.is_created_incomplete(&account)),
@@ -280,24 +279,24 @@ impl Importer<'_> {
             ),
         };
         let Some(id) = id else {
-            imported.add_existing(jid);
+            summary.add_existing(jid);
             return Ok(());
         };
         if self.expects_archives {
-            imported.created += 1;
+            summary.created += 1;
             return Ok(());
         }
 
         let omissions = self.complete(id, &account.candidate, account.data, is_incomplete);
         let omissions = omissions.await?.into_texts().into_iter();
-        imported.left_out.extend(omissions.map(|what| OmittedData {
+        summary.left_out.extend(omissions.map(|what| OmittedData {
             jid: jid.to_owned(),
             what,
         }));
-        imported.created += 1;
-        imported.sha_1_only += u64::from(account.is_sha_1_only);
+        summary.created += 1;
+        summary.sha_1_only += u64::from(account.is_sha_1_only);
         if !account.has_password {
-            imported.without_password.push(jid.to_owned());
+            summary.without_password.push(jid.to_owned());
         }
         Ok(())
     }
@@ -324,7 +323,7 @@ impl Importer<'_> {
     /// Stores the data that was not part of account creation. An interrupted import may already have stored some of it.
     async fn store_other_data(&self, id: AccountId, jid: &Jid, data: AccountData) -> Result<Omissions, OpsError> {
         let mut omissions = data.omissions;
-        let private = self.cx.storage.private();
+        let private = self.cx.storage.private_xml();
         for (name, namespace, xml) in &data.private {
             let stored = private.set(id, name, namespace, xml, DOCUMENT_MAX_BYTES).await;
             omit_if_rejected(stored, &mut omissions)?;
@@ -333,7 +332,7 @@ impl Importer<'_> {
             let stored = crate::xep0227::store_node(&self.cx.storage, id, jid, node).await;
             omit_if_rejected(stored, &mut omissions)?;
         }
-        self.store_messages(id, data.messages).await?;
+        self.store_messages(id, data.offline_messages).await?;
         crate::xep0227::store_archive(&self.cx.storage, id, data.archive).await?;
         Ok(omissions)
     }

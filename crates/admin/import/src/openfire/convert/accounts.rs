@@ -4,14 +4,14 @@ use std::collections::HashMap;
 
 use i18n::{StaticText, Text, text};
 use jiff::Timestamp;
-use protocol::{Element, Jid, Kind, jid::escaping::localpart, ns};
+use protocol::{Element, Jid, Kind, jid::escaping::to_localpart, ns};
 
 use super::{
     Converter,
     auth_backends::Backends,
     bookmarks::ServerBookmarks,
     contacts::ContactTables,
-    messages::{Survey, log_id},
+    messages::{MessageSurvey, log_id},
     nodes::NodeTables,
     passwords::{self, Passwords},
     serialize,
@@ -34,7 +34,7 @@ const USERNAME_TABLES: [&str; 9] = [
     "ofgroupuser",
 ];
 /// Maximum length of a name, in bytes.
-pub(super) const NAME_BYTES_MAX: usize = 1000;
+pub(super) const MAX_NAME_BYTES: usize = 1000;
 
 /// Facts about the converted accounts that determine later settings.
 #[derive(Default)]
@@ -52,9 +52,9 @@ struct AccountTables<'a> {
     users: Index<'a>,
     scram: Index<'a>,
     flags: Index<'a>,
-    values: Index<'a>,
+    properties: Index<'a>,
     logouts: Index<'a>,
-    cards: Index<'a>,
+    vcards: Index<'a>,
     offline: Index<'a>,
     private: Index<'a>,
     contacts: ContactTables<'a>,
@@ -64,30 +64,34 @@ struct AccountTables<'a> {
 }
 
 impl Converter<'_> {
-    pub(super) fn accounts(&mut self, survey: &Survey, backends: &Backends) -> Result<AccountSummary, Text> {
+    pub(super) fn convert_accounts(
+        &mut self,
+        survey: &MessageSurvey,
+        backends: &Backends,
+    ) -> Result<AccountSummary, Text> {
         let data = self.data;
         let mut summary = AccountSummary::default();
         self.find_users(survey)?;
         data.progress.begin(StaticText("accounts"), self.users.len() as u64);
         let mut tables = AccountTables {
-            users: Self::by_user(data, "ofuser")?,
-            scram: Self::by_user(data, "ofuserscram")?,
-            flags: Self::by_user(data, "ofuserflag")?,
-            values: Self::by_user(data, "ofuserprop")?,
-            logouts: Self::by_user(data, "ofpresence")?,
-            cards: Self::by_user(data, "ofvcard")?,
-            offline: Self::by_user(data, "ofoffline")?,
-            private: Self::by_user(data, "ofprivate")?,
+            users: Self::index_by_user(data, "ofuser")?,
+            scram: Self::index_by_user(data, "ofuserscram")?,
+            flags: Self::index_by_user(data, "ofuserflag")?,
+            properties: Self::index_by_user(data, "ofuserprop")?,
+            logouts: Self::index_by_user(data, "ofpresence")?,
+            vcards: Self::index_by_user(data, "ofvcard")?,
+            offline: Self::index_by_user(data, "ofoffline")?,
+            private: Self::index_by_user(data, "ofprivate")?,
             contacts: ContactTables::new(data)?,
             nodes: NodeTables::new(data)?,
-            bookmarks: self.server_bookmarks()?,
+            bookmarks: self.read_server_bookmarks()?,
             passwords: Passwords::new(data),
         };
 
-        let named = self.configured_administrators().into_iter();
-        let administrators: Vec<_> = named.filter_map(|name| data.jids.user_or_name(name)).collect();
+        let configured = self.configured_administrators().into_iter();
+        let administrators: Vec<_> = configured.filter_map(|name| data.jids.parse_local_user(name)).collect();
         for name in self.users.clone() {
-            let record = self.account(&name, &mut tables, backends)?;
+            let record = self.convert_account(&name, &mut tables, backends)?;
             let contacts = record.parts.iter().filter(|part| matches!(part, Part::Contact { .. }));
             summary.largest_roster = summary.largest_roster.max(contacts.count());
             summary.has_sha_1_only |= record
@@ -105,12 +109,12 @@ impl Converter<'_> {
 
         for (index, category) in [
             (&tables.flags, Category::Locks),
-            (&tables.values, Category::Values),
-            (&tables.cards, Category::Profiles),
+            (&tables.properties, Category::Values),
+            (&tables.vcards, Category::Profiles),
             (&tables.offline, Category::OfflineMessages),
             (&tables.private, Category::PrivateXml),
             (&tables.contacts.items, Category::Contacts),
-            (&tables.contacts.lists, Category::Blocked),
+            (&tables.contacts.privacy_lists, Category::Blocked),
         ] {
             self.note_orphans(index, category, "username")?;
         }
@@ -123,11 +127,11 @@ impl Converter<'_> {
     ///
     /// Users who are managed externally, for example in LDAP, have no row in `ofUser`. They are discovered through the
     /// data that they own instead.
-    fn find_users(&mut self, survey: &Survey) -> Result<(), Text> {
+    fn find_users(&mut self, survey: &MessageSurvey) -> Result<(), Text> {
         let tables = &self.data.tables;
         let jids = &self.data.jids;
         tables.for_each_row("ofuser", |row| {
-            match localpart(row.text("username")) {
+            match to_localpart(row.text("username")) {
                 Some(name) => drop(self.users.insert(name)),
                 None => self.note_skipped(
                     Category::Accounts,
@@ -148,7 +152,7 @@ impl Converter<'_> {
         for (table, column) in columns {
             tables.for_each_row(table, |row| {
                 let name = Some(row.text(column)).filter(|name| column == "username" || name.contains('@'));
-                self.users.extend(name.and_then(|name| jids.user_or_name(name)));
+                self.users.extend(name.and_then(|name| jids.parse_local_user(name)));
                 Ok(())
             })?;
         }
@@ -163,7 +167,12 @@ impl Converter<'_> {
         Ok(())
     }
 
-    fn account(&mut self, name: &str, tables: &mut AccountTables<'_>, backends: &Backends) -> Result<Record, Text> {
+    fn convert_account(
+        &mut self,
+        name: &str,
+        tables: &mut AccountTables<'_>,
+        backends: &Backends,
+    ) -> Result<Record, Text> {
         let jid = Jid::from_parts(Some(name), self.data.jids.host(), None).map_err(Text::untranslated)?;
         let rows = tables.users.take(name)?;
         for duplicate in rows.iter().skip(1) {
@@ -178,12 +187,14 @@ impl Converter<'_> {
         let location = || name.to_owned();
         let [full_name, email] = ["name", "email"].map(|column| {
             let text = user.map_or("", |user| user.text(column));
-            self.sanitize(text.trim(), NAME_BYTES_MAX, Category::Accounts, &location)
+            self.sanitize(text.trim(), MAX_NAME_BYTES, Category::Accounts, &location)
         });
 
         let scram = tables.scram.take(name)?;
         let password = match user {
-            Some(user) if passwords::are_used(self.data) => Some(tables.passwords.recover(user, &scram)),
+            Some(user) if passwords::stored_passwords_are_current(self.data) => {
+                Some(tables.passwords.recover(user, &scram))
+            }
             _ => None,
         };
         let backend = match &password {
@@ -206,11 +217,11 @@ impl Converter<'_> {
         }
 
         for flag in tables.flags.take(name)? {
-            parts.extend(self.lock(&flag, name));
+            parts.extend(self.convert_lock(&flag, name));
         }
         // `console.*` properties are preferences for Openfire's admin console.
         let values = tables
-            .values
+            .properties
             .take(name)?
             .into_iter()
             .filter(|row| !row.text("name").starts_with("console."));
@@ -218,18 +229,18 @@ impl Converter<'_> {
             name: row.text("name").to_owned(),
             value: row.text("propvalue").to_owned(),
         }));
-        parts.extend(self.vcard(tables.cards.take(name)?.first(), name, [&full_name, &email]));
-        self.contacts(&jid, &mut tables.contacts, &mut parts)?;
+        parts.extend(self.convert_vcard(tables.vcards.take(name)?.first(), name, [&full_name, &email]));
+        self.convert_contacts(&jid, &mut tables.contacts, &mut parts)?;
         for row in tables.offline.take(name)? {
-            parts.extend(self.offline_message(&row, &jid));
+            parts.extend(self.convert_offline_message(&row, &jid));
         }
         for row in tables.private.take(name)? {
             let location = || row.location(&format!("{name}: {}", row.text("namespace")));
             if let Some(element) = self.parse_xml(row.text("privatedata"), "", Category::PrivateXml, &location) {
-                self.private_xml(&element, name, &mut parts);
+                self.add_private_xml(&element, name, &mut parts);
             }
         }
-        self.pep_nodes(&jid, &mut tables.nodes, &mut parts)?;
+        self.convert_pep_nodes(&jid, &mut tables.nodes, &mut parts)?;
         tables.bookmarks.add_to(name, &mut parts);
 
         let logout = tables
@@ -245,7 +256,7 @@ impl Converter<'_> {
         })
     }
 
-    fn lock(&mut self, flag: &Row, name: &str) -> Option<Part> {
+    fn convert_lock(&mut self, flag: &Row, name: &str) -> Option<Part> {
         let until = flag.time("endtime");
         if flag.text("name") != "lockout" || until.is_some_and(|until| until <= Timestamp::now()) {
             return None;
@@ -260,7 +271,7 @@ impl Converter<'_> {
     }
 
     /// Builds the vCard, merging in the full name and email address that Openfire stores separately.
-    fn vcard(&mut self, row: Option<&Row>, name: &str, [full_name, email]: [&str; 2]) -> Option<Part> {
+    fn convert_vcard(&mut self, row: Option<&Row>, name: &str, [full_name, email]: [&str; 2]) -> Option<Part> {
         let stored = row
             .and_then(|row| self.parse_xml(row.text("vcard"), ns::VCARD, Category::Profiles, &|| row.location(name)));
         let is_stored = stored.is_some();
@@ -268,12 +279,16 @@ impl Converter<'_> {
             nodes: stored.map(|card| card.nodes).unwrap_or_default(),
             ..Element::new("vCard", ns::VCARD)
         };
-        let new = |name: &str| Element::new(name, ns::VCARD);
+        let element = |name: &str| Element::new(name, ns::VCARD);
         if !full_name.is_empty() && card.find("FN", ns::VCARD).is_none() {
-            card = card.child(new("FN").text(full_name));
+            card = card.child(element("FN").text(full_name));
         }
         if !email.is_empty() && card.find("EMAIL", ns::VCARD).is_none() {
-            card = card.child(new("EMAIL").child(new("INTERNET")).child(new("USERID").text(email)));
+            card = card.child(
+                element("EMAIL")
+                    .child(element("INTERNET"))
+                    .child(element("USERID").text(email)),
+            );
         } else if !card.to_xml().contains(email) {
             let reason = text!("the vCard's email address is used instead of the account's");
             self.note_altered(Category::Profiles, reason, format!("{name}: {email}"));
@@ -282,9 +297,9 @@ impl Converter<'_> {
     }
 
     /// Adds a private XML element (XEP-0049).
-    pub(super) fn private_xml(&mut self, element: &Element, user: &str, parts: &mut Vec<Part>) {
-        if element.is("storage", ns::OLD_BOOKMARKS) {
-            return self.legacy_bookmarks(element, user, parts);
+    pub(super) fn add_private_xml(&mut self, element: &Element, user: &str, parts: &mut Vec<Part>) {
+        if element.is("storage", ns::LEGACY_BOOKMARKS) {
+            return self.add_legacy_bookmarks(element, user, parts);
         }
         let name = element.name.to_string();
         let namespace = element.ns.to_string();
@@ -295,7 +310,7 @@ impl Converter<'_> {
         });
     }
 
-    fn offline_message(&mut self, row: &Row, account: &Jid) -> Option<Part> {
+    fn convert_offline_message(&mut self, row: &Row, account: &Jid) -> Option<Part> {
         let location = || {
             row.location(&format!(
                 "{}: {}",
@@ -310,10 +325,10 @@ impl Converter<'_> {
         };
 
         // Hearth adds its own delay stamp, so drop any that the sender may have forged in the server's name.
-        let is_ours = |child: &protocol::Child| child.attr("from").is_none_or(|from| from == account.domain());
+        let is_from_server = |child: &protocol::Child| child.attr("from").is_none_or(|from| from == account.domain());
         message
             .children
-            .retain(|child| !(child.is("delay", ns::DELAY) && is_ours(child)));
+            .retain(|child| !(child.is("delay", ns::DELAY) && is_from_server(child)));
         message.to.get_or_insert_with(|| account.clone());
         let from = message.from.get_or_insert_with(|| account.to_domain()).to_string();
         let at = row

@@ -38,10 +38,10 @@ impl Backends {
 }
 
 impl Converter<'_> {
-    pub(super) fn auth_backends(&mut self) -> Backends {
+    pub(super) fn convert_auth_backends(&mut self) -> Backends {
         let properties = &self.data.properties;
         let mut backends = Backends::default();
-        let has = |subject, prefix: &str| {
+        let uses_provider = |subject, prefix: &str| {
             properties
                 .providers(subject)
                 .iter()
@@ -50,11 +50,15 @@ impl Converter<'_> {
         for provider in properties.providers("auth") {
             let (name, has_groups, settings) = match provider {
                 _ if provider.starts_with("Default") || self.data.options.stored_passwords => continue,
-                "LdapAuthProvider" => ("ldap", has("group", "Ldap"), self.ldap(has("group", "Ldap"))),
+                "LdapAuthProvider" => (
+                    "ldap",
+                    uses_provider("group", "Ldap"),
+                    self.ldap_settings(uses_provider("group", "Ldap")),
+                ),
                 "JDBCAuthProvider" => (
                     "sql",
-                    has("group", "JDBC"),
-                    self.sql(has("user", "JDBC"), has("group", "JDBC")),
+                    uses_provider("group", "JDBC"),
+                    self.sql_settings(uses_provider("user", "JDBC"), uses_provider("group", "JDBC")),
                 ),
                 _ => (
                     "",
@@ -71,7 +75,7 @@ impl Converter<'_> {
                     settings.push(("share_groups".to_owned(), false.to_string()));
                     backends.all.push((name, settings));
                     backends.for_groups = backends.for_groups.or(has_groups.then_some(name));
-                    self.remark(text!(
+                    self.add_remark(text!(
                         "Passwords are verified by the authentication backend {name}. Test it with: hearth \
                          auth-backend test {host} {name}",
                         host = self.data.jids.host()
@@ -117,10 +121,10 @@ impl Converter<'_> {
         backends
     }
 
-    fn ldap(&mut self, has_groups: bool) -> Result<Settings, Text> {
+    fn ldap_settings(&mut self, has_groups: bool) -> Result<Settings, Text> {
         let properties = &self.data.properties;
         let get = |name: &str| properties.get(&format!("ldap.{name}"));
-        let (hosts, base) = get("host").zip(get("baseDN")).ok_or_else(incomplete)?;
+        let (hosts, base) = get("host").zip(get("baseDN")).ok_or_else(incomplete_settings)?;
         let is_tls = get("sslEnabled").map_or(get("port") == Some("636"), |value| value.eq_ignore_ascii_case("true"));
         let scheme = if is_tls { "ldaps" } else { "ldap" };
         let port = get("port").map(|value| format!(":{value}")).unwrap_or_default();
@@ -190,25 +194,29 @@ impl Converter<'_> {
         ]))
     }
 
-    fn sql(&self, has_users: bool, has_groups: bool) -> Result<Settings, Text> {
+    fn sql_settings(&self, has_users: bool, has_groups: bool) -> Result<Settings, Text> {
         let properties: &Properties = &self.data.properties;
         let get = |name: &str| properties.get(name).map(str::to_owned);
         let (url, password) = if properties.is_true("jdbcAuthProvider.useConnectionProvider") {
-            let own = |name: &str| get(&format!("database.defaultProvider.{name}"));
+            let database_setting = |name: &str| get(&format!("database.defaultProvider.{name}"));
             let unknown = || {
                 text!(
                     "the backend uses Openfire's own database, whose URL is unknown: import from Openfire's \
                      directory"
                 )
             };
-            let jdbc_url = own("serverURL").ok_or_else(unknown)?;
+            let jdbc_url = database_setting("serverURL").ok_or_else(unknown)?;
             jdbc::to_url(
                 &jdbc_url,
-                &own("username").unwrap_or_default(),
-                &own("password").unwrap_or_default(),
+                &database_setting("username").unwrap_or_default(),
+                &database_setting("password").unwrap_or_default(),
             )?
         } else {
-            jdbc::to_url(&get("jdbcProvider.connectionString").ok_or_else(incomplete)?, "", "")?
+            jdbc::to_url(
+                &get("jdbcProvider.connectionString").ok_or_else(incomplete_settings)?,
+                "",
+                "",
+            )?
         };
 
         let get_if = |is_used: bool, name: &str| if is_used { get(name) } else { None };
@@ -217,7 +225,7 @@ impl Converter<'_> {
             ("password", Some(password)),
             (
                 "password_query",
-                Some(get("jdbcAuthProvider.passwordSQL").ok_or_else(incomplete)?),
+                Some(get("jdbcAuthProvider.passwordSQL").ok_or_else(incomplete_settings)?),
             ),
             (
                 "password_type",
@@ -250,6 +258,6 @@ fn settings<const N: usize>(values: [(&str, Option<String>); N]) -> Settings {
         .collect()
 }
 
-fn incomplete() -> Text {
+fn incomplete_settings() -> Text {
     text!("the provider's settings are incomplete: add an authentication backend manually")
 }

@@ -10,7 +10,7 @@ use protocol::{
     xep::bookmarks::{self, Bookmark},
 };
 
-use super::{Converter, accounts::NAME_BYTES_MAX, invalid_jid, property_value};
+use super::{Converter, accounts::MAX_NAME_BYTES, invalid_jid, property_value};
 use crate::records::{Category, Part};
 
 /// The bookmarks that an administrator has assigned to users through a plugin.
@@ -21,7 +21,7 @@ pub(super) struct ServerBookmarks(Vec<(Element, bool, Option<HashSet<String>>)>)
 
 impl Converter<'_> {
     /// Adds the bookmarks in an XEP-0048 `<storage/>` element to `parts`.
-    pub(super) fn legacy_bookmarks(&mut self, storage: &Element, user: &str, parts: &mut Vec<Part>) {
+    pub(super) fn add_legacy_bookmarks(&mut self, storage: &Element, user: &str, parts: &mut Vec<Part>) {
         for element in storage.elements() {
             let mut element = element.clone();
             // The plugins mark their bookmarks with `<shared_bookmark/>`, and clients keep that marker when they save
@@ -29,7 +29,7 @@ impl Converter<'_> {
             element
                 .nodes
                 .retain(|node| !matches!(node, Node::Element(child) if child.name == "shared_bookmark"));
-            match bookmark(&element) {
+            match convert_bookmark(&element) {
                 Some(part) => add_once(part, parts),
                 None => self.note_skipped(
                     Category::Bookmarks,
@@ -41,7 +41,7 @@ impl Converter<'_> {
     }
 
     /// Adds an XEP-0402 bookmark item.
-    pub(super) fn bookmark_item(&mut self, id: &str, payload: &Element, user: &str, parts: &mut Vec<Part>) {
+    pub(super) fn add_bookmark_item(&mut self, id: &str, payload: &Element, user: &str, parts: &mut Vec<Part>) {
         let room = self
             .data
             .jids
@@ -62,26 +62,26 @@ impl Converter<'_> {
         );
     }
 
-    pub(super) fn server_bookmarks(&mut self) -> Result<ServerBookmarks, Text> {
+    pub(super) fn read_server_bookmarks(&mut self) -> Result<ServerBookmarks, Text> {
         let tables = &self.data.tables;
         let jids = &self.data.jids;
         let mut all = Vec::new();
         let by_id = |table| tables.index(table, |row| row.text("bookmarkid").to_owned());
-        let mut receivers = by_id("ofbookmarkperm")?;
+        let mut assignments = by_id("ofbookmarkperm")?;
         let mut values = by_id("ofbookmarkprop")?;
         let mut members = tables.index("ofgroupuser", |row| row.text("groupname").to_owned())?;
-        for row in tables.all("ofbookmark")? {
+        for row in tables.load_rows("ofbookmark")? {
             let id = row.text("bookmarkid");
             let location = || row.location(row.text("bookmarkname"));
             let [name, value] = ["bookmarkname", "bookmarkvalue"]
-                .map(|column| self.sanitize(row.text(column), NAME_BYTES_MAX, Category::Bookmarks, &location));
+                .map(|column| self.sanitize(row.text(column), MAX_NAME_BYTES, Category::Bookmarks, &location));
             let values = values.take(id)?;
             let is_enabled = |name| property_value(&values, name) == Some("true");
             let element = match (row.text("bookmarktype"), jids.parse(&value)) {
-                ("url", _) => Element::new("url", ns::OLD_BOOKMARKS)
+                ("url", _) => Element::new("url", ns::LEGACY_BOOKMARKS)
                     .attr("name", name)
                     .attr("url", value),
-                (_, Some(room)) => Element::new("conference", ns::OLD_BOOKMARKS)
+                (_, Some(room)) => Element::new("conference", ns::LEGACY_BOOKMARKS)
                     .attr("jid", room.bare_str())
                     .attr("name", name)
                     .attr("autojoin", is_enabled("autojoin").to_string()),
@@ -92,17 +92,17 @@ impl Converter<'_> {
             };
 
             let mut users = HashSet::new();
-            for receiver in receivers.take(id)? {
-                let name = receiver.text("name");
+            for assignment in assignments.take(id)? {
+                let name = assignment.text("name");
                 // Type 0 assigns the bookmark to a user. Otherwise, `name` is a group.
-                if receiver.int("bookmarktype") == Some(0) {
-                    users.extend(jids.user_or_name(name));
+                if assignment.int("bookmarktype") == Some(0) {
+                    users.extend(jids.parse_local_user(name));
                 } else if self.data.properties.uses_default_provider("group") {
                     users.extend(
                         members
                             .take(name)?
                             .iter()
-                            .filter_map(|member| jids.user_or_name(member.text("username"))),
+                            .filter_map(|member| jids.parse_local_user(member.text("username"))),
                     );
                 } else {
                     let reason =
@@ -128,12 +128,12 @@ impl ServerBookmarks {
             _ => String::new(),
         };
         for (element, uses_name_as_nick, users) in &self.0 {
-            let nick = Element::new("nick", ns::OLD_BOOKMARKS).text(&full_name);
+            let nick = Element::new("nick", ns::LEGACY_BOOKMARKS).text(&full_name);
             let element = element
                 .clone()
                 .children_from((*uses_name_as_nick && !full_name.is_empty()).then_some(nick));
             let is_recipient = users.as_ref().is_none_or(|users| users.contains(user));
-            if is_recipient && let Some(part) = bookmark(&element) {
+            if is_recipient && let Some(part) = convert_bookmark(&element) {
                 add_once(part, parts);
             }
         }
@@ -141,7 +141,7 @@ impl ServerBookmarks {
 }
 
 /// Converts a child of `<storage/>`. Returns `None` for a room with an invalid JID.
-fn bookmark(element: &Element) -> Option<Part> {
+fn convert_bookmark(element: &Element) -> Option<Part> {
     if element.name != "conference" {
         let address = element.get("url").unwrap_or(&element.name).to_owned();
         return Some(Part::Bookmark {
@@ -150,7 +150,7 @@ fn bookmark(element: &Element) -> Option<Part> {
             item: None,
         });
     }
-    let storage = Element::new("storage", ns::OLD_BOOKMARKS).child(element.clone());
+    let storage = Element::new("storage", ns::LEGACY_BOOKMARKS).child(element.clone());
     let room = bookmarks::from_storage(&storage).pop()?;
     let mut element = element.clone();
     element.set_attr("jid", room.jid.as_str());

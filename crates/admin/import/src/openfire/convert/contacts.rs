@@ -2,9 +2,9 @@
 //! groups.
 
 use i18n::{Text, text};
-use protocol::{Element, Jid, Kind, PresenceType, Stanza, jid::escaping::localpart};
+use protocol::{Element, Jid, Kind, PresenceType, Stanza, jid::escaping::to_localpart};
 
-use super::{Converter, accounts::NAME_BYTES_MAX, invalid_jid, serialize};
+use super::{Converter, accounts::MAX_NAME_BYTES, invalid_jid, serialize};
 use crate::{
     openfire::{
         Snapshot,
@@ -16,24 +16,24 @@ use crate::{
 pub(super) struct ContactTables<'a> {
     pub(super) items: Index<'a>,
     groups: Index<'a>,
-    pub(super) lists: Index<'a>,
+    pub(super) privacy_lists: Index<'a>,
 }
 
 impl<'a> ContactTables<'a> {
     pub(super) fn new(data: &'a Snapshot) -> Result<Self, Text> {
         Ok(Self {
-            items: Converter::by_user(data, "ofroster")?,
+            items: Converter::index_by_user(data, "ofroster")?,
             groups: data
                 .tables
                 .index("ofrostergroups", |row| row.text("rosterid").to_owned())?,
-            lists: Converter::by_user(data, "ofprivacylist")?,
+            privacy_lists: Converter::index_by_user(data, "ofprivacylist")?,
         })
     }
 }
 
 impl Converter<'_> {
     /// Adds an account's roster and blocklist to `parts`.
-    pub(super) fn contacts(
+    pub(super) fn convert_contacts(
         &mut self,
         account: &Jid,
         tables: &mut ContactTables<'_>,
@@ -43,7 +43,7 @@ impl Converter<'_> {
         for row in tables.items.take(name)? {
             let mut groups = tables.groups.take(row.text("rosterid"))?;
             groups.sort_by_key(|group| group.int("rank"));
-            match self.contact(account, &row, &groups) {
+            match self.convert_contact(account, &row, &groups) {
                 Ok(contact) => parts.push(contact),
                 Err(reason) => self.note_skipped(
                     Category::Contacts,
@@ -52,23 +52,23 @@ impl Converter<'_> {
                 ),
             }
         }
-        for row in tables.lists.take(name)? {
+        for row in tables.privacy_lists.take(name)? {
             let location = || row.location(&format!("{name}: {}", row.text("name")));
             if let Some(list) = self.parse_xml(row.text("list"), "", Category::Blocked, &location) {
-                self.blocklist(&list, row.flag("isdefault"), parts, &location);
+                self.convert_privacy_list(&list, row.flag("isdefault"), parts, &location);
             }
         }
         Ok(())
     }
 
-    fn contact(&mut self, account: &Jid, row: &Row, groups: &[Row]) -> Result<Part, Text> {
+    fn convert_contact(&mut self, account: &Jid, row: &Row, groups: &[Row]) -> Result<Part, Text> {
         let jids = &self.data.jids;
         let raw_jid = row.text("jid");
         let location = || format!("{}: {raw_jid}", account.local().unwrap_or_default());
         let mut jid = jids.parse(raw_jid).ok_or_else(invalid_jid)?.to_bare();
         // Some applications store a plain username, which parses as a domain.
-        if jid.local().is_none() && jids.service(&jid).is_none() && jid.domain() != jids.host() {
-            if let Some(user) = localpart(raw_jid).filter(|user| self.users.contains(user)) {
+        if jid.local().is_none() && jids.service_subdomain(&jid).is_none() && jid.domain() != jids.host() {
+            if let Some(user) = to_localpart(raw_jid).filter(|user| self.users.contains(user)) {
                 jid = Jid::from_parts(Some(&user), jids.host(), None).map_err(|_| invalid_jid())?;
                 self.note_altered(
                     Category::Contacts,
@@ -101,14 +101,14 @@ impl Converter<'_> {
 
         let mut group_names: Vec<String> = Vec::new();
         for group in groups.iter().filter_map(|group| group.non_empty("groupname")) {
-            let group = self.sanitize(group, NAME_BYTES_MAX, Category::Contacts, &location);
+            let group = self.sanitize(group, MAX_NAME_BYTES, Category::Contacts, &location);
             if !group_names.contains(&group) {
                 group_names.push(group);
             }
         }
         // `ask` is 0 if the user's own subscription request is pending.
         let ask = row.int("ask") == Some(0) && !to;
-        let name = self.sanitize(row.text("nick"), NAME_BYTES_MAX, Category::Contacts, &location);
+        let name = self.sanitize(row.text("nick"), MAX_NAME_BYTES, Category::Contacts, &location);
         // Openfire hides roster items that represent nothing but a pending inbound request.
         let is_listed = request.is_none() || to || ask || !name.is_empty() || !group_names.is_empty();
         Ok(Part::Contact {
@@ -127,7 +127,13 @@ impl Converter<'_> {
     ///
     /// Only rules in the default list that deny all stanzas can be converted. The others are reported as skipped. The
     /// XML namespace of a rule is ignored.
-    fn blocklist(&mut self, list: &Element, is_default: bool, parts: &mut Vec<Part>, location: &dyn Fn() -> String) {
+    fn convert_privacy_list(
+        &mut self,
+        list: &Element,
+        is_default: bool,
+        parts: &mut Vec<Part>,
+        location: &dyn Fn() -> String,
+    ) {
         for rule in list.elements() {
             let value = rule.get("value").unwrap_or_default();
             // A rule applies to every stanza if it names either no stanza kinds or all four.

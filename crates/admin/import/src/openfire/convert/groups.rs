@@ -4,25 +4,25 @@ use std::collections::BTreeMap;
 
 use i18n::{StaticText, Text, text};
 
-use super::{Converter, accounts::NAME_BYTES_MAX, auth_backends::Backends, property_value};
+use super::{Converter, accounts::MAX_NAME_BYTES, auth_backends::Backends, property_value};
 use crate::{
     openfire::jid_mapper::decode_group_jid,
     records::{Category, Part, Record, RecordKind},
 };
 
 impl Converter<'_> {
-    pub(super) fn groups(&mut self, backends: &Backends) -> Result<(), Text> {
+    pub(super) fn convert_groups(&mut self, backends: &Backends) -> Result<(), Text> {
         let tables = &self.data.tables;
         let groups = self.find_groups(backends)?;
         self.data.progress.begin(StaticText("groups"), groups.len() as u64);
         let by_group = |table| tables.index(table, |row| row.text("groupname").to_owned());
         let mut members = by_group("ofgroupuser")?;
-        let mut values = by_group("ofgroupprop")?;
-        for (name, (description, source)) in &groups {
-            let description = self.sanitize(description, 4 * NAME_BYTES_MAX, Category::Groups, &|| name.clone());
+        let mut properties = by_group("ofgroupprop")?;
+        for (name, (description, backend)) in &groups {
+            let description = self.sanitize(description, 4 * MAX_NAME_BYTES, Category::Groups, &|| name.clone());
             let mut admin_flags: BTreeMap<String, bool> = BTreeMap::new();
             for row in members.take(name)? {
-                let user = self.data.jids.user_or_name(row.text("username"));
+                let user = self.data.jids.parse_local_user(row.text("username"));
                 match user.filter(|user| self.users.contains(user)) {
                     Some(user) => *admin_flags.entry(user).or_default() |= row.flag("administrator"),
                     None => {
@@ -40,7 +40,7 @@ impl Converter<'_> {
                 .map(|(localpart, is_admin)| Part::Member { localpart, is_admin });
             let parts = [Part::Group {
                 description,
-                source: source.clone(),
+                source: backend.clone(),
             }]
             .into_iter()
             .chain(members);
@@ -52,19 +52,19 @@ impl Converter<'_> {
 
         // Shared roster settings can refer to other groups, so they are added after all groups exist.
         for name in groups.keys() {
-            let values = values.take(name)?;
-            let is_for_all = match property_value(&values, "sharedRoster.showInRoster") {
+            let properties = properties.take(name)?;
+            let is_for_all = match property_value(&properties, "sharedRoster.showInRoster") {
                 Some("everybody") => Some(true),
                 Some("onlyGroup" | "spefgroups") => Some(false),
                 _ => None,
             };
             let sharing = is_for_all.map(|is_for_all| {
-                let display_name = property_value(&values, "sharedRoster.displayName").unwrap_or(name);
-                let viewers = property_value(&values, "sharedRoster.groupList")
+                let display_name = property_value(&properties, "sharedRoster.displayName").unwrap_or(name);
+                let viewers = property_value(&properties, "sharedRoster.groupList")
                     .unwrap_or_default()
                     .split(',');
                 Part::Sharing {
-                    display_name: self.sanitize(display_name.trim(), NAME_BYTES_MAX, Category::SharedGroups, &|| {
+                    display_name: self.sanitize(display_name.trim(), MAX_NAME_BYTES, Category::SharedGroups, &|| {
                         name.clone()
                     }),
                     is_for_all,
@@ -86,7 +86,7 @@ impl Converter<'_> {
         let tables = &self.data.tables;
         let mut groups = BTreeMap::new();
         if self.data.properties.uses_default_provider("group") {
-            for row in tables.all("ofgroup")? {
+            for row in tables.load_rows("ofgroup")? {
                 groups.insert(
                     row.text("groupname").to_owned(),
                     (row.text("description").to_owned(), None),
@@ -104,7 +104,7 @@ impl Converter<'_> {
         }
 
         let mut names = Vec::new();
-        for row in tables.all("ofgroupprop")? {
+        for row in tables.load_rows("ofgroupprop")? {
             names.push(row.text("groupname").to_owned());
             if row.text("name") == "sharedRoster.groupList" {
                 names.extend(row.text("propvalue").split(',').map(|name| name.trim().to_owned()));

@@ -28,15 +28,15 @@ const TABLES: [(&str, Category, &str); 2] = [
     ("ofmessagearchive", Category::Messages, "sentdate"),
 ];
 /// Maximum tolerated clock skew for messages dated in the future.
-const SKEW_MAX: Duration = Duration::from_secs(3_600);
+const MAX_SKEW: Duration = Duration::from_secs(3_600);
 /// Size at which a message batch is flushed. Each batch is stored in one transaction.
 const BATCH_BYTES: usize = 4 << 20;
 /// Maximum body size for a message that is reconstructed from plain text.
-const BODY_BYTES_MAX: usize = 1 << 20;
+const MAX_BODY_BYTES: usize = 1 << 20;
 
 /// Results of the first pass over the message tables.
 #[derive(Default)]
-pub(super) struct Survey {
+pub(super) struct MessageSurvey {
     /// Maps `(category, days since the Unix epoch)` to `(message count, digest)`. The digest is a sum of per-message
     /// hashes, so it does not depend on the order of the rows.
     days: BTreeMap<(Category, i64), (u64, u64)>,
@@ -46,8 +46,8 @@ pub(super) struct Survey {
     pub(super) subjects: HashMap<String, (Timestamp, String)>,
 }
 
-impl Survey {
-    pub(super) fn has(&self, category: Category) -> bool {
+impl MessageSurvey {
+    pub(super) fn has_messages(&self, category: Category) -> bool {
         self.days.keys().any(|(day_category, _)| *day_category == category)
     }
 }
@@ -58,22 +58,22 @@ pub(super) fn enables_compliance(data: &Snapshot) -> bool {
 }
 
 impl Converter<'_> {
-    pub(super) fn survey_messages(&self) -> Result<Survey, Text> {
+    pub(super) fn survey_messages(&self) -> Result<MessageSurvey, Text> {
         let data = self.data;
-        let mut survey = Survey::default();
+        let mut survey = MessageSurvey::default();
         let has_all_users = self.has_only_internal_users();
         data.progress.begin(
             StaticText("counting messages"),
-            TABLES.iter().map(|(table, ..)| data.tables.len(table)).sum(),
+            TABLES.iter().map(|(table, ..)| data.tables.row_count(table)).sum(),
         );
-        for (table, category, time) in TABLES {
+        for (table, category, time_column) in TABLES {
             data.tables.for_each_row(table, |row| {
                 data.progress.advance(1);
                 if is_empty_subject(&row) {
                     return Ok(());
                 }
-                let at = row.time(time).unwrap_or(Timestamp::UNIX_EPOCH);
-                let columns = [time, "messageid", "roomid", "sender", "fromjid", "tojid", "body"];
+                let at = row.time(time_column).unwrap_or(Timestamp::UNIX_EPOCH);
+                let columns = [time_column, "messageid", "roomid", "sender", "fromjid", "tojid", "body"];
                 let digest = columns
                     .iter()
                     .fold(Sha256::new(), |hash, column| {
@@ -96,35 +96,38 @@ impl Converter<'_> {
                     .filter(|jid| !has_all_users && jid.contains('@'));
                 survey
                     .users
-                    .extend(parties.filter_map(|jid| data.jids.user_or_name(jid)));
+                    .extend(parties.filter_map(|jid| data.jids.parse_local_user(jid)));
                 Ok(())
             })?;
         }
         Ok(survey)
     }
 
-    pub(super) fn messages(&mut self, mut survey: Survey) -> Result<(), Text> {
+    pub(super) fn convert_messages(&mut self, mut survey: MessageSurvey) -> Result<(), Text> {
         let data = self.data;
         let rooms = rooms::by_id(self.data)?;
-        let latest = Timestamp::now() + SKEW_MAX;
-        let is_recorded = enables_compliance(data);
+        let latest = Timestamp::now() + MAX_SKEW;
+        let has_compliance_archive = enables_compliance(data);
         // A day's record name includes the options that affect conversion, so changing them imports the day again.
-        let options = format!("{is_recorded} {}", data.options.aliases.join(" "));
-        let name = |(category, day): &(Category, i64), digest: u64| format!("{category:?} {day} {digest:x} {options}");
+        let options = format!("{has_compliance_archive} {}", data.options.aliases.join(" "));
+        let record_name =
+            |(category, day): &(Category, i64), digest: u64| format!("{category:?} {day} {digest:x} {options}");
         survey.days.retain(|day, (count, digest)| {
-            let is_known = self.known.contains(&(RecordKind::Day, name(day, *digest)));
-            self.batch.unchanged.extend(is_known.then_some((day.0, *count)));
-            !is_known
+            let is_imported = self
+                .previous_records
+                .contains(&(RecordKind::Day, record_name(day, *digest)));
+            self.batch.unchanged.extend(is_imported.then_some((day.0, *count)));
+            !is_imported
         });
 
-        for (table, category, time) in TABLES {
-            data.progress.begin(category.label(), data.tables.len(table));
+        for (table, category, time_column) in TABLES {
+            data.progress.begin(category.label(), data.tables.row_count(table));
             // The previous row's timestamp and its index among consecutive rows with that timestamp. The index
             // distinguishes messages that have no `messageID`.
             let mut same_time = (Timestamp::UNIX_EPOCH, 0);
             data.tables.for_each_row(table, |row| {
                 data.progress.advance(1);
-                let at = row.time(time).unwrap_or(Timestamp::UNIX_EPOCH);
+                let at = row.time(time_column).unwrap_or(Timestamp::UNIX_EPOCH);
                 same_time = (at, if same_time.0 == at { same_time.1 + 1 } else { 0 });
                 if is_empty_subject(&row) || !survey.days.contains_key(&(category, day_number(at))) {
                     return Ok(());
@@ -133,8 +136,8 @@ impl Converter<'_> {
                     _ if at == Timestamp::UNIX_EPOCH || at > latest => {
                         Err((text!("invalid timestamp"), row.location(table)))
                     }
-                    Category::RoomMessages => self.room_message(&row, rooms.get(row.text("roomid"))),
-                    _ => self.archived_message(&row, is_recorded),
+                    Category::RoomMessages => self.convert_room_message(&row, rooms.get(row.text("roomid"))),
+                    _ => self.convert_archived_message(&row, has_compliance_archive),
                 };
                 match converted {
                     Ok((stanza, copies)) => {
@@ -152,15 +155,17 @@ impl Converter<'_> {
             })?;
         }
 
-        let days = survey
-            .days
-            .iter()
-            .map(|(day, (_, digest))| (day.1, Record::new(RecordKind::Day, name(day, *digest), Vec::new())));
-        self.batch.days = days.collect();
+        let days = survey.days.iter().map(|(day, (_, digest))| {
+            (
+                day.1,
+                Record::new(RecordKind::Day, record_name(day, *digest), Vec::new()),
+            )
+        });
+        self.batch.day_markers = days.collect();
         Ok(())
     }
 
-    fn room_message(&mut self, row: &Row, room: Option<&rooms::Room>) -> MessageResult {
+    fn convert_room_message(&mut self, row: &Row, room: Option<&rooms::Room>) -> MessageResult {
         let Some(room) = room else {
             let reason = text!("the room was temporary or has been destroyed");
             return Err((reason, format!("roomID {}", row.text("roomid"))));
@@ -182,15 +187,19 @@ impl Converter<'_> {
         let message = to_room_history(message, &room.jid, row.text("nickname"));
         Ok((
             serialize(&message),
-            vec![copy(Some((RecordKind::Room, room.name.clone())), &sender, false)],
+            vec![archive_copy(
+                Some((RecordKind::Room, room.name.clone())),
+                &sender,
+                false,
+            )],
         ))
     }
 
     /// Converts a row from the Monitoring plugin's archive.
     ///
     /// The sender and the recipient each get a copy if they are local. The compliance archive gets another if
-    /// `is_recorded` is set.
-    fn archived_message(&mut self, row: &Row, is_recorded: bool) -> MessageResult {
+    /// `has_compliance_archive` is set.
+    fn convert_archived_message(&mut self, row: &Row, has_compliance_archive: bool) -> MessageResult {
         let jids = &self.data.jids;
         let location = || row.location(&format!("{} → {}", row.text("fromjid"), row.text("tojid")));
         let [from, to] = [["fromjid", "fromjidresource"], ["tojid", "tojidresource"]].map(|[bare, resource]| {
@@ -202,9 +211,9 @@ impl Converter<'_> {
             )
         });
         let (from, to) = from.zip(to).ok_or_else(|| (invalid_jid(), location()))?;
-        let is_in_room = jids.is_in_room(&to);
-        let private_for = row.non_empty("ispmforjid").and_then(|jid| jids.parse(jid));
-        let kind = if is_in_room && private_for.is_none() {
+        let is_in_room = jids.is_room_jid(&to);
+        let private_recipient = row.non_empty("ispmforjid").and_then(|jid| jids.parse(jid));
+        let kind = if is_in_room && private_recipient.is_none() {
             MessageType::Groupchat
         } else {
             MessageType::Chat
@@ -214,7 +223,10 @@ impl Converter<'_> {
             .children
             .retain(|child| !child.is_in(ns::STANZA_IDS) || child.name() != "stanza-id");
 
-        let account = |jid: &Jid| jids.user(jid).map(|user| Some((RecordKind::Account, user.to_owned())));
+        let account = |jid: &Jid| {
+            jids.local_user(jid)
+                .map(|user| Some((RecordKind::Account, user.to_owned())))
+        };
         let mut copies = Vec::new();
         if is_in_room {
             // For messages in a room, the plugin stores the sender's nickname as the resource of the room's JID.
@@ -223,8 +235,8 @@ impl Converter<'_> {
             message
                 .children
                 .retain(|child| !child.is_in(ns::ADDRESSES) && !child.is_in(ns::OCCUPANT_ID));
-            if message.kind == Kind::Message(MessageType::Groupchat) && private_for.is_none() {
-                if !is_recorded {
+            if message.kind == Kind::Message(MessageType::Groupchat) && private_recipient.is_none() {
+                if !has_compliance_archive {
                     let reason = text!(
                         "this is the Monitoring plugin's copy of a room message, which only a compliance archive \
                          needs"
@@ -233,17 +245,17 @@ impl Converter<'_> {
                 }
                 return Ok((
                     serialize(&message.from(from.clone()).to(room)),
-                    vec![copy(None, &from, false)],
+                    vec![archive_copy(None, &from, false)],
                 ));
             }
             if !message.has("x", ns::MUC_USER) {
                 message = message.child(&Element::new("x", ns::MUC_USER));
             }
-            if let Some((owner, recipient)) = private_for.and_then(|jid| account(&jid).zip(Some(jid))) {
+            if let Some((owner, recipient)) = private_recipient.and_then(|jid| account(&jid).zip(Some(jid))) {
                 let stanza = Some(serialize(&message.clone().from(to.clone()).to(recipient)));
                 copies.push(MessageCopy {
                     stanza,
-                    ..copy(owner, &to, false)
+                    ..archive_copy(owner, &to, false)
                 });
             }
             message = message.from(from.clone()).to(occupant.unwrap_or(room));
@@ -258,12 +270,12 @@ impl Converter<'_> {
                 .filter(|jid| jid.bare_str() == to.bare_str())
                 .or(Some(to.clone()));
             let peer = message.from.as_ref().unwrap_or(&from);
-            copies.extend(account(&to).map(|owner| copy(owner, peer, false)));
+            copies.extend(account(&to).map(|owner| archive_copy(owner, peer, false)));
         }
         if from.bare_str() != to.bare_str() {
-            copies.extend(account(&from).map(|owner| copy(owner, message.to.as_ref().unwrap_or(&to), true)));
+            copies.extend(account(&from).map(|owner| archive_copy(owner, message.to.as_ref().unwrap_or(&to), true)));
         }
-        copies.extend(is_recorded.then(|| copy(None, &from, false)));
+        copies.extend(has_compliance_archive.then(|| archive_copy(None, &from, false)));
         match copies.is_empty() {
             true => Err((
                 text!(
@@ -290,7 +302,7 @@ impl Converter<'_> {
         if let Some(message) = parsed
             .clone()
             .flatten()
-            .filter(|it| matches!(it.kind, Kind::Message(_)))
+            .filter(|stanza| matches!(stanza.kind, Kind::Message(_)))
         {
             return Ok(message);
         }
@@ -300,7 +312,7 @@ impl Converter<'_> {
             .into_iter()
             .filter_map(|column| Some((column, row.non_empty(column)?)))
         {
-            let text = self.sanitize(text, BODY_BYTES_MAX, category, location);
+            let text = self.sanitize(text, MAX_BODY_BYTES, category, location);
             message = message.child(&Element::new(column, ns::CLIENT).text(text));
         }
         if message.children.is_empty() {
@@ -321,7 +333,7 @@ type MessageResult = Result<(String, Vec<MessageCopy>), (Text, String)>;
 
 /// Creates a copy for the archive of `owner`, or for the compliance archive if it is `None`. `is_sent` indicates
 /// whether the owner is the message's sender.
-fn copy(owner: Option<(RecordKind, String)>, peer: &Jid, is_sent: bool) -> MessageCopy {
+fn archive_copy(owner: Option<(RecordKind, String)>, peer: &Jid, is_sent: bool) -> MessageCopy {
     MessageCopy {
         owner,
         owner_id: 0,
@@ -366,7 +378,7 @@ pub(super) fn log_id(at: Timestamp, number: i64) -> i64 {
 }
 
 /// Returns the day that a message ID falls on, in days since the Unix epoch.
-pub(crate) fn day_of(id: i64) -> i64 {
+pub(crate) fn day_for_message_id(id: i64) -> i64 {
     day_number(LogId::from_raw(id).timestamp())
 }
 

@@ -18,20 +18,20 @@ mod settings;
 use std::collections::{BTreeSet, HashSet};
 
 use i18n::{Text, text};
-use protocol::{Element, Jid, Stanza, element::Node, jid::escaping::localpart, ns};
+use protocol::{Element, Jid, Stanza, element::Node, jid::escaping::to_localpart, ns};
 use tokio::sync::mpsc;
 
 use crate::{
     openfire::{
         Snapshot,
         tables::{Index, Row},
-        transfer::Converted,
+        transfer::ConvertedBatch,
     },
     records::{Category, Note, Part, Record, RecordKind},
     xep0227::parse_leniently,
 };
 
-pub(crate) use messages::day_of;
+pub(crate) use messages::day_for_message_id;
 pub(crate) use passwords::check_keys;
 pub use settings::Counterpart;
 
@@ -40,7 +40,7 @@ pub use settings::Counterpart;
 const RECORDS_PER_BATCH: usize = 100;
 /// Size at which a batch is flushed.
 const BATCH_BYTES: usize = 4 << 20;
-const RECORD_BYTES_MAX: usize = 40 << 20;
+const MAX_RECORD_BYTES: usize = 40 << 20;
 
 /// Builds records from an Openfire snapshot and sends them off in batches. Each submodule adds the methods for one kind
 /// of data.
@@ -48,62 +48,62 @@ struct Converter<'a> {
     data: &'a Snapshot,
     /// The records stored by earlier imports. Each is removed when this import encounters it, so those that remain have
     /// been deleted in Openfire.
-    known: HashSet<(RecordKind, String)>,
+    previous_records: HashSet<(RecordKind, String)>,
     /// Localparts of all accounts.
     users: BTreeSet<String>,
-    sender: mpsc::Sender<Converted>,
-    batch: Converted,
+    sender: mpsc::Sender<ConvertedBatch>,
+    batch: ConvertedBatch,
     batch_bytes: usize,
 }
 
 /// Converts all data and sends it to `sender` in dependency order, for example accounts before groups. Stops early if
 /// the receiver is dropped.
 ///
-/// `known` identifies the records that earlier imports have stored.
+/// `previous_records` identifies the records that earlier imports have stored.
 pub(crate) fn run(
     data: &Snapshot,
-    known: HashSet<(RecordKind, String)>,
-    sender: mpsc::Sender<Converted>,
+    previous_records: HashSet<(RecordKind, String)>,
+    sender: mpsc::Sender<ConvertedBatch>,
 ) -> Result<(), Text> {
     let mut converter = Converter {
         data,
-        known,
+        previous_records,
         users: BTreeSet::new(),
         sender,
-        batch: Converted::default(),
+        batch: ConvertedBatch::default(),
         batch_bytes: 0,
     };
-    for (table, line) in &data.tables.unreadable {
+    for (table, line) in &data.tables.unreadable_rows {
         converter.note_skipped(
-            category_of(table),
+            category_for_table(table),
             text!("the row is corrupt"),
             format!("{table} (line {line})"),
         );
     }
-    if data.is_incomplete() && !converter.known.is_empty() {
-        converter.remark(text!(
+    if data.is_incomplete() && !converter.previous_records.is_empty() {
+        converter.add_remark(text!(
             "Some rows are corrupt or missing, so data that appears to have been deleted in Openfire is kept in \
              Hearth."
         ));
     }
     if data.tables.may_be_truncated {
-        converter.remark(text!(
+        converter.add_remark(text!(
             "The table ofPubsubDefaultConf is empty, although Openfire populates it at startup. If the file was \
              truncated, copy it again."
         ));
     }
 
     let survey = converter.survey_messages()?;
-    converter.settings(&survey)?;
-    let backends = converter.auth_backends();
-    let summary = converter.accounts(&survey, &backends)?;
-    converter.groups(&backends)?;
-    converter.rooms(&survey)?;
-    converter.service_nodes()?;
+    converter.convert_settings(&survey)?;
+    let backends = converter.convert_auth_backends();
+    let summary = converter.convert_accounts(&survey, &backends)?;
+    converter.convert_groups(&backends)?;
+    converter.convert_rooms(&survey)?;
+    converter.convert_service_nodes()?;
     // Authentication backends are added after the accounts, so that the accounts already exist when a backend first
     // looks for them.
-    converter.access(backends, &summary)?;
-    converter.messages(survey)?;
+    converter.convert_access_settings(backends, &summary)?;
+    converter.convert_messages(survey)?;
     converter.flush()
 }
 
@@ -122,7 +122,7 @@ impl Converter<'_> {
         for part in std::mem::take(&mut record.parts) {
             let key = part.key();
             let size = serde_json::to_vec(&part).map_or(0, |json| json.len());
-            if bytes + size > RECORD_BYTES_MAX {
+            if bytes + size > MAX_RECORD_BYTES {
                 self.note_skipped(
                     key.0,
                     text!("the account or PubSub node has too much data"),
@@ -136,7 +136,7 @@ impl Converter<'_> {
             }
         }
 
-        self.known.remove(&(record.kind, record.name.clone()));
+        self.previous_records.remove(&(record.kind, record.name.clone()));
         self.batch.records.push(record);
         self.batch_bytes += bytes;
         match self.batch.records.len() >= RECORDS_PER_BATCH || self.batch_bytes >= BATCH_BYTES {
@@ -151,9 +151,9 @@ impl Converter<'_> {
     /// Adds none if the snapshot is incomplete, because a missing record then does not prove that it was deleted.
     fn add_tombstones(&mut self, kind: RecordKind) -> Result<(), Text> {
         let deleted: BTreeSet<_> = self
-            .known
+            .previous_records
             .iter()
-            .filter(|(known_kind, _)| *known_kind == kind && !self.data.is_incomplete())
+            .filter(|(record_kind, _)| *record_kind == kind && !self.data.is_incomplete())
             .map(|(_, name)| name.clone())
             .collect();
         deleted
@@ -173,7 +173,7 @@ impl Converter<'_> {
     fn note_skipped(&mut self, category: Category, reason: Text, location: String) {
         self.batch.notes.push(Note {
             category,
-            is_loss: true,
+            is_skipped: true,
             reason,
             location,
         });
@@ -183,14 +183,14 @@ impl Converter<'_> {
     fn note_altered(&mut self, category: Category, reason: Text, location: String) {
         self.batch.notes.push(Note {
             category,
-            is_loss: false,
+            is_skipped: false,
             reason,
             location,
         });
     }
 
     /// Adds a general remark, one that is not about a particular row, to the import report.
-    fn remark(&mut self, text: Text) {
+    fn add_remark(&mut self, text: Text) {
         self.batch.remarks.push(text);
     }
 
@@ -264,9 +264,9 @@ impl Converter<'_> {
     }
 
     /// Indexes a table by its normalized `username` column.
-    fn by_user<'d>(data: &'d Snapshot, table: &str) -> Result<Index<'d>, Text> {
+    fn index_by_user<'d>(data: &'d Snapshot, table: &str) -> Result<Index<'d>, Text> {
         data.tables
-            .index(table, |row| localpart(row.text("username")).unwrap_or_default())
+            .index(table, |row| to_localpart(row.text("username")).unwrap_or_default())
     }
 
     /// Returns whether `jid` belongs to the imported host but has no account.
@@ -277,7 +277,7 @@ impl Converter<'_> {
         if !self.has_only_internal_users() {
             return false;
         }
-        let user = self.data.jids.user(jid);
+        let user = self.data.jids.local_user(jid);
         user.is_some_and(|user| !self.users.contains(user))
     }
 
@@ -346,7 +346,7 @@ fn property_value<'r>(rows: &'r [Row], name: &str) -> Option<&'r str> {
 }
 
 /// Maps an Openfire table to its report category.
-fn category_of(table: &str) -> Category {
+fn category_for_table(table: &str) -> Category {
     // Skip the `of` prefix that all of Openfire's table names have.
     match &table.to_lowercase()[2..] {
         "user" => Category::Accounts,

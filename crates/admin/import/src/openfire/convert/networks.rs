@@ -16,7 +16,7 @@ fn convert_entry(entry: &str) -> Option<String> {
     if let Some((address, prefix)) = entry.split_once('/') {
         let (address, width) = parse(address)?;
         let host_bits = width.checked_sub(prefix.parse().ok()?)?;
-        return network(address & !host_mask(host_bits), width, host_bits);
+        return format_cidr(address & !host_mask(host_bits), width, host_bits);
     }
     if entry.contains('*') {
         if !entry
@@ -43,7 +43,7 @@ fn convert_range(first: &str, last: &str) -> Option<String> {
         // Find the largest aligned block that starts at `next` and does not extend past `last`. There is none if the
         // range is reversed.
         let host_bits = (0..=next.trailing_zeros().min(width)).rfind(|bits| (next | host_mask(*bits)) <= last)?;
-        networks.push(network(next, width, host_bits)?);
+        networks.push(format_cidr(next, width, host_bits)?);
         let end = next | host_mask(host_bits);
         if end == last {
             return Some(networks.join(","));
@@ -64,7 +64,7 @@ fn host_mask(host_bits: u32) -> u128 {
     !u128::MAX.checked_shl(host_bits).unwrap_or(0)
 }
 
-fn network(first: u128, width: u32, host_bits: u32) -> Option<String> {
+fn format_cidr(first: u128, width: u32, host_bits: u32) -> Option<String> {
     let address = if width == Ipv4Addr::BITS {
         IpAddr::V4(Ipv4Addr::from_bits(u32::try_from(first).ok()?))
     } else {

@@ -9,7 +9,7 @@ use protocol::{
     },
 };
 
-use super::{Converter, accounts::NAME_BYTES_MAX, invalid_jid};
+use super::{Converter, accounts::MAX_NAME_BYTES, invalid_jid};
 use crate::{
     openfire::{
         Snapshot,
@@ -54,7 +54,10 @@ impl<'a> NodeTables<'a> {
             _ if !is_pep(row) => String::new(),
             // If the owner is on another domain, use its whole JID as the key. That key contains `@`, so it cannot
             // match any local account's localpart.
-            account => data.jids.user_or_name(account).unwrap_or_else(|| account.to_owned()),
+            account => data
+                .jids
+                .parse_local_user(account)
+                .unwrap_or_else(|| account.to_owned()),
         };
         let by_node = |table| {
             data.tables
@@ -72,7 +75,7 @@ impl<'a> NodeTables<'a> {
 }
 
 impl Converter<'_> {
-    pub(super) fn pep_nodes(
+    pub(super) fn convert_pep_nodes(
         &mut self,
         account: &Jid,
         tables: &mut NodeTables<'_>,
@@ -83,7 +86,7 @@ impl Converter<'_> {
         for row in tables.nodes.take(user)?.iter().filter(|row| row.flag("leaf")) {
             let name = row.text("nodeid");
             let key = format!("{user}\n{}", row.text("nodeid"));
-            let mut config = self.node_config(row, known_nodes::config(name), &key, tables)?;
+            let mut config = self.convert_node_config(row, known_nodes::initial_config(name), &key, tables)?;
             // Before 4.7, Openfire kept the last item even when persistence was disabled.
             if !config.persists_items {
                 (config.persists_items, config.max_items) = (true, Limit::Count(1));
@@ -92,14 +95,14 @@ impl Converter<'_> {
                 config.access = AccessModel::Whitelist;
             }
 
-            let is_bookmarks = matches!(name, ns::BOOKMARKS | ns::OLD_BOOKMARKS);
-            let items = self.items(&key, if is_bookmarks { Limit::Max } else { config.max_items }, tables)?;
+            let is_bookmarks = matches!(name, ns::BOOKMARKS | ns::LEGACY_BOOKMARKS);
+            let items = self.read_items(&key, if is_bookmarks { Limit::Max } else { config.max_items }, tables)?;
             for (id, _, payload) in &items {
                 let is_private_xml = id == "current" && config.access == AccessModel::Whitelist;
                 match payload {
-                    Some(payload) if name == ns::BOOKMARKS => self.bookmark_item(id, payload, user, parts),
+                    Some(payload) if name == ns::BOOKMARKS => self.add_bookmark_item(id, payload, user, parts),
                     Some(payload) if is_bookmarks || is_private_xml && payload.ns == name => {
-                        self.private_xml(payload, user, parts);
+                        self.add_private_xml(payload, user, parts);
                     }
                     _ => {}
                 }
@@ -132,7 +135,7 @@ impl Converter<'_> {
         Ok(())
     }
 
-    pub(super) fn service_nodes(&mut self) -> Result<(), Text> {
+    pub(super) fn convert_service_nodes(&mut self) -> Result<(), Text> {
         let mut tables = NodeTables::new(self.data)?;
         let mut rows = tables.nodes.take("")?;
         // The root collection has no name.
@@ -157,7 +160,7 @@ impl Converter<'_> {
         for row in &rows {
             let name = row.text("nodeid");
             let key = format!("\n{}", row.text("nodeid"));
-            let mut config = self.node_config(row, NodeConfig::service_default(), &key, &mut tables)?;
+            let mut config = self.convert_node_config(row, NodeConfig::service_default(), &key, &mut tables)?;
             let collection = row
                 .non_empty("parent")
                 .filter(|parent| parents.contains_key(*parent))
@@ -171,7 +174,7 @@ impl Converter<'_> {
                 .jids
                 .parse(row.text("creator"))
                 .map_or_else(|| host.clone(), |jid| jid.to_bare());
-            let items = self.items(&key, config.max_items, &mut tables)?;
+            let items = self.read_items(&key, config.max_items, &mut tables)?;
             let node = name.to_owned();
             let config = config.to_stored(&NodeConfig::service_default());
             let mut parts = vec![Part::Node {
@@ -193,7 +196,7 @@ impl Converter<'_> {
         self.add_tombstones(RecordKind::Node)
     }
 
-    fn node_config(
+    fn convert_node_config(
         &mut self,
         row: &Row,
         mut config: NodeConfig,
@@ -205,7 +208,7 @@ impl Converter<'_> {
         config.access = AccessModel::Whitelist;
         for (field, column) in FIELDS {
             let Some(value) = row.non_empty(column) else { continue };
-            let value = self.sanitize(value.trim(), NAME_BYTES_MAX, Category::Nodes, &location);
+            let value = self.sanitize(value.trim(), MAX_NAME_BYTES, Category::Nodes, &location);
             let form = Form::new(FormKind::Submit)
                 .field(Field::new(&format!("pubsub#{field}"), FieldKind::TextSingle).value(value));
             if config.apply(&form, UnknownFields::Ignore).is_err() {
@@ -243,7 +246,7 @@ impl Converter<'_> {
     }
 
     /// Reads a node's `max` most recent items and returns them oldest first.
-    fn items(&mut self, key: &str, max: Limit, tables: &mut NodeTables<'_>) -> Result<Vec<Item>, Text> {
+    fn read_items(&mut self, key: &str, max: Limit, tables: &mut NodeTables<'_>) -> Result<Vec<Item>, Text> {
         let mut rows = tables.items.take(key)?;
         let mut items = Vec::new();
         rows.sort_by_key(|row| row.int("creationdate"));

@@ -19,7 +19,11 @@ pub(super) struct Passwords(Option<Ciphers>);
 
 impl Passwords {
     pub(super) fn new(data: &Snapshot) -> Self {
-        Self(data.properties.get("passwordKey").map(|key| data.security.ciphers(key)))
+        Self(
+            data.properties
+                .get("passwordKey")
+                .map(|key| data.security.derive_ciphers(key)),
+        )
     }
 
     /// Returns the user's password, falling back to the SCRAM keys. `scram` holds the user's `ofUserScram` rows (schema
@@ -44,7 +48,7 @@ impl Passwords {
 
         // A fingerprint that lets a repeated import detect a password change. Plaintext passwords go through key
         // derivation, so that the fingerprint does not make them easy to guess.
-        let stamp = match (encrypted, &password, &keys) {
+        let fingerprint = match (encrypted, &password, &keys) {
             (Some(value), Some(_), _) => value.as_bytes().to_vec(),
             (_, Some(plain), _) => stored_key(plain, user.text("username").as_bytes(), 4096),
             (_, None, Some(keys)) => keys.salt.as_bytes().to_vec(),
@@ -66,9 +70,13 @@ impl Passwords {
             Some(_) => Ok(Part::Password {
                 password,
                 keys: None,
-                stamp,
+                fingerprint,
             }),
-            None => Ok(Part::Password { password, keys, stamp }),
+            None => Ok(Part::Password {
+                password,
+                keys,
+                fingerprint,
+            }),
         }
     }
 
@@ -79,7 +87,7 @@ impl Passwords {
 
 /// Returns whether the passwords in `ofUser` are current, rather than left over from before a switch to another
 /// authentication provider.
-pub(super) fn are_used(data: &Snapshot) -> bool {
+pub(super) fn stored_passwords_are_current(data: &Snapshot) -> bool {
     data.options.stored_passwords || data.properties.uses_default_provider("auth")
 }
 
@@ -88,22 +96,23 @@ pub(crate) fn check_keys(data: &Snapshot) -> Result<(), Text> {
     if data.options.without_key {
         return Ok(());
     }
-    let mut needed = data.properties.undecryptable.iter();
-    if let Some(name) = needed.find(|name| REQUIRED_PREFIXES.iter().any(|prefix| name.starts_with(prefix))) {
-        return Err(data.security.wrong_key(Text::untranslated(name)));
+    let mut undecryptable_names = data.properties.undecryptable.iter();
+    if let Some(name) = undecryptable_names.find(|name| REQUIRED_PREFIXES.iter().any(|prefix| name.starts_with(prefix)))
+    {
+        return Err(data.security.wrong_key_error(Text::untranslated(name)));
     }
 
     let passwords = Passwords::new(data);
     let mut encrypted = 0;
     let mut decrypted = 0;
-    let mut lost = 0;
+    let mut without_scram_keys = 0;
     data.tables.for_each_row("ofuser", |user| {
         if let Some(value) = user.non_empty("encryptedpassword")
-            && are_used(data)
+            && stored_passwords_are_current(data)
         {
             encrypted += 1;
             decrypted += u64::from(passwords.decrypt(value).next().is_some());
-            lost += u64::from(scram_keys(&user).is_none() && data.tables.len("ofuserscram") == 0);
+            without_scram_keys += u64::from(scram_keys(&user).is_none() && data.tables.row_count("ofuserscram") == 0);
         }
         Ok(())
     })?;
@@ -111,8 +120,8 @@ pub(crate) fn check_keys(data: &Snapshot) -> Result<(), Text> {
     // A wrong key still appears to decrypt one value in several thousand by chance, so the key counts as wrong if it
     // decrypts at most one password in 1,000. This is tolerated only if there is no security.xml and the affected
     // accounts have SCRAM keys to fall back on.
-    match decrypted * 1000 <= encrypted && encrypted > 0 && (lost > 0 || data.security.has_file()) {
-        true => Err(data.security.wrong_key(text!("the passwords"))),
+    match decrypted * 1000 <= encrypted && encrypted > 0 && (without_scram_keys > 0 || data.security.has_file()) {
+        true => Err(data.security.wrong_key_error(text!("the passwords"))),
         false => Ok(()),
     }
 }

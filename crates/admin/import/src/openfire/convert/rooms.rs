@@ -6,7 +6,7 @@ use i18n::{StaticText, Text, text};
 use jiff::Timestamp;
 use protocol::{
     Element, Jid, MessageType, Stanza,
-    jid::escaping::localpart,
+    jid::escaping::to_localpart,
     ns,
     xep::{
         data_forms::{Field, FieldKind, Form, FormKind},
@@ -17,9 +17,9 @@ use storage::{LogId, RoomConfig};
 
 use super::{
     Converter,
-    accounts::NAME_BYTES_MAX,
+    accounts::MAX_NAME_BYTES,
     invalid_jid,
-    messages::{Survey, log_id, to_room_history},
+    messages::{MessageSurvey, log_id, to_room_history},
     property_value, serialize,
 };
 use crate::{
@@ -42,7 +42,7 @@ const DEFAULT_HISTORY_MESSAGES: u32 = 25;
 /// Hearth's limit on the number of history messages sent on join.
 const MAX_HISTORY_MESSAGES: u32 = 200;
 /// Maximum size of a subject, in bytes.
-const SUBJECT_BYTES_MAX: usize = 15_000;
+const MAX_SUBJECT_BYTES: usize = 15_000;
 
 /// A room whose name and service form a valid JID.
 pub(super) struct Room {
@@ -53,7 +53,7 @@ pub(super) struct Room {
 
 /// Returns the rooms that have a valid JID, keyed by `roomID`.
 pub(super) fn by_id(data: &Snapshot) -> Result<HashMap<String, Room>, Text> {
-    let services = data.tables.all("ofmucservice")?;
+    let services = data.tables.load_rows("ofmucservice")?;
     let mut rooms = HashMap::new();
     data.tables.for_each_row("ofmucroom", |row| {
         let service = services
@@ -61,7 +61,7 @@ pub(super) fn by_id(data: &Snapshot) -> Result<HashMap<String, Room>, Text> {
             .find(|service| service.text("serviceid") == row.text("serviceid"));
         let subdomain = service.map(|service| service.text("subdomain").to_lowercase());
         let room = subdomain
-            .zip(localpart(row.text("name")))
+            .zip(to_localpart(row.text("name")))
             .and_then(|(subdomain, local)| {
                 let jid = Jid::from_parts(Some(&local), &format!("{subdomain}.{}", data.jids.host()), None).ok()?;
                 Some(Room {
@@ -76,15 +76,15 @@ pub(super) fn by_id(data: &Snapshot) -> Result<HashMap<String, Room>, Text> {
 }
 
 impl Converter<'_> {
-    pub(super) fn rooms(&mut self, survey: &Survey) -> Result<(), Text> {
+    pub(super) fn convert_rooms(&mut self, survey: &MessageSurvey) -> Result<(), Text> {
         let data = self.data;
         let mut rooms = by_id(self.data)?;
         data.progress
-            .begin(StaticText("chat rooms"), data.tables.len("ofmucroom"));
-        let by = |table, column| data.tables.index(table, |row| row.text(column).to_owned());
-        let mut affiliated = by("ofmucaffiliation", "roomid")?;
-        let mut members = by("ofmucmember", "roomid")?;
-        let mut services = by("ofmucserviceprop", "serviceid")?;
+            .begin(StaticText("chat rooms"), data.tables.row_count("ofmucroom"));
+        let index_by = |table, column| data.tables.index(table, |row| row.text(column).to_owned());
+        let mut affiliation_rows = index_by("ofmucaffiliation", "roomid")?;
+        let mut members = index_by("ofmucmember", "roomid")?;
+        let mut services = index_by("ofmucserviceprop", "serviceid")?;
         let mut names = std::collections::HashSet::new();
 
         data.tables.for_each_row("ofmucroom", |row| {
@@ -95,19 +95,19 @@ impl Converter<'_> {
                 self.note_skipped(Category::Rooms, reason, row.location(row.text("name")));
                 return Ok(());
             };
-            let mut parts = vec![self.room(&row, &room, &services.take(row.text("serviceid"))?)];
-            parts.extend(self.subject(&row, &room, survey.subjects.get(id)));
-            self.affiliations(
+            let mut parts = vec![self.convert_room_config(&row, &room, &services.take(row.text("serviceid"))?)];
+            parts.extend(self.convert_subject(&row, &room, survey.subjects.get(id)));
+            self.convert_affiliations(
                 &room,
-                affiliated.take(id)?.into_iter().chain(members.take(id)?),
+                affiliation_rows.take(id)?.into_iter().chain(members.take(id)?),
                 &mut parts,
             );
             self.add(Record::new(RecordKind::Room, room.name, parts))
         })?;
 
-        self.note_orphans(&affiliated, Category::Affiliations, "jid")?;
+        self.note_orphans(&affiliation_rows, Category::Affiliations, "jid")?;
         self.note_orphans(&members, Category::Affiliations, "jid")?;
-        for row in data.tables.all("ofmucroomretiree")? {
+        for row in data.tables.load_rows("ofmucroomretiree")? {
             let reason = text!("the room was destroyed, and its JID is not reserved in Hearth");
             self.note_skipped(Category::Rooms, reason, row.location(row.text("name")));
         }
@@ -115,10 +115,10 @@ impl Converter<'_> {
     }
 
     /// Converts a room's configuration. `service` holds the MUC service's properties.
-    fn room(&mut self, row: &Row, room: &Room, service: &[Row]) -> Part {
+    fn convert_room_config(&mut self, row: &Row, room: &Room, service: &[Row]) -> Part {
         let location = || room.name.clone();
         let [title, description, password] = ["naturalname", "description", "roompassword"]
-            .map(|column| self.sanitize(row.text(column), NAME_BYTES_MAX, Category::Rooms, &location));
+            .map(|column| self.sanitize(row.text(column), MAX_NAME_BYTES, Category::Rooms, &location));
         // Openfire can lock an existing room to keep users out. Hearth locks a room only while it is being created, so
         // the closest equivalent is a hidden, members-only room.
         let is_locked = row.time("lockeddate").is_some();
@@ -200,8 +200,8 @@ impl Converter<'_> {
         }
     }
 
-    /// Converts a room's subject. `last` is the time and author of the last subject change in the room's history.
-    fn subject(&mut self, row: &Row, room: &Room, last: Option<&(Timestamp, String)>) -> Option<Part> {
+    /// Converts a room's subject. `last_change` is the time and author of the last subject change in the room's history.
+    fn convert_subject(&mut self, row: &Row, room: &Room, last_change: Option<&(Timestamp, String)>) -> Option<Part> {
         let text = row.non_empty("subject")?;
         let location = || room.name.clone();
         // Since schema 38, the column may hold a complete message stanza.
@@ -211,20 +211,20 @@ impl Converter<'_> {
             .flatten()
             .filter(|it| it.has("subject", ns::CLIENT))
             .unwrap_or_else(|| {
-                let subject = self.sanitize(text, SUBJECT_BYTES_MAX, Category::Subjects, &location);
+                let subject = self.sanitize(text, MAX_SUBJECT_BYTES, Category::Subjects, &location);
                 Stanza::message(MessageType::Groupchat).child(&Element::new("subject", ns::CLIENT).text(subject))
             });
         let nick = message
             .from
             .as_ref()
             .and_then(Jid::resource)
-            .or(last.map(|(_, nick)| nick.as_str()))
+            .or(last_change.map(|(_, nick)| nick.as_str()))
             .map(str::to_owned);
 
         // Hearth uses either this subject or the last subject change in the room's history, whichever is newer. Give
         // this one the highest ID that an imported message with the same timestamp can have, so that it takes
         // precedence.
-        let at = last
+        let at = last_change
             .map(|(at, _)| *at)
             .or(row.time("modificationdate"))
             .or(row.time("creationdate"))
@@ -241,7 +241,7 @@ impl Converter<'_> {
     }
 
     /// Converts `ofMucAffiliation` and `ofMucMember` rows. If a JID has several rows, the first one wins.
-    fn affiliations(&mut self, room: &Room, rows: impl Iterator<Item = Row>, parts: &mut Vec<Part>) {
+    fn convert_affiliations(&mut self, room: &Room, rows: impl Iterator<Item = Row>, parts: &mut Vec<Part>) {
         let mut by_jid = BTreeMap::<String, (&str, Option<String>)>::new();
         let mut has_owner = false;
         for row in rows {
@@ -270,7 +270,7 @@ impl Converter<'_> {
                 }
             };
             for jid in targets {
-                has_owner |= affiliation == "owner" && self.data.jids.user(&jid).is_some();
+                has_owner |= affiliation == "owner" && self.data.jids.local_user(&jid).is_some();
                 let nick = row
                     .non_empty("nickname")
                     .and_then(|nick| Some(room.jid.with_resource(nick).ok()?.resource()?.to_owned()));
@@ -310,7 +310,7 @@ impl Converter<'_> {
             ),
         }
 
-        let rows = self.data.tables.all("ofgroupuser").unwrap_or_default();
+        let rows = self.data.tables.load_rows("ofgroupuser").unwrap_or_default();
         let jids = &self.data.jids;
         let names = rows
             .iter()

@@ -7,10 +7,10 @@ use i18n::{Text, text};
 
 use super::{
     Converter,
-    accounts::{AccountSummary, NAME_BYTES_MAX},
+    accounts::{AccountSummary, MAX_NAME_BYTES},
     auth_backends::Backends,
     list_entry,
-    messages::{Survey, enables_compliance},
+    messages::{MessageSurvey, enables_compliance},
     networks, property, property_value,
 };
 use crate::records::{Category, Part, Record, RecordKind};
@@ -89,32 +89,32 @@ const CONSOLE_BLOCKLIST: &str = "adminConsole.access.ip-blocklist";
 /// Openfire's IP allowlist for anonymous logins, which has no equivalent in Hearth.
 const ANONYMOUS_ALLOWLIST: &str = "xmpp.client.login.allowedAnonym";
 /// Default value of `roster.max_items`.
-const CONTACTS_DEFAULT: usize = 2000;
+const DEFAULT_ROSTER_LIMIT: usize = 2000;
 
 impl Converter<'_> {
     /// Adds the settings that must be in place before any data is stored.
-    pub(super) fn settings(&mut self, survey: &Survey) -> Result<(), Text> {
-        let mut parts = self.properties();
-        self.room_services(&mut parts)?;
-        self.federation(&mut parts)?;
+    pub(super) fn convert_settings(&mut self, survey: &MessageSurvey) -> Result<(), Text> {
+        let mut parts = self.convert_properties();
+        self.convert_room_services(&mut parts)?;
+        self.convert_federation(&mut parts)?;
 
         let properties = &self.data.properties;
-        if survey.has(Category::RoomMessages) {
+        if survey.has_messages(Category::RoomMessages) {
             parts.push(property("muc.archive_days", "0"));
         }
-        let is_compliance = enables_compliance(self.data);
-        if survey.has(Category::Messages) || is_compliance {
+        let has_compliance_archive = enables_compliance(self.data);
+        if survey.has_messages(Category::Messages) || has_compliance_archive {
             let keep_days = properties
                 .get("conversation.maxAge")
                 .and_then(|days| days.parse().ok())
                 .unwrap_or(0);
             parts.push(Part::Archives {
                 keep_days,
-                is_compliance,
+                is_compliance: has_compliance_archive,
             });
         }
-        if is_compliance {
-            self.remark(text!(
+        if has_compliance_archive {
+            self.add_remark(text!(
                 "The Monitoring plugin recorded all messages. The compliance archive continues to do so, and each \
                  user gets a message about it. To opt out, import with --no-compliance."
             ));
@@ -134,7 +134,7 @@ impl Converter<'_> {
             .collect();
         if !names.is_empty() {
             let names = Vec::from_iter(names).join(", ");
-            self.remark(text!(
+            self.add_remark(text!(
                 "Unless listed as skipped, these properties are imported from Openfire and apply to all hosts: \
                  {names}."
             ));
@@ -144,26 +144,26 @@ impl Converter<'_> {
     }
 
     /// Adds the settings that control access, such as authentication backends and administrators.
-    pub(super) fn access(&mut self, backends: Backends, summary: &AccountSummary) -> Result<(), Text> {
+    pub(super) fn convert_access_settings(&mut self, backends: Backends, summary: &AccountSummary) -> Result<(), Text> {
         let mut parts = Vec::from_iter(backends.into_parts());
         let host = self.data.jids.host();
         if summary.has_sha_1_only && !self.data.security.has_file() {
-            self.remark(text!(
+            self.add_remark(text!(
                 "security.xml was not found. Specifying it with --security may recover more passwords."
             ));
         }
         if summary.has_sha_1_only {
             parts.push(list_entry("sasl.scram_sha_1_hosts", host));
-            self.remark(text!(
+            self.add_remark(text!(
                 "For some passwords, Openfire has only SCRAM-SHA-1 keys, so {host} offers that mechanism instead of \
                  SCRAM-SHA-256. See the property sasl.scram_sha_1_hosts."
             ));
         }
         // Raise the roster limit so that even the largest imported roster has room to grow.
-        if summary.largest_roster >= CONTACTS_DEFAULT {
+        if summary.largest_roster >= DEFAULT_ROSTER_LIMIT {
             parts.push(property(
                 "roster.max_items",
-                (summary.largest_roster + CONTACTS_DEFAULT).min(100_000).to_string(),
+                (summary.largest_roster + DEFAULT_ROSTER_LIMIT).min(100_000).to_string(),
             ));
         }
 
@@ -171,7 +171,7 @@ impl Converter<'_> {
             match self
                 .data
                 .jids
-                .user_or_name(name)
+                .parse_local_user(name)
                 .filter(|user| self.users.contains(user))
             {
                 Some(localpart) => parts.push(Part::Administrator {
@@ -191,24 +191,26 @@ impl Converter<'_> {
 
     /// Returns the localparts listed in `admin.authorizedJIDs`.
     pub(super) fn administrators(&self) -> Vec<String> {
-        let named = self.data.properties.list("admin.authorizedJIDs").into_iter();
-        named.filter_map(|jid| self.data.jids.user_or_name(jid)).collect()
+        let configured = self.data.properties.list("admin.authorizedJIDs").into_iter();
+        configured
+            .filter_map(|jid| self.data.jids.parse_local_user(jid))
+            .collect()
     }
 
-    fn properties(&mut self) -> Vec<Part> {
+    fn convert_properties(&mut self) -> Vec<Part> {
         let properties = &self.data.properties;
         let mut parts = Vec::new();
-        for (old, new, conversion) in COUNTERPARTS {
-            if *new == "console.allowed" && properties.is_set(CONSOLE_BLOCKLIST) {
-                parts.push(unconvertible(CONSOLE_BLOCKLIST, new));
+        for (openfire_name, hearth_name, conversion) in COUNTERPARTS {
+            if *hearth_name == "console.allowed" && properties.is_set(CONSOLE_BLOCKLIST) {
+                parts.push(unconvertible(CONSOLE_BLOCKLIST, hearth_name));
                 continue;
             }
-            if matches!(conversion, Networks) && properties.undecryptable.contains(*old) {
-                parts.push(unconvertible(old, new));
+            if matches!(conversion, Networks) && properties.undecryptable.contains(*openfire_name) {
+                parts.push(unconvertible(openfire_name, hearth_name));
                 continue;
             }
-            let values = properties.list(old);
-            let Some(value) = properties.get(old).or(values.first().copied()) else {
+            let values = properties.list(openfire_name);
+            let Some(value) = properties.get(openfire_name).or(values.first().copied()) else {
                 continue;
             };
             let value = if matches!(conversion, Networks) {
@@ -217,12 +219,12 @@ impl Converter<'_> {
                 value.to_owned()
             };
             match conversion.apply(&value) {
-                Some(value) => parts.push(property(new, value)),
-                None if matches!(conversion, Networks) => parts.push(unconvertible(old, new)),
+                Some(value) => parts.push(property(hearth_name, value)),
+                None if matches!(conversion, Networks) => parts.push(unconvertible(openfire_name, hearth_name)),
                 None => self.note_skipped(
                     Category::Properties,
                     text!("the value has no equivalent in Hearth"),
-                    (*old).to_owned(),
+                    (*openfire_name).to_owned(),
                 ),
             }
         }
@@ -269,10 +271,10 @@ impl Converter<'_> {
         parts
     }
 
-    fn room_services(&mut self, parts: &mut Vec<Part>) -> Result<(), Text> {
+    fn convert_room_services(&mut self, parts: &mut Vec<Part>) -> Result<(), Text> {
         let tables = &self.data.tables;
         let mut values = tables.index("ofmucserviceprop", |row| row.text("serviceid").to_owned())?;
-        for row in tables.all("ofmucservice")? {
+        for row in tables.load_rows("ofmucservice")? {
             let subdomain = row.text("subdomain").to_lowercase();
             let values = values.take(row.text("serviceid"))?;
             // Despite the property's name, `true` means that room creation is restricted.
@@ -300,7 +302,7 @@ impl Converter<'_> {
                     format!("{subdomain}: {}", value.text("name")),
                 );
             }
-            let title = self.sanitize(row.text("description"), NAME_BYTES_MAX, Category::RoomServices, &|| {
+            let title = self.sanitize(row.text("description"), MAX_NAME_BYTES, Category::RoomServices, &|| {
                 subdomain.clone()
             });
             parts.push(Part::RoomService {
@@ -314,11 +316,11 @@ impl Converter<'_> {
     }
 
     /// Adds the federation allowlist and blocklist, and the component secrets.
-    fn federation(&mut self, parts: &mut Vec<Part>) -> Result<(), Text> {
+    fn convert_federation(&mut self, parts: &mut Vec<Part>) -> Result<(), Text> {
         let tables = &self.data.tables;
         let properties = &self.data.properties;
         let has_allowlist = properties.get("xmpp.server.permission") == Some("whitelist");
-        let servers = tables.all("ofremoteserverconf")?;
+        let servers = tables.load_rows("ofremoteserverconf")?;
         for row in &servers {
             match row.text("permission") {
                 "blocked" => parts.push(list_entry("s2s.blocked", row.text("xmppdomain"))),
@@ -334,7 +336,7 @@ impl Converter<'_> {
 
         let default_secret = properties.get("xmpp.component.defaultSecret");
         for row in tables
-            .all("ofextcomponentconf")?
+            .load_rows("ofextcomponentconf")?
             .iter()
             .filter(|row| row.text("permission") != "blocked")
         {
@@ -353,7 +355,7 @@ impl Converter<'_> {
             }
         }
         if default_secret.is_some() {
-            self.remark(text!(
+            self.add_remark(text!(
                 "Components that used Openfire's shared secret now each need their own. Add them in the console."
             ));
         }
@@ -373,11 +375,11 @@ impl<'a> Converter<'a> {
             return Vec::new();
         }
         let lists = ["admin.authorizedJIDs", "admin.authorizedUsernames"].map(|name| properties.list(name));
-        let named = lists
+        let configured = lists
             .into_iter()
             .find(|list| !list.is_empty())
             .unwrap_or_else(|| vec!["admin"]);
-        Vec::from_iter(BTreeSet::from_iter(named))
+        Vec::from_iter(BTreeSet::from_iter(configured))
     }
 }
 
@@ -420,8 +422,8 @@ impl Counterpart {
     /// Looks up the equivalent of the Openfire property `name`.
     #[must_use]
     pub fn find(name: &str) -> Option<Self> {
-        let found = COUNTERPARTS.iter().find(|(old, ..)| *old == name);
-        found.map(|&(_, name, conversion)| Self { name, conversion })
+        let entry = COUNTERPARTS.iter().find(|(openfire_name, ..)| *openfire_name == name);
+        entry.map(|&(_, name, conversion)| Self { name, conversion })
     }
 
     /// Converts an Openfire value to Hearth's format. Returns `None` if there is no equivalent.

@@ -23,13 +23,13 @@ struct ProgressReader<'a>(File, &'a Progress);
 /// Turns an I/O error into a message for the operator.
 pub(crate) fn read_error(path: &Path, error: &io::Error) -> Text {
     let file = path.display();
-    let why = error.to_string();
+    let reason = error.to_string();
     match error.kind() {
         io::ErrorKind::PermissionDenied => text!("no permission to read {file}: run hearth import openfire as root"),
         io::ErrorKind::InvalidInput | io::ErrorKind::InvalidData => {
-            text!("{file} is corrupt: {why}. Copy it again, or create a new dump")
+            text!("{file} is corrupt: {reason}. Copy it again, or create a new dump")
         }
-        _ => text!("failed to read {file}: {why}"),
+        _ => text!("failed to read {file}: {reason}"),
     }
 }
 
@@ -38,14 +38,14 @@ pub(crate) fn read_error(path: &Path, error: &io::Error) -> Text {
 /// `expects_trailer` is true if the dump was written by a tool that always ends its output with a comment. The caller
 /// can then detect truncation by the absence of that comment.
 pub(super) fn open<'a>(path: &Path, progress: &'a Progress) -> Result<(impl BufRead + use<'a>, Dialect, bool), Text> {
-    let failed = |error| read_error(path, &error);
-    let file = File::open(path).map_err(failed)?;
+    let to_error = |error| read_error(path, &error);
+    let file = File::open(path).map_err(to_error)?;
     progress.begin(
         StaticText("reading Openfire's database"),
-        file.metadata().map_err(failed)?.len(),
+        file.metadata().map_err(to_error)?.len(),
     );
     let mut file = BufReader::new(ProgressReader(file, progress));
-    let file: Box<dyn Read + 'a> = match file.fill_buf().map_err(failed)? {
+    let file: Box<dyn Read + 'a> = match file.fill_buf().map_err(to_error)? {
         [0x1f, 0x8b, ..] => Box::new(MultiGzDecoder::new(file)),
         [b'P', b'G', b'D', b'M', b'P', ..] => {
             let file = path.display();
@@ -57,17 +57,17 @@ pub(super) fn open<'a>(path: &Path, progress: &'a Progress) -> Result<(impl BufR
     };
 
     // Windows tools add a byte order mark and may convert the file to UTF-16.
-    let mut file = decoded(file, None);
+    let mut file = transcode_to_utf8(file, None);
     let mut start = Vec::new();
     // Any read error will recur when the parser reaches this point.
     let _ = file.by_ref().take(SNIFF_BYTES).read_to_end(&mut start);
     let text = before_first_value(&String::from_utf8_lossy(&start)).to_owned();
     let is_embedded = path.extension().is_some_and(|ext| ext == "script" || ext == "log");
-    let has = |markers: &[&str]| markers.iter().any(|marker| text.contains(marker));
+    let contains_any = |markers: &[&str]| markers.iter().any(|marker| text.contains(marker));
     let dialect = match () {
-        () if is_embedded || has(&["CREATE MEMORY TABLE"]) => Dialect::Hsqldb,
-        () if has(&["PostgreSQL database", "standard_conforming_strings", "FROM stdin;"]) => Dialect::Postgres,
-        () if has(&["`", "/*!", "MySQL", "MariaDB", "ENGINE"]) => Dialect::Mysql,
+        () if is_embedded || contains_any(&["CREATE MEMORY TABLE"]) => Dialect::Hsqldb,
+        () if contains_any(&["PostgreSQL database", "standard_conforming_strings", "FROM stdin;"]) => Dialect::Postgres,
+        () if contains_any(&["`", "/*!", "MySQL", "MariaDB", "ENGINE"]) => Dialect::Mysql,
         () => Dialect::Postgres,
     };
 
@@ -81,9 +81,9 @@ pub(super) fn open<'a>(path: &Path, progress: &'a Progress) -> Result<(impl BufR
     let encoding = name.and_then(|name| Encoding::for_label(name.as_bytes()));
     let encoding = encoding.filter(|candidate| ![encoding_rs::UTF_8, encoding_rs::WINDOWS_1252].contains(candidate));
     Ok((
-        BufReader::new(decoded(io::Cursor::new(start).chain(file), encoding)),
+        BufReader::new(transcode_to_utf8(io::Cursor::new(start).chain(file), encoding)),
         dialect,
-        has(&["-- Dumped by pg_dump", "-- Server version\t"]),
+        contains_any(&["-- Dumped by pg_dump", "-- Server version\t"]),
     ))
 }
 
@@ -91,16 +91,19 @@ pub(super) fn open<'a>(path: &Path, progress: &'a Progress) -> Result<(impl BufR
 /// detection.
 fn before_first_value(start: &str) -> &str {
     let lower = start.to_ascii_lowercase();
-    let first = |words: &[&str], from: usize| {
+    let end_of_first = |words: &[&str], from: usize| {
         let ends = words
             .iter()
             .filter_map(|word| Some(lower[from..].find(word)? + word.len()));
         ends.min().map_or(lower.len(), |end| from + end)
     };
-    &start[..first(&["values", "from stdin;"], first(&["insert ", "replace ", "copy "], 0))]
+    &start[..end_of_first(
+        &["values", "from stdin;"],
+        end_of_first(&["insert ", "replace ", "copy "], 0),
+    )]
 }
 
-fn decoded(source: impl Read, encoding: Option<&'static Encoding>) -> impl Read {
+fn transcode_to_utf8(source: impl Read, encoding: Option<&'static Encoding>) -> impl Read {
     let mut builder = DecodeReaderBytesBuilder::new();
     builder
         .encoding(encoding)

@@ -50,7 +50,7 @@ impl<R: BufRead> Lexer<R> {
     /// Returns the next token. EOF inside a string or comment is an error.
     pub(super) fn next(&mut self) -> io::Result<Token> {
         loop {
-            let Some(byte) = self.byte()? else {
+            let Some(byte) = self.next_byte()? else {
                 return Ok(Token::Eof);
             };
             return Ok(match byte {
@@ -64,19 +64,19 @@ impl<R: BufRead> Lexer<R> {
                     continue;
                 }
                 b'/' if self.skip(b'*')? => {
-                    self.until(b"*/")?;
+                    self.read_until(b"*/")?;
                     continue;
                 }
-                b'\'' => self.quoted(byte, self.dialect == Dialect::Mysql)?,
-                b'"' | b'`' => match self.quoted(byte, byte == b'"' && self.dialect == Dialect::Mysql)? {
+                b'\'' => self.read_quoted(byte, self.dialect == Dialect::Mysql)?,
+                b'"' | b'`' => match self.read_quoted(byte, byte == b'"' && self.dialect == Dialect::Mysql)? {
                     Token::Literal(name) => Token::QuotedIdent(String::from_utf8_lossy(&name).into_owned()),
                     other => other,
                 },
                 b'$' if self.dialect == Dialect::Postgres && !self.peek()?.is_some_and(|ch| ch.is_ascii_digit()) => {
-                    let tag = [b"$", &self.until(b"$")?[..], b"$"].concat();
-                    Token::Literal(self.until(&tag)?)
+                    let tag = [b"$", &self.read_until(b"$")?[..], b"$"].concat();
+                    Token::Literal(self.read_until(&tag)?)
                 }
-                _ if is_word_byte(byte) => self.word(byte)?,
+                _ if is_word_byte(byte) => self.read_word(byte)?,
                 0..b' ' => Token::Invalid,
                 _ => Token::Punct(byte),
             });
@@ -96,7 +96,7 @@ impl<R: BufRead> Lexer<R> {
     }
 
     /// Reads a word that starts with `first`, or a prefixed literal such as `0xff`, `X'ff'` or `E'a\n'`.
-    fn word(&mut self, first: u8) -> io::Result<Token> {
+    fn read_word(&mut self, first: u8) -> io::Result<Token> {
         let mut word = vec![first];
         while let Some(byte) = self.peek()?.filter(|byte| is_word_byte(*byte)) {
             word.push(byte);
@@ -109,23 +109,23 @@ impl<R: BufRead> Lexer<R> {
         };
         Ok(match &word[..] {
             [b'0', b'x', digits @ ..] => hex(digits),
-            b"E" | b"e" if self.skip(b'\'')? => self.quoted(b'\'', true)?,
-            b"X" | b"x" if self.skip(b'\'')? => hex(&self.until(b"'")?),
+            b"E" | b"e" if self.skip(b'\'')? => self.read_quoted(b'\'', true)?,
+            b"X" | b"x" if self.skip(b'\'')? => hex(&self.read_until(b"'")?),
             _ => Token::Word(String::from_utf8_lossy(&word).into_owned()),
         })
     }
 
     /// Reads a quoted string whose opening quote has already been consumed.
-    fn quoted(&mut self, quote: u8, has_escapes: bool) -> io::Result<Token> {
+    fn read_quoted(&mut self, quote: u8, has_escapes: bool) -> io::Result<Token> {
         let mut text = Vec::new();
         loop {
             let buffer = self.source.fill_buf()?;
-            let plain = buffer
+            let plain_len = buffer
                 .iter()
                 .take_while(|byte| ![quote, b'\\', b'\n'].contains(byte))
                 .count();
-            text.extend_from_slice(&buffer[..plain]);
-            self.source.consume(plain);
+            text.extend_from_slice(&buffer[..plain_len]);
+            self.source.consume(plain_len);
             if self.dialect == Dialect::Hsqldb && self.peek()? == Some(b'\n') {
                 return Ok(Token::Invalid);
             }
@@ -147,20 +147,20 @@ impl<R: BufRead> Lexer<R> {
     }
 
     /// Consumes input up to and including `end`, and returns the bytes before it.
-    fn until(&mut self, end: &[u8]) -> io::Result<Vec<u8>> {
-        let mut read = Vec::new();
-        while !read.ends_with(end) {
-            read.push(self.required_byte()?);
+    fn read_until(&mut self, end: &[u8]) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        while !bytes.ends_with(end) {
+            bytes.push(self.required_byte()?);
         }
-        read.truncate(read.len() - end.len());
-        Ok(read)
+        bytes.truncate(bytes.len() - end.len());
+        Ok(bytes)
     }
 
     fn peek(&mut self) -> io::Result<Option<u8>> {
         Ok(self.source.fill_buf()?.first().copied())
     }
 
-    fn byte(&mut self) -> io::Result<Option<u8>> {
+    fn next_byte(&mut self) -> io::Result<Option<u8>> {
         let byte = self.peek()?;
         self.source.consume(usize::from(byte.is_some()));
         self.line += u64::from(byte == Some(b'\n'));
@@ -168,7 +168,7 @@ impl<R: BufRead> Lexer<R> {
     }
 
     fn required_byte(&mut self) -> io::Result<u8> {
-        self.byte()?.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+        self.next_byte()?.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
     }
 
     /// Consumes the next byte if it equals `byte`, and returns whether it did.

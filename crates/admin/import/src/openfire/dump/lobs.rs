@@ -23,11 +23,11 @@ pub(crate) struct Lobs {
     file: File,
     /// Maps each LOB ID to its length in bytes and its sorted extents. An extent is
     /// `[offset within the LOB, first block, block count]`.
-    values: HashMap<i64, (u64, Vec<[u64; 3]>)>,
+    index: HashMap<i64, (u64, Vec<[u64; 3]>)>,
 }
 
 /// Returns the columns of an HSQLDB system table, which the database files do not declare.
-pub(super) fn columns(table: &str) -> Option<Vec<String>> {
+pub(super) fn system_table_columns(table: &str) -> Option<Vec<String>> {
     let columns = match table {
         "lobs" => ["block_addr", "block_count", "block_offset", "lob_id"],
         "lob_ids" => ["lob_id", "lob_length", "lob_usage_count", "lob_type"],
@@ -39,59 +39,61 @@ pub(super) fn columns(table: &str) -> Option<Vec<String>> {
 impl Lobs {
     /// Opens the LOB file. Returns `None` if no PubSub item refers to it.
     pub(crate) fn open(path: &Path, tables: &Tables) -> Result<Option<Self>, Text> {
-        let mut values: HashMap<i64, (u64, Vec<[u64; 3]>)> = HashMap::new();
+        let mut index: HashMap<i64, (u64, Vec<[u64; 3]>)> = HashMap::new();
         let number = |row: &crate::openfire::tables::Row, column| row.int(column).unwrap_or(0).unsigned_abs();
-        for row in tables.all("lob_ids")? {
-            values.entry(row.int("lob_id").unwrap_or(0)).or_default().0 = number(&row, "lob_length").saturating_mul(2);
+        for row in tables.load_rows("lob_ids")? {
+            index.entry(row.int("lob_id").unwrap_or(0)).or_default().0 = number(&row, "lob_length").saturating_mul(2);
         }
-        for row in tables.all("lobs")? {
+        for row in tables.load_rows("lobs")? {
             let extent = ["block_offset", "block_addr", "block_count"].map(|column| number(&row, column));
-            let extents = &mut values.entry(row.int("lob_id").unwrap_or(0)).or_default().1;
+            let extents = &mut index.entry(row.int("lob_id").unwrap_or(0)).or_default().1;
             extents.insert(extents.partition_point(|other| *other < extent), extent);
         }
 
-        let mut used = Vec::new();
+        let mut referenced_ids = Vec::new();
         tables.for_each_row("ofpubsubitem", |row| {
-            used.extend(row.int("payload").filter(|number| values.contains_key(number)));
+            referenced_ids.extend(row.int("payload").filter(|number| index.contains_key(number)));
             Ok(())
         })?;
-        if used.is_empty() {
+        if referenced_ids.is_empty() {
             return Ok(None);
         }
 
         let file = File::open(path).map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => incomplete(path),
+            io::ErrorKind::NotFound => corrupt_file_error(path),
             _ => read_error(path, &error),
         })?;
         let lobs = Self {
             path: path.to_owned(),
             file,
-            values,
+            index,
         };
         // Read every referenced LOB now, to detect corruption before anything is imported.
-        used.into_iter().try_for_each(|number| lobs.get(number).map(drop))?;
+        referenced_ids
+            .into_iter()
+            .try_for_each(|number| lobs.get(number).map(drop))?;
         Ok(Some(lobs))
     }
 
     /// Reads a LOB as text. Returns `None` if the ID is unknown.
     pub(crate) fn get(&self, id: i64) -> Result<Option<String>, Text> {
-        let Some((length, extents)) = self.values.get(&id) else {
+        let Some((length, extents)) = self.index.get(&id) else {
             return Ok(None);
         };
         let mut bytes = Vec::new();
-        let size = self.file.metadata().map_or(0, |meta| meta.len());
-        for [_, first, count] in extents {
+        let file_len = self.file.metadata().map_or(0, |meta| meta.len());
+        for [_, first_block, block_count] in extents {
             let start = bytes.len();
             let remaining = length - bytes.len() as u64;
-            let wanted = remaining.min(count.saturating_mul(BLOCK_BYTES)).min(size);
-            bytes.resize(start + usize::try_from(wanted).unwrap_or(0), 0);
+            let read_len = remaining.min(block_count.saturating_mul(BLOCK_BYTES)).min(file_len);
+            bytes.resize(start + usize::try_from(read_len).unwrap_or(0), 0);
             let read = self
                 .file
-                .read_exact_at(&mut bytes[start..], first.saturating_mul(BLOCK_BYTES));
-            read.map_err(|_| incomplete(&self.path))?;
+                .read_exact_at(&mut bytes[start..], first_block.saturating_mul(BLOCK_BYTES));
+            read.map_err(|_| corrupt_file_error(&self.path))?;
         }
         if !extents.is_empty() && (bytes.len() as u64) < *length {
-            return Err(incomplete(&self.path));
+            return Err(corrupt_file_error(&self.path));
         }
         Ok(Some(
             encoding_rs::UTF_16BE.decode_without_bom_handling(&bytes).0.into_owned(),
@@ -99,7 +101,7 @@ impl Lobs {
     }
 }
 
-fn incomplete(path: &Path) -> Text {
+fn corrupt_file_error(path: &Path) -> Text {
     text!(
         "{file}, which holds users' bookmarks and keys, is missing or corrupt: copy the whole embedded-db directory \
          again",

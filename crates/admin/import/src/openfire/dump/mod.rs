@@ -23,7 +23,7 @@ pub(crate) use lobs::Lobs;
 pub(crate) fn read(path: &Path, tables: &mut Collector, progress: &Progress) -> Result<bool, Text> {
     let (source, dialect, expects_trailer) = file::open(path, progress)?;
     let mut parser = Parser::new(source, dialect, tables);
-    let result = parser.statements();
+    let result = parser.parse_statements();
     let file = path.display();
     let line = parser.line;
     match result {
@@ -53,14 +53,15 @@ mod tests {
         let path = directory.path().join(name);
         let mut tables = Collector::default();
         std::fs::write(&path, file).unwrap();
-        let rows = read(&path, &mut tables, &Progress::default()).and_then(|_| tables.finish()?.all("ofproperty"));
+        let rows =
+            read(&path, &mut tables, &Progress::default()).and_then(|_| tables.finish()?.load_rows("ofproperty"));
         match (rows, expected) {
             (Ok(rows), Ok(expected)) => {
-                let found: Vec<_> = rows
+                let actual: Vec<_> = rows
                     .iter()
                     .map(|row| (row.text("name"), row.get("propvalue")))
                     .collect();
-                assert_eq!(found, expected);
+                assert_eq!(actual, expected);
             }
             (Err(error), Err(part)) => assert!(error.to_string().contains(part), "{error}"),
             (rows, _) => panic!("{}: {:?}", String::from_utf8_lossy(file), rows.err()),

@@ -11,7 +11,7 @@ use super::{
 use crate::openfire::tables::{Collector, is_wanted};
 
 /// Leading keywords of statements that can be ignored. An unrecognized keyword means that the file is corrupt.
-const IGNORED: &str = "set select drop grant revoke comment lock unlock commit begin start end rollback update connect \
+const IGNORED_KEYWORDS: &str = "set select drop grant revoke comment lock unlock commit begin start end rollback update connect \
     disconnect truncate checkpoint flush analyze vacuum do call change reset refresh security savepoint optimize";
 /// Keywords that introduce a constraint or index, rather than a column, in `CREATE TABLE`.
 const CONSTRAINT_KEYWORDS: &str = "constraint primary key unique index foreign check fulltext spatial exclude";
@@ -55,15 +55,15 @@ impl<'a, R: BufRead> Parser<'a, R> {
     }
 
     /// Parses statements until EOF.
-    pub(super) fn statements(&mut self) -> Result<(), ParseError> {
+    pub(super) fn parse_statements(&mut self) -> Result<(), ParseError> {
         loop {
             match self.advance()? {
                 Token::Eof => return Ok(()),
                 Token::End => {}
-                Token::Punct(b'\\') => self.psql_command()?,
+                Token::Punct(b'\\') => self.parse_psql_command()?,
                 Token::Word(word) => {
                     let word = word.to_lowercase();
-                    self.statement(&word)?;
+                    self.parse_statement(&word)?;
                 }
                 _ => return Err(ParseError::Syntax),
             }
@@ -71,8 +71,8 @@ impl<'a, R: BufRead> Parser<'a, R> {
     }
 
     /// Parses the rest of a statement, given its leading keyword.
-    fn statement(&mut self, first: &str) -> Result<(), ParseError> {
-        if first == "delimiter" {
+    fn parse_statement(&mut self, keyword: &str) -> Result<(), ParseError> {
+        if keyword == "delimiter" {
             // Skip the trigger or procedure body that follows.
             while self
                 .lexer
@@ -83,19 +83,19 @@ impl<'a, R: BufRead> Parser<'a, R> {
         }
 
         self.advance()?;
-        match first {
-            "create" => self.create()?,
-            "insert" | "replace" => self.insert()?,
-            "copy" => self.copy()?,
-            "delete" if self.dialect == Dialect::Hsqldb => self.delete()?,
-            "alter" if self.dialect == Dialect::Hsqldb => self.alter()?,
-            "use" => self.scope[0] = self.name()?,
+        match keyword {
+            "create" => self.parse_create()?,
+            "insert" | "replace" => self.parse_insert()?,
+            "copy" => self.parse_copy()?,
+            "delete" if self.dialect == Dialect::Hsqldb => self.parse_delete()?,
+            "alter" if self.dialect == Dialect::Hsqldb => self.parse_alter()?,
+            "use" => self.scope[0] = self.parse_identifier()?,
             "set" if self.skip("search_path")? => {
                 self.advance()?;
-                self.scope[1] = self.name().unwrap_or_default();
+                self.scope[1] = self.parse_identifier().unwrap_or_default();
             }
             "delete" | "alter" => {}
-            other if IGNORED.split_whitespace().any(|known| known == other) => {}
+            other if IGNORED_KEYWORDS.split_whitespace().any(|ignored| ignored == other) => {}
             _ => return Err(ParseError::Syntax),
         }
 
@@ -114,7 +114,7 @@ impl<'a, R: BufRead> Parser<'a, R> {
     }
 
     /// Parses a psql backslash command. Only `\connect` matters, because it switches to another database.
-    fn psql_command(&mut self) -> Result<(), ParseError> {
+    fn parse_psql_command(&mut self) -> Result<(), ParseError> {
         let line = self.lexer.rest_of_line()?.unwrap_or_default();
         if let Some(("c" | "connect", database)) = String::from_utf8_lossy(&line).split_once(' ') {
             database.trim_matches([' ', ';', '"']).clone_into(&mut self.scope[0]);
@@ -122,14 +122,14 @@ impl<'a, R: BufRead> Parser<'a, R> {
         Ok(())
     }
 
-    fn create(&mut self) -> Result<(), ParseError> {
+    fn parse_create(&mut self) -> Result<(), ParseError> {
         let is_cached = self.skip("cached")?;
         self.skip_all("memory unlogged")?;
         if !self.skip("table")? {
             return Ok(());
         }
         self.skip_all("if not exists")?;
-        let Some((schema, name)) = self.table()? else {
+        let Some((schema, name)) = self.parse_table_name()? else {
             return Ok(());
         };
         if is_cached {
@@ -149,39 +149,39 @@ impl<'a, R: BufRead> Parser<'a, R> {
                 Token::Word(column) | Token::QuotedIdent(column) => columns.push(column.to_lowercase()),
                 _ => {}
             }
-            self.value()?;
+            self.parse_value()?;
         }
         self.tables.table(&schema, &name).define(columns);
         Ok(())
     }
 
-    fn alter(&mut self) -> Result<(), ParseError> {
+    fn parse_alter(&mut self) -> Result<(), ParseError> {
         if self.skip("table")?
-            && let Some((schema, name)) = self.table()?
+            && let Some((schema, name)) = self.parse_table_name()?
             && self.skip("add")?
             && !self.skip("constraint")?
         {
             self.skip("column")?;
-            let column = self.name()?.to_lowercase();
-            self.tables.table(&schema, &name).position(&column);
+            let column = self.parse_identifier()?.to_lowercase();
+            self.tables.table(&schema, &name).find_or_add_column(&column);
         }
         Ok(())
     }
 
-    fn insert(&mut self) -> Result<(), ParseError> {
+    fn parse_insert(&mut self) -> Result<(), ParseError> {
         self.skip_all("low_priority delayed ignore into")?;
-        let Some((schema, name)) = self.table()? else {
+        let Some((schema, name)) = self.parse_table_name()? else {
             return Ok(());
         };
-        let positions = self.positions(&schema, &name)?;
+        let positions = self.parse_column_list(&schema, &name)?;
         self.skip_all("overriding system value values")?;
         loop {
             let line = self.line;
-            match self.row() {
-                Ok(values) => self.add((&schema, &name), &positions, values, line)?,
+            match self.parse_row() {
+                Ok(values) => self.add_row((&schema, &name), &positions, values, line)?,
                 // HSQLDB has one statement per line, so parsing can resume on the next line.
                 Err(ParseError::Syntax) if self.dialect == Dialect::Hsqldb => {
-                    self.tables.unreadable.push((name.clone(), line));
+                    self.tables.unreadable_rows.push((name.clone(), line));
                 }
                 Err(error) => return Err(error),
             }
@@ -193,15 +193,15 @@ impl<'a, R: BufRead> Parser<'a, R> {
     }
 
     /// Parses a PostgreSQL `COPY` block, which has one line of tab-separated values per row.
-    fn copy(&mut self) -> Result<(), ParseError> {
-        let table = self.table()?;
+    fn parse_copy(&mut self) -> Result<(), ParseError> {
+        let table = self.parse_table_name()?;
         let positions = table
             .as_ref()
-            .map(|(schema, name)| self.positions(schema, name))
+            .map(|(schema, name)| self.parse_column_list(schema, name))
             .transpose()?;
         let mut has_rows = false;
         while !matches!(self.token, Token::End | Token::Eof) {
-            has_rows |= self.is("stdin");
+            has_rows |= self.is_keyword("stdin");
             self.advance()?;
         }
 
@@ -215,24 +215,24 @@ impl<'a, R: BufRead> Parser<'a, R> {
             has_rows = row != b"\\.";
             if has_rows && let Some(((schema, name), positions)) = table.as_ref().zip(positions.as_ref()) {
                 let values = row.split(|byte| *byte == b'\t').map(decode_copy_field).collect();
-                self.add((schema, name), positions, values, self.line)?;
+                self.add_row((schema, name), positions, values, self.line)?;
             }
         }
         Ok(())
     }
 
     /// Parses a deletion from the HSQLDB log, such as `DELETE FROM T WHERE A=1 AND B IS NULL`.
-    fn delete(&mut self) -> Result<(), ParseError> {
+    fn parse_delete(&mut self) -> Result<(), ParseError> {
         self.skip("from")?;
-        let Some((schema, name)) = self.table()? else {
+        let Some((schema, name)) = self.parse_table_name()? else {
             return Ok(());
         };
         let mut columns = Vec::new();
         let mut values = Vec::new();
         while self.skip("where")? || self.skip("and")? {
-            columns.push(self.name()?.to_lowercase());
+            columns.push(self.parse_identifier()?.to_lowercase());
             self.advance()?;
-            values.push(self.value()?);
+            values.push(self.parse_value()?);
         }
         self.tables.table(&schema, &name).delete(columns, &values);
         Ok(())
@@ -240,7 +240,7 @@ impl<'a, R: BufRead> Parser<'a, R> {
 
     /// Adds a row to a table. `positions` holds the column index for each value. A row with the wrong number of values
     /// is recorded as unreadable instead.
-    fn add(
+    fn add_row(
         &mut self,
         (schema, name): (&str, &str),
         positions: &[usize],
@@ -248,7 +248,7 @@ impl<'a, R: BufRead> Parser<'a, R> {
         line: u64,
     ) -> Result<(), ParseError> {
         if values.len() != positions.len() {
-            self.tables.unreadable.push((name.to_owned(), line));
+            self.tables.unreadable_rows.push((name.to_owned(), line));
             return Ok(());
         }
         let table = self.tables.table(schema, name);
@@ -262,17 +262,17 @@ impl<'a, R: BufRead> Parser<'a, R> {
     }
 
     /// Parses a table name into `(schema, name)`. Returns `None` if the import does not need the table.
-    fn table(&mut self) -> Result<Option<(String, String)>, ParseError> {
+    fn parse_table_name(&mut self) -> Result<Option<(String, String)>, ParseError> {
         let [mut database, mut schema] = self.scope.clone();
-        let mut name = self.name()?;
+        let mut name = self.parse_identifier()?;
         while self.token == Token::Punct(b'.') {
             self.advance()?;
-            let outer = std::mem::replace(&mut name, self.name()?);
+            let qualifier = std::mem::replace(&mut name, self.parse_identifier()?);
             *(if self.dialect == Dialect::Mysql {
                 &mut database
             } else {
                 &mut schema
-            }) = outer;
+            }) = qualifier;
         }
         let scope = [database, schema]
             .into_iter()
@@ -285,12 +285,12 @@ impl<'a, R: BufRead> Parser<'a, R> {
     }
 
     /// Parses an optional column list. Returns the column index for each value in the rows that follow.
-    fn positions(&mut self, schema: &str, name: &str) -> Result<Vec<usize>, ParseError> {
+    fn parse_column_list(&mut self, schema: &str, name: &str) -> Result<Vec<usize>, ParseError> {
         let mut positions = Vec::new();
         while matches!(self.token, Token::Punct(b'(' | b',')) {
             self.advance()?;
-            let column = self.name()?.to_lowercase();
-            positions.push(self.tables.table(schema, name).position(&column));
+            let column = self.parse_identifier()?.to_lowercase();
+            positions.push(self.tables.table(schema, name).find_or_add_column(&column));
         }
         if !positions.is_empty() {
             self.advance()?;
@@ -299,7 +299,7 @@ impl<'a, R: BufRead> Parser<'a, R> {
 
         let table = self.tables.table(schema, name);
         if table.columns().is_empty()
-            && let Some(columns) = lobs::columns(name)
+            && let Some(columns) = lobs::system_table_columns(name)
         {
             table.define(columns);
         }
@@ -311,11 +311,11 @@ impl<'a, R: BufRead> Parser<'a, R> {
         }
     }
 
-    fn row(&mut self) -> Result<Values, ParseError> {
+    fn parse_row(&mut self) -> Result<Values, ParseError> {
         let mut values = Vec::new();
         while self.token == Token::Punct(if values.is_empty() { b'(' } else { b',' }) {
             self.advance()?;
-            values.push(self.value()?);
+            values.push(self.parse_value()?);
         }
         match self.token {
             Token::Punct(b')') => self.advance().map(|_| values),
@@ -326,11 +326,11 @@ impl<'a, R: BufRead> Parser<'a, R> {
 
     /// Parses a value up to the next comma or closing parenthesis. Introducers and casts, as in `_binary 'a'` and
     /// `'a'::text`, are ignored.
-    fn value(&mut self) -> Result<Option<Vec<u8>>, ParseError> {
+    fn parse_value(&mut self) -> Result<Option<Vec<u8>>, ParseError> {
         let mut text = None;
         let mut word = Vec::new();
         let mut depth = 0;
-        while !self.is("and") || depth > 0 {
+        while !self.is_keyword("and") || depth > 0 {
             match &mut self.token {
                 Token::Punct(b',' | b')') if depth == 0 => break,
                 Token::End | Token::Eof => break,
@@ -347,7 +347,7 @@ impl<'a, R: BufRead> Parser<'a, R> {
         Ok(text.or((!word.starts_with(b"null")).then_some(word)))
     }
 
-    fn name(&mut self) -> Result<String, ParseError> {
+    fn parse_identifier(&mut self) -> Result<String, ParseError> {
         let name = match &mut self.token {
             Token::Word(name) | Token::QuotedIdent(name) => std::mem::take(name),
             Token::Eof => return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
@@ -356,13 +356,13 @@ impl<'a, R: BufRead> Parser<'a, R> {
         self.advance().map(|_| name)
     }
 
-    fn is(&self, keyword: &str) -> bool {
+    fn is_keyword(&self, keyword: &str) -> bool {
         matches!(&self.token, Token::Word(word) if word.eq_ignore_ascii_case(keyword))
     }
 
     /// Consumes the current token if it is `keyword`, and returns whether it did.
     fn skip(&mut self, keyword: &str) -> Result<bool, ParseError> {
-        Ok(self.is(keyword) && self.advance().map(|_| true)?)
+        Ok(self.is_keyword(keyword) && self.advance().map(|_| true)?)
     }
 
     /// Consumes each of the space-separated `keywords` that is present, in order.

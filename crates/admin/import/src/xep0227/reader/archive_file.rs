@@ -9,13 +9,13 @@ use std::{
 use protocol::{Element, ns};
 
 /// Size at which an archive chunk is considered full.
-const PART_BYTES: usize = 4 * 1024 * 1024;
+const CHUNK_BYTES: usize = 4 * 1024 * 1024;
 
 /// A temporary file of length-prefixed messages.
 pub struct ArchiveFile(BufWriter<File>);
 
 /// Reads an [`ArchiveFile`] back in chunks.
-pub struct ArchiveParts(BufReader<File>);
+pub struct ArchiveChunks(BufReader<File>);
 
 impl ArchiveFile {
     pub(super) fn create() -> io::Result<Self> {
@@ -29,18 +29,18 @@ impl ArchiveFile {
     }
 
     /// Rewinds the file for reading.
-    pub fn into_parts(self) -> io::Result<ArchiveParts> {
+    pub fn into_chunks(self) -> io::Result<ArchiveChunks> {
         let mut file = self.0.into_inner().map_err(io::IntoInnerError::into_error)?;
         file.rewind()?;
-        Ok(ArchiveParts(BufReader::new(file)))
+        Ok(ArchiveChunks(BufReader::new(file)))
     }
 }
 
-impl ArchiveParts {
+impl ArchiveChunks {
     /// Returns the next chunk of messages as an `archive` element, or `None` at EOF.
-    pub fn next_part(&mut self) -> io::Result<Option<String>> {
+    pub fn next_chunk(&mut self) -> io::Result<Option<String>> {
         let mut messages = String::new();
-        while messages.len() < PART_BYTES && self.read_message(&mut messages)? {}
+        while messages.len() < CHUNK_BYTES && self.read_message(&mut messages)? {}
         let archive = || format!("<archive xmlns='{}'>{messages}</archive>", ns::PORTABLE_ARCHIVE);
         Ok((!messages.is_empty()).then(archive))
     }
@@ -67,15 +67,15 @@ mod tests {
     #[test]
     fn large_archive_is_read_in_chunks() {
         let mut file = ArchiveFile::create().unwrap();
-        let text = "ü".repeat(PART_BYTES / 4);
+        let text = "ü".repeat(CHUNK_BYTES / 4);
         for _ in 0..3 {
             file.add(&Element::new("result", ns::MAM).text(&text)).unwrap();
         }
-        let mut parts = file.into_parts().unwrap();
+        let mut chunks = file.into_chunks().unwrap();
         let mut counts = Vec::new();
-        while let Some(part) = parts.next_part().unwrap() {
-            assert!(part.starts_with("<archive xmlns='urn:xmpp:pie:0#mam'><result "));
-            counts.push(part.matches("</result>").count());
+        while let Some(chunk) = chunks.next_chunk().unwrap() {
+            assert!(chunk.starts_with("<archive xmlns='urn:xmpp:pie:0#mam'><result "));
+            counts.push(chunk.matches("</result>").count());
         }
         assert_eq!(counts, [2, 1]);
     }

@@ -4,7 +4,7 @@
 //! host, a user or an archive), or one complete child element of a container. A malformed account is reported and
 //! skipped, and reading resumes at the next one.
 //!
-//! XInclude `include` elements are resolved wherever XEP-0227 §5 allows them: directly inside the root, a host or a
+//! XInclude `open_include` elements are resolved wherever XEP-0227 §5 allows them: directly inside the root, a host or a
 //! user.
 //!
 //! Error strings in this module have no subject, as in "has no end tag", because they are displayed after a file name
@@ -31,18 +31,18 @@ use protocol::{
 use crate::xep0227::{DOCUMENT_MAX_BYTES, LenientXml, PORTABLE_MAX_DEPTH};
 use user_reader::{UserReader, is_archive};
 
-pub use archive_file::{ArchiveFile, ArchiveParts};
+pub use archive_file::{ArchiveChunks, ArchiveFile};
 
 /// Maximum include depth. The layout that the XEP suggests needs three levels.
-const DEPTH_MAX: usize = 8;
+const MAX_INCLUDE_DEPTH: usize = 8;
 /// Maximum number of included files, enough for one per account on a large server.
-const FILES_MAX: usize = 1_000_000;
+const MAX_FILES: usize = 1_000_000;
 
 /// Maximum number of element and text nodes per account.
-const NODES_MAX: usize = 900_000;
+const MAX_NODES: usize = 900_000;
 
 /// Error for a file in Openfire's native format when the server has several hosts.
-const NO_HOST: &str = "does not specify which host its accounts belong to: use --host";
+const NO_HOST_ERROR: &str = "does not specify which host its accounts belong to: use --host";
 
 /// An iterator over the accounts in a document.
 pub struct AccountReader {
@@ -52,7 +52,7 @@ pub struct AccountReader {
     /// The root file's directory, to which includes are confined. `None` for standard input.
     directory: Option<PathBuf>,
     /// Stack of open files, with the root file at the bottom.
-    open: Vec<OpenFile>,
+    open_files: Vec<OpenFile>,
     /// Host and account files opened so far. Each is read only once, which prevents include cycles.
     visited: HashSet<PathBuf>,
 }
@@ -88,7 +88,7 @@ struct OpenFile {
     /// The open ancestor elements of the current account, without their children.
     containers: Vec<Element>,
     /// Bytes to replay into the parser, ahead of the file's own, when recovering from a malformed account.
-    restart: Vec<u8>,
+    replay: Vec<u8>,
     /// The host currently being read.
     host: Option<String>,
     /// The account currently being read.
@@ -107,34 +107,34 @@ impl AccountReader {
         Self {
             default_host,
             directory,
-            open: vec![first],
+            open_files: vec![first],
             visited: path.into_iter().collect(),
         }
     }
 
     /// Handles one part from the innermost open file. On error, the caller resumes at the next account.
     fn handle_part(&mut self, part: DocumentPart) -> Result<Option<ReaderItem>, String> {
-        let file = self.open.last_mut().expect("a file is open");
+        let file = self.open_files.last_mut().expect("a file is open");
         if let Some(mut user) = file.user.take() {
             // If the next account starts while this one is still open, this one's end tag is missing.
-            let next = match &part {
-                DocumentPart::Start(next) if is_user(next) => Some(start_tag(next)),
-                DocumentPart::Element(next) if is_user(next) => Some(next.to_xml()),
+            let next_user = match &part {
+                DocumentPart::Start(next_user) if is_user(next_user) => Some(start_tag(next_user)),
+                DocumentPart::Element(next_user) if is_user(next_user) => Some(next_user.to_xml()),
                 _ => None,
             };
-            if let Some(next) = next {
+            if let Some(next_user) = next_user {
                 file.user = Some(user);
                 let skipped = file.abandon_account("has no end tag");
-                file.restart_with(&next);
+                file.restart_with(&next_user);
                 return Ok(Some(skipped));
             }
-            let added = user.add(part, file.part_bytes);
-            if added == Ok(true) {
+            let is_complete = user.add(part, file.part_bytes);
+            if is_complete == Ok(true) {
                 let (user, archive) = user.finish();
                 return Ok(self.handle_element(user, archive));
             }
             file.user = Some(user);
-            return added.map(|_| None);
+            return is_complete.map(|_| None);
         }
 
         match &part {
@@ -148,7 +148,7 @@ impl AccountReader {
                 return Err("has a message archive outside any account".to_owned());
             }
             DocumentPart::Start(head) if openfire::is_root(&head) => {
-                file.host = Some(self.default_host.clone().ok_or(NO_HOST)?);
+                file.host = Some(self.default_host.clone().ok_or(NO_HOST_ERROR)?);
             }
             DocumentPart::Start(head) => file.host = head.get("jid").map(str::to_owned),
             DocumentPart::End => file.host = None,
@@ -160,11 +160,11 @@ impl AccountReader {
     /// Handles a complete element, which is a child of the root or of a host, or is itself a file's root. If the
     /// element is an account, `archive` holds its messages.
     fn handle_element(&mut self, element: Element, archive: Option<ArchiveFile>) -> Option<ReaderItem> {
-        let file = self.open.last()?;
+        let file = self.open_files.last()?;
         if element.is("include", ns::XINCLUDE) {
             let location = file.name.clone();
             return self
-                .include(&element)
+                .open_include(&element)
                 .err()
                 .map(|reason| ReaderItem::Problem { location, reason });
         }
@@ -172,14 +172,14 @@ impl AccountReader {
             && openfire::is_user(&element)
         {
             let host = host.clone();
-            return Some(self.account(host, openfire::convert(&element), None));
+            return Some(self.finish_account(host, openfire::convert(&element), None));
         }
 
         let is_user = is_user(&element);
         let reason = match &file.host {
             Some(host) if is_user => {
                 let host = host.clone();
-                return Some(self.account(host, element, archive));
+                return Some(self.finish_account(host, element, archive));
             }
             None if is_user => "has an account outside any host",
             _ if file.reader.is_complete() && !is_container(&element) => {
@@ -194,24 +194,27 @@ impl AccountReader {
     }
 
     /// Opens an included file and pushes it onto the stack.
-    fn include(&mut self, include: &Element) -> Result<(), String> {
-        let parent = self.open.last().expect("a file is open");
-        let path = self.locate(include, &parent.directory)?;
+    fn open_include(&mut self, include: &Element) -> Result<(), String> {
+        let parent = self.open_files.last().expect("a file is open");
+        let path = self.resolve_include_path(include, &parent.directory)?;
         let name = path.display().to_string();
-        if self.open.len() >= DEPTH_MAX || self.visited.len() >= FILES_MAX {
+        if self.open_files.len() >= MAX_INCLUDE_DEPTH || self.visited.len() >= MAX_FILES {
             return Err(format!("includes {name}, which exceeds the limit on included files"));
         }
         let source = File::open(&path).map_err(|error| format!("includes {name}, which cannot be read: {error}"))?;
         let directory = path.parent().map(Path::to_path_buf).unwrap_or_default();
         let file = OpenFile::new(name, directory, Box::new(BufReader::new(source)), parent.host.clone());
-        self.open.push(file);
+        self.open_files.push(file);
         self.visited.insert(path);
         Ok(())
     }
 
-    fn account(&mut self, host: String, mut user: Element, archive: Option<ArchiveFile>) -> ReaderItem {
-        let replacement_line = self.open.last_mut().and_then(|file| file.source.take_replacement());
-        match self.include_parts(&mut user) {
+    fn finish_account(&mut self, host: String, mut user: Element, archive: Option<ArchiveFile>) -> ReaderItem {
+        let replacement_line = self
+            .open_files
+            .last_mut()
+            .and_then(|file| file.source.take_replacement());
+        match self.resolve_user_includes(&mut user) {
             Ok(()) => ReaderItem::Account {
                 host,
                 user,
@@ -227,15 +230,15 @@ impl AccountReader {
 
     /// Resolves the `include` elements directly inside `user`. More deeply nested ones are user data and are left alone
     /// (§6).
-    fn include_parts(&self, user: &mut Element) -> Result<(), String> {
-        let base_dir = &self.open.last().expect("a file is open").directory;
+    fn resolve_user_includes(&self, user: &mut Element) -> Result<(), String> {
+        let base_dir = &self.open_files.last().expect("a file is open").directory;
         let mut bytes_left = DOCUMENT_MAX_BYTES as u64;
         for node in &mut user.nodes {
             let Node::Element(part) = node else { continue };
             if !part.is("include", ns::XINCLUDE) {
                 continue;
             }
-            let path = self.locate(part, base_dir)?;
+            let path = self.resolve_include_path(part, base_dir)?;
             let include_error = |reason: String| format!("includes {}, which {reason}", path.display());
             let mut xml = String::new();
             File::open(&path)
@@ -246,19 +249,19 @@ impl AccountReader {
                 })
                 .map_err(|error| include_error(format!("cannot be read: {error}")))?;
             bytes_left -= xml.len() as u64;
-            *part = tree::parse_with_limits(xml.trim().as_bytes(), "", limits())
-                .map_err(|error| include_error(describe(&error)))?;
+            *part = tree::parse_with_limits(xml.trim().as_bytes(), "", parser_limits())
+                .map_err(|error| include_error(describe_parse_error(&error)))?;
         }
         Ok(())
     }
 
     /// Resolves an include's path. Documents are untrusted, so the path must not escape the root file's directory.
-    fn locate(&self, include: &Element, base_dir: &Path) -> Result<PathBuf, String> {
+    fn resolve_include_path(&self, include: &Element, base_dir: &Path) -> Result<PathBuf, String> {
         let href = include.get("href").unwrap_or_default();
         let is_unsupported =
             include.get("xpointer").is_some() || include.get("parse").is_some_and(|kind| kind != "xml");
-        let first = href.split('/').next().unwrap_or_default();
-        if is_unsupported || first.is_empty() || first.contains(':') {
+        let first_segment = href.split('/').next().unwrap_or_default();
+        if is_unsupported || first_segment.is_empty() || first_segment.contains(':') {
             return Err(format!(
                 "includes {href:?}: only relative paths to XML files are supported"
             ));
@@ -290,23 +293,23 @@ impl Iterator for AccountReader {
     type Item = ReaderItem;
 
     fn next(&mut self) -> Option<ReaderItem> {
-        while let Some(file) = self.open.last_mut() {
-            let found = match file.next_part() {
+        while let Some(file) = self.open_files.last_mut() {
+            let item = match file.next_part() {
                 Ok(Some(part)) => self.handle_part(part),
                 Ok(None) => {
-                    self.open.pop();
+                    self.open_files.pop();
                     continue;
                 }
                 Err(reason) => Err(reason),
             };
-            match found {
+            match item {
                 Ok(None) => {}
-                Ok(found) => return found,
+                Ok(item) => return item,
                 Err(reason) => {
-                    let file = self.open.last_mut()?;
+                    let file = self.open_files.last_mut()?;
                     let problem = file.abandon_account(&reason);
                     if !file.find_next_account() {
-                        self.open.pop();
+                        self.open_files.pop();
                     }
                     return Some(problem);
                 }
@@ -323,8 +326,8 @@ impl OpenFile {
             directory,
             source: LenientXml::new(source),
             containers: Vec::new(),
-            restart: Vec::new(),
-            reader: DocumentReader::new(limits(), is_container),
+            replay: Vec::new(),
+            reader: DocumentReader::new(parser_limits(), is_container),
             host,
             user: None,
             part_bytes: 0,
@@ -365,18 +368,21 @@ impl OpenFile {
     /// Starts a fresh parser and primes it with the open ancestor elements, followed by `tag`.
     fn restart_with(&mut self, tag: &str) {
         let open: String = std::mem::take(&mut self.containers).iter().map(start_tag).collect();
-        self.restart = (open + tag).into_bytes();
-        self.reader = DocumentReader::new(limits(), is_container);
+        self.replay = (open + tag).into_bytes();
+        self.reader = DocumentReader::new(parser_limits(), is_container);
     }
 
     /// Returns the next part, or `None` at EOF.
     fn next_part(&mut self) -> Result<Option<DocumentPart>, String> {
         self.part_bytes = 0;
-        if !self.restart.is_empty() {
-            let restart = std::mem::take(&mut self.restart);
+        if !self.replay.is_empty() {
+            let restart = std::mem::take(&mut self.replay);
             let mut rest = &restart[..];
-            let part = self.reader.next(&mut rest).map_err(|error| describe(&error))?;
-            self.restart = rest.to_vec();
+            let part = self
+                .reader
+                .next(&mut rest)
+                .map_err(|error| describe_parse_error(&error))?;
+            self.replay = rest.to_vec();
             if part.is_some() {
                 return Ok(part);
             }
@@ -394,7 +400,10 @@ impl OpenFile {
                 return Err("is not well-formed XML: unexpected end of file".to_owned());
             }
             let mut rest = bytes;
-            let part = self.reader.next(&mut rest).map_err(|error| describe(&error))?;
+            let part = self
+                .reader
+                .next(&mut rest)
+                .map_err(|error| describe_parse_error(&error))?;
             let count = bytes.len() - rest.len();
             self.part_bytes += count;
             self.source.consume(count);
@@ -421,17 +430,17 @@ fn start_tag(element: &Element) -> String {
     )
 }
 
-fn is_portable(element: &Element) -> bool {
+fn has_portable_namespace(element: &Element) -> bool {
     matches!(element.ns.as_str(), ns::PORTABLE | ns::PORTABLE_DRAFT)
 }
 
 fn is_user(element: &Element) -> bool {
-    is_portable(element) && element.name == "user"
+    has_portable_namespace(element) && element.name == "user"
 }
 
 /// Returns whether the element's children are streamed individually rather than buffered.
 fn is_container(element: &Element) -> bool {
-    is_portable(element) && matches!(element.name.as_str(), "server-data" | "host" | "user")
+    has_portable_namespace(element) && matches!(element.name.as_str(), "server-data" | "host" | "user")
         || is_archive(element)
         || openfire::is_root(element)
 }
@@ -440,16 +449,16 @@ fn is_container(element: &Element) -> bool {
 ///
 /// The element is later sent to the server wrapped in `<server-data/>`, `<host/>` and `<user/>`. These limits leave
 /// room for that wrapping, so that the server's own parser accepts the result.
-fn limits() -> Limits {
+fn parser_limits() -> Limits {
     Limits {
         stanza_bytes: DOCUMENT_MAX_BYTES,
-        nodes: NODES_MAX,
+        nodes: MAX_NODES,
         depth: PORTABLE_MAX_DEPTH - 3,
         ..Limits::server()
     }
 }
 
-fn describe(error: &StreamError) -> String {
+fn describe_parse_error(error: &StreamError) -> String {
     let reason = error.text.as_deref().unwrap_or("unknown error");
     format!("is not well-formed XML, or has an account that is too large: {reason}")
 }

@@ -23,18 +23,18 @@ pub(super) fn convert(user: &Element) -> Element {
     let contacts = items.iter().filter(|item| status(item, "substatus") != "-1");
     let requests = items.iter().filter(|item| status(item, "recvstatus") == "1");
     let mut converted = Element::new("user", ns::PORTABLE)
-        .attr("name", text(user, "Username").unwrap_or_default())
-        .maybe_attr("password", text(user, "Password"))
-        .child(Element::new("query", ns::ROSTER).children_from(contacts.map(|item| contact(item))))
-        .children_from(requests.map(|item| request(item)));
-    if let Some(card) = card(text(user, "Name"), text(user, "Email")) {
+        .attr("name", child_text(user, "Username").unwrap_or_default())
+        .maybe_attr("password", child_text(user, "Password"))
+        .child(Element::new("query", ns::ROSTER).children_from(contacts.map(|item| roster_item(item))))
+        .children_from(requests.map(|item| subscription_request(item)));
+    if let Some(card) = build_vcard(child_text(user, "Name"), child_text(user, "Email")) {
         converted = converted.child(card);
     }
     converted
 }
 
 /// Returns a child element's text, or `None` if the child is missing or empty.
-fn text(parent: &Element, name: &str) -> Option<String> {
+fn child_text(parent: &Element, name: &str) -> Option<String> {
     let text = parent.find(name, "").map(Element::own_text);
     text.filter(|text| !text.is_empty())
 }
@@ -43,7 +43,7 @@ fn status<'a>(item: &'a Element, name: &str) -> &'a str {
     item.get(name).unwrap_or_default()
 }
 
-fn contact(item: &Element) -> Element {
+fn roster_item(item: &Element) -> Element {
     let subscription = match status(item, "substatus") {
         "" | "0" => "none",
         "1" => "to",
@@ -62,13 +62,13 @@ fn contact(item: &Element) -> Element {
 }
 
 /// Builds a pending inbound subscription request.
-fn request(item: &Element) -> Element {
+fn subscription_request(item: &Element) -> Element {
     Element::new("presence", ns::CLIENT)
         .maybe_attr("from", item.get("jid"))
         .attr("type", "subscribe")
 }
 
-fn card(name: Option<String>, email: Option<String>) -> Option<Element> {
+fn build_vcard(name: Option<String>, email: Option<String>) -> Option<Element> {
     if name.is_none() && email.is_none() {
         return None;
     }

@@ -2,7 +2,7 @@
 
 use super::{Database, SATURATED_SESSIONS, Trial, trial};
 use crate::client::Security;
-use crate::compare::measure::{Metric, Target};
+use crate::compare::measure::{Metric, PerfTarget};
 use crate::compare::nginx;
 use crate::scenario::Scenario;
 use crate::scenario::chat::Chat;
@@ -16,13 +16,13 @@ const IDLE_ROOM_SESSIONS: usize = 10;
 /// Number of room messages in flight during a burst.
 const BURST: usize = 200;
 
-/// Builds the service trials. `idle` is the number of idle WebSocket sessions. Room trials that need more than `max_sessions`
+/// Builds the service trials. `idle_sessions` is the number of idle WebSocket sessions. Room trials that need more than `max_sessions`
 /// sessions are omitted.
-pub(in crate::compare) fn with_services(seconds: f64, idle: usize, max_sessions: usize) -> Vec<Trial> {
+pub(in crate::compare) fn service_trials(seconds: f64, idle_sessions: usize, max_sessions: usize) -> Vec<Trial> {
     let mut trials = rooms(seconds);
     trials.retain(|trial| trial.scenario.sessions() <= max_sessions);
     trials.extend(idle_rooms());
-    trials.extend(websocket(seconds, idle));
+    trials.extend(websocket(seconds, idle_sessions));
     trials.extend(files());
     trials
 }
@@ -48,32 +48,32 @@ fn rooms(seconds: f64) -> Vec<Trial> {
     };
     vec![
         trial("burst in 1 room of 10 occupants, stored", burst(10))
-            .row(Metric::Rate, Target::None)
-            .row(Metric::P99, Target::None),
-        trial("burst in 1 room of 100 occupants, stored", burst(100)).row(Metric::Cpu, Target::Times(3.0)),
+            .row(Metric::Rate, PerfTarget::None)
+            .row(Metric::P99, PerfTarget::None),
+        trial("burst in 1 room of 100 occupants, stored", burst(100)).row(Metric::Cpu, PerfTarget::MaxRatio(3.0)),
         trial("10 rooms of 100 occupants, saturated, no-store", room(10, 100, false))
-            .row(Metric::Cpu, Target::Times(2.0))
-            .row(Metric::P99, Target::None),
+            .row(Metric::Cpu, PerfTarget::MaxRatio(2.0))
+            .row(Metric::P99, PerfTarget::None),
         trial("2 rooms of 500 occupants, saturated, no-store", room(2, 500, false))
-            .row(Metric::Cpu, Target::None)
-            .row(Metric::P99, Target::None),
+            .row(Metric::Cpu, PerfTarget::None)
+            .row(Metric::P99, PerfTarget::None),
         trial(
             "1 room of 5000 occupants, no presence broadcast, saturated, no-store",
             room(1, 5_000, true),
         )
-        .row(Metric::Cpu, Target::None)
-        .row(Metric::P99, Target::None)
-        .row(Metric::Bytes, Target::None),
+        .row(Metric::Cpu, PerfTarget::None)
+        .row(Metric::P99, PerfTarget::None)
+        .row(Metric::BytesPerSession, PerfTarget::None),
         trial(
             "1 room of 10000 occupants, no presence broadcast, saturated, no-store",
             room(1, 10_000, true),
         )
-        .row(Metric::Cpu, Target::None)
-        .row(Metric::LastRecipient, Target::None)
-        .row(Metric::AllJoined, Target::None)
-        .row(Metric::JoinLatency, Target::None)
-        .row(Metric::LeaveLatency, Target::None)
-        .row(Metric::Bytes, Target::None),
+        .row(Metric::Cpu, PerfTarget::None)
+        .row(Metric::LastRecipient, PerfTarget::None)
+        .row(Metric::AllJoined, PerfTarget::None)
+        .row(Metric::JoinLatency, PerfTarget::None)
+        .row(Metric::LeaveLatency, PerfTarget::None)
+        .row(Metric::BytesPerSession, PerfTarget::None),
     ]
 }
 
@@ -87,11 +87,11 @@ fn idle_rooms() -> [Trial; 2] {
         ..Idle::default()
     };
     [
-        trial("idle rooms: none", Scenario::Idle(idle.clone())).row(Metric::Memory, Target::None),
+        trial("idle rooms: none", Scenario::Idle(idle.clone())).row(Metric::Memory, PerfTarget::None),
         trial("idle rooms: 50000", Scenario::Idle(idle))
-            .on(Database::SqliteWithRooms)
-            .row(Metric::Memory, Target::None)
-            .row(Metric::MemoryGrowth, Target::AtMost(2.0)),
+            .with_database(Database::SqliteWithRooms)
+            .row(Metric::Memory, PerfTarget::None)
+            .row(Metric::MemoryGrowth, PerfTarget::AtMost(2.0)),
     ]
 }
 
@@ -107,13 +107,13 @@ fn websocket(seconds: f64, idle: usize) -> [Trial; 3] {
     });
     [
         trial("idle over WebSocket", idle)
-            .over(Security::WebSocket)
-            .row(Metric::Bytes, Target::AtMost(18_432.0)),
-        trial("WebSocket: chat over direct TLS, saturated", chat.clone()).row(Metric::Cpu, Target::None),
+            .with_security(Security::WebSocket)
+            .row(Metric::BytesPerSession, PerfTarget::AtMost(18_432.0)),
+        trial("WebSocket: chat over direct TLS, saturated", chat.clone()).row(Metric::Cpu, PerfTarget::None),
         trial("WebSocket: chat over WebSocket, saturated", chat)
-            .over(Security::WebSocket)
-            .row(Metric::Cpu, Target::None)
-            .row(Metric::VersusTls, Target::AtMost(1.3)),
+            .with_security(Security::WebSocket)
+            .row(Metric::Cpu, PerfTarget::None)
+            .row(Metric::VersusTls, PerfTarget::AtMost(1.3)),
     ]
 }
 
@@ -135,8 +135,8 @@ fn files() -> impl Iterator<Item = Trial> {
             ..Files::default()
         };
         trial(name, Scenario::Files(files))
-            .row(Metric::Rate, Target::None)
-            .row(Metric::Cpu, Target::None)
-            .row(Metric::Peak, Target::None)
+            .row(Metric::Rate, PerfTarget::None)
+            .row(Metric::Cpu, PerfTarget::None)
+            .row(Metric::PeakMemory, PerfTarget::None)
     })
 }

@@ -1,7 +1,7 @@
 //! Tracks the carbons (XEP-0280) expected on the sender's and recipient's second devices.
 
 use super::lane::Lane;
-use super::stanza::Mark;
+use super::stanza::Marker;
 
 /// Delivery state for all carbons. Empty if the scenario has no second devices.
 #[derive(Debug)]
@@ -38,15 +38,15 @@ impl CarbonTracker {
     }
 
     /// Records a carbon received by the second device of `account`.
-    pub(super) fn record_received(&mut self, account: usize, mark: Mark) {
+    pub(super) fn record_received(&mut self, account: usize, marker: Marker) {
         // Accounts are paired as 0 and 1, 2 and 3, and so on, so `account ^ 1` is the chat partner.
         let senders = [account ^ 1, account];
         // Ignore a message that was delivered to the wrong account.
-        let Some(side) = senders.iter().position(|sender| *sender as u64 == mark.lane) else {
+        let Some(side) = senders.iter().position(|sender| *sender as u64 == marker.lane) else {
             return;
         };
         let lane = &mut self.lanes[senders[side]][side];
-        if mark.seq < lane.sent && lane.record_received(mark.seq) {
+        if marker.seq < lane.sent && lane.record_received(marker.seq) {
             self.outstanding -= 1;
         }
     }
@@ -58,17 +58,17 @@ mod tests {
 
     #[test]
     fn expects_carbon_for_sender_and_recipient() {
-        let mut copies = CarbonTracker::new(4);
-        copies.record_sent(2);
-        let mark = Mark {
+        let mut tracker = CarbonTracker::new(4);
+        tracker.record_sent(2);
+        let marker = Marker {
             lane: 2,
             seq: 0,
-            stamp: 0,
+            sent_at: 0,
         };
         for (account, outstanding) in [(0, 2), (2, 1), (2, 1), (3, 0)] {
-            copies.record_received(account, mark);
-            assert_eq!(copies.outstanding(), outstanding, "{account}");
+            tracker.record_received(account, marker);
+            assert_eq!(tracker.outstanding(), outstanding, "{account}");
         }
-        assert_eq!(copies.lanes().map(|lane| lane.deliveries().duplicated).sum::<u64>(), 1);
+        assert_eq!(tracker.lanes().map(|lane| lane.deliveries().duplicated).sum::<u64>(), 1);
     }
 }

@@ -3,8 +3,8 @@
 use super::Chat;
 use super::carbons::CarbonTracker;
 use super::lane::Lane;
-use super::stanza::{Reader, RunId, Template};
-use crate::client::{Sessions, Target, Traffic};
+use super::stanza::{MarkerReader, RunId, Template};
+use crate::client::{SessionHandler, Sessions, Target};
 use crate::histogram::Histogram;
 use crate::report::DeliveryCounts;
 use crate::scenario::send_timer::SendTimer;
@@ -12,7 +12,7 @@ use crate::wire::Writers;
 use std::time::Instant;
 
 /// Cap on in-flight messages in fixed-rate mode. Beyond this, the server is considered overloaded and sending pauses.
-const OUTSTANDING_MAX: u64 = 100_000;
+const MAX_OUTSTANDING: u64 = 100_000;
 
 /// State for all chat pairs. Account `n` sends to account `n ^ 1`, so 0 is paired with 1, 2 with 3, and so on.
 #[derive(Debug)]
@@ -21,7 +21,7 @@ pub(super) struct Conversation {
     lanes: Vec<Lane>,
     carbons: CarbonTracker,
     templates: Vec<Template>,
-    reader: Reader,
+    reader: MarkerReader,
     /// Maximum messages in flight per account when sending at full speed.
     window: u64,
     /// Per-session limit on unacked stanzas, which bounds how much work the server can defer.
@@ -51,7 +51,7 @@ impl Conversation {
             lanes: (0..chat.sessions).map(|_| Lane::default()).collect(),
             carbons: CarbonTracker::new(if chat.carbons { chat.sessions } else { 0 }),
             templates: (0..chat.sessions).map(template).collect(),
-            reader: Reader::new(run),
+            reader: MarkerReader::new(run),
             window: chat.window.into(),
             max_unacked: chat.unacknowledged,
             epoch: Instant::now(),
@@ -120,11 +120,11 @@ impl Conversation {
     }
 
     fn send(&mut self, account: usize, sessions: &mut Sessions, out: &mut Writers) -> bool {
-        let stamp = self.now();
+        let sent_at = self.now();
         let lane = &mut self.lanes[account];
         let template = &self.templates[account];
         let is_sent = sessions.send(account, out, |outbox| {
-            template.write(outbox, lane.sent, stamp);
+            template.write(outbox, lane.sent, sent_at);
         });
         if is_sent {
             lane.sent += 1;
@@ -139,24 +139,24 @@ impl Conversation {
     }
 }
 
-impl Traffic for Conversation {
+impl SessionHandler for Conversation {
     fn on_ready(&mut self, _account: usize, _sessions: &mut Sessions, _out: &mut Writers) {}
 
     fn on_message(&mut self, account: usize, stanza: &[u8], sessions: &mut Sessions, out: &mut Writers) {
-        let Some(mark) = self.reader.read(stanza) else {
+        let Some(marker) = self.reader.read(stanza) else {
             return;
         };
         // Higher indices are the accounts' second devices.
         if account >= self.lanes.len() {
-            return self.carbons.record_received(account - self.lanes.len(), mark);
+            return self.carbons.record_received(account - self.lanes.len(), marker);
         }
         let sender = account ^ 1;
         // Ignore a message that was delivered to the wrong account.
-        if mark.lane != sender as u64 || mark.seq >= self.lanes[sender].sent {
+        if marker.lane != sender as u64 || marker.seq >= self.lanes[sender].sent {
             return;
         }
-        self.latency.record(self.now().saturating_sub(mark.stamp));
-        if self.lanes[sender].record_received(mark.seq) {
+        self.latency.record(self.now().saturating_sub(marker.sent_at));
+        if self.lanes[sender].record_received(marker.seq) {
             self.delivered += 1;
         }
         self.fill_window(sender, sessions, out);
@@ -166,14 +166,14 @@ impl Traffic for Conversation {
         self.fill_window(account, sessions, out);
     }
 
-    fn on_closed(&mut self, _account: usize, _reached: bool) {}
+    fn on_closed(&mut self, _account: usize, _was_ready: bool) {}
 
     fn on_tick(&mut self, sessions: &mut Sessions, out: &mut Writers) {
         let Some(send_timer) = &mut self.send_timer else {
             return;
         };
-        let due = send_timer.due();
-        if !self.is_sending || self.outstanding() > OUTSTANDING_MAX {
+        let due = send_timer.take_due();
+        if !self.is_sending || self.outstanding() > MAX_OUTSTANDING {
             return;
         }
         for _ in 0..due {

@@ -10,7 +10,7 @@ pub(in crate::scenario) struct Lane {
     /// Messages received, excluding duplicates.
     pub(in crate::scenario) delivered: u64,
     /// One past the highest sequence number received.
-    expected: u64,
+    next_seq: u64,
     /// Gaps in the sequence below `expected`.
     missing: BTreeSet<u64>,
     duplicated: u64,
@@ -20,9 +20,9 @@ pub(in crate::scenario) struct Lane {
 impl Lane {
     /// Records the receipt of message `seq`. Returns `false` for a duplicate.
     pub(in crate::scenario) fn record_received(&mut self, seq: u64) -> bool {
-        if seq >= self.expected {
-            self.missing.extend(self.expected..seq);
-            self.expected = seq + 1;
+        if seq >= self.next_seq {
+            self.missing.extend(self.next_seq..seq);
+            self.next_seq = seq + 1;
         } else if self.missing.remove(&seq) {
             self.reordered += 1;
         } else {
@@ -58,8 +58,8 @@ mod tests {
             sent: 5,
             ..Lane::default()
         };
-        for number in arrivals {
-            lane.record_received(*number);
+        for seq in arrivals {
+            lane.record_received(*seq);
         }
         let expected = DeliveryCounts {
             sent: 5,

@@ -10,20 +10,20 @@ use super::send_timer::SendTimer;
 use super::{RunContext, close_all, log_in_all, run_for};
 use crate::client::{Fleet, Goal, Target};
 use crate::report::Report;
-use crate::wire::{Hub, Writers};
+use crate::wire::{EventLoop, Writers};
 use anyhow::ensure;
 use conversation::Conversation;
 pub(super) use lane::Lane;
-pub(super) use stanza::{Reader, RunId, Template};
+pub(super) use stanza::{MarkerReader, RunId, Template};
 use std::fmt;
 use std::time::{Duration, Instant};
 
 /// Outstanding messages count as lost after this long without a delivery or an ack.
-const LOST_AFTER: Duration = Duration::from_secs(3);
+const LOSS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Delay before the first message in a cluster. A session becomes available on its own node before its peers learn of
 /// it, and messages sent in that window would go to the offline queue.
-const SETTLE: Duration = Duration::from_secs(1);
+const SETTLE_DELAY: Duration = Duration::from_secs(1);
 
 /// Parameters for the chat scenario.
 #[derive(Clone, Debug, clap::Args)]
@@ -72,9 +72,9 @@ impl Chat {
     /// the same machine can stall the server for several seconds.
     fn drain_timeout(&self) -> Duration {
         if self.store && self.rate.is_none() {
-            10 * LOST_AFTER
+            10 * LOSS_TIMEOUT
         } else {
-            LOST_AFTER
+            LOSS_TIMEOUT
         }
     }
 }
@@ -114,39 +114,39 @@ impl Chat {
         let server = context.server;
         let devices = self.devices();
         let target = self.with_devices(context.target);
-        let mut hub = Hub::new()?;
+        let mut event_loop = EventLoop::new()?;
         let conversation = Conversation::new(self, &target, &RunId::new()?);
         let mut fleet = Fleet::new(&target, context.keys, devices, self.ask_every, conversation)?;
         let goal = Goal::Available {
             stream_management: self.sm,
         };
-        log_in_all(&mut hub, &mut fleet, devices, goal)?;
+        log_in_all(&mut event_loop, &mut fleet, devices, goal)?;
         if target.addresses.len() > 1 {
-            run_for(&mut hub, &mut fleet, SETTLE)?;
+            run_for(&mut event_loop, &mut fleet, SETTLE_DELAY)?;
         }
 
-        let send_timer = self.rate.map(|rate| SendTimer::start(&mut hub, rate));
+        let send_timer = self.rate.map(|rate| SendTimer::start(&mut event_loop, rate));
         let send_timer = send_timer.transpose()?;
-        fleet.run_action(&mut hub, |conversation, sessions, out| {
+        fleet.run_action(&mut event_loop, |conversation, sessions, out| {
             conversation.start(send_timer, sessions, out);
         });
-        run_for(&mut hub, &mut fleet, Duration::from_secs_f64(self.warm_up))?;
-        fleet.traffic.latency.clear();
+        run_for(&mut event_loop, &mut fleet, Duration::from_secs_f64(self.warm_up))?;
+        fleet.handler.latency.clear();
 
         let meter = Meter::start(server)?;
-        let before = fleet.traffic.delivered();
-        run_for(&mut hub, &mut fleet, Duration::from_secs_f64(self.seconds))?;
-        let measured = meter.stop()?;
-        let count = fleet.traffic.delivered() - before;
-        let latency = fleet.traffic.latency.clone();
+        let before = fleet.handler.delivered();
+        run_for(&mut event_loop, &mut fleet, Duration::from_secs_f64(self.seconds))?;
+        let usage = meter.stop()?;
+        let count = fleet.handler.delivered() - before;
+        let latency = fleet.handler.latency.clone();
 
-        wait_for_last_messages(&mut hub, &mut fleet, self.drain_timeout())?;
-        let sessions = hub.connections() as u64;
-        let mut deliveries = fleet.traffic.deliveries();
-        fleet.run_action(&mut hub, |conversation, sessions, _| {
+        wait_for_last_messages(&mut event_loop, &mut fleet, self.drain_timeout())?;
+        let sessions = event_loop.connections() as u64;
+        let mut deliveries = fleet.handler.deliveries();
+        fleet.run_action(&mut event_loop, |conversation, sessions, _| {
             deliveries.unacknowledged = conversation.unacknowledged(sessions);
         });
-        close_all(&mut hub, &mut fleet, devices)?;
+        close_all(&mut event_loop, &mut fleet, devices)?;
         Ok(Report {
             scenario: self.to_string(),
             unit: Some("message"),
@@ -155,9 +155,9 @@ impl Chat {
             latency,
             sessions,
             deliveries: Some(deliveries),
-            failed: fleet.failures.count as u64,
-            failure: fleet.failures.first.clone(),
-            ..measured
+            failed_sessions: fleet.failures.count as u64,
+            first_failure: fleet.failures.first.clone(),
+            ..usage
         })
     }
 
@@ -168,7 +168,7 @@ impl Chat {
 
     fn with_devices(&self, target: &Target) -> Target {
         let mut target = target.clone();
-        target.accounts.count = self.carbons.then_some(self.sessions);
+        target.accounts.multi_device_accounts = self.carbons.then_some(self.sessions);
         target
     }
 }
@@ -187,13 +187,17 @@ impl fmt::Display for Chat {
 }
 
 /// Stops sending and waits until every message is delivered and acked, or progress stalls for `timeout`.
-fn wait_for_last_messages(hub: &mut Hub, fleet: &mut Fleet<'_, Conversation>, timeout: Duration) -> anyhow::Result<()> {
-    fleet.run_action(hub, Conversation::stop);
+fn wait_for_last_messages(
+    event_loop: &mut EventLoop,
+    fleet: &mut Fleet<'_, Conversation>,
+    timeout: Duration,
+) -> anyhow::Result<()> {
+    fleet.run_action(event_loop, Conversation::stop);
     let mut last_progress = Instant::now();
     let mut last = u64::MAX;
     while last_progress.elapsed() < timeout {
         let mut pending = 0;
-        fleet.run_action(hub, |conversation, sessions, _: &mut Writers| {
+        fleet.run_action(event_loop, |conversation, sessions, _: &mut Writers| {
             pending = conversation.outstanding() + conversation.unacknowledged(sessions);
         });
         if pending == 0 {
@@ -203,7 +207,7 @@ fn wait_for_last_messages(hub: &mut Hub, fleet: &mut Fleet<'_, Conversation>, ti
             last = pending;
             last_progress = Instant::now();
         }
-        hub.run_once(fleet, Some(Duration::from_millis(50)))?;
+        event_loop.run_once(fleet, Some(Duration::from_millis(50)))?;
     }
     Ok(())
 }

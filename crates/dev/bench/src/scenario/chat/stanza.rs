@@ -8,7 +8,7 @@ use memchr::memmem::Finder;
 use std::fmt::Write as _;
 
 /// Body prefix, followed by the run ID and the three numeric fields.
-const MARK: &str = "bench-";
+const BODY_PREFIX: &str = "bench-";
 const DIGITS: usize = 16;
 
 /// A body prefix unique to one run, since the server may still be delivering messages from an earlier run.
@@ -18,7 +18,7 @@ pub(in crate::scenario) struct RunId(String);
 impl RunId {
     /// Generates a random ID.
     pub(in crate::scenario) fn new() -> Result<Self, getrandom::Error> {
-        Ok(Self(format!("{MARK}{:0DIGITS$x}:", getrandom::u64()?)))
+        Ok(Self(format!("{BODY_PREFIX}{:0DIGITS$x}:", getrandom::u64()?)))
     }
 
     /// Returns the ID in a form that is valid in a JID localpart.
@@ -34,7 +34,7 @@ pub(in crate::scenario) struct Template {
     /// Offsets of the sequence number in the `id` attribute, the body and the `<origin-id/>`.
     seq_offsets: [usize; 3],
     /// Offset of the send time in the body.
-    stamp: usize,
+    sent_at_offset: usize,
 }
 
 impl Template {
@@ -53,11 +53,11 @@ impl Template {
     ) -> Self {
         let mut xml = String::new();
         let _ = write!(xml, "<message type='{kind}' to='{to}' id='{lane:x}-");
-        let id = xml.len();
+        let id_offset = xml.len();
         let _ = write!(xml, "{:DIGITS$}'><body>{}{lane:0DIGITS$x}:", "", run.0);
-        let number = xml.len();
+        let seq_offset = xml.len();
         let _ = write!(xml, "{:DIGITS$}:", "");
-        let stamp = xml.len();
+        let sent_at_offset = xml.len();
         let _ = write!(xml, "{:DIGITS$} ", "");
         let padding = body_len.saturating_sub(run.0.len() + 3 * (DIGITS + 1));
         xml.extend(
@@ -68,7 +68,7 @@ impl Template {
         );
         xml.push_str("</body><active xmlns='http://jabber.org/protocol/chatstates'/>");
         let _ = write!(xml, "<origin-id xmlns='urn:xmpp:sid:0' id='{lane:x}-");
-        let origin = xml.len();
+        let origin_id_offset = xml.len();
         let _ = write!(xml, "{:DIGITS$}'/>", "");
         if !store {
             xml.push_str("<no-store xmlns='urn:xmpp:hints'/>");
@@ -76,13 +76,13 @@ impl Template {
         xml.push_str("</message>");
         Self {
             bytes: xml.into_bytes(),
-            seq_offsets: [id, number, origin],
-            stamp,
+            seq_offsets: [id_offset, seq_offset, origin_id_offset],
+            sent_at_offset,
         }
     }
 
     /// Appends a message with the given sequence number and send time to `outbox`.
-    pub(in crate::scenario) fn write(&self, outbox: &mut Vec<u8>, seq: u64, stamp: u64) {
+    pub(in crate::scenario) fn write(&self, outbox: &mut Vec<u8>, seq: u64, sent_at: u64) {
         let start = outbox.len();
         outbox.extend_from_slice(&self.bytes);
         let message = &mut outbox[start..];
@@ -90,40 +90,40 @@ impl Template {
         for at in self.seq_offsets {
             message[at..at + DIGITS].copy_from_slice(&seq);
         }
-        message[self.stamp..self.stamp + DIGITS].copy_from_slice(&to_hex(stamp));
+        message[self.sent_at_offset..self.sent_at_offset + DIGITS].copy_from_slice(&to_hex(sent_at));
     }
 }
 
 /// The tracking fields embedded in a message body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::scenario) struct Mark {
+pub(in crate::scenario) struct Marker {
     pub(in crate::scenario) lane: u64,
     pub(in crate::scenario) seq: u64,
     /// Send time in nanoseconds since the scenario started.
-    pub(in crate::scenario) stamp: u64,
+    pub(in crate::scenario) sent_at: u64,
 }
 
 /// Extracts the tracking fields from received messages.
 #[derive(Debug)]
-pub(in crate::scenario) struct Reader(Finder<'static>);
+pub(in crate::scenario) struct MarkerReader(Finder<'static>);
 
-impl Reader {
+impl MarkerReader {
     /// Creates a reader that ignores messages from other runs.
     pub(in crate::scenario) fn new(run: &RunId) -> Self {
         Self(Finder::new(&run.0).into_owned())
     }
 
-    pub(in crate::scenario) fn read(&self, message: &[u8]) -> Option<Mark> {
+    pub(in crate::scenario) fn read(&self, message: &[u8]) -> Option<Marker> {
         let start = self.0.find(message)? + self.0.needle().len();
         let numbers = message.get(start..start + 3 * DIGITS + 2)?;
         let field = |index: usize| {
             let start = index * (DIGITS + 1);
             parse_hex(&numbers[start..start + DIGITS])
         };
-        Some(Mark {
+        Some(Marker {
             lane: field(0)?,
             seq: field(1)?,
-            stamp: field(2)?,
+            sent_at: field(2)?,
         })
     }
 }
@@ -161,16 +161,16 @@ mod tests {
         let mut outbox = b"before".to_vec();
         template.write(&mut outbox, 0xfeed, 0x0123_4567_89ab);
         let message = &outbox[6..];
-        assert_eq!(scan::item(message), Some(message.len()));
+        assert_eq!(scan::item_len(message), Some(message.len()));
         assert_eq!(scan::attribute(message, b"id"), Some(&b"b-000000000000feed"[..]));
         assert_eq!(scan::text(message, b"body").map(<[u8]>::len), Some(120));
         assert!(scan::contains(message, b"id='b-000000000000feed'/><no-store"));
-        let expected = Mark {
+        let expected = Marker {
             lane: 11,
             seq: 0xfeed,
-            stamp: 0x0123_4567_89ab,
+            sent_at: 0x0123_4567_89ab,
         };
-        assert_eq!(Reader::new(&run).read(message), Some(expected));
+        assert_eq!(MarkerReader::new(&run).read(message), Some(expected));
     }
 
     #[test]
@@ -181,7 +181,7 @@ mod tests {
         Template::new(&other, 1, "a@b", 100, true).write(&mut foreign, 1, 1);
         let broken = format!("bench-1:{:060}", "x");
         for message in [b"<message/>", b"bench-1:12".as_slice(), broken.as_bytes(), &foreign] {
-            assert_eq!(Reader::new(&run).read(message), None);
+            assert_eq!(MarkerReader::new(&run).read(message), None);
         }
     }
 }

@@ -17,8 +17,8 @@ pub(super) fn put(url: &str, bytes: u64) -> anyhow::Result<()> {
     let mut remaining = bytes;
     while remaining > 0 {
         let length = remaining.min(CHUNK_SIZE as u64);
-        let written = stream.write_all(&chunk[..usize::try_from(length)?]);
-        written.context("server aborted the upload")?;
+        let result = stream.write_all(&chunk[..usize::try_from(length)?]);
+        result.context("server aborted the upload")?;
         remaining -= length;
     }
     read_head(&mut BufReader::new(stream))

@@ -38,11 +38,11 @@ impl Files {
         let slot = slot::request(context, bytes)?;
         let meter = Meter::start(server)?;
         http::put(&slot.put, bytes)?;
-        let mut measured = meter.stop()?;
+        let mut usage = meter.stop()?;
         if self.download {
             let meter = Meter::start(server)?;
             let received = http::get(&slot.get)?;
-            measured = meter.stop()?;
+            usage = meter.stop()?;
             ensure!(received == bytes, "expected {bytes} bytes, received {received}");
         }
         let name = if self.download { "download" } else { "upload" };
@@ -50,8 +50,8 @@ impl Files {
             scenario: format!("{name} of {} megabytes", self.megabytes),
             unit: Some("megabyte"),
             count: self.megabytes,
-            peak: server.peak()?,
-            ..measured
+            peak_resident_bytes: server.peak_resident_bytes()?,
+            ..usage
         })
     }
 }

@@ -1,9 +1,9 @@
 //! Requests an upload slot (XEP-0363 §4).
 
-use crate::client::{Fleet, Goal, Sessions, Traffic};
+use crate::client::{Fleet, Goal, SessionHandler, Sessions};
 use crate::scan;
 use crate::scenario::{RunContext, TIMEOUT, close_all, log_in_all};
-use crate::wire::{Hub, Writers};
+use crate::wire::{EventLoop, Writers};
 use anyhow::{Context as _, ensure};
 use memchr::memmem;
 use std::time::{Duration, Instant};
@@ -24,19 +24,19 @@ pub(super) fn request(context: &mut RunContext<'_>, bytes: u64) -> anyhow::Resul
          size='{bytes}' content-type='application/octet-stream'/></iq>",
         context.target.domain
     );
-    let mut hub = Hub::new()?;
+    let mut event_loop = EventLoop::new()?;
     let mut fleet = Fleet::new(context.target, context.keys, 1, 1, SlotResponse::default())?;
-    log_in_all(&mut hub, &mut fleet, 1, Goal::Bind)?;
-    fleet.run_action(&mut hub, |_, sessions, out| {
+    log_in_all(&mut event_loop, &mut fleet, 1, Goal::Bind)?;
+    fleet.run_action(&mut event_loop, |_, sessions, out| {
         sessions.send(0, out, |outbox| outbox.extend_from_slice(iq.as_bytes()));
     });
     let deadline = Instant::now() + TIMEOUT;
-    while fleet.traffic.0.is_empty() {
+    while fleet.handler.0.is_empty() {
         ensure!(Instant::now() < deadline, "timed out waiting for an upload slot");
-        hub.run_once(&mut fleet, Some(Duration::from_millis(100)))?;
+        event_loop.run_once(&mut fleet, Some(Duration::from_millis(100)))?;
     }
-    close_all(&mut hub, &mut fleet, 1)?;
-    let response = &fleet.traffic.0;
+    close_all(&mut event_loop, &mut fleet, 1)?;
+    let response = &fleet.handler.0;
     Slot::parse(response)
         .with_context(|| format!("invalid upload slot response: {}", String::from_utf8_lossy(response)))
 }
@@ -59,10 +59,10 @@ impl Slot {
 #[derive(Debug, Default)]
 struct SlotResponse(Vec<u8>);
 
-impl Traffic for SlotResponse {
+impl SessionHandler for SlotResponse {
     fn on_ready(&mut self, _account: usize, _sessions: &mut Sessions, _out: &mut Writers) {}
 
-    fn on_closed(&mut self, _account: usize, _reached: bool) {}
+    fn on_closed(&mut self, _account: usize, _was_ready: bool) {}
 
     fn on_iq(&mut self, _account: usize, stanza: &[u8]) {
         if scan::attribute(stanza, b"id") == Some(ID.as_bytes()) {

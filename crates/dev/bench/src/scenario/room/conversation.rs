@@ -2,10 +2,10 @@
 
 use super::Room;
 use super::joins::JoinTracker;
-use crate::client::{Sessions, Target, Traffic};
+use crate::client::{SessionHandler, Sessions, Target};
 use crate::histogram::Histogram;
 use crate::report::DeliveryCounts;
-use crate::scenario::chat::{Lane, Reader, RunId, Template};
+use crate::scenario::chat::{Lane, MarkerReader, RunId, Template};
 use crate::wire::Writers;
 use std::time::Instant;
 
@@ -29,7 +29,7 @@ pub(super) struct Conversation {
     lanes: Vec<Lane>,
     occupants: usize,
     window: usize,
-    reader: Reader,
+    reader: MarkerReader,
     epoch: Instant,
     is_sending: bool,
     /// Completed deliveries (one per message and recipient), excluding duplicates.
@@ -37,7 +37,7 @@ pub(super) struct Conversation {
     /// End-to-end latency of every delivery.
     pub(super) latency: Histogram,
     /// End-to-end latency to each message's last recipient.
-    pub(super) last_recipients: Histogram,
+    pub(super) last_recipient_latency: Histogram,
 }
 
 impl Conversation {
@@ -48,7 +48,7 @@ impl Conversation {
                 "groupchat",
                 run,
                 number,
-                joins.room_of(number * options.occupants),
+                joins.room_jid(number * options.occupants),
                 options.text,
                 options.store,
             ),
@@ -62,12 +62,12 @@ impl Conversation {
             lanes: (0..options.accounts()).map(|_| Lane::default()).collect(),
             occupants: options.occupants,
             window: options.window,
-            reader: Reader::new(run),
+            reader: MarkerReader::new(run),
             epoch: Instant::now(),
             is_sending: false,
             delivered: 0,
             latency: Histogram::default(),
-            last_recipients: Histogram::default(),
+            last_recipient_latency: Histogram::default(),
         }
     }
 
@@ -101,11 +101,11 @@ impl Conversation {
         if !self.is_sending {
             return;
         }
-        let stamp = self.now();
+        let sent_at = self.now();
         let state = &mut self.rooms[room];
         let account = room * self.occupants + state.next_sender;
         let is_sent = sessions.send(account, out, |outbox| {
-            state.template.write(outbox, state.sent, stamp);
+            state.template.write(outbox, state.sent, sent_at);
         });
         if is_sent {
             state.sent += 1;
@@ -123,27 +123,27 @@ impl Conversation {
     }
 }
 
-impl Traffic for Conversation {
+impl SessionHandler for Conversation {
     fn on_ready(&mut self, _account: usize, _sessions: &mut Sessions, _out: &mut Writers) {}
 
     fn on_message(&mut self, account: usize, stanza: &[u8], sessions: &mut Sessions, out: &mut Writers) {
         let room = account / self.occupants;
         let sent = self.rooms[room].sent;
-        let mark = self.reader.read(stanza);
+        let marker = self.reader.read(stanza);
         // Ignore the subject, and messages that were delivered to the wrong room.
-        let Some(mark) = mark.filter(|mark| mark.lane == room as u64 && mark.seq < sent) else {
+        let Some(marker) = marker.filter(|marker| marker.lane == room as u64 && marker.seq < sent) else {
             return;
         };
-        if !self.lanes[account].record_received(mark.seq) {
+        if !self.lanes[account].record_received(marker.seq) {
             return;
         }
-        let latency = self.now().saturating_sub(mark.stamp);
+        let latency = self.now().saturating_sub(marker.sent_at);
         self.latency.record(latency);
         self.delivered += 1;
         self.rooms[room].outstanding -= 1;
         // Send the next message as soon as one message's worth of deliveries has completed.
         if self.rooms[room].outstanding == (self.window - 1) * self.occupants {
-            self.last_recipients.record(latency);
+            self.last_recipient_latency.record(latency);
             self.send(room, sessions, out);
         }
     }
@@ -156,5 +156,5 @@ impl Traffic for Conversation {
         self.joins.on_iq(stanza);
     }
 
-    fn on_closed(&mut self, _account: usize, _reached: bool) {}
+    fn on_closed(&mut self, _account: usize, _was_ready: bool) {}
 }

@@ -7,8 +7,8 @@ use crate::histogram::Histogram;
 use crate::report::RoomTimes;
 use crate::scan;
 use crate::scenario::chat::RunId;
-use crate::scenario::{IN_FLIGHT, TIMEOUT};
-use crate::wire::{Hub, Writers};
+use crate::scenario::{SETUP_CONCURRENCY, TIMEOUT};
+use crate::wire::{EventLoop, Writers};
 use anyhow::bail;
 use std::time::{Duration, Instant};
 
@@ -24,86 +24,90 @@ pub(super) struct JoinTracker {
     occupant_jids: Vec<String>,
     /// Per account, whether its last presence is still unconfirmed.
     is_waiting: Vec<bool>,
-    confirmed: usize,
-    unlocked: usize,
+    confirmed_presences: usize,
+    unlocked_rooms: usize,
     error: Option<String>,
 }
 
 /// Has each room's first occupant create and unlock it, then joins the remaining occupants in batches.
-pub(super) fn fill(hub: &mut Hub, fleet: &mut Fleet<'_, Conversation>, options: &Room) -> anyhow::Result<()> {
+pub(super) fn fill(
+    event_loop: &mut EventLoop,
+    fleet: &mut Fleet<'_, Conversation>,
+    options: &Room,
+) -> anyhow::Result<()> {
     let is_owner = |account: &usize| account.is_multiple_of(options.occupants);
     let (owners, others): (Vec<usize>, Vec<usize>) = (0..options.accounts()).partition(is_owner);
-    join_all(hub, fleet, &owners)?;
-    fleet.run_action(hub, |conversation, sessions, out| {
+    join_all(event_loop, fleet, &owners)?;
+    fleet.run_action(event_loop, |conversation, sessions, out| {
         for owner in &owners {
             conversation.joins.unlock(*owner, options.hidden, sessions, out);
         }
     });
-    wait_until(hub, fleet, |tracker| tracker.unlocked, owners.len())?;
-    join_all(hub, fleet, &others)
+    wait_until(event_loop, fleet, |tracker| tracker.unlocked_rooms, owners.len())?;
+    join_all(event_loop, fleet, &others)
 }
 
-fn join_all(hub: &mut Hub, fleet: &mut Fleet<'_, Conversation>, accounts: &[usize]) -> anyhow::Result<()> {
-    for batch in accounts.chunks(IN_FLIGHT) {
-        let expected = fleet.traffic.joins.confirmed + batch.len();
-        fleet.run_action(hub, |conversation, sessions, out| {
+fn join_all(event_loop: &mut EventLoop, fleet: &mut Fleet<'_, Conversation>, accounts: &[usize]) -> anyhow::Result<()> {
+    for batch in accounts.chunks(SETUP_CONCURRENCY) {
+        let expected = fleet.handler.joins.confirmed_presences + batch.len();
+        fleet.run_action(event_loop, |conversation, sessions, out| {
             for account in batch {
                 conversation.joins.join(*account, sessions, out);
             }
         });
-        wait_until(hub, fleet, |tracker| tracker.confirmed, expected)?;
+        wait_until(event_loop, fleet, |tracker| tracker.confirmed_presences, expected)?;
     }
     Ok(())
 }
 
 /// Has the last occupant repeatedly leave and rejoin, and records the latencies in `times`.
 pub(super) fn measure_rejoins(
-    hub: &mut Hub,
+    event_loop: &mut EventLoop,
     fleet: &mut Fleet<'_, Conversation>,
     options: &Room,
     times: &mut RoomTimes,
 ) -> anyhow::Result<()> {
     let account = options.accounts() - 1;
     for _ in 0..REJOIN_CYCLES {
-        time_presence(hub, fleet, account, JoinTracker::leave, &mut times.leaves)?;
-        time_presence(hub, fleet, account, JoinTracker::join, &mut times.joins)?;
+        time_presence(event_loop, fleet, account, JoinTracker::leave, &mut times.leaves)?;
+        time_presence(event_loop, fleet, account, JoinTracker::join, &mut times.joins)?;
     }
     Ok(())
 }
 
 /// Sends presence and records how long the room takes to confirm it.
 fn time_presence(
-    hub: &mut Hub,
+    event_loop: &mut EventLoop,
     fleet: &mut Fleet<'_, Conversation>,
     account: usize,
     send: fn(&mut JoinTracker, usize, &mut Sessions, &mut Writers),
     latency: &mut Histogram,
 ) -> anyhow::Result<()> {
     let started = Instant::now();
-    let expected = fleet.traffic.joins.confirmed + 1;
-    fleet.run_action(hub, |conversation, sessions, out| {
+    let expected = fleet.handler.joins.confirmed_presences + 1;
+    fleet.run_action(event_loop, |conversation, sessions, out| {
         send(&mut conversation.joins, account, sessions, out);
     });
-    wait_until(hub, fleet, |tracker| tracker.confirmed, expected)?;
+    wait_until(event_loop, fleet, |tracker| tracker.confirmed_presences, expected)?;
     latency.record_time(started.elapsed());
     Ok(())
 }
 
 /// Drives the event loop until `count` reaches `expected`.
 fn wait_until(
-    hub: &mut Hub,
+    event_loop: &mut EventLoop,
     fleet: &mut Fleet<'_, Conversation>,
     count: impl Fn(&JoinTracker) -> usize,
     expected: usize,
 ) -> anyhow::Result<()> {
     let deadline = Instant::now() + TIMEOUT;
-    while count(&fleet.traffic.joins) < expected {
-        hub.run_once(fleet, Some(Duration::from_millis(100)))?;
-        if let Some(error) = &fleet.traffic.joins.error {
+    while count(&fleet.handler.joins) < expected {
+        event_loop.run_once(fleet, Some(Duration::from_millis(100)))?;
+        if let Some(error) = &fleet.handler.joins.error {
             bail!("server rejected a room request: {error}");
         }
         if Instant::now() > deadline {
-            let confirmed = fleet.traffic.joins.confirmed;
+            let confirmed = fleet.handler.joins.confirmed_presences;
             bail!("timed out with only {confirmed} joins and leaves confirmed");
         }
     }
@@ -122,14 +126,14 @@ impl JoinTracker {
         Self {
             occupant_jids: (0..options.accounts()).map(occupant_jid).collect(),
             is_waiting: vec![false; options.accounts()],
-            confirmed: 0,
-            unlocked: 0,
+            confirmed_presences: 0,
+            unlocked_rooms: 0,
             error: None,
         }
     }
 
     /// Returns the JID of the room that `account` joins.
-    pub(super) fn room_of(&self, account: usize) -> &str {
+    pub(super) fn room_jid(&self, account: usize) -> &str {
         let jid = self.occupant_jids[account].as_str();
         jid.split_once('/').map_or(jid, |(room, _)| room)
     }
@@ -152,7 +156,7 @@ impl JoinTracker {
 
     /// Submits a new room's configuration so that others can join (XEP-0045 §10.1.2).
     fn unlock(&self, owner: usize, hide_occupants: bool, sessions: &mut Sessions, out: &mut Writers) {
-        let room = self.room_of(owner);
+        let room = self.room_jid(owner);
         let broadcast = "<field var='muc#roomconfig_presencebroadcast'><value>moderator</value></field>";
         let broadcast = if hide_occupants { broadcast } else { "" };
         let iq = format!(
@@ -172,7 +176,7 @@ impl JoinTracker {
             self.error = Some(String::from_utf8_lossy(presence).into_owned());
         } else if scan::attribute(presence, b"from") == Some(self.occupant_jids[account].as_bytes()) {
             self.is_waiting[account] = false;
-            self.confirmed += 1;
+            self.confirmed_presences += 1;
         }
     }
 
@@ -183,7 +187,7 @@ impl JoinTracker {
         if is_error(iq) {
             self.error = Some(String::from_utf8_lossy(iq).into_owned());
         }
-        self.unlocked += 1;
+        self.unlocked_rooms += 1;
     }
 }
 

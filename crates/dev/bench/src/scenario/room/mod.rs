@@ -8,18 +8,18 @@ use super::chat::RunId;
 use super::meter::Meter;
 use super::{RunContext, close_all, log_in_all, run_for};
 use crate::client::{Fleet, Goal};
-use crate::process::Server;
+use crate::process::ServerProcesses;
 use crate::report::{Report, RoomTimes};
-use crate::wire::Hub;
+use crate::wire::EventLoop;
 use anyhow::ensure;
 use conversation::Conversation;
 use std::fmt;
 use std::time::{Duration, Instant};
 
 /// Messages still outstanding this long after sending stops count as lost.
-const LOST_AFTER: Duration = Duration::from_secs(3);
+const LOSS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Delay before sampling memory usage.
-const SETTLE: Duration = Duration::from_secs(1);
+const SETTLE_DELAY: Duration = Duration::from_secs(1);
 
 /// Parameters for the room scenario.
 #[derive(Clone, Debug, clap::Args)]
@@ -83,30 +83,30 @@ impl Room {
     pub fn run(&self, context: &mut RunContext<'_>) -> anyhow::Result<Report> {
         ensure!(self.accounts() > 0, "--rooms and --occupants must be at least 1");
         let server = context.server;
-        let mut hub = Hub::new()?;
+        let mut event_loop = EventLoop::new()?;
         let conversation = Conversation::new(self, context.target, &RunId::new()?);
         let mut fleet = Fleet::new(context.target, context.keys, self.accounts(), 1, conversation)?;
-        let (resident, fill_time) = self.fill(&mut hub, &mut fleet, server)?;
-        let measured = self.measure(&mut hub, &mut fleet, server)?;
-        wait_for_last_messages(&mut hub, &mut fleet)?;
-        let sessions = hub.connections() as u64;
-        let deliveries = fleet.traffic.deliveries();
+        let (resident_bytes, fill_time) = self.fill(&mut event_loop, &mut fleet, server)?;
+        let report = self.measure(&mut event_loop, &mut fleet, server)?;
+        wait_for_last_messages(&mut event_loop, &mut fleet)?;
+        let sessions = event_loop.connections() as u64;
+        let deliveries = fleet.handler.deliveries();
         let mut times = RoomTimes {
             fill_time,
-            last_recipients: fleet.traffic.last_recipients.clone(),
+            last_recipient_latency: fleet.handler.last_recipient_latency.clone(),
             ..RoomTimes::default()
         };
-        joins::measure_rejoins(&mut hub, &mut fleet, self, &mut times)?;
-        close_all(&mut hub, &mut fleet, self.accounts())?;
+        joins::measure_rejoins(&mut event_loop, &mut fleet, self, &mut times)?;
+        close_all(&mut event_loop, &mut fleet, self.accounts())?;
         Ok(Report {
             scenario: self.to_string(),
             sessions,
-            resident,
+            resident_bytes,
             deliveries: Some(deliveries),
             room: Some(times),
-            failed: fleet.failures.count as u64,
-            failure: fleet.failures.first.clone(),
-            ..measured
+            failed_sessions: fleet.failures.count as u64,
+            first_failure: fleet.failures.first.clone(),
+            ..report
         })
     }
 
@@ -114,35 +114,40 @@ impl Room {
     /// they took.
     fn fill(
         &self,
-        hub: &mut Hub,
+        event_loop: &mut EventLoop,
         fleet: &mut Fleet<'_, Conversation>,
-        server: &Server,
+        server: &ServerProcesses,
     ) -> anyhow::Result<(Option<(u64, u64)>, Duration)> {
         let goal = Goal::Available {
             stream_management: false,
         };
-        log_in_all(hub, fleet, self.accounts(), goal)?;
-        run_for(hub, fleet, SETTLE)?;
-        let before = server.resident()?;
+        log_in_all(event_loop, fleet, self.accounts(), goal)?;
+        run_for(event_loop, fleet, SETTLE_DELAY)?;
+        let before = server.resident_bytes()?;
         let started = Instant::now();
-        joins::fill(hub, fleet, self)?;
+        joins::fill(event_loop, fleet, self)?;
         let fill_time = started.elapsed();
-        run_for(hub, fleet, SETTLE)?;
-        Ok((before.zip(server.resident()?), fill_time))
+        run_for(event_loop, fleet, SETTLE_DELAY)?;
+        Ok((before.zip(server.resident_bytes()?), fill_time))
     }
 
-    fn measure(&self, hub: &mut Hub, fleet: &mut Fleet<'_, Conversation>, server: &Server) -> anyhow::Result<Report> {
-        fleet.run_action(hub, Conversation::start);
-        run_for(hub, fleet, Duration::from_secs_f64(self.warm_up))?;
-        fleet.traffic.latency.clear();
-        fleet.traffic.last_recipients.clear();
+    fn measure(
+        &self,
+        event_loop: &mut EventLoop,
+        fleet: &mut Fleet<'_, Conversation>,
+        server: &ServerProcesses,
+    ) -> anyhow::Result<Report> {
+        fleet.run_action(event_loop, Conversation::start);
+        run_for(event_loop, fleet, Duration::from_secs_f64(self.warm_up))?;
+        fleet.handler.latency.clear();
+        fleet.handler.last_recipient_latency.clear();
         let meter = Meter::start(server)?;
-        let delivered = fleet.traffic.delivered;
-        run_for(hub, fleet, Duration::from_secs_f64(self.seconds))?;
+        let delivered_before = fleet.handler.delivered;
+        run_for(event_loop, fleet, Duration::from_secs_f64(self.seconds))?;
         Ok(Report {
             unit: Some("message"),
-            count: fleet.traffic.delivered - delivered,
-            latency: fleet.traffic.latency.clone(),
+            count: fleet.handler.delivered - delivered_before,
+            latency: fleet.handler.latency.clone(),
             ..meter.stop()?
         })
     }
@@ -155,12 +160,12 @@ impl fmt::Display for Room {
     }
 }
 
-/// Stops sending and waits up to `LOST_AFTER` for the messages still in flight.
-fn wait_for_last_messages(hub: &mut Hub, fleet: &mut Fleet<'_, Conversation>) -> anyhow::Result<()> {
-    fleet.traffic.stop();
-    let deadline = Instant::now() + LOST_AFTER;
-    while fleet.traffic.outstanding() > 0 && Instant::now() < deadline {
-        hub.run_once(fleet, Some(Duration::from_millis(50)))?;
+/// Stops sending and waits up to `LOSS_TIMEOUT` for the messages still in flight.
+fn wait_for_last_messages(event_loop: &mut EventLoop, fleet: &mut Fleet<'_, Conversation>) -> anyhow::Result<()> {
+    fleet.handler.stop();
+    let deadline = Instant::now() + LOSS_TIMEOUT;
+    while fleet.handler.outstanding() > 0 && Instant::now() < deadline {
+        event_loop.run_once(fleet, Some(Duration::from_millis(50)))?;
     }
     Ok(())
 }

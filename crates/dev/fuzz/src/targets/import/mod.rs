@@ -24,13 +24,13 @@ use crate::{
     xml::assert_well_formed,
 };
 
-const EXISTING: &str = "vera@localhost";
+const EXISTING_ACCOUNT: &str = "vera@localhost";
 /// Canary string that appears only in the file outside the import directory.
-const SECRET: &str = "zq7-secret";
+const CANARY: &str = "zq7-secret";
 /// Maximum number of imported accounts to log in.
-const LOGINS_MAX: u32 = 4;
+const MAX_LOGINS: u32 = 4;
 /// Stanzas that a client sends after login to fetch all of its data.
-const LOGIN: [&str; 7] = [
+const LOGIN_STANZAS: [&str; 7] = [
     "<iq type='get' id='a'><query xmlns='jabber:iq:roster'/></iq>",
     "<presence/>",
     "<iq type='get' id='b'><vCard xmlns='vcard-temp'/></iq>",
@@ -46,14 +46,14 @@ pub(crate) fn run(input: &[u8]) -> bool {
     let Some((_, first)) = files.first() else { return false };
     runtime::run(async |time| {
         let server = Server::start(time.open_database().await).await;
-        server.account(&jid(EXISTING)).await;
-        let before = export(&server.operations, EXISTING).await;
+        server.account(&jid(EXISTING_ACCOUNT)).await;
+        let before = export(&server.operations, EXISTING_ACCOUNT).await;
         if first.trim_ascii_start().starts_with(b"<") {
             import_directory(&server.operations, &files).await;
         } else {
             let lines = first.split(|byte| *byte == b'\n');
             let records: Vec<AccountRecord> = lines.filter_map(|line| serde_json::from_slice(line).ok()).collect();
-            let imported = server
+            let result = server
                 .operations
                 .call(
                     &root(),
@@ -63,17 +63,17 @@ pub(crate) fn run(input: &[u8]) -> bool {
                     },
                 )
                 .await;
-            imported.expect("invalid records should be reported in the result, not as an error");
+            result.expect("invalid records should be reported in the result, not as an error");
         }
-        assert_eq!(export(&server.operations, EXISTING).await, before);
+        assert_eq!(export(&server.operations, EXISTING_ACCOUNT).await, before);
         let list = ExportAccounts {
             host: Some("localhost".to_owned()),
             prefix: String::new(),
-            page: Page::first(LOGINS_MAX),
+            page: Page::first(MAX_LOGINS),
         };
         let accounts = server.operations.call(&root(), list).await;
         let accounts = accounts.expect("failed to list accounts").records;
-        for account in accounts.iter().filter(|account| account.jid != EXISTING) {
+        for account in accounts.iter().filter(|account| account.jid != EXISTING_ACCOUNT) {
             export(&server.operations, &account.jid).await;
             log_in(&server, &account.jid).await;
         }
@@ -84,11 +84,11 @@ pub(crate) fn run(input: &[u8]) -> bool {
 async fn import_directory(services: &Services, files: &[(String, Vec<u8>)]) {
     let outside = tempfile::tempdir().expect("failed to create a temporary directory");
     let directory = outside.path().join("export");
-    let secret = outside.path().join("outside.xml");
-    let user = format!("<user xmlns='{}' name='{SECRET}' password='x'/>", ns::PORTABLE);
+    let canary_path = outside.path().join("outside.xml");
+    let user = format!("<user xmlns='{}' name='{CANARY}' password='x'/>", ns::PORTABLE);
     fs::create_dir(&directory).expect("failed to create the import directory");
-    fs::write(&secret, user).expect("failed to write the canary file");
-    symlink(&secret, directory.join("link.xml")).expect("failed to create the symlink");
+    fs::write(&canary_path, user).expect("failed to write the canary file");
+    symlink(&canary_path, directory.join("link.xml")).expect("failed to create the symlink");
     let first = directory.join("first.xml");
     fs::write(&first, &files[0].1).expect("failed to write the import file");
     for (name, content) in &files[1..] {
@@ -97,15 +97,15 @@ async fn import_directory(services: &Services, files: &[(String, Vec<u8>)]) {
             let _ = fs::write(directory.join(format!("{name}.xml")), content);
         }
     }
-    let has_secret = files.iter().any(|(_, content)| script::find(content, "zq7").is_some());
-    import_file(services, &first, has_secret).await;
+    let input_has_canary = files.iter().any(|(_, content)| script::find(content, "zq7").is_some());
+    import_file(services, &first, input_has_canary).await;
 }
 
 /// Imports a file the way the CLI does: one account at a time, each with its archive.
-async fn import_file(services: &Services, path: &Path, has_secret: bool) {
+async fn import_file(services: &Services, path: &Path, input_has_canary: bool) {
     let source = Box::new(Cursor::new(fs::read(path).expect("failed to read the import file")));
-    for found in AccountReader::new(Some(path), source, Some("localhost".to_owned())) {
-        let (host, user, archive) = match found {
+    for item in AccountReader::new(Some(path), source, Some("localhost".to_owned())) {
+        let (host, user, archive) = match item {
             ReaderItem::Account {
                 host,
                 user,
@@ -124,7 +124,7 @@ async fn import_file(services: &Services, path: &Path, has_secret: bool) {
         let host = Element::new("host", ns::PORTABLE).attr("jid", host).child(user);
         let document = Element::new("server-data", ns::PORTABLE).child(host).to_xml();
         assert!(
-            has_secret || !document.contains(SECRET),
+            input_has_canary || !document.contains(CANARY),
             "import read a file outside its directory"
         );
         if let Some(archive) = archive {
@@ -137,8 +137,8 @@ async fn import_file(services: &Services, path: &Path, has_secret: bool) {
 async fn import_archive(services: &Services, bare_jid: &str, document: &str, archive: ArchiveFile) {
     let created = services.call(&root(), import_request(document, true)).await;
     if created.is_ok_and(|imported| imported.created == 1) {
-        let mut parts = archive.into_parts().expect("failed to open the temporary file");
-        while let Some(part) = parts.next_part().expect("failed to read the temporary file") {
+        let mut parts = archive.into_chunks().expect("failed to open the temporary file");
+        while let Some(part) = parts.next_chunk().expect("failed to read the temporary file") {
             let _ = services
                 .call(
                     &root(),
@@ -182,7 +182,7 @@ async fn log_in(server: &Server, bare_jid: &str) {
     let Some(mut client) = server.client(&full).await else {
         return;
     };
-    for stanza in LOGIN {
+    for stanza in LOGIN_STANZAS {
         client.send_xml(stanza).await;
         client.receive();
     }

@@ -37,12 +37,12 @@ use crate::{
     server::{Client, Server},
     xml::assert_well_formed,
 };
-use rules::{RESERVED, Rules, VICTIM};
+use rules::{RESERVED_MARKER, Rules, VICTIM};
 
 /// Maximum number of concurrent sessions.
-const CLIENTS_MAX: usize = 12;
+const MAX_CLIENTS: usize = 12;
 /// Maximum number of requests that one step may trigger before we assume an infinite loop.
-const REQUESTS_MAX: usize = 1000;
+const MAX_REQUESTS: usize = 1000;
 
 /// The server under test, with its local clients and simulated remote servers.
 struct Harness {
@@ -99,7 +99,7 @@ impl Harness {
                     None
                 }
                 (Some(sender), b"leaves" | b"drops") => {
-                    self.end(&sender, argument == b"leaves").await;
+                    self.end_session(&sender, argument == b"leaves").await;
                     None
                 }
                 (Some(sender), xml) => self.step(&sender, xml).await,
@@ -107,7 +107,7 @@ impl Harness {
             };
             let mut backoff = Backoff::default();
             self.respond_to_requests(&mut steps).await;
-            while request.as_ref().is_some_and(|id| self.is_awaited(id)) {
+            while request.as_ref().is_some_and(|id| self.is_awaiting_response(id)) {
                 let xml = String::from_utf8_lossy(&argument);
                 backoff.wait(&format!("{command} received no response to {xml}")).await;
                 self.respond_to_requests(&mut steps).await;
@@ -116,15 +116,15 @@ impl Harness {
     }
 
     /// Parses a step's sender. Returns `None` if the JID is invalid or reserved for the setup script.
-    fn sender(&self, word: &str) -> Option<Jid> {
-        let sender = word.parse::<Jid>().ok()?;
-        let is_reserved = sender.bare_str() == VICTIM || sender.as_str().contains(RESERVED);
+    fn sender(&self, command: &str) -> Option<Jid> {
+        let sender = command.parse::<Jid>().ok()?;
+        let is_reserved = sender.bare_str() == VICTIM || sender.as_str().contains(RESERVED_MARKER);
         (self.is_setup || !is_reserved).then_some(sender)
     }
 
     fn parse(&self, xml: &[u8]) -> Option<Stanza> {
         let stanza = Stanza::parse(xml).ok()?;
-        if !self.is_setup && stanza.to_xml().contains(RESERVED) {
+        if !self.is_setup && stanza.to_xml().contains(RESERVED_MARKER) {
             return None;
         }
         let fill = |xml: Vec<u8>, (name, value): (&&str, &String)| script::substitute(&xml, &format!("${name}"), value);
@@ -137,7 +137,7 @@ impl Harness {
         if !self.is_setup {
             self.rules.tag_sender(&mut stanza, sender);
         }
-        let id = is_request(&stanza).then(|| format!("{RESERVED}-{}", self.requests.len()));
+        let id = is_request(&stanza).then(|| format!("{RESERVED_MARKER}-{}", self.requests.len()));
         if let Some(id) = &id {
             stanza = stanza.id(id);
             self.requests.insert(id.clone(), (sender.clone(), false));
@@ -154,17 +154,19 @@ impl Harness {
             settle().await;
             return Some(());
         }
-        if self.position(sender).is_none() && self.clients.len() < CLIENTS_MAX {
+        if self.client_index(sender).is_none() && self.clients.len() < MAX_CLIENTS {
             self.clients.push(self.server.client(sender).await?);
         }
         self.rules.has_owner_acted |= sender.local() == Some("chief");
-        let position = self.position(sender)?;
+        let position = self.client_index(sender)?;
         self.clients[position].send(stanza).await;
         Some(())
     }
 
-    async fn end(&mut self, client: &Jid, acknowledges: bool) {
-        let Some(position) = self.position(client) else { return };
+    async fn end_session(&mut self, client: &Jid, acknowledges: bool) {
+        let Some(position) = self.client_index(client) else {
+            return;
+        };
         let mut client = self.clients.remove(position);
         if acknowledges {
             client.acknowledge();
@@ -174,7 +176,7 @@ impl Harness {
 
     /// Receives stanzas and responds to requests until none are left.
     async fn respond_to_requests<'a>(&mut self, steps: &mut Peekable<impl Iterator<Item = (&'a str, Vec<u8>)>>) {
-        for _ in 0..REQUESTS_MAX {
+        for _ in 0..MAX_REQUESTS {
             self.receive();
             let Some((recipient, request)) = self.pending_requests.pop_front() else {
                 let Some(closed) = self.clients.iter().position(|client| client.is_closed) else {
@@ -252,12 +254,12 @@ impl Harness {
     }
 
     /// Returns whether a request's sender is still connected and waiting for the response.
-    fn is_awaited(&self, id: &str) -> bool {
+    fn is_awaiting_response(&self, id: &str) -> bool {
         let (sender, has_response) = &self.requests[id];
-        !has_response && (!self.is_local(sender) || self.position(sender).is_some())
+        !has_response && (!self.is_local(sender) || self.client_index(sender).is_some())
     }
 
-    fn position(&self, client: &Jid) -> Option<usize> {
+    fn client_index(&self, client: &Jid) -> Option<usize> {
         self.clients.iter().position(|other| other.session.jid == *client)
     }
 

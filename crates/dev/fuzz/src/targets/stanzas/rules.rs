@@ -4,16 +4,16 @@ use protocol::{Element, Jid, Kind, Stanza, ns};
 
 /// Substring of every name that is reserved for the setup script, `secrets.txt`. Fuzzed steps that contain it are
 /// skipped, so the input cannot produce a canary by itself.
-pub(super) const RESERVED: &str = "zq7";
+pub(super) const RESERVED_MARKER: &str = "zq7";
 /// The account that holds the secrets. The input cannot act as this account.
 pub(super) const VICTIM: &str = "vera@localhost";
 /// The victim's only contact.
 const CONTACT: &str = "romeo@localhost";
 /// Canary string that must never reach the fuzzed clients. It occurs in all of the victim's private data, and in the
 /// real JID of the room occupant nicknamed "Hidden".
-const SECRET: &str = "zq7-secret";
+const PRIVATE_CANARY: &str = "zq7-secret";
 /// Canary string in data that only contacts may see.
-const FOR_CONTACTS: &str = "zq7-contacts";
+const CONTACTS_ONLY_CANARY: &str = "zq7-contacts";
 /// Prefix of the `xml:lang` tag that identifies a stanza's real sender.
 const SENDER_TAG: &str = "x-zq7-";
 /// Room occupants that the input does not control. A fuzzed stanza that appears to come from one of them is spoofed.
@@ -55,10 +55,10 @@ impl Rules {
                 "{recipient} received a forged stanza ID: {xml}"
             );
         }
-        if self.has_owner_acted || account == VICTIM || account.contains(SECRET) {
+        if self.has_owner_acted || account == VICTIM || account.contains(PRIVATE_CANARY) {
             return;
         }
-        let is_leak = xml.contains(SECRET) || (xml.contains(FOR_CONTACTS) && account != CONTACT);
+        let is_leak = xml.contains(PRIVATE_CANARY) || (xml.contains(CONTACTS_ONLY_CANARY) && account != CONTACT);
         assert!(!is_leak, "secret leaked to {recipient}: {xml}");
     }
 

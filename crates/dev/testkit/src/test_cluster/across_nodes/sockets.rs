@@ -36,7 +36,7 @@ pub(crate) struct SocketCluster {
     /// The client assigned to each node, indexed like `client_nodes`.
     clients: Mutex<Vec<Jid>>,
     /// Held while delivering frames, to preserve per-link ordering.
-    delivery: Arc<AsyncMutex<()>>,
+    delivery_lock: Arc<AsyncMutex<()>>,
     delivery_task: JoinHandle<()>,
 }
 
@@ -44,8 +44,8 @@ impl SocketCluster {
     /// Forms a cluster of `first` and the clients' nodes.
     pub(crate) async fn open(first: &Arc<Router>, database: &Arc<TestDatabase>, setup: &Setup) -> Arc<Self> {
         let cluster = Arc::new(ClusterHarness::standalone(0).await);
-        let delivery = Arc::new(AsyncMutex::new(()));
-        let delivery_task = tokio::spawn(deliver(cluster.clone(), delivery.clone()));
+        let delivery_lock = Arc::new(AsyncMutex::new(()));
+        let delivery_task = tokio::spawn(deliver(cluster.clone(), delivery_lock.clone()));
         cluster.join_router(1, first).await;
 
         let mut routers = vec![first.clone()];
@@ -62,7 +62,7 @@ impl SocketCluster {
             routers,
             client_nodes,
             clients: Mutex::default(),
-            delivery,
+            delivery_lock,
             delivery_task,
         });
         update_run(|run| run.sockets = Arc::downgrade(&this));
@@ -74,7 +74,7 @@ impl SocketCluster {
         let mut clients = self.clients.lock();
         let index = clients
             .iter()
-            .position(|known| known == client)
+            .position(|assigned| assigned == client)
             .unwrap_or(clients.len());
         if index == clients.len() {
             clients.push(client.clone());
@@ -96,6 +96,6 @@ impl Drop for SocketCluster {
 pub(crate) async fn settle_cluster() {
     let current = RUN.with_borrow(|run| Weak::upgrade(&run.as_ref()?.sockets));
     if let Some(nodes) = current {
-        settle_nodes(&nodes.cluster, &nodes.delivery, nodes.routers.clone()).await;
+        settle_nodes(&nodes.cluster, &nodes.delivery_lock, nodes.routers.clone()).await;
     }
 }

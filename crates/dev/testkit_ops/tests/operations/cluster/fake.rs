@@ -14,11 +14,11 @@ use i18n::{Text, text};
 use ops::{
     certificates::{CertificateAction, CertificateRejection, CertificateResponse},
     cluster::{
-        AfterDrain, CacheInfo, ClusterLive, EntriesFilter, EntriesPage, EntryInfo, LocalClusterState, NodeReplies,
+        AfterDrain, CacheInfo, ClusterControl, EntriesFilter, EntriesPage, EntryInfo, LocalClusterState, NodeReplies,
         NodeReply, NodeReport,
     },
     server::{LogFilter, LogLevelChange, LogPage},
-    sessions::{Announcement, Inspected, Inspection, SessionFilter, SessionList, list_local},
+    sessions::{Announcement, InspectionRequest, InspectionState, SessionFilter, SessionList, list_local},
 };
 use storage::NodeStatus;
 
@@ -34,11 +34,11 @@ pub(crate) struct FakeCluster {
     pub(crate) cleared: Mutex<Vec<String>>,
     pub(crate) cleared_lockouts: Mutex<Vec<IpAddr>>,
     pub(crate) announced: Mutex<Vec<(Option<u64>, Announcement)>>,
-    pub(crate) inspected: Mutex<Vec<Inspection>>,
+    pub(crate) inspected: Mutex<Vec<InspectionRequest>>,
     pub(crate) log_level_changes: Mutex<Vec<(u64, LogLevelChange)>>,
 }
 
-impl ClusterLive for FakeCluster {
+impl ClusterControl for FakeCluster {
     fn local_state(&self) -> LocalClusterState {
         let mut states = self.states.lock().unwrap();
         if states.len() > 1 {
@@ -51,7 +51,7 @@ impl ClusterLive for FakeCluster {
         ["sessions", "rooms"].map(cache).into()
     }
 
-    fn caches_of(&self, node: u64) -> NodeReply<'_, Result<Vec<CacheInfo>, Text>> {
+    fn peer_caches(&self, node: u64) -> NodeReply<'_, Result<Vec<CacheInfo>, Text>> {
         let timed_out = || Err(text!("the request timed out"));
         Box::pin(ready(if node == 2 { Ok(self.caches()) } else { timed_out() }))
     }
@@ -69,7 +69,7 @@ impl ClusterLive for FakeCluster {
         Box::pin(ready(replies.collect()))
     }
 
-    fn entries(&self, node: u64, filter: EntriesFilter) -> NodeReply<'_, Result<Option<EntriesPage>, Text>> {
+    fn cache_entries(&self, node: u64, filter: EntriesFilter) -> NodeReply<'_, Result<Option<EntriesPage>, Text>> {
         let entry = |number| EntryInfo {
             key: format!("key {number}"),
             ..EntryInfo::default()
@@ -86,7 +86,7 @@ impl ClusterLive for FakeCluster {
         }))
     }
 
-    fn clear(&self, cache: String) -> NodeReply<'_, Result<u64, Text>> {
+    fn clear_cache(&self, cache: String) -> NodeReply<'_, Result<u64, Text>> {
         self.cleared.lock().unwrap().push(cache);
         Box::pin(ready(Ok(3)))
     }
@@ -110,10 +110,10 @@ impl ClusterLive for FakeCluster {
     }
 
     /// Node 2 has the session `a@one.example/x`.
-    fn inspect(&self, inspection: Inspection) -> NodeReplies<'_, Option<Inspected>> {
+    fn inspect(&self, inspection: InspectionRequest) -> NodeReplies<'_, Option<InspectionState>> {
         let has_session = inspection.jid == "a@one.example/x";
         self.inspected.lock().unwrap().push(inspection);
-        let inspected = has_session.then(Inspected::default);
+        let inspected = has_session.then(InspectionState::default);
         Box::pin(ready(vec![(1, Ok(None)), (2, Ok(inspected))]))
     }
 

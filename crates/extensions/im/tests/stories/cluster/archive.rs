@@ -68,7 +68,7 @@ async fn query_waits_for_unreachable_peer() {
         for _ in 0..100 {
             tokio::task::yield_now().await;
         }
-        assert_eq!(session.inbox.waiting(), 0, "there should be no response yet");
+        assert_eq!(session.inbox.queued_count(), 0, "there should be no response yet");
         cluster.heal(3, 1);
     };
     tokio::join!(phone.sends(QUERY), healing);

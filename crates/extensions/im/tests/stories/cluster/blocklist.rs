@@ -31,14 +31,14 @@ async fn block_is_enforced_and_cleaned_up_on_all_nodes() {
         .blocklist()
         .put("spam.example", false, "", "test", 9)
         .await;
-    let (mut removed, is_everywhere) = Antispam::of(router)
+    let (mut removed, is_everywhere) = Antispam::from_router(router)
         .blocklist
         .refresh_all_nodes(router, version.unwrap())
         .await
         .unwrap();
     let message = format!("<message type='chat' from='{SELLER}' to='juliet@localhost'><body>Buy</body></message>");
     cluster.harness(3).inject(&message).await;
-    Antispam::of(router)
+    Antispam::from_router(router)
         .blocklist
         .remove_blocked(&mut removed, Duration::MAX)
         .await

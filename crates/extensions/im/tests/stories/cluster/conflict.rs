@@ -262,7 +262,7 @@ async fn rejected_login_over_limit_leaves_no_directory_entry() {
         Err(Condition::ResourceConstraint)
     );
     assert!(
-        !router.directory().has("romeo@localhost"),
+        !router.directory().contains("romeo@localhost"),
         "the account should have no session on this node"
     );
 }

@@ -53,7 +53,7 @@ async fn undecided_publication_does_not_close_session() {
     let mut romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
     let mut juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
     cluster.join(2).await;
-    cluster.leave_undecided(1, 2);
+    cluster.fail_session_publications(1, 2);
     cluster.join(1).await;
     cluster.settle().await;
     assert!(romeo.close_error().is_none());
@@ -73,7 +73,7 @@ async fn undecided_publication_does_not_close_session() {
 #[tokio::test]
 async fn login_waits_for_cluster_to_form_again() {
     let cluster = ClusterHarness::open(2).await;
-    cluster.leave_undecided(1, 2);
+    cluster.fail_session_publications(1, 2);
     let _romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
     assert_eq!(
         cluster

@@ -27,7 +27,7 @@ async fn acked_messages_are_deleted_before_node_rejoins() {
     let (cluster, _juliet) = acknowledged_and_written_late().await;
     cluster.expel(2).await;
     cluster.heal(2, 1);
-    cluster.leave_undecided(2, u32::MAX);
+    cluster.fail_session_publications(2, u32::MAX);
     tokio::select! {
         biased;
         () = cluster.join(2) => panic!("the join should not complete before the sessions are published"),
@@ -221,7 +221,7 @@ async fn unacknowledged(cluster: &ClusterHarness) -> Vec<StoredMessage> {
         .router
         .storage()
         .log()
-        .undelivered(account.id.into(), None, 10)
+        .undelivered_messages(account.id.into(), None, 10)
         .await
         .unwrap()
 }

@@ -258,7 +258,7 @@ async fn missing_row_closes_stream_only_after_its_node_confirms_loss() {
     let mut juliet = slow_reader(&cluster).await;
     let account = juliet.session.account.id;
     let log = cluster.harness(2).router.storage().log();
-    let rows = log.undelivered(account.into(), None, MANY).await.unwrap();
+    let rows = log.undelivered_messages(account.into(), None, MANY).await.unwrap();
     log.acknowledge(account, [rows[rows.len() - 1].id]);
     log.flush().await.unwrap();
     // Node 2 cannot tell whether the row is deleted or not written yet.
@@ -285,7 +285,7 @@ async fn slow_reader_gets_messages_acked_by_another_client() {
     let mut juliet = slow_reader(&cluster).await;
     let account = juliet.session.account.id;
     let log = cluster.harness(2).router.storage().log();
-    let rows = log.undelivered(account.into(), None, MANY).await.unwrap();
+    let rows = log.undelivered_messages(account.into(), None, MANY).await.unwrap();
     log.acknowledge(account, rows.iter().map(|row| row.id));
     let mut received = Vec::new();
     while received.len() < MANY as usize {

@@ -17,7 +17,7 @@ async fn romeo_with_remote_subscriber() -> (ClusterHarness, [FakeRemoteServers; 
         .sends(&format!("<presence type='subscribed' to='{ROSALINE}'/>"))
         .await;
     cluster.settle().await;
-    others.iter().for_each(FakeRemoteServers::skip);
+    others.iter().for_each(FakeRemoteServers::clear);
     (cluster, others, romeo)
 }
 

@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex};
 
 use protocol::{Condition, ns, xep::avatar::Avatar};
-use router::{Context, Holder, Stale, async_trait};
-use storage::{Changed, StorageError};
+use router::{Context, ResyncHandler, StaleSet, async_trait};
+use storage::{Invalidation, StorageError};
 use testkit::{stanza_errors::send_expecting_error, test_cluster::ClusterHarness};
 
 async fn resync(cluster: &ClusterHarness, node: u64) {
@@ -53,7 +53,7 @@ async fn missed_avatar_appears_in_presence() {
     let mut phone = cluster.harness(2).online("juliet@localhost/phone").await;
     let avatar = Avatar {
         image: vec![0x89, b'P', b'N', b'G'],
-        kind: "image/png".to_owned(),
+        media_type: "image/png".to_owned(),
     };
     let vcard = format!("<vCard xmlns='{}'>{}</vCard>", ns::VCARD, avatar.to_photo().to_xml());
     set_during_partition(&cluster, &vcard).await;
@@ -73,10 +73,10 @@ struct Recorder {
 }
 
 #[async_trait]
-impl Holder for Recorder {
-    async fn resync(&self, cx: &Context, stale: &Stale) -> Result<(), StorageError> {
+impl ResyncHandler for Recorder {
+    async fn resync(&self, cx: &Context, stale: &StaleSet) -> Result<(), StorageError> {
         let mut runs = self.runs.lock().expect("lock should not be poisoned");
-        runs.push(stale.accounts(cx, Changed::Profile).len());
+        runs.push(stale.accounts(cx, Invalidation::Profile).len());
         if self.fails_once && runs.len() == 1 {
             return Err(StorageError::timed_out("the pool is busy"));
         }
@@ -106,7 +106,7 @@ async fn full_resync_is_batched_and_repeats_only_failed_work() {
     cx.resync().register(failing.clone());
     cx.resync().register(healthy.clone());
 
-    cx.resync().request(Changed::Everything);
+    cx.resync().request(Invalidation::Everything);
     assert!(cx.resync().run(&cx).await.is_err());
     for _ in 0..3 {
         resync(&cluster, 1).await;

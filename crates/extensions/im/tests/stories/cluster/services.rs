@@ -101,7 +101,7 @@ async fn service_handles_peer_requests() {
     let cluster = ClusterHarness::open(2).await;
     let cx = cluster.harness(1).router.context();
     let question = Question("how?".to_owned());
-    assert_eq!(cx.call(2, &question, MINUTE).await, Err(RpcError::Unknown));
+    assert_eq!(cx.call(2, &question, MINUTE).await, Err(RpcError::UnsupportedRequest));
 
     let other = cluster.harness(2).router.context();
     other.register_rpc(|cx, node, Question(text)| async move { format!("{} answers {node}: {text}", cx.node()) });

@@ -34,7 +34,7 @@ async fn counts_are_summed_over_all_nodes() {
                 .record_limit_hit(&jid("a@spam.example"), antispam::LIMITS[0]);
         }
     }
-    let list = Antispam::of(&cluster.harness(2).router).senders.list().await;
+    let list = Antispam::from_router(&cluster.harness(2).router).senders.list().await;
     let counts = &list.senders[0];
     assert!(list.unreachable_nodes.is_empty());
     assert_eq!((counts.messages, counts.strangers()), (3, 1));

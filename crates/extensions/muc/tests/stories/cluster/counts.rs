@@ -9,7 +9,7 @@ async fn occupant_counts_include_rooms_on_peers() {
     for node in [1, 3] {
         let cx = coven.cluster.harness(node).router.context();
         let rooms = &coven.rooms[usize::try_from(node).unwrap_or_default() - 1];
-        let fullest = rooms.fullest(&cx, 9).await;
+        let fullest = rooms.largest_rooms(&cx, 9).await;
         assert_eq!((fullest.rooms, fullest.is_complete), (room(3), true), "node {node}");
         let counts = rooms.count_occupants(&cx, vec![ROOM.to_owned()]).await;
         assert_eq!(counts.rooms, room(3), "node {node}");
@@ -18,5 +18,5 @@ async fn occupant_counts_include_rooms_on_peers() {
     coven.alice.sends(&leave).await;
     coven.cluster.settle().await;
     let cx = coven.cluster.harness(2).router.context();
-    assert_eq!(coven.rooms[1].fullest(&cx, 9).await.rooms, room(2));
+    assert_eq!(coven.rooms[1].largest_rooms(&cx, 9).await.rooms, room(2));
 }

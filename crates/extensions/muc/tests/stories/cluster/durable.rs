@@ -4,11 +4,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use muc::{RoomAccounts, Rooms, Settings};
+use muc::{Rooms, RoomsFeature, Settings};
 use parking_lot::Mutex;
 use protocol::{Condition, Jid, Stanza, StanzaError, ns};
 use router::{Context, Feature, Flow, Service, async_trait};
-use storage::{OccupantsChange, RoomAffiliation, RoomNumber};
+use storage::{OccupantsChange, RoomAffiliation, RoomId};
 use testkit::{
     fake_remote_servers::FakeRemoteServers,
     test_cluster::ClusterHarness,
@@ -70,11 +70,11 @@ async fn remy_sends(cluster: &ClusterHarness, node: u64, stanza: &str) {
     cluster.settle().await;
 }
 
-async fn stored_room(cluster: &ClusterHarness) -> (storage::Rooms, RoomNumber) {
+async fn stored_room(cluster: &ClusterHarness) -> (storage::Rooms, RoomId) {
     let cx = cluster.harness(2).router.context();
     let rooms = cx.storage().rooms().clone();
     let host = cx.hosts().id("localhost").unwrap();
-    let room = rooms.find(host, "coven").await.unwrap().unwrap().number;
+    let room = rooms.find(host, "coven").await.unwrap().unwrap().id;
     (rooms, room)
 }
 
@@ -112,7 +112,7 @@ async fn restart(cluster: &ClusterHarness) {
 /// Marks a client's session as stored in the database, as enabling push does.
 async fn make_durable(cluster: &ClusterHarness, rooms: &Rooms, node: u64, client: &Client) {
     let cx = cluster.harness(node).router.context();
-    RoomAccounts::new(rooms).session_recorded(&cx, &client.session).await;
+    RoomsFeature::new(rooms).session_recorded(&cx, &client.session).await;
     cluster.settle().await;
     wait_for_rows(cluster, |rows| rows.contains(&client.session.jid.as_str())).await;
 }

@@ -82,7 +82,7 @@ async fn group_bookmark_is_pushed_once_to_clients_on_two_nodes() {
     let host = router.hosts().id("localhost").expect("host exists");
     let room = storage.rooms().find(host, "coven").await.expect("query succeeds");
     let group = storage.groups().get(host, "staff").await.expect("query succeeds");
-    let room = room.expect("the room").number;
+    let room = room.expect("the room").id;
     let group = group.expect("the group").number;
     let set = storage.rooms().set_group(room, group, Some("member")).await;
     set.expect("query succeeds");

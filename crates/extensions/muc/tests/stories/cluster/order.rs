@@ -44,7 +44,7 @@ async fn all_occupants_see_messages_in_archive_order() {
     let room = room.expect("query succeeds").expect("the room is stored");
     let rows = storage
         .log()
-        .archived(room.number.into(), &ArchiveFilter::default(), PageEnd::Newest, 100)
+        .archived_messages(room.id.into(), &ArchiveFilter::default(), PageEnd::Newest, 100)
         .await
         .expect("query succeeds");
     let archived = rows.iter().filter_map(muc::archived_message);

@@ -69,7 +69,7 @@ fn preconditions_are_compared_semantically() {
         (&[("pubsub#access_model", "secret")], Err("pubsub#access_model")),
         (&[("pubsub#colour", "red")], Err("pubsub#colour")),
     ] {
-        let expected = expected.map_err(|var: &str| BadField(var.to_owned()));
+        let expected = expected.map_err(|var: &str| InvalidField(var.to_owned()));
         assert_eq!(config.satisfies(&form(fields)), expected, "{fields:?}");
     }
 }
@@ -88,8 +88,8 @@ fn limits_are_parsed_clamped_or_rejected() {
         ("1.5", None),
     ] {
         let mut config = NodeConfig::pep_default();
-        let applied = config.apply(&form(&[("pubsub#max_items", text)]), UnknownFields::Ignore);
-        assert_eq!(applied.ok().map(|()| config.max_items), expected, "{text:?}");
+        let result = config.apply(&form(&[("pubsub#max_items", text)]), UnknownFields::Ignore);
+        assert_eq!(result.ok().map(|()| config.max_items), expected, "{text:?}");
     }
 }
 
@@ -125,9 +125,9 @@ fn only_differences_are_stored() {
 
 #[test]
 fn value_length_and_count_are_limited() {
-    let long = "x".repeat(VALUE_BYTES_MAX + 1);
+    let long = "x".repeat(MAX_VALUE_BYTES + 1);
     let groups = Field::new("pubsub#roster_groups_allowed", FieldKind::ListMulti);
-    let many = groups.values_from(vec!["friends"; VALUES_MAX + 1]);
+    let many = groups.values_from(vec!["friends"; MAX_VALUES + 1]);
     for form in [
         form(&[("pubsub#title", &long)]),
         form(&[("pubsub#contact", &long)]),

@@ -5,8 +5,8 @@ use crate::stream::tree;
 const PUBSUB: &str = "<pubsub xmlns='http://jabber.org/protocol/pubsub'>";
 const OWNER: &str = "<pubsub xmlns='http://jabber.org/protocol/pubsub#owner'>";
 
-fn parse(kind: &str, ns: &str, inside: &str) -> Result<NodeRequest, StanzaError> {
-    let xml = format!("{ns}{inside}</pubsub>");
+fn parse(kind: &str, ns: &str, children: &str) -> Result<NodeRequest, StanzaError> {
+    let xml = format!("{ns}{children}</pubsub>");
     NodeRequest::parse(&tree::parse(xml.as_bytes(), "").unwrap(), kind == "set")
 }
 
@@ -14,7 +14,7 @@ fn parse(kind: &str, ns: &str, inside: &str) -> Result<NodeRequest, StanzaError>
 fn requests_are_parsed() {
     let node = || "n".to_owned();
     let jid: Jid = "a@b".parse().unwrap();
-    for (kind, ns, inside, expected) in [
+    for (kind, ns, children, expected) in [
         (
             "get",
             PUBSUB,
@@ -106,7 +106,7 @@ fn requests_are_parsed() {
             "<delete node='n'><redirect uri='xmpp:a@b'/></delete>",
             NodeRequest::Delete {
                 node: node(),
-                successor: Some("xmpp:a@b".to_owned()),
+                redirect_uri: Some("xmpp:a@b".to_owned()),
             },
         ),
         (
@@ -119,7 +119,7 @@ fn requests_are_parsed() {
             },
         ),
     ] {
-        assert_eq!(parse(kind, ns, inside), Ok(expected), "{inside}");
+        assert_eq!(parse(kind, ns, children), Ok(expected), "{children}");
     }
 }
 
@@ -131,7 +131,7 @@ fn sibling_form_is_attached_to_request() {
              <field var='pubsub#access_model'><value>open</value></field></x>"
         )
     };
-    for (inside, expected) in [
+    for (children, expected) in [
         (
             format!(
                 "<publish node='n'/><publish-options>{}</publish-options>",
@@ -155,20 +155,20 @@ fn sibling_form_is_attached_to_request() {
         ),
         ("<publish node='n'/><publish-options/>".to_owned(), Ok(None)),
     ] {
-        let access = match parse("set", PUBSUB, &inside) {
+        let access = match parse("set", PUBSUB, &children) {
             Ok(NodeRequest::Publish { options: form, .. } | NodeRequest::Create { config: form, .. }) => {
                 Ok(form.map(|form| form.get("pubsub#access_model").unwrap().to_owned()))
             }
             Ok(other) => panic!("{other:?}"),
             Err(error) => Err(error),
         };
-        assert_eq!(access, expected.map(|access| access.map(str::to_owned)), "{inside}");
+        assert_eq!(access, expected.map(|access| access.map(str::to_owned)), "{children}");
     }
 }
 
 #[test]
 fn invalid_requests_yield_specific_errors() {
-    for (kind, ns, inside, expected) in [
+    for (kind, ns, children, expected) in [
         ("get", PUBSUB, "", Condition::BadRequest.into()),
         ("get", PUBSUB, "<dance/>", Condition::BadRequest.into()),
         ("get", PUBSUB, "<publish node='n'/>", Condition::BadRequest.into()),
@@ -221,6 +221,6 @@ fn invalid_requests_yield_specific_errors() {
             Condition::BadRequest.into(),
         ),
     ] {
-        assert_eq!(parse(kind, ns, inside), Err(expected), "{inside}");
+        assert_eq!(parse(kind, ns, children), Err(expected), "{children}");
     }
 }

@@ -25,15 +25,15 @@ use crate::kinds::is_loopback;
 /// Per-server timeout for connecting, negotiating TLS and binding as the search account.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum message size, enough for a group with 100,000 members.
-const MESSAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
+const MAX_MESSAGE_BYTES: usize = 8 * 1024 * 1024;
 /// Maximum total size of all responses on a connection.
-const TOTAL_BYTES_MAX: u64 = 512 * 1024 * 1024;
+const MAX_TOTAL_BYTES: u64 = 512 * 1024 * 1024;
 /// Maximum nesting depth of a message, since `ldap3` parses recursively.
-const DEPTH_MAX: usize = 16;
+const MAX_DEPTH: usize = 16;
 /// Page size for searches. Active Directory allows up to 1,000.
-const PAGE_ENTRIES: i32 = 500;
+const PAGE_SIZE: i32 = 500;
 /// Result codes for a search that was truncated by a time, size or administrative limit.
-const LIMIT_EXCEEDED: [u32; 3] = [3, 4, 11];
+const LIMIT_EXCEEDED_CODES: [u32; 3] = [3, 4, 11];
 /// A BER-encoded StartTLS request (RFC 4511 §4.14.1).
 const START_TLS: &[u8] = b"\x30\x1d\x02\x01\x01\x77\x18\x80\x161.3.6.1.4.1.1466.20037";
 
@@ -52,20 +52,20 @@ impl Directory {
         let limit = if servers.len() > 1 {
             CONNECT_TIMEOUT
         } else {
-            self.network.timeout
+            self.options.timeout
         };
         let order = servers
             .iter()
             .enumerate()
             .cycle()
-            .skip(self.preferred.load(Ordering::Relaxed));
+            .skip(self.preferred_server.load(Ordering::Relaxed));
         for (position, server) in order.take(servers.len()) {
             failure = match tokio::time::timeout(limit, self.connect_and_bind(server)).await {
                 Ok(Ok(connection)) => {
-                    self.preferred.store(position, Ordering::Relaxed);
+                    self.preferred_server.store(position, Ordering::Relaxed);
                     return Ok(connection);
                 }
-                Ok(Err(why)) => why,
+                Ok(Err(reason)) => reason,
                 Err(_) => text!("{server} is not responding"),
             };
         }
@@ -74,9 +74,9 @@ impl Directory {
 
     async fn connect_and_bind(&self, server: &Url) -> Result<Connection, Text> {
         let connection = self.connect_to(server).await;
-        let mut connection = connection.map_err(|why| text!("failed to connect to {server}: {why}"))?;
+        let mut connection = connection.map_err(|reason| text!("failed to connect to {server}: {reason}"))?;
         let dn = &self.settings.bind_dn;
-        let bound = connection
+        let bind_result = connection
             .bind(
                 dn,
                 if dn.is_empty() {
@@ -86,8 +86,8 @@ impl Directory {
                 },
             )
             .await?;
-        if bound.rc != 0 && !dn.is_empty() {
-            return Err(text!("failed to bind as {dn}: {error}", error = bound));
+        if bind_result.rc != 0 && !dn.is_empty() {
+            return Err(text!("failed to bind as {dn}: {error}", error = bind_result));
         }
         Ok(connection)
     }
@@ -99,7 +99,7 @@ impl Directory {
         socket.set_nodelay(true)?;
         if !is_tls {
             if self.settings.encryption.is_optional || is_loopback(server) {
-                return Connection::from_stream(socket, self.network.timeout).await;
+                return Connection::from_stream(socket, self.options.timeout).await;
             }
             socket.write_all(START_TLS).await?;
             // Scan the response for result code 0 (success) instead of parsing it. A false match is harmless: the TLS
@@ -112,21 +112,21 @@ impl Directory {
                 return Err(io::Error::other("the server does not support StartTLS"));
             }
         }
-        let tls = tokio_rustls::TlsConnector::from((self.network.tls)().map_err(io::Error::other)?);
+        let tls = tokio_rustls::TlsConnector::from((self.options.tls)().map_err(io::Error::other)?);
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        Connection::from_stream(tls.connect(name, socket).await?, self.network.timeout).await
+        Connection::from_stream(tls.connect(name, socket).await?, self.options.timeout).await
     }
 }
 
 impl Connection {
     async fn from_stream(server: impl AsyncRead + AsyncWrite + Send + 'static, timeout: Duration) -> io::Result<Self> {
-        let (near, far) = UnixStream::pair()?;
-        let settings = LdapConnSettings::new().set_std_stream(StdStream::Unix(far.into_std()?));
+        let (relay_socket, library_socket) = UnixStream::pair()?;
+        let settings = LdapConnSettings::new().set_std_stream(StdStream::Unix(library_socket.into_std()?));
         let (driver, ldap) = LdapConnAsync::with_settings(settings, "ldapi:///").await?;
         let task = tokio::spawn(async move {
-            let (relayed, driven) = tokio::join!(relay(server, near), driver.drive());
-            relayed
-                .and(driven.map_err(io::Error::from))
+            let (relay_result, driver_result) = tokio::join!(relay(server, relay_socket), driver.drive());
+            relay_result
+                .and(driver_result.map_err(io::Error::from))
                 .err()
                 .map(|error| error.to_string())
                 .unwrap_or_default()
@@ -153,7 +153,7 @@ impl Connection {
     ) -> Result<(Vec<SearchEntry>, bool), Text> {
         let search = async {
             let adapters: Vec<Box<dyn Adapter<_, _>>> =
-                vec![Box::new(EntriesOnly::new()), Box::new(PagedResults::new(PAGE_ENTRIES))];
+                vec![Box::new(EntriesOnly::new()), Box::new(PagedResults::new(PAGE_SIZE))];
             let ldap = self.ldap.with_timeout(self.timeout);
             let mut search = ldap
                 .streaming_search_with(adapters, base, Scope::Subtree, filter, attributes.to_vec())
@@ -166,7 +166,7 @@ impl Connection {
                 entries.push(SearchEntry::construct(entry));
             }
             match search.finish().await {
-                result if LIMIT_EXCEEDED.contains(&result.rc) && !entries.is_empty() => Ok((entries, false)),
+                result if LIMIT_EXCEEDED_CODES.contains(&result.rc) && !entries.is_empty() => Ok((entries, false)),
                 result => result.success().map(|_| (entries, true)),
             }
         };
@@ -187,16 +187,18 @@ impl Connection {
             error,
             LdapError::ResultRecv { .. } | LdapError::OpSend { .. } | LdapError::EndOfStream
         );
-        let why = match self.task.take_if(|_| is_broken) {
+        let reason = match self.task.take_if(|_| is_broken) {
             Some(task) => match tokio::time::timeout(CONNECT_TIMEOUT, task).await {
                 // `ldap3` panics on some malformed responses.
                 Ok(Err(_)) => return Err(text!("failed to parse the response")),
-                ended => ended.ok().and_then(Result::ok),
+                task_result => task_result.ok().and_then(Result::ok),
             },
             None => None,
         };
         Err(Text::untranslated(
-            why.filter(|why| !why.is_empty()).unwrap_or_else(|| error.to_string()),
+            reason
+                .filter(|reason| !reason.is_empty())
+                .unwrap_or_else(|| error.to_string()),
         ))
     }
 }
@@ -206,40 +208,40 @@ impl Connection {
 async fn relay(server: impl AsyncRead + AsyncWrite, mut library: UnixStream) -> io::Result<()> {
     let (from_server, mut to_server) = tokio::io::split(server);
     let (mut from_library, mut to_library) = library.split();
-    let mut from_server = BufReader::new(from_server.take(TOTAL_BYTES_MAX));
+    let mut from_server = BufReader::new(from_server.take(MAX_TOTAL_BYTES));
     let responses = async {
         loop {
             to_library.write_all(&read_message(&mut from_server).await?).await?;
         }
     };
     tokio::select! {
-        ended = responses => ended,
-        ended = tokio::io::copy(&mut from_library, &mut to_server) => ended.map(drop),
+        result = responses => result,
+        result = tokio::io::copy(&mut from_library, &mut to_server) => result.map(drop),
     }
 }
 
 /// Reads one LDAP message, which is a BER sequence (RFC 4511 §5.1).
-async fn read_message(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
-    let garbage = || io::Error::other("the response is not valid LDAP or is too large");
-    let mut message = vec![from.read_u8().await?, from.read_u8().await?];
+async fn read_message(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
+    let invalid_response = || io::Error::other("the response is not valid LDAP or is too large");
+    let mut message = vec![reader.read_u8().await?, reader.read_u8().await?];
     // 0x30 is the SEQUENCE tag. A length byte of 0x80 + n means that the length follows in the next n bytes.
     if message[0] != 0x30 || message[1] > 0x84 {
-        return Err(garbage());
+        return Err(invalid_response());
     }
     for _ in 0x80..message[1] {
-        message.push(from.read_u8().await?);
+        message.push(reader.read_u8().await?);
     }
-    let (start, length) = header(&message)
-        .filter(|(_, length)| *length <= MESSAGE_BYTES_MAX)
-        .ok_or_else(garbage)?;
+    let (start, length) = parse_header(&message)
+        .filter(|(_, length)| *length <= MAX_MESSAGE_BYTES)
+        .ok_or_else(invalid_response)?;
     message.resize(start + length, 0);
-    from.read_exact(&mut message[start..]).await?;
-    check_depth(&message, DEPTH_MAX).ok_or_else(garbage)?;
+    reader.read_exact(&mut message[start..]).await?;
+    check_depth(&message, MAX_DEPTH).ok_or_else(invalid_response)?;
     Ok(message)
 }
 
 /// Parses a BER header, returning the offset and length of the value's contents.
-fn header(bytes: &[u8]) -> Option<(usize, usize)> {
+fn parse_header(bytes: &[u8]) -> Option<(usize, usize)> {
     match usize::from(*bytes.get(1)?) {
         short @ ..=0x7f => Some((2, short)),
         long @ 0x81..=0x84 => {
@@ -257,7 +259,7 @@ fn header(bytes: &[u8]) -> Option<(usize, usize)> {
 fn check_depth(mut values: &[u8], depth: usize) -> Option<()> {
     const CONSTRUCTED: u8 = 0x20;
     while let Some(tag) = values.first() {
-        let (start, length) = header(values)?;
+        let (start, length) = parse_header(values)?;
         let (contents, rest) = values[start..].split_at_checked(length)?;
         if tag & CONSTRUCTED != 0 {
             check_depth(contents, depth.checked_sub(1)?)?;

@@ -9,10 +9,10 @@ use crate::Identity;
 /// Attributes that hold an entry's stable ID, as defined by Active Directory, 389 Directory Server and RFC 4530
 /// respectively. The first one present is used. The vendor attributes come first, so that IDs do not change when a
 /// server upgrade adds `entryUUID` to existing entries.
-pub(super) const IDS: [&str; 3] = ["objectGUID", "nsUniqueId", "entryUUID"];
+pub(super) const ID_ATTRIBUTES: [&str; 3] = ["objectGUID", "nsUniqueId", "entryUUID"];
 
 /// Account status attributes used by Active Directory, 389 Directory Server, OpenLDAP and Unix shadow accounts.
-pub(super) const STATUS: [&str; 5] = [
+pub(super) const STATUS_ATTRIBUTES: [&str; 5] = [
     "userAccountControl",
     "accountExpires",
     "nsAccountLock",
@@ -22,7 +22,7 @@ pub(super) const STATUS: [&str; 5] = [
 
 /// Password change timestamps used by Active Directory, OpenLDAP password policies, 389 Directory Server and FreeIPA,
 /// followed by fallbacks that change whenever the entry does.
-pub(super) const PASSWORD_CHANGED: [&str; 6] = [
+pub(super) const PASSWORD_VERSION_ATTRIBUTES: [&str; 6] = [
     "pwdLastSet",
     "pwdChangedTime",
     "pwdUpdateTime",
@@ -30,11 +30,11 @@ pub(super) const PASSWORD_CHANGED: [&str; 6] = [
     "entryCSN",
     "modifyTimestamp",
 ];
-/// Number of leading [`PASSWORD_CHANGED`] attributes that change only with the password.
-pub(super) const PASSWORD_ONLY: usize = 4;
+/// Number of leading [`PASSWORD_VERSION_ATTRIBUTES`] attributes that change only with the password.
+pub(super) const PASSWORD_SPECIFIC_COUNT: usize = 4;
 
 /// Attributes for [`is_built_in`].
-pub(super) const KIND: [&str; 2] = ["objectClass", "isCriticalSystemObject"];
+pub(super) const TYPE_ATTRIBUTES: [&str; 2] = ["objectClass", "isCriticalSystemObject"];
 
 /// Returns the string values of an attribute.
 pub(super) fn values<'a>(entry: &'a SearchEntry, attribute: &str) -> &'a [String] {
@@ -66,7 +66,7 @@ pub(super) fn bytes(entry: &SearchEntry, attribute: &str) -> Option<Vec<u8>> {
 /// Returns an entry's first stable ID, hex-encoded. `ldap3` returns a binary GUID as text if it happens to be valid
 /// UTF-8.
 pub(super) fn identity(entry: &SearchEntry) -> Identity {
-    let id = IDS
+    let id = ID_ATTRIBUTES
         .iter()
         .map(|attribute| bytes(entry, attribute).unwrap_or_else(|| value(entry, attribute).as_bytes().to_vec()))
         .find(|id| !id.is_empty());
@@ -88,12 +88,12 @@ pub(super) fn take_range(entry: &mut SearchEntry, members: &mut Vec<String>) -> 
 /// Returns whether an entry is an Active Directory built-in group or computer account. Computers also have the `person`
 /// object class.
 pub(super) fn is_built_in(entry: &SearchEntry) -> bool {
-    let is_a = |class: &str| {
-        values(entry, KIND[0])
+    let has_class = |class: &str| {
+        values(entry, TYPE_ATTRIBUTES[0])
             .iter()
-            .any(|known| known.eq_ignore_ascii_case(class))
+            .any(|candidate| candidate.eq_ignore_ascii_case(class))
     };
-    is_a("computer") || (value(entry, KIND[1]) == "TRUE" && !is_a("person"))
+    has_class("computer") || (value(entry, TYPE_ATTRIBUTES[1]) == "TRUE" && !has_class("person"))
 }
 
 /// Returns whether the account has expired or been disabled by a directory administrator.
@@ -104,7 +104,7 @@ pub(super) fn is_disabled(entry: &SearchEntry, now: Timestamp) -> bool {
     const LOCKED_PERMANENTLY: &str = "000001010000Z";
     /// Active Directory timestamps count 100 ns intervals since 1601.
     const UNIX_EPOCH_OFFSET_SECS: i64 = 11_644_473_600;
-    let [control, expires, lock, locked_since, last_day] = STATUS.map(|attribute| value(entry, attribute));
+    let [control, expires, lock, locked_since, last_day] = STATUS_ATTRIBUTES.map(|attribute| value(entry, attribute));
     let positive = |text: &str| text.parse::<i64>().ok().filter(|number| *number > 0);
     control.parse::<u32>().is_ok_and(|control| control & DISABLED != 0)
         || positive(expires).is_some_and(|time| time / 10_000_000 - UNIX_EPOCH_OFFSET_SECS <= now.as_second())
@@ -116,7 +116,7 @@ pub(super) fn is_disabled(entry: &SearchEntry, now: Timestamp) -> bool {
 /// Normalizes a DN for comparison, since servers differ in case, whitespace and escaping (RFC 4514 §2.4).
 pub(super) fn normalize_dn(dn: &str) -> String {
     // Unescape the DN, and replace its separators with NUL to keep them distinct from escaped commas and the like.
-    let mut plain = Vec::with_capacity(dn.len());
+    let mut unescaped = Vec::with_capacity(dn.len());
     let mut rest = dn.as_bytes();
     while let [first, after @ ..] = rest {
         let (byte, length) = match (first, after) {
@@ -129,11 +129,11 @@ pub(super) fn normalize_dn(dn: &str) -> String {
             (b',' | b'=' | b'+', _) => (0, 1),
             _ => (*first, 1),
         };
-        plain.push(byte);
+        unescaped.push(byte);
         rest = &rest[length..];
     }
-    let plain = String::from_utf8_lossy(&plain).to_lowercase();
-    plain.split('\0').map(str::trim).collect::<Vec<_>>().join("\0")
+    let unescaped = String::from_utf8_lossy(&unescaped).to_lowercase();
+    unescaped.split('\0').map(str::trim).collect::<Vec<_>>().join("\0")
 }
 
 #[cfg(test)]

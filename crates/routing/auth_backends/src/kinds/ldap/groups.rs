@@ -10,7 +10,7 @@ use ldap3::SearchEntry;
 use super::entry::{normalize_dn, value, values};
 
 /// A filter that matches all common group object classes.
-pub(super) const ANY_GROUP: &str =
+pub(super) const ANY_GROUP_FILTER: &str =
     "(|(objectClass=groupOfNames)(objectClass=groupOfUniqueNames)(objectClass=posixGroup)(objectClass=group))";
 /// Attributes to request for group entries.
 pub(super) const ATTRIBUTES: [&str; 8] = [
@@ -30,9 +30,9 @@ pub(super) const MEMBER_ATTRIBUTES: [&str; 4] = ["memberOf", "uid", "gidNumber",
 #[derive(Default)]
 pub(super) struct Groups {
     /// Name and description of each group to import, by DN. Groups with the same name are merged.
-    wanted: HashMap<String, (String, String)>,
+    imported_groups: HashMap<String, (String, String)>,
     /// Maps each member to the DNs of the groups that directly contain it.
-    containing: HashMap<Member, Vec<String>>,
+    groups_by_member: HashMap<Member, Vec<String>>,
 }
 
 /// The ways in which a group can refer to a member.
@@ -45,11 +45,12 @@ enum Member {
 }
 
 /// Pairs of a group's ID attribute and the user attribute that references it as the primary group.
-const PRIMARY: [(&str, &str); 2] = [("gidNumber", "gidNumber"), ("primaryGroupToken", "primaryGroupID")];
+const PRIMARY_GROUP_ATTRIBUTES: [(&str, &str); 2] =
+    [("gidNumber", "gidNumber"), ("primaryGroupToken", "primaryGroupID")];
 
 impl Groups {
-    /// Indexes a group. If `is_wanted` is false, the group is only used to resolve nested memberships.
-    pub(super) fn add(&mut self, group: &SearchEntry, is_wanted: bool) {
+    /// Indexes a group. If `should_import` is false, the group is only used to resolve nested memberships.
+    pub(super) fn add(&mut self, group: &SearchEntry, should_import: bool) {
         let dn = normalize_dn(&group.dn);
         let by_dn = values(group, "member").iter().chain(values(group, "uniqueMember"));
         // RFC 4517 §3.3.21: a `uniqueMember` value can have a UID after its DN.
@@ -57,21 +58,23 @@ impl Groups {
         let by_name = values(group, "memberUid")
             .iter()
             .map(|name| Member::Name(name.to_lowercase()));
-        let by_number = PRIMARY.iter().filter_map(|(group_attribute, user_attribute)| {
-            Some(Member::Attribute(
-                user_attribute,
-                values(group, group_attribute).first()?.clone(),
-            ))
-        });
-        for member in by_dn.chain(by_name).chain(by_number) {
-            self.containing.entry(member).or_default().push(dn.clone());
+        let by_primary_group = PRIMARY_GROUP_ATTRIBUTES
+            .iter()
+            .filter_map(|(group_attribute, user_attribute)| {
+                Some(Member::Attribute(
+                    user_attribute,
+                    values(group, group_attribute).first()?.clone(),
+                ))
+            });
+        for member in by_dn.chain(by_name).chain(by_primary_group) {
+            self.groups_by_member.entry(member).or_default().push(dn.clone());
         }
-        self.containing
+        self.groups_by_member
             .entry(Member::Dn(dn.clone()))
             .or_default()
             .extend(member_of(group));
-        if is_wanted {
-            self.wanted.insert(
+        if should_import {
+            self.imported_groups.insert(
                 dn,
                 (value(group, "cn").to_owned(), value(group, "description").to_owned()),
             );
@@ -80,30 +83,31 @@ impl Groups {
 
     /// Returns the names of all groups that a user belongs to, directly or through nesting.
     pub(super) fn for_user(&self, user: &SearchEntry, name: &str) -> Vec<String> {
-        let containing = |member: Member| self.containing.get(&member).into_iter().flatten().cloned();
+        let parent_groups = |member: Member| self.groups_by_member.get(&member).into_iter().flatten().cloned();
         let name = values(user, "uid").first().map_or(name, String::as_str);
         let identities = [Member::Dn(normalize_dn(&user.dn)), Member::Name(name.to_lowercase())];
-        let numbers = PRIMARY.map(|(_, attribute)| Member::Attribute(attribute, value(user, attribute).to_owned()));
+        let primary_groups = PRIMARY_GROUP_ATTRIBUTES
+            .map(|(_, attribute)| Member::Attribute(attribute, value(user, attribute).to_owned()));
         let mut pending: Vec<String> = identities
             .into_iter()
-            .chain(numbers)
-            .flat_map(containing)
+            .chain(primary_groups)
+            .flat_map(parent_groups)
             .chain(member_of(user))
             .collect();
         let mut found = BTreeSet::new();
         while let Some(dn) = pending.pop() {
             if found.insert(dn.clone()) {
-                pending.extend(containing(Member::Dn(dn)));
+                pending.extend(parent_groups(Member::Dn(dn)));
             }
         }
         found
             .iter()
-            .filter_map(|dn| Some(self.wanted.get(dn)?.0.clone()))
+            .filter_map(|dn| Some(self.imported_groups.get(dn)?.0.clone()))
             .collect()
     }
 
     pub(super) fn into_descriptions(self) -> BTreeMap<String, String> {
-        self.wanted.into_values().collect()
+        self.imported_groups.into_values().collect()
     }
 }
 

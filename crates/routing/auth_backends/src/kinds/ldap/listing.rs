@@ -12,12 +12,12 @@ use super::{
     entry::{self, first_value, value},
     groups::{self, Groups},
 };
-use crate::{BackendError, LeftOut, Listing, interface::ENTRIES_MAX};
+use crate::{BackendError, LeftOut, Listing, interface::MAX_ENTRIES};
 
 /// Maximum number of subsearches that one search can be split into.
-const SEARCHES_MAX: usize = 10_000;
+const MAX_SEARCHES: usize = 10_000;
 /// Attributes that change whenever an entry is modified.
-const ENTRY_VERSION: [&str; 3] = ["entryCSN", "whenChanged", "modifyTimestamp"];
+const ENTRY_VERSION_ATTRIBUTES: [&str; 3] = ["entryCSN", "whenChanged", "modifyTimestamp"];
 
 /// Entries by DN, and whether the result is complete.
 type SearchResults = (BTreeMap<String, SearchEntry>, bool);
@@ -42,11 +42,11 @@ impl Directory {
         for entry in entries.into_values().filter(|entry| !entry::is_built_in(entry)) {
             match self.names(&entry).first() {
                 None => {
-                    let why = text!(
+                    let reason = text!(
                         "the entry has no attribute {attribute}",
                         attribute = settings.name_attribute.join(" / ")
                     );
-                    listing.skipped.push(LeftOut::new(&entry.dn, why));
+                    listing.skipped.push(LeftOut::new(&entry.dn, reason));
                 }
                 Some(name) if entry::is_disabled(&entry, now) => listing.disabled.push(name.clone()),
                 Some(name) => {
@@ -69,7 +69,7 @@ impl Directory {
             user.photo_version = Some(photos.remove(&entry.dn).unwrap_or_default());
         }
         listing.is_complete = is_complete;
-        is_complete.then_some(()).ok_or_else(truncated)
+        is_complete.then_some(()).ok_or_else(truncation_error)
     }
 
     async fn read_groups(&self, connection: &mut Connection) -> Result<Groups, BackendError> {
@@ -82,12 +82,16 @@ impl Directory {
         }
         let wanted = require_complete(connection.read_all(base, filter, &keys, Vec::new()).await?)?;
         // Read all groups, since one that does not match the filter may be nested in one that does.
-        let any = format!("(|{filter}{})", groups::ANY_GROUP);
+        let all_groups_filter = format!("(|{filter}{})", groups::ANY_GROUP_FILTER);
         let attributes = groups::ATTRIBUTES.map(str::to_owned);
-        for (dn, mut group) in require_complete(connection.read_all(base, &any, &keys, attributes.into()).await?)? {
+        for (dn, mut group) in require_complete(
+            connection
+                .read_all(base, &all_groups_filter, &keys, attributes.into())
+                .await?,
+        )? {
             connection.read_ranges(&mut group).await?;
             // With the default filter, skip Active Directory's dozens of built-in groups.
-            let is_noise = filter == groups::ANY_GROUP && entry::is_built_in(&group);
+            let is_noise = filter == groups::ANY_GROUP_FILTER && entry::is_built_in(&group);
             groups.add(&group, wanted.contains_key(&dn) && !is_noise);
             tokio::task::yield_now().await;
         }
@@ -105,9 +109,9 @@ impl Directory {
             &settings.base_dn,
             &filter,
             &settings.name_attribute,
-            ENTRY_VERSION.map(str::to_owned).into(),
+            ENTRY_VERSION_ATTRIBUTES.map(str::to_owned).into(),
         );
-        let version = |(dn, entry)| (dn, format!("at {:.64}", first_value(&entry, &ENTRY_VERSION)));
+        let version = |(dn, entry)| (dn, format!("at {:.64}", first_value(&entry, &ENTRY_VERSION_ATTRIBUTES)));
         Ok(require_complete(found.await?)?.into_iter().map(version).collect())
     }
 }
@@ -117,15 +121,15 @@ impl Connection {
     ///
     /// If the server truncates the result, the search is split into smaller ones by name prefix. For example, if a
     /// truncated result contains `ann` and `bob`, the next searches are for `a*`, for `b*` and for everything else. Any
-    /// of these that is truncated is split again. `keys` lists the attributes that may hold the name.
+    /// of these that is truncated is split again. `name_attributes` lists the attributes that may hold the name.
     async fn read_all(
         &mut self,
         base: &str,
         filter: &str,
-        keys: &[String],
+        name_attributes: &[String],
         mut attributes: Vec<String>,
     ) -> Result<SearchResults, BackendError> {
-        attributes.extend_from_slice(keys);
+        attributes.extend_from_slice(name_attributes);
         // The searches still to run. Each is a name prefix, paired with the longer prefixes to exclude because they
         // have their own searches.
         let mut partitions = vec![(String::new(), BTreeSet::<String>::new())];
@@ -133,8 +137,8 @@ impl Connection {
         // DNs that have appeared in a truncated result, but not yet in a complete one.
         let mut unconfirmed = HashSet::new();
         let mut key = None::<&String>;
-        for _ in 0..SEARCHES_MAX {
-            let Some((start, mut covered)) = partitions.pop() else {
+        for _ in 0..MAX_SEARCHES {
+            let Some((partition_prefix, mut covered)) = partitions.pop() else {
                 // If the smaller searches missed an entry that is known to exist, they may have missed others. This
                 // happens with servers that do not support prefix matching.
                 return Ok((all, unconfirmed.is_empty()));
@@ -143,14 +147,15 @@ impl Connection {
                 Some(key) if !prefix.is_empty() => format!("({key}={}*)", ldap_escape(prefix)),
                 _ => String::new(),
             };
-            let others: Vec<String> = covered
+            let exclusions: Vec<String> = covered
                 .iter()
                 .map(|prefix| format!("(!{})", prefix_filter(prefix)))
                 .collect();
-            let filter = format!("(&{filter}{}{})", prefix_filter(&start), others.concat());
-            let (entries, is_complete) = self.search(base, &filter, &attributes, ENTRIES_MAX + 1).await?;
+            let filter = format!("(&{filter}{}{})", prefix_filter(&partition_prefix), exclusions.concat());
+            let (entries, is_complete) = self.search(base, &filter, &attributes, MAX_ENTRIES + 1).await?;
             key = key.or_else(|| {
-                keys.iter()
+                name_attributes
+                    .iter()
                     .find(|key| entries.iter().any(|entry| !value(entry, key).is_empty()))
             });
 
@@ -160,19 +165,19 @@ impl Connection {
                     unconfirmed.remove(&entry.dn);
                 } else {
                     unconfirmed.insert(entry.dn.clone());
-                    let longer = key.and_then(|key| extend_prefix(&start, value(&entry, key)));
+                    let longer_prefix = key.and_then(|key| extend_prefix(&partition_prefix, value(&entry, key)));
                     partitions.extend(
-                        longer
+                        longer_prefix
                             .filter(|prefix| covered.insert(prefix.clone()))
                             .map(|prefix| (prefix, BTreeSet::new())),
                     );
                 }
                 all.insert(entry.dn.clone(), entry);
             }
-            if all.len() > ENTRIES_MAX {
-                return Err(BackendError::too_many());
+            if all.len() > MAX_ENTRIES {
+                return Err(BackendError::too_many_entries());
             } else if covered.len() > covered_before {
-                partitions.push((start, covered));
+                partitions.push((partition_prefix, covered));
             }
         }
         Ok((all, false))
@@ -196,8 +201,8 @@ impl Connection {
             has_more = found
                 .first_mut()
                 .is_some_and(|part| entry::take_range(part, &mut members));
-            if members.len() > ENTRIES_MAX || (has_more && members.len() == before) {
-                return Err(truncated());
+            if members.len() > MAX_ENTRIES || (has_more && members.len() == before) {
+                return Err(truncation_error());
             }
         }
         group.attrs.entry("member".to_owned()).or_default().extend(members);
@@ -214,9 +219,9 @@ fn extend_prefix(prefix: &str, name: &str) -> Option<String> {
 }
 
 fn require_complete((entries, is_complete): SearchResults) -> Result<BTreeMap<String, SearchEntry>, BackendError> {
-    is_complete.then_some(entries).ok_or_else(truncated)
+    is_complete.then_some(entries).ok_or_else(truncation_error)
 }
 
-fn truncated() -> BackendError {
+fn truncation_error() -> BackendError {
     text!("the LDAP server truncated the results; raise its size limit for the search account").into()
 }

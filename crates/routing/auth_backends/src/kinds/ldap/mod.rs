@@ -12,23 +12,23 @@ use i18n::{StaticText, text};
 use ldap3::{SearchEntry, ldap_escape, parse_filter};
 use url::Url;
 
-use super::{ConnectOptions, Kind, OpenResult, TEXT, required};
+use super::{ConnectOptions, Kind, OpenResult, TEXT, require_setting};
 use crate::{AuthBackend, BackendError, BackendUser, Listing, LookupResult, Profile, json_client::Encryption};
 use connection::Connection;
-use entry::{PASSWORD_CHANGED, PASSWORD_ONLY, STATUS, first_value, value, values};
+use entry::{PASSWORD_SPECIFIC_COUNT, PASSWORD_VERSION_ATTRIBUTES, STATUS_ATTRIBUTES, first_value, value, values};
 
 pub(super) const KIND: Kind = Kind {
     name: "ldap",
     label: StaticText("LDAP or Active Directory"),
     checks_passwords: true,
-    comes_first: true,
-    main_settings: 5,
+    precedes_local_accounts: true,
+    main_setting_count: 5,
     settings: Catalogue::with::<Settings>,
     open,
 };
 
 #[derive(Properties)]
-#[effects(LastingAccess, FullControl, Outbound)]
+#[effects(PersistentAccess, FullControl, Outbound)]
 struct Settings {
     /// For example, ldaps://ldap.example.org. If a server does not respond, the next one is used.
     #[property("url", "LDAP server URLs", list = URL)]
@@ -47,7 +47,7 @@ struct Settings {
     group_base_dn: String,
     /// Only matching groups are imported. Members of nested groups are included.
     #[property("group_filter", "Groups: filter", text = FILTER)]
-    #[default(groups::ANY_GROUP.to_owned())]
+    #[default(groups::ANY_GROUP_FILTER.to_owned())]
     group_filter: String,
     /// Only users who match this filter get an account.
     #[property("user_filter", "Users: filter", text = FILTER)]
@@ -96,30 +96,30 @@ const ATTRIBUTE: Check = Check {
 /// Bind result codes that indicate a wrong password or insufficient permissions (RFC 4511 §4.1.9):
 /// `constraintViolation`, `inappropriateAuthentication`, `invalidCredentials`, `insufficientAccessRights` and
 /// `unwillingToPerform`.
-const BIND_REJECTED: [u32; 5] = [19, 48, 49, 50, 53];
+const BIND_REJECTION_CODES: [u32; 5] = [19, 48, 49, 50, 53];
 /// Maximum number of entries read per name, since LDAP's loose matching can return several.
-const MATCHES_MAX: usize = 10;
+const MAX_MATCHES: usize = 10;
 
 struct Directory {
     settings: Settings,
-    network: ConnectOptions,
+    options: ConnectOptions,
     /// Index of the server that responded most recently, which is tried first.
-    preferred: std::sync::atomic::AtomicUsize,
+    preferred_server: std::sync::atomic::AtomicUsize,
 }
 
-fn open(values: &Values, network: ConnectOptions) -> OpenResult {
+fn open(values: &Values, options: ConnectOptions) -> OpenResult {
     let settings: Settings = values.read();
-    required("url", settings.urls.first().map_or("", Url::as_str))?;
-    required("base_dn", &settings.base_dn)?;
-    required("name_attribute", &settings.name_attribute.concat())?;
+    require_setting("url", settings.urls.first().map_or("", Url::as_str))?;
+    require_setting("base_dn", &settings.base_dn)?;
+    require_setting("name_attribute", &settings.name_attribute.concat())?;
     if !settings.bind_dn.is_empty() {
         // RFC 4513 §5.1.2: a bind without a password would succeed unauthenticated, and searches would find no users.
-        required("bind_password", &settings.bind_password)?;
+        require_setting("bind_password", &settings.bind_password)?;
     }
     Ok(Box::new(Directory {
         settings,
-        network,
-        preferred: 0.into(),
+        options,
+        preferred_server: 0.into(),
     }))
 }
 
@@ -135,7 +135,7 @@ impl AuthBackend for Directory {
         }
         if let Some(password) = password {
             let bound = connection.bind(&entry.dn, password).await?;
-            if BIND_REJECTED.contains(&bound.rc) {
+            if BIND_REJECTION_CODES.contains(&bound.rc) {
                 tracing::debug!(target: "sources", dn = entry.dn, answer = %bound, "LDAP server rejected a password");
                 return Ok(LookupResult::WrongPassword);
             } else if bound.rc != 0 {
@@ -178,7 +178,7 @@ impl Directory {
             any_of(&settings.name_attribute, &ldap_escape(name))
         );
         let (entries, _) = connection
-            .search(&settings.base_dn, &filter, &attributes, MATCHES_MAX)
+            .search(&settings.base_dn, &filter, &attributes, MAX_MATCHES)
             .await?;
         // LDAP servers match names more loosely than XMPP does, for example by ignoring some spaces.
         let mut matches = entries
@@ -188,12 +188,12 @@ impl Directory {
                 let spelling = self
                     .names(&entry)
                     .iter()
-                    .find(|known| known.to_lowercase() == name.to_lowercase())?
+                    .find(|candidate| candidate.to_lowercase() == name.to_lowercase())?
                     .clone();
                 Some((entry, spelling))
             });
         match (matches.next(), matches.next()) {
-            (_, Some(_)) => Err(BackendError::ambiguous(name)),
+            (_, Some(_)) => Err(BackendError::ambiguous_name(name)),
             (found, None) => Ok(found),
         }
     }
@@ -218,10 +218,10 @@ impl Directory {
         ];
         let fixed = ["givenName", "sn"]
             .into_iter()
-            .chain(entry::IDS)
-            .chain(STATUS)
-            .chain(PASSWORD_CHANGED)
-            .chain(entry::KIND);
+            .chain(entry::ID_ATTRIBUTES)
+            .chain(STATUS_ATTRIBUTES)
+            .chain(PASSWORD_VERSION_ATTRIBUTES)
+            .chain(entry::TYPE_ATTRIBUTES);
         configured
             .into_iter()
             .flatten()
@@ -249,8 +249,9 @@ impl Directory {
                 family_name: part("sn"),
                 email: first_value(entry, &self.settings.email_attribute).to_owned(),
             },
-            password_version: Some(crate::vcard::sanitize(first_value(entry, &PASSWORD_CHANGED))),
-            is_password_version_coarse: first_value(entry, &PASSWORD_CHANGED[..PASSWORD_ONLY]).is_empty(),
+            password_version: Some(crate::vcard::sanitize(first_value(entry, &PASSWORD_VERSION_ATTRIBUTES))),
+            is_password_version_coarse: first_value(entry, &PASSWORD_VERSION_ATTRIBUTES[..PASSWORD_SPECIFIC_COUNT])
+                .is_empty(),
             ..BackendUser::default()
         }
     }

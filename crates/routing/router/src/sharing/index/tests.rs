@@ -33,19 +33,20 @@ fn check(groups: Vec<SharedGroup>, expected: &[&str]) {
     for viewer in ["a", "b", "c", "d"] {
         let view = index.view(&jid(viewer));
         for other in ["a", "b", "c", "d"] {
-            let one = jid(viewer);
-            let two = jid(other);
-            let sees = index.sees(one.as_str(), two.as_str());
-            assert_eq!(view.contacts.contains_key(&two), sees, "{viewer} lists {other}");
-            let share = index.subscription(one.as_str(), two.as_str());
+            let viewer_jid = jid(viewer);
+            let other_jid = jid(other);
+            let sees = index.sees(viewer_jid.as_str(), other_jid.as_str());
+            assert_eq!(view.contacts.contains_key(&other_jid), sees, "{viewer} lists {other}");
+            let subscription = index.subscription(viewer_jid.as_str(), other_jid.as_str());
             assert_eq!(
-                (share.to, share.from),
-                (sees, index.sees(two.as_str(), one.as_str())),
+                (subscription.to, subscription.from),
+                (sees, index.sees(other_jid.as_str(), viewer_jid.as_str())),
                 "{viewer} and {other}"
             );
             if sees {
-                assert_eq!(view.contacts[&two], share, "{viewer} and {other}");
-                let is_watched = index.group_watchers(&two).contains(&one) || index.is_shown_to_all(&two);
+                assert_eq!(view.contacts[&other_jid], subscription, "{viewer} and {other}");
+                let is_watched =
+                    index.group_watchers(&other_jid).contains(&viewer_jid) || index.is_shown_to_all(&other_jid);
                 assert!(is_watched, "{viewer} watches {other}");
                 seen.push(format!("{viewer}>{other}"));
             }
@@ -73,7 +74,7 @@ fn host_wide_group_is_hidden_from_other_hosts() {
     let index = index(vec![group(1, ShownTo::Host, &[], &["a"])]);
     let stranger: Jid = "b@mantua".parse().unwrap();
     assert!(!index.sees(stranger.as_str(), "a@verona"));
-    assert_eq!(index.view(&stranger), View::default());
+    assert_eq!(index.view(&stranger), SharedRoster::default());
     assert!(index.sees("b@verona", "a@verona"));
 }
 
@@ -111,12 +112,12 @@ fn fingerprint_changes_only_with_relevant_groups() {
 
 #[test]
 fn shared_contact_count_is_limited() {
-    let names: Vec<String> = (0..SHARED_CONTACTS_MAX + 5)
+    let names: Vec<String> = (0..MAX_SHARED_CONTACTS + 5)
         .map(|number| format!("u{number}"))
         .collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let index = index(vec![group(1, ShownTo::Host, &[], &names)]);
-    assert_eq!(index.view(&jid("a")).contacts.len(), SHARED_CONTACTS_MAX);
+    assert_eq!(index.view(&jid("a")).contacts.len(), MAX_SHARED_CONTACTS);
 }
 
 /// Returns a deterministic pseudorandom number less than `below`.
@@ -131,11 +132,11 @@ fn next_random(seed: &mut u64, below: u64) -> u64 {
 fn every_changed_subscription_is_reported_as_affected() {
     use std::sync::Arc;
 
-    use crate::sharing::{Affected, SharingChange};
+    use crate::sharing::{AffectedContacts, SharingChange};
 
     const USERS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
     let mut seed = 1;
-    let mut narrow = 0;
+    let mut partial_updates = 0;
     let mut groups: Vec<SharedGroup> = Vec::new();
     for version in 1..3_000 {
         let before = Arc::new(index(groups.clone()));
@@ -176,33 +177,34 @@ fn every_changed_subscription_is_reported_as_affected() {
         }
         let change = SharingChange::between(before, Arc::new(index(groups.clone())));
         for one in USERS.map(jid) {
-            let affected = change.affects(&one);
-            narrow += u32::from(matches!(affected, Affected::These(_)));
+            let affected = change.affected_contacts(&one);
+            partial_updates += u32::from(matches!(affected, AffectedContacts::Only(_)));
             for other in USERS.map(jid) {
-                let [was, is] =
+                let [old_subscription, new_subscription] =
                     [&change.before, &change.after].map(|index| index.subscription(one.as_str(), other.as_str()));
                 let is_reported = match affected {
-                    Affected::Nobody => false,
-                    Affected::These(these) => these.contains(&other),
-                    Affected::Anybody => true,
+                    AffectedContacts::None => false,
+                    AffectedContacts::Only(contacts) => contacts.contains(&other),
+                    AffectedContacts::All => true,
                 };
                 assert!(
-                    was == is || is_reported,
-                    "{version}: {one} and {other}: {was:?}, {is:?}, {affected:?}"
+                    old_subscription == new_subscription || is_reported,
+                    "{version}: {one} and {other}: {old_subscription:?}, {new_subscription:?}, {affected:?}"
                 );
             }
         }
     }
     assert!(
-        narrow > 1_000,
-        "most changes should be resolved without a full scan: {narrow}"
+        partial_updates > 1_000,
+        "most changes should be resolved without a full scan: {partial_updates}"
     );
 }
 
 #[test]
 fn unchanged_groups_keep_members_and_names() {
-    let names = |all: &[&str]| {
-        all.iter()
+    let names = |locals: &[&str]| {
+        locals
+            .iter()
             .map(|local| (format!("{local}@verona"), local.to_uppercase()))
             .collect()
     };

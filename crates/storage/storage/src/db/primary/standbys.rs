@@ -36,8 +36,8 @@ impl Primary {
     pub(in crate::db) async fn monitor_standbys(&self, db: &Db) -> Infallible {
         loop {
             let risks = self.probe_standbys(db).await;
-            let before = std::mem::replace(&mut *self.risks.lock(), risks.clone());
-            for risk in risks.iter().filter(|risk| !before.contains(risk)) {
+            let previous_risks = std::mem::replace(&mut *self.risks.lock(), risks.clone());
+            for risk in risks.iter().filter(|risk| !previous_risks.contains(risk)) {
                 if let FailoverRisk::Unusable { host, reason } = risk {
                     warn!(host, reason, "database standby is unavailable for failover");
                 }
@@ -51,31 +51,31 @@ impl Primary {
         self.risks.lock().clone()
     }
 
-    /// Probes the inactive endpoints and returns the risks found. Also switches to any endpoint that `is_better` ranks
+    /// Probes the inactive endpoints and returns the risks found. Also switches to any endpoint that `should_switch_to` ranks
     /// above the active one, so that all nodes converge on the same primary.
     pub(crate) async fn probe_standbys(&self, db: &Db) -> Vec<FailoverRisk> {
-        let in_use = self.active.lock().index;
-        let others = (0..self.endpoints.len()).filter(|index| Some(*index) != in_use);
+        let active_index = self.active.lock().index;
+        let others = (0..self.endpoints.len()).filter(|index| Some(*index) != active_index);
         let probe = |index| async move { (index, self.open_standby(index).await) };
         let mut risks = Vec::new();
         let mut has_standby = false;
         for (index, result) in join_all(others.map(probe)).await {
             let host = self.endpoints[index].address();
-            let found = match result {
-                Ok(found) => found,
+            let candidate = match result {
+                Ok(candidate) => candidate,
                 Err(reason) => {
                     risks.push(FailoverRisk::Unusable { host, reason });
                     continue;
                 }
             };
-            has_standby |= !found.is_writable;
-            if self.is_better(&found) {
+            has_standby |= !candidate.is_writable;
+            if self.should_switch_to(&candidate) {
                 // This fails only if another task has found a newer primary in the meantime.
-                let _ = self.activate(&found);
-            } else if found.is_writable && found.timeline < self.active.lock().timeline {
+                let _ = self.activate(&candidate);
+            } else if candidate.is_writable && candidate.timeline < self.active.lock().timeline {
                 risks.push(FailoverRisk::FormerPrimary(host));
             }
-            let _ = timeout(PROBE_TIMEOUT, found.connection.close()).await;
+            let _ = timeout(PROBE_TIMEOUT, candidate.connection.close()).await;
         }
         if has_standby && is_asynchronous(db).await {
             risks.push(FailoverRisk::Asynchronous);
@@ -85,7 +85,7 @@ impl Primary {
 
     async fn open_standby(&self, index: usize) -> Result<Candidate, String> {
         match timeout(2 * PROBE_TIMEOUT, self.open(index)).await {
-            Ok(Ok(found)) if found.is_galera && !found.is_writable => {
+            Ok(Ok(candidate)) if candidate.is_galera && !candidate.is_writable => {
                 Err("disconnected from its Galera cluster, catching up, or read-only".to_owned())
             }
             Ok(result) => result.map_err(|error| error.reason()),
@@ -93,16 +93,16 @@ impl Primary {
         }
     }
 
-    /// Returns whether to switch to `found`.
+    /// Returns whether to switch to `candidate`.
     ///
     /// On PostgreSQL, a standby may be promoted while the old primary still responds. Each promotion increments the
     /// timeline ID, so the highest one wins.
     ///
     /// On Galera, the first working endpoint in the URL wins. All nodes should use the same member, because
     /// transactions on different members would conflict at commit instead of waiting for each other's locks.
-    fn is_better(&self, found: &Candidate) -> bool {
+    fn should_switch_to(&self, candidate: &Candidate) -> bool {
         let active = self.active.lock();
-        found.timeline > active.timeline || found.is_galera && Some(found.index) < active.index
+        candidate.timeline > active.timeline || candidate.is_galera && Some(candidate.index) < active.index
     }
 }
 

@@ -14,7 +14,7 @@ fn budget(total: usize, quota: usize) -> Budget<char> {
 
 fn request(budget: &Budget<char>, key: char, amount: usize) -> Request {
     let budget = budget.clone();
-    async move { budget.take(key, amount).await }.boxed()
+    async move { budget.acquire(key, amount).await }.boxed()
 }
 
 /// Starts a request and asserts that it blocks.
@@ -36,11 +36,11 @@ fn is_unused(budget: &Budget<char>) -> bool {
 #[test]
 fn exhausted_quota_rejects_only_that_key() {
     let budget = budget(10, 6);
-    let own = budget.try_take('a', 6).unwrap();
-    assert_eq!(budget.try_take('a', 1).unwrap_err(), Full::Quota);
-    assert_eq!(budget.try_take('b', 5).unwrap_err(), Full::Total);
-    let mut other = budget.try_take('b', 4).unwrap();
-    assert_eq!(other.try_grow(1), Err(Full::Total));
+    let own = budget.try_acquire('a', 6).unwrap();
+    assert_eq!(budget.try_acquire('a', 1).unwrap_err(), BudgetExceeded::Quota);
+    assert_eq!(budget.try_acquire('b', 5).unwrap_err(), BudgetExceeded::Total);
+    let mut other = budget.try_acquire('b', 4).unwrap();
+    assert_eq!(other.try_grow(1), Err(BudgetExceeded::Total));
     drop(own);
     assert_eq!((other.try_grow(2), budget.used_by(&'b')), (Ok(()), 6));
     other.set(1);
@@ -52,13 +52,13 @@ fn exhausted_quota_rejects_only_that_key() {
 #[test]
 fn key_waiting_for_quota_does_not_block_others() {
     let budget = budget(3, 1);
-    let own = budget.try_take('a', 1).unwrap();
+    let own = budget.try_acquire('a', 1).unwrap();
     let mut second = blocked_request(&budget, 'a', 1);
-    let _other = budget.try_take('b', 1).unwrap();
+    let _other = budget.try_acquire('b', 1).unwrap();
     drop(own);
     assert_eq!(
-        budget.try_take('a', 1).unwrap_err(),
-        Full::Quota,
+        budget.try_acquire('a', 1).unwrap_err(),
+        BudgetExceeded::Quota,
         "the queued request must be served first"
     );
     assert!(poll(&mut second).is_some());
@@ -67,7 +67,7 @@ fn key_waiting_for_quota_does_not_block_others() {
 #[test]
 fn keys_are_served_round_robin() {
     let budget = budget(1, 1);
-    let mut held = budget.try_take('x', 1).unwrap();
+    let mut held = budget.try_acquire('x', 1).unwrap();
     let mut requests: Vec<_> = "aaabbc".chars().map(|key| blocked_request(&budget, key, 1)).collect();
     let mut order = String::new();
     while !requests.is_empty() {
@@ -83,9 +83,9 @@ fn keys_are_served_round_robin() {
 #[test]
 fn oversized_request_is_clamped_and_not_starved() {
     let budget = budget(10, 10);
-    let small = budget.try_take('a', 1).unwrap();
+    let small = budget.try_acquire('a', 1).unwrap();
     let mut large = blocked_request(&budget, 'b', 99);
-    assert_eq!(budget.try_take('c', 1).unwrap_err(), Full::Total);
+    assert_eq!(budget.try_acquire('c', 1).unwrap_err(), BudgetExceeded::Total);
     drop(small);
     assert_eq!(poll(&mut large).unwrap().amount(), 10);
 }
@@ -93,13 +93,13 @@ fn oversized_request_is_clamped_and_not_starved() {
 #[test]
 fn forcing_and_shrinking_reduce_available_capacity() {
     let budget = budget(2, 2);
-    let forced = budget.force('a', 5);
+    let forced = budget.force_acquire('a', 5);
     let mut request = blocked_request(&budget, 'a', 1);
     budget.resize(6, 6);
     let _permit = poll(&mut request).unwrap();
     budget.resize(1, 1);
     drop(forced);
-    assert_eq!(budget.try_take('b', 1).unwrap_err(), Full::Total);
+    assert_eq!(budget.try_acquire('b', 1).unwrap_err(), BudgetExceeded::Total);
     budget.resize(UNLIMITED, 0);
     drop(blocked_request(&budget, 'b', 1));
 }
@@ -111,7 +111,7 @@ async fn no_wakeup_is_lost() {
         let budget = budget.clone();
         tokio::spawn(async move {
             for round in 0..500 {
-                let _permit = budget.take(key, 1 + round % 2).await;
+                let _permit = budget.acquire(key, 1 + round % 2).await;
                 assert!(budget.used() <= 3 && budget.used_by(&key) <= 2);
                 tokio::task::yield_now().await;
             }
