@@ -46,7 +46,7 @@ fn each_action_has_one_audit_entry_with_actor_target_and_outcome() -> Result<()>
     owner.post("/", "/properties/roster.max_items", &[("value", "77")]);
     owner
         .post("/", "/properties/roster.max_items", &[("value", "no number")])
-        .says(422, "whole numbers from");
+        .says(422, "an integer from");
     owner.post("/", "/properties/roster.max_items/unset", &[]);
     owner.post(
         "/",

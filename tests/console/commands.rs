@@ -375,7 +375,7 @@ async fn multi_step_command_supports_going_back_and_correcting_input() -> Result
     let wrong = owner
         .command(node, &with("complete"), &filled_form(&[("value", &["many"])]))
         .await;
-    assert!(wrong.to_xml().contains("whole numbers"), "{}", wrong.to_xml());
+    assert!(wrong.to_xml().contains("an integer"), "{}", wrong.to_xml());
     assert_eq!(payload(&wrong).get("status"), Some("executing"));
     expect_completed(
         &owner

@@ -73,7 +73,7 @@ fn error_messages_are_translated() -> Result<()> {
         .says(422, "id=\"name-error\">Es gibt schon ein Konto alice@localhost");
     owner
         .post("/", "/properties/roster.max_items", &[("value", "many")])
-        .says(422, "Ungültiger Wert (erwartet: ganze Zahlen von ");
+        .says(422, "Ungültiger Wert (erwartet: eine ganze Zahl von ");
     owner
         .get("/hosts/nowhere")
         .says(404, "Dieser Server hat keinen Host nowhere");

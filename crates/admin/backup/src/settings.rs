@@ -83,7 +83,7 @@ impl fmt::Debug for BucketSettings {
 }
 
 const DIRECTORY: Check = Check {
-    allowed: StaticText("an absolute path, or empty"),
+    allowed: StaticText("an absolute path or an empty string"),
     is_allowed: |text| {
         let is_path = Path::new(text).is_absolute() && text.len() <= 1000 && !text.contains(char::is_control);
         text.is_empty() || is_path
@@ -92,7 +92,7 @@ const DIRECTORY: Check = Check {
 
 /// Requires TLS except on loopback, because a backup contains all of the server's keys.
 const ENDPOINT: Check = Check {
-    allowed: StaticText("an https: URL, an http: URL on this machine, or empty"),
+    allowed: StaticText("an https: URL, an http: URL on this machine, or an empty string"),
     is_allowed: |text| {
         let is_safe = |url: Url| match (url.scheme(), url.host()) {
             ("https", _) | ("http", Some(Host::Domain("localhost"))) => true,

@@ -9,17 +9,17 @@ use i18n::StaticText;
 const MAX_LINES: usize = 256;
 
 const NAME_CHECK: Check = Check {
-    allowed: StaticText("names of up to 60 characters"),
+    allowed: StaticText("a name of up to 60 characters"),
     is_allowed: |text| all_values_valid(text, |name| name.chars().count() <= 60),
 };
 
 const COLOR_CHECK: Check = Check {
-    allowed: StaticText("colors such as #0b57d0"),
+    allowed: StaticText("a color such as #0b57d0"),
     is_allowed: |text| all_values_valid(text, |color| Color::parse(color).is_some()),
 };
 
 const LOGO_CHECK: Check = Check {
-    allowed: StaticText("absolute paths ending in .svg, .png or .webp"),
+    allowed: StaticText("an absolute path ending in .svg, .png or .webp"),
     is_allowed: |text| {
         all_values_valid(text, |file| {
             let file = Path::new(file);

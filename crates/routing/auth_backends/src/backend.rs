@@ -73,7 +73,7 @@ const TLS_CACHE_TTL: Duration = Duration::from_secs(600);
 pub(crate) struct CommonSettings {
     /// For example, with corp.example in this list, kim@corp.example gets the account kim. The host's own domain is
     /// always removed.
-    #[property("strip_domains", "Domains to strip from names", list = SHORT)]
+    #[property("strip_domains", "Domains to strip from names", list = DOMAINS)]
     #[effects(PersistentAccess, FullControl, Outbound)]
     strip_domains: Vec<String>,
     /// Allows this backend's users to have reserved and lookalike names, and links them to existing accounts even if
@@ -103,8 +103,13 @@ pub(crate) struct CommonSettings {
 }
 
 const CA_CERTIFICATES: Check = Check {
-    allowed: StaticText("certificates in PEM format"),
+    allowed: StaticText("one or more certificates in PEM format"),
     is_allowed: |text| text.is_empty() || (!text.contains("PRIVATE KEY") && tls_config_from_pem(text).is_some()),
+};
+
+const DOMAINS: Check = Check {
+    allowed: StaticText("ASCII domain names of up to 200 characters"),
+    ..SHORT
 };
 
 pub(crate) struct Backend {

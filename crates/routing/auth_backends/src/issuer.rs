@@ -35,15 +35,20 @@ pub(crate) struct ClaimSettings {
     groups_claim: String,
     /// Other backends on this host that have the same users under the same names, such as ldap or local. Users can then
     /// log in to those accounts through this issuer.
-    #[property("linked_backends", "Linked backends", list = SHORT)]
+    #[property("linked_backends", "Linked backends", list = BACKEND_NAMES)]
     pub(crate) linked_backends: Vec<String>,
     #[properties]
     encryption: Encryption,
 }
 
 const CLAIM_CONDITION: Check = Check {
-    allowed: StaticText("values in the form claim=value"),
+    allowed: StaticText("a condition of the form claim=value"),
     is_allowed: |text| text.is_empty() || text.contains('='),
+};
+
+const BACKEND_NAMES: Check = Check {
+    allowed: StaticText("backend names"),
+    ..SHORT
 };
 
 /// A trusted issuer of JWTs, along with its cached verification keys.

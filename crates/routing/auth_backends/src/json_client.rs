@@ -18,7 +18,7 @@ use crate::{
 const MAX_RESPONSE_BYTES: usize = 1024 * 1024;
 
 pub(crate) const URL: Check = Check {
-    allowed: StaticText("https:// or http:// URLs without a password"),
+    allowed: StaticText("an https:// or http:// URL without a password"),
     is_allowed: |text| {
         let is_plain =
             |url: Url| url.scheme().starts_with("http") && url.username().is_empty() && url.password().is_none();

@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use crate::BackendError;
 
 pub(crate) const HASH_TYPE: Check = Check {
-    allowed: StaticText("the values auto, plain, md5, sha1, sha256, sha512, nt and bcrypt"),
+    allowed: StaticText("hash types, each of which is auto, plain, md5, sha1, sha256, sha512, nt or bcrypt"),
     is_allowed: |name| ["auto", "bcrypt"].contains(&name) || digest(name, "").is_some(),
 };
 

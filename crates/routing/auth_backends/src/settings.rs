@@ -56,15 +56,15 @@ type Secrets = BTreeMap<String, String>;
 const COMMAND: &str = "hearth auth-backend";
 
 const LIST: Check = Check {
-    allowed: StaticText("JSON arrays of backends"),
+    allowed: StaticText("a JSON array of backends"),
     is_allowed: |text| parse::<Vec<BackendConfig>>(text).is_some(),
 };
 const SECRETS: Check = Check {
-    allowed: StaticText("JSON objects with string values"),
+    allowed: StaticText("a JSON object with string values"),
     is_allowed: |text| parse::<Secrets>(text).is_some(),
 };
 const DIRECTORIES: Check = Check {
-    allowed: StaticText("JSON arrays of directories"),
+    allowed: StaticText("a JSON array of directories"),
     is_allowed: |text| parse::<Vec<Map<String, Value>>>(text).is_some(),
 };
 

@@ -47,12 +47,12 @@ const ORIGINS: Check = Check {
     is_allowed: is_origin,
 };
 const PROVIDER_DETAILS: Check = Check {
-    allowed: StaticText("a JSON object of up to 8000 bytes in the provider file format, or an empty value"),
+    allowed: StaticText("a JSON object of up to 8000 bytes in the provider file format, or an empty string"),
     is_allowed: crate::clients::is_valid_details,
 };
 const PUBLIC_URL: Check = Check {
     allowed: StaticText(
-        "URLs without a path, such as \"https://chat.example.org\" or \"https://chat.example.org:7443\"",
+        "a URL without a path, such as \"https://chat.example.org\" or \"https://chat.example.org:7443\"",
     ),
     is_allowed: |text| text.is_empty() || is_origin(text),
 };

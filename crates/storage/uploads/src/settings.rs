@@ -135,7 +135,7 @@ impl fmt::Debug for S3Settings {
 }
 
 const ENDPOINT: Check = Check {
-    allowed: StaticText("a URL starting with https:// or http://, or an empty value"),
+    allowed: StaticText("a URL starting with https:// or http://, or an empty string"),
     is_allowed: |text| {
         let is_web = text.starts_with("https://") || text.starts_with("http://");
         text.is_empty() || (is_web && text.len() <= 1000 && text.bytes().all(|byte| byte.is_ascii_graphic()))

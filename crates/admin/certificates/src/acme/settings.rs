@@ -74,7 +74,7 @@ const DIRECTORY: Check = Check {
     },
 };
 const MAIL: Check = Check {
-    allowed: StaticText("one email address, such as \"admin@example.org\", or empty"),
+    allowed: StaticText("an email address, such as \"admin@example.org\", or an empty string"),
     is_allowed: |text| {
         let is_address = |(local, host): (&str, &str)| !local.is_empty() && !host.is_empty() && !host.contains('@');
         let is_plain = text

@@ -115,7 +115,7 @@ async fn only_ldap_precedes_local_accounts_by_default() {
 async fn invalid_changes_are_rejected_before_being_stored() {
     let fixture = with_properties().await;
     for (name, setting, value, expected) in [
-        ("ldap", "user_filter", "(", "user_filter only accepts LDAP filters"),
+        ("ldap", "user_filter", "(", "user_filter only accepts an LDAP filter"),
         ("ldap", "filter", "x", "unknown setting filter"),
         ("ldap", "bind_dn", "cn=x", "bind_password is missing"),
         ("http", "url", "http://app.example.org", "must begin with https://"),

@@ -155,12 +155,12 @@ async fn property_names_and_values_are_validated() {
         (
             "sm.resume_secs",
             "601",
-            "sm.resume_secs = \"601\" is not allowed (expected: whole numbers from 0 to 600)",
+            "sm.resume_secs = \"601\" is not allowed (expected: an integer from 0 to 600)",
         ),
         (
             "registration.enabled",
             "yes",
-            "registration.enabled = \"yes\" is not allowed (expected: true and false)",
+            "registration.enabled = \"yes\" is not allowed (expected: true or false)",
         ),
         (
             "sm.resume_sec",

@@ -24,7 +24,7 @@ pub struct Settings {
 }
 
 const HOSTNAME_OR_IP: Check = Check {
-    allowed: StaticText("a hostname, an IP address or an empty value"),
+    allowed: StaticText("a hostname, an IP address or an empty string"),
     is_allowed: |text| {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".:-".contains(&byte);
         text.len() <= 253 && text.bytes().all(is_allowed)

@@ -54,7 +54,7 @@ struct Settings {
 
 /// Enforces the minimum key size from RFC 7518 §3.2, since a single token is enough to brute-force a weak secret.
 const SECRET: Check = Check {
-    allowed: StaticText("random strings of at least 32 characters"),
+    allowed: StaticText("a random string of at least 32 characters"),
     is_allowed: |text| text.is_empty() || text.len() >= 32,
 };
 

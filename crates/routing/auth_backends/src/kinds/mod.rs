@@ -75,7 +75,7 @@ impl Kind {
 }
 
 pub(crate) const TEXT: Check = Check {
-    allowed: StaticText("strings of up to 4000 bytes"),
+    allowed: StaticText("a string of up to 4000 bytes"),
     is_allowed: |text| text.len() <= 4000 && !text.contains('\0'),
 };
 

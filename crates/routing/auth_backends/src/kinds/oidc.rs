@@ -2,7 +2,7 @@
 //! (RFC 7636). Bare section numbers refer to OpenID Connect Core.
 
 use async_trait::async_trait;
-use base::settings::{Catalogue, Properties, Values};
+use base::settings::{Catalogue, Check, Properties, Values};
 use data_encoding::{BASE64, BASE64URL_NOPAD};
 use hyper::StatusCode;
 use i18n::{StaticText, Text, text};
@@ -25,6 +25,11 @@ pub(super) const KIND: Kind = Kind {
     main_setting_count: 9,
     settings: Catalogue::with::<Settings>,
     open,
+};
+
+const ROLES: Check = Check {
+    allowed: StaticText("role names of up to 4000 bytes"),
+    ..TEXT
 };
 
 #[derive(Properties)]
@@ -53,13 +58,13 @@ struct Settings {
     #[default("groups".to_owned())]
     roles_claim: String,
     /// Users with one of these values in the roles claim have full access to the admin console.
-    #[property("owners", "Roles for owners", list = TEXT)]
+    #[property("owners", "Roles for owners", list = ROLES)]
     owners: Vec<String>,
     /// Users with one of these values can administer this host.
-    #[property("host_administrators", "Roles for host administrators", list = TEXT)]
+    #[property("host_administrators", "Roles for host administrators", list = ROLES)]
     host_administrators: Vec<String>,
     /// Users with one of these values have read-only access to the entire admin console.
-    #[property("readers", "Roles for read-only administrators", list = TEXT)]
+    #[property("readers", "Roles for read-only administrators", list = ROLES)]
     readers: Vec<String>,
     /// The offline_access scope lets Hearth check periodically whether a user still exists at the provider.
     #[property("scopes", "Scopes", text = TEXT)]

@@ -59,7 +59,7 @@ struct Settings {
 }
 
 const URL: Check = Check {
-    allowed: StaticText("database URLs without a password"),
+    allowed: StaticText("a database URL without a password"),
     is_allowed: |url| {
         let user = url.split_once("//").and_then(|(_, rest)| rest.rsplit_once('@'));
         user.is_none_or(|(user, _)| !user.contains(':')) && !url.contains("password=")

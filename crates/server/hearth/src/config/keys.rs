@@ -138,7 +138,7 @@ pub(super) static KEYS: &[Key] = &[
             "database.backend_files",
             "SQLite databases of other applications that SQL authentication backends are allowed to use. They are \
              opened read-only.",
-            Kind::List(FILE),
+            Kind::List(FILES),
             |config| &mut config.database.backend_files,
         )
     },
@@ -167,7 +167,7 @@ pub(super) static KEYS: &[Key] = &[
             "tls.trust",
             "Trusted CA certificates (PEM) for client certificate authentication. For connections to remote \
              servers, they are trusted in addition to the system CAs.",
-            Kind::List(FILE),
+            Kind::List(FILES),
             |config| &mut config.tls.trust,
         )
     },
@@ -178,7 +178,7 @@ pub(super) static KEYS: &[Key] = &[
             "Certificate revocation lists (CRLs) in PEM or DER format, given as files or directories. Revoked \
              certificates are rejected for both clients and remote servers. The lists are reloaded when a file \
              changes.",
-            Kind::List(FILE),
+            Kind::List(FILES),
             |config| &mut config.tls.crl,
         )
     },
@@ -360,11 +360,15 @@ const DOMAINS: Check = Check {
     is_allowed: |text| Jid::from_parts(None, text, None).is_ok(),
 };
 const FILE: Check = Check {
-    allowed: StaticText("file names"),
+    allowed: StaticText("a path"),
     is_allowed: |text| !text.is_empty() && !text.contains('\0'),
 };
+const FILES: Check = Check {
+    allowed: StaticText("paths"),
+    ..FILE
+};
 const FILE_OR_NONE: Check = Check {
-    allowed: StaticText("a path"),
+    allowed: StaticText("a path or an empty string"),
     is_allowed: |text| !text.contains('\0'),
 };
 const NAME: Check = Check {
@@ -372,7 +376,7 @@ const NAME: Check = Check {
     is_allowed: |text| (1..=63).contains(&text.len()) && text.bytes().all(is_name_byte),
 };
 const NODE_ID: Check = Check {
-    allowed: StaticText("a string of up to 200 letters, digits and symbols"),
+    allowed: StaticText("ASCII text of up to 200 characters, without spaces"),
     is_allowed: |text| text.len() <= 200 && text.bytes().all(|byte| byte.is_ascii_graphic()),
 };
 const DATABASE: Check = Check {
@@ -396,7 +400,7 @@ const INTERFACES: Check = Check {
     },
 };
 const HOST_AND_PORT: Check = Check {
-    allowed: StaticText("hostname:port, such as \"chat1.example.org:5701\""),
+    allowed: StaticText("a hostname and port, such as \"chat1.example.org:5701\""),
     is_allowed: |text| text.is_empty() || is_host_and_port(text),
 };
 const SECRET: Check = Check {

@@ -250,7 +250,7 @@ fn pinned_properties_record_origin() {
 
 #[test]
 fn errors_include_origin_key_value_and_allowed_values() {
-    let addresses = "lists of IP addresses with a port, such as \"127.0.0.1:5222\" or \"[::]:5222\"";
+    let addresses = "a list of IP addresses with a port, such as \"127.0.0.1:5222\" or \"[::]:5222\"";
     for (fixture, expected) in [
         (fixture("\n\nc2s.lisen = []", &[], &[]), "test.toml:3: unknown key c2s.lisen; did you mean c2s.listen?".to_owned()),
         (
@@ -264,15 +264,15 @@ fn errors_include_origin_key_value_and_allowed_values() {
         (fixture("zzz = 1", &[], &[]), "test.toml:1: unknown key zzz; `hearth config sample` shows all keys".to_owned()),
         (
             fixture("", &[("HEARTH_DATABASE__MAX_CONNECTIONS", "x")], &[]),
-            "HEARTH_DATABASE__MAX_CONNECTIONS: database.max_connections = \"x\" is not allowed (expected: whole numbers from 5 to 1000)".to_owned(),
+            "HEARTH_DATABASE__MAX_CONNECTIONS: database.max_connections = \"x\" is not allowed (expected: an integer from 5 to 1000)".to_owned(),
         ),
         (
             fixture("[database]\nmax_connections = 0", &[], &[]),
-            "test.toml:2: database.max_connections = 0 is not allowed (expected: whole numbers from 5 to 1000)".to_owned(),
+            "test.toml:2: database.max_connections = 0 is not allowed (expected: an integer from 5 to 1000)".to_owned(),
         ),
         (
             fixture("", &[], &[("database.max_connections", "many")]),
-            "--database-max-connections: database.max_connections = \"many\" is not allowed (expected: whole numbers from 5 to 1000)".to_owned(),
+            "--database-max-connections: database.max_connections = \"many\" is not allowed (expected: an integer from 5 to 1000)".to_owned(),
         ),
         (
             fixture("[c2s]\nlisten = [\n  \"localhost:5222\"\n]", &[], &[]),
@@ -282,7 +282,7 @@ fn errors_include_origin_key_value_and_allowed_values() {
         (fixture("log.format = 1.5", &[], &[]), "test.toml:1: log.format = 1.5 is not allowed (expected: human, json)".to_owned()),
         (
             fixture("domain = \"a b\"", &[], &[]),
-            "test.toml:1: domain = [\"a b\"] is not allowed (expected: lists of domain names, such as \"example.org\")".to_owned(),
+            "test.toml:1: domain = [\"a b\"] is not allowed (expected: a list of domain names, such as \"example.org\")".to_owned(),
         ),
         (
             fixture("domain = \"a.example\"\ndomains = [\"b.example\"]", &[], &[]),
@@ -299,11 +299,11 @@ fn errors_include_origin_key_value_and_allowed_values() {
         ),
         (
             fixture("[properties]\nsm.resume_secs = 9999", &[], &[]),
-            "test.toml:2: sm.resume_secs = 9999 is not allowed (expected: whole numbers from 0 to 3600)".to_owned(),
+            "test.toml:2: sm.resume_secs = 9999 is not allowed (expected: an integer from 0 to 3600)".to_owned(),
         ),
         (
             fixture("[properties]\nregistration.enabled = \"yes\"", &[], &[]),
-            "test.toml:2: registration.enabled = \"yes\" is not allowed (expected: true and false)".to_owned(),
+            "test.toml:2: registration.enabled = \"yes\" is not allowed (expected: true or false)".to_owned(),
         ),
     ] {
         assert_rejected(&fixture, &expected);

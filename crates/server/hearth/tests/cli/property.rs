@@ -23,7 +23,7 @@ fn property_can_be_set_read_and_unset() {
     home.hearth(&["property", "unset", "registration.enabled"]).done();
     assert_eq!(get("registration.enabled")["source"], json!("default"));
     home.hearth(&["property", "set", "sm.resume_secs", "-1"])
-        .failed(1, "expected: whole numbers from 0 to");
+        .failed(1, "expected: an integer from 0 to");
     home.hearth(&["property", "get", "registration.enabld"])
         .failed(1, "did you mean registration.enabled?");
     let listed = home.hearth(&["property", "list"]).done();

@@ -105,7 +105,12 @@ mod tests {
     use std::{net::IpAddr, time::Duration};
 
     use super::*;
-    use crate::settings::{Catalogue, Choice, SHORT};
+    use crate::settings::{Catalogue, Check, Choice, SHORT};
+
+    const ADDRESSES: Check = Check {
+        allowed: StaticText("IP addresses"),
+        ..SHORT
+    };
 
     #[derive(Debug, PartialEq, crate::settings::Properties)]
     #[effects(none)]
@@ -128,7 +133,7 @@ mod tests {
     #[derive(Debug, PartialEq, crate::settings::Properties)]
     struct Inner {
         /// Addresses.
-        #[property("addresses", "Addresses", list = SHORT)]
+        #[property("addresses", "Addresses", list = ADDRESSES)]
         #[effects(none)]
         addresses: Vec<IpAddr>,
         /// A secret.
@@ -172,7 +177,7 @@ mod tests {
             )
         });
         let expected = [
-            "2 addresses =  (a list of ASCII text of up to 200 characters, without spaces; Live; false): Addresses.",
+            "2 addresses =  (a list of IP addresses; Live; false): Addresses.",
             "1 low = 0 (an integer from 0 to 9; Live; false): The low one.",
             "3 secret =  (ASCII text of up to 200 characters, without spaces; Live; true): A secret.",
             "4 side = left (left, right; Live; false): A side.",

@@ -76,8 +76,8 @@ fn apostrophes_are_converted_in_templates_but_not_values() {
 
 #[tokio::test]
 async fn nested_messages_are_translated() {
-    let message = text!("lists of {what}", what = text!("IP addresses"));
-    assert_eq!(translate_message(&message), "lists of IP addresses");
+    let message = text!("a list of {what}", what = text!("IP addresses"));
+    assert_eq!(translate_message(&message), "a list of IP addresses");
     let german = Locale::new("de", "").scope(async { translate_message(&message) });
-    assert_eq!(german.await, "Listen (IP-Adressen)");
+    assert_eq!(german.await, "eine Liste (IP-Adressen)");
 }

@@ -82,7 +82,7 @@ const URL: Check = Check {
     },
 };
 const FILTER: Check = Check {
-    allowed: StaticText("LDAP filters in parentheses"),
+    allowed: StaticText("an LDAP filter in parentheses"),
     is_allowed: |text| text.starts_with('(') && text.matches('(').count() <= 200 && parse_filter(text).is_ok(),
 };
 const ATTRIBUTE: Check = Check {
