@@ -76,12 +76,12 @@ fn outgoing_requests() -> Value {
     let event_responses =
         json!({ "2XX": { "description": "The events were received. Any other status causes a retry." } });
     let hook_responses = json!({
-        "200": { "description": "The decision.", "content": content(schema_ref("HookAnswer")) },
+        "200": { "description": "The decision.", "content": content(schema_ref("HookResponse")) },
         "204": { "description": "The action is allowed." },
     });
     json!({
         "events": post("webhook", "Events delivered to a webhook.", json!({ "oneOf": [batch, schema_ref("Event")] }), event_responses),
-        "question": post("hook", "A decision request sent to a policy hook.", schema_ref("HookQuestion"), hook_responses),
+        "question": post("hook", "A decision request sent to a policy hook.", schema_ref("HookRequest"), hook_responses),
     })
 }
 
