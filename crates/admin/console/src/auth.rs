@@ -23,9 +23,10 @@ use crate::{
     Console, cookies,
     error_page::{self, PlainError},
     fields::{Fields, with_query},
-    kept_form::PendingForm,
     language::{self, t, t2, translate_message},
-    pages, request_checks,
+    pages,
+    pending_form::PendingForm,
+    request_checks,
 };
 
 /// Maximum form size, large enough for the longest property value with every character percent-encoded.

@@ -5,12 +5,12 @@
 //! declares its paths along with the permission each one requires, and `menu` lists it in the navigation.
 //!
 //! - `request_checks`, `auth`, `routes`: the network, login, CSRF and role checks that run before a page's handler.
-//! - `reauth`, `kept_form`: re-authentication for sensitive actions, and recovery of forms whose login expired.
+//! - `reauth`, `pending_form`: re-authentication for sensitive actions, and recovery of forms whose login expired.
 //! - `frame`, `menu`, `event_stream`, `language`: shared layout, live updates and localization.
 //! - `topics`, `setting_field`, `setting_units`: property forms.
 //! - `assets`, `static_files`: files embedded in the binary, and files installed on disk.
 //! - `invite`, `self_service`, `chat`, `start_page`: invitations, account portal, web client and landing page.
-//! - `sign_on`: single sign-on (SSO) for administrators and users.
+//! - `sso`: single sign-on (SSO) for administrators and users.
 
 mod assets;
 mod auth;
@@ -26,13 +26,13 @@ mod fields;
 mod format;
 mod frame;
 mod invite;
-mod kept_form;
 mod language;
 mod manual;
 mod menu;
 mod page_request;
 mod pages;
 mod paging;
+mod pending_form;
 mod qr_code;
 mod reauth;
 mod request_checks;
@@ -40,7 +40,7 @@ mod routes;
 mod self_service;
 mod setting_field;
 mod setting_units;
-mod sign_on;
+mod sso;
 mod start_page;
 mod static_files;
 mod topics;

@@ -22,7 +22,7 @@ use crate::{
     page_request::{PageRequest, PageResult},
     request_checks,
     routes::Route,
-    sign_on::{self, Link},
+    sso::{self, Link},
 };
 
 #[derive(Template)]
@@ -114,7 +114,7 @@ async fn show_form(
     let actor = user.actor.to_string();
     let host = actor.rsplit('@').next();
     let page = Page {
-        providers: sign_on::console_links(&console.services, host, CONFIRMED_PATH),
+        providers: sso::console_links(&console.services, host, CONFIRMED_PATH),
         frame: PageLayout::new(t("Confirm your identity"), path, user, &summary),
         path,
         fields: fields

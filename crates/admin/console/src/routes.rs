@@ -16,7 +16,7 @@ use crate::{
     language::t,
     manual,
     page_request::{PageRequest, PageResult, Rejection},
-    pages, reauth, sign_on,
+    pages, reauth, sso,
 };
 
 /// A route's method, path and access requirements.
@@ -154,10 +154,13 @@ pub(crate) fn public(console: &Console) -> Router {
     use pages::setup;
     Router::new()
         .route("/login", get(pages::login::page).post(pages::login::log_in))
-        .route(sign_on::PATH, get(pages::login::sign_on))
-        .route(sign_on::CALLBACK, get(pages::login::sign_on_callback))
+        .route(sso::PATH, get(pages::login::sign_on))
+        .route(sso::CALLBACK, get(pages::login::sign_on_callback))
         .route("/language", post(pages::language::choose))
-        .route("/login/code", get(pages::code::page).post(pages::code::verify))
+        .route(
+            "/login/code",
+            get(pages::two_factor::page).post(pages::two_factor::verify),
+        )
         .route("/setup", get(setup::start::page).post(setup::start::begin))
         .route("/setup/domain", get(setup::domain::page).post(setup::domain::choose))
         .route(

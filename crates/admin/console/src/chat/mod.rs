@@ -34,7 +34,7 @@ use crate::{
     fields::{self, Fields},
     language::{self, filters, t, translate_message},
     request_checks, self_service,
-    sign_on::{self, Link},
+    sso::{self, Link},
 };
 use files::InstalledClient;
 
@@ -156,7 +156,7 @@ async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
         Err(error) if error.is_unavailable() => None,
         Err(error) => return error_page::without_layout(error_page::status(&error), &translate_message(&error)),
     };
-    let mut providers = sign_on::user_links(
+    let mut providers = sso::user_links(
         self_service.services(),
         &domain,
         &fields::with_query(PATH, &[("with", query.raw("with"))]),

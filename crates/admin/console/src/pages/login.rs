@@ -16,12 +16,12 @@ use crate::{
     cookies::{self, Cookie},
     error_page::{self, PlainError, render_html},
     fields::{Fields, with_query},
-    kept_form::PendingForm,
     language::{self, filters, t, translate_message},
     page_request::{PageRequest, PageResult},
+    pending_form::PendingForm,
     request_checks,
     routes::Route,
-    sign_on::{self, Link, Site},
+    sso::{self, Link, Site},
 };
 
 pub(crate) fn routes() -> Vec<Route> {
@@ -143,7 +143,7 @@ async fn continue_login(
         Ok(LoginStep::NeedsCode(token)) => {
             let response = match PendingForm::from_login_form(form) {
                 // Render the code page directly, because a redirect would lose the hidden fields from `preserve_form`.
-                Some(_) => super::code::show(console, headers, form, StatusCode::OK, None),
+                Some(_) => super::two_factor::show(console, headers, form, StatusCode::OK, None),
                 None => {
                     let url = with_query("/login/code", &[("next", safe_path(form.raw("next")))]);
                     Redirect::to(&url).into_response()
@@ -216,7 +216,7 @@ fn show(
         address: &fields.get("address"),
         next: safe_path(fields.raw("next")),
         kept: PendingForm::from_login_form(fields).map_or_else(Vec::new, |form| form.hidden_fields()),
-        providers: sign_on::console_links(&console.services, None, safe_path(fields.raw("next"))),
+        providers: sso::console_links(&console.services, None, safe_path(fields.raw("next"))),
         error,
     };
     let mut response = (status, render_html(&page)).into_response();

@@ -18,7 +18,7 @@ use crate::{
     page_request::{PageRequest, PageResult},
     routes::Route,
     setting_field::{SettingField, submitted_value},
-    sign_on,
+    sso,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
@@ -214,7 +214,7 @@ async fn show(request: &PageRequest, target: EditTarget, result: Option<Result<S
         positions: target.position_choices(form.raw("position").parse().unwrap_or(backend.position)),
         has_more: more_fields.iter().any(is_changed),
         callbacks: if backend.kind == "oidc" {
-            origins.into_iter().map(|origin| origin + sign_on::CALLBACK).collect()
+            origins.into_iter().map(|origin| origin + sso::CALLBACK).collect()
         } else {
             Vec::new()
         },

@@ -19,7 +19,7 @@ use crate::{
     language::{Label, filters},
     pages::portable,
     qr_code::{self, QrImage},
-    sign_on::{self, Link},
+    sso::{self, Link},
 };
 
 #[derive(Template)]
@@ -149,7 +149,7 @@ fn notice_url(key: &str) -> String {
 async fn show(request: &PortalRequest, user: &User, error: Option<OpsError>) -> PortalResult {
     let services = request.ops().services();
     let account = request.ops().account_overview(user).await?;
-    let mut providers = sign_on::user_links(services, user.jid.domain(), PATH);
+    let mut providers = sso::user_links(services, user.jid.domain(), PATH);
     providers.retain(|_| account.is_managed_by_backend && !account.can_add_device);
     let notice = NOTICES.into_iter().find(|(key, _)| *key == request.fields.raw("done"));
     let page = Page {

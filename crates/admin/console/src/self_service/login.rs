@@ -16,7 +16,7 @@ use crate::{
     cookies::{self, Cookie},
     error_page::{self, render_html},
     language::filters,
-    sign_on::{self, Link, Site},
+    sso::{self, Link, Site},
 };
 
 #[derive(Template)]
@@ -45,7 +45,7 @@ pub(super) fn show(request: &PortalRequest, status: StatusCode, error: Option<St
         brand: request.brand(),
         host: &request.host,
         address: request.fields.get("address"),
-        providers: sign_on::user_links(request.ops().services(), &request.host, PATH),
+        providers: sso::user_links(request.ops().services(), &request.host, PATH),
         error,
     };
     (status, render_html(&page)).into_response()

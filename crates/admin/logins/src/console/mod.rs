@@ -4,14 +4,14 @@
 //! This module looks up and ends logins, and its submodules handle authentication:
 //!
 //! - `login`: password login, 2FA and re-authentication
-//! - `sign_on`: single sign-on
+//! - `sso`: single sign-on
 //! - `chat`: network and 2FA checks for commands sent from chat clients
 //! - `failed`: audit entries for failed logins
 
 mod chat;
 mod failed;
 mod login;
-mod sign_on;
+mod sso;
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
@@ -34,8 +34,8 @@ use storage::{ConsoleLogin, ConsoleSession, SessionLimits, Storage};
 
 use failed::FailedLogins;
 
-pub(crate) use sign_on::SSO_CALLBACKS;
-pub use sign_on::{finish_sign_on, uses_sign_on};
+pub(crate) use sso::SSO_CALLBACKS;
+pub use sso::{finish_sign_on, uses_sign_on};
 
 /// Maximum lifetime of a login, regardless of activity.
 pub const MAX_LOGIN_LIFETIME: Duration = Duration::from_secs(12 * 3600);

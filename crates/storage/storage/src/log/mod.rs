@@ -8,29 +8,29 @@
 //! belongs to the archive ([`StoredMessage::is_archived`]), and deleted otherwise.
 //!
 //! - Writing: `queue` buffers rows and schedules commits, and `writer` commits each `batch`. The SQL is in
-//!   `statements`, which uses `sized` for SQLite and MySQL and `arrays` for PostgreSQL. Imports use `backdated`
+//!   `executor`, which uses `multi_row` for SQLite and MySQL and `postgres` for PostgreSQL. Imports use `backfill`
 //!   instead.
 //! - Reading: `read` serves offline messages and `archive` serves MAM queries, with byte-limited pagination from
-//!   `page`. `words` provides full-text search, and `names` finds messages by sender-assigned ID.
-//! - Cleanup: `expiry` deletes expired messages, `retention` and `sweep` enforce archive retention, and `strangers`
+//!   `page`. `full_text` provides full-text search, and `sender_ids` finds messages by sender-assigned ID.
+//! - Cleanup: `expiry` deletes expired messages, `retention` and `sweep` enforce archive retention, and `stranger_quota`
 //!   enforces the separate archive quota for messages from non-contacts.
 
 mod archive;
-mod arrays;
-mod backdated;
+mod backfill;
 mod batch;
+mod executor;
 mod expiry;
-mod names;
+mod full_text;
+mod multi_row;
 mod page;
+mod postgres;
 mod queue;
 mod read;
 mod retention;
 mod row;
-mod sized;
-mod statements;
-mod strangers;
+mod sender_ids;
+mod stranger_quota;
 mod sweep;
-mod words;
 mod writer;
 
 use std::future::Future;
@@ -50,12 +50,12 @@ use queue::Queue;
 
 pub(crate) use archive::end_columns;
 pub use archive::{ArchiveEnds, ArchiveFilter, PageEnd};
-pub use names::Conversation;
+pub use full_text::{SearchTerms, TextExtractor};
 pub use page::{LOG_PAGE_BYTES, LogPage};
 pub use queue::QueueUsage;
 pub(crate) use queue::{QUEUE_BYTES, QUEUE_LIMIT};
 pub use row::{LogDirection, LogOwner, StoredMessage};
-pub use words::{SearchTerms, TextExtractor};
+pub use sender_ids::Conversation;
 
 /// Number and size of an owner's undelivered messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -2,7 +2,7 @@
 //!
 //! Messages are deleted oldest first so that an archive never has gaps (XEP-0313 §3.2). An undelivered message is
 //! removed from the archive but remains stored until delivery. Messages from strangers do not count toward the count
-//! and size limits, so they cannot displace other messages; they have a separate quota (see `strangers`).
+//! and size limits, so they cannot displace other messages; they have a separate quota (see `stranger_quota`).
 
 use std::sync::atomic::Ordering;
 use std::time::Instant;

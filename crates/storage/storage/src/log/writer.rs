@@ -7,8 +7,8 @@ use tracing::{error, warn};
 
 use super::StoredMessage;
 use super::batch::{BYTES_PER_COMMIT, Batch, PendingAppends, PendingEvents, ROWS_PER_COMMIT, event_bytes};
+use super::executor::BatchExecutor;
 use super::queue::Queue;
-use super::statements::BatchExecutor;
 use crate::StorageError;
 use crate::db::Db;
 

@@ -5,7 +5,7 @@ use std::collections::{HashMap, hash_map::Entry};
 use bytes::Bytes;
 
 use super::batch::Updates;
-use super::statements::BatchExecutor;
+use super::executor::BatchExecutor;
 use super::{Log, StoredMessage};
 use crate::db::{ROWS_PER_STATEMENT, Value, args, many, padded_params};
 use crate::{LogId, StorageError};

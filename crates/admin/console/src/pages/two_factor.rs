@@ -14,7 +14,7 @@ use crate::{
     cookies::{self, Cookie},
     error_page::{PlainError, render_html},
     fields::Fields,
-    kept_form::PendingForm,
+    pending_form::PendingForm,
     language::{filters, t, translate_message},
     request_checks,
 };

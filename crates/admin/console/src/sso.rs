@@ -67,7 +67,7 @@ pub(crate) struct CompletedSignOn {
 /// The redirect from the identity provider is cross-site, so the browser does not send the `SameSite=Strict` cookie
 /// that holds the login state. The second request starts from this site and does include the cookie.
 #[derive(Template)]
-#[template(path = "signed_on.html")]
+#[template(path = "sso_redirect.html")]
 struct ContinuePage {
     style: &'static str,
     icon: &'static str,

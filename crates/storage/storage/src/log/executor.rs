@@ -6,15 +6,15 @@ use std::time::Instant;
 
 use super::batch::{LastSeen, Updates};
 use super::read::GET;
-use super::sized::SizedStatements;
-use super::{StoredMessage, arrays};
+use super::multi_row::SizedStatements;
+use super::{StoredMessage, postgres};
 use crate::db::{Connection, Db, ROWS_PER_STATEMENT, Sql, Value, args, many, padded_params};
 use crate::{AccountId, LogId, NewEvent, StorageError};
 
 /// Executes SQL on behalf of the log writer.
 pub(super) struct BatchExecutor {
     db: Db,
-    sized: SizedStatements,
+    multi_row: SizedStatements,
     /// Whether a failed attempt may have committed anyway, without being replicated. If so, the next transaction
     /// explicitly waits for the standbys (see `Transaction::replication_barrier`).
     is_in_doubt: bool,
@@ -26,7 +26,7 @@ pub(super) struct BatchExecutor {
 impl BatchExecutor {
     pub(super) fn new(db: Db) -> Self {
         Self {
-            sized: SizedStatements::new(),
+            multi_row: SizedStatements::new(),
             is_in_doubt: false,
             reindex_from: None,
             db,
@@ -118,9 +118,9 @@ impl BatchExecutor {
                 Connection::Postgres {
                     connection,
                     has_pooler: false,
-                } => Some(arrays::write(&self.db, connection, false, rows, &updates.acks).await),
+                } => Some(postgres::write(&self.db, connection, false, rows, &updates.acks).await),
                 Connection::Sqlite(connection) if updates.is_empty() && SizedStatements::is_one_statement(rows) => {
-                    Some(self.db.with_timeout(self.sized.insert(connection, rows)).await)
+                    Some(self.db.with_timeout(self.multi_row.insert(connection, rows)).await)
                 }
                 _ => None,
             };
@@ -146,10 +146,10 @@ impl BatchExecutor {
         let db = &self.db;
         let acknowledged = &updates.acks;
         let written = match tx.connection.connection() {
-            Connection::Sqlite(connection) => self.sized.write_sqlite(db, connection, rows, acknowledged).await,
-            Connection::Mysql(connection) => self.sized.write_mysql(db, connection, rows, acknowledged).await,
+            Connection::Sqlite(connection) => self.multi_row.write_sqlite(db, connection, rows, acknowledged).await,
+            Connection::Mysql(connection) => self.multi_row.write_mysql(db, connection, rows, acknowledged).await,
             Connection::Postgres { connection, has_pooler } => {
-                arrays::write(db, connection, *has_pooler, rows, acknowledged).await
+                postgres::write(db, connection, *has_pooler, rows, acknowledged).await
             }
         };
         tx.connection.finish(written)?;
