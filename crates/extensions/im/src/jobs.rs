@@ -96,7 +96,7 @@ async fn index_messages((storage, settings): (Storage, LiveSettings)) -> Outcome
     Ok(
         match storage
             .log()
-            .index_words(protocol::xep::full_text::searchable_text, MAX_MESSAGES_TO_INDEX)
+            .update_search_index(protocol::xep::full_text::searchable_text, MAX_MESSAGES_TO_INDEX)
             .await?
         {
             true => JobSuccess::without_summary(),

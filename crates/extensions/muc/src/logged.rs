@@ -87,7 +87,7 @@ impl LoggedMessage {
             is_archived: true,
             is_delivered: true,
             expires_at,
-            stranger_origin: None,
+            stranger_quota_key: None,
         }
     }
 

@@ -169,7 +169,8 @@ fn has_other_changes(before: &RoomState, after: &RoomState, output: &Output) -> 
 
 /// Persists a request's state changes and output. Most requests write nothing.
 ///
-/// `stranger_origin` is the domain whose archive quota the message counts against, as returned by [`stranger_origin`].
+/// `stranger_quota_key` is the domain whose archive quota the message counts against, as returned by
+/// [`stranger_quota_key`].
 pub(crate) async fn save(
     cx: &Context,
     room: RoomId,
@@ -237,7 +238,8 @@ pub(crate) async fn save(
 /// Queues a request's message for the message log, along with its event for integrations. Returns a future that
 /// resolves on commit, or `None` if there is no message to store.
 ///
-/// `stranger_origin` is the domain whose archive quota the message counts against, as returned by [`stranger_origin`].
+/// `stranger_quota_key` is the domain whose archive quota the message counts against, as returned by
+/// [`stranger_quota_key`].
 pub(crate) fn append(
     cx: &Context,
     room: RoomId,
@@ -254,7 +256,7 @@ pub(crate) fn append(
         return Ok(None);
     };
     let row = StoredMessage {
-        stranger_origin: stranger.map(str::to_owned),
+        stranger_quota_key: stranger.map(str::to_owned),
         ..message.to_row(room, expiry(state, settings, log.clock().id_to_time(message.id)))
     };
     let event = room_events::message(cx, &state.jid, message, true);
@@ -273,7 +275,7 @@ fn affects_bookmarks(before: &RoomState, after: &RoomState) -> bool {
 
 /// Returns the sender's domain if the message counts against the archive quota for strangers, that is, if the sender is
 /// remote and unaffiliated.
-pub(crate) fn stranger_origin<'a>(cx: &Context, state: &RoomState, output: &'a Output) -> Option<&'a str> {
+pub(crate) fn stranger_quota_key<'a>(cx: &Context, state: &RoomState, output: &'a Output) -> Option<&'a str> {
     let sender = &output.message.as_ref()?.sender;
     let is_remote = cx.trust_policy().trust_for_server(sender) == Trust::RemoteStranger;
     (is_remote && state.affiliations.effective(sender) == Affiliation::None).then(|| cx.trust_policy().origin(sender))

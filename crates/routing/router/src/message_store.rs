@@ -54,7 +54,7 @@ impl MessageLog {
         let stranger = sender.filter(|sender| sender.trust.is_stranger());
         let row = StoredMessage {
             is_archived,
-            stranger_origin: stranger
+            stranger_quota_key: stranger
                 .as_ref()
                 .map(|sender| self.trust_policy.origin(&sender.jid).to_owned()),
             ..StoredMessage::received(account.id, id, peer, stored_bytes(stanza))

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::db::{ROWS_PER_STATEMENT, Transaction, Value, args, many, padded_params};
+use crate::db::{ROWS_PER_STATEMENT, Transaction, Value, args, padded_params, repeat_rows};
 use crate::{AccountId, Accounts, Device, HostId, Invalidation, Lock, StorageError};
 
 /// Number of device revocations kept per account; several times the number of devices it can have.
@@ -79,7 +79,7 @@ impl Accounts {
         const READ: &str = concat!(
             "SELECT a.id, a.localpart, a.credentials_version, a.locked, a.locked_until, r.version, r.client, r.resource, \
              a.left_source_at FROM accounts a LEFT JOIN device_revocations r ON r.account_id = a.id WHERE a.id IN (",
-            many!("?"),
+            repeat_rows!("?"),
             ")"
         );
         let ids: Vec<_> = accounts.iter().map(|account| [Value::from(*account)]).collect();

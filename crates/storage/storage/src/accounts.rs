@@ -197,7 +197,7 @@ impl Accounts {
         let mut tx = self.db.begin().await?;
         let groups_changed = mark_groups_changed(&mut tx, account).await?;
         rooms::purge_account(&mut tx, jid).await?;
-        tx.delete_log(account).await?;
+        tx.delete_account_messages(account).await?;
         pubsub::purge_account_references(&mut tx, account).await?;
         self.log
             .events

@@ -235,11 +235,11 @@ impl Hosts {
         // `owner_kind` 2 is a host. The `+ 0` keeps the query planner from choosing an index on that column.
         const DELETE: &str = concat!(
             "DELETE FROM message_log WHERE id IN (",
-            crate::db::many!("?"),
+            crate::db::repeat_rows!("?"),
             ") AND owner_kind + 0 = 2"
         );
         if let Some(primary) = self.db.primary() {
-            primary.marks.clear_message_mark(LogOwner::Host(host));
+            primary.commit_marks.clear_last_message(LogOwner::Host(host));
         }
         let ids: Vec<_> = messages.iter().map(|id| [(*id).into()]).collect();
         let mut tx = self.db.begin().await?;

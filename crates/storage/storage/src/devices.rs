@@ -6,7 +6,9 @@ use std::sync::Arc;
 use i18n::StaticText;
 use jiff::Timestamp;
 
-use crate::db::{Db, MAX_PART_BYTES, ROWS_PER_STATEMENT, Row, Sql, Value, args, checked_key, many, padded_params};
+use crate::db::{
+    Db, MAX_PART_BYTES, ROWS_PER_STATEMENT, Row, Sql, Value, args, checked_key, padded_params, repeat_rows,
+};
 use crate::grants::{GrantHolders, RevocationScope};
 use crate::login_cache::LoginCache;
 use crate::{AccountId, Cutoff, RevocationEvent, ServerClock, StorageError};
@@ -127,7 +129,7 @@ impl Devices {
     async fn delete_surplus(&self, accounts: &[[Value<'_>; 1]]) -> Result<(), StorageError> {
         const ACCOUNTS_OVER_LIMIT: &str = concat!(
             "SELECT account_id FROM devices WHERE account_id IN (",
-            many!("?"),
+            repeat_rows!("?"),
             ") GROUP BY account_id HAVING COUNT(*) > ?"
         );
         const SURPLUS: &str = "SELECT id FROM devices WHERE account_id = ? AND password_hash IS NULL \
@@ -238,7 +240,7 @@ impl Devices {
 const RECORD: Sql = Sql::with_mysql(
     concat!(
         "WITH used (account, client, resource, software, name, version, seen) AS (VALUES ",
-        many!("(?, ?, ?, ?, ?, ?, ?)"),
+        repeat_rows!("(?, ?, ?, ?, ?, ?, ?)"),
         ") INSERT INTO devices (account_id, client, resource, software, name, credentials_version, first_seen, last_seen) \
          SELECT DISTINCT used.*, seen FROM used WHERE (SELECT id FROM accounts WHERE id = account) IS NOT NULL ORDER BY 1, 2 \
          ON CONFLICT (account_id, client) DO UPDATE SET resource = excluded.resource, \
@@ -249,7 +251,7 @@ const RECORD: Sql = Sql::with_mysql(
     concat!(
         "INSERT INTO devices (account_id, client, resource, software, name, credentials_version, first_seen, last_seen) \
          SELECT a, b, c, d, e, f, g, g FROM (",
-        many!(
+        repeat_rows!(
             "SELECT ? AS a, ? AS b, ? AS c, ? AS d, ? AS e, ? AS f, ? AS g",
             " UNION ALL "
         ),

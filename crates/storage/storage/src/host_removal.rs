@@ -233,7 +233,7 @@ impl Hosts {
         tx.execute(MARK_GROUPS_CHANGED, args![version, host.get(), *last])
             .await?;
         for id in &ids {
-            tx.delete_log(*id).await?;
+            tx.delete_account_messages(*id).await?;
             pubsub::purge_account_references(&mut tx, *id).await?;
             self.log
                 .events

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use jiff::Timestamp;
 
 use crate::accounts::prefix_bounds;
-use crate::db::{Sql, Value, args, many, padded_params};
+use crate::db::{Sql, Value, args, padded_params, repeat_rows};
 use crate::{AccountId, HostId, Hosts, StorageError};
 
 impl Hosts {
@@ -16,7 +16,7 @@ impl Hosts {
     pub async fn import_records(&self, host: HostId, names: &[&str]) -> Result<HashMap<String, Vec<u8>>, StorageError> {
         const BY_NAMES: &str = concat!(
             "SELECT name, items FROM imported_records WHERE host_id = ? AND name IN (",
-            many!("?"),
+            repeat_rows!("?"),
             ")"
         );
         let names: Vec<_> = names.iter().map(|name| [Value::from(*name)]).collect();

@@ -9,7 +9,7 @@ use std::time::Duration;
 use i18n::StaticText;
 use jiff::Timestamp;
 
-use crate::db::{Db, MAX_PART_BYTES, Row, Sql, Transaction, args, checked_key, many};
+use crate::db::{Db, MAX_PART_BYTES, Row, Sql, Transaction, args, checked_key, repeat_rows};
 use crate::{AccountId, GrantParent, GroupNumber, HostId, NewAccount, ServerClock, StorageError, VcardNames};
 
 /// The action that an invitation authorizes.
@@ -296,7 +296,7 @@ pub(crate) async fn reserved_names(
 ) -> Result<HashSet<String>, StorageError> {
     const RESERVED: &str = concat!(
         "SELECT localpart FROM invitations WHERE host_id = ? AND uses > 0 AND expires_at > ? AND localpart IN (",
-        many!("?"),
+        repeat_rows!("?"),
         ")"
     );
     let rows = tx.rows_by_names(RESERVED, args![host.get(), now], localparts).await?;

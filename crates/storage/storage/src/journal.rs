@@ -14,7 +14,7 @@
 use std::collections::HashSet;
 use std::time::Instant;
 
-use crate::db::{Db, ROWS_PER_STATEMENT, Sql, Transaction, Value, args, many, padded_params, timed};
+use crate::db::{Db, ROWS_PER_STATEMENT, Sql, Transaction, Value, args, padded_params, repeat_rows, timed};
 use crate::{AccountId, RoomId, StorageError};
 
 /// The `seen_at` value of an unstamped row. It is greater than any real time, so one range scan finds both unstamped
@@ -122,7 +122,11 @@ impl Journal {
     #[crate::boxed]
     pub async fn compact(&self) -> Result<(), StorageError> {
         const NEW: &str = "SELECT id FROM change_journal WHERE seen_at = ? ORDER BY id LIMIT ?";
-        const STAMP: &str = concat!("UPDATE change_journal SET seen_at = ? WHERE id IN (", many!("?"), ")");
+        const STAMP: &str = concat!(
+            "UPDATE change_journal SET seen_at = ? WHERE id IN (",
+            repeat_rows!("?"),
+            ")"
+        );
         const EXPIRE: &str = "DELETE FROM change_journal WHERE seen_at < ?";
         let rows = self.db.rows(NEW, args![UNSTAMPED, i64::from(MAX_ROWS)]).await?;
         let mut ids = Vec::new();

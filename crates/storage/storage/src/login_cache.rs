@@ -325,7 +325,7 @@ async fn announce(db: &Db, account: Option<AccountId>) -> Result<(), StorageErro
         let account = account.map_or(0, AccountId::get);
         db.execute(ANNOUNCE, args![account, now]).await?;
         if let Some(primary) = db.primary() {
-            primary.marks.set_login_change(account, now);
+            primary.commit_marks.set_login_change(account, now);
         }
         Ok::<_, StorageError>(())
     };

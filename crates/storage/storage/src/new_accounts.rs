@@ -6,7 +6,7 @@ use jiff::Timestamp;
 
 use crate::{
     AccountId, Accounts, HostId, LookalikePolicy, NewAccount, NewAccountData, StorageError, account_origins,
-    db::{Transaction, args, many},
+    db::{Transaction, args, repeat_rows},
     events::EventData,
     invitations::reserved_names,
     lookalikes::skeleton,
@@ -97,7 +97,7 @@ async fn check_names(
 ) -> Result<Vec<bool>, StorageError> {
     const LOOKALIKES: &str = concat!(
         "SELECT skeleton, localpart FROM accounts WHERE host_id = ? AND skeleton IN (",
-        many!("?"),
+        repeat_rows!("?"),
         ")"
     );
     if new.iter().any(|new| new.lookalikes == LookalikePolicy::Rejected) {
@@ -138,7 +138,7 @@ async fn find_ids(
 ) -> Result<HashMap<String, AccountId>, StorageError> {
     const IDS: &str = concat!(
         "SELECT localpart, id FROM accounts WHERE host_id = ? AND localpart IN (",
-        many!("?"),
+        repeat_rows!("?"),
         ")"
     );
     let localparts: Vec<&str> = accounts.iter().map(|account| account.localpart).collect();

@@ -131,7 +131,7 @@ impl Accounts {
         let is_flushed = matches!(timeout(FLUSH_TIMEOUT, self.log.flush_messages()).await, Ok(Ok(())));
         let now = self.clock.now();
         let (sql, archive_values) = match with_archive {
-            true => (WITH_ARCHIVE, self.log.ends_values(account.into()).to_vec()),
+            true => (WITH_ARCHIVE, self.log.archive_ends_params(account.into()).to_vec()),
             false => (select!().into(), Vec::new()),
         };
         let values = [&args![now][..], &archive_values, args![jid, jid, jid, account]].concat();

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use crate::db::{Row, Sql, Transaction, Value, args, many};
+use crate::db::{Row, Sql, Transaction, Value, args, repeat_rows};
 use crate::{Account, AccountId, HostId, StorageError, Vcards};
 
 /// A user's first name, last name, nickname and email address. Missing fields are empty.
@@ -70,9 +70,9 @@ macro_rules! with_avatars {
             " FROM vcards WHERE ",
             $position,
             " > 0 AND account_id IN (",
-            many!("?"),
+            repeat_rows!("?"),
             ", ",
-            many!("?"),
+            repeat_rows!("?"),
             ")"
         )
     };
@@ -117,9 +117,9 @@ impl Vcards {
     pub async fn names_by_account(&self, accounts: &[Account]) -> Result<HashMap<AccountId, VcardNames>, StorageError> {
         const NAMES: &str = concat!(
             "SELECT account_id, first_name, last_name, nickname, email FROM vcard_names WHERE account_id IN (",
-            many!("?"),
+            repeat_rows!("?"),
             ", ",
-            many!("?"),
+            repeat_rows!("?"),
             ")"
         );
         let rows = self.query_chunked(NAMES, accounts).await?;

@@ -61,7 +61,7 @@ impl Messages {
             let rate = f64::from(self.count) / started.elapsed().as_secs_f64();
             if build_index {
                 eprintln!("building the full-text index");
-                let indexers = (0..INDEXERS).map(|_| storage.log().index_words(searchable_text, u64::MAX));
+                let indexers = (0..INDEXERS).map(|_| storage.log().update_search_index(searchable_text, u64::MAX));
                 try_join_all(indexers).await?;
             }
             storage.close().await?;

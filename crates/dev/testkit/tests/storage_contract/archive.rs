@@ -289,7 +289,7 @@ async fn search_matches_words_and_prefixes(fx: Fixture) {
         ..archived_message(&fx, juliet, "romeo@localhost", "")
     });
     append(&fx, &rows).await;
-    assert!(fx.storage.log().index_words(body_text, 1_000).await.unwrap());
+    assert!(fx.storage.log().update_search_index(body_text, 1_000).await.unwrap());
     for (text, expected) in [
         ("romeo", &[0][..]),
         ("ROMEO thou", &[0]),
@@ -339,12 +339,12 @@ async fn new_messages_become_searchable_after_indexing(fx: Fixture) {
         .collect();
     append(&fx, &rows).await;
     assert!(
-        !log.index_words(body_text, 60).await.unwrap(),
+        !log.update_search_index(body_text, 60).await.unwrap(),
         "some messages should remain unindexed"
     );
     assert_eq!(search_hits(&fx, juliet, &rows, "number0").await, [0]);
     assert!(search_hits(&fx, juliet, &rows, "number119").await.is_empty());
-    assert!(log.index_words(body_text, 1_000).await.unwrap());
+    assert!(log.update_search_index(body_text, 1_000).await.unwrap());
     assert_eq!(search_hits(&fx, juliet, &rows, "number119").await, [119]);
 
     // Another node commits a message shortly after others with higher IDs.
@@ -354,7 +354,7 @@ async fn new_messages_become_searchable_after_indexing(fx: Fixture) {
     };
     rows.push(late);
     append(&fx, &rows[120..]).await;
-    assert!(log.index_words(body_text, 1_000).await.unwrap());
+    assert!(log.update_search_index(body_text, 1_000).await.unwrap());
     assert_eq!(search_hits(&fx, juliet, &rows, "late").await, [120]);
 
     // Imported messages can be arbitrarily old.
@@ -363,7 +363,7 @@ async fn new_messages_become_searchable_after_indexing(fx: Fixture) {
         ..archived_message(&fx, juliet, "romeo@localhost", "imported")
     };
     log.add_backdated(vec![imported.clone()]).await.unwrap();
-    assert!(log.index_words(body_text, 1_000).await.unwrap());
+    assert!(log.update_search_index(body_text, 1_000).await.unwrap());
     rows.push(imported);
     assert_eq!(search_hits(&fx, juliet, &rows, "imported").await, [121]);
 
@@ -376,7 +376,7 @@ async fn new_messages_become_searchable_after_indexing(fx: Fixture) {
     for row in [ahead, present] {
         append(&fx, std::slice::from_ref(&row)).await;
         rows.push(row);
-        assert!(log.index_words(body_text, 1_000).await.unwrap());
+        assert!(log.update_search_index(body_text, 1_000).await.unwrap());
     }
     assert_eq!(search_hits(&fx, juliet, &rows, "present").await, [123]);
 }
@@ -385,7 +385,7 @@ async fn backdated_message_is_searchable_after_failed_attempt(fx: Fixture) {
     let juliet = fx.account("juliet").await;
     let log = fx.storage.log();
     append(&fx, &[archived_message(&fx, juliet, "romeo@localhost", "recent")]).await;
-    assert!(log.index_words(body_text, 1_000).await.unwrap());
+    assert!(log.update_search_index(body_text, 1_000).await.unwrap());
     let rows = [StoredMessage {
         id: LogId::first_at(storage::time(START - DAY)),
         ..archived_message(&fx, juliet, "romeo@localhost", "imported")
@@ -399,7 +399,7 @@ async fn backdated_message_is_searchable_after_failed_attempt(fx: Fixture) {
     fx.database.execute(restore).await.unwrap();
 
     let is_new = log.add_backdated(rows.to_vec()).await.unwrap();
-    assert!(log.index_words(body_text, 1_000).await.unwrap());
+    assert!(log.update_search_index(body_text, 1_000).await.unwrap());
     assert_eq!(search_hits(&fx, juliet, &rows, "imported").await, [0]);
     assert_eq!(is_new, [true], "the failed attempt should add nothing");
 }
@@ -433,7 +433,7 @@ async fn deleted_messages_are_not_found(fx: Fixture) {
         archived_message(&fx, juliet, "romeo@localhost", "late"),
     ];
     append(&fx, &rows).await;
-    log.index_words(body_text, 1_000).await.unwrap();
+    log.update_search_index(body_text, 1_000).await.unwrap();
     assert_eq!(log.delete_archived(juliet.into(), Some(rows[2].id)).await.unwrap(), 1);
     assert!(search_hits(&fx, juliet, &rows, "early").await.is_empty());
     assert_eq!(search_hits(&fx, juliet, &rows, "late").await, [2]);
@@ -451,7 +451,7 @@ async fn deleted_messages_are_not_found(fx: Fixture) {
         &[expiring, archived_message(&fx, nurse, "romeo@localhost", "for ever")],
     )
     .await;
-    log.index_words(body_text, 1_000).await.unwrap();
+    log.update_search_index(body_text, 1_000).await.unwrap();
     fx.time.advance(2 * DAY);
     assert_eq!(log.delete_expired().await.unwrap(), 1);
     assert_eq!(indexed_count(&fx).await, 1);
@@ -471,7 +471,7 @@ async fn index_deletion_does_not_scan_other_archives(fx: Fixture) {
         .map(|number| archived_message(&fx, accounts[number % 20], "romeo@localhost", "hi"))
         .collect();
     append(&fx, &rows).await;
-    assert!(fx.storage.log().index_words(body_text, 10_000).await.unwrap());
+    assert!(fx.storage.log().update_search_index(body_text, 10_000).await.unwrap());
     let delete = format!(
         "DELETE w FROM message_words w JOIN message_log m ON m.id = w.id WHERE m.owner_kind = 0 AND m.owner_id = {} \
          AND m.archived = 1 AND m.id <= {}",
@@ -488,7 +488,7 @@ async fn retraction_replaces_message_with_tombstone(fx: Fixture) {
     let log = fx.storage.log();
     let rows = ["a secret", "no secret"].map(|text| archived_message(&fx, juliet, "romeo@localhost", text));
     append(&fx, &rows).await;
-    log.index_words(body_text, 1_000).await.unwrap();
+    log.update_search_index(body_text, 1_000).await.unwrap();
     let id = rows[0].id;
     let tombstone = b"<message><retracted/></message>";
     assert!(
@@ -708,7 +708,7 @@ fn kilobyte_messages(
 ) -> Vec<StoredMessage> {
     let row = |_| StoredMessage {
         stanza: vec![b'x'; 488].into(),
-        stranger_origin: origin.map(str::to_owned),
+        stranger_quota_key: origin.map(str::to_owned),
         ..archived_message(fx, account, from, "")
     };
     (0..count).map(row).collect()
@@ -782,9 +782,12 @@ async fn lookup_by_name_scans_each_message_once(fx: Fixture) {
             owner: juliet.into(),
             peer: ROMEO,
             end: log.next_id(),
-            extract_name: &name_of,
+            extract_sender_id: &name_of,
         };
-        let found = log.find_by_name(&conversation, name, conversation.end).await.unwrap();
+        let found = log
+            .find_by_sender_id(&conversation, name, conversation.end)
+            .await
+            .unwrap();
         (found.map(|row| row.id), scanned.swap(0, Ordering::Relaxed))
     };
     assert_eq!(find("299").await, (Some(rows[299].id), 50));

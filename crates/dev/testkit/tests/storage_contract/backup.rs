@@ -191,7 +191,7 @@ async fn imported_messages_are_searchable_after_restore(fx: Fixture) {
     let log = storage.log();
     let words = SearchTerms::parse("balcony");
     let all = ArchiveFilter::default();
-    log.index_words(|text| String::from_utf8(text.to_vec()).ok(), 9)
+    log.update_search_index(|text| String::from_utf8(text.to_vec()).ok(), 9)
         .await
         .unwrap();
     let found = log.search(juliet.into(), &all, &words, PageEnd::Oldest, 9).await;

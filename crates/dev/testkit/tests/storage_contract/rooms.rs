@@ -69,7 +69,7 @@ fn message(fx: &Fixture, room: RoomId, text: &str) -> StoredMessage {
         is_archived: true,
         is_delivered: true,
         expires_at: None,
-        stranger_origin: None,
+        stranger_quota_key: None,
     }
 }
 

@@ -142,10 +142,10 @@ async fn apply(log: &Log, row: &StoredMessage, end: LogId) -> Result<(), Storage
         owner: row.owner,
         peer: &row.peer,
         end,
-        extract_name: &row_key,
+        extract_sender_id: &row_key,
     };
     let Some(found) = log
-        .find_by_name(&conversation, &lookup_key(row, &message, &target), row.id)
+        .find_by_sender_id(&conversation, &lookup_key(row, &message, &target), row.id)
         .await?
     else {
         return Ok(());

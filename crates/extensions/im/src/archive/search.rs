@@ -57,7 +57,7 @@ impl Archive<'_> {
         let indexed = cx
             .storage()
             .log()
-            .index_words(extract_text, MAX_MESSAGES_TO_INDEX)
+            .update_search_index(extract_text, MAX_MESSAGES_TO_INDEX)
             .await;
         match indexed.map_err(|error| cx.unavailable("searching an archive", &error))? {
             true => Ok(Search {

@@ -168,7 +168,7 @@ impl ComplianceRecorder {
         let view = self.trust_policy.view(message);
         let sender = flow.publisher.as_ref().or(view.author()).map_or("", Jid::as_str);
         let row = StoredMessage {
-            stranger_origin: stranger.map(|from| self.trust_policy.origin(from).to_owned()),
+            stranger_quota_key: stranger.map(|from| self.trust_policy.origin(from).to_owned()),
             ..StoredMessage::archived(LogOwner::Host(host), id, sender, stored_bytes(message))
         };
 

@@ -37,7 +37,7 @@ impl Room {
     ) -> Result<(), StanzaError> {
         let number = self.room_number.ok_or_else(no_such_room)?;
         let settings = self.shared.settings.load_full();
-        let stranger = persist::stranger_origin(&self.cx, &after, &output);
+        let stranger = persist::stranger_quota_key(&self.cx, &after, &output);
         let saved = persist::save(&self.cx, number, (&self.state, &after), &output, &settings, stranger).await;
         saved.map_err(|error| self.storage_error(error))?;
         if let Some((archive, message)) = self.shared.archive.get().zip(output.message.as_ref()) {

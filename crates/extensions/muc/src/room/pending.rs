@@ -131,7 +131,7 @@ impl Room {
         request: (u64, i64),
     ) -> Result<(), StanzaError> {
         let log = self.cx.storage().log();
-        let stranger = persist::stranger_origin(&self.cx, &after, &output);
+        let stranger = persist::stranger_quota_key(&self.cx, &after, &output);
         let appended = persist::append(
             &self.cx,
             number,

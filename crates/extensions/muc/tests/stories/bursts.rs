@@ -55,9 +55,7 @@ async fn two_hundred_messages_take_at_most_ten_commits() {
     assert_eq!(crone.handled(), MESSAGES);
 
     let statements = health.run().await.slow_statements;
-    let commits = statements
-        .iter()
-        .find(|it| it.statement == "a commit of the message log");
+    let commits = statements.iter().find(|it| it.statement == "message log commit");
     let commits = commits.expect("the log has committed").count;
     assert!(commits <= 10, "{commits} commits");
 }

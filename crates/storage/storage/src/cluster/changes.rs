@@ -164,7 +164,7 @@ impl ChangeWatcher {
     /// Reads the versions, and reports lost commits.
     async fn check(&self, last_seen: Option<Versions>) -> Result<Versions, StorageError> {
         let versions = self.versions().await?;
-        let Some(marks) = self.db.primary().map(|primary| &primary.marks) else {
+        let Some(marks) = self.db.primary().map(|primary| &primary.commit_marks) else {
             return Ok(versions);
         };
         let last_seen = last_seen.unwrap_or(versions);

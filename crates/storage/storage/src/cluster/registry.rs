@@ -217,7 +217,7 @@ impl Cluster {
             primary.detect_promotion(&self.db).await?;
             let is_registered = write.await?;
             if let Some(row) = self.db.row(READ_HEARTBEAT, args![to_column(id)]).await? {
-                primary.marks.set_heartbeat(to_column(id), row.int(0)?);
+                primary.commit_marks.set_heartbeat(to_column(id), row.int(0)?);
             }
             Ok(is_registered)
         })

@@ -49,7 +49,7 @@ impl CommitMarks {
     }
 
     /// Records an archived message that was just committed.
-    pub(crate) fn set_message(&self, id: LogId, owner: LogOwner) {
+    pub(crate) fn record_last_message(&self, id: LogId, owner: LogOwner) {
         self.marks.lock().message = Some((id, owner, Instant::now()));
     }
 
@@ -60,7 +60,7 @@ impl CommitMarks {
 
     /// Clears the message mark if it belongs to `owner`. Call this before deleting from that archive, so that the
     /// deletion is not mistaken for a loss.
-    pub(crate) fn clear_message_mark(&self, owner: LogOwner) {
+    pub(crate) fn clear_last_message(&self, owner: LogOwner) {
         self.marks.lock().message.take_if(|(_, marked, _)| *marked == owner);
     }
 

@@ -3,7 +3,7 @@
 use super::{Row, Sql, Transaction, Value};
 use crate::StorageError;
 
-/// Number of rows or keys per statement. Must match the repeat count in `many!`.
+/// Number of rows or keys per statement. Must match the repeat count in `repeat_rows!`.
 pub(crate) const ROWS_PER_STATEMENT: usize = 25;
 
 /// The single-row and multi-row forms of an `INSERT`, built by `insert_rows!`.
@@ -32,7 +32,7 @@ impl Transaction {
         Ok(())
     }
 
-    /// Runs a `many!` statement once per chunk of `rows`. A short chunk is padded by repeating its last row, so the
+    /// Runs a `repeat_rows!` statement once per chunk of `rows`. A short chunk is padded by repeating its last row, so the
     /// statement must tolerate duplicates.
     pub(crate) async fn execute_for_rows<const COLUMNS: usize>(
         &mut self,
@@ -46,7 +46,7 @@ impl Transaction {
     }
 
     /// Runs a query once per chunk of `names` and concatenates the results. The statement must end with a parenthesized
-    /// `many!("?")` list, and `leading` supplies the parameters before that list.
+    /// `repeat_rows!("?")` list, and `leading` supplies the parameters before that list.
     pub(crate) async fn rows_by_names(
         &mut self,
         statement: &'static str,
@@ -64,7 +64,7 @@ impl Transaction {
     }
 }
 
-/// Flattens `rows` into the parameters for a `many!` statement, repeating the last row to fill the chunk.
+/// Flattens `rows` into the parameters for a `repeat_rows!` statement, repeating the last row to fill the chunk.
 pub(crate) fn padded_params<'a, const COLUMNS: usize>(rows: &[[Value<'a>; COLUMNS]]) -> Vec<Value<'a>> {
     (0..ROWS_PER_STATEMENT)
         .flat_map(|index| rows[index.min(rows.len() - 1)])
@@ -72,15 +72,15 @@ pub(crate) fn padded_params<'a, const COLUMNS: usize>(rows: &[[Value<'a>; COLUMN
 }
 
 /// Repeats an SQL fragment 25 times, separated by commas or the given separator.
-macro_rules! many {
+macro_rules! repeat_rows {
     (@five $part:expr, $between:literal) => {
         concat!($part, $between, $part, $between, $part, $between, $part, $between, $part)
     };
     ($part:expr, $between:literal) => {
-        $crate::db::many!(@five $crate::db::many!(@five $part, $between), $between)
+        $crate::db::repeat_rows!(@five $crate::db::repeat_rows!(@five $part, $between), $between)
     };
     ($part:expr) => {
-        $crate::db::many!($part, ", ")
+        $crate::db::repeat_rows!($part, ", ")
     };
 }
 
@@ -89,7 +89,7 @@ macro_rules! insert_rows {
     ($into:expr, $row:expr) => {
         $crate::db::InsertRows {
             one: concat!($into, $row),
-            many: concat!($into, $crate::db::many!($row)),
+            many: concat!($into, $crate::db::repeat_rows!($row)),
         }
     };
 }
@@ -98,13 +98,17 @@ macro_rules! insert_rows {
 macro_rules! insert_missing {
     ($into:expr, $row:expr) => {
         $crate::db::Sql::with_mysql(
-            concat!($into, $crate::db::many!($row), " ON CONFLICT (id) DO NOTHING"),
-            concat!($into, $crate::db::many!($row), " ON DUPLICATE KEY UPDATE id = id"),
+            concat!($into, $crate::db::repeat_rows!($row), " ON CONFLICT (id) DO NOTHING"),
+            concat!(
+                $into,
+                $crate::db::repeat_rows!($row),
+                " ON DUPLICATE KEY UPDATE id = id"
+            ),
         )
     };
 }
 
-pub(crate) use {insert_missing, insert_rows, many};
+pub(crate) use {insert_missing, insert_rows, repeat_rows};
 
 #[cfg(test)]
 mod tests {

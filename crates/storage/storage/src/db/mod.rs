@@ -32,7 +32,7 @@ use tokio::sync::Notify;
 
 pub(crate) use connection::Connection;
 pub(crate) use long_transaction::{AccessMode, LongTransaction};
-pub(crate) use many_rows::{InsertRows, ROWS_PER_STATEMENT, insert_missing, insert_rows, many, padded_params};
+pub(crate) use many_rows::{InsertRows, ROWS_PER_STATEMENT, insert_missing, insert_rows, padded_params, repeat_rows};
 pub(crate) use pool::{CLIENT_QUOTA, Pool, PoolCounts};
 pub use primary::FailoverRisk;
 pub(crate) use primary::{Endpoint, Primary};

@@ -50,7 +50,7 @@ pub(crate) struct Primary {
     generation: watch::Sender<u64>,
     health: Arc<ConnectionHealth>,
     /// This node's recent writes, which reveal whether a failover has lost commits.
-    pub(crate) marks: CommitMarks,
+    pub(crate) commit_marks: CommitMarks,
     /// Keeps a new primary from reissuing the IDs of lost rows.
     pub(super) epoch: Epoch,
 }
@@ -82,7 +82,7 @@ impl Primary {
             risks: Mutex::default(),
             generation: watch::Sender::new(0),
             health: Arc::clone(health),
-            marks: CommitMarks::default(),
+            commit_marks: CommitMarks::default(),
             epoch: Epoch::default(),
         }
     }
@@ -189,7 +189,7 @@ impl Primary {
             requirements::check_postgres_version(&candidate.connection)?;
             candidate.connection.configure().await?;
             if candidate.is_writable {
-                self.marks.check(&mut candidate.connection, &self.health).await?;
+                self.commit_marks.check(&mut candidate.connection, &self.health).await?;
                 self.epoch
                     .prepare_connection(&mut candidate.connection, candidate.is_galera)
                     .await?;

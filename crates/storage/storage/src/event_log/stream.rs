@@ -11,7 +11,7 @@
 use jiff::Timestamp;
 
 use super::{EventRecord, Events, blocks, to_i64};
-use crate::db::{Row, Sql, args, many};
+use crate::db::{Row, Sql, args, repeat_rows};
 use crate::{Cutoff, LogId, StorageError};
 
 /// Maximum `(blocks, bytes)` sequenced per transaction.
@@ -67,7 +67,7 @@ impl Events {
         const LAST: Sql = Sql::for_update("SELECT value FROM counters WHERE name = 'events'");
         const TOTAL: &str = "SELECT value FROM counters WHERE name = 'event_bytes'";
         const READ: &str = "SELECT id, events FROM new_events WHERE id <= ?";
-        const DELETE: &str = concat!("DELETE FROM new_events WHERE id IN (", many!("?"), ")");
+        const DELETE: &str = concat!("DELETE FROM new_events WHERE id IN (", repeat_rows!("?"), ")");
         const RESTAGE: &str = "INSERT INTO new_events (id, last_id, bytes, events) VALUES (?, ?, ?, ?)";
         const ADD: &str = "INSERT INTO event_blocks (last_position, first_position, after_position, bytes_before, \
                            bytes, events) VALUES (?, ?, ?, ?, ?, ?)";

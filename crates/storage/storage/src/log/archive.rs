@@ -45,7 +45,7 @@ pub enum PageEnd {
 
 /// Builds the `FROM` and `WHERE` clauses for a filter. `$hint` is an index hint, and `$peer` is an optional condition
 /// on the other party.
-macro_rules! matching {
+macro_rules! filter_clauses {
     ($hint:literal, $peer:literal) => {
         concat!(
             " FROM message_log",
@@ -58,12 +58,12 @@ macro_rules! matching {
 }
 
 /// Builds a query for one page.
-macro_rules! page {
+macro_rules! select_page {
     ($hint:literal, $peer:literal, $order:literal) => {
         concat!(
             "SELECT ",
             page_columns!(),
-            matching!($hint, $peer),
+            filter_clauses!($hint, $peer),
             " ORDER BY id",
             $order,
             " LIMIT ?"
@@ -71,8 +71,8 @@ macro_rules! page {
     };
 }
 
-/// Builds the three columns for [`ArchiveEnds`]. `$hint` is an index hint, and [`Log::ends_values`] supplies the
-/// parameters.
+/// Builds the three columns for [`ArchiveEnds`]. `$hint` is an index hint, and [`Log::archive_ends_params`] supplies
+/// the parameters.
 macro_rules! end_columns {
     ($hint:literal) => {
         concat!(
@@ -101,27 +101,30 @@ pub(crate) use end_columns;
 /// owner's messages to fill a short page.
 macro_rules! page_sql {
     ($hint:literal, $peer:literal, $order:literal) => {
-        Sql::with_mysql(concat!(page!("", $peer, $order), " + 0"), page!($hint, $peer, $order))
+        Sql::with_mysql(
+            concat!(select_page!("", $peer, $order), " + 0"),
+            select_page!($hint, $peer, $order),
+        )
     };
 }
 
 /// Builds the `[oldest, newest]` pair of page queries.
-macro_rules! both_ends {
+macro_rules! page_queries {
     ($hint:literal, $peer:literal) => {
         [page_sql!($hint, $peer, ""), page_sql!($hint, $peer, " DESC")]
     };
 }
 
 /// Page queries over a whole archive.
-const ALL: [Sql; 2] = both_ends!(" FORCE INDEX (message_log_archive)", "");
+const ARCHIVE_PAGE: [Sql; 2] = page_queries!(" FORCE INDEX (message_log_archive)", "");
 /// Page queries over a single conversation.
-const WITH_PEER: [Sql; 2] = both_ends!(
+const CONVERSATION_PAGE: [Sql; 2] = page_queries!(
     " FORCE INDEX (message_log_by_peer)",
     " AND peer = ? AND (? = '' OR peer_resource = ?)"
 );
 
 impl ArchiveFilter {
-    /// Returns the bind parameters for `matching!`, and whether they include the other party.
+    /// Returns the bind parameters for `filter_clauses!`, and whether they include the other party.
     fn values(&self, owner: LogOwner, now: Timestamp) -> (Vec<Value<'_>>, bool) {
         let (kind, owner_id) = owner.columns();
         let mut values = vec![Value::from(kind), Value::from(owner_id)];
@@ -172,7 +175,8 @@ impl Log {
         limit: u32,
     ) -> Result<LogPage, StorageError> {
         self.flush_messages().await?;
-        self.read_archived(owner, filter, end, PageSize::limited(limit)).await
+        self.read_archived(owner, filter, end, PageSize::byte_limited(limit))
+            .await
     }
 
     pub(super) async fn read_archived(
@@ -185,7 +189,7 @@ impl Log {
         let (mut values, has_peer) = filter.values(owner, self.clock.content_time());
         values.insert(0, size.stanza_bytes.into());
         values.push(i64::from(size.rows).into());
-        let [oldest, newest] = if has_peer { WITH_PEER } else { ALL };
+        let [oldest, newest] = if has_peer { CONVERSATION_PAGE } else { ARCHIVE_PAGE };
         let rows = match end {
             PageEnd::Oldest => self.db.rows(oldest, &values).await?,
             PageEnd::Newest => self.db.rows_descending(newest, &values).await?,
@@ -205,7 +209,7 @@ impl Log {
             concat!("SELECT ", end_columns!(" FORCE INDEX (message_log_archive)")),
         );
         self.flush_messages().await?;
-        let row = self.db.row(ENDS, &self.ends_values(owner)).await?;
+        let row = self.db.row(ENDS, &self.archive_ends_params(owner)).await?;
         let ends = row.map_or(Ok(None), |row| self.read_ends(&row, 0))?;
         self.confirm_last_delivered(owner, ends).await
     }
@@ -219,7 +223,7 @@ impl Log {
         owner: LogOwner,
         mut ends: Option<ArchiveEnds>,
     ) -> Result<Option<ArchiveEnds>, StorageError> {
-        const LATER: &str = "SELECT MAX(id + 0) FROM message_log FORCE INDEX (message_log_archive) \
+        const LAST_DELIVERED_AFTER: &str = "SELECT MAX(id + 0) FROM message_log FORCE INDEX (message_log_archive) \
                              WHERE owner_kind = ? AND owner_id = ? AND archived = 1 AND delivered = 1 AND id > ? AND id <= ?";
         if let Some(ends) = &mut ends
             && self.db.kind() == DatabaseKind::Mysql
@@ -227,7 +231,11 @@ impl Log {
         {
             let (kind, owner_id) = owner.columns();
             let after = ends.last_delivered.unwrap_or(LogId::MIN);
-            if let Some(row) = self.db.row(LATER, args![kind, owner_id, after, ends.last]).await? {
+            if let Some(row) = self
+                .db
+                .row(LAST_DELIVERED_AFTER, args![kind, owner_id, after, ends.last])
+                .await?
+            {
                 ends.last_delivered = row.maybe_int(0)?.map(LogId::from_raw).or(ends.last_delivered);
             }
         }
@@ -235,7 +243,7 @@ impl Log {
     }
 
     /// Returns the bind parameters for `end_columns!`.
-    pub(crate) fn ends_values(&self, owner: LogOwner) -> [Value<'static>; 8] {
+    pub(crate) fn archive_ends_params(&self, owner: LogOwner) -> [Value<'static>; 8] {
         let (kind, owner_id) = owner.columns();
         let now = self.clock.content_time().as_microsecond();
         [kind, owner_id, now, kind, owner_id, now, kind, owner_id].map(Value::from)
@@ -261,12 +269,12 @@ impl Log {
     pub async fn count_archived(&self, owner: LogOwner, filter: &ArchiveFilter, max: u32) -> Result<u32, StorageError> {
         const COUNT: &str = concat!(
             "SELECT COUNT(*) FROM (SELECT id",
-            matching!("", ""),
+            filter_clauses!("", ""),
             " LIMIT ?) AS matching"
         );
         const COUNT_WITH_PEER: &str = concat!(
             "SELECT COUNT(*) FROM (SELECT id",
-            matching!("", " AND peer = ? AND (? = '' OR peer_resource = ?)"),
+            filter_clauses!("", " AND peer = ? AND (? = '' OR peer_resource = ?)"),
             " LIMIT ?) AS matching"
         );
         self.flush_messages().await?;
@@ -316,10 +324,10 @@ mod tests {
         let db = Db::connect(&Options::new("sqlite::memory:")).await.unwrap();
         migrate::run(&db, crate::time(0)).await.unwrap();
 
-        for (sql, index) in ALL
+        for (sql, index) in ARCHIVE_PAGE
             .map(|sql| (sql, "message_log_archive"))
             .into_iter()
-            .chain(WITH_PEER.map(|sql| (sql, "message_log_by_peer")))
+            .chain(CONVERSATION_PAGE.map(|sql| (sql, "message_log_by_peer")))
         {
             let steps = db.plan(sql.standard()).await;
             assert_eq!(steps.len(), 1, "{steps:?}");

@@ -1,13 +1,13 @@
-//! Inserts imported historical messages among the existing ones, bypassing the writer's queue.
+//! Backfills the message log with imported history, bypassing the writer's queue.
 
 use std::collections::{HashMap, hash_map::Entry};
 
 use bytes::Bytes;
 
-use super::batch::Updates;
+use super::batch::DeferredUpdates;
 use super::executor::BatchExecutor;
 use super::{Log, StoredMessage};
-use crate::db::{ROWS_PER_STATEMENT, Value, args, many, padded_params};
+use crate::db::{ROWS_PER_STATEMENT, Value, args, padded_params, repeat_rows};
 use crate::{LogId, StorageError};
 
 /// Raw difference between two IDs that are one microsecond apart.
@@ -54,7 +54,7 @@ impl Log {
         // The search indexes cover account and room archives (owner kinds 0 and 1), and must catch up from here.
         let first_searchable = new_rows.iter().find(|row| row.is_archived && row.owner.columns().0 < 2);
         let written = BatchExecutor::for_import(self.db.clone(), first_searchable.map(|row| row.id))
-            .write(&new_rows, &[], &Updates::default())
+            .write(&new_rows, &[], &DeferredUpdates::default())
             .await;
         // The new rows may lie before the point that the retention sweep has reached, so restart it. Do so even after
         // an error, since the commit may have succeeded.
@@ -66,10 +66,10 @@ impl Log {
 
     /// Loads any existing rows with these IDs into `taken_ids`.
     async fn load_taken_ids(&self, mut ids: Vec<LogId>, taken_ids: &mut TakenIds) -> Result<(), StorageError> {
-        const NEXT: &str = "SELECT id FROM message_log WHERE id >= ? ORDER BY id LIMIT 1";
-        const BY_IDS: &str = concat!(
+        const NEXT_STORED_ID: &str = "SELECT id FROM message_log WHERE id >= ? ORDER BY id LIMIT 1";
+        const SELECT_BY_IDS: &str = concat!(
             "SELECT id, owner_kind, owner_id, stanza FROM message_log WHERE id IN (",
-            many!("?"),
+            repeat_rows!("?"),
             ")"
         );
         ids.sort_unstable();
@@ -77,14 +77,14 @@ impl Log {
         // Skip ahead to the next ID that is actually stored. Imports mostly cover periods with no existing messages, so
         // one query usually shows that all of `ids` are free.
         while let Some(first) = rest.first()
-            && let Some(next) = self.db.row(NEXT, args![*first]).await?
+            && let Some(next) = self.db.row(NEXT_STORED_ID, args![*first]).await?
         {
             let next = next.log_id(0)?;
             rest = &rest[rest.partition_point(|id| *id < next)..];
             let (params, others) = rest.split_at(rest.len().min(ROWS_PER_STATEMENT));
             let params: Vec<_> = params.iter().map(|id| [Value::from(*id)]).collect();
             if !params.is_empty() {
-                for row in self.db.rows(BY_IDS, &padded_params(&params)).await? {
+                for row in self.db.rows(SELECT_BY_IDS, &padded_params(&params)).await? {
                     taken_ids.insert(row.log_id(0)?, ((row.int(1)?, row.int(2)?), row.bytes(3)?.into()));
                 }
             }

@@ -9,7 +9,7 @@ use super::{LogOwner, StoredMessage};
 use crate::{AccountId, LogId, NewEvent, StorageError};
 
 /// Callback invoked with the result of writing a row.
-pub(super) type Callback = Box<dyn FnOnce(Result<(), StorageError>) + Send>;
+pub(super) type CommitCallback = Box<dyn FnOnce(Result<(), StorageError>) + Send>;
 
 /// Rows to insert, each with its completion callback.
 #[derive(Default)]
@@ -17,11 +17,11 @@ pub(super) struct PendingAppends {
     rows: Vec<StoredMessage>,
     /// One entry per row: its callback, and the number of events that had been queued up to and including the row's
     /// own. If the batch is split, those events must not commit later than the row.
-    callbacks: Vec<(Callback, usize)>,
+    callbacks: Vec<(CommitCallback, usize)>,
 }
 
 impl PendingAppends {
-    pub(super) fn push(&mut self, row: StoredMessage, callback: (Callback, usize)) {
+    pub(super) fn push(&mut self, row: StoredMessage, callback: (CommitCallback, usize)) {
         self.rows.push(row);
         self.callbacks.push(callback);
     }
@@ -52,14 +52,14 @@ impl PendingAppends {
     }
 
     /// Removes and returns the rows that match the predicate.
-    fn extract(&mut self, is_wanted: impl Fn(&StoredMessage) -> bool) -> Self {
-        let mut wanted = Self::default();
+    fn extract(&mut self, predicate: impl Fn(&StoredMessage) -> bool) -> Self {
+        let mut matching = Self::default();
         let mut others = Self::default();
         for (row, callback) in self.rows.drain(..).zip(self.callbacks.drain(..)) {
-            if is_wanted(&row) { &mut wanted } else { &mut others }.push(row, callback);
+            if predicate(&row) { &mut matching } else { &mut others }.push(row, callback);
         }
         *self = others;
-        wanted
+        matching
     }
 
     /// Invokes every callback with `result`.
@@ -70,11 +70,11 @@ impl PendingAppends {
     }
 }
 
-/// Events to write, and the callbacks waiting for their commit.
+/// Integration events to write, and the callbacks waiting for their commit.
 #[derive(Default)]
 pub(super) struct PendingEvents {
     pub(super) events: Vec<NewEvent>,
-    pub(super) callbacks: Vec<Callback>,
+    pub(super) callbacks: Vec<CommitCallback>,
 }
 
 impl PendingEvents {
@@ -130,7 +130,7 @@ impl LastSeen {
 /// They are applied after the inserts, in field order, so that an ack never precedes its row and a deleted account's
 /// rows are purged last.
 #[derive(Default)]
-pub(super) struct Updates {
+pub(super) struct DeferredUpdates {
     pub(super) acks: Vec<(LogOwner, LogId)>,
     /// Sorted so that every node locks accounts in the same order, which prevents deadlocks.
     pub(super) last_seen: BTreeMap<AccountId, LastSeen>,
@@ -138,13 +138,13 @@ pub(super) struct Updates {
     pub(super) deleted_accounts: Vec<AccountId>,
 }
 
-impl Updates {
+impl DeferredUpdates {
     pub(super) fn is_empty(&self) -> bool {
         self.acks.is_empty() && self.last_seen.is_empty() && self.deleted_accounts.is_empty()
     }
 
     /// Returns whether any update modifies message rows.
-    pub(super) fn affect_messages(&self) -> bool {
+    pub(super) fn affects_messages(&self) -> bool {
         !self.acks.is_empty() || !self.deleted_accounts.is_empty()
     }
 
@@ -170,7 +170,7 @@ pub(super) const ROWS_PER_COMMIT: usize = 2_000;
 pub(super) const BYTES_PER_COMMIT: usize = 4 * 1024 * 1024;
 /// Maximum number of acks per transaction. PostgreSQL rescans the whole list for every row that another node
 /// acknowledges concurrently.
-const ACKNOWLEDGEMENTS_PER_COMMIT: usize = 1_000;
+const ACKS_PER_COMMIT: usize = 1_000;
 /// Number of pending acks or last-seen updates that triggers a commit even without new messages.
 const UPDATES_PER_COMMIT: usize = 500;
 
@@ -179,7 +179,7 @@ const UPDATES_PER_COMMIT: usize = 500;
 pub(super) struct Batch {
     pub(super) appends: PendingAppends,
     pub(super) pending_events: PendingEvents,
-    pub(super) updates: Updates,
+    pub(super) updates: DeferredUpdates,
     pub(super) flushes: Vec<oneshot::Sender<Result<(), StorageError>>>,
 }
 
@@ -219,9 +219,9 @@ impl Batch {
             return None;
         }
         let rest = Self {
-            updates: Updates {
+            updates: DeferredUpdates {
                 last_seen: std::mem::take(&mut self.updates.last_seen),
-                ..Updates::default()
+                ..DeferredUpdates::default()
             },
             flushes: std::mem::take(&mut self.flushes),
             ..Self::default()
@@ -230,12 +230,9 @@ impl Batch {
     }
 
     /// Splits off one commit's worth of acks if there are too many for a single commit.
-    pub(super) fn split_off_acknowledgements(&mut self) -> Option<Self> {
+    pub(super) fn split_off_acks(&mut self) -> Option<Self> {
         let all = &mut self.updates.acks;
-        let rest = all
-            .len()
-            .checked_sub(ACKNOWLEDGEMENTS_PER_COMMIT)
-            .filter(|rest| *rest > 0)?;
+        let rest = all.len().checked_sub(ACKS_PER_COMMIT).filter(|rest| *rest > 0)?;
         let mut part = Self::default();
         part.updates.acks = all.split_off(rest);
         Some(part)
@@ -243,14 +240,14 @@ impl Batch {
 
     /// Applies acks to rows that are still unwritten, then removes and returns the rows that no longer need storing
     /// because they are delivered and not archived.
-    pub(super) fn take_unneeded(&mut self) -> PendingAppends {
+    pub(super) fn take_skippable(&mut self) -> PendingAppends {
         if !self.updates.acks.is_empty() {
             self.mark_delivered();
         }
-        if self.appends.rows.iter().all(StoredMessage::is_needed) {
+        if self.appends.rows.iter().all(StoredMessage::needs_storage) {
             return PendingAppends::default();
         }
-        self.appends.extract(|row| !row.is_needed())
+        self.appends.extract(|row| !row.needs_storage())
     }
 
     fn mark_delivered(&mut self) {
@@ -293,7 +290,7 @@ mod tests {
         let acknowledged = keys(&[(7, 2), (7, 9), (8, 1)]);
         batch.updates.acks.extend(&acknowledged);
 
-        batch.take_unneeded().report(&Ok(()));
+        batch.take_skippable().report(&Ok(()));
 
         assert_eq!(results.try_iter().collect::<Vec<_>>(), [(2, true)]);
         assert_eq!(batch.appends.rows(), [row(7, 1), row(7, 3)]);
@@ -310,7 +307,7 @@ mod tests {
         batch.appends.push(archived.clone(), (Box::new(|_| {}), 0));
         batch.updates.acks = keys(&[(7, 1)]);
 
-        assert!(batch.take_unneeded().is_empty());
+        assert!(batch.take_skippable().is_empty());
 
         let delivered = StoredMessage {
             is_delivered: true,
@@ -324,7 +321,7 @@ mod tests {
     fn many_acknowledgements_are_split_into_commits() {
         let mut batch = Batch::default();
         batch.updates.acks = keys(&(0..2_001).map(|id| (7, id)).collect::<Vec<_>>());
-        let parts = std::iter::from_fn(|| batch.split_off_acknowledgements());
+        let parts = std::iter::from_fn(|| batch.split_off_acks());
         let sizes: Vec<_> = parts.map(|part| part.updates.acks.len()).collect();
         assert_eq!(sizes, [1_000, 1_000]);
         assert_eq!(batch.updates.acks, keys(&[(7, 0)]));

@@ -1,20 +1,20 @@
-//! Writes a batch to the log atomically, using a single statement (one round trip) where possible and a transaction
-//! otherwise.
+//! Writes a batch to the message log atomically, using a single statement (one round trip) where possible and a
+//! transaction otherwise.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use super::batch::{LastSeen, Updates};
-use super::read::GET;
-use super::multi_row::SizedStatements;
+use super::batch::{DeferredUpdates, LastSeen};
+use super::multi_row::MultiRowStatements;
+use super::read::SELECT_MESSAGE;
 use super::{StoredMessage, postgres};
-use crate::db::{Connection, Db, ROWS_PER_STATEMENT, Sql, Value, args, many, padded_params};
+use crate::db::{Connection, Db, ROWS_PER_STATEMENT, Sql, Value, args, padded_params, repeat_rows};
 use crate::{AccountId, LogId, NewEvent, StorageError};
 
 /// Executes SQL on behalf of the log writer.
 pub(super) struct BatchExecutor {
     db: Db,
-    multi_row: SizedStatements,
+    multi_row: MultiRowStatements,
     /// Whether a failed attempt may have committed anyway, without being replicated. If so, the next transaction
     /// explicitly waits for the standbys (see `Transaction::replication_barrier`).
     is_in_doubt: bool,
@@ -26,7 +26,7 @@ pub(super) struct BatchExecutor {
 impl BatchExecutor {
     pub(super) fn new(db: Db) -> Self {
         Self {
-            multi_row: SizedStatements::new(),
+            multi_row: MultiRowStatements::new(),
             is_in_doubt: false,
             reindex_from: None,
             db,
@@ -47,32 +47,34 @@ impl BatchExecutor {
         self.db.kind().is_shared()
     }
 
-    /// Writes rows, events and updates atomically. A single-row write also succeeds if an earlier attempt already
-    /// stored the row.
+    /// Atomically writes messages, integration events (such as those sent to webhooks) and deferred updates: acks,
+    /// last-seen times and account purges.
+    ///
+    /// Writing a single message on its own is idempotent: it succeeds if an earlier attempt already stored it.
     pub(super) async fn write(
         &mut self,
-        rows: &[StoredMessage],
+        messages: &[StoredMessage],
         events: &[NewEvent],
-        updates: &Updates,
+        updates: &DeferredUpdates,
     ) -> Result<(), StorageError> {
-        if rows.is_empty() && events.is_empty() && updates.is_empty() {
+        if messages.is_empty() && events.is_empty() && updates.is_empty() {
             return Ok(());
         }
         let started = Instant::now();
-        let mut result = self.try_write(rows, events, updates).await;
+        let mut result = self.try_write(messages, events, updates).await;
         if result
             .as_ref()
             .is_err_and(|error| error.is_broken_connection() && !error.is_contention())
         {
             // The connection was probably lost while it was idle.
             self.is_in_doubt = true;
-            result = self.try_write(rows, events, updates).await;
+            result = self.try_write(messages, events, updates).await;
         }
 
-        if let (Err(conflict @ StorageError::Conflict(_)), [row], []) = (&result, rows, events)
+        if let (Err(conflict @ StorageError::Conflict(_)), [message], []) = (&result, messages, events)
             && updates.is_empty()
         {
-            result = match self.confirm_stored(row).await {
+            result = match self.confirm_stored(message).await {
                 Ok(false) => Err(conflict.clone()),
                 confirmed => confirmed.map(drop),
             };
@@ -82,11 +84,11 @@ impl BatchExecutor {
             Ok(()) => self.is_in_doubt = false,
             Err(error) => self.is_in_doubt |= error.is_transient() && !error.is_contention(),
         }
-        self.db.stats.record("a commit of the message log", started);
-        // Remember the last archived row, so that its loss in a database failover can be detected.
-        let archived = rows.iter().rfind(|row| row.is_archived);
-        if let (Ok(()), Some(row), Some(primary)) = (&result, archived, self.db.primary()) {
-            primary.marks.set_message(row.id, row.owner);
+        self.db.stats.record("message log commit", started);
+        // Remember the last archived message, so that its loss in a database failover can be detected.
+        let last_archived = messages.iter().rfind(|message| message.is_archived);
+        if let (Ok(()), Some(message), Some(primary)) = (&result, last_archived, self.db.primary()) {
+            primary.commit_marks.record_last_message(message.id, message.owner);
         }
         result
     }
@@ -94,33 +96,37 @@ impl BatchExecutor {
     /// Makes one write attempt. Prefers a single statement, since `BEGIN` and `COMMIT` each cost a round trip.
     async fn try_write(
         &self,
-        rows: &[StoredMessage],
+        messages: &[StoredMessage],
         events: &[NewEvent],
-        updates: &Updates,
+        updates: &DeferredUpdates,
     ) -> Result<(), StorageError> {
         if !events.is_empty() || self.is_in_doubt || self.reindex_from.is_some() {
-            return self.write_transaction(rows, events, updates).await;
+            return self.write_transaction(messages, events, updates).await;
         }
-        if rows.is_empty() && !updates.affect_messages() && (1..=ROWS_PER_STATEMENT).contains(&updates.last_seen.len())
+        if messages.is_empty()
+            && !updates.affects_messages()
+            && (1..=ROWS_PER_STATEMENT).contains(&updates.last_seen.len())
         {
             return self
                 .db
-                .execute(RECORD_SEEN, &padded_params(&seen_rows(&updates.last_seen)))
+                .execute(UPDATE_LAST_SEEN, &padded_params(&last_seen_params(&updates.last_seen)))
                 .await
                 .map(drop);
         }
         if updates.last_seen.is_empty()
             && updates.deleted_accounts.is_empty()
-            && rows.iter().all(|row| row.stranger_origin.is_none())
+            && messages.iter().all(|message| message.stranger_quota_key.is_none())
         {
             let mut pooled = self.db.pool.acquire().await?;
             let written = match pooled.connection() {
                 Connection::Postgres {
                     connection,
                     has_pooler: false,
-                } => Some(postgres::write(&self.db, connection, false, rows, &updates.acks).await),
-                Connection::Sqlite(connection) if updates.is_empty() && SizedStatements::is_one_statement(rows) => {
-                    Some(self.db.with_timeout(self.multi_row.insert(connection, rows)).await)
+                } => Some(postgres::write_batch(&self.db, connection, false, messages, &updates.acks).await),
+                Connection::Sqlite(connection)
+                    if updates.is_empty() && MultiRowStatements::fits_one_statement(messages) =>
+                {
+                    Some(self.db.with_timeout(self.multi_row.insert(connection, messages)).await)
                 }
                 _ => None,
             };
@@ -128,36 +134,37 @@ impl BatchExecutor {
                 return Ok(());
             }
         }
-        self.write_transaction(rows, events, updates).await
+        self.write_transaction(messages, events, updates).await
     }
 
     async fn write_transaction(
         &self,
-        rows: &[StoredMessage],
+        messages: &[StoredMessage],
         events: &[NewEvent],
-        updates: &Updates,
+        updates: &DeferredUpdates,
     ) -> Result<(), StorageError> {
         let mut tx = self.db.begin().await?;
         if !updates.deleted_accounts.is_empty() || self.reindex_from.is_some() {
-            // `delete_log` and `reindex_from` need this lock. To avoid deadlocks, take it before locking messages, as
-            // all other callers do.
+            // `delete_account_messages` and `reindex_from` need this lock. To avoid deadlocks, take it before locking
+            // messages, as all other callers do.
             tx.lock_search_index().await?;
         }
         let db = &self.db;
-        let acknowledged = &updates.acks;
+        let acks = &updates.acks;
         let written = match tx.connection.connection() {
-            Connection::Sqlite(connection) => self.multi_row.write_sqlite(db, connection, rows, acknowledged).await,
-            Connection::Mysql(connection) => self.multi_row.write_mysql(db, connection, rows, acknowledged).await,
+            Connection::Sqlite(connection) => self.multi_row.write_sqlite(db, connection, messages, acks).await,
+            Connection::Mysql(connection) => self.multi_row.write_mysql(db, connection, messages, acks).await,
             Connection::Postgres { connection, has_pooler } => {
-                postgres::write(db, connection, *has_pooler, rows, acknowledged).await
+                postgres::write_batch(db, connection, *has_pooler, messages, acks).await
             }
         };
         tx.connection.finish(written)?;
-        tx.mark_strangers(rows).await?;
+        tx.record_stranger_messages(messages).await?;
         tx.write_events(events).await?;
-        tx.execute_for_rows(RECORD_SEEN, &seen_rows(&updates.last_seen)).await?;
+        tx.execute_for_rows(UPDATE_LAST_SEEN, &last_seen_params(&updates.last_seen))
+            .await?;
         for account in &updates.deleted_accounts {
-            tx.delete_log(*account).await?;
+            tx.delete_account_messages(*account).await?;
         }
         if let Some(first) = self.reindex_from {
             tx.reindex_from(first).await?;
@@ -168,15 +175,17 @@ impl BatchExecutor {
         tx.commit().await
     }
 
-    /// Returns whether the log already contains this row, ignoring its delivery state. If so, waits for it to
+    /// Returns whether the log already contains this message, ignoring its delivery state. If so, waits for it to
     /// replicate.
-    async fn confirm_stored(&self, row: &StoredMessage) -> Result<bool, StorageError> {
-        let (kind, owner_id) = row.owner.columns();
+    async fn confirm_stored(&self, message: &StoredMessage) -> Result<bool, StorageError> {
+        let (kind, owner_id) = message.owner.columns();
         // Use one transaction so that a failover cannot occur between the read and the barrier.
         let mut tx = self.db.begin().await?;
-        let found = tx.row(GET, args![row.id, kind, owner_id]).await?;
-        let found = found.map(|found| StoredMessage::read(row.owner, &found)).transpose()?;
-        if !found.is_some_and(|found| found.peer == row.peer && found.stanza == row.stanza) {
+        let stored = tx.row(SELECT_MESSAGE, args![message.id, kind, owner_id]).await?;
+        let stored = stored
+            .map(|stored| StoredMessage::read(message.owner, &stored))
+            .transpose()?;
+        if !stored.is_some_and(|stored| stored.peer == message.peer && stored.stanza == message.stanza) {
             return Ok(false);
         }
         tx.replication_barrier().await?;
@@ -185,37 +194,38 @@ impl BatchExecutor {
     }
 }
 
-macro_rules! set {
+/// The `SET` clause of [`UPDATE_LAST_SEEN`]. A `NULL` parameter leaves its column unchanged.
+macro_rules! set_clause {
     () => {
         " SET last_login = COALESCE(seen.login, last_login), last_logout = COALESCE(seen.logout, last_logout), \
          last_status = COALESCE(seen.status, last_status)"
     };
 }
 
-/// Updates last login and logout times. Takes its parameters from [`seen_rows`].
-const RECORD_SEEN: Sql = Sql::with_mysql(
+/// Updates last login and logout times. Takes its parameters from [`last_seen_params`].
+const UPDATE_LAST_SEEN: Sql = Sql::with_mysql(
     concat!(
         "WITH seen (account, login, logout, status) AS (VALUES ",
-        many!("(?, ?, ?, ?)"),
+        repeat_rows!("(?, ?, ?, ?)"),
         ") UPDATE accounts",
-        set!(),
+        set_clause!(),
         " FROM seen WHERE id = seen.account"
     ),
     concat!(
         "UPDATE (",
-        many!(
+        repeat_rows!(
             "SELECT ? AS account, ? AS login, ? AS logout, ? AS status",
             " UNION ALL "
         ),
         ") seen STRAIGHT_JOIN accounts ON id = seen.account",
-        set!()
+        set_clause!()
     ),
 );
 
-fn seen_rows(seen: &BTreeMap<AccountId, LastSeen>) -> Vec<[Value<'_>; 4]> {
-    let rows = seen.iter().map(|(account, LastSeen { login, logout })| {
+fn last_seen_params(last_seen: &BTreeMap<AccountId, LastSeen>) -> Vec<[Value<'_>; 4]> {
+    let params = last_seen.iter().map(|(account, LastSeen { login, logout })| {
         let (at, status) = logout.as_ref().map(|(at, status)| (*at, status.as_str())).unzip();
         [Value::from(*account), (*login).into(), at.into(), status.into()]
     });
-    rows.collect()
+    params.collect()
 }

@@ -1,9 +1,9 @@
 //! Full-text search of archived messages (XEP-0431), using FTS5 on SQLite, `tsvector` on PostgreSQL and `FULLTEXT` on
 //! MySQL.
 //!
-//! Indexing stays off the write path: [`Log::index_words`] adds new messages later, in batches. Words are encoded as
-//! ASCII alphanumerics and underscores, which bypasses each database's tokenizer rules (such as a minimum word length)
-//! so that all databases return the same results.
+//! Indexing stays off the write path: [`Log::update_search_index`] adds new messages later, in batches. Words are
+//! encoded as ASCII alphanumerics and underscores, which bypasses each database's tokenizer rules (such as a minimum
+//! word length) so that all databases return the same results.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -18,9 +18,9 @@ use crate::{DatabaseKind, LogId, StorageError};
 /// Number of messages indexed per transaction. The transaction blocks other writers.
 const BATCH_ROWS: u16 = 50;
 /// Pause between batches, to let other writers proceed.
-const PAUSE: Duration = Duration::from_millis(5);
+const BATCH_PAUSE: Duration = Duration::from_millis(5);
 /// How far before the last indexed message to rescan, since peers may commit messages slightly out of ID order.
-const OVERLAP: Duration = Duration::from_secs(10);
+const RESCAN_WINDOW: Duration = Duration::from_secs(10);
 /// Maximum number of distinct words indexed per message.
 const MAX_WORDS: usize = 1000;
 /// Maximum length of an encoded word. MySQL ignores words longer than 84 bytes.
@@ -63,7 +63,7 @@ impl Log {
     /// # Errors
     /// Fails if the database is unavailable.
     #[crate::boxed]
-    pub async fn index_words(&self, extract_text: TextExtractor, max_rows: u64) -> Result<bool, StorageError> {
+    pub async fn update_search_index(&self, extract_text: TextExtractor, max_rows: u64) -> Result<bool, StorageError> {
         self.flush_messages().await?;
         // The next call rescans everything past this point, because peers may still write messages in that range.
         let complete_up_to = self.clock.end_id_at(self.clock.now());
@@ -79,7 +79,7 @@ impl Log {
                 return Ok(false);
             }
             after = Some(last);
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(BATCH_PAUSE).await;
         }
     }
 
@@ -94,8 +94,12 @@ impl Log {
         complete_up_to: LogId,
     ) -> Result<(u64, LogId), StorageError> {
         const SET_POSITION: &str = "UPDATE counters SET value = ? WHERE name = 'message_words' AND value < ?";
-        const NEXT: Sql = Sql::per_dialect(next!("rowid"), next!("id"), next!("id"));
-        const ADD: Sql = Sql::per_dialect(
+        const SELECT_UNINDEXED: Sql = Sql::per_dialect(
+            select_unindexed!("rowid"),
+            select_unindexed!("id"),
+            select_unindexed!("id"),
+        );
+        const INSERT_ENTRY: Sql = Sql::per_dialect(
             "INSERT INTO message_words (rowid, words) VALUES (?, ?)",
             "INSERT INTO message_words (id, words) VALUES (?, CAST(? AS tsvector))",
             "INSERT INTO message_words (id, words) VALUES (?, ?)",
@@ -105,15 +109,15 @@ impl Log {
         // Discard the cursor if `reindex_from` has rewound the position since the last batch.
         let after = after.filter(|after| position >= complete_up_to.min(*after));
         let mut last =
-            after.unwrap_or_else(|| LogId::from_raw(LogId::first_at(position.timestamp() - OVERLAP).raw() - 1));
-        let rows = tx.rows(NEXT, args![last, i64::from(BATCH_ROWS)]).await?;
+            after.unwrap_or_else(|| LogId::from_raw(LogId::first_at(position.timestamp() - RESCAN_WINDOW).raw() - 1));
+        let rows = tx.rows(SELECT_UNINDEXED, args![last, i64::from(BATCH_ROWS)]).await?;
         for row in &rows {
             let id = row.log_id(0)?;
             let kind = row.int(1)?;
             let owner_id = row.int(2)?;
             let text = extract_text(&row.bytes(3)?).unwrap_or_default();
-            let words = indexed_words(kind, owner_id, &text);
-            tx.execute(ADD, args![id, words.as_str()]).await?;
+            let words = index_entry(kind, owner_id, &text);
+            tx.execute(INSERT_ENTRY, args![id, words.as_str()]).await?;
             last = id;
         }
         let position = last.min(complete_up_to);
@@ -150,7 +154,7 @@ impl Log {
         let condition = self.match_expression(&owner_prefix(kind, owner_id), terms);
         let peer = filter.peer.as_deref().unwrap_or_default();
         let resource = filter.peer_resource.as_deref().unwrap_or_default();
-        let size = PageSize::limited(limit);
+        let size = PageSize::byte_limited(limit);
         let mut first = [Value::from(size.stanza_bytes), Value::from(condition.as_str())];
         if self.db.kind() == DatabaseKind::Postgres {
             // In the PostgreSQL statement, the search expression precedes the column list.
@@ -214,13 +218,13 @@ impl Transaction {
         row.map_or(Ok(0), |row| row.int(0))
     }
 
-    /// Makes [`Log::index_words`] and [`Log::find_by_name`] rescan all messages starting at `first`. The caller must hold
-    /// the index lock.
+    /// Makes [`Log::update_search_index`] and [`Log::find_by_sender_id`] rescan all messages starting at `first`. The
+    /// caller must hold the index lock.
     pub(super) async fn reindex_from(&mut self, first: LogId) -> Result<(), StorageError> {
         const REWIND: &str = "UPDATE counters SET value = ? WHERE name = 'message_words' AND value > ?";
-        const DELETE_NAMES: &str = "DELETE FROM message_names WHERE id >= ?";
+        const DELETE_SENDER_IDS: &str = "DELETE FROM message_names WHERE id >= ?";
         self.execute(REWIND, args![first, first]).await?;
-        self.execute(DELETE_NAMES, args![first]).await.map(|_| ())
+        self.execute(DELETE_SENDER_IDS, args![first]).await.map(|_| ())
     }
 
     /// Removes a message from the search index.
@@ -247,7 +251,7 @@ impl Transaction {
 }
 
 /// Builds a message's index entry. Each word is prefixed with the owner so that searches never read other archives.
-fn indexed_words(kind: i64, owner_id: i64, text: &str) -> String {
+fn index_entry(kind: i64, owner_id: i64, text: &str) -> String {
     let owner = owner_prefix(kind, owner_id);
     let words = split_words(text);
     let words = words.iter().take(MAX_WORDS).map(|word| encode(&owner, word));
@@ -308,7 +312,7 @@ fn encode(owner: &str, word: &str) -> String {
 }
 
 /// Selects the next unindexed messages in account and room archives. `$id` is the index table's ID column.
-macro_rules! next {
+macro_rules! select_unindexed {
     ($id:literal) => {
         concat!(
             "SELECT m.id, m.owner_kind, m.owner_id, m.stanza FROM message_log m WHERE m.id > ? AND m.archived = 1 \
@@ -318,7 +322,7 @@ macro_rules! next {
         )
     };
 }
-use next;
+use select_unindexed;
 
 /// Removes the messages that match `$condition` from the index. The message table is aliased as `m`.
 macro_rules! unindex_matching {
@@ -469,7 +473,7 @@ mod tests {
     #[test]
     fn indexed_words_per_message_are_capped() {
         let text: String = (0..5000).map(|number| format!("{number} ")).collect();
-        assert_eq!(indexed_words(0, 7, &text).split(' ').count(), MAX_WORDS);
-        assert_eq!(indexed_words(0, 7, "hi you"), "o0_7_hi o0_7_you");
+        assert_eq!(index_entry(0, 7, &text).split(' ').count(), MAX_WORDS);
+        assert_eq!(index_entry(0, 7, "hi you"), "o0_7_hi o0_7_you");
     }
 }

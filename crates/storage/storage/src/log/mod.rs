@@ -12,8 +12,8 @@
 //!   instead.
 //! - Reading: `read` serves offline messages and `archive` serves MAM queries, with byte-limited pagination from
 //!   `page`. `full_text` provides full-text search, and `sender_ids` finds messages by sender-assigned ID.
-//! - Cleanup: `expiry` deletes expired messages, `retention` and `sweep` enforce archive retention, and `stranger_quota`
-//!   enforces the separate archive quota for messages from non-contacts.
+//! - Cleanup: `expiry` deletes expired messages, `retention` and `sweep` enforce archive retention, and
+//!   `stranger_quota` enforces the separate archive quota for messages from non-contacts.
 
 mod archive;
 mod backfill;
@@ -78,14 +78,14 @@ pub struct Log {
     /// Progress of age-based deletion. Maps each retention period, in days, to the ID at which `sweep` will resume.
     sweep_positions: Arc<parking_lot::Mutex<std::collections::HashMap<u32, LogId>>>,
     /// Closes the queue when the last clone is dropped, which stops the writer.
-    handle: Arc<Handle>,
+    handle: Arc<QueueGuard>,
 }
 
-struct Handle {
+struct QueueGuard {
     queue: Arc<Queue>,
 }
 
-impl Drop for Handle {
+impl Drop for QueueGuard {
     fn drop(&mut self) {
         self.queue.close();
     }
@@ -102,7 +102,7 @@ pub(crate) fn start(db: Db, ids: Arc<LogClock>, clock: Arc<ServerClock>, options
         clock,
         retention_runs: Arc::default(),
         sweep_positions: Arc::default(),
-        handle: Arc::new(Handle { queue }),
+        handle: Arc::new(QueueGuard { queue }),
     }
 }
 
@@ -151,8 +151,8 @@ impl Log {
         Ok(AppendFuture(receiver))
     }
 
-    /// Queues a row and its events, and calls `on_commit` with the commit result. The callback runs on the writer task, so
-    /// it must return quickly.
+    /// Queues a row and its events, and calls `on_commit` with the commit result. The callback runs on the writer task,
+    /// so it must return quickly.
     ///
     /// While the database is unavailable, the writer retries and `on_commit` is not called.
     ///

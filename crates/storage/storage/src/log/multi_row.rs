@@ -15,22 +15,22 @@ use crate::{LogId, StorageError};
 
 /// Row counts for which statements are generated. Each is prepared once, and a few of them can cover any batch. Small
 /// commits are the most common, so every count up to 16 gets its own statement.
-const SIZES: [usize; 20] = [256, 128, 64, 32, 16, 15, 14, 13, 12, 11, 10, 9, 8, 7, 6, 5, 4, 3, 2, 1];
+const ROW_COUNTS: [usize; 20] = [256, 128, 64, 32, 16, 15, 14, 13, 12, 11, 10, 9, 8, 7, 6, 5, 4, 3, 2, 1];
 
-/// Insert and ack statements for every row count in `SIZES`.
-pub(super) struct SizedStatements {
-    inserts: Statements,
+/// Insert and ack statements for every row count in `ROW_COUNTS`.
+pub(super) struct MultiRowStatements {
+    inserts: SqlByRowCount,
     /// Statements that delete acknowledged, unarchived rows.
-    deletes: Statements,
+    deletes: SqlByRowCount,
     /// Statements that mark acknowledged, archived rows as delivered.
-    marks: Statements,
+    mark_delivered: SqlByRowCount,
 }
 
 /// Pairs of row count and SQL, largest first.
-type Statements = Vec<(usize, Arc<str>)>;
+type SqlByRowCount = Vec<(usize, Arc<str>)>;
 
 /// Binds rows to an `INSERT`. This is a macro because each driver has its own types.
-macro_rules! insert {
+macro_rules! bind_rows {
     ($driver:ty, $sql:expr, $rows:expr) => {
         $rows.iter().fold(sqlx::query::<$driver>($sql), |insert, row| {
             let (owner_kind, owner_id) = row.owner.columns();
@@ -59,7 +59,8 @@ macro_rules! bind_keys {
     };
 }
 
-macro_rules! write_to {
+/// Defines the method `$name`, which writes a batch through the sqlx driver `$driver`.
+macro_rules! define_write_batch {
     ($name:ident, $driver:ty) => {
         /// Inserts rows and applies acks within the caller's transaction.
         pub(super) async fn $name(
@@ -67,22 +68,22 @@ macro_rules! write_to {
             db: &Db,
             connection: &mut <$driver as Database>::Connection,
             rows: &[StoredMessage],
-            acknowledged: &[(LogOwner, LogId)],
+            acks: &[(LogOwner, LogId)],
         ) -> Result<(), StorageError> {
-            for (sql, part) in split_by_size(&self.inserts, rows) {
-                let insert = insert!($driver, sql, part);
+            for (sql, chunk) in split_by_size(&self.inserts, rows) {
+                let insert = bind_rows!($driver, sql, chunk);
                 db.with_timeout(insert.execute(&mut *connection)).await?;
             }
-            let parts = split_by_size(&self.deletes, acknowledged).zip(split_by_size(&self.marks, acknowledged));
-            for ((delete, part), (mark, _)) in parts {
-                let delete = bind_keys!($driver, delete, part);
+            let chunks = split_by_size(&self.deletes, acks).zip(split_by_size(&self.mark_delivered, acks));
+            for ((delete, chunk), (update, _)) in chunks {
+                let delete = bind_keys!($driver, delete, chunk);
                 let deleted = db
                     .with_timeout(delete.execute(&mut *connection))
                     .await?
                     .rows_affected();
-                if deleted < part.len() as u64 {
-                    let mark = bind_keys!($driver, mark, part);
-                    db.with_timeout(mark.execute(&mut *connection)).await?;
+                if deleted < chunk.len() as u64 {
+                    let update = bind_keys!($driver, update, chunk);
+                    db.with_timeout(update.execute(&mut *connection)).await?;
                 }
             }
             Ok(())
@@ -90,7 +91,7 @@ macro_rules! write_to {
     };
 }
 
-impl SizedStatements {
+impl MultiRowStatements {
     pub(super) fn new() -> Self {
         const INSERT: &str = "INSERT INTO message_log (id, owner_kind, owner_id, peer, peer_resource, direction, stanza, \
                               archived, delivered, expires_at) VALUES ";
@@ -100,16 +101,16 @@ impl SizedStatements {
         Self {
             inserts: build_statements(INSERT, "(?,?,?,?,?,?,?,?,?,?)", ",", ""),
             deletes: by_keys("DELETE FROM message_log WHERE archived = 0 AND ("),
-            marks: by_keys("UPDATE message_log SET delivered = 1 WHERE archived = 1 AND delivered = 0 AND ("),
+            mark_delivered: by_keys("UPDATE message_log SET delivered = 1 WHERE archived = 1 AND delivered = 0 AND ("),
         }
     }
 
-    write_to!(write_sqlite, Sqlite);
-    write_to!(write_mysql, MySql);
+    define_write_batch!(write_sqlite, Sqlite);
+    define_write_batch!(write_mysql, MySql);
 
-    /// Returns whether [`SizedStatements::insert`] writes `rows` in a single statement, and therefore atomically.
-    pub(super) fn is_one_statement(rows: &[StoredMessage]) -> bool {
-        SIZES.contains(&rows.len())
+    /// Returns whether [`MultiRowStatements::insert`] writes `rows` in a single statement, and therefore atomically.
+    pub(super) fn fits_one_statement(rows: &[StoredMessage]) -> bool {
+        ROW_COUNTS.contains(&rows.len())
     }
 
     /// Inserts rows without a transaction.
@@ -118,15 +119,15 @@ impl SizedStatements {
         connection: &mut SqliteConnection,
         rows: &[StoredMessage],
     ) -> Result<(), sqlx::Error> {
-        for (sql, part) in split_by_size(&self.inserts, rows) {
-            insert!(Sqlite, sql, part).execute(&mut *connection).await?;
+        for (sql, chunk) in split_by_size(&self.inserts, rows) {
+            bind_rows!(Sqlite, sql, chunk).execute(&mut *connection).await?;
         }
         Ok(())
     }
 }
 
 /// Builds one statement per size by repeating the placeholder `group`.
-fn build_statements(prefix: &str, group: &str, separator: &str, suffix: &str) -> Statements {
+fn build_statements(prefix: &str, group: &str, separator: &str, suffix: &str) -> SqlByRowCount {
     let statement = |size: usize| {
         let mut sql = String::from(prefix);
         for index in 0..size {
@@ -135,19 +136,19 @@ fn build_statements(prefix: &str, group: &str, separator: &str, suffix: &str) ->
         sql.push_str(suffix);
         (size, Arc::from(sql))
     };
-    SIZES.into_iter().map(statement).collect()
+    ROW_COUNTS.into_iter().map(statement).collect()
 }
 
 /// Splits `items` into chunks, pairing each with the statement for its size.
 fn split_by_size<'a, 'q, T>(
-    statements: &'a Statements,
+    statements: &'a SqlByRowCount,
     mut items: &'q [T],
 ) -> impl Iterator<Item = (AssertSqlSafe<Arc<str>>, &'q [T])> + use<'a, 'q, T> {
     std::iter::from_fn(move || {
         let (size, sql) = statements.iter().find(|(size, _)| *size <= items.len())?;
-        let (part, rest) = items.split_at(*size);
+        let (chunk, rest) = items.split_at(*size);
         items = rest;
-        Some((AssertSqlSafe(Arc::clone(sql)), part))
+        Some((AssertSqlSafe(Arc::clone(sql)), chunk))
     })
 }
 
@@ -162,7 +163,7 @@ mod tests {
     #[test]
     fn any_number_of_rows_needs_few_statements() {
         let statements = build_statements("", "?", ",", "");
-        for (rows, parts) in [
+        for (rows, chunks) in [
             (0, vec![]),
             (1, vec![1]),
             (15, vec![15]),
@@ -170,8 +171,10 @@ mod tests {
             (700, vec![256, 256, 128, 32, 16, 12]),
         ] {
             let items = vec![(); rows];
-            let sizes: Vec<usize> = split_by_size(&statements, &items).map(|(_, part)| part.len()).collect();
-            assert_eq!(sizes, parts, "{rows}");
+            let sizes: Vec<usize> = split_by_size(&statements, &items)
+                .map(|(_, chunk)| chunk.len())
+                .collect();
+            assert_eq!(sizes, chunks, "{rows}");
         }
         assert_eq!(
             build_statements("a (", "(?,?)", ",", ")")[18].1.as_ref(),
@@ -184,8 +187,8 @@ mod tests {
         let db = Db::connect(&Options::new("sqlite::memory:")).await.unwrap();
         migrate::run(&db, crate::time(0)).await.unwrap();
 
-        let sized = SizedStatements::new();
-        for (size, sql) in sized.deletes.iter().chain(&sized.marks) {
+        let statements = MultiRowStatements::new();
+        for (size, sql) in statements.deletes.iter().chain(&statements.mark_delivered) {
             let steps = db.plan(sql).await.into_iter();
             let searches: Vec<String> = steps
                 .filter(|step| !step.contains("INDEX ") || step.contains("USING"))

@@ -1,4 +1,4 @@
-//! Log pagination, bounded by both row count and total size.
+//! Message log pagination, bounded by both row count and total size.
 //!
 //! SQL can only limit the row count, and any row may hold a maximum-size stanza. The page query therefore omits large
 //! stanzas, which are then fetched one at a time until the page is full.
@@ -10,7 +10,7 @@ use crate::{LogId, StorageError};
 /// Soft limit on the total stanza size of a page, in bytes. The last stanza may overshoot it.
 pub const LOG_PAGE_BYTES: usize = 1024 * 1024;
 /// Largest stanza that the page query returns inline, in bytes. Nearly all stanzas are smaller.
-pub(super) const SMALL_STANZA_BYTES: usize = 16 * 1024;
+pub(super) const MAX_INLINE_STANZA_BYTES: usize = 16 * 1024;
 /// Maximum number of large stanzas per page. Each costs an extra query, and callers apply one timeout to the whole
 /// page.
 const MAX_LARGE_STANZAS: usize = 16;
@@ -45,11 +45,11 @@ pub(super) struct PageSize {
 
 impl PageSize {
     /// Limits a page to `rows` rows and [`LOG_PAGE_BYTES`].
-    pub(super) fn limited(rows: u32) -> Self {
+    pub(super) fn byte_limited(rows: u32) -> Self {
         Self {
             rows,
             bytes: LOG_PAGE_BYTES,
-            stanza_bytes: SMALL_STANZA_BYTES as i64,
+            stanza_bytes: MAX_INLINE_STANZA_BYTES as i64,
         }
     }
 
@@ -84,7 +84,7 @@ impl Log {
             if let Some(row) = self.read_row(owner, &row).await? {
                 // Charge large stanzas a minimum size, which limits their number per page.
                 let bytes = match row.stanza.len() {
-                    small @ ..=SMALL_STANZA_BYTES => small,
+                    small @ ..=MAX_INLINE_STANZA_BYTES => small,
                     large => large.max(LOG_PAGE_BYTES / MAX_LARGE_STANZAS),
                 };
                 bytes_left = bytes_left.saturating_sub(bytes);

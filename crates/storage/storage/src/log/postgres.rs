@@ -1,5 +1,5 @@
-//! PostgreSQL statements for the log writer. Array parameters let one statement, and so one round trip, carry any
-//! number of rows.
+//! PostgreSQL statements for the message log writer. With array parameters, a single statement (one round trip)
+//! handles any number of rows.
 
 use jiff::Timestamp;
 use sqlx::{PgConnection, Postgres};
@@ -8,7 +8,7 @@ use super::{LogOwner, StoredMessage};
 use crate::db::Db;
 use crate::{LogId, StorageError};
 
-macro_rules! insert {
+macro_rules! insert_sql {
     () => {
         "INSERT INTO message_log (id, owner_kind, owner_id, peer, peer_resource, direction, stanza, archived, delivered, \
          expires_at) SELECT * FROM UNNEST($1::bigint[], $2::bigint[], $3::bigint[], $4::text[], $5::text[], $6::bigint[], \
@@ -22,7 +22,7 @@ macro_rules! insert {
 /// PostgreSQL would normally turn the `IN` into a join. It usually estimates that no rows are undelivered, so it would
 /// scan all undelivered rows and compare each with every key. `IS TRUE` prevents that join, leaving a primary key
 /// lookup by ID.
-macro_rules! mark {
+macro_rules! mark_delivered_sql {
     ($ids:literal, $kinds:literal, $owners:literal) => {
         concat!(
             "WITH gone AS (SELECT * FROM UNNEST(",
@@ -39,8 +39,8 @@ macro_rules! mark {
     };
 }
 
-/// Deletes acked rows that are not archived, using the same lookup as [`mark`].
-macro_rules! delete {
+/// Deletes acked rows that are not archived, using the same lookup as [`mark_delivered_sql`].
+macro_rules! delete_acked_sql {
     ($ids:literal) => {
         concat!(
             "DELETE FROM message_log WHERE id = ANY(",
@@ -50,30 +50,30 @@ macro_rules! delete {
     };
 }
 
-const INSERT: &str = insert!();
-const ACKNOWLEDGE: &str = concat!(mark!("$1", "$2", "$3"), " ", delete!("$1"));
-/// Combines acks and inserts. The two sets are disjoint, because `Batch::take_unneeded` handles rows that are acked
+const INSERT: &str = insert_sql!();
+const ACKNOWLEDGE: &str = concat!(mark_delivered_sql!("$1", "$2", "$3"), " ", delete_acked_sql!("$1"));
+/// Combines acks and inserts. The two sets are disjoint, because `Batch::take_skippable` handles rows that are acked
 /// before being written.
 const INSERT_AND_ACKNOWLEDGE: &str = concat!(
-    mark!("$11", "$12", "$13"),
+    mark_delivered_sql!("$11", "$12", "$13"),
     ", deleted AS (",
-    delete!("$11"),
+    delete_acked_sql!("$11"),
     ") ",
-    insert!()
+    insert_sql!()
 );
 
 type Query = sqlx::query::Query<'static, Postgres, sqlx::postgres::PgArguments>;
 
 /// Inserts `rows` and applies the acks in one statement. `has_pooler` disables statement caching, which does not work
 /// behind a connection pooler.
-pub(super) async fn write(
+pub(super) async fn write_batch(
     db: &Db,
     connection: &mut PgConnection,
     has_pooler: bool,
     rows: &[StoredMessage],
-    acknowledged: &[(LogOwner, LogId)],
+    acks: &[(LogOwner, LogId)],
 ) -> Result<(), StorageError> {
-    let query = match (rows, acknowledged) {
+    let query = match (rows, acks) {
         ([], []) => return Ok(()),
         (rows, []) => bind_rows(sqlx::query(INSERT), rows),
         ([], keys) => bind_keys(sqlx::query(ACKNOWLEDGE), keys),
@@ -85,17 +85,17 @@ pub(super) async fn write(
 }
 
 fn bind_rows(query: Query, rows: &[StoredMessage]) -> Query {
-    let numbers = |number: fn(&StoredMessage) -> i64| rows.iter().map(number).collect::<Vec<_>>();
+    let int_array = |field: fn(&StoredMessage) -> i64| rows.iter().map(field).collect::<Vec<_>>();
     query
-        .bind(numbers(|row| row.id.raw()))
-        .bind(numbers(|row| row.owner.columns().0))
-        .bind(numbers(|row| row.owner.columns().1))
+        .bind(int_array(|row| row.id.raw()))
+        .bind(int_array(|row| row.owner.columns().0))
+        .bind(int_array(|row| row.owner.columns().1))
         .bind(rows.iter().map(|row| row.peer.as_str()).collect::<Vec<_>>())
         .bind(rows.iter().map(|row| row.peer_resource.as_str()).collect::<Vec<_>>())
-        .bind(numbers(|row| row.direction.column()))
+        .bind(int_array(|row| row.direction.column()))
         .bind(rows.iter().map(|row| row.stanza.as_ref()).collect::<Vec<_>>())
-        .bind(numbers(|row| row.is_archived.into()))
-        .bind(numbers(|row| row.is_delivered.into()))
+        .bind(int_array(|row| row.is_archived.into()))
+        .bind(int_array(|row| row.is_delivered.into()))
         .bind(
             rows.iter()
                 .map(|row| row.expires_at.map(Timestamp::as_microsecond))

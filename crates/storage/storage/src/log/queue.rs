@@ -1,4 +1,4 @@
-//! Write queue between sessions and the log writer.
+//! Write queue between sessions and the message log writer.
 //!
 //! The queue holds new message *rows*, *events* for integrations, and *updates*: acks, last-seen times and account
 //! purges. It is bounded by row count and size, paces group commits, and applies backpressure to senders as it fills.
@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::batch::{BYTES_PER_COMMIT, Batch, Callback, LastSeen, ROWS_PER_COMMIT, Updates, event_bytes};
+use super::batch::{BYTES_PER_COMMIT, Batch, CommitCallback, DeferredUpdates, LastSeen, ROWS_PER_COMMIT, event_bytes};
 use super::{LogOwner, StoredMessage};
 use crate::{AccountId, LogId, NewEvent, StorageError};
 
@@ -54,7 +54,7 @@ const MAX_SHORT_BYTES: usize = 4 << 10;
 const EVENT_RESERVE_DIVISOR: usize = 2;
 
 /// How long the writer can go without a successful write before it is considered stalled.
-const STUCK_TIMEOUT: Duration = Duration::from_secs(5);
+const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Default queue capacity in bytes.
 pub(crate) const QUEUE_BYTES: usize = 32 << 20;
@@ -89,13 +89,13 @@ struct State {
     /// Whether the batch being written contains updates.
     is_writing_updates: bool,
     /// Whether any of those updates modify message rows.
-    is_changing_rows: bool,
+    is_updating_messages: bool,
     /// Earliest start of the next commit.
     next_commit_at: Option<Instant>,
     /// When the oldest pending update was queued.
     oldest_update_at: Option<Instant>,
     /// Time of the last successful write.
-    written_at: Option<Instant>,
+    last_write_at: Option<Instant>,
     is_closed: bool,
     /// The most recent write error, set while the writer is retrying.
     write_error: Option<StorageError>,
@@ -151,7 +151,7 @@ impl Queue {
 
     pub(super) fn is_progressing(&self) -> bool {
         let state = self.state.lock();
-        state.write_error.is_none() && state.written_at.is_some_and(|at| at.elapsed() < STUCK_TIMEOUT)
+        state.write_error.is_none() && state.last_write_at.is_some_and(|at| at.elapsed() < STALL_TIMEOUT)
     }
 
     /// Returns the backpressure delay for a sender that has queued a message of this size.
@@ -176,7 +176,7 @@ impl Queue {
         &self,
         row: StoredMessage,
         events: Vec<NewEvent>,
-        callback: Callback,
+        callback: CommitCallback,
     ) -> Result<(), StorageError> {
         let bytes = row.bytes() + event_bytes(&events);
         let (is_first, is_full) = {
@@ -206,7 +206,7 @@ impl Queue {
     }
 
     /// Queues an event that has no row. Events without a callback may use the reserve beyond the byte limit.
-    pub(super) fn publish(&self, event: NewEvent, callback: Option<Callback>) -> Result<(), StorageError> {
+    pub(super) fn publish(&self, event: NewEvent, callback: Option<CommitCallback>) -> Result<(), StorageError> {
         let reserve = if callback.is_none() {
             self.max_bytes / EVENT_RESERVE_DIVISOR
         } else {
@@ -264,7 +264,7 @@ impl Queue {
     }
 
     /// Adds updates to the next batch and wakes the writer if necessary.
-    fn queue_update(&self, add: impl FnOnce(&mut Updates)) {
+    fn queue_update(&self, add: impl FnOnce(&mut DeferredUpdates)) {
         let must_wake = {
             let mut state = self.state.lock();
             if state.is_closed {
@@ -288,7 +288,7 @@ impl Queue {
 
     /// Like [`Queue::flush`], but does not wait for last-seen updates.
     pub(super) fn flush_messages(&self) -> impl Future<Output = Result<(), StorageError>> + use<> {
-        self.flush_unless(State::has_written_messages)
+        self.flush_unless(State::are_messages_flushed)
     }
 
     /// Lets the next commit start as soon as the writer is free.
@@ -348,7 +348,8 @@ impl Queue {
     fn next_action(&self) -> NextAction {
         let now = Instant::now();
         let mut state = self.state.lock();
-        (state.is_writing_updates, state.is_changing_rows) = (false, false);
+        state.is_writing_updates = false;
+        state.is_updating_messages = false;
         if state.pending.is_empty() {
             return if state.is_closed {
                 NextAction::Stop
@@ -381,7 +382,7 @@ impl Queue {
         let is_busy = batch.appends.rows().len().max(batch.pending_events.events.len()) >= BUSY_ROWS;
         state.next_commit_at = Some(now + if is_busy { BUSY_COMMIT_INTERVAL } else { COMMIT_INTERVAL });
         state.is_writing_updates = !batch.updates.is_empty();
-        state.is_changing_rows = batch.updates.affect_messages();
+        state.is_updating_messages = batch.updates.affects_messages();
         NextAction::Write(batch)
     }
 
@@ -400,7 +401,7 @@ impl Queue {
             if write_error.is_some() {
                 std::mem::take(&mut state.pending.flushes)
             } else {
-                state.written_at = Some(Instant::now());
+                state.last_write_at = Some(Instant::now());
                 Vec::new()
             }
         };
@@ -446,8 +447,8 @@ impl State {
     }
 
     /// Returns whether all events, rows and row updates have been written.
-    fn has_written_messages(&self) -> bool {
-        self.rows == 0 && self.bytes == 0 && !self.is_changing_rows && !self.pending.updates.affect_messages()
+    fn are_messages_flushed(&self) -> bool {
+        self.rows == 0 && self.bytes == 0 && !self.is_updating_messages && !self.pending.updates.affects_messages()
     }
 
     /// Returns whether everything queued so far has been written.
@@ -520,10 +521,10 @@ mod tests {
     async fn commits_are_paced_unless_batch_is_full_or_final() {
         let queue = Queue::new(50_000, usize::MAX);
         let next = async || {
-            let began = Instant::now();
+            let started = Instant::now();
             let rows = queue.next_batch().await.unwrap().appends.rows().len();
             queue.release(rows, 0);
-            (rows, began.elapsed())
+            (rows, started.elapsed())
         };
         append(&queue, 1);
         assert_eq!(next().await, (1, Duration::ZERO), "the first commit does not wait");
@@ -543,14 +544,14 @@ mod tests {
     async fn updates_are_delayed_but_rows_and_flushes_are_not() {
         let queue = Queue::new(50_000, usize::MAX);
         let owner = AccountId::new(1).into();
-        let began = Instant::now();
+        let started = Instant::now();
         queue.acknowledge(owner, [LogId::from_raw(7)]);
         append(&queue, 1);
         let batch = queue.next_batch().await.unwrap();
         assert_eq!((batch.appends.rows().len(), batch.updates.acks.len()), (1, 0));
         let batch = queue.next_batch().await.unwrap();
         assert_eq!(batch.updates.acks, [(owner, LogId::from_raw(7))]);
-        assert_eq!(began.elapsed(), UPDATE_DELAY);
+        assert_eq!(started.elapsed(), UPDATE_DELAY);
 
         queue.acknowledge(owner, [LogId::from_raw(8)]);
         append(&queue, 1);

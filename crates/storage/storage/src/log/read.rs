@@ -6,10 +6,10 @@
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
 
-use super::page::{PageSize, SMALL_STANZA_BYTES, page_columns};
+use super::page::{MAX_INLINE_STANZA_BYTES, PageSize, page_columns};
 use super::row::columns;
 use super::{LOG_PAGE_BYTES, Log, LogDirection, LogOwner, LogPage, LogUsage, PageEnd, StoredMessage};
-use crate::db::{Row, Sql, Value, args, many};
+use crate::db::{Row, Sql, Value, args, repeat_rows};
 use crate::{AccountId, LogId, StorageError};
 
 impl Log {
@@ -36,7 +36,7 @@ impl Log {
         after: Option<LogId>,
         limit: u32,
     ) -> Result<LogPage, StorageError> {
-        self.read_undelivered(owner, after, PageSize::limited(limit)).await
+        self.read_undelivered(owner, after, PageSize::byte_limited(limit)).await
     }
 
     #[crate::boxed]
@@ -47,7 +47,7 @@ impl Log {
         size: PageSize,
     ) -> Result<LogPage, StorageError> {
         // `? + 0` keeps SQLite from replanning the statement for each limit, which costs as much as the query itself.
-        const PAGE: Sql = Sql::with_mysql(concat!(page!(), " + 0"), page!());
+        const PAGE: Sql = Sql::with_mysql(concat!(select_undelivered!(), " + 0"), select_undelivered!());
         self.flush_messages().await?;
         let (kind, owner_id) = owner.columns();
         let after = after.unwrap_or(LogId::MIN);
@@ -101,7 +101,7 @@ impl Log {
 
     /// Returns the count and size of an owner's undelivered messages, for quota checks.
     pub async fn usage(&self, owner: LogOwner) -> Result<LogUsage, StorageError> {
-        const USAGE: Sql = Sql::with_mysql(usage!("bigint"), usage!("SIGNED"));
+        const USAGE: Sql = Sql::with_mysql(select_usage!("bigint"), select_usage!("SIGNED"));
         self.flush_messages().await?;
         let (kind, owner_id) = owner.columns();
         match self.db.row(USAGE, args![kind, owner_id]).await? {
@@ -115,7 +115,7 @@ impl Log {
     /// # Errors
     /// Fails if the database is unavailable.
     pub async fn usage_by_peer(&self, owner: LogOwner) -> Result<Vec<(String, LogUsage)>, StorageError> {
-        const USAGE: Sql = Sql::with_mysql(usage_by_peer!("bigint"), usage_by_peer!("SIGNED"));
+        const USAGE: Sql = Sql::with_mysql(select_usage_by_peer!("bigint"), select_usage_by_peer!("SIGNED"));
         self.flush_messages().await?;
         let (kind, owner_id) = owner.columns();
         let rows = self.db.rows(USAGE, args![kind, owner_id]).await?;
@@ -140,7 +140,7 @@ impl Log {
     pub async fn get(&self, owner: LogOwner, id: LogId) -> Result<Option<StoredMessage>, StorageError> {
         self.flush_messages().await?;
         let (kind, owner_id) = owner.columns();
-        let row = self.db.row(GET, args![id, kind, owner_id]).await?;
+        let row = self.db.row(SELECT_MESSAGE, args![id, kind, owner_id]).await?;
         row.map(|row| StoredMessage::read(owner, &row)).transpose()
     }
 
@@ -157,11 +157,11 @@ impl Log {
         ids: &[LogId],
     ) -> Result<(Vec<StoredMessage>, Vec<LogId>), StorageError> {
         const CHUNK_SIZE: usize = 25;
-        const GET_MANY: &str = concat!(
+        const SELECT_BY_IDS: &str = concat!(
             "SELECT ",
             page_columns!(),
             " FROM message_log WHERE owner_kind = ? AND owner_id = ? AND id IN (",
-            many!("?"),
+            repeat_rows!("?"),
             ")"
         );
         if ids.is_empty() {
@@ -174,10 +174,10 @@ impl Log {
         let mut bytes = 0;
         let mut next_index = 0;
         for chunk in ids.chunks(CHUNK_SIZE) {
-            let mut values = Vec::from([SMALL_STANZA_BYTES as i64, kind, owner_id].map(Value::from));
+            let mut values = Vec::from([MAX_INLINE_STANZA_BYTES as i64, kind, owner_id].map(Value::from));
             // Pad a short chunk with its last ID so that one prepared statement suffices.
             values.extend((0..CHUNK_SIZE).map(|index| Value::from(chunk[index.min(chunk.len() - 1)])));
-            let found = self.db.rows(GET_MANY, &values).await?;
+            let found = self.db.rows(SELECT_BY_IDS, &values).await?;
             let found = found.into_iter().map(|row| Ok((row.log_id(0)?, row)));
             let mut found: HashMap<LogId, Row> = found.collect::<Result<_, StorageError>>()?;
             for id in chunk {
@@ -209,13 +209,13 @@ fn read_usage(row: &Row, column: usize) -> Result<LogUsage, StorageError> {
 }
 
 /// Selects a row by its ID and owner.
-pub(super) const GET: &str = concat!(
+pub(super) const SELECT_MESSAGE: &str = concat!(
     "SELECT ",
     columns!(),
     " FROM message_log WHERE id = ? AND owner_kind = ? AND owner_id = ?"
 );
 
-macro_rules! page {
+macro_rules! select_undelivered {
     () => {
         concat!(
             "SELECT ",
@@ -225,9 +225,9 @@ macro_rules! page {
         )
     };
 }
-use page;
+use select_undelivered;
 
-macro_rules! usage {
+macro_rules! select_usage {
     ($integer:literal) => {
         concat!(
             "SELECT COUNT(*), CAST(COALESCE(SUM(LENGTH(stanza)), 0) AS ",
@@ -236,9 +236,9 @@ macro_rules! usage {
         )
     };
 }
-use usage;
+use select_usage;
 
-macro_rules! usage_by_peer {
+macro_rules! select_usage_by_peer {
     ($integer:literal) => {
         concat!(
             "SELECT peer, COUNT(*), CAST(SUM(LENGTH(stanza)) AS ",
@@ -247,4 +247,4 @@ macro_rules! usage_by_peer {
         )
     };
 }
-use usage_by_peer;
+use select_usage_by_peer;

@@ -7,7 +7,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use super::sweep::STEP_ROWS;
+use super::sweep::DELETE_BATCH_ROWS;
 use super::{Log, LogOwner, StoredMessage};
 use crate::db::{Row, Sql, Transaction, args};
 use crate::{AccountId, ArchiveLimits, LogId, StorageError};
@@ -20,7 +20,7 @@ const BATCH_SIZE: u16 = 500;
 const RUNS_PER_FULL_COUNT: u32 = 24;
 
 /// Selects an archive's messages, newest first, excluding those from strangers.
-macro_rules! newest_first {
+macro_rules! select_newest_first {
     ($columns:literal, $hint:literal, $end:literal) => {
         concat!(
             "SELECT ",
@@ -64,7 +64,7 @@ impl ArchiveWithLimits {
 
 impl Transaction {
     /// Deletes all of an account's messages.
-    pub(crate) async fn delete_log(&mut self, account: AccountId) -> Result<(), StorageError> {
+    pub(crate) async fn delete_account_messages(&mut self, account: AccountId) -> Result<(), StorageError> {
         const DELETE: &str =
             "DELETE FROM message_log WHERE owner_kind = ? AND owner_id = ? AND (delivered = 0 OR archived = 1)";
         let owner = LogOwner::from(account);
@@ -109,7 +109,7 @@ impl Log {
             if rows.len() < usize::from(BATCH_SIZE) {
                 return Ok(deleted);
             }
-            self.pause_after_step(started).await;
+            self.pause_after_batch(started).await;
         }
     }
 
@@ -123,9 +123,9 @@ impl Log {
         let owner = archive.owner.into();
         let mut deleted = 0;
         if archive.limits.max_days > 0 {
-            let first_kept = self.first_retained_id(archive.limits.max_days);
-            if oldest < first_kept {
-                deleted += self.delete_archived(owner, Some(first_kept)).await?;
+            let first_retained = self.first_retained_id(archive.limits.max_days);
+            if oldest < first_retained {
+                deleted += self.delete_archived(owner, Some(first_retained)).await?;
             }
         }
         let has_recent_messages = archive
@@ -141,7 +141,7 @@ impl Log {
     async fn trim_to_count(&self, owner: LogOwner, max: u32) -> Result<u64, StorageError> {
         const FIRST_OVER_LIMIT: &str = "SELECT id FROM message_log WHERE owner_kind = ? AND owner_id = ? AND archived = 1 \
                               ORDER BY id LIMIT 1 OFFSET ?";
-        const OLDEST_KEPT: &str = newest_first!("m.id", "", "1 OFFSET ?");
+        const OLDEST_RETAINED: &str = select_newest_first!("m.id", "", "1 OFFSET ?");
         let (kind, owner_id) = owner.columns();
         let max = i64::from(max);
         // Most archives are below the limit, so start with a cheap index-only check.
@@ -154,7 +154,7 @@ impl Log {
             return Ok(0);
         }
         let values = args![kind, owner_id, i64::MAX, max - 1];
-        match self.db.rows_descending(OLDEST_KEPT, values).await?.pop() {
+        match self.db.rows_descending(OLDEST_RETAINED, values).await?.pop() {
             Some(row) => self.delete_archived(owner, Some(row.log_id(0)?)).await,
             None => Ok(0),
         }
@@ -168,8 +168,8 @@ impl Log {
     #[crate::boxed]
     pub async fn trim_archive(&self, owner: LogOwner, max_bytes: u64) -> Result<u64, StorageError> {
         const SIZES: Sql = Sql::with_mysql(
-            newest_first!("m.id, CAST(LENGTH(m.stanza) AS bigint)", "", "?"),
-            newest_first!("m.id, LENGTH(m.stanza)", " FORCE INDEX (message_log_archive)", "?"),
+            select_newest_first!("m.id, CAST(LENGTH(m.stanza) AS bigint)", "", "?"),
+            select_newest_first!("m.id, LENGTH(m.stanza)", " FORCE INDEX (message_log_archive)", "?"),
         );
         self.flush_messages().await?;
         let (kind, owner_id) = owner.columns();
@@ -202,7 +202,7 @@ impl Log {
     /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn delete_archived(&self, owner: LogOwner, before: Option<LogId>) -> Result<u64, StorageError> {
-        const STEP_END: &str = "SELECT MAX(id), COUNT(*) FROM (SELECT id FROM message_log WHERE owner_kind = ? \
+        const SELECT_BATCH_END: &str = "SELECT MAX(id), COUNT(*) FROM (SELECT id FROM message_log WHERE owner_kind = ? \
                                 AND owner_id = ? AND archived = 1 AND id < ? ORDER BY id LIMIT ?) AS step";
         const UNARCHIVE_UNDELIVERED: &str = "UPDATE message_log SET archived = 0 WHERE owner_kind = ? AND owner_id = ? \
                                     AND delivered = 0 AND archived = 1 AND id <= ?";
@@ -213,13 +213,13 @@ impl Log {
         let before = before.unwrap_or(LogId::from_raw(i64::MAX));
         // Keep failover detection from mistaking a deleted message for a lost commit.
         if let Some(primary) = self.db.primary() {
-            primary.marks.clear_message_mark(owner);
+            primary.commit_marks.clear_last_message(owner);
         }
         let mut deleted = 0;
         loop {
             let started = Instant::now();
-            let step = args![kind, owner_id, before, STEP_ROWS];
-            let Some(end) = self.db.row(STEP_END, step).await? else {
+            let params = args![kind, owner_id, before, DELETE_BATCH_ROWS];
+            let Some(end) = self.db.row(SELECT_BATCH_END, params).await? else {
                 return Ok(deleted);
             };
             let Some(last) = end.maybe_int(0)?.map(LogId::from_raw) else {
@@ -230,10 +230,10 @@ impl Log {
             tx.execute(UNARCHIVE_UNDELIVERED, args![kind, owner_id, last]).await?;
             deleted += tx.execute(DELETE, args![kind, owner_id, last]).await?;
             tx.commit().await?;
-            if end.int(1)? < STEP_ROWS {
+            if end.int(1)? < DELETE_BATCH_ROWS {
                 return Ok(deleted);
             }
-            self.pause_after_step(started).await;
+            self.pause_after_batch(started).await;
         }
     }
 }

@@ -47,11 +47,11 @@ pub struct StoredMessage {
     pub is_delivered: bool,
     /// Time after which the message is deleted instead of delivered.
     pub expires_at: Option<Timestamp>,
-    /// Set if this is an archived message from a stranger (a non-contact). Holds the sender's *origin*, the account or
+    /// Set if this is an archived message from a stranger (a non-contact). Identifies the local account or remote
     /// domain whose quota the message counts against (see [`Log::trim_strangers`](super::Log)).
     ///
     /// Always `None` in rows read from the database.
-    pub stranger_origin: Option<String>,
+    pub stranger_quota_key: Option<String>,
 }
 
 impl LogOwner {
@@ -118,7 +118,7 @@ impl StoredMessage {
             is_archived: false,
             is_delivered: false,
             expires_at: None,
-            stranger_origin: None,
+            stranger_quota_key: None,
         }
     }
 
@@ -164,7 +164,7 @@ impl StoredMessage {
             is_archived: row.flag(5)?,
             is_delivered: row.flag(6)?,
             expires_at: row.maybe_time(7)?,
-            stranger_origin: None,
+            stranger_quota_key: None,
         })
     }
 
@@ -173,7 +173,7 @@ impl StoredMessage {
     }
 
     /// Returns whether the row must be stored, because it is archived or still undelivered.
-    pub(super) fn is_needed(&self) -> bool {
+    pub(super) fn needs_storage(&self) -> bool {
         self.is_archived || !self.is_delivered
     }
 

@@ -1,8 +1,8 @@
-//! Index of sender-assigned message IDs, which retractions (XEP-0424) use to refer to a message. They are called
-//! *names* here to distinguish them from log IDs.
+//! Index of sender-assigned message IDs, which retractions (XEP-0424) use to refer to a message. These
+//! *sender IDs* are unrelated to log IDs, and are stored hashed in `message_names.name`.
 //!
 //! The index is built lazily because most conversations never need it. A lookup first indexes the messages that arrived
-//! since the previous lookup, then works backward until it finds the name. The index therefore always covers one
+//! since the previous lookup, then works backward until it finds the ID. The index therefore always covers one
 //! contiguous range of each conversation, and no message is scanned twice.
 
 use sha2::{Digest as _, Sha256};
@@ -23,57 +23,61 @@ pub struct Conversation<'a> {
     pub peer: &'a str,
     /// Exclusive upper bound for indexing. All messages before this ID must already be written.
     pub end: LogId,
-    /// Extracts a message's lookup name. Must return the same name on every lookup.
-    pub extract_name: &'a (dyn Fn(&StoredMessage) -> String + Sync),
+    /// Extracts a message's sender-assigned ID. Must be deterministic.
+    pub extract_sender_id: &'a (dyn Fn(&StoredMessage) -> String + Sync),
 }
 
 impl Log {
-    /// Finds the newest message with the given name that precedes `before`.
+    /// Finds the newest message with the given sender-assigned ID that precedes `before`.
     ///
     /// # Errors
     /// Fails if the database is unavailable, or if a message is deleted while being indexed.
     #[crate::boxed]
-    pub async fn find_by_name(
+    pub async fn find_by_sender_id(
         &self,
         conversation: &Conversation<'_>,
-        name: &str,
+        sender_id: &str,
         before: LogId,
     ) -> Result<Option<StoredMessage>, StorageError> {
         // With `MIN` and `MAX` in a single `SELECT`, SQLite would scan the whole range.
-        const RANGE: &str = "SELECT (SELECT MIN(id) FROM message_names WHERE conversation = ?), \
+        const INDEXED_RANGE: &str = "SELECT (SELECT MIN(id) FROM message_names WHERE conversation = ?), \
                              (SELECT MAX(id) FROM message_names WHERE conversation = ?)";
         const FIND: &str = "SELECT id FROM message_names WHERE name = ? AND id < ? ORDER BY name DESC, id DESC LIMIT 1";
-        // The hash of the empty name identifies the conversation.
-        let key = conversation.hash("");
-        let name = conversation.hash(name);
+        // The hash of the empty string identifies the conversation.
+        let conversation_hash = conversation.hash("");
+        let id_hash = conversation.hash(sender_id);
         // Cursors for extending the indexed range in each direction. `None` means that there is nothing left to index.
         let mut backward_cursor = Some(conversation.end);
         let mut forward_cursor = None;
-        if let Some(range) = self.db.row(RANGE, args![key, key]).await? {
+        if let Some(range) = self
+            .db
+            .row(INDEXED_RANGE, args![conversation_hash, conversation_hash])
+            .await?
+        {
             backward_cursor = range.maybe_int(0)?.map(LogId::from_raw).or(backward_cursor);
             forward_cursor = range.maybe_int(1)?.map(LogId::from_raw);
         }
         while forward_cursor.is_some() {
-            forward_cursor = self.index_names(conversation, forward_cursor, conversation.end).await?;
+            forward_cursor = self.index_page(conversation, forward_cursor, conversation.end).await?;
         }
         loop {
-            if let Some(found) = self.db.rows_descending(FIND, args![name, before]).await?.pop() {
+            if let Some(found) = self.db.rows_descending(FIND, args![id_hash, before]).await?.pop() {
                 return self.get(conversation.owner, found.log_id(0)?).await;
             }
             let Some(oldest) = backward_cursor else { return Ok(None) };
-            backward_cursor = self.index_names(conversation, None, oldest).await?;
+            backward_cursor = self.index_page(conversation, None, oldest).await?;
         }
     }
 
     /// Indexes the page following `after` or, if that is `None`, the page preceding `before`. Returns the cursor for
     /// the next page, if any.
-    async fn index_names(
+    async fn index_page(
         &self,
         conversation: &Conversation<'_>,
         after: Option<LogId>,
         before: LogId,
     ) -> Result<Option<LogId>, StorageError> {
-        const ADD: Sql = insert_missing!(
+        const INSERT_ENTRIES: Sql = insert_missing!(
             "INSERT INTO message_names (id, conversation, name) VALUES ",
             "(?, ?, ?)"
         );
@@ -85,17 +89,17 @@ impl Log {
         };
         let end = after.map_or(PageEnd::Newest, |_| PageEnd::Oldest);
         let page = self
-            .read_archived(conversation.owner, &filter, end, PageSize::limited(PAGE_ROWS))
+            .read_archived(conversation.owner, &filter, end, PageSize::byte_limited(PAGE_ROWS))
             .await?;
         if !page.rows.is_empty() {
-            let key = conversation.hash("");
+            let conversation_hash = conversation.hash("");
             let entry = |row: &StoredMessage| {
-                let name = conversation.hash(&(conversation.extract_name)(row));
-                [Value::from(row.id), key.into(), name.into()]
+                let id_hash = conversation.hash(&(conversation.extract_sender_id)(row));
+                [Value::from(row.id), conversation_hash.into(), id_hash.into()]
             };
             let entries: Vec<_> = page.rows.iter().map(entry).collect();
             let mut tx = self.db.begin().await?;
-            tx.execute_for_rows(ADD, &entries).await?;
+            tx.execute_for_rows(INSERT_ENTRIES, &entries).await?;
             tx.commit().await?;
         }
         Ok(page.next)
@@ -103,11 +107,11 @@ impl Log {
 }
 
 impl Conversation<'_> {
-    /// Hashes a name, scoped to this conversation. A cryptographic hash keeps users from crafting collisions with other
-    /// users' names.
-    fn hash(&self, name: &str) -> i64 {
+    /// Hashes an ID, scoped to this conversation. A cryptographic hash keeps users from crafting collisions with other
+    /// users' IDs.
+    fn hash(&self, sender_id: &str) -> i64 {
         let (kind, owner_id) = self.owner.columns();
-        let digest = Sha256::digest(format!("{kind} {owner_id} {}\0{name}", self.peer));
+        let digest = Sha256::digest(format!("{kind} {owner_id} {}\0{sender_id}", self.peer));
         i64::from_be_bytes(std::array::from_fn(|index| digest[index]))
     }
 }

@@ -7,16 +7,16 @@
 //! and ensures that messages stored by earlier releases are never attributed to strangers.
 
 use super::{Log, LogOwner, StoredMessage};
-use crate::db::{Sql, Transaction, Value, args, insert_missing, many};
+use crate::db::{Sql, Transaction, Value, args, insert_missing, repeat_rows};
 use crate::{LogId, StorageError};
 
 /// Number of messages deleted per transaction.
 const BATCH_SIZE: i64 = 250;
 
 /// Appends an `IN` list of message IDs to a statement that ends with the ID column.
-macro_rules! for_ids {
+macro_rules! with_id_list {
     ($start:literal) => {
-        concat!($start, " IN (", many!("?"), ")")
+        concat!($start, " IN (", repeat_rows!("?"), ")")
     };
 }
 
@@ -24,9 +24,9 @@ impl Log {
     /// Trims an archive's messages from strangers to `total` bytes overall and `per_origin` bytes per origin, as
     /// measured by [`StoredMessage::archived_bytes`].
     ///
-    /// Deletes the oldest messages of the origins that use the most space, and returns those origins. If `is_known`
-    /// reports that a sender's bare JID is no longer a stranger, its messages are kept and stop counting toward the
-    /// quota.
+    /// Deletes the oldest messages of the origins that use the most space, and returns those origins. If
+    /// `is_known_sender` reports that a bare JID is no longer a stranger, its messages are kept and stop counting
+    /// toward the quota.
     ///
     /// # Errors
     /// Fails if the database is unavailable.
@@ -35,7 +35,7 @@ impl Log {
         &self,
         owner: LogOwner,
         (total, per_origin): (u64, u64),
-        is_known: &(dyn Fn(&str) -> bool + Sync),
+        is_known_sender: &(dyn Fn(&str) -> bool + Sync),
     ) -> Result<Vec<String>, StorageError> {
         const USAGE: Sql = Sql::with_mysql(
             "SELECT origin, CAST(SUM(bytes) AS bigint) FROM archived_strangers WHERE owner_kind = ? AND owner_id = ? \
@@ -54,7 +54,7 @@ impl Log {
         for (origin, bytes) in &usage {
             let mut excess = bytes - cap;
             while excess > 0 {
-                excess = self.trim_origin(owner, origin, excess, is_known).await?;
+                excess = self.trim_origin(owner, origin, excess, is_known_sender).await?;
             }
         }
         Ok(usage.into_iter().map(|(origin, _)| origin).collect())
@@ -67,24 +67,27 @@ impl Log {
         owner: LogOwner,
         origin: &str,
         mut excess: u64,
-        is_known: &(dyn Fn(&str) -> bool + Sync),
+        is_known_sender: &(dyn Fn(&str) -> bool + Sync),
     ) -> Result<u64, StorageError> {
-        const OLDEST: &str = "SELECT s.id, s.bytes, (SELECT m.peer FROM message_log m WHERE m.id = s.id) \
+        const SELECT_OLDEST: &str = "SELECT s.id, s.bytes, (SELECT m.peer FROM message_log m WHERE m.id = s.id) \
                               FROM archived_strangers s WHERE s.owner_kind = ? AND s.owner_id = ? AND s.origin = ? \
                               ORDER BY s.id LIMIT ?";
-        const UNMARK: &str = for_ids!("DELETE FROM archived_strangers WHERE id");
-        const DELETE_WORDS: Sql = Sql::per_dialect(
-            for_ids!("DELETE FROM message_words WHERE rowid"),
-            for_ids!("DELETE FROM message_words WHERE id"),
-            for_ids!("DELETE FROM message_words WHERE id"),
+        const DELETE_QUOTA_ENTRIES: &str = with_id_list!("DELETE FROM archived_strangers WHERE id");
+        const DELETE_INDEX_ENTRIES: Sql = Sql::per_dialect(
+            with_id_list!("DELETE FROM message_words WHERE rowid"),
+            with_id_list!("DELETE FROM message_words WHERE id"),
+            with_id_list!("DELETE FROM message_words WHERE id"),
         );
         // Undelivered messages are removed from the archive but stay in the offline queue.
-        const UNARCHIVE: &str = for_ids!("UPDATE message_log SET archived = 0 WHERE id");
-        const DELETE: &str = for_ids!("DELETE FROM message_log WHERE delivered = 1 AND id");
+        const UNARCHIVE: &str = with_id_list!("UPDATE message_log SET archived = 0 WHERE id");
+        const DELETE: &str = with_id_list!("DELETE FROM message_log WHERE delivered = 1 AND id");
 
         let (kind, owner_id) = owner.columns();
-        let rows = self.db.rows(OLDEST, args![kind, owner_id, origin, BATCH_SIZE]).await?;
-        let mut ids_to_unmark = Vec::new();
+        let rows = self
+            .db
+            .rows(SELECT_OLDEST, args![kind, owner_id, origin, BATCH_SIZE])
+            .await?;
+        let mut quota_entry_ids = Vec::new();
         let mut ids_to_delete = Vec::new();
         for row in &rows {
             if excess == 0 {
@@ -92,18 +95,19 @@ impl Log {
             }
             let id: LogId = row.log_id(0)?;
             excess = excess.saturating_sub(row.int(1)?.unsigned_abs());
-            ids_to_unmark.push([Value::from(id)]);
-            if !is_known(&row.maybe_text(2)?.unwrap_or_default()) {
+            quota_entry_ids.push([Value::from(id)]);
+            if !is_known_sender(&row.maybe_text(2)?.unwrap_or_default()) {
                 ids_to_delete.push([Value::from(id)]);
             }
         }
 
         let mut tx = self.db.begin().await?;
         tx.lock_search_index().await?;
-        for statement in [DELETE_WORDS, UNARCHIVE.into(), DELETE.into()] {
+        for statement in [DELETE_INDEX_ENTRIES, UNARCHIVE.into(), DELETE.into()] {
             tx.execute_for_rows(statement, &ids_to_delete).await?;
         }
-        tx.execute_for_rows(UNMARK.into(), &ids_to_unmark).await?;
+        tx.execute_for_rows(DELETE_QUOTA_ENTRIES.into(), &quota_entry_ids)
+            .await?;
         tx.commit().await?;
         Ok(if rows.is_empty() { 0 } else { excess })
     }
@@ -111,13 +115,13 @@ impl Log {
 
 impl Transaction {
     /// Records which of the newly inserted `rows` came from strangers.
-    pub(super) async fn mark_strangers(&mut self, rows: &[StoredMessage]) -> Result<(), StorageError> {
-        const MARK: Sql = insert_missing!(
+    pub(super) async fn record_stranger_messages(&mut self, rows: &[StoredMessage]) -> Result<(), StorageError> {
+        const INSERT_QUOTA_ENTRIES: Sql = insert_missing!(
             "INSERT INTO archived_strangers (id, owner_kind, owner_id, origin, bytes) VALUES ",
             "(?, ?, ?, ?, ?)"
         );
-        let marks = rows.iter().filter_map(|row| {
-            let origin = row.stranger_origin.as_deref()?;
+        let entries = rows.iter().filter_map(|row| {
+            let origin = row.stranger_quota_key.as_deref()?;
             let (kind, owner_id) = row.owner.columns();
             let bytes = i64::try_from(StoredMessage::archived_bytes(row.stanza.len())).unwrap_or(i64::MAX);
             Some([
@@ -128,8 +132,8 @@ impl Transaction {
                 bytes.into(),
             ])
         });
-        let marks: Vec<_> = marks.collect();
-        self.execute_for_rows(MARK, &marks).await
+        let entries: Vec<_> = entries.collect();
+        self.execute_for_rows(INSERT_QUOTA_ENTRIES, &entries).await
     }
 }
 
@@ -137,9 +141,9 @@ impl Transaction {
 fn fair_cap(mut sizes: Vec<u64>, mut total: u64) -> u64 {
     sizes.sort_unstable();
     for (index, size) in sizes.iter().enumerate() {
-        let equal_part = total / (sizes.len() - index) as u64;
-        if *size > equal_part {
-            return equal_part;
+        let fair_share = total / (sizes.len() - index) as u64;
+        if *size > fair_share {
+            return fair_share;
         }
         total -= size;
     }

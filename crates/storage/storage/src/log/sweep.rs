@@ -10,7 +10,7 @@ use crate::db::{Sql, args};
 use crate::{DatabaseKind, LogId, StorageError};
 
 /// Number of messages per deletion batch. A batch takes tens of milliseconds.
-pub(super) const STEP_ROWS: i64 = 2_000;
+pub(super) const DELETE_BATCH_ROWS: i64 = 2_000;
 /// Minimum pause between batches.
 const MIN_PAUSE: Duration = Duration::from_millis(5);
 
@@ -18,7 +18,7 @@ const MIN_PAUSE: Duration = Duration::from_millis(5);
 ///
 /// Its parameters are the start ID (inclusive), the end ID (exclusive), the server's default limit and the limit to
 /// match.
-macro_rules! too_old {
+macro_rules! past_retention {
     () => {
         "message_log.id >= ? AND message_log.id < ? AND owner_kind = 0 AND archived + delivered = 2 AND \
          (SELECT COALESCE(l.max_days, h.max_days, ?) FROM accounts a \
@@ -46,50 +46,54 @@ impl Log {
     }
 
     async fn sweep_with_limit(&self, default_days: u32, days: u32) -> Result<u64, StorageError> {
-        const STEP_END: &str = "SELECT id FROM message_log WHERE id >= ? AND id < ? ORDER BY id LIMIT 1 OFFSET ?";
-        const DELETE_WORDS: Sql = Sql::per_dialect(
+        const SELECT_BATCH_END: &str =
+            "SELECT id FROM message_log WHERE id >= ? AND id < ? ORDER BY id LIMIT 1 OFFSET ?";
+        const DELETE_INDEX_ENTRIES: Sql = Sql::per_dialect(
             concat!(
                 "DELETE FROM message_words WHERE rowid IN (SELECT id FROM message_log WHERE ",
-                too_old!(),
+                past_retention!(),
                 ")"
             ),
             concat!(
                 "DELETE FROM message_words WHERE id = ANY(ARRAY(SELECT id FROM message_log WHERE ",
-                too_old!(),
+                past_retention!(),
                 "))"
             ),
             concat!(
                 "DELETE w FROM message_words w JOIN message_log ON message_log.id = w.id WHERE ",
-                too_old!()
+                past_retention!()
             ),
         );
-        const ANY_WORDS: Sql = Sql::per_dialect(
+        const HAS_INDEX_ENTRIES: Sql = Sql::per_dialect(
             "SELECT rowid FROM message_words WHERE rowid >= ? AND rowid < ? LIMIT 1",
             "SELECT id FROM message_words WHERE id >= ? AND id < ? ORDER BY id LIMIT 1",
             "SELECT id FROM message_words WHERE id >= ? AND id < ? LIMIT 1",
         );
-        const DELETE: &str = concat!("DELETE FROM message_log WHERE ", too_old!());
+        const DELETE: &str = concat!("DELETE FROM message_log WHERE ", past_retention!());
 
-        let first_kept = self.first_retained_id(days);
+        let first_retained = self.first_retained_id(days);
         // Resume where the last run stopped, to avoid rescanning retained rows such as room messages.
         let mut from = self.sweep_positions.lock().get(&days).copied().unwrap_or(LogId::MIN);
         let mut deleted = 0;
-        while from < first_kept {
+        while from < first_retained {
             let started = Instant::now();
-            let end = self.db.row(STEP_END, args![from, first_kept, STEP_ROWS]).await?;
-            let end = end.map_or(Ok(first_kept), |row| row.log_id(0))?;
+            let end = self
+                .db
+                .row(SELECT_BATCH_END, args![from, first_retained, DELETE_BATCH_ROWS])
+                .await?;
+            let end = end.map_or(Ok(first_retained), |row| row.log_id(0))?;
             let values = args![from, end, i64::from(default_days), i64::from(days)];
             let mut tx = self.db.begin().await?;
             tx.lock_search_index().await?;
-            if tx.row(ANY_WORDS, args![from, end]).await?.is_some() {
-                tx.execute(DELETE_WORDS, values).await?;
+            if tx.row(HAS_INDEX_ENTRIES, args![from, end]).await?.is_some() {
+                tx.execute(DELETE_INDEX_ENTRIES, values).await?;
             }
             deleted += tx.execute(DELETE, values).await?;
             tx.commit().await?;
             self.sweep_positions.lock().insert(days, end);
             from = end;
-            if from < first_kept {
-                self.pause_after_step(started).await;
+            if from < first_retained {
+                self.pause_after_batch(started).await;
             }
         }
         Ok(deleted)
@@ -104,7 +108,7 @@ impl Log {
     ///
     /// The pause is proportional to the batch's duration, so it grows with load. SQLite allows only one writer, so
     /// there the pause is as long as the batch. On other databases it is an eighth of that.
-    pub(super) async fn pause_after_step(&self, started: Instant) {
+    pub(super) async fn pause_after_batch(&self, started: Instant) {
         let divisor = if self.db.kind() == DatabaseKind::Sqlite { 1 } else { 8 };
         tokio::time::sleep(MIN_PAUSE.max(started.elapsed() / divisor)).await;
     }

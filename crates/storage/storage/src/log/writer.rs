@@ -1,4 +1,4 @@
-//! The log writer task, which drains the queue into group commits and retries while the database is unavailable.
+//! The message log writer, which drains the queue into group commits and retries while the database is unavailable.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,8 +14,9 @@ use crate::db::Db;
 
 /// Maximum number of immediate retries after transaction conflicts, before the database is treated as unavailable.
 const MAX_CONFLICT_RETRIES: usize = 10;
-/// Initial and maximum backoff while the database is unavailable.
-const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+/// Initial retry delay while the database is unavailable.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(2);
 
 /// Writes batches until the queue is closed and empty.
 pub(super) async fn run(db: Db, queue: Arc<Queue>) {
@@ -41,7 +42,7 @@ impl Writer {
     /// Writes a batch in as many commits as it needs, and reports all results.
     async fn write(&mut self, mut batch: Batch) {
         // Unarchived rows that are already acked need not be written, but their senders must still wait for any events.
-        let skipped_rows = batch.take_unneeded();
+        let skipped_rows = batch.take_skippable();
         if batch.pending_events.is_empty() {
             self.report(skipped_rows, &Ok(()));
         } else {
@@ -64,10 +65,10 @@ impl Writer {
             self.commit_part(part, &mut batch).await;
         }
 
-        // PostgreSQL re-sorts the acks for every row that a peer changed concurrently, which is cheapest if they are
-        // presorted.
+        // PostgreSQL re-sorts the acks for every row that another node changed concurrently, which is cheapest if they
+        // are presorted.
         batch.updates.acks.sort_unstable_by_key(|(_, id)| *id);
-        while let Some(part) = batch.split_off_acknowledgements() {
+        while let Some(part) = batch.split_off_acks() {
             self.commit_part(part, &mut batch).await;
         }
         if self.executor.has_other_writers()
@@ -96,10 +97,10 @@ impl Writer {
     /// Commits a batch, falling back to row-by-row writes if the database rejects it. Fails only if the database is
     /// unavailable and the queue is closed.
     async fn commit(&mut self, mut batch: Batch) -> Result<(), StorageError> {
-        let result = self.persist(&mut batch).await;
+        let result = self.write_with_retry(&mut batch).await;
         match result {
             Err(error) if !error.is_transient() => {
-                self.commit_one_by_one(batch, &error).await;
+                self.commit_individually(batch, &error).await;
                 Ok(())
             }
             result => {
@@ -112,13 +113,13 @@ impl Writer {
     /// Writes the rows of a rejected batch individually, so that only the offending rows fail.
     ///
     /// A row may already be stored if the connection was lost after an earlier commit; this counts as success.
-    async fn commit_one_by_one(&mut self, mut batch: Batch, error: &StorageError) {
+    async fn commit_individually(&mut self, mut batch: Batch, error: &StorageError) {
         warn!(rows = batch.appends.rows().len(), %error, "database rejected a message batch; writing messages individually");
         let mut events = Batch {
             pending_events: std::mem::take(&mut batch.pending_events),
             ..Batch::default()
         };
-        let result = self.persist(&mut events).await;
+        let result = self.write_with_retry(&mut events).await;
         if let Err(error) = &result {
             base::metrics::EVENTS_DROPPED.add(events.pending_events.events.len() as u64);
             error!(target: "events", %error, "database rejected events; dropping them");
@@ -130,19 +131,19 @@ impl Writer {
                 appends: batch.appends.split_to(1),
                 ..Batch::default()
             };
-            let result = self.persist(&mut single_row).await;
+            let result = self.write_with_retry(&mut single_row).await;
             self.finish(single_row, &result);
         }
 
-        if let Err(error) = self.persist(&mut batch).await {
+        if let Err(error) = self.write_with_retry(&mut batch).await {
             error!(%error, "failed to write acks; the affected messages will be redelivered");
         }
         self.finish(batch, &Ok(()));
     }
 
     /// Writes a batch, retrying with exponential backoff while the database is unavailable and the queue is open.
-    async fn persist(&mut self, batch: &mut Batch) -> Result<(), StorageError> {
-        let mut delay = RETRY_DELAYS.0;
+    async fn write_with_retry(&mut self, batch: &mut Batch) -> Result<(), StorageError> {
+        let mut delay = INITIAL_BACKOFF;
         let mut conflicts = 0;
         loop {
             let started = Instant::now();
@@ -169,7 +170,7 @@ impl Writer {
                 return result;
             }
             self.queue.wait_until_closed(delay).await;
-            delay = (delay * 2).min(RETRY_DELAYS.1);
+            delay = (delay * 2).min(MAX_BACKOFF);
         }
     }
 
