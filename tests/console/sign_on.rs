@@ -71,7 +71,7 @@ impl Organization {
             .hearth(&["auth-backend", "sync", DOMAIN, "oidc"], "")
     }
 
-    fn sign_on(&self, browser: &mut Browser, name: &str, next: &str) -> Result<Response> {
+    fn sso_login(&self, browser: &mut Browser, name: &str, next: &str) -> Result<Response> {
         let callback = authorize(&self.provider, browser, name, next)?;
         Ok(browser.get(&callback))
     }
@@ -157,7 +157,7 @@ impl Chromium {
 async fn login_rule_applies_to_portal_sso() -> Result<()> {
     let org = Organization::start().await?;
     let server = &org.fleet.nodes[0];
-    org.sign_on(&mut web(server), "kim", "/chat")?.redirects_to("/chat");
+    org.sso_login(&mut web(server), "kim", "/chat")?.redirects_to("/chat");
 
     let rule = [
         "rule",
@@ -172,7 +172,7 @@ async fn login_rule_applies_to_portal_sso() -> Result<()> {
     ];
     server.home().hearth(&rule, "")?;
 
-    org.sign_on(&mut web(server), "kim", "/chat")?.says(422, "on leave");
+    org.sso_login(&mut web(server), "kim", "/chat")?.says(422, "on leave");
     Ok(())
 }
 
@@ -320,7 +320,7 @@ async fn callback_works_on_any_node_but_only_once_and_in_same_browser() -> Resul
 
     // Revoking a lost browser also ends its portal session, which could otherwise generate a new password.
     let mut lost = web(first);
-    org.sign_on(&mut lost, "kim", "/chat")?.redirects_to("/chat");
+    org.sso_login(&mut lost, "kim", "/chat")?.redirects_to("/chat");
     lost.get("/chat").says(200, "data-password");
     let id = kim.get("/account").field("id");
     kim.post("/account", "/account/devices/end", &[("id", &id)])
@@ -328,17 +328,17 @@ async fn callback_works_on_any_node_but_only_once_and_in_same_browser() -> Resul
     assert!(!lost.get("/chat").body.contains("data-password"));
 
     org.provider.set_user("owner", json!({}))?;
-    org.sign_on(&mut web(first), "owner", "/")?
+    org.sso_login(&mut web(first), "owner", "/")?
         .says(403, "belongs to the backend local");
     org.provider.remove_user("kim")?;
     org.provider.set_user("kim", json!({}))?;
-    org.sign_on(&mut web(first), "kim", "/")?
+    org.sso_login(&mut web(first), "kim", "/")?
         .says(403, "this name used to belong to another user");
     first.home().hearth(
         &["auth-backend", "relink", DOMAIN, "oidc", "--account", "kim@localhost"],
         "",
     )?;
-    org.sign_on(&mut web(first), "kim", "/")?.redirects_to("/");
+    org.sso_login(&mut web(first), "kim", "/")?.redirects_to("/");
     Ok(())
 }
 
@@ -347,9 +347,9 @@ async fn roles_follow_claims_and_provider_handles_reauthentication() -> Result<(
     let org = Organization::start().await?;
     let server = &org.fleet.nodes[1];
     let mut browser = Browser::new(server.addresses().admin.unwrap());
-    org.sign_on(&mut browser, "kim", "/")?
+    org.sso_login(&mut browser, "kim", "/")?
         .says(401, "kim@localhost is not an administrator");
-    org.sign_on(&mut browser, "ada", "/jobs")?.redirects_to("/jobs");
+    org.sso_login(&mut browser, "ada", "/jobs")?.redirects_to("/jobs");
 
     let set_reauth_interval = |secs| {
         server
@@ -369,7 +369,7 @@ async fn roles_follow_claims_and_provider_handles_reauthentication() -> Result<(
     assert!(redirect.header("location").contains("max_age=0"), "{redirect:?}");
     let login = browser.cookies["hearth-console"].clone();
     set_reauth_interval("600")?;
-    org.sign_on(&mut browser, "ada", "/me/confirmed")?
+    org.sso_login(&mut browser, "ada", "/me/confirmed")?
         .redirects_to("/me/confirmed");
     until(&mut browser, "/me/confirmed", "Close this tab", TIMEOUT)?;
     assert_eq!(
@@ -388,7 +388,7 @@ async fn roles_follow_claims_and_provider_handles_reauthentication() -> Result<(
         .home()
         .hearth(&["auth-backend", "set", DOMAIN, "oidc", "linked_backends=local"], "")?;
     org.provider.set_user("cto", json!({"groups": ["chat-owners"]}))?;
-    org.sign_on(&mut browser, "cto", "/")?.redirects_to("/");
+    org.sso_login(&mut browser, "cto", "/")?.redirects_to("/");
     browser.get("/me").says(200, "<h2>Single sign-on</h2>");
     let rejected = Browser::new(browser.address).log_in("cto@localhost", PASSWORD);
     assert!(rejected.body.contains("comes from single sign-on"), "{rejected:?}");

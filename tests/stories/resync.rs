@@ -191,7 +191,7 @@ async fn revoke(server: &Server, session: &Session, revocation: Revocation) -> R
         Revocation::Lock => _ = accounts.set_lock(id, Some(&Lock::default())).await?,
         Revocation::Delete => _ = accounts.delete(id).await?,
         Revocation::Password => _ = accounts.change_credentials(id, &Credentials::default()).await?,
-        Revocation::EndOfSso => accounts.end_sign_on(id, "provider").await?,
+        Revocation::EndOfSso => accounts.end_sso(id, "provider").await?,
         Revocation::DeviceLogout => {
             // Logins are recorded in the background.
             let recorded = async {

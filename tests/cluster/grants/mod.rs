@@ -100,7 +100,7 @@ fn survives(kind: GrantKind, event: Option<RevocationEvent>) -> bool {
         BackendRemoved         => "--- ---- -- +++ -++ +++ --",
         DroppedByBackend       => "--- ---- -- --- --- --- --",
         IdentityReplaced       => "--- ---- -- +++ -++ +++ --",
-        SignOnEnded            => "--- ++-- -- +++ +++ +++ ++",
+        SsoEnded               => "--- ++-- -- +++ +++ +++ ++",
         DeviceLoggedOut        => "--- ---- ++ +++ +++ +++ ++",
         LoggedOutEverywhere    => "--- +++- -- +++ +++ +++ ++",
         SecondFactorReset      => "+++ ++++ +- +++ +++ +++ ++",
@@ -232,7 +232,7 @@ impl World {
                 };
                 ensure!(accounts.relink(id, link, &left, None).await?);
             }
-            SignOnEnded => accounts.end_sign_on(id, name).await?,
+            SsoEnded => accounts.end_sso(id, name).await?,
             DeviceLoggedOut => {
                 for device in self.storage.devices().list(id).await? {
                     run(&["account", "device", "revoke", jid, &device.id.get().to_string()])?;

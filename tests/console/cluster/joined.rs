@@ -68,7 +68,7 @@ async fn formerly_standalone_nodes_serve_all_features_after_joining() -> Result<
         println!("checking n{}", index + 1);
         let next = &nodes[(index + 1) % nodes.len()];
         tokens::log_in(node.addresses().c2s_tls, "alice", &token).await?;
-        sign_on(node, &provider)?;
+        sso_login(node, &provider)?;
         send_event(node, &receiver, &format!("event {index}")).await?;
         federate(node, next, index, remote_ports[index]).await?;
         let new_file = upload(node, next).await?;
@@ -151,7 +151,7 @@ fn configure_sso(nodes: &[Server]) -> Result<Provider> {
     Ok(provider)
 }
 
-fn sign_on(node: &Server, provider: &Provider) -> Result<()> {
+fn sso_login(node: &Server, provider: &Provider) -> Result<()> {
     let mut browser = console(node);
     super::until(&mut browser, "/login", "/sign-on", crate::fixture::TIMEOUT)?;
     let callback = authorize(provider, &mut browser, "ada", "/")?;

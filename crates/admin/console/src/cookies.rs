@@ -19,7 +19,7 @@ pub(crate) enum Cookie {
     /// Console login token.
     Login,
     /// Token for a login that is awaiting its 2FA code.
-    Code,
+    PendingLogin,
     /// Setup token, as printed to the server's terminal.
     Setup,
     /// Domain chosen during setup, encoded.
@@ -31,9 +31,9 @@ pub(crate) enum Cookie {
     /// The browser's IANA time zone name, set by JavaScript.
     TimeZone,
     /// CSRF token for pre-login forms (double-submit cookie).
-    Form,
+    Csrf,
     /// Encoded state of an SSO login in progress.
-    SignOn,
+    Sso,
     /// Account portal login token.
     User,
 }
@@ -47,8 +47,8 @@ impl Cookie {
         match (self, channel) {
             (Self::Login, Channel::Tls) => "__Host-hearth",
             (Self::Login, Channel::Plain) => "hearth-console",
-            (Self::Code, Channel::Tls) => "__Host-hearth-code",
-            (Self::Code, Channel::Plain) => "hearth-console-code",
+            (Self::PendingLogin, Channel::Tls) => "__Host-hearth-code",
+            (Self::PendingLogin, Channel::Plain) => "hearth-console-code",
             (Self::Setup, Channel::Tls) => "__Host-hearth-setup",
             (Self::Setup, Channel::Plain) => "hearth-console-setup",
             (Self::SetupDomain, Channel::Tls) => "__Host-hearth-setup-domain",
@@ -58,10 +58,10 @@ impl Cookie {
             (Self::Language, Channel::Tls) => "__Host-hearth-language",
             (Self::Language, Channel::Plain) => "hearth-console-language",
             (Self::TimeZone, _) => "hearth-time-zone",
-            (Self::Form, Channel::Tls) => "__Host-hearth-form",
-            (Self::Form, Channel::Plain) => "hearth-console-form",
-            (Self::SignOn, Channel::Tls) => "__Host-hearth-sign-on",
-            (Self::SignOn, Channel::Plain) => "hearth-sign-on",
+            (Self::Csrf, Channel::Tls) => "__Host-hearth-form",
+            (Self::Csrf, Channel::Plain) => "hearth-console-form",
+            (Self::Sso, Channel::Tls) => "__Host-hearth-sign-on",
+            (Self::Sso, Channel::Plain) => "hearth-sign-on",
             (Self::User, Channel::Tls) => "__Host-hearth-user",
             (Self::User, Channel::Plain) => "hearth-user",
         }
@@ -106,18 +106,18 @@ pub(crate) fn login_token(headers: &HeaderMap, channel: Channel) -> Option<Token
 
 /// Returns the token for a login that is awaiting its 2FA code.
 pub(crate) fn pending_login_token(headers: &HeaderMap, channel: Channel) -> Option<Token> {
-    Token::parse(Cookie::Code.read(headers, channel)?)
+    Token::parse(Cookie::PendingLogin.read(headers, channel)?)
 }
 
 /// Returns the pre-login CSRF token from the browser's cookie, or generates a new one.
-pub(crate) fn form_token(headers: &HeaderMap, channel: Channel) -> String {
-    let existing = Cookie::Form.read(headers, channel).filter(|text| is_form_token(text));
+pub(crate) fn csrf_token(headers: &HeaderMap, channel: Channel) -> String {
+    let existing = Cookie::Csrf.read(headers, channel).filter(|text| is_csrf_token(text));
     existing.map_or_else(new_secret, str::to_owned)
 }
 
 /// Returns whether the submitted CSRF token matches the browser's cookie.
-pub(crate) fn form_token_matches(headers: &HeaderMap, channel: Channel, sent: &str) -> bool {
-    let expected = Cookie::Form.read(headers, channel).filter(|text| is_form_token(text));
+pub(crate) fn csrf_token_matches(headers: &HeaderMap, channel: Channel, sent: &str) -> bool {
+    let expected = Cookie::Csrf.read(headers, channel).filter(|text| is_csrf_token(text));
     expected.is_some_and(|expected| constant_time_eq(expected, sent))
 }
 
@@ -126,7 +126,7 @@ pub(crate) fn constant_time_eq(one: &str, other: &str) -> bool {
     one.as_bytes().ct_eq(other.as_bytes()).into()
 }
 
-fn is_form_token(text: &str) -> bool {
+fn is_csrf_token(text: &str) -> bool {
     URL_SAFE_NO_PAD.decode(text).is_ok_and(|bytes| bytes.len() == 32)
 }
 

@@ -126,7 +126,7 @@ const TRANSLATED_CHAPTERS: &[(&str, &str)] = &[
 
 /// The manual's content security policy, except for `script-src`. The manual shares the console's origin, so it must
 /// not make requests or submit forms. mdBook needs inline styles, and an iframe when JavaScript is disabled.
-const POLICY: &str = "default-src 'none'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; font-src 'self'; \
+const CSP: &str = "default-src 'none'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; font-src 'self'; \
                       frame-src 'self'; form-action 'none'; frame-ancestors 'self'; base-uri 'none'";
 
 /// Returns the URL of the manual chapter for the console page at `path`.
@@ -182,7 +182,7 @@ fn page(html: String) -> Response {
     let hashes: Vec<String> = scripts
         .map(|script| format!("'sha256-{}'", BASE64.encode(&Sha256::digest(script))))
         .collect();
-    let policy = format!("{POLICY}; script-src 'self' {}", hashes.join(" "));
+    let policy = format!("{CSP}; script-src 'self' {}", hashes.join(" "));
     let headers = [(X_FRAME_OPTIONS, "SAMEORIGIN"), (CACHE_CONTROL, "no-cache")];
     (headers, [(CONTENT_SECURITY_POLICY, policy)], Html(html)).into_response()
 }

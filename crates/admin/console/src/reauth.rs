@@ -36,7 +36,7 @@ struct Page<'a> {
     /// Whether to ask for a two-factor authentication code.
     needs_code: bool,
     /// Whether the administrator can re-authenticate only through single sign-on (SSO).
-    uses_sign_on: bool,
+    uses_sso: bool,
     /// Identity providers that can be used instead of a password.
     providers: Vec<Link>,
     error: Option<String>,
@@ -121,9 +121,7 @@ async fn show_form(
             .iter()
             .filter(|(name, _)| ![PASSWORD_FIELD, CODE_FIELD, "csrf"].contains(name))
             .collect(),
-        uses_sign_on: logins::uses_sign_on(&console.services, &user.actor)
-            .await
-            .unwrap_or(false),
+        uses_sso: logins::uses_sso(&console.services, &user.actor).await.unwrap_or(false),
         needs_code: user.has_second_factor,
         error: error.map(|error| match error {
             LoginError::InvalidCredentials => t("incorrect password").to_owned(),

@@ -24,14 +24,14 @@ use axum::{
 
 use crate::{Channel, Console, error_page, language::t, pages::login::safe_path};
 
-/// Long enough for the slowest pages, which wait for peers or the database.
+/// Long enough for the slowest pages, which wait for other nodes or the database.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 // Blocking a JID waits up to `REMOVAL_TIMEOUT` for its pending messages to be removed, and then reports that the rest
 // will be removed in the background. The request must not time out before that.
 const _: () = assert!(2 * ops::abuse::REMOVAL_TIMEOUT.as_secs() < REQUEST_TIMEOUT.as_secs());
 
 /// Content security policy that allows only same-origin scripts, styles, images and form targets, and forbids framing.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+const CSP: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       form-action 'self'; frame-ancestors 'none'; base-uri 'none'";
 
 /// `Strict-Transport-Security` (RFC 6797) for 180 days, excluding subdomains.
@@ -294,7 +294,7 @@ fn is_cross_site(headers: &HeaderMap) -> bool {
 /// browsers withhold `Origin` on form submissions.
 pub(crate) fn set_security_headers(headers: &mut HeaderMap) {
     for (name, value) in [
-        (CONTENT_SECURITY_POLICY, POLICY),
+        (CONTENT_SECURITY_POLICY, CSP),
         (X_FRAME_OPTIONS, "DENY"),
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (REFERRER_POLICY, "same-origin"),
@@ -336,7 +336,7 @@ mod tests {
         let form = Request::post("/accounts/new/")
             .body(Body::empty())
             .expect("valid request");
-        assert_eq!(strip_trailing_slash(&form), None, "a redirect would lose the form");
+        assert_eq!(strip_trailing_slash(&form), None, "a redirect would drop the POST body");
     }
 
     #[test]

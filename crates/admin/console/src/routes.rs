@@ -154,8 +154,8 @@ pub(crate) fn public(console: &Console) -> Router {
     use pages::setup;
     Router::new()
         .route("/login", get(pages::login::page).post(pages::login::log_in))
-        .route(sso::PATH, get(pages::login::sign_on))
-        .route(sso::CALLBACK, get(pages::login::sign_on_callback))
+        .route(sso::PATH, get(pages::login::start_sso))
+        .route(sso::CALLBACK, get(pages::login::sso_callback))
         .route("/language", post(pages::language::choose))
         .route(
             "/login/code",

@@ -53,7 +53,7 @@ pub(crate) struct Site<'a> {
 }
 
 /// The result of a successful callback.
-pub(crate) struct CompletedSignOn {
+pub(crate) struct CompletedSso {
     pub(crate) identity: SsoLogin,
     pub(crate) client: IpAddr,
     /// Name of the authentication backend.
@@ -120,7 +120,7 @@ impl Site<'_> {
         match self
             .services
             .backends
-            .begin_sign_on(&attempt, max_age.map(|age| age.as_secs()))
+            .begin_sso(&attempt, max_age.map(|age| age.as_secs()))
             .await
         {
             Ok(url) => {
@@ -131,7 +131,7 @@ impl Site<'_> {
                     ("next", safe_path(query.raw("next"))),
                 ];
                 let state = URL_SAFE_NO_PAD.encode(with_query("", &state).trim_start_matches('?'));
-                let cookie = Cookie::SignOn.set(&format!("{state}; Max-Age={ATTEMPT_TTL_SECS}"), self.channel);
+                let cookie = Cookie::Sso.set(&format!("{state}; Max-Age={ATTEMPT_TTL_SECS}"), self.channel);
                 cookies::with_cookie(cookie, Redirect::to(&url))
             }
             Err(error) => error_response(&attempt, &error),
@@ -139,8 +139,8 @@ impl Site<'_> {
     }
 
     /// Validates the provider's callback. On failure, returns the response to send instead.
-    pub(crate) async fn finish(&self, parts: &Parts) -> Result<CompletedSignOn, Response> {
-        let decoded = Cookie::SignOn
+    pub(crate) async fn finish(&self, parts: &Parts) -> Result<CompletedSso, Response> {
+        let decoded = Cookie::Sso
             .read(&parts.headers, self.channel)
             .and_then(|text| URL_SAFE_NO_PAD.decode(text).ok());
         let state = decoded
@@ -152,8 +152,8 @@ impl Site<'_> {
         };
 
         let attempt = self.attempt(&state, state.raw("secret").to_owned());
-        match logins::finish_sign_on(self.services, &attempt, query, client).await {
-            Ok(identity) => Ok(CompletedSignOn {
+        match logins::finish_sso(self.services, &attempt, query, client).await {
+            Ok(identity) => Ok(CompletedSso {
                 identity,
                 client,
                 backend: attempt.backend,

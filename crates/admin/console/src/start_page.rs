@@ -28,7 +28,7 @@ use crate::{
 struct StartPage {
     brand: Brand,
     device: Platform,
-    has_account_page: bool,
+    has_account_portal: bool,
 }
 
 /// Builds the landing page's router for the public HTTP listeners. It relies on [`invite_pages`] serving the shared
@@ -61,7 +61,7 @@ async fn start(State(self_service): State<Arc<SelfService>>, request: Request) -
     render_html(&StartPage {
         brand: Brand::for_host(web_client, &web_client.login_domain(&host)),
         device,
-        has_account_page: self_service.is_enabled(),
+        has_account_portal: self_service.is_enabled(),
     })
 }
 

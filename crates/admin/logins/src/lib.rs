@@ -19,8 +19,7 @@ mod setup;
 use async_recursion::async_recursion as boxed;
 
 pub use console::{
-    Login, LoginError, LoginInfo, LoginStep, Logins, MAX_LOGIN_LIFETIME, finish_sign_on, log_out_everywhere,
-    uses_sign_on,
+    Login, LoginError, LoginInfo, LoginStep, Logins, MAX_LOGIN_LIFETIME, finish_sso, log_out_everywhere, uses_sso,
 };
 pub use install::{CheckResults, CurrentConfig, Installer, WriteOutcome};
 pub use openfire::authenticate_openfire_caller;

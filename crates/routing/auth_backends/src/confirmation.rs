@@ -1,7 +1,7 @@
 //! Revalidation of single sign-on (SSO) users.
 //!
 //! A periodic sync normally detects removed users by listing a backend's users, but an OpenID provider has no such
-//! list. Instead, Hearth stores a `SignOn` record with a refresh token for each user who has logged in. Each sync
+//! list. Instead, Hearth stores an `SsoRecord` with a refresh token for each user who has logged in. Each sync
 //! redeems that token, and revokes the user's access if the provider rejects it.
 
 use std::time::Duration;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use i18n::{Text, Translatable, text};
 use protocol::Jid;
-use storage::{Account, AccountId, HostId, SignOn};
+use storage::{Account, AccountId, HostId, SsoRecord};
 
 use crate::{
     BackendConfig, BackendError, BackendRegistry, BackendUser, Identity, SourceReport,
@@ -32,7 +32,7 @@ const PAGE_SIZE: u32 = 16;
 enum Revalidation {
     Confirmed(Jid),
     /// The user has lost access. The record contains the latest refresh token, since the request may have rotated it.
-    Rejected(SignOn),
+    Rejected(SsoRecord),
 }
 
 impl BackendRegistry {
@@ -49,17 +49,16 @@ impl BackendRegistry {
         let mut after = AccountId::new(0);
         let mut rejected = Vec::new();
         loop {
-            let page = accounts.sign_ons(host, backend.name(), after, PAGE_SIZE).await?;
+            let page = accounts.sso_records(host, backend.name(), after, PAGE_SIZE).await?;
             let Some(last) = page.last() else { break };
             after = last.account;
-            let responses =
-                stream::iter(page).map(|sign_on| self.revalidate_sso_user(chain, backend, provider, sign_on));
+            let responses = stream::iter(page).map(|record| self.revalidate_sso_user(chain, backend, provider, record));
             let responses: Vec<_> = responses.buffer_unordered(SYNC_CONCURRENCY).collect().await;
             let is_unavailable = responses.iter().all(Result::is_err) && backend.outage().is_some();
             for response in responses {
                 match response {
                     Ok(Revalidation::Confirmed(jid)) => report.add_user(&jid, &BackendUser::default()),
-                    Ok(Revalidation::Rejected(sign_on)) => rejected.push(sign_on),
+                    Ok(Revalidation::Rejected(record)) => rejected.push(record),
                     Err(error) => report.add_problem(error.text()),
                 }
             }
@@ -73,12 +72,12 @@ impl BackendRegistry {
                 "the provider rejected every user, so logouts are suspended for 7 days; check client_id and \
                  required_claim"
             ));
-            rejected.retain(|sign_on| self.is_grace_period_over(sign_on));
+            rejected.retain(|record| self.is_grace_period_over(record));
         }
-        for sign_on in rejected {
+        for record in rejected {
             // Skip users who have logged in again since they were rejected.
-            if accounts.is_current_sign_on(&sign_on, backend.name()).await? {
-                self.deprovision_sso_user(backend, sign_on.account, report).await?;
+            if accounts.is_current_sso_record(&record, backend.name()).await? {
+                self.deprovision_sso_user(backend, record.account, report).await?;
             }
         }
         Ok(())
@@ -106,13 +105,13 @@ impl BackendRegistry {
 
         loop {
             let page = accounts
-                .sign_ons(host, &backend.name, AccountId::new(0), PAGE_SIZE)
+                .sso_records(host, &backend.name, AccountId::new(0), PAGE_SIZE)
                 .await?;
             if page.is_empty() {
                 return Ok(());
             }
-            for sign_on in page {
-                self.revoke_sign_on(backend, sign_on.account).await?;
+            for record in page {
+                self.revoke_sso(backend, record.account).await?;
             }
         }
     }
@@ -123,21 +122,21 @@ impl BackendRegistry {
         chain: &BackendChain,
         backend: &Backend,
         provider: &Provider,
-        mut sign_on: SignOn,
+        mut record: SsoRecord,
     ) -> Result<Revalidation, BackendError> {
-        let claims = match self.refresh_claims(backend, provider, &mut sign_on).await {
-            Err(BackendError::Entry(_)) if self.is_grace_period_over(&sign_on) => None,
+        let claims = match self.refresh_claims(backend, provider, &mut record).await {
+            Err(BackendError::Entry(_)) if self.is_grace_period_over(&record) => None,
             response => response?,
         };
         let claims = claims.filter(|claims| provider.issuer.require_allowed(claims).is_ok());
-        let Some((claims, (account, jid))) = claims.zip(self.account_with_jid(backend.host(), sign_on.account).await?)
+        let Some((claims, (account, jid))) = claims.zip(self.account_with_jid(backend.host(), record.account).await?)
         else {
-            return Ok(Revalidation::Rejected(sign_on));
+            return Ok(Revalidation::Rejected(record));
         };
         let role = provider.role(&claims, account.host);
         let account = StoredAccount::from(account);
         if !chain.is_shared_with(backend, &account) && !account.belongs_to(backend) {
-            return Ok(Revalidation::Rejected(sign_on));
+            return Ok(Revalidation::Rejected(record));
         }
 
         let identity = match claims.identity() {
@@ -156,7 +155,7 @@ impl BackendRegistry {
         if self.evaluate_claim(&AccountClaim::new(backend, &jid, &account, &subject).shared(), true)
             != Ok(LinkKind::Same)
         {
-            return Ok(Revalidation::Rejected(sign_on));
+            return Ok(Revalidation::Rejected(record));
         }
 
         self.sync_role(&backend.config, account.id, &jid, role).await?;
@@ -169,15 +168,15 @@ impl BackendRegistry {
         Ok(Revalidation::Confirmed(jid))
     }
 
-    /// Fetches a user's current claims and updates `sign_on` with the new refresh token. Returns `None` if the provider
+    /// Fetches a user's current claims and updates `record` with the new refresh token. Returns `None` if the provider
     /// has revoked the user's access.
     async fn refresh_claims(
         &self,
         backend: &Backend,
         provider: &Provider,
-        sign_on: &mut SignOn,
+        record: &mut SsoRecord,
     ) -> Result<Option<Claims>, BackendError> {
-        let Some(sealed) = &sign_on.refresh_token else {
+        let Some(sealed) = &record.refresh_token else {
             return Err(BackendError::Entry(text!(
                 "the provider does not issue refresh tokens, so device passwords expire 7 days after the last SSO \
                  login; allow offline_access at the provider"
@@ -185,7 +184,7 @@ impl BackendRegistry {
         };
         let token = self
             .sealing
-            .open(&refresh_token_context(backend, sign_on.account), sealed)
+            .open(&refresh_token_context(backend, record.account), sealed)
             .await;
         let token = token.map_err(|error| BackendError::Entry(text!("failed to decrypt a refresh token: {error}")))?;
         let tokens = {
@@ -197,15 +196,15 @@ impl BackendRegistry {
             else {
                 return Ok(None);
             };
-            let new_token = self.store_tokens(backend, sign_on.account, &tokens).await?;
-            sign_on.refresh_token = new_token.or(sign_on.refresh_token.take());
+            let new_token = self.store_tokens(backend, record.account, &tokens).await?;
+            record.refresh_token = new_token.or(record.refresh_token.take());
             tokens
         };
         backend.request(provider.claims(&tokens)).await
     }
 
-    fn is_grace_period_over(&self, sign_on: &SignOn) -> bool {
-        storage::later(sign_on.confirmed_at, REVALIDATION_GRACE_PERIOD) < self.storage.now()
+    fn is_grace_period_over(&self, record: &SsoRecord) -> bool {
+        storage::later(record.confirmed_at, REVALIDATION_GRACE_PERIOD) < self.storage.now()
     }
 
     async fn deprovision_sso_user(
@@ -223,13 +222,13 @@ impl BackendRegistry {
             self.deprovision(backend, &jid, &account).await?;
             self.update_account_groups(backend, account.id, &[]).await?;
         }
-        self.revoke_sign_on(&backend.config, account.id).await?;
+        self.revoke_sso(&backend.config, account.id).await?;
         report.add_revoked(&jid);
         Ok(())
     }
 
-    async fn revoke_sign_on(&self, backend: &BackendConfig, account: AccountId) -> Result<(), BackendError> {
-        self.storage.accounts().end_sign_on(account, &backend.name).await?;
+    async fn revoke_sso(&self, backend: &BackendConfig, account: AccountId) -> Result<(), BackendError> {
+        self.storage.accounts().end_sso(account, &backend.name).await?;
         if let Some((_, jid)) = self.account_with_jid(&backend.host, account).await? {
             tracing::info!(target: "sources", account = %jid, source = backend.name, "revoked an SSO login and its device passwords");
             self.notify_access_changed(&jid, account).await;

@@ -88,7 +88,7 @@ impl BackendRegistry {
             HOUR,
             self.storage.clone(),
             |storage| async move {
-                storage.accounts().delete_old_sign_on_codes().await?;
+                storage.accounts().delete_old_sso_codes().await?;
                 storage.devices().delete_expired().await?;
                 Ok(JobSuccess::deleted(
                     storage.accounts().delete_expired_user_sessions().await?,

@@ -84,7 +84,7 @@ impl BackendRegistry {
     /// # Errors
     /// Fails if the provider does not exist or is unavailable.
     #[crate::boxed]
-    pub async fn begin_sign_on(&self, attempt: &SsoAttempt, max_age_secs: Option<u64>) -> Result<String, BackendError> {
+    pub async fn begin_sso(&self, attempt: &SsoAttempt, max_age_secs: Option<u64>) -> Result<String, BackendError> {
         let chain = self.chain(&attempt.host);
         Ok(find_provider(&chain, attempt)?
             .1
@@ -97,12 +97,12 @@ impl BackendRegistry {
     /// # Errors
     /// Returns [`BackendError::Entry`] with a user-facing message if the login is rejected.
     #[crate::boxed]
-    pub async fn finish_sign_on(&self, attempt: &SsoAttempt, query: &str) -> Result<SsoLogin, BackendError> {
+    pub async fn finish_sso(&self, attempt: &SsoAttempt, query: &str) -> Result<SsoLogin, BackendError> {
         let chain = self.chain(&attempt.host);
         let (backend, provider) = find_provider(&chain, attempt)?;
         let code = extract_code(query, attempt, provider).map_err(BackendError::Entry)?;
         // RFC 6749 §4.1.2: a provider that sees a code twice revokes the user's tokens, so stop replays here.
-        if !self.storage.accounts().use_sign_on_code(&Sha256::digest(&code)).await? {
+        if !self.storage.accounts().use_sso_code(&Sha256::digest(&code)).await? {
             return Err(BackendError::Entry(text!("this login has already been used")));
         }
 
@@ -148,7 +148,7 @@ impl BackendRegistry {
         };
         self.storage
             .accounts()
-            .confirm_sign_on(account, backend.name(), sealed.as_deref())
+            .confirm_sso(account, backend.name(), sealed.as_deref())
             .await?;
         Ok(sealed)
     }

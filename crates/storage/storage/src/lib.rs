@@ -211,7 +211,7 @@ pub use secrets::Secrets;
 pub use self_tests::{SelfTests, StoredSelfTest};
 pub use session_data::{SessionData, SessionStart, StoredProfile};
 pub use shared_blocklists::{JidHash, SharedBlocklist, SharedListState};
-pub use sso::SignOn;
+pub use sso::SsoRecord;
 pub use statistics::{DayStatistics, Statistics};
 pub use storage::Storage;
 pub use stranger_policies::{StrangerPolicies, StrangerPolicy};

@@ -14,7 +14,7 @@ const CODE_RETENTION: Duration = Duration::from_hours(1);
 
 /// A user's sign-on with an identity provider.
 #[derive(Clone, PartialEq, Eq)]
-pub struct SignOn {
+pub struct SsoRecord {
     /// The user's local account.
     pub account: AccountId,
     /// Encrypted refresh token for revalidating the user, if the provider issued one.
@@ -26,7 +26,7 @@ pub struct SignOn {
 impl Accounts {
     /// Records that a provider has just confirmed a user. If `refresh_token` is `None`, the existing token is kept.
     #[crate::boxed]
-    pub async fn confirm_sign_on(
+    pub async fn confirm_sso(
         &self,
         account: AccountId,
         provider: &str,
@@ -48,18 +48,18 @@ impl Accounts {
 
     /// Returns a page of a provider's sign-ons, ordered by account ID.
     #[crate::boxed]
-    pub async fn sign_ons(
+    pub async fn sso_records(
         &self,
         host: HostId,
         provider: &str,
         after: AccountId,
         limit: u32,
-    ) -> Result<Vec<SignOn>, StorageError> {
+    ) -> Result<Vec<SsoRecord>, StorageError> {
         const PAGE: &str = "SELECT s.account_id, s.refresh_token, s.confirmed_at FROM sign_ons s \
                             JOIN accounts a ON a.id = s.account_id \
                             WHERE a.host_id = ? AND s.source_name = ? AND s.account_id > ? ORDER BY s.account_id LIMIT ?";
         let read = |row: &Row| {
-            Ok(SignOn {
+            Ok(SsoRecord {
                 account: row.account(0)?,
                 refresh_token: row.maybe_bytes(1)?,
                 confirmed_at: row.time(2)?,
@@ -72,23 +72,23 @@ impl Accounts {
         rows.iter().map(read).collect()
     }
 
-    /// Returns whether `sign_on` still holds the user's current refresh token, which a new sign-on replaces.
+    /// Returns whether `record` still holds the user's current refresh token, which a new sign-on replaces.
     #[crate::boxed]
-    pub async fn is_current_sign_on(&self, sign_on: &SignOn, provider: &str) -> Result<bool, StorageError> {
+    pub async fn is_current_sso_record(&self, record: &SsoRecord, provider: &str) -> Result<bool, StorageError> {
         const TOKEN: &str = "SELECT refresh_token FROM sign_ons WHERE account_id = ? AND source_name = ?";
-        let row = self.db.row(TOKEN, args![sign_on.account, provider]).await?;
-        Ok(row.map(|row| row.maybe_bytes(0)).transpose()?.as_ref() == Some(&sign_on.refresh_token))
+        let row = self.db.row(TOKEN, args![record.account, provider]).await?;
+        Ok(row.map(|row| row.maybe_bytes(0)).transpose()?.as_ref() == Some(&record.refresh_token))
     }
 
-    /// Deletes a user's sign-on with a provider and applies [`RevocationEvent::SignOnEnded`].
+    /// Deletes a user's sign-on with a provider and applies [`RevocationEvent::SsoEnded`].
     #[crate::boxed]
-    pub async fn end_sign_on(&self, account: AccountId, provider: &str) -> Result<(), StorageError> {
+    pub async fn end_sso(&self, account: AccountId, provider: &str) -> Result<(), StorageError> {
         const DELETE: &str = "DELETE FROM sign_ons WHERE account_id = ? AND source_name = ?";
         let change = async {
             let mut tx = self.db.begin().await?;
             tx.revoke_within(
                 GrantHolders::Account(account),
-                RevocationEvent::SignOnEnded,
+                RevocationEvent::SsoEnded,
                 RevocationScope::Provider(provider),
             )
             .await?;
@@ -101,7 +101,7 @@ impl Accounts {
     /// Marks an authorization code, given as its SHA-256 hash, as used. Returns `false` if it was already used on any
     /// node.
     #[crate::boxed]
-    pub async fn use_sign_on_code(&self, code_hash: &[u8]) -> Result<bool, StorageError> {
+    pub async fn use_sso_code(&self, code_hash: &[u8]) -> Result<bool, StorageError> {
         const USE: &str = "INSERT INTO sign_on_codes (code_hash, used_at) VALUES (?, ?)";
         match self.db.execute_once(USE, args![code_hash, self.clock.now()]).await {
             Err(StorageError::Conflict(_)) => Ok(false),
@@ -111,7 +111,7 @@ impl Accounts {
 
     /// Deletes used codes that are past their retention period and returns the number deleted.
     #[crate::boxed]
-    pub async fn delete_old_sign_on_codes(&self) -> Result<u64, StorageError> {
+    pub async fn delete_old_sso_codes(&self) -> Result<u64, StorageError> {
         const OLD: &str = "DELETE FROM sign_on_codes WHERE used_at < ?";
         self.db.execute(OLD, args![self.clock.cutoff(CODE_RETENTION)]).await
     }

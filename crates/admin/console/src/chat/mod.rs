@@ -54,22 +54,21 @@ struct Page<'a> {
     script: &'static str,
     domain: &'a str,
     /// URL path prefix of the client's files.
-    files: &'a str,
+    files_prefix: &'a str,
     /// URL prefix of uploaded files.
-    uploads: &'a str,
+    uploads_prefix: &'a str,
     /// The language explicitly selected on one of this server's pages. If empty, the client follows the browser's
     /// preference, since it supports more languages than these pages do.
     language: &'a str,
-    has_account_page: bool,
+    has_account_portal: bool,
     /// Whether regular users can send invitations that create accounts.
     users_may_invite: bool,
     /// Links for logging in through single sign-on (SSO) providers.
     providers: Vec<Link>,
-    signed_on: Option<AutoLogin>,
+    auto_login: Option<AutoLogin>,
 }
 
-/// Credentials with which the client logs in automatically, if the user has already logged in through SSO or on another
-/// of this server's pages.
+/// Auto-login credentials for a user who has already logged in through SSO or on another of this server's pages.
 struct AutoLogin {
     jid: String,
     password: String,
@@ -81,9 +80,9 @@ pub(crate) const PATH: &str = "/chat";
 
 /// Content security policy template, with `{uploads}` and `{sockets}` placeholders.
 ///
-/// The client may load scripts from and connect to this server only. It needs WebAssembly for OMEMO encryption, and
+/// Scripts and connections are restricted to this server. The client needs WebAssembly for OMEMO encryption, and
 /// inline styles. Third-party images are blocked because they would reveal the reader's IP address to the sender.
-const POLICY: &str = "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; style-src 'self' 'unsafe-inline'; \
+const CSP: &str = "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; style-src 'self' 'unsafe-inline'; \
                       font-src 'self'; img-src 'self' data: blob: {uploads}; media-src 'self' blob: {uploads}; \
                       connect-src 'self' {uploads} {sockets}; form-action 'self'; frame-ancestors 'none'; \
                       base-uri 'none'";
@@ -118,7 +117,7 @@ async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
         self_service,
         channel,
     } = &pages;
-    let peer = request_checks::client_ip(&request);
+    let client_ip = request_checks::client_ip(&request);
     let (Parts { headers, uri, .. }, _) = request.into_parts();
     let query = Fields::parse(uri.query().unwrap_or_default().as_bytes());
 
@@ -137,22 +136,23 @@ async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
 
     let requested = requested_host(&headers);
     // Several virtual hosts may share one hostname, so prefer the domain of the JID in the link.
-    let users_host = query.raw("user").split_once('@').map(|(_, host)| host);
-    let users_host = users_host.filter(|host| web_client.login_domain(host) == *host);
+    let user_domain = query.raw("user").split_once('@').map(|(_, host)| host);
+    let user_domain = user_domain.filter(|host| web_client.login_domain(host) == *host);
     let domain = web_client.login_domain(
-        users_host
+        user_domain
             .or(requested.as_ref().map(Authority::host))
             .unwrap_or_default(),
     );
     let uploads = web_client.origin(&domain);
 
-    let has_account_page = self_service.is_enabled() && peer.is_some_and(|peer| self_service.is_ip_allowed(peer));
-    let signed_on = match peer {
-        Some(client) if has_account_page => pages.auto_login(&headers, query.raw("user"), client).await,
+    let has_account_portal =
+        self_service.is_enabled() && client_ip.is_some_and(|client_ip| self_service.is_ip_allowed(client_ip));
+    let auto_login = match client_ip {
+        Some(ip) if has_account_portal => pages.auto_login(&headers, query.raw("user"), ip).await,
         _ => Ok(None),
     };
-    let signed_on = match signed_on {
-        Ok(signed_on) => signed_on,
+    let auto_login = match auto_login {
+        Ok(auto_login) => auto_login,
         Err(error) if error.is_unavailable() => None,
         Err(error) => return error_page::without_layout(error_page::status(&error), &translate_message(&error)),
     };
@@ -161,20 +161,20 @@ async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
         &domain,
         &fields::with_query(PATH, &[("with", query.raw("with"))]),
     );
-    providers.retain(|_| has_account_page);
+    providers.retain(|_| has_account_portal);
 
     let html = render_html(&Page {
         brand: Brand::for_host(web_client, &domain),
         style: assets::chat_style(),
         script: assets::chat_script(),
         domain: &domain,
-        files: &format!("{PATH}/{}", client.version),
-        uploads: &uploads,
+        files_prefix: &format!("{PATH}/{}", client.version),
+        uploads_prefix: &uploads,
         language: Cookie::Language.read(&headers, *channel).unwrap_or_default(),
-        has_account_page,
+        has_account_portal,
         users_may_invite: self_service.services().invitations.settings.load().users_may_invite,
         providers,
-        signed_on,
+        auto_login,
     });
     let policy = policy(requested.as_ref(), &web_client.upload_origins(&domain).join(" "));
     ([(CONTENT_SECURITY_POLICY, policy)], html).into_response()
@@ -215,8 +215,7 @@ fn requested_host(headers: &HeaderMap) -> Option<Authority> {
 fn policy(host: Option<&Authority>, uploads: &str) -> String {
     // COMPAT(Safari, 15): 'self' does not match WebSocket URLs.
     let sockets = host.map(|host| format!("ws://{host} wss://{host}"));
-    POLICY
-        .replace("{uploads}", uploads)
+    CSP.replace("{uploads}", uploads)
         .replace("{sockets}", &sockets.unwrap_or_default())
 }
 
@@ -245,16 +244,13 @@ mod tests {
             let headers = HeaderMap::from_iter([(HOST, HeaderValue::from_static(host))]);
             policy(requested_host(&headers).as_ref(), "https://example.org:7443")
         };
-        let found = policy_for("example.org:7443");
+        let csp = policy_for("example.org:7443");
         let sockets = "connect-src 'self' https://example.org:7443 ws://example.org:7443 wss://example.org:7443;";
-        assert!(found.contains(sockets), "{found}");
-        assert!(!found.contains('{'), "{found}");
+        assert!(csp.contains(sockets), "{csp}");
+        assert!(!csp.contains('{'), "{csp}");
         for host in ["x;script-src", "x,*", "a@b", "*", ""] {
-            let found = policy_for(host);
-            assert!(
-                found.contains("connect-src 'self' https://example.org:7443 ;"),
-                "{found}"
-            );
+            let csp = policy_for(host);
+            assert!(csp.contains("connect-src 'self' https://example.org:7443 ;"), "{csp}");
         }
     }
 }

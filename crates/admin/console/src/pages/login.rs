@@ -33,14 +33,13 @@ pub(crate) fn routes() -> Vec<Route> {
 struct Page<'a> {
     style: &'static str,
     icon: &'static str,
-    form_token: &'a str,
+    csrf_token: &'a str,
     /// The submitted JID, redisplayed after an error.
-    address: &'a str,
+    jid: &'a str,
     /// The path to redirect to after logging in.
     next: &'a str,
-    /// If the user submitted a form after their previous login expired, these hidden fields carry its contents through
-    /// the new login.
-    kept: Vec<(String, String)>,
+    /// Hidden fields that preserve a form submitted after the console session expired.
+    pending_fields: Vec<(String, String)>,
     providers: Vec<Link>,
     error: Option<String>,
 }
@@ -54,8 +53,8 @@ pub(crate) async fn page(State(console): State<Console>, request: Request) -> Re
     show(&console, request.headers(), &query, StatusCode::OK, None)
 }
 
-/// Handles a form that was submitted after the user's login expired. Shows the login page with the form's contents in
-/// hidden fields, so that the input is not lost.
+/// Handles a form that was submitted after the console session expired. Shows the login page with the form's contents
+/// in hidden fields, so that the input is not lost.
 pub(crate) async fn preserve_form(console: &Console, request: Request) -> Response {
     let (parts, form) = match auth::read_form(request).await {
         Ok(form) => form,
@@ -65,13 +64,13 @@ pub(crate) async fn preserve_form(console: &Console, request: Request) -> Respon
         let message = t("You are no longer logged in. No changes were made.");
         return PlainError(StatusCode::UNAUTHORIZED, message).into_response();
     };
-    let login = Fields::from(pending_form.hidden_fields());
-    show(console, &parts.headers, &login, StatusCode::UNAUTHORIZED, None)
+    let fields = Fields::from(pending_form.hidden_fields());
+    show(console, &parts.headers, &fields, StatusCode::UNAUTHORIZED, None)
 }
 
-/// Verifies the JID and password. A successful login replaces this browser's previous one.
+/// Verifies the JID and password. A successful login replaces this browser's previous console session.
 pub(crate) async fn log_in(State(console): State<Console>, request: Request) -> Response {
-    let Some(client) = request_checks::client_ip(&request) else {
+    let Some(client_ip) = request_checks::client_ip(&request) else {
         return PlainError(StatusCode::FORBIDDEN, t("Could not determine your IP address.")).into_response();
     };
     let (parts, form) = match auth::read_form(request).await {
@@ -79,31 +78,31 @@ pub(crate) async fn log_in(State(console): State<Console>, request: Request) -> 
         Err(response) => return response,
     };
     let headers = &parts.headers;
-    if !cookies::form_token_matches(headers, console.channel, form.raw("csrf")) {
+    if !cookies::csrf_token_matches(headers, console.channel, form.raw("csrf")) {
         let message = t("this form has expired, or your browser does not accept cookies; try again").to_owned();
         return show(&console, headers, &form, StatusCode::FORBIDDEN, Some(message));
     }
 
     let password = Password::new(form.raw("password").to_owned());
     let logins = console.services.subsystem::<Logins>();
-    let step = logins.log_in(form.raw("address"), &password, client).await;
+    let step = logins.log_in(form.raw("address"), &password, client_ip).await;
     continue_login(&console, headers, step, &form).await
 }
 
 /// Redirects to the identity provider. The `confirm` parameter forces re-authentication there.
-pub(crate) async fn sign_on(State(console): State<Console>, parts: Parts) -> Response {
+pub(crate) async fn start_sso(State(console): State<Console>, parts: Parts) -> Response {
     let query = Fields::parse(parts.uri.query().unwrap_or_default().as_bytes());
     let max_age = if query.is_set("confirm") {
         Duration::ZERO
     } else {
         MAX_LOGIN_LIFETIME
     };
-    site(&console, &parts).begin(&query, Some(max_age)).await
+    sso_site(&console, &parts).begin(&query, Some(max_age)).await
 }
 
 /// Handles the callback from the identity provider and logs the administrator in.
-pub(crate) async fn sign_on_callback(State(console): State<Console>, parts: Parts) -> Response {
-    let callback = match site(&console, &parts).finish(&parts).await {
+pub(crate) async fn sso_callback(State(console): State<Console>, parts: Parts) -> Response {
+    let callback = match sso_site(&console, &parts).finish(&parts).await {
         Ok(callback) => callback,
         Err(response) => return response,
     };
@@ -111,16 +110,16 @@ pub(crate) async fn sign_on_callback(State(console): State<Console>, parts: Part
     let step = console
         .services
         .subsystem::<Logins>()
-        .sign_on(&callback.identity, current_login, callback.client)
+        .sso_login(&callback.identity, current_login, callback.client)
         .await;
     let form = Fields::from(vec![("next".to_owned(), callback.next)]);
     cookies::with_cookie(
-        Cookie::SignOn.unset(console.channel),
+        Cookie::Sso.unset(console.channel),
         continue_login(&console, &parts.headers, step, &form).await,
     )
 }
 
-fn site<'a>(console: &'a Console, parts: &Parts) -> Site<'a> {
+fn sso_site<'a>(console: &'a Console, parts: &Parts) -> Site<'a> {
     Site {
         services: &console.services,
         channel: console.channel,
@@ -140,16 +139,16 @@ async fn continue_login(
             tracing::info!(%actor, address = actor.address().map(tracing::field::display), "administrator logged in");
             finish_login(console, headers, &token, form).await
         }
-        Ok(LoginStep::NeedsCode(token)) => {
+        Ok(LoginStep::NeedsSecondFactor(token)) => {
             let response = match PendingForm::from_login_form(form) {
-                // Render the code page directly, because a redirect would lose the hidden fields from `preserve_form`.
+                // Render the 2FA page directly, because a redirect would lose the hidden fields from `preserve_form`.
                 Some(_) => super::two_factor::show(console, headers, form, StatusCode::OK, None),
                 None => {
                     let url = with_query("/login/code", &[("next", safe_path(form.raw("next")))]);
                     Redirect::to(&url).into_response()
                 }
             };
-            cookies::with_cookie(Cookie::Code.set(&token.reveal(), console.channel), response)
+            cookies::with_cookie(Cookie::PendingLogin.set(&token.reveal(), console.channel), response)
         }
         Err(error) => {
             let status = match error {
@@ -161,27 +160,27 @@ async fn continue_login(
     }
 }
 
-/// Sets the new login cookie, invalidates the previous login, and resumes the page or form that required logging in.
+/// Sets the session cookie, invalidates the previous session, and resumes the page or form that required logging in.
 pub(super) async fn finish_login(console: &Console, headers: &HeaderMap, token: &Token, form: &Fields) -> Response {
     let channel = console.channel;
     if let Some(previous) = cookies::login_token(headers, channel).filter(|previous| previous != token)
         && let Err(error) = console.services.subsystem::<Logins>().discard(&previous).await
     {
-        tracing::warn!(%error, "failed to invalidate the previous login; it remains valid until it expires");
+        tracing::warn!(%error, "failed to invalidate the previous session; it remains valid until it expires");
     }
 
     let mut response = match PendingForm::from_login_form(form) {
         Some(pending_form) => pending_form.prompt(StatusCode::OK, token),
         None => Redirect::to(safe_path(form.raw("next"))).into_response(),
     };
-    let cookies = [Cookie::Login.set(&token.reveal(), channel), Cookie::Form.unset(channel)];
+    let cookies = [Cookie::Login.set(&token.reveal(), channel), Cookie::Csrf.unset(channel)];
     for cookie in cookies.into_iter().flatten() {
         response.headers_mut().append(SET_COOKIE, cookie);
     }
     response
 }
 
-/// Invalidates the login and clears its cookie.
+/// Invalidates the console session and clears its cookie.
 async fn log_out(request: PageRequest) -> PageResult {
     let result: Result<(), OpsError> = request
         .services()
@@ -208,19 +207,19 @@ fn show(
     status: StatusCode,
     error: Option<String>,
 ) -> Response {
-    let form_token = cookies::form_token(headers, console.channel);
+    let csrf_token = cookies::csrf_token(headers, console.channel);
     let page = Page {
         style: assets::style(),
         icon: assets::icon(),
-        form_token: &form_token,
-        address: &fields.get("address"),
+        csrf_token: &csrf_token,
+        jid: &fields.get("address"),
         next: safe_path(fields.raw("next")),
-        kept: PendingForm::from_login_form(fields).map_or_else(Vec::new, |form| form.hidden_fields()),
+        pending_fields: PendingForm::from_login_form(fields).map_or_else(Vec::new, |form| form.hidden_fields()),
         providers: sso::console_links(&console.services, None, safe_path(fields.raw("next"))),
         error,
     };
     let mut response = (status, render_html(&page)).into_response();
-    if let Some(cookie) = Cookie::Form.set(&form_token, console.channel) {
+    if let Some(cookie) = Cookie::Csrf.set(&csrf_token, console.channel) {
         response.headers_mut().append(SET_COOKIE, cookie);
     }
     response

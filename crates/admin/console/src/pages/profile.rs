@@ -37,7 +37,7 @@ struct Page {
     factor: SecondFactorStatus,
     /// Whether the administrator is required to use two-factor authentication.
     is_required: bool,
-    uses_sign_on: bool,
+    uses_sso: bool,
     logins: Vec<LoginInfo>,
 }
 
@@ -51,7 +51,7 @@ async fn page(request: PageRequest) -> PageResult {
         account: super::account::path(&actor.to_string()),
         factor,
         is_required: request.user.is_factor_required,
-        uses_sign_on: logins::uses_sign_on(services, actor).await?,
+        uses_sso: logins::uses_sso(services, actor).await?,
         logins,
     }))
 }

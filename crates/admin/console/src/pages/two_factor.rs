@@ -14,8 +14,8 @@ use crate::{
     cookies::{self, Cookie},
     error_page::{PlainError, render_html},
     fields::Fields,
-    pending_form::PendingForm,
     language::{filters, t, translate_message},
+    pending_form::PendingForm,
     request_checks,
 };
 
@@ -24,16 +24,15 @@ use crate::{
 struct Page<'a> {
     style: &'static str,
     icon: &'static str,
-    form_token: &'a str,
+    csrf_token: &'a str,
     /// The path to redirect to after logging in.
     next: &'a str,
-    /// If the user submitted a form after their previous login expired, these hidden fields carry its contents through
-    /// the new login.
-    kept: Vec<(String, String)>,
+    /// Hidden fields that preserve a form submitted after the console session expired.
+    pending_fields: Vec<(String, String)>,
     error: Option<String>,
 }
 
-/// Shows the code form, or redirects to `/login` if the password step has not been completed.
+/// Shows the 2FA form, or redirects to `/login` if the password step has not been completed.
 pub(crate) async fn page(State(console): State<Console>, request: Request) -> Response {
     let token = cookies::pending_login_token(request.headers(), console.channel);
     let is_pending = match token {
@@ -54,7 +53,7 @@ pub(crate) async fn page(State(console): State<Console>, request: Request) -> Re
 
 /// Verifies the code and completes the login.
 pub(crate) async fn verify(State(console): State<Console>, request: Request) -> Response {
-    let Some(client) = request_checks::client_ip(&request) else {
+    let Some(client_ip) = request_checks::client_ip(&request) else {
         return PlainError(StatusCode::FORBIDDEN, t("Could not determine your IP address.")).into_response();
     };
     let (parts, form) = match auth::read_form(request).await {
@@ -63,7 +62,7 @@ pub(crate) async fn verify(State(console): State<Console>, request: Request) -> 
     };
     let headers = &parts.headers;
     let channel = console.channel;
-    if !cookies::form_token_matches(headers, channel, form.raw("csrf")) {
+    if !cookies::csrf_token_matches(headers, channel, form.raw("csrf")) {
         let message = t("this form has expired, or your browser does not accept cookies; try again").to_owned();
         return show(&console, headers, &form, StatusCode::FORBIDDEN, Some(message));
     }
@@ -74,13 +73,13 @@ pub(crate) async fn verify(State(console): State<Console>, request: Request) -> 
     match console
         .services
         .subsystem::<Logins>()
-        .enter_code(&pending_login, form.raw("code"), client)
+        .verify_code(&pending_login, form.raw("code"), client_ip)
         .await
     {
         Ok((token, actor)) => {
-            tracing::info!(%actor, address = %client, "administrator logged in");
+            tracing::info!(%actor, address = %client_ip, "administrator logged in");
             let mut response = login::finish_login(&console, headers, &token, &form).await;
-            if let Some(cookie) = Cookie::Code.unset(channel) {
+            if let Some(cookie) = Cookie::PendingLogin.unset(channel) {
                 response.headers_mut().append(SET_COOKIE, cookie);
             }
             response
@@ -103,17 +102,17 @@ pub(super) fn show(
     status: StatusCode,
     error: Option<String>,
 ) -> Response {
-    let form_token = cookies::form_token(headers, console.channel);
+    let csrf_token = cookies::csrf_token(headers, console.channel);
     let page = Page {
         style: assets::style(),
         icon: assets::icon(),
-        form_token: &form_token,
+        csrf_token: &csrf_token,
         next: login::safe_path(fields.raw("next")),
-        kept: PendingForm::from_login_form(fields).map_or_else(Vec::new, |form| form.hidden_fields()),
+        pending_fields: PendingForm::from_login_form(fields).map_or_else(Vec::new, |form| form.hidden_fields()),
         error,
     };
     let mut response = (status, render_html(&page)).into_response();
-    if let Some(cookie) = Cookie::Form.set(&form_token, console.channel) {
+    if let Some(cookie) = Cookie::Csrf.set(&csrf_token, console.channel) {
         response.headers_mut().append(SET_COOKIE, cookie);
     }
     response

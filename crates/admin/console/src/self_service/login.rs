@@ -94,12 +94,12 @@ pub(super) async fn log_out(request: PortalRequest, user: User) -> PortalResult 
 }
 
 /// Redirects to the identity provider.
-pub(super) async fn sign_on(request: PortalRequest) -> PortalResult {
+pub(super) async fn start_sso(request: PortalRequest) -> PortalResult {
     Ok(site(&request).begin(&request.fields, None).await)
 }
 
 /// Handles the callback from the identity provider, replacing any existing login in this browser.
-pub(super) async fn sign_on_callback(request: PortalRequest) -> PortalResult {
+pub(super) async fn sso_callback(request: PortalRequest) -> PortalResult {
     let callback = match site(&request).finish(&request.parts).await {
         Ok(callback) => callback,
         Err(response) => return Ok(response),
@@ -109,10 +109,10 @@ pub(super) async fn sign_on_callback(request: PortalRequest) -> PortalResult {
     }
     let token = request
         .ops()
-        .sign_on(&callback.backend, &callback.identity, request.client)
+        .sso_login(&callback.backend, &callback.identity, request.client)
         .await?;
     Ok(cookies::with_cookie(
-        Cookie::SignOn.unset(request.portal.channel),
+        Cookie::Sso.unset(request.portal.channel),
         request.redirect_with_login(&token, &callback.next),
     ))
 }

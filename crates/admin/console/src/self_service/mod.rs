@@ -84,8 +84,8 @@ pub fn account_pages(ops: Arc<SelfService>, channel: Channel, tasks: &TaskTracke
         .route("/account/mail", user_form(account::set_recovery_address))
         .route(CONFIRMATION_PATH, page(recovery::page).merge(form(recovery::confirm)))
         .route("/account/export", user_form(account::export))
-        .route(sso::PATH, page(login::sign_on))
-        .route(sso::CALLBACK, page(login::sign_on_callback))
+        .route(sso::PATH, page(login::start_sso))
+        .route(sso::CALLBACK, page(login::sso_callback))
         .route_layer(from_fn_with_state(channel, check))
         .route_layer(from_fn_with_state(channel, language::set_language))
         .with_state(Portal {

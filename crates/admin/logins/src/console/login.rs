@@ -105,7 +105,7 @@ impl Logins {
         if !added.map_err(database_unavailable)? {
             return Err(LoginError::Expired);
         }
-        Ok(LoginStep::NeedsCode(token))
+        Ok(LoginStep::NeedsSecondFactor(token))
     }
 
     /// Completes a pending login with a 2FA code.
@@ -113,7 +113,7 @@ impl Logins {
     /// # Errors
     /// Fails if `token` matches no pending login, the code is wrong, or there have been too many attempts.
     #[crate::boxed]
-    pub async fn enter_code(&self, token: &Token, code: &str, from: IpAddr) -> Result<(Token, Actor), LoginError> {
+    pub async fn verify_code(&self, token: &Token, code: &str, from: IpAddr) -> Result<(Token, Actor), LoginError> {
         let admission = self.authenticator.begin_admission(EntryPoint::ConsoleCookie, from)?;
         let sessions = self.storage.console_sessions();
         let pending = sessions

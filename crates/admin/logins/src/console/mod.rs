@@ -35,7 +35,7 @@ use storage::{ConsoleLogin, ConsoleSession, SessionLimits, Storage};
 use failed::FailedLogins;
 
 pub(crate) use sso::SSO_CALLBACKS;
-pub use sso::{finish_sign_on, uses_sign_on};
+pub use sso::{finish_sso, uses_sso};
 
 /// Maximum lifetime of a login, regardless of activity.
 pub const MAX_LOGIN_LIFETIME: Duration = Duration::from_secs(12 * 3600);
@@ -59,7 +59,7 @@ pub enum LoginStep {
     /// The login is complete.
     Complete(Token, Actor),
     /// A 2FA code is required. The token identifies the pending login and must accompany the code.
-    NeedsCode(Token),
+    NeedsSecondFactor(Token),
 }
 
 /// A logged-in administrator.

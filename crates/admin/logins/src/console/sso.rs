@@ -25,9 +25,9 @@ pub(crate) const SSO_CALLBACKS: Limit = Limit {
 /// triggers a request to the provider.
 ///
 /// # Errors
-/// Fails if [`auth_backends::BackendRegistry::finish_sign_on`] does, or if the IP address is rate-limited.
+/// Fails if [`auth_backends::BackendRegistry::finish_sso`] does, or if the IP address is rate-limited.
 #[crate::boxed]
-pub async fn finish_sign_on(
+pub async fn finish_sso(
     services: &Services,
     attempt: &SsoAttempt,
     query: &str,
@@ -40,7 +40,7 @@ pub async fn finish_sign_on(
         1,
     );
     allowed.map_err(|_| BackendError::Entry(text!("too many logins from this IP address; try again in a minute")))?;
-    on_behalf_of(from, services.backends.finish_sign_on(attempt, query)).await
+    on_behalf_of(from, services.backends.finish_sso(attempt, query)).await
 }
 
 /// Returns whether an administrator authenticates through SSO rather than with a password.
@@ -48,7 +48,7 @@ pub async fn finish_sign_on(
 /// # Errors
 /// Fails on a database error.
 #[crate::boxed]
-pub async fn uses_sign_on(services: &Services, actor: &Actor) -> Result<bool, OpsError> {
+pub async fn uses_sso(services: &Services, actor: &Actor) -> Result<bool, OpsError> {
     let Actor::Account { jid, .. } = actor else {
         return Ok(false);
     };
@@ -74,7 +74,7 @@ impl Logins {
     /// # Errors
     /// Fails if the user has no role or is not admitted, or on a database error.
     #[crate::boxed]
-    pub async fn sign_on(
+    pub async fn sso_login(
         &self,
         user: &SsoLogin,
         current: Option<Token>,

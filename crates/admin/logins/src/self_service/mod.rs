@@ -43,7 +43,7 @@ pub use recovery::{AddressUpdate, CONFIRMATION_PATH};
 const PASSWORD_LOGIN_TTL: Duration = Duration::from_hours(1);
 /// Lifetime of a login that was started through single sign-on (SSO) or by the `hand_over` module. The password issued
 /// to the web client expires at the same time.
-const SIGN_ON_TTL: Duration = Duration::from_hours(12);
+const SSO_LOGIN_TTL: Duration = Duration::from_hours(12);
 
 const EXPORT_RATE: Rate = Rate::per(1, 1200, 3);
 
@@ -174,7 +174,7 @@ impl SelfService {
     /// # Errors
     /// Fails if the user is not admitted, or on a database error.
     #[crate::boxed]
-    pub async fn sign_on(&self, backend: &str, user: &SsoLogin, from: IpAddr) -> Result<Token, OpsError> {
+    pub async fn sso_login(&self, backend: &str, user: &SsoLogin, from: IpAddr) -> Result<Token, OpsError> {
         let admission = self
             .services
             .authenticator
@@ -361,7 +361,7 @@ impl SelfService {
     async fn start_login(&self, grant: Grant<(AccountId, i64)>, backend: Option<&str>) -> Result<Token, OpsError> {
         let account = *grant;
         let token = Token::generate();
-        let ttl = backend.map_or(PASSWORD_LOGIN_TTL, |_| SIGN_ON_TTL);
+        let ttl = backend.map_or(PASSWORD_LOGIN_TTL, |_| SSO_LOGIN_TTL);
         let accounts = self.services.storage.accounts();
         let expires_at = storage::later(self.services.now(), ttl);
         if !accounts

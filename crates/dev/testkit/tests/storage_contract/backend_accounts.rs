@@ -323,16 +323,16 @@ async fn sso_keeps_refresh_tokens_and_codes_are_single_use(fx: Fixture) {
     let ben = fx.account("ben").await;
     let start = AccountId::new(0);
     let page = async |after, limit| {
-        let page = accounts.sign_ons(fx.host, "sso", after, limit).await.unwrap();
+        let page = accounts.sso_records(fx.host, "sso", after, limit).await.unwrap();
         page.into_iter()
             .map(|it| (it.account, it.refresh_token, it.confirmed_at))
             .collect::<Vec<_>>()
     };
-    accounts.confirm_sign_on(ben, "sso", None).await.unwrap();
-    accounts.confirm_sign_on(ben, "other", Some(b"other")).await.unwrap();
+    accounts.confirm_sso(ben, "sso", None).await.unwrap();
+    accounts.confirm_sso(ben, "other", Some(b"other")).await.unwrap();
     for token in [Some(&b"first"[..]), Some(b"\xff\0"), None] {
         fx.time.advance(SECOND / 4);
-        accounts.confirm_sign_on(ann, "sso", token).await.unwrap();
+        accounts.confirm_sso(ann, "sso", token).await.unwrap();
     }
     assert_eq!(page(start, 1).await, [(ann, Some(vec![0xff, 0]), fx.storage.now())]);
     assert_eq!(page(ann, 10).await, [(ben, None, after(0))]);
@@ -340,7 +340,7 @@ async fn sso_keeps_refresh_tokens_and_codes_are_single_use(fx: Fixture) {
     for id in [ann, ben] {
         fx.grant_all_access(id).await;
     }
-    accounts.end_sign_on(ann, "sso").await.unwrap();
+    accounts.end_sso(ann, "sso").await.unwrap();
     assert_eq!(
         [fx.remaining_access(ann).await, fx.remaining_access(ben).await],
         ["token push", ALL_ACCESS]
@@ -349,14 +349,14 @@ async fn sso_keeps_refresh_tokens_and_codes_are_single_use(fx: Fixture) {
 
     let other_node = fx.open_again(|_| {}).await;
     let (local, remote) = tokio::join!(
-        accounts.use_sign_on_code(&[1; 32]),
-        other_node.accounts().use_sign_on_code(&[1; 32])
+        accounts.use_sso_code(&[1; 32]),
+        other_node.accounts().use_sso_code(&[1; 32])
     );
     assert_ne!(local.unwrap(), remote.unwrap());
     fx.time.advance_by(Duration::from_mins(61));
-    assert!(accounts.use_sign_on_code(&[2; 32]).await.unwrap());
-    assert_eq!(accounts.delete_old_sign_on_codes().await.unwrap(), 1);
-    assert!(!accounts.use_sign_on_code(&[2; 32]).await.unwrap());
+    assert!(accounts.use_sso_code(&[2; 32]).await.unwrap());
+    assert_eq!(accounts.delete_old_sso_codes().await.unwrap(), 1);
+    assert!(!accounts.use_sso_code(&[2; 32]).await.unwrap());
 }
 
 async fn portal_sessions_are_limited_expire_and_can_be_revoked(fx: Fixture) {

@@ -254,7 +254,7 @@ impl World {
         let name = jid.local().unwrap().to_owned();
         let secret = password(PASSWORD);
         // The SSO callback reads the account in the request that presents it.
-        let sign_on = move |jid: Jid| async move {
+        let sso_login = move |jid: Jid| async move {
             let account = services.storage.accounts().find(host, jid.local().unwrap()).await;
             SsoLogin {
                 account: account.unwrap().unwrap(),
@@ -273,7 +273,7 @@ impl World {
                 Box::pin(async move { portal.log_in(HOST, &name, &secret, FROM).await.is_ok() })
             }
             EntryPoint::PortalSso => {
-                Box::pin(async move { portal.sign_on("oidc", &sign_on(jid).await, FROM).await.is_ok() })
+                Box::pin(async move { portal.sso_login("oidc", &sso_login(jid).await, FROM).await.is_ok() })
             }
             EntryPoint::PortalCookie => {
                 let cookie = portal.log_in(HOST, &name, &secret, OFFICE).await.unwrap();
@@ -296,7 +296,7 @@ impl World {
             EntryPoint::ConsoleSso => Box::pin(async move {
                 services
                     .subsystem::<Logins>()
-                    .sign_on(&sign_on(jid).await, None, FROM)
+                    .sso_login(&sso_login(jid).await, None, FROM)
                     .await
                     .is_ok()
             }),
@@ -341,7 +341,7 @@ impl World {
                 Box::pin(async move { services.invitations.set_password(&token, &secret, FROM).await.is_ok() })
             }
             EntryPoint::RecoveryLink => {
-                let token = self.recovery_link(&sign_on(jid).await.account).await;
+                let token = self.recovery_link(&sso_login(jid).await.account).await;
                 Box::pin(async move { portal.pending_recovery_address(&token, FROM).await.is_ok() })
             }
             EntryPoint::Setup => {

@@ -119,7 +119,7 @@ impl ConsoleFixture {
             .unwrap()
         {
             LoginStep::Complete(token, actor) => (token, actor),
-            LoginStep::NeedsCode(_) => panic!("unexpected second-factor prompt"),
+            LoginStep::NeedsSecondFactor(_) => panic!("unexpected second-factor prompt"),
         }
     }
 

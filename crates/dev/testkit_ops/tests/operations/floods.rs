@@ -183,9 +183,7 @@ async fn attempt(portal: &SelfService, host: HostId, via: EntryPoint, name: &str
                 redirect_uri: String::new(),
                 secret: secret.to_owned(),
             };
-            logins::finish_sign_on(services, &attempt, "code=guess", from)
-                .await
-                .is_ok()
+            logins::finish_sso(services, &attempt, "code=guess", from).await.is_ok()
         }
         EntryPoint::PortalCookie => matches!(portal.find(cookie, from).await, Ok(Some(_))),
         EntryPoint::ChatTicket => matches!(portal.redeem_ticket(&cookie, None, from).await, Ok(Some(_))),

@@ -47,7 +47,7 @@ impl ConsoleFixture {
     async fn log_in_with_code(&self, code: &str) -> Result<(), LoginError> {
         let token = self.start_login("a").await;
         self.subsystem::<Logins>()
-            .enter_code(&token, code, FROM)
+            .verify_code(&token, code, FROM)
             .await
             .map(drop)
     }
@@ -60,7 +60,7 @@ impl ConsoleFixture {
             .await
             .unwrap()
         {
-            LoginStep::NeedsCode(token) => token,
+            LoginStep::NeedsSecondFactor(token) => token,
             LoginStep::Complete(..) => panic!("expected a second-factor prompt"),
         }
     }
@@ -103,7 +103,7 @@ async fn login_with_second_factor_requires_code() {
         "the login should be incomplete without a code"
     );
     let code = app.code_at(fixture.now());
-    let replayed = fixture.subsystem::<Logins>().enter_code(&token, &code, FROM).await;
+    let replayed = fixture.subsystem::<Logins>().verify_code(&token, &code, FROM).await;
     assert!(
         matches!(replayed, Err(LoginError::WrongCode)),
         "the enrollment code must not be reusable: {replayed:?}"
@@ -113,7 +113,7 @@ async fn login_with_second_factor_requires_code() {
     let code = app.code_at(fixture.now());
     let (entered, _) = fixture
         .subsystem::<Logins>()
-        .enter_code(&token, &format!(" {} {} ", &code[..3], &code[3..]), FROM)
+        .verify_code(&token, &format!(" {} {} ", &code[..3], &code[3..]), FROM)
         .await
         .unwrap();
     assert!(
@@ -126,11 +126,11 @@ async fn login_with_second_factor_requires_code() {
     );
     let again = fixture
         .subsystem::<Logins>()
-        .enter_code(&token, &app.code_at(fixture.now()), FROM)
+        .verify_code(&token, &app.code_at(fixture.now()), FROM)
         .await;
     assert!(matches!(again, Err(LoginError::Expired)), "{again:?}");
     let token = fixture.start_login("a").await;
-    let replayed = fixture.subsystem::<Logins>().enter_code(&token, &code, FROM).await;
+    let replayed = fixture.subsystem::<Logins>().verify_code(&token, &code, FROM).await;
     assert!(matches!(replayed, Err(LoginError::WrongCode)), "{replayed:?}");
 }
 
@@ -164,7 +164,7 @@ async fn login_awaiting_code_expires_after_five_minutes() {
     fixture.advance_clock(301);
     let late = fixture
         .subsystem::<Logins>()
-        .enter_code(&token, &app.code_at(fixture.now()), FROM)
+        .verify_code(&token, &app.code_at(fixture.now()), FROM)
         .await;
     assert!(matches!(late, Err(LoginError::Expired)), "{late:?}");
 }
@@ -179,19 +179,19 @@ async fn recovery_code_works_once() {
     let token = fixture.start_login("a").await;
     fixture
         .subsystem::<Logins>()
-        .enter_code(&token, &codes[0].to_uppercase(), FROM)
+        .verify_code(&token, &codes[0].to_uppercase(), FROM)
         .await
         .unwrap();
     let token = fixture.start_login("a").await;
-    let again = fixture.subsystem::<Logins>().enter_code(&token, &codes[0], FROM).await;
+    let again = fixture.subsystem::<Logins>().verify_code(&token, &codes[0], FROM).await;
     assert!(matches!(again, Err(LoginError::WrongCode)), "{again:?}");
     assert_eq!(fixture.call(&actor, ShowSecondFactor).await.unwrap().recovery_codes, 9);
     let renewed = fixture.call(&actor, RenewRecoveryCodes).await.unwrap();
-    let old = fixture.subsystem::<Logins>().enter_code(&token, &codes[1], FROM).await;
+    let old = fixture.subsystem::<Logins>().verify_code(&token, &codes[1], FROM).await;
     assert!(matches!(old, Err(LoginError::WrongCode)), "{old:?}");
     fixture
         .subsystem::<Logins>()
-        .enter_code(&token, &renewed[0], FROM)
+        .verify_code(&token, &renewed[0], FROM)
         .await
         .unwrap();
 }
@@ -205,7 +205,7 @@ async fn wrong_codes_block_account_and_count_against_ip() {
     fixture.advance_clock(30);
     let token = fixture.start_login("a").await;
     for _ in 0..5 {
-        let wrong = fixture.subsystem::<Logins>().enter_code(&token, "12345", FROM).await;
+        let wrong = fixture.subsystem::<Logins>().verify_code(&token, "12345", FROM).await;
         assert!(matches!(wrong, Err(LoginError::WrongCode)), "{wrong:?}");
     }
 
@@ -214,14 +214,14 @@ async fn wrong_codes_block_account_and_count_against_ip() {
     let token = fixture.start_login("a").await;
     let right = fixture
         .subsystem::<Logins>()
-        .enter_code(&token, &app.code_at(fixture.now()), elsewhere)
+        .verify_code(&token, &app.code_at(fixture.now()), elsewhere)
         .await;
     assert!(matches!(right, Err(LoginError::Unavailable(_))), "{right:?}");
     fixture.advance_clock(900);
     let token = fixture.start_login("a").await;
     fixture
         .subsystem::<Logins>()
-        .enter_code(&token, &app.code_at(fixture.now()), FROM)
+        .verify_code(&token, &app.code_at(fixture.now()), FROM)
         .await
         .unwrap();
 
@@ -232,7 +232,7 @@ async fn wrong_codes_block_account_and_count_against_ip() {
         ..auth::Settings::default()
     });
     for _ in 0..2 {
-        let Ok(LoginStep::NeedsCode(token)) = fixture
+        let Ok(LoginStep::NeedsSecondFactor(token)) = fixture
             .subsystem::<Logins>()
             .log_in("a", &password("secret"), elsewhere)
             .await
@@ -241,7 +241,7 @@ async fn wrong_codes_block_account_and_count_against_ip() {
         };
         let wrong = fixture
             .subsystem::<Logins>()
-            .enter_code(&token, "12345", elsewhere)
+            .verify_code(&token, "12345", elsewhere)
             .await;
         assert!(matches!(wrong, Err(LoginError::WrongCode)), "{wrong:?}");
     }

@@ -32,7 +32,7 @@ async fn check(world: &World, name: &str, password: &str, expected: Result<&str,
 #[tokio::test]
 async fn device_password_works_until_revoked() {
     let (world, provider) = start(&[]).await;
-    let juliet = provider.sign_on(&world).await.unwrap().account;
+    let juliet = provider.sso_login(&world).await.unwrap().account;
     let phone = add_device(&world, &juliet, 1).await;
     let tablet = add_device(&world, &juliet, 2).await;
     for device in [&phone, &tablet] {
@@ -66,7 +66,7 @@ async fn device_password_works_until_revoked() {
 #[tokio::test]
 async fn device_password_is_chat_only_and_revoked_with_its_backend() {
     let (world, provider) = start(&[]).await;
-    let phone = add_device(&world, &provider.sign_on(&world).await.unwrap().account, 1).await;
+    let phone = add_device(&world, &provider.sso_login(&world).await.unwrap().account, 1).await;
     let login = world.plain("juliet", phone.reveal()).await.unwrap();
     assert_eq!(
         world.fast_token(&login).await,
@@ -88,7 +88,7 @@ async fn device_password_is_chat_only_and_revoked_with_its_backend() {
 #[tokio::test]
 async fn deprovisioning_permanently_revokes_device_passwords() {
     let (world, provider) = start(&[]).await;
-    let juliet = provider.sign_on(&world).await.unwrap().account;
+    let juliet = provider.sso_login(&world).await.unwrap().account;
     let phone = add_device(&world, &juliet, 1).await;
     world.sync("oidc").await;
     check(&world, "juliet", phone.reveal(), Ok("juliet")).await;
@@ -103,7 +103,7 @@ async fn deprovisioning_permanently_revokes_device_passwords() {
     assert!(matches!(late, Err(PasswordError::OutdatedLogin)), "{late:?}");
 
     provider.state.lock().user = user;
-    provider.sign_on(&world).await.unwrap();
+    provider.sso_login(&world).await.unwrap();
     check(&world, "juliet", phone.reveal(), Err(NOT_AUTHORIZED)).await;
 }
 
@@ -111,7 +111,7 @@ async fn deprovisioning_permanently_revokes_device_passwords() {
 async fn local_password_works_alongside_device_passwords() {
     let (world, provider) = start(&[("linked_backends", "local")]).await;
     provider.update_user(json!({"preferred_username": "romeo"}));
-    let phone = add_device(&world, &provider.sign_on(&world).await.unwrap().account, 1).await;
+    let phone = add_device(&world, &provider.sso_login(&world).await.unwrap().account, 1).await;
     check(&world, "romeo", phone.reveal(), Ok("romeo")).await;
     check(&world, "romeo", PASSWORD, Ok("romeo")).await;
 
@@ -133,7 +133,7 @@ async fn local_password_works_alongside_device_passwords() {
 #[tokio::test]
 async fn browser_password_expires() {
     let (world, provider) = start(&[]).await;
-    let juliet = provider.sign_on(&world).await.unwrap().account;
+    let juliet = provider.sso_login(&world).await.unwrap().account;
     let secret = DeviceSecret::new(&[1; 32]);
     let expires_at = storage::later(world.storage.now(), Duration::from_hours(1));
     world

@@ -199,13 +199,7 @@ impl FakeProvider {
 
     /// Simulates a browser visiting the login page, and returns the callback query string.
     pub(crate) async fn authorize(&self, world: &World, attempt: &SsoAttempt, forge: Forge) -> String {
-        let url: url::Url = world
-            .backends
-            .begin_sign_on(attempt, None)
-            .await
-            .unwrap()
-            .parse()
-            .unwrap();
+        let url: url::Url = world.backends.begin_sso(attempt, None).await.unwrap().parse().unwrap();
         assert_eq!(url.path(), "/login");
         let query: HashMap<String, String> = url.query_pairs().into_owned().collect();
         let mut state = self.state.lock();
@@ -222,7 +216,7 @@ impl FakeProvider {
     }
 
     /// Performs a complete login with a valid ID token.
-    pub(crate) async fn sign_on(&self, world: &World) -> Result<SsoLogin, String> {
+    pub(crate) async fn sso_login(&self, world: &World) -> Result<SsoLogin, String> {
         let query = self.authorize(world, &attempt("browser"), HONEST).await;
         world.finish(&attempt("browser"), &query).await
     }
@@ -233,7 +227,7 @@ pub(crate) const HONEST: Forge = |key, claims| key.sign(&claims);
 impl World {
     pub(crate) async fn finish(&self, attempt: &SsoAttempt, query: &str) -> Result<SsoLogin, String> {
         self.backends
-            .finish_sign_on(attempt, query)
+            .finish_sso(attempt, query)
             .await
             .map_err(|error| error.to_string())
     }

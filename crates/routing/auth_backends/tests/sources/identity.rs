@@ -46,30 +46,30 @@ async fn sso_twin_cannot_link_local_account() {
     let (world, provider) = start(&[("linked_backends", "local"), ("owners", "bosses")]).await;
     world.add_account("kim").await;
     provider.update_user(json!({"preferred_username": "romeo"}));
-    provider.sign_on(&world).await.unwrap();
+    provider.sso_login(&world).await.unwrap();
 
     for twin in TWINS {
         provider.update_user(json!({"sub": twin, "preferred_username": twin, "groups": ["bosses"]}));
-        provider.sign_on(&world).await.expect_err(twin);
+        provider.sso_login(&world).await.expect_err(twin);
     }
 
     provider.update_user(json!({"sub": "real", "preferred_username": "kim", "groups": []}));
-    assert!(!provider.sign_on(&world).await.unwrap().has_role);
+    assert!(!provider.sso_login(&world).await.unwrap().has_role);
 }
 
 #[tokio::test]
 async fn sso_cannot_link_administrator_by_name() {
     let (world, provider) = start(&[("linked_backends", "local")]).await;
     provider.update_user(json!({"preferred_username": "romeo"}));
-    provider.sign_on(&world).await.unwrap();
+    provider.sso_login(&world).await.unwrap();
     world.make_owner("romeo").await;
-    assert!(provider.sign_on(&world).await.unwrap().has_role, "already linked");
+    assert!(provider.sso_login(&world).await.unwrap().has_role, "already linked");
 
     world.add_account("boss").await;
     world.make_owner("boss").await;
     for name in ["boss@hearth.test", "boss"] {
         provider.update_user(json!({"sub": name, "preferred_username": name}));
-        provider.sign_on(&world).await.expect_err(name);
+        provider.sso_login(&world).await.expect_err(name);
     }
     world.check("boss", PASSWORD, Ok("boss")).await;
 }
@@ -240,7 +240,7 @@ async fn only_definitive_provider_errors_revoke_access() {
         ("/token", 503, "access_denied", false),
     ] {
         provider.state.lock().error = None;
-        provider.sign_on(&world).await.unwrap();
+        provider.sso_login(&world).await.unwrap();
         assert_eq!(world.active_users("oidc").await, ["juliet"]);
 
         provider.state.lock().error = Some((path, status, code));
@@ -259,10 +259,10 @@ async fn only_definitive_provider_errors_revoke_access() {
 async fn reserved_and_lookalike_names_get_no_account() {
     const NAMES: [&str; 4] = ["admin", "supp\u{43e}rt", "r\u{43e}meo", "ｌee"];
     let (world, provider) = start(&[]).await;
-    provider.sign_on(&world).await.unwrap();
+    provider.sso_login(&world).await.unwrap();
     for name in NAMES {
         provider.update_user(json!({"sub": name, "preferred_username": name}));
-        provider.sign_on(&world).await.expect_err(name);
+        provider.sso_login(&world).await.expect_err(name);
     }
 
     let [staff] = world.fakes(["staff"]);

@@ -104,24 +104,27 @@ async fn relink_to_twin_requires_exact_name() {
 #[tokio::test]
 async fn approval_links_administrator_to_sso_once_and_expires() {
     let (world, provider) = start(&[("linked_backends", "local")]).await;
-    let sign_on = async |subject: &str, name: &str| {
+    let sso_login = async |subject: &str, name: &str| {
         provider.update_user(json!({"sub": subject, "preferred_username": name}));
-        provider.sign_on(&world).await
+        provider.sso_login(&world).await
     };
     world.make_owner("romeo").await;
     world.backends.relink("oidc", &jid("romeo"), None).await.unwrap();
     world.advance_clock(storage::days(8));
     assert_eq!(world.backends.relink_all(HOST, "oidc", true).await, Ok(0));
-    assert_contains(&sign_on("1", "romeo").await.unwrap_err(), "belongs to an administrator");
+    assert_contains(
+        &sso_login("1", "romeo").await.unwrap_err(),
+        "belongs to an administrator",
+    );
 
     world.backends.relink("oidc", &jid("romeo"), None).await.unwrap();
-    sign_on("2", "Romeo").await.unwrap_err();
-    assert!(sign_on("1", "romeo").await.unwrap().has_role);
-    sign_on("3", "romeo").await.unwrap_err();
+    sso_login("2", "Romeo").await.unwrap_err();
+    assert!(sso_login("1", "romeo").await.unwrap().has_role);
+    sso_login("3", "romeo").await.unwrap_err();
 
     let before = world.account("romeo").await.credentials_version;
     world.backends.relink("oidc", &jid("romeo"), None).await.unwrap();
-    let relinked = sign_on("3", "romeo").await.unwrap();
+    let relinked = sso_login("3", "romeo").await.unwrap();
     assert!(relinked.has_role);
     assert!(relinked.account.credentials_version > before);
 }
@@ -176,7 +179,7 @@ async fn missing_ids_fail_logins_without_deprovisioning() {
 #[tokio::test]
 async fn revalidation_ignores_role_from_different_subject() {
     let (world, provider) = start(&[("readers", "audit")]).await;
-    let juliet = provider.sign_on(&world).await.unwrap().account.id;
+    let juliet = provider.sso_login(&world).await.unwrap().account.id;
     provider.update_user(json!({"sub": "id-2", "groups": ["audit"]}));
     world.sync("oidc").await;
     assert_eq!(world.storage.administrators().role(juliet).await.unwrap(), None);
@@ -195,7 +198,7 @@ async fn trusted_names_relax_spelling_but_not_identity_or_roles() {
         ("boss", false),
     ] {
         provider.update_user(json!({"sub": name, "preferred_username": name}));
-        assert_eq!(provider.sign_on(&world).await.is_ok(), is_accepted, "{name}");
+        assert_eq!(provider.sso_login(&world).await.is_ok(), is_accepted, "{name}");
     }
 }
 
@@ -222,7 +225,7 @@ async fn returning_last_owner_keeps_role_only_with_stable_id() {
 #[tokio::test]
 async fn expired_refresh_token_suspends_manually_granted_role() {
     let (world, provider) = start(&[]).await;
-    provider.sign_on(&world).await.unwrap();
+    provider.sso_login(&world).await.unwrap();
     world.make_owner("juliet").await;
     world.make_owner("romeo").await;
     let romeo = world.account("romeo").await.id;
@@ -234,14 +237,14 @@ async fn expired_refresh_token_suspends_manually_granted_role() {
     assert!(world.active_users("oidc").await.is_empty());
     assert!(administrators.is_last_owner(romeo).await.unwrap());
 
-    assert!(provider.sign_on(&world).await.unwrap().has_role);
+    assert!(provider.sso_login(&world).await.unwrap().has_role);
     assert_eq!(role(&world, "juliet").await, Some(Role::Owner));
 }
 
 #[tokio::test]
 async fn new_issuer_gets_neither_refresh_tokens_nor_administrators() {
     let (world, old) = start(&[]).await;
-    old.sign_on(&world).await.unwrap();
+    old.sso_login(&world).await.unwrap();
     world.make_owner("juliet").await;
 
     let new = FakeProvider::start().await;
@@ -250,8 +253,8 @@ async fn new_issuer_gets_neither_refresh_tokens_nor_administrators() {
         &problems(&world.backends.sync(HOST, "oidc").await),
         "failed to decrypt a refresh token",
     );
-    assert_contains(&new.sign_on(&world).await.unwrap_err(), "belongs to an administrator");
+    assert_contains(&new.sso_login(&world).await.unwrap_err(), "belongs to an administrator");
 
     world.backends.relink("oidc", &jid("juliet"), None).await.unwrap();
-    assert!(new.sign_on(&world).await.unwrap().has_role);
+    assert!(new.sso_login(&world).await.unwrap().has_role);
 }

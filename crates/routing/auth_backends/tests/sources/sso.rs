@@ -24,7 +24,7 @@ pub(crate) async fn start(settings: &[(&str, &str)]) -> (World, FakeProvider) {
 async fn account_groups_and_role_sync_from_provider() {
     let (world, provider) = start(&[("groups_claim", "groups"), ("readers", "audit")]).await;
     provider.update_user(json!({"groups": ["audit", "verona"]}));
-    let juliet = provider.sign_on(&world).await.unwrap();
+    let juliet = provider.sso_login(&world).await.unwrap();
     let role = async || world.storage.administrators().role(juliet.account.id).await.unwrap();
     assert_eq!((juliet.jid.local(), juliet.has_role), (Some("juliet"), true));
     assert_eq!(role().await, Some(Role::ReadOnly));
@@ -44,14 +44,14 @@ async fn account_groups_and_role_sync_from_provider() {
     assert!(world.active_users("oidc").await.is_empty() && world.groups_of("juliet").await.is_empty());
 
     provider.state.lock().user = user;
-    assert!(!provider.sign_on(&world).await.unwrap().has_role);
+    assert!(!provider.sso_login(&world).await.unwrap().has_role);
     assert_eq!(world.active_users("oidc").await, ["juliet"]);
     assert_eq!(world.groups_of("juliet").await, ["verona"]);
 }
 
 #[tokio::test]
 async fn invalid_id_tokens_are_rejected() {
-    const ONLY_FOR_SIGN_ON: &[(&str, Forge, &str)] = &[
+    const SSO_ONLY: &[(&str, Forge, &str)] = &[
         (
             "other nonce",
             |key, claims| key.sign(&with(claims, json!({"nonce": "other"}))),
@@ -80,15 +80,10 @@ async fn invalid_id_tokens_are_rejected() {
     ];
     let (world, provider) = start(&[]).await;
     // Run the cases concurrently so that they share key refetches.
-    join_all(
-        BAD_TOKENS
-            .iter()
-            .chain(ONLY_FOR_SIGN_ON)
-            .map(async |(case, forge, error)| {
-                let query = provider.authorize(&world, &attempt(case), *forge).await;
-                assert_contains(&world.finish(&attempt(case), &query).await.expect_err(case), error);
-            }),
-    )
+    join_all(BAD_TOKENS.iter().chain(SSO_ONLY).map(async |(case, forge, error)| {
+        let query = provider.authorize(&world, &attempt(case), *forge).await;
+        assert_contains(&world.finish(&attempt(case), &query).await.expect_err(case), error);
+    }))
     .await;
     assert!(world.active_users("oidc").await.is_empty());
     assert_eq!(world.outage("oidc"), "");
@@ -148,7 +143,7 @@ async fn faulty_provider_responses_fail_login() {
     provider.web.set_fault("", None);
     world.configure(&[provider.oidc(&[("client_secret", "wrong")])]);
     assert_contains(
-        &provider.sign_on(&world).await.unwrap_err(),
+        &provider.sso_login(&world).await.unwrap_err(),
         "check client_id and client_secret",
     );
     assert!(world.active_users("oidc").await.is_empty());
@@ -157,9 +152,9 @@ async fn faulty_provider_responses_fail_login() {
 #[tokio::test]
 async fn user_cannot_claim_another_users_account() {
     let (world, provider) = start(&[("required_claim", "groups=chat")]).await;
-    assert_contains(&provider.sign_on(&world).await.unwrap_err(), "has not allowed you");
+    assert_contains(&provider.sso_login(&world).await.unwrap_err(), "has not allowed you");
     provider.update_user(json!({"groups": ["chat"]}));
-    provider.sign_on(&world).await.unwrap();
+    provider.sso_login(&world).await.unwrap();
     for (name, error) in [
         ("Juliet", "this name used to belong to another user"),
         ("romeo", "belongs to the backend local"),
@@ -168,7 +163,7 @@ async fn user_cannot_claim_another_users_account() {
         ("", "did not send the account name claim preferred_username"),
     ] {
         provider.update_user(json!({"sub": "id-2", "preferred_username": name}));
-        assert_contains(&provider.sign_on(&world).await.expect_err(name), error);
+        assert_contains(&provider.sso_login(&world).await.expect_err(name), error);
     }
     world.check("romeo", PASSWORD, Ok("romeo")).await;
 }
@@ -177,12 +172,12 @@ async fn user_cannot_claim_another_users_account() {
 async fn provider_can_authenticate_linked_backend_accounts() {
     let (world, provider) = start(&[("linked_backends", "local")]).await;
     provider.update_user(json!({"preferred_username": "romeo"}));
-    assert_eq!(provider.sign_on(&world).await.unwrap().account.link.source, None);
+    assert_eq!(provider.sso_login(&world).await.unwrap().account.link.source, None);
     assert_eq!(world.sync("oidc").await.people_count, 1);
     world.check("romeo", PASSWORD, Ok("romeo")).await;
     provider.update_user(json!({"sub": "id-2"}));
     assert_contains(
-        &provider.sign_on(&world).await.unwrap_err(),
+        &provider.sso_login(&world).await.unwrap_err(),
         "this name used to belong to another user",
     );
 }
@@ -190,7 +185,7 @@ async fn provider_can_authenticate_linked_backend_accounts() {
 #[tokio::test]
 async fn provider_outage_deprovisions_no_users() {
     let (world, provider) = start(&[]).await;
-    provider.sign_on(&world).await.unwrap();
+    provider.sso_login(&world).await.unwrap();
     world.advance_clock(storage::days(8));
     provider.web.set_fault("/token", Some(Fault::Html));
     assert_contains(
@@ -204,7 +199,7 @@ async fn provider_outage_deprovisions_no_users() {
 async fn access_expires_after_one_week_without_refresh_tokens() {
     let (world, provider) = start(&[]).await;
     provider.state.lock().refresh = None;
-    provider.sign_on(&world).await.unwrap();
+    provider.sso_login(&world).await.unwrap();
     world.advance_clock(storage::days(6));
     assert_contains(
         &problems(&world.backends.sync(HOST, "oidc").await),
@@ -221,7 +216,7 @@ async fn mass_rejection_by_provider_has_one_week_grace_period() {
     let (world, provider) = start(&[]).await;
     for name in ["a", "b", "c", "d", "e", "f"] {
         provider.update_user(json!({"sub": name, "preferred_username": name}));
-        provider.sign_on(&world).await.unwrap();
+        provider.sso_login(&world).await.unwrap();
     }
     provider.state.lock().user = None;
     assert_contains(
@@ -238,7 +233,7 @@ async fn mass_rejection_by_provider_has_one_week_grace_period() {
 async fn losing_required_claim_deprovisions_user() {
     let (world, provider) = start(&[("required_claim", "groups=chat")]).await;
     provider.update_user(json!({"groups": ["chat"]}));
-    provider.sign_on(&world).await.unwrap();
+    provider.sso_login(&world).await.unwrap();
     provider.update_user(json!({"groups": []}));
     world.sync("oidc").await;
     assert!(world.active_users("oidc").await.is_empty());

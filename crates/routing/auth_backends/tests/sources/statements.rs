@@ -14,9 +14,9 @@ use crate::{
 enum Method {
     Password,
     BearerToken,
-    SingleSignOn,
+    Sso,
     /// Single sign-on for an account that also has a local password.
-    SharedSingleSignOn,
+    SharedSso,
 }
 
 /// Counts the statements of a login that follows `earlier` logins of the same user.
@@ -34,8 +34,8 @@ async fn count_statements(method: Method, earlier: usize) -> u64 {
     let backend = match method {
         Method::Password => backend_config("http", &[("url", web.url.as_str())]),
         Method::BearerToken => provider.jwt(&[]),
-        Method::SingleSignOn => provider.oidc(&[]),
-        Method::SharedSingleSignOn => {
+        Method::Sso => provider.oidc(&[]),
+        Method::SharedSso => {
             world.add_account("juliet").await;
             provider.oidc(&[("linked_backends", "local")])
         }
@@ -44,7 +44,7 @@ async fn count_statements(method: Method, earlier: usize) -> u64 {
     let log_in = async || match method {
         Method::Password => world.check("juliet", "secret", Ok("juliet")).await,
         Method::BearerToken => _ = world.bearer("", &provider.token("juliet", json!({}))).await.unwrap(),
-        Method::SingleSignOn | Method::SharedSingleSignOn => _ = provider.sign_on(&world).await.unwrap(),
+        Method::Sso | Method::SharedSso => _ = provider.sso_login(&world).await.unwrap(),
     };
     for _ in 0..earlier {
         log_in().await;
@@ -72,8 +72,8 @@ async fn backend_logins_need_no_additional_sql_statements() {
     for (method, limits) in [
         (Method::Password, [14, 1, 1]),
         (Method::BearerToken, [14, 1, 1]),
-        (Method::SingleSignOn, [23, 8, 8]),
-        (Method::SharedSingleSignOn, [17, 10, 10]),
+        (Method::Sso, [23, 8, 8]),
+        (Method::SharedSso, [17, 10, 10]),
     ] {
         for (earlier, limit) in limits.into_iter().enumerate() {
             let count = count_statements(method, earlier).await;

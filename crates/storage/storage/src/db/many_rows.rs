@@ -32,8 +32,8 @@ impl Transaction {
         Ok(())
     }
 
-    /// Runs a `repeat_rows!` statement once per chunk of `rows`. A short chunk is padded by repeating its last row, so the
-    /// statement must tolerate duplicates.
+    /// Runs a `repeat_rows!` statement once per chunk of `rows`. A short chunk is padded by repeating its last row,
+    /// so the statement must tolerate duplicates.
     pub(crate) async fn execute_for_rows<const COLUMNS: usize>(
         &mut self,
         statement: Sql,

@@ -24,7 +24,7 @@ const MYSQL_CONSTRAINTS: &[(&str, Constraint)] = &[
     ("max_allowed_packet", Constraint::AtLeast(16 << 20)),
     // Index keys can be up to 3,072 bytes long.
     ("innodb_page_size", Constraint::AtLeast(16 << 10)),
-    // The shortest and longest tokens that `log::words` indexes.
+    // The shortest and longest tokens that `log::full_text` indexes.
     ("innodb_ft_min_token_size", Constraint::AtMost(6)),
     ("innodb_ft_max_token_size", Constraint::AtLeast(80)),
     ("transaction_read_only", Constraint::Off),

@@ -83,7 +83,7 @@ described! {
         BackendRemoved = "Backend removed",
         DroppedByBackend = "User removed or disabled in the backend (with stable IDs, the last owner's role and an SSO user's manually granted role remain)",
         IdentityReplaced = "Account relinked to a new backend identity for the same user",
-        SignOnEnded = "SSO provider no longer confirms the user (other providers' device passwords remain)",
+        SsoEnded = "SSO provider no longer confirms the user (other providers' device passwords remain)",
         DeviceLoggedOut = "Device logged out (affects only that device)",
         LoggedOutEverywhere = "Log out everywhere",
         SecondFactorReset = "Second factor reset",
@@ -144,8 +144,8 @@ impl GrantKind {
                 | Invitation | RecoveryAddress | RecoveryConfirmation => End,
                 Webhook | Hook | RoomWebhook => Disable,
             },
-            // After `SignOnEnded` and `LoggedOutEverywhere`, clients that hold another credential can reconnect.
-            SignOnEnded => match self {
+            // After `SsoEnded` and `LoggedOutEverywhere`, clients that hold another credential can reconnect.
+            SsoEnded => match self {
                 Session | UnboundStream | DetachedSession | DevicePassword | WebChatLogin | PortalCookie
                 | ConsoleCookie => End,
                 PushRegistration | FastToken | Role | ApiToken | ScopedToken | PasswordLink | IssuedPasswordLink

@@ -11,7 +11,7 @@
 //!   `executor`, which uses `multi_row` for SQLite and MySQL and `postgres` for PostgreSQL. Imports use `backfill`
 //!   instead.
 //! - Reading: `read` serves offline messages and `archive` serves MAM queries, with byte-limited pagination from
-//!   `page`. `full_text` provides full-text search, and `sender_ids` finds messages by sender-assigned ID.
+//!   `page`. `full_text` provides search, and `sender_ids` finds messages by sender-assigned ID.
 //! - Cleanup: `expiry` deletes expired messages, `retention` and `sweep` enforce archive retention, and
 //!   `stranger_quota` enforces the separate archive quota for messages from non-contacts.
 

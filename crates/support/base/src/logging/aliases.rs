@@ -10,6 +10,7 @@ const ALIASES: &[(&str, &str)] = &[
     ("backup::keeper", "backup::manager"),
     ("backup::place", "backup::destination"),
     ("checks", "diagnostics"),
+    ("console::pages::code", "console::pages::two_factor"),
     // Without the separator, `im` would also match `import`.
     ("features::", "im::"),
     ("hearth::failed_servers", "hearth::failed_nodes"),

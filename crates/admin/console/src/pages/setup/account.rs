@@ -25,7 +25,7 @@ use crate::{
 struct Page<'a> {
     style: &'static str,
     icon: &'static str,
-    form_token: &'a str,
+    csrf_token: &'a str,
     /// Identifies this server process, so that the restart page can detect when the new process is up.
     instance: &'a str,
     domains: Vec<String>,
@@ -80,7 +80,7 @@ pub(crate) async fn create_owner(State(console): State<Console>, request: Reques
     }
 
     let mut response = Redirect::to("/welcome").into_response();
-    let obsolete = [Cookie::Setup, Cookie::SetupDomain, Cookie::Form];
+    let obsolete = [Cookie::Setup, Cookie::SetupDomain, Cookie::Csrf];
     let mut cookies: Vec<_> = obsolete.map(|cookie| cookie.unset(channel)).into();
     if let Some(client) = client
         && let Ok(LoginStep::Complete(token, owner)) = console
@@ -148,7 +148,7 @@ async fn show(step: &Step, status: StatusCode, failure: Option<FormError>) -> Re
     let page = Page {
         style: assets::style(),
         icon: assets::icon(),
-        form_token: &step.form_token,
+        csrf_token: &step.csrf_token,
         instance: step.console.setup.instance_id(),
         domains,
         name: &step.form.get("name"),

@@ -23,7 +23,7 @@ use crate::{
 struct Page<'a> {
     style: &'static str,
     icon: &'static str,
-    form_token: &'a str,
+    csrf_token: &'a str,
     /// Describes the current database.
     now: String,
     /// Number of accounts in the current database.
@@ -160,7 +160,7 @@ async fn show(step: &Step, status: StatusCode, findings: Vec<Finding>, error: Op
     let page = Page {
         style: assets::style(),
         icon: assets::icon(),
-        form_token: &step.form_token,
+        csrf_token: &step.csrf_token,
         now: info.current_config.database,
         accounts: info.accounts,
         leaves_accounts: form.is_set("leave"),

@@ -22,7 +22,7 @@ use crate::{
 struct Page<'a> {
     style: &'static str,
     icon: &'static str,
-    form_token: &'a str,
+    csrf_token: &'a str,
     domain: &'a str,
     /// The configuration file line, environment variable or flag that already fixes the choice of domain, if any.
     fixed_by: Option<String>,
@@ -95,7 +95,7 @@ async fn show(step: &Step, status: StatusCode, findings: Vec<Finding>, error: Op
     let page = Page {
         style: assets::style(),
         icon: assets::icon(),
-        form_token: &step.form_token,
+        csrf_token: &step.csrf_token,
         domain: if domain.is_empty() { &info.domain } else { &domain },
         fixed_by: info.current_config.domains_pinned_by,
         database: info.current_config.database,

@@ -37,7 +37,7 @@ pub(super) struct Step<G = Grant<SetupToken>> {
     grant: G,
     pub(super) form: Fields,
     /// CSRF token for the form.
-    pub(super) form_token: String,
+    pub(super) csrf_token: String,
 }
 
 impl Step {
@@ -54,7 +54,7 @@ impl Step {
             client: step.client,
             grant,
             form: step.form,
-            form_token: step.form_token,
+            csrf_token: step.csrf_token,
         })
     }
 }
@@ -86,7 +86,7 @@ impl Step<()> {
             client,
             grant: (),
             form,
-            form_token: cookies::form_token(&headers, channel),
+            csrf_token: cookies::csrf_token(&headers, channel),
             headers,
         })
     }
@@ -108,12 +108,12 @@ impl<G> Step<G> {
 
     /// Returns whether the form's CSRF token matches this browser's cookie.
     fn has_valid_csrf(&self) -> bool {
-        cookies::form_token_matches(&self.headers, self.console.channel, self.form.raw("csrf"))
+        cookies::csrf_token_matches(&self.headers, self.console.channel, self.form.raw("csrf"))
     }
 
     fn show(&self, status: StatusCode, page: &impl Template) -> Response {
         let mut response = (status, render_html(page)).into_response();
-        if let Some(cookie) = Cookie::Form.set(&self.form_token, self.console.channel) {
+        if let Some(cookie) = Cookie::Csrf.set(&self.csrf_token, self.console.channel) {
             response.headers_mut().append(SET_COOKIE, cookie);
         }
         response

@@ -20,7 +20,7 @@ use crate::{
 struct Page<'a> {
     style: &'static str,
     icon: &'static str,
-    form_token: &'a str,
+    csrf_token: &'a str,
     token: &'a str,
     token_error: Option<String>,
     error: Option<&'static str>,
@@ -83,7 +83,7 @@ fn show(
     let page = Page {
         style: assets::style(),
         icon: assets::icon(),
-        form_token: &step.form_token,
+        csrf_token: &step.csrf_token,
         token,
         token_error,
         error,
