@@ -77,15 +77,15 @@ fn from_terminal(account: &str) -> Result<String, Failure> {
         .open("/dev/tty")
         .map_err(read_error)?;
     let password = prompt(&terminal, &format!("Password for {account}: ")).map_err(read_error)?;
-    if prompt(&terminal, "Repeat the password: ").map_err(read_error)? == password {
+    if prompt(&terminal, "Confirm password: ").map_err(read_error)? == password {
         Ok(password)
     } else {
         Err(Failure::Usage("the passwords do not match".to_owned()))
     }
 }
 
-fn prompt(mut terminal: &File, question: &str) -> io::Result<String> {
-    write!(terminal, "{question}")?;
+fn prompt(mut terminal: &File, message: &str) -> io::Result<String> {
+    write!(terminal, "{message}")?;
     let _echo_off = EchoOff::new(terminal)?;
     let line = first_line(BufReader::new(terminal));
     writeln!(terminal)?;

@@ -118,7 +118,7 @@ pub(super) fn to_lease_row(stored: &ClusterRow) -> Row {
     Row {
         group: row_group(stored),
         lease_seq: stored.lease_seq,
-        is_expired: stored.lease_left_millis < 0,
+        is_expired: stored.lease_remaining_millis < 0,
         is_released: stored.is_released,
         members: members.collect(),
     }

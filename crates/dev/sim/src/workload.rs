@@ -270,7 +270,7 @@ impl<D: Deployment, C: Connector> Workload<'_, D, C> {
         for (device, client) in contacts.clone() {
             let (roster, block_list, nickname) = tokio::try_join!(
                 client.request(xml::get_roster(), SETTLE_TIMEOUT),
-                client.request(xml::get_block_list(), SETTLE_TIMEOUT),
+                client.request(xml::get_blocklist(), SETTLE_TIMEOUT),
                 client.request(xml::get_nickname(), SETTLE_TIMEOUT),
             )?;
             let observer = format!("{device:?}'s node");

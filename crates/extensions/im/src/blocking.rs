@@ -325,7 +325,7 @@ async fn end_directed_presence(cx: &Context, account: &Account) {
     for session in cx.local_sessions(&account.jid) {
         for to in session.directed_recipients() {
             if is_blocked(account, &to) {
-                session.remove_directed(&to);
+                session.remove_directed_presence(&to);
                 cx.send(copy_addressed_to(&unavailable(&session.jid), &to)).await;
             }
         }

@@ -46,7 +46,7 @@ impl Feature for Carbons {
         }
     }
 
-    async fn bound_inline(&self, _cx: &Context, session: &Arc<Session>, request: &Element) -> Option<Element> {
+    async fn on_bind2(&self, _cx: &Context, session: &Arc<Session>, request: &Element) -> Option<Element> {
         if request.find("enable", ns::CARBONS).is_some() {
             session.set_carbons(true);
         }

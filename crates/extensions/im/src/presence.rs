@@ -233,7 +233,7 @@ async fn handle_node_probe(cx: &Context, account: &Arc<Account>, probe: Stanza) 
 /// Handles unavailable presence from a client, whether broadcast (§4.5.2) or directed (§4.6.3).
 async fn handle_unavailable(cx: &Context, session: &Session, stanza: Stanza) -> Result<(), StanzaError> {
     if let Some(to) = &stanza.to {
-        session.remove_directed(to);
+        session.remove_directed_presence(to);
         cx.send(stanza).await;
         return Ok(());
     }

@@ -47,7 +47,7 @@ impl Rooms {
         }
 
         for session in sessions.iter().filter(|session| session.jid == *sender) {
-            session.remove_directed(occupant);
+            session.remove_directed_presence(occupant);
         }
         JOINED_ROOMS.count_rejection();
         cx.record_limit_hit(sender, &JOINED_ROOMS);

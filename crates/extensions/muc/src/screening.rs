@@ -30,7 +30,7 @@ pub(crate) async fn final_recipients(rooms: &Rooms, cx: &Context, stanza: &Stanz
         Request::Message(MessageRequest::Invite(invitations)) => {
             return Ok(invitations.into_iter().map(|invitation| invitation.to).collect());
         }
-        Request::Message(MessageRequest::Decline(response)) => return Ok(vec![response.to]),
+        Request::Message(MessageRequest::Decline(decline)) => return Ok(vec![decline.to]),
         _ => return Ok(Vec::new()),
     };
 
@@ -63,7 +63,7 @@ pub(crate) fn resolve(room: &RoomState, sender: &Jid, nick: &str) -> Result<Repl
     ))
 }
 
-/// Returns the JID whose limits a request counts against. A nickname lookup is charged to the user it is made for.
+/// Returns the JID whose limits a request counts against. A nickname lookup is charged to the original sender.
 pub(crate) fn charged_jid<'a>(request: &'a Request, sender: &'a Jid) -> &'a Jid {
     match request {
         Request::Iq(IqRequest::Resolve { sender: user, .. }) => user,

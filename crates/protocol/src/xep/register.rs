@@ -74,19 +74,19 @@ impl RegisterRequest {
 /// password change.
 #[must_use]
 pub fn registration_form(instructions: &str, registered: Option<&str>) -> Element {
-    let named = |name: &str| Element::new(name, ns::REGISTER);
+    let element = |name: &str| Element::new(name, ns::REGISTER);
     let mut query = Element::new("query", ns::REGISTER);
     if registered.is_some() {
-        query = query.child(named("registered"));
+        query = query.child(element("registered"));
     }
     let username = match registered {
-        Some(username) => named("username").text(username),
-        None => named("username"),
+        Some(username) => element("username").text(username),
+        None => element("username"),
     };
     query
-        .child(named("instructions").text(instructions))
+        .child(element("instructions").text(instructions))
         .child(username)
-        .child(named("password"))
+        .child(element("password"))
 }
 
 #[cfg(test)]
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_are_parsed() {
+    fn parses_requests_and_rejects_missing_fields() {
         let submitted = Ok(RegisterRequest::Submit(SubmittedForm {
             username: "bill".into(),
             password: "Calliope".into(),

@@ -118,7 +118,7 @@ impl Admission {
 
         let is_in_room = |to: &Jid| !to.is_bare() && to.bare_str() == room.bare_str();
         for occupant in session.directed_recipients().into_iter().filter(is_in_room) {
-            session.remove_directed(&occupant);
+            session.remove_directed_presence(&occupant);
             self.forwarder
                 .send_to_session(session, removed_from_room(occupant.clone()).to(session.jid.clone()));
             let leave_presence = Stanza::presence(PresenceType::Unavailable).from(session.jid.clone());

@@ -66,7 +66,7 @@ pub trait Feature: Any + Send + Sync {
 
     /// Called when a client binds its resource during login (XEP-0386). `request` is the client's `<bind/>` element.
     /// Returns an element to include in the response.
-    async fn bound_inline(&self, _cx: &Context, _session: &Arc<Session>, _request: &Element) -> Option<Element> {
+    async fn on_bind2(&self, _cx: &Context, _session: &Arc<Session>, _request: &Element) -> Option<Element> {
         None
     }
 

@@ -69,8 +69,8 @@ impl RosterItem {
         ]
     }
 
-    /// Returns the number of bytes that the item counts against the roster quota. An unlisted item is only a stranger's
-    /// subscription request. Those have a separate limit and count as zero here.
+    /// Returns the number of bytes that the item counts against the roster quota. Unlisted items are pending
+    /// subscription requests from non-contacts. They have a separate limit and count as zero here.
     pub(crate) fn size(&self) -> usize {
         if self.listed {
             let extra_groups = self.groups.len().saturating_sub(1);

@@ -1,5 +1,5 @@
-//! The null relay: a minimal server that only forwards messages between clients and fans them out to rooms. Its cost is
-//! the baseline for real servers.
+//! The null relay: a minimal server that only forwards messages between clients and fans them out to rooms. Its
+//! resource usage is the baseline for real servers.
 //!
 //! The relay uses one thread, one epoll instance and the same TLS library as Hearth. It forwards stanzas byte for byte,
 //! with no `from` stamping, validation, storage or rosters.
@@ -171,33 +171,33 @@ impl RelayHandler {
     }
 
     /// Handles an element from a client that has bound a resource. The first character of the tag name is enough to
-    /// tell `message`, `r`, `iq`, `presence`, `enable` and the end of the stream (`/stream:stream` or `close`) apart.
-    fn handle_bound(&mut self, slot: usize, item: &[u8], out: &mut Writers) -> NextAction {
+    /// distinguish `message`, `r`, `iq`, `presence`, `enable` and the end of the stream (`/stream:stream` or `close`).
+    fn handle_bound(&mut self, slot: usize, element: &[u8], out: &mut Writers) -> NextAction {
         let peer = &mut self.peers[slot];
-        match item.get(1) {
-            Some(b'm') if rooms::is_groupchat(item) => {
+        match element.get(1) {
+            Some(b'm') if rooms::is_groupchat(element) => {
                 peer.handled += 1;
-                self.rooms.forward(item, out);
+                self.rooms.forward(element, out);
             }
             Some(b'm') => {
                 peer.handled += 1;
-                self.forward(slot, item, out);
+                self.forward(slot, element, out);
             }
             Some(b'r') => peer.acknowledge(out.outbox(slot)),
-            Some(b'i') if uploads::is_request(item) => {
+            Some(b'i') if uploads::is_request(element) => {
                 peer.handled += 1;
-                uploads::respond(&self.upload_url, item, out.outbox(slot));
+                uploads::respond(&self.upload_url, element, out.outbox(slot));
             }
             Some(b'i') => {
                 peer.handled += 1;
-                peer.respond(item, out.outbox(slot));
-                if scan::contains(item, b"<enable xmlns='urn:xmpp:carbons:2'") {
+                peer.respond(element, out.outbox(slot));
+                if scan::contains(element, b"<enable xmlns='urn:xmpp:carbons:2'") {
                     self.carbons.enable(slot, &peer.jid);
                 }
             }
             Some(b'p') => {
                 peer.handled += 1;
-                self.rooms.handle_presence(slot, item, out.outbox(slot));
+                self.rooms.handle_presence(slot, element, out.outbox(slot));
             }
             Some(b'e') => peer.enable_stream_management(out.outbox(slot)),
             Some(b'/' | b'c') => {
@@ -230,11 +230,11 @@ impl Handler for RelayHandler {
 
     fn on_tls_established(&mut self, _slot: usize, _out: &mut Writers) {}
 
-    fn on_item(&mut self, slot: usize, item: &[u8], out: &mut Writers) -> NextAction {
+    fn on_item(&mut self, slot: usize, element: &[u8], out: &mut Writers) -> NextAction {
         if matches!(self.peers[slot].stage, Stage::Bound) {
-            return self.handle_bound(slot, item, out);
+            return self.handle_bound(slot, element, out);
         }
-        self.log_in(slot, item, out)
+        self.log_in(slot, element, out)
     }
 
     fn on_closed(&mut self, slot: usize, _out: &mut Writers) {

@@ -230,7 +230,7 @@ impl App {
             let id = self.schedule(task, TASK_TIMEOUT);
             let stanza = match task {
                 Task::FetchRoster => xml::get_roster(),
-                Task::FetchBlockList => xml::get_block_list(),
+                Task::FetchBlockList => xml::get_blocklist(),
                 Task::EnableCarbons => xml::iq_set(Element::new("enable", ns::CARBONS)),
                 Task::EnablePush => xml::enable_push(),
                 Task::Join(room) => xml::join(room, self.device),

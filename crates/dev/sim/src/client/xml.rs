@@ -11,7 +11,7 @@ use crate::{
     history::{Delivery, DeliveryPath, View},
 };
 
-/// The PEP node that devices publish to and follow (XEP-0172).
+/// The PEP node that devices publish and subscribe to (XEP-0172).
 const NICK: &str = "http://jabber.org/protocol/nick";
 
 pub(super) fn iq_get(payload: Element) -> Element {
@@ -72,7 +72,7 @@ pub(crate) fn set_affiliation(room: Room, user: User, affiliation: &str) -> Elem
     iq_set(Element::new("query", ns::MUC_ADMIN).child(item)).attr("to", room.jid())
 }
 
-/// Builds a push registration (XEP-0357), which lets the session hibernate even though the service does not exist.
+/// Builds a push registration (XEP-0357), which lets the session hibernate although the push service does not exist.
 pub(super) fn enable_push() -> Element {
     iq_set(
         Element::new("enable", ns::PUSH)
@@ -90,7 +90,7 @@ pub(super) fn set_roster_name(jid: &str, name: &str) -> Element {
     iq_set(Element::new("query", ns::ROSTER).child(item))
 }
 
-pub(crate) fn get_block_list() -> Element {
+pub(crate) fn get_blocklist() -> Element {
     iq_get(Element::new("blocklist", ns::BLOCKING))
 }
 

@@ -92,7 +92,7 @@ async fn new_database_has_no_cluster(fx: Fixture) {
     let row = fx.storage.cluster().read().await.unwrap();
     assert_eq!(row.group, GroupId { epoch: 0, id: 0 });
     assert_eq!((row.lease_seq, row.is_released), (0, true));
-    assert!(row.lease_left_millis < 0 && row.members.is_empty(), "{row:?}");
+    assert!(row.lease_remaining_millis < 0 && row.members.is_empty(), "{row:?}");
 }
 
 async fn only_one_concurrent_takeover_succeeds(fx: Fixture) {
@@ -132,7 +132,7 @@ async fn only_one_concurrent_takeover_succeeds(fx: Fixture) {
         };
         assert_eq!((row.group, row.members), (group, vec![listed(me)]), "round {round}");
         assert_eq!(group.epoch, round);
-        assert!(row.lease_left_millis > 0 && !row.is_released);
+        assert!(row.lease_remaining_millis > 0 && !row.is_released);
         expire_lease(&fx).await;
     }
 }
@@ -158,12 +158,12 @@ async fn lease_can_be_renewed_until_takeover(fx: Fixture) {
     let first = form_cluster(&fx, 1).await;
     assert!(cluster.renew(first, 5_000).await.unwrap());
     let row = cluster.read().await.unwrap();
-    assert!((1..=5_000).contains(&row.lease_left_millis), "{row:?}");
+    assert!((1..=5_000).contains(&row.lease_remaining_millis), "{row:?}");
     // The current holder may renew its lease even after expiry.
     expire_lease(&fx).await;
-    assert!(cluster.read().await.unwrap().lease_left_millis < 0);
+    assert!(cluster.read().await.unwrap().lease_remaining_millis < 0);
     assert!(cluster.renew(first, LEASE_MILLIS).await.unwrap());
-    assert!(cluster.read().await.unwrap().lease_left_millis > 0);
+    assert!(cluster.read().await.unwrap().lease_remaining_millis > 0);
     // A matching epoch is not enough: the group ID must match as well.
     let impostor = GroupId {
         id: first.id + 1,
@@ -215,7 +215,7 @@ async fn renewal_can_add_and_remove_members(fx: Fixture) {
     let row = cluster.read().await.unwrap();
     assert_eq!(row.members, [listed(1), listed(3)]);
     assert_eq!(row.lease_seq, before.lease_seq + 1);
-    assert!((1..=5_000).contains(&row.lease_left_millis), "{row:?}");
+    assert!((1..=5_000).contains(&row.lease_remaining_millis), "{row:?}");
     let other = GroupId { id: 99, ..group };
     assert!(
         !cluster
@@ -232,7 +232,7 @@ async fn listed_survivor_can_take_over_before_lease_expires(fx: Fixture) {
     let group = form_cluster(&fx, 1).await;
     assert!(cluster.add_member(group, listed(2)).await.unwrap());
     let seen = cluster.read().await.unwrap();
-    assert!(seen.lease_left_millis > 0);
+    assert!(seen.lease_remaining_millis > 0);
     let early_takeover = |me, member_id| takeover(me, TakeoverReason::AllDead { member_id });
     assert_eq!(cluster.take_over(&seen, &early_takeover(3, 3)).await.unwrap(), None);
     // The survivor was listed as member 2 and takes over under its new ID, 4.
@@ -278,7 +278,7 @@ async fn last_member_releases_lease(fx: Fixture) {
     assert!(cluster.release(group, 1).await.unwrap());
     let row = cluster.read().await.unwrap();
     assert!(
-        row.is_released && row.lease_left_millis < 0 && row.members.is_empty(),
+        row.is_released && row.lease_remaining_millis < 0 && row.members.is_empty(),
         "{row:?}"
     );
     let next = cluster

@@ -38,7 +38,7 @@ const ON_MYSQL: &[(&str, &str)] = &[("HEARTH_STORY_DATABASE", "mysql")];
 
 /// The phases of `cargo xtask test`, ordered for fastest feedback.
 pub(super) const MAIN: &[Phase] = &[
-    Phase::new("cargo test", concat!("not ", e2e!())).with_env(&[(testenv::HERMETIC_VARIABLE, "1")]),
+    Phase::new("cargo test", concat!("not ", e2e!())).with_env(&[(testenv::HERMETIC_ENV, "1")]),
     Phase::new("databases and simulation", concat!("not ", e2e!())).only_ignored(),
     Phase::new("stories on PostgreSQL", STORIES).with_env(ON_POSTGRES),
     Phase::new("stories on MariaDB", STORIES).with_env(ON_MYSQL),

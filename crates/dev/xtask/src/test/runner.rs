@@ -212,7 +212,7 @@ impl Runner {
         nextest.current_dir(command::root()).env("TMPDIR", self.scratch.path());
         // curl and Python would send even loopback requests to the user's proxy.
         nextest.env("no_proxy", "*").env("NO_PROXY", "*");
-        nextest.env(testenv::SKIPS_VARIABLE, self.skips.directory());
+        nextest.env(testenv::SKIP_DIR_ENV, self.skips.directory());
         nextest
             .envs(self.environment.iter().cloned())
             .envs(phase.environment.iter().copied());

@@ -6,4 +6,4 @@ pub mod ports;
 mod prerequisite;
 pub mod programs;
 
-pub use prerequisite::{HERMETIC_VARIABLE, Prerequisite, SKIPS_VARIABLE};
+pub use prerequisite::{HERMETIC_ENV, Prerequisite, SKIP_DIR_ENV};

@@ -11,11 +11,11 @@ use crate::programs;
 
 /// Environment variable that `cargo xtask test` sets while running the plain `cargo test` suite, which must not use any
 /// prerequisite.
-pub const HERMETIC_VARIABLE: &str = "HEARTH_TEST_HERMETIC";
+pub const HERMETIC_ENV: &str = "HEARTH_TEST_HERMETIC";
 
 /// Environment variable that points to a directory with one file per unavailable prerequisite, named by
 /// [`Prerequisite::id`]. Skipped tests append their names to that file.
-pub const SKIPS_VARIABLE: &str = "HEARTH_TEST_SKIPS";
+pub const SKIP_DIR_ENV: &str = "HEARTH_TEST_SKIPS";
 
 /// Software that `cargo xtask test` finds on the system or unpacks under `target/`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,15 +76,15 @@ impl Prerequisite {
     /// Fails if the test is part of plain `cargo test`.
     pub fn require(self) -> Result<()> {
         ensure!(
-            std::env::var_os(HERMETIC_VARIABLE).is_none(),
+            std::env::var_os(HERMETIC_ENV).is_none(),
             "plain `cargo test` must pass without {self}; add an `ignore` attribute to this test so that only \
              `cargo xtask test` runs it"
         );
-        let Some(directory) = std::env::var_os(SKIPS_VARIABLE) else {
+        let Some(directory) = std::env::var_os(SKIP_DIR_ENV) else {
             return Ok(());
         };
-        let list = Path::new(&directory).join(self.id());
-        if !list.exists() {
+        let skip_file = Path::new(&directory).join(self.id());
+        if !skip_file.exists() {
             return Ok(());
         }
 
@@ -93,7 +93,10 @@ impl Prerequisite {
             std::env::var("NEXTEST_BINARY_ID")?,
             std::env::var("NEXTEST_TEST_NAME")?
         );
-        File::options().append(true).open(list)?.write_all(line.as_bytes())?;
+        File::options()
+            .append(true)
+            .open(skip_file)?
+            .write_all(line.as_bytes())?;
         std::process::exit(0)
     }
 

@@ -222,7 +222,7 @@ fn unavailable_presences(session: &Session, is_blocked: impl Fn(&Jid) -> bool) -
         .into_iter()
         .filter(|to| !to.is_bare() && is_blocked(to))
     {
-        session.remove_directed(&to);
+        session.remove_directed_presence(&to);
         presences.push(removed_from_room(to));
     }
     presences

@@ -16,8 +16,8 @@ pub fn hash(text: &str) -> JidHash {
 /// Parses an item ID into a list entry. Returns `None` unless the ID is a hash, bare JID or domain.
 #[must_use]
 pub fn parse_entry(id: &str) -> Option<JidHash> {
-    let plain = || id.parse::<Jid>().ok().filter(Jid::is_bare);
-    from_hex(id).or_else(|| plain().map(|jid| hash(jid.as_str())))
+    let parse_bare_jid = || id.parse::<Jid>().ok().filter(Jid::is_bare);
+    from_hex(id).or_else(|| parse_bare_jid().map(|jid| hash(jid.as_str())))
 }
 
 /// Returns every entry that would block a sender: its bare JID, its domain, and each parent up to the registrable
@@ -26,11 +26,11 @@ pub fn parse_entry(id: &str) -> Option<JidHash> {
 /// Internationalized domains are included in both Unicode and ASCII form, since a list may have hashed either.
 pub(super) fn entries_for(local: Option<&str>, domain: &str) -> Vec<JidHash> {
     let ascii = (!domain.is_ascii()).then(|| idna::domain_to_ascii(domain).ok());
-    let parents = label_count(domain) - label_count(registrable_domain(domain));
+    let parent_count = label_count(domain) - label_count(registrable_domain(domain));
     let mut entries = Vec::new();
-    for spelling in [Some(domain), ascii.flatten().as_deref()].into_iter().flatten() {
-        entries.extend(local.map(|local| hash(&format!("{local}@{spelling}"))));
-        entries.extend(with_parents(spelling).take(parents + 1).map(hash));
+    for form in [Some(domain), ascii.flatten().as_deref()].into_iter().flatten() {
+        entries.extend(local.map(|local| hash(&format!("{local}@{form}"))));
+        entries.extend(with_parents(form).take(parent_count + 1).map(hash));
     }
     entries
 }

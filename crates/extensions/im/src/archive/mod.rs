@@ -122,7 +122,7 @@ impl Feature for Archives {
         }
     }
 
-    async fn bound_inline(&self, cx: &Context, session: &Arc<Session>, request: &Element) -> Option<Element> {
+    async fn on_bind2(&self, cx: &Context, session: &Arc<Session>, request: &Element) -> Option<Element> {
         let settings = self.settings.load().archive.clone();
         match settings.is_enabled && !session.account.is_anonymous {
             true => login::on_bind(&settings, cx, session, request).await,

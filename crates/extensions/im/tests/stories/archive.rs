@@ -356,7 +356,7 @@ async fn bind2_with_carbons_leaves_offline_messages_to_archive() {
         let cx = harness.router.context();
         let mut responses = Vec::new();
         for feature in cx.features().iter() {
-            responses.extend(feature.bound_inline(&cx, &juliet.session, &request).await);
+            responses.extend(feature.on_bind2(&cx, &juliet.session, &request).await);
         }
         let [metadata] = &responses[..] else {
             panic!("{responses:?}");

@@ -425,7 +425,7 @@ async fn joined_rooms_per_account_are_limited() {
     desktop.skips();
     let nick = format!("{ROOM}/guest");
     assert_eq!(join_error(&mut desktop, &nick).await, Condition::ResourceConstraint);
-    phone.session.remove_directed(&occupant(0));
+    phone.session.remove_directed_presence(&occupant(0));
     desktop.sends(&join(&nick)).await;
     let first = desktop.next_stanza().expect("another occupant's presence");
     assert_eq!(StanzaError::from_stanza(&first), None);

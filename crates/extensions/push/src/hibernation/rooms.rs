@@ -377,7 +377,7 @@ impl RoomTracker {
         };
 
         if let Some(occupant) = occupant_to_leave {
-            session.remove_directed(&occupant);
+            session.remove_directed_presence(&occupant);
             let leave_presence = Stanza::presence(PresenceType::Unavailable).from(session.jid.clone());
             let router = router.clone();
             self.cluster_state

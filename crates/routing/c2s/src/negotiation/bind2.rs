@@ -9,7 +9,7 @@ use super::Negotiation;
 use crate::{bound_stream::BoundStream, stream_management::StreamManagement};
 
 /// Maximum length of a client tag that is included in the resource.
-const TAG_MAX_BYTES: usize = 64;
+const MAX_TAG_BYTES: usize = 64;
 /// Number of hash bytes used to make a client's resource unique.
 const SUFFIX_BYTES: usize = 9;
 /// Client IDs of at least this length are assumed to be random. XEP-0388 calls for a UUID.
@@ -50,7 +50,7 @@ impl Negotiation {
         }
         let cx = self.server.router.context();
         for feature in cx.features().iter() {
-            reply = reply.children_from(feature.bound_inline(&cx, &bound.session, request).await);
+            reply = reply.children_from(feature.on_bind2(&cx, &bound.session, request).await);
         }
         Ok((reply, Some(bound)))
     }
@@ -64,7 +64,7 @@ fn derive_resource(tag: &str, client_id: Option<&str>) -> String {
         Some(client_id) => URL_SAFE_NO_PAD.encode(&Sha256::digest(client_id.as_bytes())[..SUFFIX_BYTES]),
         None => random_id(),
     };
-    if tag.is_empty() || tag.len() > TAG_MAX_BYTES {
+    if tag.is_empty() || tag.len() > MAX_TAG_BYTES {
         return suffix;
     }
     let resource = format!("{tag}~{suffix}");

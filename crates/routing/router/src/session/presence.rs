@@ -131,7 +131,7 @@ impl Session {
     }
 
     /// Removes one recipient of directed presence.
-    pub fn remove_directed(&self, to: &Jid) {
+    pub fn remove_directed_presence(&self, to: &Jid) {
         self.directed.lock().remove(to);
     }
 

@@ -11,7 +11,7 @@ use base::settings::Slot;
 pub struct Ports(pub(super) RangeInclusive<u16>);
 
 impl Default for Ports {
-    /// Matches Hazelcast's default port and the number of ports it tries.
+    /// Matches Hazelcast's default port and the number of ports it tries, as used by Openfire.
     fn default() -> Self {
         Self(5701..=5800)
     }

@@ -31,7 +31,7 @@ pub struct ClusterRow {
     /// Incremented on every lease renewal.
     pub lease_seq: u64,
     /// Remaining lease time according to the database clock. Negative once the lease has expired.
-    pub lease_left_millis: i64,
+    pub lease_remaining_millis: i64,
     /// Whether the lease is vacant, because no cluster has formed yet or the last member shut down cleanly.
     pub is_released: bool,
     /// The member nodes. Only these may hold a *grant*, the short lease from the leader that a node needs to be active.
@@ -275,7 +275,7 @@ impl TakeoverReason {
     /// Returns `true` if `row` satisfies this precondition.
     fn is_valid(self, row: &ClusterRow) -> bool {
         match self {
-            Self::Expired => row.lease_left_millis < 0,
+            Self::Expired => row.lease_remaining_millis < 0,
             Self::AllDead { member_id } => row.members.iter().any(|member| member.id == member_id),
             Self::Released => row.is_released,
         }
@@ -294,7 +294,7 @@ impl ClusterRow {
                 id: u128::from_be_bytes(id),
             },
             lease_seq: read_u64(row, 2)?,
-            lease_left_millis: until.saturating_sub(now),
+            lease_remaining_millis: until.saturating_sub(now),
             is_released: until == 0,
             members: parse_members(&row.text(5)?)?,
         })

@@ -11,7 +11,7 @@ use crate::xep0227::DOCUMENT_MAX_BYTES;
 pub(super) struct UserReader {
     user: Element,
     /// Bytes read so far, excluding the archive.
-    bytes: usize,
+    bytes_read: usize,
     is_in_archive: bool,
     archive: Option<ArchiveFile>,
 }
@@ -21,11 +21,11 @@ pub(super) fn is_archive(element: &Element) -> bool {
 }
 
 impl UserReader {
-    /// Starts an account from its `user` start tag.
+    /// Starts reading an account from its `user` start tag.
     pub(super) fn new(user: Element) -> Self {
         Self {
             user,
-            bytes: 0,
+            bytes_read: 0,
             is_in_archive: false,
             archive: None,
         }
@@ -34,17 +34,19 @@ impl UserReader {
     /// Adds the next tag or element, which occupied `bytes` bytes of input. Returns whether the account is now
     /// complete.
     ///
-    /// The error string has no subject, because it is displayed after a file name or JID.
+    /// Errors are sentence fragments, printed after a file name or JID.
     pub(super) fn add(&mut self, part: DocumentPart, bytes: usize) -> Result<bool, String> {
         match part {
-            DocumentPart::Start(head) if is_archive(&head) && !self.is_in_archive => self.is_in_archive = true,
+            DocumentPart::Start(start_tag) if is_archive(&start_tag) && !self.is_in_archive => {
+                self.is_in_archive = true
+            }
             DocumentPart::Start(_) => return Err("has an account or archive nested inside another".to_owned()),
             DocumentPart::Element(message) if self.is_in_archive => self.add_message(&message).map_err(|error| {
                 format!("has a message archive that cannot be written to a temporary file: {error}")
             })?,
             DocumentPart::Element(part) => {
-                self.bytes += bytes;
-                if self.bytes > DOCUMENT_MAX_BYTES {
+                self.bytes_read += bytes;
+                if self.bytes_read > DOCUMENT_MAX_BYTES {
                     return Err("has an account that is too large".to_owned());
                 }
                 self.user.nodes.push(Node::Element(part));
