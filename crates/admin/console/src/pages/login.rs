@@ -79,7 +79,7 @@ pub(crate) async fn log_in(State(console): State<Console>, request: Request) -> 
     };
     let headers = &parts.headers;
     if !cookies::csrf_token_matches(headers, console.channel, form.raw("csrf")) {
-        let message = t("this form has expired, or your browser does not accept cookies; try again").to_owned();
+        let message = t("This form has expired, or your browser does not accept cookies. Try again.").to_owned();
         return show(&console, headers, &form, StatusCode::FORBIDDEN, Some(message));
     }
 

@@ -63,7 +63,7 @@ pub(crate) async fn verify(State(console): State<Console>, request: Request) -> 
     let headers = &parts.headers;
     let channel = console.channel;
     if !cookies::csrf_token_matches(headers, channel, form.raw("csrf")) {
-        let message = t("this form has expired, or your browser does not accept cookies; try again").to_owned();
+        let message = t("This form has expired, or your browser does not accept cookies. Try again.").to_owned();
         return show(&console, headers, &form, StatusCode::FORBIDDEN, Some(message));
     }
     let Some(pending_login) = cookies::pending_login_token(headers, channel) else {

@@ -120,4 +120,4 @@ impl<G> Step<G> {
     }
 }
 
-const FORM_EXPIRED: Label = Label("this form has expired, or your browser does not accept cookies; try again");
+const FORM_EXPIRED: Label = Label("This form has expired, or your browser does not accept cookies. Try again.");
