@@ -14,13 +14,12 @@
 //! - `settings` stores the configuration, and `registry` holds each host's chain.
 //! - `identity` decides which backend user an account belongs to, and `relink` lets an administrator change that.
 //! - `logins` handles logins, and creates accounts for backend users who receive a stanza before their first login.
-//! - `sso`, `confirmation` and `roles` handle single sign-on, periodic revalidation and role mapping.
+//! - `sso`, `revalidation` and `roles` handle single sign-on, periodic revalidation and role mapping.
 //! - `sync`, `schedule` and `report` implement the periodic sync.
 //! - `accounts`, `vcard` and `groups` write the results to the database.
 
 mod accounts;
 mod backend;
-mod confirmation;
 mod groups;
 mod identity;
 mod interface;
@@ -33,6 +32,7 @@ mod redact;
 mod registry;
 mod relink;
 mod report;
+mod revalidation;
 mod roles;
 mod schedule;
 mod settings;
