@@ -171,10 +171,14 @@ async fn create_owner(world: &World, jid: &Jid) -> Result<Account> {
     let host = world.storage.hosts().find(jid.domain()).await?.context("no host")?;
     let account = accounts.find(host, name).await?.context("no account")?;
     let link = BackendLink {
-        source: Some(name.to_owned()),
+        backend: Some(name.to_owned()),
         ..BackendLink::default()
     };
-    ensure!(accounts.relink(account.id, &account.link, &link, None).await?);
+    ensure!(
+        accounts
+            .compare_and_swap_link(account.id, &account.link, &link, None)
+            .await?
+    );
     world
         .storage
         .administrators()

@@ -221,16 +221,20 @@ impl World {
                     .run_with_input(writer, &command, "a rose by any other name\n")?;
             }
             BackendPasswordChanged | BackendEntryChanged | IdentityReplaced => {
-                ensure!(accounts.relink(id, link, link, Some(event)).await?);
+                ensure!(accounts.compare_and_swap_link(id, link, link, Some(event)).await?);
             }
-            BackendChanged => ensure!(accounts.relink(id, link, &BackendLink::default(), None).await?),
+            BackendChanged => ensure!(
+                accounts
+                    .compare_and_swap_link(id, link, &BackendLink::default(), None)
+                    .await?
+            ),
             BackendRemoved => _ = accounts.revoke_backend_access(case.account.host, name).await?,
             DroppedByBackend => {
                 let left = BackendLink {
-                    left_at: Some(self.storage.now()),
+                    deprovisioned_at: Some(self.storage.now()),
                     ..link.clone()
                 };
-                ensure!(accounts.relink(id, link, &left, None).await?);
+                ensure!(accounts.compare_and_swap_link(id, link, &left, None).await?);
             }
             SsoEnded => accounts.end_sso(id, name).await?,
             DeviceLoggedOut => {

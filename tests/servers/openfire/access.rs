@@ -157,7 +157,7 @@ async fn password_change_does_not_readmit_departed_user() -> anyhow::Result<()> 
     let storage = Storage::open(&Options::new(database.url())).await?;
     let host = storage.hosts().find("localhost").await?.unwrap();
     let ann = storage.accounts().find(host, "ann").await?.unwrap();
-    assert!(ann.link.left_at.is_some());
+    assert!(ann.link.deprovisioned_at.is_some());
     Ok(())
 }
 

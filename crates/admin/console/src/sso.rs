@@ -88,7 +88,7 @@ pub(crate) fn console_links(services: &Services, host: Option<&str>, next: &str)
             },
             url: with_query(
                 PATH,
-                &[("host", &provider.host), ("source", &provider.source), ("next", next)],
+                &[("host", &provider.host), ("source", &provider.backend), ("next", next)],
             ),
         }
     };
@@ -195,7 +195,7 @@ fn handle_missing_cookie(query: &str) -> Response {
 
 fn error_response(SsoAttempt { host, backend, .. }: &SsoAttempt, error: &BackendError) -> Response {
     match error {
-        BackendError::Entry(_) => {
+        BackendError::UserSpecific(_) => {
             tracing::info!(target: "sources", ?host, source = ?backend, %error, "single sign-on rejected");
             error_page::without_layout(
                 StatusCode::FORBIDDEN,

@@ -122,7 +122,7 @@ impl Exchange {
         // A user who was deprovisioned by an authentication backend stays locked out even if that backend is later
         // removed.
         let link = &found.login.link;
-        if link.left_at.is_some() && self.inner.managing_backend(&self.connection.host, link).is_none() {
+        if link.deprovisioned_at.is_some() && self.inner.managing_backend(&self.connection.host, link).is_none() {
             return Err(self.inactive_in_backend(lookup, LoginFailure::NotInBackend));
         }
         if authzid.is_some_and(|authzid| !authzid_matches(authzid, &found.jid)) {

@@ -113,7 +113,7 @@ impl Authenticator {
             return Ok(());
         }
         let account = self.inner.storage.accounts().get(account).await?;
-        let Some(account) = account.filter(|account| account.link.source.is_some()) else {
+        let Some(account) = account.filter(|account| account.link.backend.is_some()) else {
             return Ok(());
         };
         let hosts = self.inner.storage.hosts().list().await?;
@@ -137,7 +137,7 @@ impl Inner {
     }
 
     pub(crate) fn managing_backend<'a>(&self, host: &str, link: &'a BackendLink) -> Option<&'a str> {
-        link.source.as_deref().filter(|name| self.has_backend(host, name))
+        link.backend.as_deref().filter(|name| self.has_backend(host, name))
     }
 }
 

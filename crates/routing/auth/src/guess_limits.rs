@@ -197,7 +197,7 @@ impl Exchange {
             return LoginFailure::NoAccount;
         };
         let credentials = &found.login.credentials;
-        if credentials.is_empty() && found.login.link.source.is_none() {
+        if credentials.is_empty() && found.login.link.backend.is_none() {
             return LoginFailure::NoPassword;
         }
         match self.mechanism {

@@ -1,11 +1,15 @@
 //! Provisions, updates and deprovisions the accounts of authentication backend users.
 //!
-//! Each account stores a `BackendLink`, which names the backend that manages it and holds what that backend last
-//! reported about the user. Logins and syncs can update an account concurrently, so the link is written with a
+//! Each account stores a *link* (`BackendLink`), which names the backend that manages it and holds what that backend
+//! last reported about the user. Logins and syncs can update an account concurrently, so the link is written with a
 //! compare-and-swap.
 //!
-//! A backend *adopts* an account when it starts managing one that was local or belonged to another backend. The
-//! `identity` module decides whether a backend user is entitled to an account.
+//! A backend *adopts* an account when it starts managing one that was local or belonged to another backend. Because
+//! usernames can be reassigned, an account is also *bound* to its user's *identity* (normally a stable ID), which is
+//! checked before every update. See the `identity` module.
+//!
+//! An account is *deprovisioned* when its user is removed or disabled in the backend. It loses all access but keeps its
+//! data, and is reactivated if the backend accepts the same user again.
 
 use auth::AccountChange;
 use data_encoding::HEXLOWER;
@@ -21,7 +25,7 @@ use storage::{
 use crate::{
     BackendError, BackendRegistry, BackendUser, Identity, Profile,
     backend::Backend,
-    identity::{AccountClaim, Identities, LinkKind, lookalike_error},
+    identity::{Identities, IdentityCheck, IdentityMatch, confusable_name_error},
     registry::StoredAccount,
     vcard,
 };
@@ -42,7 +46,8 @@ pub(crate) struct LinkData {
     /// accounts created before database schema version 14.
     password_version: Option<String>,
     /// Digest of the user's group names at their last login, used to skip the group update if nothing has changed.
-    groups: String,
+    #[serde(rename = "groups")]
+    groups_digest: String,
     #[serde(flatten)]
     pub(crate) identities: Identities,
 }
@@ -52,9 +57,9 @@ pub(crate) struct LinkData {
 pub(crate) enum UpdateTrigger {
     /// A login, for which the backend has just looked up this one user.
     Login,
-    /// A sync of the entire backend, which updates groups in a separate step. `has_profile` is false if the user has
-    /// edited their vCard, in which case the update restores the fields that come from the backend.
-    Sync { has_profile: bool },
+    /// A sync of the entire backend, which updates groups in a separate step. If the user has edited their vCard, the
+    /// update restores the fields that come from the backend.
+    Sync { vcard_matches_backend: bool },
 }
 
 /// Returns the account's username in its backend, or an empty string if it is unknown.
@@ -65,8 +70,8 @@ pub(crate) fn backend_username(account: Option<&StoredAccount>) -> String {
 }
 
 impl BackendRegistry {
-    /// Creates or updates a user's account at login. The caller must have checked that this backend may claim the
-    /// account.
+    /// Creates or updates a user's account at login. The caller must have checked that no other backend takes
+    /// precedence for `jid`.
     pub(crate) async fn provision(
         &self,
         backend: &Backend,
@@ -74,7 +79,7 @@ impl BackendRegistry {
         mut account: Option<StoredAccount>,
         user: &BackendUser,
     ) -> Result<AccountChange, BackendError> {
-        let is_new = account.as_ref().is_none_or(|account| !account.belongs_to(backend));
+        let is_new = account.as_ref().is_none_or(|account| !account.is_managed_by(backend));
         let mut rejection = None;
         if account.is_none() {
             self.require_identity(backend, jid, None, user).await?;
@@ -85,7 +90,7 @@ impl BackendRegistry {
                     let stored = self.storage.accounts().get(id).await?;
                     account = stored
                         .map(StoredAccount::from)
-                        .filter(|account| account.belongs_to(backend));
+                        .filter(|account| account.is_managed_by(backend));
                 }
                 Ok(None) => {}
                 Err(reason) => rejection = Some(reason),
@@ -101,9 +106,9 @@ impl BackendRegistry {
                 return Ok(if is_new { AccountChange::NewCredentials } else { change });
             }
             let Some(current) = self.account(jid).await? else {
-                return Err(rejection.map_or_else(concurrent_change_error, BackendError::Entry));
+                return Err(rejection.map_or_else(concurrent_change_error, BackendError::UserSpecific));
             };
-            account = Some(StoredAccount::from(current)).filter(|account| account.belongs_to(backend));
+            account = Some(StoredAccount::from(current)).filter(|account| account.is_managed_by(backend));
         }
         Err(concurrent_change_error())
     }
@@ -131,17 +136,17 @@ impl BackendRegistry {
             (link_data.to_link(backend), card.to_xml(), fields_from_vcard(&card))
         };
         let links_and_vcards: Vec<_> = users.iter().map(links_and_vcards).collect();
-        let no_keys = Credentials::default();
+        let no_credentials = Credentials::default();
         let zero_quota = ListQuota { items: 0, bytes: 0 };
         let data: Vec<_> = links_and_vcards
             .iter()
-            .map(|(_, card, names)| NewAccountData {
+            .map(|(_, card, search_fields)| NewAccountData {
                 contacts: &[],
                 contacts_quota: zero_quota,
                 blocked: &[],
                 blocked_quota: zero_quota,
                 vcard: Some(card.as_bytes()),
-                names: Some(names),
+                names: Some(search_fields),
             })
             .collect();
 
@@ -159,7 +164,7 @@ impl BackendRegistry {
                 link: Some(link),
                 data: Some(data),
                 source: OriginKind::Directory,
-                ..NewAccount::new(host, jid.local().unwrap_or_default(), &no_keys)
+                ..NewAccount::new(host, jid.local().unwrap_or_default(), &no_credentials)
             })
             .collect();
 
@@ -173,7 +178,7 @@ impl BackendRegistry {
             };
             results.push(match creation {
                 CreateAccountOutcome::Created(id) => Ok(id),
-                CreateAccountOutcome::ConfusableWith(other) => Err(lookalike_error(&other)),
+                CreateAccountOutcome::ConfusableWith(other) => Err(confusable_name_error(&other)),
                 _ => Err(text!("the name is reserved by an invitation")),
             });
         }
@@ -191,17 +196,17 @@ impl BackendRegistry {
         trigger: UpdateTrigger,
     ) -> Result<Option<AccountChange>, BackendError> {
         let before = LinkData::from_link(&account.link);
-        let is_adopted = !account.belongs_to(backend);
+        let is_adopted = !account.is_managed_by(backend);
         let mut after = LinkData {
             name: user.name.clone(),
             ..before.clone()
         };
-        let link_kind = self
-            .check_claim(&AccountClaim::new(backend, jid, account, user))
+        let identity_match = self
+            .check_identity(&IdentityCheck::new(backend, jid, account, user))
             .await?;
-        after.identities.record(backend, user, link_kind);
+        after.identities.record(backend, user, identity_match);
         let mut revocation = after.update_password_version(user, trigger);
-        if link_kind == LinkKind::Replacement {
+        if identity_match == IdentityMatch::Replacement {
             revocation = Some(RevocationEvent::IdentityReplaced);
         }
 
@@ -217,7 +222,10 @@ impl BackendRegistry {
             .filter(|version| **version != before.photo_version && revocation.is_none());
         if profile != before.profile
             || photo_version.is_some()
-            || trigger == (UpdateTrigger::Sync { has_profile: false })
+            || trigger
+                == (UpdateTrigger::Sync {
+                    vcard_matches_backend: false,
+                })
         {
             let photo = match photo_version {
                 Some(_) => Some(backend.request(backend.inner.photo(&user.name)).await?),
@@ -232,19 +240,19 @@ impl BackendRegistry {
         if trigger == UpdateTrigger::Login
             && let Some(groups) = &user.groups
         {
-            after.groups = digest(&groups.join("\0"));
-            if after.groups != before.groups || account.link.left_at.is_some() {
+            after.groups_digest = digest(&groups.join("\0"));
+            if after.groups_digest != before.groups_digest || account.link.deprovisioned_at.is_some() {
                 Box::pin(self.update_account_groups(backend, account.id, groups)).await?;
             }
         }
 
-        if after == before && !is_adopted && account.link.left_at.is_none() {
+        if after == before && !is_adopted && account.link.deprovisioned_at.is_none() {
             return Ok(Some(AccountChange::SameCredentials));
         }
         if !self
             .storage
             .accounts()
-            .relink(account.id, &account.link, &after.to_link(backend), revocation)
+            .compare_and_swap_link(account.id, &account.link, &after.to_link(backend), revocation)
             .await?
         {
             return Ok(None);
@@ -260,38 +268,39 @@ impl BackendRegistry {
         }))
     }
 
-    /// Links a user of a token issuer (a JWT or OpenID Connect backend) to an account that another backend manages, or
-    /// verifies the existing link. This is how an SSO user logs in to their LDAP account, for example.
+    /// Binds a JWT or OpenID Connect identity to an account that another backend manages, or verifies the existing
+    /// binding. This is how an SSO user logs in to their LDAP account, for example.
     ///
     /// If the caller has already loaded the account, passing it as `current` saves a query.
-    pub(crate) async fn link_shared_account(
+    pub(crate) async fn bind_secondary_identity(
         &self,
         backend: &Backend,
         jid: &Jid,
         mut current: Option<StoredAccount>,
         user: &BackendUser,
-    ) -> Result<LinkKind, BackendError> {
+    ) -> Result<IdentityMatch, BackendError> {
         for _ in 0..MAX_UPDATE_ATTEMPTS {
             let account = match current.take() {
                 Some(account) => account,
                 None => self.account(jid).await?.ok_or_else(concurrent_change_error)?.into(),
             };
-            let link_kind = self
-                .check_claim(&AccountClaim::new(backend, jid, &account, user).shared())
+            let identity_match = self
+                .check_identity(&IdentityCheck::new(backend, jid, &account, user).secondary())
                 .await?;
-            let linked = account.with_identities(|identities| identities.record(backend, user, link_kind));
-            let revocation = (link_kind == LinkKind::Replacement).then_some(RevocationEvent::IdentityReplaced);
-            if linked.link == account.link
+            let updated = account.with_identities(|identities| identities.record(backend, user, identity_match));
+            let revocation =
+                (identity_match == IdentityMatch::Replacement).then_some(RevocationEvent::IdentityReplaced);
+            if updated.link == account.link
                 || self
                     .storage
                     .accounts()
-                    .relink(account.id, &account.link, &linked.link, revocation)
+                    .compare_and_swap_link(account.id, &account.link, &updated.link, revocation)
                     .await?
             {
                 if revocation.is_some() {
                     self.notify_access_changed(jid, account.id).await;
                 }
-                return Ok(link_kind);
+                return Ok(identity_match);
             }
         }
         Err(concurrent_change_error())
@@ -308,7 +317,10 @@ impl BackendRegistry {
     /// Like [`Self::store_link`], but returns false if the account has changed.
     pub(crate) async fn try_store_link(&self, from: &StoredAccount, to: &StoredAccount) -> Result<bool, BackendError> {
         let accounts = self.storage.accounts();
-        Ok(from.link == to.link || accounts.relink(from.id, &from.link, &to.link, None).await?)
+        Ok(from.link == to.link
+            || accounts
+                .compare_and_swap_link(from.id, &from.link, &to.link, None)
+                .await?)
     }
 
     /// Deprovisions an account after a sync found that its user was removed from the backend, replaced by another user
@@ -316,7 +328,7 @@ impl BackendRegistry {
     ///
     /// `disabled_user` is the backend's record for a disabled user. Their identity is stored, so that they get the account
     /// back when they are re-enabled.
-    pub(crate) async fn record_departure(
+    pub(crate) async fn deprovision_from_sync(
         &self,
         backend: &Backend,
         jid: &Jid,
@@ -326,51 +338,51 @@ impl BackendRegistry {
         let mut identity_to_store = None;
         if let Some(user) = disabled_user {
             // Hearth 0.1.0 did not store the identity of a disabled user, and a deprovisioned account normally cannot
-            // be linked to a new identity. Treat such an account as active, so that the first sync after the upgrade
-            // can link it.
-            let mut claimed_account = account.clone();
-            if account.belongs_to(backend) && !account.is_departure_recorded() {
-                claimed_account.link.left_at = None;
+            // be bound to a new identity. Treat such an account as active, so that the first sync after the upgrade
+            // can store the identity.
+            let mut account_to_check = account.clone();
+            if account.is_managed_by(backend) && !account.is_deprovisioning_confirmed() {
+                account_to_check.link.deprovisioned_at = None;
             }
-            let link = self
-                .check_claim(&AccountClaim::new(backend, jid, &claimed_account, user))
+            let identity_match = self
+                .check_identity(&IdentityCheck::new(backend, jid, &account_to_check, user))
                 .await;
-            identity_to_store = link.ok().map(|link| (user, link));
+            identity_to_store = identity_match.ok().map(|identity_match| (user, identity_match));
         }
-        if identity_to_store.is_none() && !account.belongs_to(backend) {
+        if identity_to_store.is_none() && !account.is_managed_by(backend) {
             return Ok(false);
         }
 
-        let departed = account.with_identities(|identities| {
-            if let Some((user, link)) = identity_to_store {
-                identities.record(backend, user, link);
+        let updated = account.with_identities(|identities| {
+            if let Some((user, identity_match)) = identity_to_store {
+                identities.record(backend, user, identity_match);
             }
-            identities.record_departure(backend);
+            identities.confirm_deprovisioning(backend);
         });
-        self.store_link(account, &departed).await?;
-        self.deprovision(backend, jid, &departed).await?;
-        Ok(account.link.left_at.is_none())
+        self.store_link(account, &updated).await?;
+        self.deprovision(backend, jid, &updated).await?;
+        Ok(account.link.deprovisioned_at.is_none())
     }
 
-    /// Revokes access for a user who is no longer active in the backend. Their data is retained.
+    /// Marks an account as deprovisioned, revokes its access and closes its sessions.
     pub(crate) async fn deprovision(
         &self,
         backend: &Backend,
         jid: &Jid,
         account: &StoredAccount,
     ) -> Result<(), BackendError> {
-        if account.belongs_to(backend) && account.link.left_at.is_some() {
+        if account.is_managed_by(backend) && account.link.deprovisioned_at.is_some() {
             return Ok(());
         }
         let link = BackendLink {
-            source: Some(backend.name().to_owned()),
-            left_at: Some(self.storage.now()),
+            backend: Some(backend.name().to_owned()),
+            deprovisioned_at: Some(self.storage.now()),
             ..account.link.clone()
         };
 
         // Deprovisioning normally removes the account's administrator role, with two exceptions:
-        // - The last owner (the highest role) must still have the role if they return.
-        // - An SSO user may not have left at all, because the provider reports an expired refresh token and a removed
+        // - The last owner (the highest role) keeps it, so that re-enabling them restores admin access.
+        // - An SSO user may still be active, because the provider reports an expired refresh token and a removed
         //   user with the same error (RFC 6749 §5.2). Roles that came from SSO claims are revoked separately, by
         //   `sync_role`.
         //
@@ -383,9 +395,13 @@ impl BackendRegistry {
         let is_sso = backend.provider().is_some();
         let keeps_role = has_stable_id && (is_sso || self.storage.administrators().is_last_owner(account.id).await?);
         let is_stored = if keeps_role {
-            accounts.relink_keeping_role(account.id, &account.link, &link).await?
+            accounts
+                .compare_and_swap_link_keeping_role(account.id, &account.link, &link)
+                .await?
         } else {
-            accounts.relink(account.id, &account.link, &link, None).await?
+            accounts
+                .compare_and_swap_link(account.id, &account.link, &link, None)
+                .await?
         };
         if !is_stored {
             return Err(concurrent_change_error());
@@ -413,9 +429,10 @@ impl StoredAccount {
         changed
     }
 
-    /// Returns whether the user has left the backend and `record_departure` has already processed the account.
-    pub(crate) fn is_departure_recorded(&self) -> bool {
-        self.link.left_at.is_some() && LinkData::from_link(&self.link).identities.is_departure_recorded
+    /// Returns whether the account is deprovisioned and a sync has confirmed this, so that later syncs can skip it.
+    /// Accounts deprovisioned by Hearth 0.1.0 start out unconfirmed, because their user's identity may be missing.
+    pub(crate) fn is_deprovisioning_confirmed(&self) -> bool {
+        self.link.deprovisioned_at.is_some() && LinkData::from_link(&self.link).identities.is_deprovisioning_confirmed
     }
 }
 
@@ -430,14 +447,14 @@ impl LinkData {
     /// the backend, so its compare-and-swap of the link fails in that case.
     fn update_password_version(&mut self, user: &BackendUser, trigger: UpdateTrigger) -> Option<RevocationEvent> {
         let version = user.password_version.as_ref()?;
-        // A coarse version changes whenever the user's LDAP entry does, and some directories modify the entry on every
-        // bind. Syncs therefore ignore such changes, or each one would log the user out.
-        if user.is_password_version_coarse && trigger != UpdateTrigger::Login && self.password_version.is_some() {
+        // Some LDAP directories expose only the entry's modification time, which can change on every login. Syncs
+        // ignore changes to such a version; otherwise every sync would log the user out.
+        if user.is_password_version_entry_wide && trigger != UpdateTrigger::Login && self.password_version.is_some() {
             return None;
         }
 
         let before = self.password_version.replace(version.clone())?;
-        let event = if user.is_password_version_coarse {
+        let event = if user.is_password_version_entry_wide {
             RevocationEvent::BackendEntryChanged
         } else {
             RevocationEvent::BackendPasswordChanged
@@ -451,9 +468,9 @@ impl LinkData {
 
     fn to_link(&self, backend: &Backend) -> BackendLink {
         BackendLink {
-            source: Some(backend.name().to_owned()),
+            backend: Some(backend.name().to_owned()),
             data: self.to_json(),
-            left_at: None,
+            deprovisioned_at: None,
             display_name: self.profile.full_name.clone(),
         }
     }

@@ -132,7 +132,8 @@ struct LocalBackend;
 
 impl AuthBackend for LocalBackend {}
 
-/// Placeholder for a backend with invalid settings. Every lookup fails, so that no other backend can claim its users.
+/// Placeholder for a backend with invalid settings. Every lookup fails, so that no other backend can take over its
+/// accounts.
 struct MisconfiguredBackend(Text);
 
 #[async_trait]
@@ -222,7 +223,7 @@ impl Backend {
     }
 
     /// Returns the backend's issuer if bearer token login is enabled.
-    pub(crate) fn token_issuer(&self) -> Option<&Issuer> {
+    pub(crate) fn bearer_token_issuer(&self) -> Option<&Issuer> {
         self.issuer().filter(|issuer| !issuer.audience.is_empty())
     }
 
@@ -310,7 +311,7 @@ impl Backend {
     pub(crate) async fn has_user(&self, jid: &Jid) -> Result<bool, BackendError> {
         match self.find(jid, "", None).await {
             // The entry is unusable, but the name is still taken.
-            Err(BackendError::Entry(_)) => Ok(true),
+            Err(BackendError::UserSpecific(_)) => Ok(true),
             response => Ok(response? != LookupResult::Unknown),
         }
     }
@@ -357,17 +358,17 @@ impl Backend {
     /// Updates the outage state. Logs the start and end of an outage, and its 10th failure, 100th failure and so on.
     pub(crate) fn record_result(&self, error: Option<&BackendError>) {
         let host = self.host();
-        let source = self.name();
+        let name = self.name();
         let mut outage = self.outage.lock();
         let previous_failures = outage.take().map_or(0, |(_, failures)| failures);
         if let Some(BackendError::Failed(error)) = error {
             let failures = previous_failures + 1;
             *outage = Some((error.clone(), failures));
             if failures == 10_u64.pow(failures.ilog10()) {
-                tracing::warn!(target: "sources", host, source, %error, failures, "authentication backend is not responding");
+                tracing::warn!(target: "sources", host, source = name, %error, failures, "authentication backend is not responding");
             }
         } else if previous_failures > 0 {
-            tracing::info!(target: "sources", host, source, failures = previous_failures, "authentication backend has recovered");
+            tracing::info!(target: "sources", host, source = name, failures = previous_failures, "authentication backend has recovered");
         }
     }
 

@@ -7,7 +7,7 @@ use i18n::{Text, Translatable, text};
 use serde::{Deserialize, Serialize};
 use storage::StorageError;
 
-use crate::LeftOut;
+use crate::SkippedEntry;
 
 /// Maximum number of users in a backend. The same limit applies to groups.
 pub(crate) const MAX_ENTRIES: usize = 200_000;
@@ -65,8 +65,8 @@ pub struct BackendUser {
     /// An opaque value that changes whenever the password does. When it changes, Hearth revokes the user's existing
     /// logins. The value is stored in the database, so it must not reveal the password.
     pub password_version: Option<String>,
-    /// Whether `password_version` also changes when other attributes of the user change.
-    pub is_password_version_coarse: bool,
+    /// Whether `password_version` covers the user's whole entry, and so also changes when other attributes do.
+    pub is_password_version_entry_wide: bool,
     /// An opaque value that changes with the photo. Empty if there is no photo, and `None` if unknown.
     pub photo_version: Option<String>,
     /// Distinguishes this user from others whose names map to the same JID.
@@ -114,7 +114,7 @@ pub struct Listing {
     /// Names of disabled users.
     pub disabled: Vec<String>,
     /// Unusable entries, each with a reason.
-    pub skipped: Vec<LeftOut>,
+    pub skipped: Vec<SkippedEntry>,
     /// Group descriptions by name. Groups listed here are created even if they have no members.
     pub groups: BTreeMap<String, String>,
     /// Whether the listing includes every user.
@@ -127,12 +127,12 @@ pub enum BackendError {
     /// The backend is unavailable, is misconfigured or sent an unusable response.
     Failed(Text),
     /// The problem is specific to one user, and the backend is otherwise healthy.
-    Entry(Text),
+    UserSpecific(Text),
 }
 
 impl BackendError {
     pub(crate) fn ambiguous_name(name: &str) -> Self {
-        Self::Entry(text!("multiple entries have the name {name}"))
+        Self::UserSpecific(text!("multiple entries have the name {name}"))
     }
 
     pub(crate) fn too_many_entries() -> Self {
@@ -154,7 +154,7 @@ impl From<StorageError> for BackendError {
 
 impl Translatable for BackendError {
     fn text(&self) -> Text {
-        let (Self::Failed(reason) | Self::Entry(reason)) = self;
+        let (Self::Failed(reason) | Self::UserSpecific(reason)) = self;
         reason.clone()
     }
 }

@@ -131,13 +131,13 @@ impl Issuer {
     }
 
     /// Verifies a token's signature, issuer, audience and validity period. An invalid token yields
-    /// [`BackendError::Entry`].
+    /// [`BackendError::UserSpecific`].
     pub(crate) async fn verify(&self, token: &str, audience: &str) -> Result<Claims, BackendError> {
         let header = jsonwebtoken::decode_header(token)
             .ok()
             .filter(|header| header.crit.is_none());
         let header =
-            header.ok_or_else(|| BackendError::Entry(text!("the token's signature format is not supported")))?;
+            header.ok_or_else(|| BackendError::UserSpecific(text!("the token's signature format is not supported")))?;
         let mut rules = Validation::new(header.alg);
         rules.set_issuer(&[&self.id]);
         rules.set_audience(&[audience]);
@@ -151,7 +151,7 @@ impl Issuer {
         }
         result
             .unwrap_or_else(|| Err(text!("the token is not signed by its issuer")))
-            .map_err(BackendError::Entry)
+            .map_err(BackendError::UserSpecific)
     }
 
     /// Returns the cached metadata and keys, fetching them on first use. The cache stays valid while the issuer is

@@ -6,6 +6,16 @@
 //! Each host has an ordered chain of backends, one of which represents local accounts. An account is managed by one
 //! backend at a time. A backend that has a user with the same name can *adopt* the account (become its managing
 //! backend), but only from a backend later in the chain.
+//! # Terminology
+//!
+//! - An account's *link* is the stored record that names its managing backend and caches that backend's data.
+//! - An account is *bound* to an *identity*: one specific backend user, normally identified by a stable ID.
+//! - To *deprovision* an account is to revoke its access, but keep its data, when the backend no longer accepts its
+//!   user.
+//! - A *claim* is always a JWT or OpenID Connect claim, and a *directory* is always an LDAP directory.
+//! - *Source* is the former name for a backend. It remains in logs, metrics, the API and stored data for compatibility.
+//!
+//! # Modules
 //!
 //! - `interface` defines the [`AuthBackend`] trait.
 //! - `kinds` implements it for LDAP, SQL, HTTP, JWT and OpenID Connect, using `password_hash`, `json_client` and
@@ -47,7 +57,7 @@ pub use interface::{AuthBackend, BackendError, BackendUser, Identity, Listing, L
 pub use kinds::{KINDS, Kind};
 pub use redact::redact_urls;
 pub use registry::BackendRegistry;
-pub use report::{LeftOut, SourceReport};
+pub use report::{SkippedEntry, SyncReport};
 pub use settings::{BackendConfig, Settings};
 pub use sso::{SsoAttempt, SsoLogin, SsoProviderInfo};
 

@@ -25,7 +25,7 @@ use crate::{
     BackendError, BackendRegistry, BackendUser, LookupResult,
     accounts::backend_username,
     backend::Backend,
-    identity::{AccountClaim, LinkKind},
+    identity::{IdentityCheck, IdentityMatch},
     issuer::{Claims, Issuer, untrusted_issuer_error},
     registry::{BackendChain, StoredAccount},
 };
@@ -52,7 +52,7 @@ impl auth::AuthBackends for BackendRegistry {
     fn requirements(&self, host: &str) -> Option<BackendRequirements> {
         self.hosts.load().get(host).map(|chain| BackendRequirements {
             needs_plaintext: chain.0.iter().any(|backend| backend.needs_plaintext()),
-            accepts_tokens: chain.0.iter().any(|backend| backend.token_issuer().is_some()),
+            accepts_tokens: chain.0.iter().any(|backend| backend.bearer_token_issuer().is_some()),
         })
     }
 
@@ -66,7 +66,7 @@ impl auth::AuthBackends for BackendRegistry {
             .chain(host)
             .0
             .iter()
-            .find_map(|backend| backend.token_issuer()?.discovery_url())
+            .find_map(|backend| backend.bearer_token_issuer()?.discovery_url())
         {
             challenge["openid-configuration"] = url.into();
         }
@@ -91,13 +91,13 @@ impl auth::AuthBackends for BackendRegistry {
             }
             LoginCredential::Verified => self.log_in(&chain, jid, account.as_ref(), None).await,
             LoginCredential::Token(token) => match self.log_in_by_token(&chain, jid, account, token).await {
-                Err(BackendError::Entry(reason)) => Ok(Decision::BadToken(bad_token(&reason))),
+                Err(BackendError::UserSpecific(reason)) => Ok(Decision::BadToken(bad_token(&reason))),
                 result => result.map(Decision::Accepted),
             },
         };
         decision.unwrap_or_else(|error| {
             match error {
-                BackendError::Entry(_) => {
+                BackendError::UserSpecific(_) => {
                     tracing::info!(target: "sources", account = %jid, %error, "backend failed to verify a login");
                 }
                 // Outages are logged per backend, so individual logins only need debug level.
@@ -160,10 +160,13 @@ impl BackendRegistry {
         else {
             return Ok(Decision::Local);
         };
-        let managed_account = account.filter(|account| account.belongs_to(backend));
+        let managed_account = account.filter(|account| account.is_managed_by(backend));
         if !backend.checks_passwords {
             return Ok(
-                match (password, managed_account.and_then(|account| account.link.left_at)) {
+                match (
+                    password,
+                    managed_account.and_then(|account| account.link.deprovisioned_at),
+                ) {
                     (Some(_), _) => Decision::Rejected(LoginFailure::NoPassword),
                     (None, Some(_)) => Decision::Rejected(LoginFailure::NotInBackend),
                     (None, None) => Decision::Accepted(AccountChange::SameCredentials),
@@ -181,7 +184,7 @@ impl BackendRegistry {
         };
         Ok(match response {
             LookupResult::Accepted(user) => match self.provision(backend, jid, account.cloned(), &user).await {
-                Err(BackendError::Entry(reason)) => {
+                Err(BackendError::UserSpecific(reason)) => {
                     tracing::info!(target: "sources", account = %jid, source = backend.name(), why = %reason, "rejected a backend identity");
                     Decision::Rejected(LoginFailure::NotInBackend)
                 }
@@ -234,7 +237,7 @@ impl BackendRegistry {
     /// case would lock out the account's real user and send their password to the wrong place.
     fn may_adopt(&self, backend: &Backend, jid: &Jid, account: Option<&StoredAccount>, user: &BackendUser) -> bool {
         account.is_none_or(|account| {
-            self.evaluate_claim(&AccountClaim::new(backend, jid, account, user), false)
+            self.evaluate_identity(&IdentityCheck::new(backend, jid, account, user), false)
                 .is_ok()
         })
     }
@@ -246,23 +249,24 @@ impl BackendRegistry {
         account: Option<StoredAccount>,
         token: &str,
     ) -> Result<AccountChange, BackendError> {
-        let (backend, issuer) = find_issuer(chain, &Claims::unverified(token)).map_err(BackendError::Entry)?;
+        let (backend, issuer) = find_issuer(chain, &Claims::unverified(token)).map_err(BackendError::UserSpecific)?;
         let (claims, user) = verify_bearer_token(backend, issuer, token).await?;
         if backend.jid_for(&user.name).as_ref() != Ok(jid) {
-            return Err(BackendError::Entry(text!("the token is for another account")));
+            return Err(BackendError::UserSpecific(text!("the token is for another account")));
         }
-        let left_at = account
+        let deprovisioned_at = account
             .as_ref()
-            .filter(|account| account.belongs_to(backend))
-            .and_then(|account| account.link.left_at);
+            .filter(|account| account.is_managed_by(backend))
+            .and_then(|account| account.link.deprovisioned_at);
         // A token that was issued before the user was deprovisioned must not reactivate the account.
-        if left_at.is_some() && claims.time("iat") <= left_at {
-            return Err(BackendError::Entry(no_active_account_error()));
+        if deprovisioned_at.is_some() && claims.time("iat") <= deprovisioned_at {
+            return Err(BackendError::UserSpecific(no_active_account_error()));
         }
         self.provision_from_issuer(chain, backend, jid, account, &user).await
     }
 
-    /// Creates or links the account for a user authenticated by an issuer. A rejection yields [`BackendError::Entry`].
+    /// Creates or updates the account for a user authenticated by a token issuer. A rejection yields
+    /// [`BackendError::UserSpecific`].
     pub(crate) async fn provision_from_issuer(
         &self,
         chain: &BackendChain,
@@ -288,11 +292,11 @@ impl BackendRegistry {
         let (change, current) = match self.log_in(chain, jid, account.as_ref(), None).await? {
             Decision::Local => (AccountChange::SameCredentials, account),
             Decision::Accepted(change) => (change, None),
-            _ => return Err(BackendError::Entry(no_active_account_error())),
+            _ => return Err(BackendError::UserSpecific(no_active_account_error())),
         };
-        Ok(match self.link_shared_account(backend, jid, current, user).await? {
-            LinkKind::Same | LinkKind::First => change,
-            LinkKind::Replacement => AccountChange::NewCredentials,
+        Ok(match self.bind_secondary_identity(backend, jid, current, user).await? {
+            IdentityMatch::Same | IdentityMatch::First => change,
+            IdentityMatch::Replacement => AccountChange::NewCredentials,
         })
     }
 }
@@ -313,9 +317,9 @@ pub(crate) async fn verify_bearer_token(
     let is_limited =
         claims.list("scope").iter().any(|scope| scope.starts_with("xmpp:")) && !claims.has("scope", CHAT_SCOPE);
     if is_limited || claims.0.contains_key("events") {
-        return Err(BackendError::Entry(text!("the token does not allow chat")));
+        return Err(BackendError::UserSpecific(text!("the token does not allow chat")));
     }
-    let user = issuer.user_from_claims(&claims).map_err(BackendError::Entry)?;
+    let user = issuer.user_from_claims(&claims).map_err(BackendError::UserSpecific)?;
     Ok((claims, user))
 }
 
@@ -324,7 +328,7 @@ fn find_issuer<'a>(chain: &'a BackendChain, claims: &Claims) -> Result<(&'a Back
     let issuers = chain
         .0
         .iter()
-        .filter_map(|backend| Some((&**backend, backend.token_issuer()?)));
+        .filter_map(|backend| Some((&**backend, backend.bearer_token_issuer()?)));
     let candidates = issuers.filter(|(_, issuer)| issuer.id == claims.text("iss"));
     candidates
         .min_by_key(|(_, issuer)| !claims.has("aud", &issuer.audience))

@@ -67,7 +67,7 @@ impl PasswordChecker {
             .await
             .ok()
             .flatten()
-            .ok_or_else(|| BackendError::Entry(unknown_format_error()))
+            .ok_or_else(|| BackendError::UserSpecific(unknown_format_error()))
     }
 }
 

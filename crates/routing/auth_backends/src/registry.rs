@@ -29,12 +29,12 @@ use crate::{
 pub struct BackendRegistry {
     pub(crate) storage: Storage,
     /// Encrypts the refresh tokens that are stored in the database.
-    pub(crate) sealing: SecretCipher,
+    pub(crate) cipher: SecretCipher,
     pub(crate) tls: TlsSource,
     /// This node's name, for the audit log.
     pub(crate) node: String,
     pub(crate) hosts: ArcSwap<BTreeMap<String, Arc<BackendChain>>>,
-    /// The rules for reserved and lookalike names.
+    /// The rules for reserved and confusable names.
     pub(crate) name_rules: ArcSwap<auth::Settings>,
     /// Rate limit on lookups for recipients without an account.
     pub(crate) lookup_rate: KeyedRate<String>,
@@ -66,10 +66,10 @@ impl BackendRegistry {
     /// Creates an empty registry. `tls` supplies the CAs trusted for backend connections, and `node` is this node's
     /// name.
     #[must_use]
-    pub fn new(storage: Storage, sealing: SecretCipher, tls: TlsSource, node: String) -> Arc<Self> {
+    pub fn new(storage: Storage, cipher: SecretCipher, tls: TlsSource, node: String) -> Arc<Self> {
         Arc::new(Self {
             storage,
-            sealing,
+            cipher,
             tls,
             node,
             hosts: ArcSwap::default(),
@@ -95,7 +95,7 @@ impl BackendRegistry {
         self.hosts.store(Arc::new(hosts.collect()));
     }
 
-    /// Applies these settings' rules for reserved and lookalike names to the accounts that backends create.
+    /// Applies these settings' rules for reserved and confusable names to the accounts that backends create.
     pub fn set_name_rules(&self, settings: auth::Settings) {
         self.name_rules.store(Arc::new(settings));
     }
@@ -223,7 +223,7 @@ impl BackendRegistry {
             .await?)
     }
 
-    /// Fails with [`BackendError::Entry`] if a backend earlier in the chain owns `jid`.
+    /// Fails with [`BackendError::UserSpecific`] if a backend earlier in the chain owns `jid`.
     pub(crate) async fn require_precedence(
         &self,
         chain: &BackendChain,
@@ -232,7 +232,7 @@ impl BackendRegistry {
         account: Option<&StoredAccount>,
     ) -> Result<(), BackendError> {
         let name_taken_error = |other: &Backend| {
-            BackendError::Entry(text!(
+            BackendError::UserSpecific(text!(
                 "the name belongs to the backend {source}, which takes precedence",
                 source = other.name()
             ))
@@ -281,10 +281,10 @@ impl BackendChain {
     }
 
     /// Returns the backend that manages an account. Returns `None` if the account does not exist, or has neither a
-    /// configured backend nor a local password. Any backend may then claim the name.
+    /// configured backend nor a local password. Any backend may then start managing it.
     pub(crate) fn managing_backend(&self, account: Option<&StoredAccount>) -> Option<&Backend> {
         let account = account?;
-        let linked = account.link.source.as_deref().and_then(|name| self.by_name(name));
+        let linked = account.link.backend.as_deref().and_then(|name| self.by_name(name));
         if linked.is_none() && account.has_keys {
             return self.by_name(BackendConfig::LOCAL);
         }
@@ -293,7 +293,7 @@ impl BackendChain {
 
     /// Returns whether the token-based `backend` may authenticate an account that another backend manages. This
     /// requires the other backend to be listed in its `linked_backends` setting.
-    pub(crate) fn is_shared_with(&self, backend: &Backend, account: &StoredAccount) -> bool {
+    pub(crate) fn allows_secondary_identity(&self, backend: &Backend, account: &StoredAccount) -> bool {
         let issuer_and_manager = backend.issuer().zip(self.managing_backend(Some(account)));
         issuer_and_manager
             .is_some_and(|(issuer, manager)| issuer.settings.linked_backends.contains(&manager.config.name))
@@ -316,8 +316,8 @@ impl BackendChain {
 }
 
 impl StoredAccount {
-    pub(crate) fn belongs_to(&self, backend: &Backend) -> bool {
-        self.link.source.as_deref() == Some(backend.name())
+    pub(crate) fn is_managed_by(&self, backend: &Backend) -> bool {
+        self.link.backend.as_deref() == Some(backend.name())
     }
 }
 

@@ -1,6 +1,6 @@
 //! Implements `hearth auth-backend relink`.
 //!
-//! An account is linked to one specific backend user, and rejects any other user with the same name (see the `identity`
+//! An account is bound to one specific backend user, and rejects any other user with the same name (see the `identity`
 //! module). That also locks out a legitimate user whose ID has changed, for example because their LDAP entry was
 //! recreated. Relinking stores an administrator's single-use `Approval` for the account to accept a new identity.
 
@@ -23,10 +23,10 @@ const APPROVAL_LIFETIME: Duration = storage::days(7);
 const PAGE_SIZE: u32 = 500;
 
 impl BackendRegistry {
-    /// Links an account, including its data and role, to the user with the same name in the given backend.
+    /// Binds an account, including its data and role, to the user with the same name in the given backend.
     ///
     /// `name` is that user's exact name, if it is spelled differently from the account's. If the backend can look up
-    /// users, the account is linked immediately. With a token-based backend, it is linked at the user's next login,
+    /// users, the account is bound immediately. With a token-based backend, it is bound at the user's next login,
     /// which must happen within 7 days.
     ///
     /// # Errors
@@ -53,7 +53,7 @@ impl BackendRegistry {
         }
         let account = self.account(jid).await?.map(StoredAccount::from);
         let account = account.ok_or_else(|| text!("account {account} not found", account = jid.to_string()))?;
-        if !chain.is_shared_with(backend, &account) {
+        if !chain.allows_secondary_identity(backend, &account) {
             self.require_precedence(&chain, backend, jid, Some(&account)).await?;
         }
 
@@ -64,7 +64,7 @@ impl BackendRegistry {
 
         let username = match name {
             Some(name) => name.to_owned(),
-            None => backend_username(account.belongs_to(backend).then_some(&account)),
+            None => backend_username(account.is_managed_by(backend).then_some(&account)),
         };
         let LookupResult::Accepted(user) = backend.find(jid, &username, None).await? else {
             return Err(text!("user not found in the backend").into());
@@ -78,16 +78,22 @@ impl BackendRegistry {
         Ok(true)
     }
 
-    /// Approves a new ID for every account linked to a backend. This is needed after the backend was rebuilt and all
-    /// its user IDs changed. For the next 7 days, each account accepts one new ID from a user with the same name.
+    /// Approves a new ID for every account that a backend manages or authenticates. This is needed after the backend
+    /// was rebuilt and all its user IDs changed. For the next 7 days, each account accepts one new ID from a user with
+    /// the same name.
     ///
-    /// Returns the number of affected accounts. Users who have left the backend are skipped unless `include_departed`
+    /// Returns the number of affected accounts. Deprovisioned accounts are skipped unless `include_deprovisioned`
     /// is set.
     ///
     /// # Errors
     /// Fails if the backend does not exist, or on a database error. The call is safe to retry.
     #[crate::boxed]
-    pub async fn relink_all(&self, host: &str, backend: &str, include_departed: bool) -> Result<u64, BackendError> {
+    pub async fn relink_all(
+        &self,
+        host: &str,
+        backend: &str,
+        include_deprovisioned: bool,
+    ) -> Result<u64, BackendError> {
         let chain = self.chain(host);
         let backend = find_backend(&chain, backend)?;
         let host = self.host_id(host).await?;
@@ -101,10 +107,10 @@ impl BackendRegistry {
             after.clone_from(&last.account.localpart);
             for stored in page {
                 let account = StoredAccount::from(stored.account);
-                let is_linked = account.belongs_to(backend)
-                    || (chain.is_shared_with(backend, &account)
+                let uses_backend = account.is_managed_by(backend)
+                    || (chain.allows_secondary_identity(backend, &account)
                         && LinkData::from_link(&account.link).identities.get(backend).is_some());
-                if is_linked && (include_departed || account.link.left_at.is_none()) {
+                if uses_backend && (include_deprovisioned || account.link.deprovisioned_at.is_none()) {
                     self.store_link(&account, &self.with_approval(backend, &account, None))
                         .await?;
                     count += 1;

@@ -14,7 +14,8 @@ const MAX_SKIPPED: usize = 100;
 
 /// A summary of the users and groups found in an authentication backend.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct SourceReport {
+#[schema(as = SourceReport)]
+pub struct SyncReport {
     /// When the report was created.
     pub at: Timestamp,
     /// Whether the backend listed all its users. If not, only users with an existing account are counted.
@@ -25,19 +26,24 @@ pub struct SourceReport {
     #[schema(value_type = Option<String>)]
     pub verdict: Option<Text>,
     /// Number of users who may log in.
-    pub people_count: u64,
+    #[serde(rename = "people_count")]
+    pub user_count: u64,
     /// A sample of the users, with their profiles.
-    pub people: Vec<String>,
+    #[serde(rename = "people")]
+    pub users: Vec<String>,
     /// Number of existing accounts that this backend starts managing. Their previous passwords stop working.
-    pub taken_over_count: u64,
+    #[serde(rename = "taken_over_count")]
+    pub adopted_count: u64,
     /// Number of groups.
     pub group_count: u64,
     /// A sample of the groups, with their member counts.
     pub groups: Vec<String>,
     /// Number of users and groups that were skipped.
-    pub left_out_count: u64,
+    #[serde(rename = "left_out_count")]
+    pub skipped_count: u64,
     /// The first 100 skipped entries.
-    pub left_out: Vec<LeftOut>,
+    #[serde(rename = "left_out")]
+    pub skipped: Vec<SkippedEntry>,
     /// Errors that prevented a complete sync.
     #[schema(value_type = Vec<String>)]
     pub problems: Vec<Text>,
@@ -51,35 +57,37 @@ pub struct SourceReport {
 
 /// A user or group that was skipped.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct LeftOut {
+#[schema(as = LeftOut)]
+pub struct SkippedEntry {
     /// The entry's name in the backend.
     pub name: String,
     /// The reason the entry was skipped.
     #[schema(value_type = String)]
-    pub why: Text,
+    #[serde(rename = "why")]
+    pub reason: Text,
 }
 
-impl LeftOut {
+impl SkippedEntry {
     /// Creates an entry, sanitizing `name`, which may be arbitrary text.
     #[must_use]
-    pub fn new(name: &str, why: Text) -> Self {
+    pub fn new(name: &str, reason: Text) -> Self {
         Self {
             name: sanitize(name),
-            why,
+            reason,
         }
     }
 }
 
-impl SourceReport {
+impl SyncReport {
     pub(crate) fn add_user(&mut self, jid: &protocol::Jid, user: &BackendUser) {
-        self.people_count += 1;
-        if self.people.len() < MAX_SAMPLES {
+        self.user_count += 1;
+        if self.users.len() < MAX_SAMPLES {
             let profile = user.profile.sanitized();
             let details: Vec<String> = [profile.full_name, profile.email]
                 .into_iter()
                 .filter(|field| !field.is_empty())
                 .collect();
-            self.people.push(if details.is_empty() {
+            self.users.push(if details.is_empty() {
                 jid.to_string()
             } else {
                 format!("{jid} ({})", details.join(", "))
@@ -95,9 +103,9 @@ impl SourceReport {
     }
 
     pub(crate) fn add_skipped(&mut self, name: &str, reason: Text) {
-        self.left_out_count += 1;
-        if self.left_out.len() < MAX_SKIPPED {
-            self.left_out.push(LeftOut::new(name, reason));
+        self.skipped_count += 1;
+        if self.skipped.len() < MAX_SKIPPED {
+            self.skipped.push(SkippedEntry::new(name, reason));
         }
     }
 

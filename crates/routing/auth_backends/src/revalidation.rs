@@ -12,10 +12,10 @@ use protocol::Jid;
 use storage::{Account, AccountId, HostId, SsoRecord};
 
 use crate::{
-    BackendConfig, BackendError, BackendRegistry, BackendUser, Identity, SourceReport,
+    BackendConfig, BackendError, BackendRegistry, BackendUser, Identity, SyncReport,
     accounts::LinkData,
     backend::Backend,
-    identity::{AccountClaim, LinkKind},
+    identity::{IdentityCheck, IdentityMatch},
     issuer::Claims,
     kinds::oidc::Provider,
     registry::{BackendChain, StoredAccount},
@@ -25,7 +25,7 @@ use crate::{
 
 /// Grace period during which a user who cannot be revalidated keeps access.
 const REVALIDATION_GRACE_PERIOD: Duration = storage::days(7);
-/// Number of sign-ons read per page. The sync stops if the provider is unavailable for an entire page.
+/// Number of SSO records read per page. The sync stops if the provider is unavailable for an entire page.
 const PAGE_SIZE: u32 = 16;
 
 /// The result of revalidating one user.
@@ -36,14 +36,14 @@ enum Revalidation {
 }
 
 impl BackendRegistry {
-    /// Revalidates every user who has signed in, and revokes access for those the provider rejects.
+    /// Revalidates every user who has logged in through SSO, and revokes access for those the provider rejects.
     pub(crate) async fn revalidate_sso_users(
         &self,
         chain: &BackendChain,
         backend: &Backend,
         provider: &Provider,
         host: HostId,
-        report: &mut SourceReport,
+        report: &mut SyncReport,
     ) -> Result<(), BackendError> {
         let accounts = self.storage.accounts();
         let mut after = AccountId::new(0);
@@ -67,7 +67,7 @@ impl BackendRegistry {
             }
         }
 
-        if report.people_count == 0 && rejected.len() > MASS_REMOVAL_THRESHOLD {
+        if report.user_count == 0 && rejected.len() > MASS_REMOVAL_THRESHOLD {
             report.add_problem(text!(
                 "the provider rejected every user, so logouts are suspended for 7 days; check client_id and \
                  required_claim"
@@ -125,7 +125,7 @@ impl BackendRegistry {
         mut record: SsoRecord,
     ) -> Result<Revalidation, BackendError> {
         let claims = match self.refresh_claims(backend, provider, &mut record).await {
-            Err(BackendError::Entry(_)) if self.is_grace_period_over(&record) => None,
+            Err(BackendError::UserSpecific(_)) if self.is_grace_period_over(&record) => None,
             response => response?,
         };
         let claims = claims.filter(|claims| provider.issuer.require_allowed(claims).is_ok());
@@ -135,7 +135,7 @@ impl BackendRegistry {
         };
         let role = provider.role(&claims, account.host);
         let account = StoredAccount::from(account);
-        if !chain.is_shared_with(backend, &account) && !account.belongs_to(backend) {
+        if !chain.allows_secondary_identity(backend, &account) && !account.is_managed_by(backend) {
             return Ok(Revalidation::Rejected(record));
         }
 
@@ -152,14 +152,14 @@ impl BackendRegistry {
             identity: identity.clone(),
             ..BackendUser::default()
         };
-        if self.evaluate_claim(&AccountClaim::new(backend, &jid, &account, &subject).shared(), true)
-            != Ok(LinkKind::Same)
+        if self.evaluate_identity(&IdentityCheck::new(backend, &jid, &account, &subject).secondary(), true)
+            != Ok(IdentityMatch::Same)
         {
             return Ok(Revalidation::Rejected(record));
         }
 
         self.sync_role(&backend.config, account.id, &jid, role).await?;
-        if account.belongs_to(backend)
+        if account.is_managed_by(backend)
             && let Ok(user) = provider.issuer.user_from_claims(&claims)
         {
             self.provision(backend, &jid, Some(account), &BackendUser { identity, ..user })
@@ -177,16 +177,17 @@ impl BackendRegistry {
         record: &mut SsoRecord,
     ) -> Result<Option<Claims>, BackendError> {
         let Some(sealed) = &record.refresh_token else {
-            return Err(BackendError::Entry(text!(
+            return Err(BackendError::UserSpecific(text!(
                 "the provider does not issue refresh tokens, so device passwords expire 7 days after the last SSO \
                  login; allow offline_access at the provider"
             )));
         };
         let token = self
-            .sealing
+            .cipher
             .open(&refresh_token_context(backend, record.account), sealed)
             .await;
-        let token = token.map_err(|error| BackendError::Entry(text!("failed to decrypt a refresh token: {error}")))?;
+        let token =
+            token.map_err(|error| BackendError::UserSpecific(text!("failed to decrypt a refresh token: {error}")))?;
         let tokens = {
             // The old token may be single-use, so the sync must not be canceled until its replacement is stored.
             let _cancel_guard = self.refresh_lock.read().await;
@@ -211,14 +212,14 @@ impl BackendRegistry {
         &self,
         backend: &Backend,
         account: AccountId,
-        report: &mut SourceReport,
+        report: &mut SyncReport,
     ) -> Result<(), BackendError> {
         let Some((account, jid)) = self.account_with_jid(backend.host(), account).await? else {
             return Ok(());
         };
         let account = StoredAccount::from(account);
         self.sync_role(&backend.config, account.id, &jid, None).await?;
-        if account.belongs_to(backend) {
+        if account.is_managed_by(backend) {
             self.deprovision(backend, &jid, &account).await?;
             self.update_account_groups(backend, account.id, &[]).await?;
         }

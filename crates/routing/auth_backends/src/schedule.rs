@@ -14,7 +14,7 @@ use storage::{BackendSyncState, StorageError};
 use tokio::task::JoinHandle;
 use tokio_util::task::TaskTracker;
 
-use crate::{BackendError, BackendRegistry, SourceReport, accounts::digest, backend::Backend, registry::BackendChain};
+use crate::{BackendError, BackendRegistry, SyncReport, accounts::digest, backend::Backend, registry::BackendChain};
 
 /// Interval between checks for due syncs.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -32,7 +32,7 @@ struct StoredReport {
     settings: String,
     /// Whether the backend was unavailable when the sync finished, in which case it is retried sooner.
     was_unavailable: bool,
-    report: SourceReport,
+    report: SyncReport,
 }
 
 /// The syncs running on this node. Each has its own task, so that a slow backend cannot delay the others.
@@ -108,7 +108,7 @@ impl BackendRegistry {
         host: &str,
         name: &str,
         timeout: Duration,
-    ) -> Result<Option<SourceReport>, BackendError> {
+    ) -> Result<Option<SyncReport>, BackendError> {
         let accounts = self.storage.accounts();
         let deadline = tokio::time::Instant::now() + timeout;
         accounts.request_sync(self.host_id(host).await?, name).await?;
@@ -130,7 +130,7 @@ impl BackendRegistry {
     /// # Errors
     /// Fails on a database error.
     #[crate::boxed]
-    pub async fn last_report(&self, host: &str, name: &str) -> Result<Option<SourceReport>, StorageError> {
+    pub async fn last_report(&self, host: &str, name: &str) -> Result<Option<SyncReport>, StorageError> {
         let (_, last) = sync_state(&self.storage.accounts().sync_states().await?, host, name);
         Ok(last.map(|last| last.report))
     }
@@ -291,7 +291,7 @@ mod tests {
             request_counter: 7,
             settings: String::new(),
             was_unavailable: false,
-            report: SourceReport::default(),
+            report: SyncReport::default(),
         };
         let bytes = postcard::to_allocvec(&stored).expect("a report can be serialized");
         let old = decode_report(&bytes[..bytes.len() - 2]);

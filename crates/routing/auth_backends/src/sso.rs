@@ -22,7 +22,7 @@ pub struct SsoProviderInfo {
     /// The host's domain.
     pub host: String,
     /// The backend's name.
-    pub source: String,
+    pub backend: String,
     /// Display name for the login button.
     pub label: String,
 }
@@ -65,16 +65,16 @@ impl BackendRegistry {
     /// Returns the SSO providers for all hosts.
     #[must_use]
     pub fn providers(&self) -> Vec<SsoProviderInfo> {
-        let name = |backend: &Backend| {
+        let provider_info = |backend: &Backend| {
             Some(SsoProviderInfo {
                 label: backend.provider()?.label.clone(),
                 host: backend.host().to_owned(),
-                source: backend.name().to_owned(),
+                backend: backend.name().to_owned(),
             })
         };
         self.external_backends()
             .iter()
-            .filter_map(|(_, backend)| name(backend))
+            .filter_map(|(_, backend)| provider_info(backend))
             .collect()
     }
 
@@ -95,27 +95,30 @@ impl BackendRegistry {
     /// Validates the callback's query string, then creates or updates the account and its role.
     ///
     /// # Errors
-    /// Returns [`BackendError::Entry`] with a user-facing message if the login is rejected.
+    /// Returns [`BackendError::UserSpecific`] with a user-facing message if the login is rejected.
     #[crate::boxed]
     pub async fn finish_sso(&self, attempt: &SsoAttempt, query: &str) -> Result<SsoLogin, BackendError> {
         let chain = self.chain(&attempt.host);
         let (backend, provider) = find_provider(&chain, attempt)?;
-        let code = extract_code(query, attempt, provider).map_err(BackendError::Entry)?;
+        let code = extract_code(query, attempt, provider).map_err(BackendError::UserSpecific)?;
         // RFC 6749 §4.1.2: a provider that sees a code twice revokes the user's tokens, so stop replays here.
         if !self.storage.accounts().use_sso_code(&Sha256::digest(&code)).await? {
-            return Err(BackendError::Entry(text!("this login has already been used")));
+            return Err(BackendError::UserSpecific(text!("this login has already been used")));
         }
 
         let (claims, tokens) = backend.request(provider.exchange_code(attempt, &code)).await?;
-        let user = provider.issuer.user_from_claims(&claims).map_err(BackendError::Entry)?;
-        let jid = backend.jid_for(&user.name).map_err(BackendError::Entry)?;
+        let user = provider
+            .issuer
+            .user_from_claims(&claims)
+            .map_err(BackendError::UserSpecific)?;
+        let jid = backend.jid_for(&user.name).map_err(BackendError::UserSpecific)?;
         let before = self.account(&jid).await?.map(StoredAccount::from);
         self.provision_from_issuer(&chain, backend, &jid, before, &user).await?;
         let account = self
             .account(&jid)
             .await?
             .filter(|account| !account.is_locked(self.storage.now()));
-        let account = account.ok_or_else(|| BackendError::Entry(text!("the account is locked")))?;
+        let account = account.ok_or_else(|| BackendError::UserSpecific(text!("the account is locked")))?;
 
         self.store_tokens(backend, account.id, &tokens).await?;
         let has_role = self
@@ -139,7 +142,7 @@ impl BackendRegistry {
     ) -> Result<Option<Vec<u8>>, BackendError> {
         let sealed = match &tokens.refresh_token {
             Some(token) => Some(
-                self.sealing
+                self.cipher
                     .seal(&refresh_token_context(backend, account), token.as_bytes())
                     .await
                     .map_err(Text::untranslated)?,
@@ -161,7 +164,7 @@ fn find_provider<'a>(
     let backend = chain.by_name(&attempt.backend);
     backend
         .zip(backend.and_then(Backend::provider))
-        .ok_or_else(|| BackendError::Entry(text!("single sign-on provider not found")))
+        .ok_or_else(|| BackendError::UserSpecific(text!("single sign-on provider not found")))
 }
 
 /// Validates an authorization response and extracts its code (RFC 6749 §4.1.2).

@@ -196,7 +196,7 @@ impl Server {
                     .await
                     .map_err(unavailable)?;
             }
-            Some(found) if found.has_keys || found.link.source.is_some() => {
+            Some(found) if found.has_keys || found.link.backend.is_some() => {
                 let text = format!("cannot store this component's files under {jid}: that account belongs to a user");
                 return Err(StanzaError::with_text(Condition::Conflict, text));
             }

@@ -210,7 +210,7 @@ impl AccessControl {
         let found = with_database_timeout(self.storage.accounts().find(host, local)).await;
         let found = found.map_err(|error| unavailable("looking up an account", &error))?;
         let found = found.ok_or_else(missing)?;
-        if found.is_locked(self.storage.now()) || found.link.left_at.is_some() {
+        if found.is_locked(self.storage.now()) || found.link.deprovisioned_at.is_some() {
             let text = format!("account {jid} is locked");
             return Err(StanzaError::with_text(Condition::Forbidden, text));
         }

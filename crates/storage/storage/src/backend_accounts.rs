@@ -1,4 +1,7 @@
 //! Accounts managed by an authentication backend, such as an LDAP directory.
+//!
+//! Column names predate the term *backend*: `in_directory` and the columns with `source` in their name apply to every
+//! kind of backend.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -17,11 +20,11 @@ use crate::{
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackendLink {
     /// Name of the backend that manages the account. The backend may have since been removed from the host.
-    pub source: Option<String>,
+    pub backend: Option<String>,
     /// The most recent backend responses, encoded by the `auth_backends` crate.
     pub data: String,
-    /// When the backend stopped granting the user access.
-    pub left_at: Option<Timestamp>,
+    /// When the account lost access because its user was removed or disabled in the backend. `None` while it is active.
+    pub deprovisioned_at: Option<Timestamp>,
     /// Display name for shared rosters; may be empty.
     pub display_name: String,
 }
@@ -32,7 +35,7 @@ pub struct BackendAccount {
     /// The stored account, including its backend link.
     pub account: Account,
     /// Whether the account has a vCard that has not been edited since the backend populated it.
-    pub has_profile: bool,
+    pub vcard_matches_backend: bool,
 }
 
 impl BackendLink {
@@ -42,9 +45,9 @@ impl BackendLink {
     /// Reads the five columns that start at `first`.
     pub(crate) fn read(row: &Row, first: usize) -> Result<Self, StorageError> {
         Ok(Self {
-            source: row.flag(first)?.then_some(row.text(first + 1)?),
+            backend: row.flag(first)?.then_some(row.text(first + 1)?),
             data: row.maybe_text(first + 2)?.unwrap_or_default(),
-            left_at: row.maybe_time(first + 3)?,
+            deprovisioned_at: row.maybe_time(first + 3)?,
             display_name: row.maybe_text(first + 4)?.unwrap_or_default(),
         })
     }
@@ -66,7 +69,7 @@ impl Accounts {
         let read = |row: &Row| {
             Ok(BackendAccount {
                 account: Account::read(row)?,
-                has_profile: row.maybe_int(COLUMN_COUNT)? == Some(0),
+                vcard_matches_backend: row.maybe_int(COLUMN_COUNT)? == Some(0),
             })
         };
         let rows = self.db.rows(PAGE, args![host.get(), after, i64::from(limit)]).await?;
@@ -75,11 +78,11 @@ impl Accounts {
 
     /// Replaces an account's link if it still equals `from`. Otherwise changes nothing and returns `false`.
     ///
-    /// Losing access triggers [`RevocationEvent::DroppedByBackend`], and switching backends triggers
+    /// Deprovisioning triggers [`RevocationEvent::DroppedByBackend`], and switching backends triggers
     /// [`RevocationEvent::BackendChanged`]. Pass any event that only the caller can detect, such as a password change,
     /// as `extra_event`.
     #[crate::boxed]
-    pub async fn relink(
+    pub async fn compare_and_swap_link(
         &self,
         account: AccountId,
         from: &BackendLink,
@@ -90,10 +93,10 @@ impl Accounts {
             .await
     }
 
-    /// Like [`Self::relink`], but an account that loses access keeps its role. Everything derived from the role is
-    /// still revoked.
+    /// Like [`Self::compare_and_swap_link`], but a deprovisioned account keeps its role. Everything derived from the
+    /// role is still revoked.
     #[crate::boxed]
-    pub async fn relink_keeping_role(
+    pub async fn compare_and_swap_link_keeping_role(
         &self,
         account: AccountId,
         from: &BackendLink,
@@ -103,14 +106,15 @@ impl Accounts {
             .await
     }
 
-    /// Implements relinking. `revocation_extent` determines how much is revoked if the account loses access.
+    /// Performs the compare-and-swap. `revocation_scope` determines how much is revoked if the account is
+    /// deprovisioned.
     async fn replace_link(
         &self,
         account: AccountId,
         from: &BackendLink,
         to: &BackendLink,
         extra_event: Option<RevocationEvent>,
-        revocation_extent: RevocationScope<'_>,
+        revocation_scope: RevocationScope<'_>,
     ) -> Result<bool, StorageError> {
         const LOCK: Sql = Sql::for_update(select!("", "WHERE id = ?"));
         const SET: &str = "UPDATE accounts SET in_directory = ?, source_name = ?, source_data = ?, left_source_at = ?, \
@@ -128,30 +132,30 @@ impl Accounts {
                 return Ok(false);
             }
 
-            let backend = to.source.as_deref().unwrap_or(BackendLink::LEGACY_BACKEND);
+            let backend = to.backend.as_deref().unwrap_or(BackendLink::LEGACY_BACKEND);
             let data = to.data.as_str();
             let name = to.display_name.as_str();
             tx.execute(
                 SET,
-                args![to.source.is_some(), backend, data, to.left_at, name, account],
+                args![to.backend.is_some(), backend, data, to.deprovisioned_at, name, account],
             )
             .await?;
 
-            if from.left_at.is_none() && to.left_at.is_some() {
+            if from.deprovisioned_at.is_none() && to.deprovisioned_at.is_some() {
                 tx.revoke_within(
                     GrantHolders::Account(account),
                     RevocationEvent::DroppedByBackend,
-                    revocation_extent,
+                    revocation_scope,
                 )
                 .await?;
-            } else if from.source != to.source {
+            } else if from.backend != to.backend {
                 tx.revoke(account, RevocationEvent::BackendChanged).await?;
             }
             if let Some(event) = extra_event {
                 tx.revoke(account, event).await?;
             }
-            if from.left_at.is_some() != to.left_at.is_some() {
-                let event = match to.left_at {
+            if from.deprovisioned_at.is_some() != to.deprovisioned_at.is_some() {
+                let event = match to.deprovisioned_at {
                     Some(_) => EventData::AccountLocked,
                     None => EventData::AccountUnlocked,
                 };
@@ -220,7 +224,7 @@ impl Accounts {
                 tx.execute("DELETE FROM vcards WHERE account_id = ?", args![account])
                     .await?;
             }
-            let contacts = &tx.take_requests(account, data.contacts).await?;
+            let contacts = &tx.take_subscription_requests(account, data.contacts).await?;
             tx.add_initial_data(&[(account, &NewAccountData { contacts, ..*data })])
                 .await?;
             tx.execute("UPDATE vcards SET edited = 1 WHERE account_id = ?", args![account])
@@ -235,7 +239,7 @@ impl Accounts {
 impl Transaction {
     /// Deletes the account's roster, which must contain only inbound subscription requests. Returns a copy of
     /// `contacts` with those requests merged in.
-    async fn take_requests(
+    async fn take_subscription_requests(
         &mut self,
         account: AccountId,
         contacts: &[RosterItem],

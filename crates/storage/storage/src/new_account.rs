@@ -102,7 +102,7 @@ impl<'a> NewAccount<'a> {
 
     /// Returns the bind parameters for [`INSERT`].
     pub(crate) fn values<'v>(&'v self, name_skeleton: &'v str, now: Timestamp) -> [Value<'v>; 19] {
-        let backend = self.link.and_then(|link| link.source.as_deref());
+        let backend = self.link.and_then(|link| link.backend.as_deref());
         let [a, b, c, d, e, f, g, h] = self.credentials.values();
         [
             self.host.get().into(),

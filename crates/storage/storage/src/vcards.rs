@@ -51,7 +51,8 @@ impl Vcards {
             .map(|_| ())
     }
 
-    /// Marks the vCard as populated by the account's authentication backend; see [`crate::BackendAccount::has_profile`].
+    /// Marks the vCard as populated by the account's authentication backend; see
+    /// [`crate::BackendAccount::vcard_matches_backend`].
     #[crate::boxed]
     pub async fn mark_unedited(&self, account: AccountId) -> Result<(), StorageError> {
         const MARK: &str = "UPDATE vcards SET edited = 0 WHERE account_id = ?";

@@ -5,7 +5,7 @@ use askama::Template;
 use ops::{
     Operation as _, OpsError,
     accounts::Password,
-    auth_backends::{BackendChange, BackendInfo, Kind, ListBackends, SetBackend, SourceReport, TestBackend},
+    auth_backends::{BackendChange, BackendInfo, Kind, ListBackends, SetBackend, SyncReport, TestBackend},
     settings::Value,
 };
 
@@ -48,7 +48,7 @@ struct Page {
     /// The username to test with.
     person: String,
     /// The result of the test that was just run.
-    report: Option<SourceReport>,
+    report: Option<SyncReport>,
     error: Option<String>,
 }
 
@@ -187,7 +187,7 @@ impl EditTarget {
 }
 
 /// Renders the form, preserving the submitted values after a test or an error.
-async fn show(request: &PageRequest, target: EditTarget, result: Option<Result<SourceReport, OpsError>>) -> PageResult {
+async fn show(request: &PageRequest, target: EditTarget, result: Option<Result<SyncReport, OpsError>>) -> PageResult {
     let backend = &target.backend;
     let form = &request.form;
     let field = |info: ops::properties::Property| {

@@ -152,7 +152,7 @@ impl Writer<'_> {
             match part {
                 Part::Account { display_name, source } => {
                     data.link.display_name.clone_from(display_name);
-                    data.link.source.clone_from(source);
+                    data.link.backend.clone_from(source);
                 }
                 Part::Password { .. } => {
                     data.credentials = change
@@ -314,15 +314,18 @@ impl Writer<'_> {
         let id = account.id;
         let jid = self.account_jid(&account.localpart)?;
         match part {
-            Part::Account { display_name, .. } if account.link.source.is_none() => {
+            Part::Account { display_name, .. } if account.link.backend.is_none() => {
                 let link = BackendLink {
                     display_name: display_name.clone(),
                     ..account.link.clone()
                 };
-                storage.accounts().relink(id, &account.link, &link, None).await?;
+                storage
+                    .accounts()
+                    .compare_and_swap_link(id, &account.link, &link, None)
+                    .await?;
             }
             // The user was removed from their authentication backend, and a local password would let them log in again.
-            Part::Password { .. } if account.link.left_at.is_some() => {
+            Part::Password { .. } if account.link.deprovisioned_at.is_some() => {
                 return Err(OpsError::Rejected(text!("the account cannot log in")));
             }
             Part::Password { .. } if is_update || !account.has_keys => {

@@ -130,7 +130,7 @@ impl Writer<'_> {
         password: Option<&Part>,
         change: &Change<'_>,
     ) -> Result<(), OpsError> {
-        let is_same = match &account.link.source {
+        let is_same = match &account.link.backend {
             Some(source) => change.has_part(&(Category::Sources, source.clone())),
             None if !account.has_keys && password.is_none() => return Err(cannot_log_in()),
             None if self.is_dry_run => {

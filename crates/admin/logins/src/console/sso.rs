@@ -39,7 +39,9 @@ pub async fn finish_sso(
         Instant::now(),
         1,
     );
-    allowed.map_err(|_| BackendError::Entry(text!("too many logins from this IP address; try again in a minute")))?;
+    allowed.map_err(|_| {
+        BackendError::UserSpecific(text!("too many logins from this IP address; try again in a minute"))
+    })?;
     on_behalf_of(from, services.backends.finish_sso(attempt, query)).await
 }
 
@@ -63,7 +65,7 @@ pub async fn uses_sso(services: &Services, actor: &Actor) -> Result<bool, OpsErr
 
     let is_linked = providers
         .iter()
-        .any(|provider| account.link.source.as_ref() == Some(&provider.source));
+        .any(|provider| account.link.backend.as_ref() == Some(&provider.backend));
     Ok(is_linked || services.storage.administrators().requires_sso(account.id).await?)
 }
 

@@ -204,7 +204,7 @@ impl SelfService {
             let is_offered = |name: &str| {
                 providers
                     .iter()
-                    .any(|provider| provider.host == session.domain && provider.source == name)
+                    .any(|provider| provider.host == session.domain && provider.backend == name)
             };
             sso_provider(session).is_none_or(is_offered)
         };

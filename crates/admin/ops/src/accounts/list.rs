@@ -203,7 +203,7 @@ impl Account {
             origin: None,
             is_waiting: account.lock.as_ref().is_some_and(storage::Lock::is_pending_approval),
             source: backend.map(str::to_owned),
-            left_source_at: account.link.left_at,
+            left_source_at: account.link.deprovisioned_at,
             picture: cards.avatars.get(&account.id).copied(),
         }
     }

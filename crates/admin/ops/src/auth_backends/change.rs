@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use auth_backends::{BackendConfig, KINDS, Kind, SourceReport, redact_urls};
+use auth_backends::{BackendConfig, KINDS, Kind, SyncReport, redact_urls};
 use base::settings::{Value, is_secret_name};
 use storage::Redaction;
 
@@ -98,7 +98,7 @@ impl Operation for TestBackend {
         .aliases(NameKind::BackendSetting, "change/settings");
     const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[Effect::PersistentAccess, Effect::FullControl, Effect::Outbound];
-    type Output = SourceReport;
+    type Output = SyncReport;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         Some(audit_entry(&self.host, &self.name).after(self.change.summary()))
@@ -108,7 +108,7 @@ impl Operation for TestBackend {
         Ok(effect == Effect::Outbound || self.change.has_effect(effect))
     }
 
-    async fn run(self, cx: Call<'_>) -> Result<SourceReport, OpsError> {
+    async fn run(self, cx: Call<'_>) -> Result<SyncReport, OpsError> {
         cx.host(&self.host).await?;
         let mut hosts = load_settings(cx).await?.by_host();
         self.change.apply(cx, &mut hosts, &self.host, &self.name)?;

@@ -13,7 +13,7 @@ use auth_backends::{BackendConfig, Settings, redact_urls};
 use base::settings::{Value, Values};
 use storage::Redaction;
 
-pub use auth_backends::{BackendError, KINDS, Kind, LeftOut, SourceReport, SsoAttempt, SsoLogin, SsoProviderInfo};
+pub use auth_backends::{BackendError, KINDS, Kind, SkippedEntry, SsoAttempt, SsoLogin, SsoProviderInfo, SyncReport};
 pub use change::*;
 pub use relink::RelinkBackend;
 
@@ -69,7 +69,7 @@ pub struct BackendInfo {
     #[schema(value_type = Option<String>)]
     pub outage: Option<Text>,
     /// Result of the last sync.
-    pub last_comparison: Option<SourceReport>,
+    pub last_comparison: Option<SyncReport>,
 }
 
 impl Operation for ListBackends {
@@ -128,7 +128,7 @@ impl Command for ListBackends {
                     backend.position.to_string(),
                     backend.name.clone(),
                     backend.kind.clone(),
-                    or_dash(backend.last_comparison.as_ref().map(|report| report.people_count)),
+                    or_dash(backend.last_comparison.as_ref().map(|report| report.user_count)),
                     or_dash(backend.problem()),
                 ]
             },
@@ -166,7 +166,7 @@ impl Command for ShowBackend {
         let mut lines = vec![format!("kind: {}\nposition: {}", backend.kind, backend.position)];
         lines.extend(backend.settings.iter().map(|(name, value)| format!("{name}={value}")));
         lines.extend(backend.outage.iter().map(|reason| format!("unreachable: {reason}")));
-        let report = |report: &SourceReport| {
+        let report = |report: &SyncReport| {
             format!(
                 "\nlast sync: {}\n{}",
                 format_timestamp(report.at),
@@ -199,7 +199,7 @@ pub struct SyncBackend {
 pub struct SyncResult {
     /// The sync report. Null if the sync is still running, in which case the report will appear on the backend when it
     /// finishes.
-    pub report: Option<SourceReport>,
+    pub report: Option<SyncReport>,
 }
 
 impl Operation for SyncBackend {
@@ -285,7 +285,7 @@ impl BackendInfo {
 
 /// Formats a sync or test report for the CLI. The command fails if the report contains problems.
 #[must_use]
-pub fn format_report(report: &SourceReport) -> Printout {
+pub fn format_report(report: &SyncReport) -> Printout {
     let mut lines = Vec::new();
     let mut add_section = |heading: &str, count: u64, examples: Vec<String>| {
         lines.push(format!("{heading}: {count}"));
@@ -293,22 +293,22 @@ pub fn format_report(report: &SourceReport) -> Printout {
         lines.extend((count > examples.len() as u64).then(|| "  …".to_owned()));
     };
 
-    if report.problems.is_empty() || report.people_count + report.left_out_count > 0 {
-        add_section("users", report.people_count, report.people.clone());
+    if report.problems.is_empty() || report.user_count + report.skipped_count > 0 {
+        add_section("users", report.user_count, report.users.clone());
         add_section("groups", report.group_count, report.groups.clone());
         let skipped = report
-            .left_out
+            .skipped
             .iter()
-            .map(|entry| format!("{}: {}", entry.name, entry.why));
-        add_section("skipped", report.left_out_count, skipped.collect());
+            .map(|entry| format!("{}: {}", entry.name, entry.reason));
+        add_section("skipped", report.skipped_count, skipped.collect());
     }
     if report.revoked_count > 0 {
         add_section("access revoked", report.revoked_count, report.revoked.clone());
     }
-    if report.taken_over_count > 0 {
+    if report.adopted_count > 0 {
         lines.push(format!(
             "existing accounts adopted by this backend: {}; their current passwords will stop working",
-            report.taken_over_count
+            report.adopted_count
         ));
     }
     if let Some(verdict) = &report.verdict {

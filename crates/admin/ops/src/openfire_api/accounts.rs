@@ -41,7 +41,7 @@ impl Operation for SetNameAndEmail {
         // Also update the name shown in shared roster groups, unless an authentication backend manages the account.
         let link = &found.account.link;
         if let Some(name) = name
-            && link.source.is_none()
+            && link.backend.is_none()
         {
             let renamed_link = BackendLink {
                 display_name: name.to_owned(),
@@ -49,7 +49,7 @@ impl Operation for SetNameAndEmail {
             };
             cx.storage
                 .accounts()
-                .relink(found.account.id, link, &renamed_link, None)
+                .compare_and_swap_link(found.account.id, link, &renamed_link, None)
                 .await?;
             cx.sessions.sharing_changed().await;
         }

@@ -429,12 +429,12 @@ async fn filters_match_same_accounts_in_every_sort_order(fx: Fixture) {
     groups.add_members(staff, &[zoe, carl]).await.unwrap();
     assert_eq!(groups.names(fx.host).await.unwrap(), ["staff"]);
     let link = BackendLink {
-        source: Some("ldap".to_owned()),
+        backend: Some("ldap".to_owned()),
         ..BackendLink::default()
     };
     assert!(
         accounts
-            .relink(dora, &BackendLink::default(), &link, None)
+            .compare_and_swap_link(dora, &BackendLink::default(), &link, None)
             .await
             .unwrap()
     );
@@ -473,7 +473,7 @@ async fn filters_match_same_accounts_in_every_sort_order(fx: Fixture) {
         ),
         (
             AccountFilter {
-                backend: link.source.clone(),
+                backend: link.backend.clone(),
                 ..all()
             },
             vec![dora],

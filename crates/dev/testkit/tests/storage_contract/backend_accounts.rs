@@ -23,7 +23,7 @@ on_every_database!(
 
 fn link(backend: &str) -> BackendLink {
     BackendLink {
-        source: Some(backend.to_owned()),
+        backend: Some(backend.to_owned()),
         data: r#"{"name":"straße"}"#.to_owned(),
         ..BackendLink::default()
     }
@@ -120,7 +120,7 @@ async fn relink_requires_current_link_and_revokes_affected_access(fx: Fixture) {
         ..staff.clone()
     };
     let departed = BackendLink {
-        left_at: Some(after(0)),
+        deprovisioned_at: Some(after(0)),
         ..staff.clone()
     };
     for (name, to, event, expected) in [
@@ -138,17 +138,22 @@ async fn relink_requires_current_link_and_revokes_affected_access(fx: Fixture) {
     ] {
         let id = fx.backend_account(name).await;
         fx.grant_all_access(id).await;
-        assert!(!accounts.relink(id, &link("outdated"), to, event).await.unwrap());
+        assert!(
+            !accounts
+                .compare_and_swap_link(id, &link("outdated"), to, event)
+                .await
+                .unwrap()
+        );
         assert_eq!(fx.remaining_access(id).await, ALL_ACCESS, "{name}");
 
-        assert!(accounts.relink(id, &staff, to, event).await.unwrap());
+        assert!(accounts.compare_and_swap_link(id, &staff, to, event).await.unwrap());
         assert_eq!(fx.remaining_access(id).await, expected, "{name}");
         let login = accounts.login_data(fx.host, name, true).await.unwrap().unwrap();
         assert_eq!((&login.link, &login.credentials), (to, &credentials(1)));
     }
     assert!(
         !accounts
-            .relink(AccountId::new(1000), &staff, &departed, None)
+            .compare_and_swap_link(AccountId::new(1000), &staff, &departed, None)
             .await
             .unwrap()
     );
@@ -192,7 +197,7 @@ async fn groups_track_backend_and_member_display_names(fx: Fixture) {
     };
     fx.storage
         .accounts()
-        .relink(ann, &link("staff"), &named, None)
+        .compare_and_swap_link(ann, &link("staff"), &named, None)
         .await
         .unwrap();
     let after = groups.shared_snapshot(&[].into()).await.unwrap();
@@ -241,7 +246,7 @@ async fn import_fills_only_unused_backend_accounts(fx: Fixture) {
     let profiles = async |after, limit| {
         let page = accounts.list_for_sync(fx.host, after, limit).await.unwrap();
         page.into_iter()
-            .map(|it| (it.account.id, it.has_profile))
+            .map(|it| (it.account.id, it.vcard_matches_backend))
             .collect::<Vec<_>>()
     };
     assert_eq!(profiles("", 2).await, [(ann, true), (locked, false)]);

@@ -56,9 +56,9 @@ async fn many_accounts_are_created_with_their_data(fx: Fixture) {
         ..NO_DATA
     };
     let link = BackendLink {
-        source: Some("staff".to_owned()),
+        backend: Some("staff".to_owned()),
         data: "{}".to_owned(),
-        left_at: None,
+        deprovisioned_at: None,
         display_name: "Juliet".to_owned(),
     };
     let localparts: Vec<String> = (0..60).map(|number| format!("user{number}")).collect();

@@ -217,18 +217,18 @@ impl Provider {
             ("redirect_uri", &attempt.redirect_uri),
             ("code_verifier", &verifier),
         ];
-        let rejected = || BackendError::Entry(text!("the provider rejected the code for this login"));
+        let rejected = || BackendError::UserSpecific(text!("the provider rejected the code for this login"));
         let tokens = match self.request_tokens(&form).await? {
             Ok(tokens) => tokens,
             Err(rejection) if rejection.code == "invalid_grant" => return Err(rejected()),
-            Err(rejection) => return Err(BackendError::Entry(rejection.message)),
+            Err(rejection) => return Err(BackendError::UserSpecific(rejection.message)),
         };
         let Some(id_token) = &tokens.id_token else {
             return Err(text!("the provider sent no ID token; check that the scopes include openid").into());
         };
         let claims = self.claims(&tokens).await?.ok_or_else(rejected)?;
         if Claims::unverified(id_token).text("nonce") != attempt.derive("nonce") {
-            return Err(BackendError::Entry(text!(
+            return Err(BackendError::UserSpecific(text!(
                 "the provider's response belongs to a different login"
             )));
         }
@@ -242,7 +242,7 @@ impl Provider {
             Ok(tokens) => Ok(Some(tokens)),
             Err(rejection) if rejection.is_revocation() => Ok(None),
             Err(rejection) if rejection.is_malfunction() => Err(BackendError::Failed(rejection.message)),
-            Err(rejection) => Err(BackendError::Entry(rejection.message)),
+            Err(rejection) => Err(BackendError::UserSpecific(rejection.message)),
         }
     }
 
@@ -283,7 +283,7 @@ impl Provider {
                     .is_some_and(|userinfo| userinfo.text("sub") != id_claims.text("sub"))
         });
         if is_mismatch {
-            return Err(BackendError::Entry(text!(
+            return Err(BackendError::UserSpecific(text!(
                 "the provider's response belongs to a different login"
             )));
         }

@@ -9,7 +9,7 @@ use storage::{ForeignDatabase, ForeignRow};
 
 use super::{ConnectOptions, Kind, OpenResult, TEXT, require_setting};
 use crate::{
-    AuthBackend, BackendError, BackendUser, Identity, LeftOut, Listing, LookupResult, Profile,
+    AuthBackend, BackendError, BackendUser, Identity, Listing, LookupResult, Profile, SkippedEntry,
     interface::MAX_ENTRIES,
     password_hash::{self, PasswordChecker},
     report::MAX_SAMPLES,
@@ -146,12 +146,14 @@ impl AuthBackend for Sql {
         while let Some((response, name)) = responses.next().await {
             match response {
                 Ok(LookupResult::Accepted(user)) => listing.users.push(*user),
-                Ok(LookupResult::Unknown) => listing.skipped.push(LeftOut::new(
+                Ok(LookupResult::Unknown) => listing.skipped.push(SkippedEntry::new(
                     &name,
                     text!("password_query returned no row for this name"),
                 )),
                 Ok(_) => listing.disabled.push(name),
-                Err(error @ BackendError::Entry(_)) => listing.skipped.push(LeftOut::new(&name, error.text())),
+                Err(error @ BackendError::UserSpecific(_)) => {
+                    listing.skipped.push(SkippedEntry::new(&name, error.text()))
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -171,7 +173,7 @@ impl Sql {
         let is_usable = stored.is_empty() || stored.iter().any(|hash| self.passwords.is_plausible(hash));
         is_usable
             .then_some(())
-            .ok_or_else(|| BackendError::Entry(password_hash::unknown_format_error()))
+            .ok_or_else(|| BackendError::UserSpecific(password_hash::unknown_format_error()))
     }
 
     async fn load_user(

@@ -1,7 +1,7 @@
 //! The part of a sync that matches a backend's users with existing accounts.
 //!
-//! It determines which users are active, which have left, and which are in *conflict*: their name maps to an account
-//! that is linked to a different user (see the `identity` module).
+//! It determines which users are active, which have been removed or disabled, and which are in *conflict*: their name
+//! maps to an account that is bound to a different user (see the `identity` module).
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -14,7 +14,7 @@ use super::{MASS_REMOVAL_THRESHOLD, MAX_FAILURES, SYNC_CONCURRENCY, SyncRun};
 use crate::{
     BackendError, BackendUser, LookupResult,
     accounts::backend_username,
-    identity::{AccountClaim, IdentityConflict, LinkKind},
+    identity::{IdentityCheck, IdentityConflict, IdentityMatch},
     registry::StoredAccount,
 };
 
@@ -49,12 +49,12 @@ impl SyncRun<'_> {
     }
 
     /// Looks up the accounts that are missing from the listing one by one, to find out whether their users have really
-    /// left.
+    /// been removed or disabled.
     pub(super) async fn look_up_missing(&mut self, disabled: &HashSet<Jid>) {
         let backend = self.backend;
         let needs_lookup = |jid: &Jid, account: &StoredAccount| match self.chain.managing_backend(Some(account)) {
-            _ if account.belongs_to(backend) => {
-                !account.is_departure_recorded() || !self.report.is_complete || self.conflicts.contains_key(jid)
+            _ if account.is_managed_by(backend) => {
+                !account.is_deprovisioning_confirmed() || !self.report.is_complete || self.conflicts.contains_key(jid)
             }
             // The account belongs to a backend that takes precedence over this one.
             Some(manager)
@@ -89,10 +89,10 @@ impl SyncRun<'_> {
             };
             match response {
                 Ok(LookupResult::Accepted(user)) => self.add_found_user(jid, *user),
-                Ok(LookupResult::Disabled(user)) => drop(self.departed.insert(jid, Some(*user))),
+                Ok(LookupResult::Disabled(user)) => drop(self.to_deprovision.insert(jid, Some(*user))),
                 Err(BackendError::Failed(reason)) => self.report.add_problem(reason),
-                Ok(LookupResult::Unknown | LookupResult::WrongPassword) | Err(BackendError::Entry(_)) => {
-                    self.mark_departed(jid);
+                Ok(LookupResult::Unknown | LookupResult::WrongPassword) | Err(BackendError::UserSpecific(_)) => {
+                    self.queue_deprovisioning(jid);
                 }
             }
         }
@@ -107,12 +107,12 @@ impl SyncRun<'_> {
         for (jid, entries) in &self.conflicts {
             for (name, conflict) in entries {
                 match BackendError::from(*conflict) {
-                    BackendError::Entry(reason) => self.report.add_skipped(name, reason),
+                    BackendError::UserSpecific(reason) => self.report.add_skipped(name, reason),
                     BackendError::Failed(reason) => self.report.add_problem(reason),
                 }
                 let is_replacement =
                     *conflict == IdentityConflict::IdMismatch && *name == backend_username(self.account(jid));
-                if is_replacement && self.departed.get(jid).is_some_and(Option::is_none) {
+                if is_replacement && self.to_deprovision.get(jid).is_some_and(Option::is_none) {
                     replaced.insert(jid);
                 }
             }
@@ -124,7 +124,7 @@ impl SyncRun<'_> {
             .filter(|jid| self.managed_account(jid).is_some())
             .count();
         if replaced.len() > unchanged.max(MASS_REMOVAL_THRESHOLD) {
-            self.departed.retain(|jid, _| !replaced.contains(jid));
+            self.to_deprovision.retain(|jid, _| !replaced.contains(jid));
             self.report.add_problem(text!(
                 "most users have new IDs and cannot log in; if the backend was rebuilt, run `hearth auth-backend relink` \
                  with --all"
@@ -141,17 +141,17 @@ impl SyncRun<'_> {
             return;
         };
         if conflict != IdentityConflict::MissingId {
-            self.mark_departed(jid.clone());
+            self.queue_deprovisioning(jid.clone());
         }
         self.add_conflict(jid, user.name, conflict);
     }
 
-    fn mark_departed(&mut self, jid: Jid) {
+    fn queue_deprovisioning(&mut self, jid: Jid) {
         if self
             .managed_account(&jid)
-            .is_some_and(|account| !account.is_departure_recorded())
+            .is_some_and(|account| !account.is_deprovisioning_confirmed())
         {
-            self.departed.insert(jid, None);
+            self.to_deprovision.insert(jid, None);
         }
     }
 
@@ -162,18 +162,18 @@ impl SyncRun<'_> {
     /// Returns the conflict, if any, that bars a user from the account at `jid`. Only checks accounts that this backend
     /// manages.
     fn find_conflict(&self, jid: &Jid, user: &BackendUser) -> Option<IdentityConflict> {
-        self.evaluate_claim(jid, self.managed_account(jid)?, user).err()
+        self.evaluate_identity(jid, self.managed_account(jid)?, user).err()
     }
 
     /// Decides whether `user` is entitled to an account that this backend already manages. The account's role does not
     /// affect the result in this case, so it is not queried.
-    pub(super) fn evaluate_claim(
+    pub(super) fn evaluate_identity(
         &self,
         jid: &Jid,
         account: &StoredAccount,
         user: &BackendUser,
-    ) -> Result<LinkKind, IdentityConflict> {
+    ) -> Result<IdentityMatch, IdentityConflict> {
         self.registry
-            .evaluate_claim(&AccountClaim::new(self.backend, jid, account, user), true)
+            .evaluate_identity(&IdentityCheck::new(self.backend, jid, account, user), true)
     }
 }

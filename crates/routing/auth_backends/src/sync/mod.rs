@@ -1,8 +1,9 @@
 //! Syncs a host's accounts and groups with one authentication backend.
 //!
 //! A sync has two phases. The read phase lists the backend's users and matches them with the existing accounts. The
-//! write phase revokes access for users who have left, creates and updates accounts, and updates groups. A *test*,
-//! which administrators use to check a backend's settings, is a dry run that only performs the read phase.
+//! write phase deprovisions (revokes access for) removed and disabled users, creates and updates accounts, and updates
+//! groups. A *test*, which administrators use to check a backend's settings, is a dry run that only performs the read
+//! phase.
 //!
 //! Invariant: a user is never logged out merely for being absent from a listing. Each missing account is looked up
 //! individually, so a truncated listing neither closes sessions by mistake nor keeps a removed user online.
@@ -23,11 +24,11 @@ use tokio::{
 };
 
 use crate::{
-    BackendConfig, BackendError, BackendRegistry, BackendUser, Listing, LookupResult, SourceReport,
+    BackendConfig, BackendError, BackendRegistry, BackendUser, Listing, LookupResult, SyncReport,
     accounts::UpdateTrigger,
     backend::{Backend, with_timeout_and_panic_guard},
     groups::Memberships,
-    identity::{AccountClaim, IdentityConflict},
+    identity::{IdentityCheck, IdentityConflict},
     logins::verify_bearer_token,
     registry::{BackendChain, StoredAccount},
     report::MAX_SAMPLES,
@@ -62,26 +63,26 @@ struct SyncRun<'a> {
     /// Users who may log in.
     users: BTreeMap<Jid, BackendUser>,
     /// Accounts to deprovision. The value is the backend's record for a disabled user, or `None` for a removed one.
-    departed: BTreeMap<Jid, Option<BackendUser>>,
-    /// Backend users whose name maps to an account that is linked to a different user, keyed by JID and then by
+    to_deprovision: BTreeMap<Jid, Option<BackendUser>>,
+    /// Backend users whose name maps to an account that is bound to a different user, keyed by JID and then by
     /// username.
     conflicts: BTreeMap<Jid, BTreeMap<String, IdentityConflict>>,
     memberships: Memberships,
     stored_groups: Vec<Group>,
-    report: SourceReport,
+    report: SyncReport,
     /// When the read phase must stop. Only set for dry runs.
     deadline: Option<Instant>,
 }
 
 impl BackendRegistry {
-    /// Syncs users, profiles and groups from a backend, and revokes access for users who have left.
+    /// Syncs users, profiles and groups from a backend, and deprovisions removed and disabled users.
     ///
     /// Only one node may sync at a time. Other nodes must call [`Self::request_sync`] instead.
     #[crate::boxed]
-    pub async fn sync(&self, host: &str, name: &str) -> SourceReport {
+    pub async fn sync(&self, host: &str, name: &str) -> SyncReport {
         let chain = self.chain(host);
         let Some(backend) = chain.by_name(name) else {
-            return SourceReport::default();
+            return SyncReport::default();
         };
         let mut run = SyncRun::new(self, &chain, backend);
         let result = async {
@@ -111,10 +112,10 @@ impl BackendRegistry {
         name: &str,
         username: &str,
         password: Option<&str>,
-    ) -> SourceReport {
+    ) -> SyncReport {
         let chain = self.build_chain(configs);
         let Some(backend) = chain.by_name(name) else {
-            return SourceReport::default();
+            return SyncReport::default();
         };
         let mut run = SyncRun::new(self, &chain, backend);
         run.deadline = Some(Instant::now() + TEST_READ_TIME);
@@ -143,20 +144,20 @@ impl<'a> SyncRun<'a> {
             backend,
             accounts: HashMap::new(),
             users: BTreeMap::new(),
-            departed: BTreeMap::new(),
+            to_deprovision: BTreeMap::new(),
             conflicts: BTreeMap::new(),
             memberships: Memberships::default(),
             stored_groups: Vec::new(),
-            report: SourceReport::default(),
+            report: SyncReport::default(),
             deadline: None,
         }
     }
 
-    fn finish(mut self, result: Result<(), BackendError>) -> SourceReport {
+    fn finish(mut self, result: Result<(), BackendError>) -> SyncReport {
         if let Err(error) = result {
             self.report.add_problem(error.text());
         }
-        SourceReport {
+        SyncReport {
             at: self.registry.storage.now(),
             ..self.report
         }
@@ -165,7 +166,7 @@ impl<'a> SyncRun<'a> {
     /// Checks whether one user could log in, and adds the result to the report.
     async fn test_user(&mut self, name: &str, password: Option<&str>) -> Result<(), BackendError> {
         let backend = self.backend;
-        let user = match (backend.token_issuer(), password) {
+        let user = match (backend.bearer_token_issuer(), password) {
             (Some(issuer), Some(token)) => verify_bearer_token(backend, issuer, token).await?.1,
             _ if !backend.checks_passwords => {
                 return Err(text!(
@@ -192,9 +193,9 @@ impl<'a> SyncRun<'a> {
                 .await?;
         }
         match &account {
-            Some(account) if self.chain.is_shared_with(backend, account) => {
+            Some(account) if self.chain.allows_secondary_identity(backend, account) => {
                 self.registry
-                    .check_claim(&AccountClaim::new(backend, &jid, account, &user).shared())
+                    .check_identity(&IdentityCheck::new(backend, &jid, account, &user).secondary())
                     .await?;
             }
             _ => {
@@ -241,18 +242,18 @@ impl<'a> SyncRun<'a> {
         }
         self.report.is_complete = listing.is_complete;
         for entry in listing.skipped {
-            self.report.add_skipped(&entry.name, entry.why);
+            self.report.add_skipped(&entry.name, entry.reason);
         }
 
-        let inactive: HashSet<Jid> = listing
+        let disabled: HashSet<Jid> = listing
             .disabled
             .iter()
             .filter_map(|name| self.backend.jid_for(name).ok())
             .collect();
-        self.assign_jids(listing.users, &inactive).await;
+        self.assign_jids(listing.users, &disabled).await;
         let lookup_result = with_deadline(
             self.deadline.map(|end| end - TEST_READ_TIME / 6),
-            self.look_up_missing(&inactive),
+            self.look_up_missing(&disabled),
         )
         .await;
         self.report.is_sample |= lookup_result.is_none();
@@ -261,14 +262,14 @@ impl<'a> SyncRun<'a> {
         if self.users.is_empty() && listing.disabled.is_empty() && !self.report.is_sample {
             let no_users =
                 text!("the backend returned no active users; check its settings and its service account's permissions");
-            if self.departed.keys().filter(|jid| self.is_active(jid)).count() > MASS_REMOVAL_THRESHOLD {
+            if self.to_deprovision.keys().filter(|jid| self.is_active(jid)).count() > MASS_REMOVAL_THRESHOLD {
                 return Err(no_users.into());
             } else if listing.is_complete && self.conflicts.is_empty() {
                 self.report.add_problem(no_users);
             }
         }
 
-        let retain_result = with_deadline(self.deadline, self.retain_claimable_users()).await;
+        let retain_result = with_deadline(self.deadline, self.retain_eligible_users()).await;
         self.report.is_sample |= retain_result.is_none();
         self.stored_groups = self.registry.storage.groups().list(host).await?;
         self.collect_groups(listing.groups);
@@ -291,7 +292,8 @@ impl<'a> SyncRun<'a> {
             after.clone_from(&last.account.localpart);
             for stored in page {
                 if let Ok(jid) = Jid::from_parts(Some(&stored.account.localpart), self.backend.host(), None) {
-                    self.accounts.insert(jid, (stored.account.into(), stored.has_profile));
+                    self.accounts
+                        .insert(jid, (stored.account.into(), stored.vcard_matches_backend));
                 }
             }
         }
@@ -302,15 +304,16 @@ impl<'a> SyncRun<'a> {
     }
 
     fn managed_account(&self, jid: &Jid) -> Option<&StoredAccount> {
-        self.account(jid).filter(|account| account.belongs_to(self.backend))
+        self.account(jid).filter(|account| account.is_managed_by(self.backend))
     }
 
     fn is_active(&self, jid: &Jid) -> bool {
-        self.account(jid).is_some_and(|account| account.link.left_at.is_none())
+        self.account(jid)
+            .is_some_and(|account| account.link.deprovisioned_at.is_none())
     }
 
     /// Drops users whose names are reserved or belong to another backend or identity.
-    async fn retain_claimable_users(&mut self) {
+    async fn retain_eligible_users(&mut self) {
         let mut has_failed = false;
         for (jid, user) in std::mem::take(&mut self.users) {
             let account = self.account(&jid);
@@ -328,11 +331,11 @@ impl<'a> SyncRun<'a> {
             }
             match allowed {
                 Ok(()) => {
-                    self.report.taken_over_count += u64::from(is_adopted);
+                    self.report.adopted_count += u64::from(is_adopted);
                     self.report.add_user(&jid, &user);
                     self.users.insert(jid, user);
                 }
-                Err(BackendError::Entry(reason)) => self.report.add_skipped(&user.name, reason),
+                Err(BackendError::UserSpecific(reason)) => self.report.add_skipped(&user.name, reason),
                 Err(BackendError::Failed(reason)) => {
                     has_failed = true;
                     self.report.add_problem(reason);
@@ -392,11 +395,11 @@ impl<'a> SyncRun<'a> {
             .collect();
     }
 
-    /// Applies the changes, starting with departures because revoking access is the most urgent.
+    /// Applies the changes, starting with deprovisioning because revoking access is the most urgent.
     async fn write_phase(&mut self, host: HostId) -> Result<(), BackendError> {
         let registry = self.registry;
         let backend = self.backend;
-        for (jid, entry) in &self.departed {
+        for (jid, entry) in &self.to_deprovision {
             let account = &self.accounts[jid].0;
             if registry
                 .require_precedence(self.chain, backend, jid, Some(account))
@@ -405,7 +408,10 @@ impl<'a> SyncRun<'a> {
             {
                 continue;
             }
-            match registry.record_departure(backend, jid, account, entry.as_ref()).await {
+            match registry
+                .deprovision_from_sync(backend, jid, account, entry.as_ref())
+                .await
+            {
                 Ok(true) => self.report.add_revoked(jid),
                 Ok(false) => {}
                 Err(error) => self.report.add_problem(error.text()),
@@ -414,7 +420,7 @@ impl<'a> SyncRun<'a> {
 
         self.create_accounts(host).await?;
         let mut failures = 0;
-        for (jid, (account, has_profile)) in &self.accounts {
+        for (jid, (account, vcard_matches_backend)) in &self.accounts {
             let user = self.users.get(jid);
             if failures < MAX_FAILURES
                 && let Some(user) = user
@@ -426,13 +432,13 @@ impl<'a> SyncRun<'a> {
                         account,
                         user,
                         UpdateTrigger::Sync {
-                            has_profile: *has_profile,
+                            vcard_matches_backend: *vcard_matches_backend,
                         },
                     )
                     .await
                 {
-                    Err(BackendError::Entry(reason)) => self.report.add_skipped(&user.name, reason),
-                    // Keep going, so that a failed photo fetch does not leave departed users in their groups.
+                    Err(BackendError::UserSpecific(reason)) => self.report.add_skipped(&user.name, reason),
+                    // Keep going, so that a failed photo fetch does not leave deprovisioned users in their groups.
                     Err(BackendError::Failed(reason)) => {
                         failures += 1;
                         self.report.add_problem(reason);
@@ -442,15 +448,16 @@ impl<'a> SyncRun<'a> {
             }
             // Update the account's groups if the backend reported them. An account that is not an active user of this
             // backend is removed from the backend's groups.
-            let is_foreign_or_departed = !account.belongs_to(backend) || account.link.left_at.is_some();
-            if user.map_or(is_foreign_or_departed, |user| user.groups.is_some()) {
+            let is_unmanaged_or_deprovisioned =
+                !account.is_managed_by(backend) || account.link.deprovisioned_at.is_some();
+            if user.map_or(is_unmanaged_or_deprovisioned, |user| user.groups.is_some()) {
                 self.memberships.synced_accounts.insert(localpart(jid), account.id);
             }
             consume_budget().await;
         }
 
         self.memberships.synced_accounts.extend(
-            self.departed
+            self.to_deprovision
                 .keys()
                 .map(|jid| (localpart(jid), self.accounts[jid].0.id)),
         );
@@ -479,7 +486,8 @@ impl<'a> SyncRun<'a> {
                     // with the existing ones.
                     created => match self.registry.account(jid).await?.map(StoredAccount::from) {
                         Some(account)
-                            if account.belongs_to(self.backend) && self.evaluate_claim(jid, &account, user).is_ok() =>
+                            if account.is_managed_by(self.backend)
+                                && self.evaluate_identity(jid, &account, user).is_ok() =>
                         {
                             self.accounts.insert((*jid).clone(), (account, true));
                         }

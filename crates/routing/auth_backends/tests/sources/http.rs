@@ -67,7 +67,7 @@ async fn login_imports_profile_and_groups() {
     assert_contains(&card, "j@verona.example");
     assert_eq!(world.groups_of("juliet").await, ["verona"]);
     assert_eq!(
-        world.sync("http").await.people_count,
+        world.sync("http").await.user_count,
         1,
         "without a listing, each account should be looked up"
     );
@@ -150,7 +150,7 @@ async fn user_list_is_paginated() {
     let config = config(&web, &[("lists_users", "true")]);
     world.configure(&config);
     let tested = world.backends.test(&config, "http", "", None).await;
-    assert_eq!((tested.people_count, tested.is_complete), (2, true));
+    assert_eq!((tested.user_count, tested.is_complete), (2, true));
     assert!(
         world.active_users("http").await.is_empty(),
         "a dry run must not create accounts"

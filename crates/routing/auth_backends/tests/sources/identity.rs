@@ -32,12 +32,15 @@ impl World {
         accounts.create(self.host, name, &Credentials::default()).await.unwrap();
         let account = self.account(name).await;
         let link = BackendLink {
-            source: Some("staff".to_owned()),
+            backend: Some("staff".to_owned()),
             data: data.to_owned(),
-            left_at: has_left.then(|| self.storage.now()),
+            deprovisioned_at: has_left.then(|| self.storage.now()),
             display_name: String::new(),
         };
-        accounts.relink(account.id, &account.link, &link, None).await.unwrap();
+        accounts
+            .compare_and_swap_link(account.id, &account.link, &link, None)
+            .await
+            .unwrap();
     }
 }
 
@@ -273,6 +276,6 @@ async fn reserved_and_lookalike_names_get_no_account() {
         staff.set(name, Some("secret"));
         world.check(name, "secret", Err(NOT_AUTHORIZED)).await;
     }
-    assert_eq!(world.sync("staff").await.left_out_count, 4);
+    assert_eq!(world.sync("staff").await.skipped_count, 4);
     assert_eq!(world.active_users("staff").await, ["sales"]);
 }

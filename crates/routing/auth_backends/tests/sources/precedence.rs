@@ -76,7 +76,7 @@ async fn earlier_backend_adopts_account_and_revokes_logins() {
     );
 
     staff.set("romeo", Some("montague"));
-    assert_eq!(world.sync("staff").await.taken_over_count, 1);
+    assert_eq!(world.sync("staff").await.adopted_count, 1);
     staff.remove("romeo");
     for password in [PASSWORD, "shopping", "montague"] {
         world.check("romeo", password, Err(NOT_AUTHORIZED)).await;

@@ -151,7 +151,7 @@ async fn rebuilt_directory_keeps_users_and_can_be_relinked() {
     world.check("a", "secret", Err(NOT_AUTHORIZED)).await;
 
     assert_eq!(world.backends.relink_all(HOST, "staff", false).await, Ok(6));
-    assert_eq!(world.sync("staff").await.people_count, 6);
+    assert_eq!(world.sync("staff").await.user_count, 6);
     world.check("a", "secret", Ok("a")).await;
     assert_eq!(role(&world, "a").await, Some(Role::Owner));
     world.check("leaver", "secret", Err(NOT_AUTHORIZED)).await;

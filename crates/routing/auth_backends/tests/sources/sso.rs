@@ -34,7 +34,7 @@ async fn account_groups_and_role_sync_from_provider() {
     provider.update_user(json!({"groups": ["verona"]}));
     // The provider accepts each refresh token once.
     for _ in 0..2 {
-        assert_eq!(world.sync("oidc").await.people_count, 1);
+        assert_eq!(world.sync("oidc").await.user_count, 1);
     }
     assert_eq!(role().await, None);
     assert_eq!(world.groups_of("juliet").await, ["verona"]);
@@ -172,8 +172,8 @@ async fn user_cannot_claim_another_users_account() {
 async fn provider_can_authenticate_linked_backend_accounts() {
     let (world, provider) = start(&[("linked_backends", "local")]).await;
     provider.update_user(json!({"preferred_username": "romeo"}));
-    assert_eq!(provider.sso_login(&world).await.unwrap().account.link.source, None);
-    assert_eq!(world.sync("oidc").await.people_count, 1);
+    assert_eq!(provider.sso_login(&world).await.unwrap().account.link.backend, None);
+    assert_eq!(world.sync("oidc").await.user_count, 1);
     world.check("romeo", PASSWORD, Ok("romeo")).await;
     provider.update_user(json!({"sub": "id-2"}));
     assert_contains(

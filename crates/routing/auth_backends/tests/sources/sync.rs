@@ -176,7 +176,7 @@ async fn dry_run_of_large_backend_returns_sample() {
     };
     let (report, ()) = tokio::join!(world.backends.test(&configs, "staff", "", None), time_out_listing);
     assert_eq!(
-        (report.is_sample, report.people_count, &*problems(&report)),
+        (report.is_sample, report.user_count, &*problems(&report)),
         (true, 1, "")
     );
 }
@@ -230,7 +230,7 @@ async fn login_tokens_from_before_schema_14_stay_valid() {
         world
             .storage
             .accounts()
-            .relink(ann.id, &ann.link, &earlier, None)
+            .compare_and_swap_link(ann.id, &ann.link, &earlier, None)
             .await
             .unwrap()
     );

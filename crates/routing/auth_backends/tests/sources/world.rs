@@ -14,7 +14,7 @@ use auth::{
     AuthenticatedClient, Authenticator, ConnectionInfo, LoginKind, PepperFuture, Step, SystemRandom, TokenPepper,
     TokenRequest, TokenUse,
 };
-use auth_backends::{BackendConfig, BackendRegistry, SourceReport};
+use auth_backends::{BackendConfig, BackendRegistry, SyncReport};
 use base::settings::{Value, Values};
 use cluster::secrets::{KeyFile, KeyPepper, SecretCipher};
 use protocol::sasl::{hashed_token, scram};
@@ -147,7 +147,8 @@ impl World {
             .await
             .unwrap();
         let accounts = all.into_iter().map(|it| it.account);
-        let active = accounts.filter(|it| it.link.source.as_deref() == Some(backend) && it.link.left_at.is_none());
+        let active =
+            accounts.filter(|it| it.link.backend.as_deref() == Some(backend) && it.link.deprovisioned_at.is_none());
         active.map(|it| it.localpart).collect()
     }
 
@@ -162,7 +163,7 @@ impl World {
     }
 
     /// Runs a sync and asserts that it reports no problems.
-    pub(crate) async fn sync(&self, backend: &str) -> SourceReport {
+    pub(crate) async fn sync(&self, backend: &str) -> SyncReport {
         let report = self.backends.sync(HOST, backend).await;
         assert_eq!(problems(&report), "");
         report
@@ -325,7 +326,7 @@ pub(crate) fn assert_contains(text: &str, part: &str) {
     assert!(text.contains(part), "{part:?} is not in {text:?}");
 }
 
-pub(crate) fn problems(report: &SourceReport) -> String {
+pub(crate) fn problems(report: &SyncReport) -> String {
     report
         .problems
         .iter()
@@ -335,11 +336,11 @@ pub(crate) fn problems(report: &SourceReport) -> String {
 }
 
 /// Returns the reason the report gives for skipping `name`.
-pub(crate) fn skip_reason(report: &SourceReport, name: &str) -> String {
-    let entry = report.left_out.iter().find(|entry| entry.name == name);
+pub(crate) fn skip_reason(report: &SyncReport, name: &str) -> String {
+    let entry = report.skipped.iter().find(|entry| entry.name == name);
     entry
         .unwrap_or_else(|| panic!("{name} was not skipped: {report:?}"))
-        .why
+        .reason
         .to_string()
 }
 

@@ -109,7 +109,8 @@ impl Transaction {
 
         let row = self.row(LOCK, args![id]).await?;
         let account = row.as_ref().map(Account::read).transpose()?;
-        let mut is_valid = account.is_some_and(|account| !account.is_locked(now) && account.link.left_at.is_none());
+        let mut is_valid =
+            account.is_some_and(|account| !account.is_locked(now) && account.link.deprovisioned_at.is_none());
         if parent.role.is_some() {
             let role = self.read_role(id).await?;
             is_valid &= role == Some(Role::Owner) || role == parent.role;

@@ -36,7 +36,7 @@ impl Importer<'_> {
         let Some(account) = existing.filter(|account| account.last_login.is_none()) else {
             return Ok(None);
         };
-        let is_incomplete = if account.link.source.is_some() && account.lock.is_none() {
+        let is_incomplete = if account.link.backend.is_some() && account.lock.is_none() {
             accounts.import_into_unused(account.id, data, &lock()).await?
         } else {
             account.lock == Some(lock())

@@ -12,7 +12,7 @@ use super::{
     entry::{self, first_value, value},
     groups::{self, Groups},
 };
-use crate::{BackendError, LeftOut, Listing, interface::MAX_ENTRIES};
+use crate::{BackendError, Listing, SkippedEntry, interface::MAX_ENTRIES};
 
 /// Maximum number of subsearches that one search can be split into.
 const MAX_SEARCHES: usize = 10_000;
@@ -46,7 +46,7 @@ impl Directory {
                         "the entry has no attribute {attribute}",
                         attribute = settings.name_attribute.join(" / ")
                     );
-                    listing.skipped.push(LeftOut::new(&entry.dn, reason));
+                    listing.skipped.push(SkippedEntry::new(&entry.dn, reason));
                 }
                 Some(name) if entry::is_disabled(&entry, now) => listing.disabled.push(name.clone()),
                 Some(name) => {
@@ -91,8 +91,8 @@ impl Directory {
         )? {
             connection.read_ranges(&mut group).await?;
             // With the default filter, skip Active Directory's dozens of built-in groups.
-            let is_noise = filter == groups::ANY_GROUP_FILTER && entry::is_built_in(&group);
-            groups.add(&group, wanted.contains_key(&dn) && !is_noise);
+            let is_ignored = filter == groups::ANY_GROUP_FILTER && entry::is_built_in(&group);
+            groups.add(&group, wanted.contains_key(&dn) && !is_ignored);
             tokio::task::yield_now().await;
         }
         Ok(groups)

@@ -134,12 +134,16 @@ impl AuthBackend for Directory {
             return Ok(LookupResult::Disabled(Box::new(self.user_from_entry(&entry, &name))));
         }
         if let Some(password) = password {
-            let bound = connection.bind(&entry.dn, password).await?;
-            if BIND_REJECTION_CODES.contains(&bound.rc) {
-                tracing::debug!(target: "sources", dn = entry.dn, answer = %bound, "LDAP server rejected a password");
+            let bind_result = connection.bind(&entry.dn, password).await?;
+            if BIND_REJECTION_CODES.contains(&bind_result.rc) {
+                tracing::debug!(target: "sources", dn = entry.dn, answer = %bind_result, "LDAP server rejected a password");
                 return Ok(LookupResult::WrongPassword);
-            } else if bound.rc != 0 {
-                return Err(text!("the LDAP server failed to verify a password: {bound}").into());
+            } else if bind_result.rc != 0 {
+                return Err(text!(
+                    "the LDAP server failed to verify a password: {bound}",
+                    bound = bind_result
+                )
+                .into());
             }
         }
         Ok(LookupResult::Accepted(Box::new(self.user_from_entry(&entry, &name))))
@@ -250,7 +254,7 @@ impl Directory {
                 email: first_value(entry, &self.settings.email_attribute).to_owned(),
             },
             password_version: Some(crate::vcard::sanitize(first_value(entry, &PASSWORD_VERSION_ATTRIBUTES))),
-            is_password_version_coarse: first_value(entry, &PASSWORD_VERSION_ATTRIBUTES[..PASSWORD_SPECIFIC_COUNT])
+            is_password_version_entry_wide: first_value(entry, &PASSWORD_VERSION_ATTRIBUTES[..PASSWORD_SPECIFIC_COUNT])
                 .is_empty(),
             ..BackendUser::default()
         }
