@@ -13,16 +13,16 @@
 //! - `problem`: error responses (RFC 9457).
 //! - `openfire`: compatibility with Openfire's REST API plugin.
 //! - `room_webhooks`: incoming webhooks that post to a room, served on the public HTTP listener.
-//! - `description`: the OpenAPI document.
+//! - `openapi`: the OpenAPI document.
 //! - `local`, `url`: in-process access and URL construction for the CLI.
 
 mod aliases;
 mod auth;
-mod description;
 mod endpoint;
 mod fields;
 mod local;
 mod middleware;
+mod openapi;
 mod openfire;
 mod problem;
 mod request;
@@ -37,9 +37,9 @@ use ops::Services;
 use tokio_util::task::TaskTracker;
 
 pub use aliases::DEPRECATION_NOTICE;
-pub use description::openapi_document;
 pub use endpoint::{Endpoint, declare};
 pub use local::LocalApi;
+pub use openapi::openapi_document;
 pub use problem::Problem;
 pub use room_webhooks::room_webhook_router;
 pub use routes::{OPENAPI_PATH, all_endpoints};

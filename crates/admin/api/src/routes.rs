@@ -17,8 +17,8 @@ use ops::{
 
 use crate::{
     Api, aliases,
-    description::openapi_document,
     endpoint::{Endpoint, Endpoints},
+    openapi::openapi_document,
     problem::Problem,
 };
 

@@ -8,12 +8,12 @@
 //! - `operations`: administrative operations, except those for ACME.
 //! - `shared`: cluster-wide certificates.
 //! - `acme`: ACME orders, renewal and operations.
-//! - `ordered`: identifies the certificates obtained through ACME.
+//! - `acme_issued`: identifies the certificates obtained through ACME.
 
 mod acme;
+mod acme_issued;
 mod manager;
 mod operations;
-mod ordered;
 mod rejection;
 mod shared;
 
@@ -24,9 +24,9 @@ use async_recursion::async_recursion as boxed;
 use transport::{CertificateDirectory, CertificateError, CertificateFiles, RevocationLists, TrustAnchors};
 
 pub use acme::*;
+pub use acme_issued::AcmeCertificates;
 pub use manager::CertificateManager;
 pub use operations::*;
-pub use ordered::AcmeCertificates;
 pub use shared::SharedCertificates;
 
 /// Locations that this node loads certificates from.

@@ -23,7 +23,7 @@ pub use console::{
 };
 pub use install::{CheckResults, CurrentConfig, Installer, WriteOutcome};
 pub use openfire::authenticate_openfire_caller;
-pub use self_service::hand_over::issue_web_client_ticket;
+pub use self_service::web_client_login::issue_web_client_ticket;
 pub use setup::{ApplyOutcome, Setup, SetupInfo, SetupToken};
 
 /// Limits that this crate enforces.

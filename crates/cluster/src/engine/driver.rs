@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 
 use super::cluster::{ClusterStatus, MemberStatus, Options};
-use super::exclusion::ExclusionDetector;
+use super::eviction::ExclusionDetector;
 use super::fence::Fence;
 use super::handler::ClusterServices;
 use super::heartbeat::Registration;

@@ -13,11 +13,11 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::driver::Driver;
 use super::effects::group_id;
-use super::finder::spawn_finder;
 use super::input::Input;
 use super::keys::{SharedKeys, load_keys};
 use super::link_handler::LinkHandler;
 use super::membership::{ActiveMembership, Membership};
+use super::prober::spawn_finder;
 use super::proposer::Proposer;
 use crate::discovery::{Discovery, LocalNode};
 use crate::lease::{Micros, SECOND};

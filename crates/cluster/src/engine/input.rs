@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use storage::{ClusterRow, RegisteredNode};
 use tokio::sync::oneshot;
 
-use super::finder::NodeAddresses;
 use super::keys::SharedKeys;
+use super::prober::NodeAddresses;
 use crate::lease::{Message, Micros, ProbeResult, ServerId};
 use crate::link::LinkEvent;
 use crate::{Group, NodeId};

@@ -11,16 +11,15 @@
 //! - `driver` runs the event loop, with the help of `input`, `effects`, `ticks` and `status`.
 //! - `incarnation` and `leave` join and leave a group.
 //! - `proposer` submits commands to the Raft leader.
-//! - `finder` and `registry_view` track peers and their socket addresses.
+//! - `prober` and `registry_view` track peers and their socket addresses.
 //! - `heartbeat` maintains this node's row in the server registry.
 //! - `link_handler` dispatches messages and events from the links.
 
 mod cluster;
 mod driver;
 mod effects;
-mod exclusion;
+mod eviction;
 mod fence;
-mod finder;
 mod handler;
 mod heartbeat;
 mod incarnation;
@@ -29,6 +28,7 @@ mod keys;
 mod leave;
 mod link_handler;
 mod membership;
+mod prober;
 mod proposer;
 mod registry_view;
 mod status;

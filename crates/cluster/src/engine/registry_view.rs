@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use sha2::{Digest, Sha256};
 use storage::{ClusterRow, NodeStatus, RegisteredNode};
 
-use super::finder::NodeAddresses;
+use super::prober::NodeAddresses;
 use crate::Group;
 use crate::NodeId;
 use crate::lease::{Row, ServerId};
@@ -31,7 +31,7 @@ pub(super) struct RegistryView {
     servers: BTreeMap<NodeId, ServerId>,
     /// Latest node ID of each registered server.
     newest_nodes: BTreeMap<ServerId, NodeId>,
-    /// Socket addresses at which the `finder` task last reached each node.
+    /// Socket addresses at which the `prober` task last reached each node.
     node_addresses: NodeAddresses,
     /// Nodes that report themselves as members, with their servers' names.
     members: BTreeMap<NodeId, String>,

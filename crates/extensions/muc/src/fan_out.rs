@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use protocol::{Jid, PresenceType, Stanza};
 
 use crate::{
-    logged::RequestId,
+    message_log::RequestId,
     notification::{Notification, Recipients},
     occupants::{Occupant, OccupantChange, OccupantSession},
     record::Record,

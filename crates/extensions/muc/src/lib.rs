@@ -6,10 +6,10 @@
 //!
 //! A stanza is processed as follows, by the modules named in parentheses:
 //!
-//! 1. The service receives it from a client and finds the room's relay (`service`, `relays`).
+//! 1. The service receives it from a client and finds the room's relay (`service`, `relay_registry`).
 //! 2. The relay numbers it, sends it to the owner node, and buffers it until it is acked (`relay`).
 //! 3. The room task parses it and fetches any external data it needs (`room`, `request`, `lookups`, `creation`).
-//! 4. A pure function validates it and applies it to the room state (`room_request`, `behaviours`, `rights`, `state`).
+//! 4. A pure function validates it and applies it to the room state (`room_request`, `handlers`, `permissions`, `state`).
 //! 5. The changes are written to the database (`persist`).
 //! 6. Each node is sent one update, whose stanzas its relay delivers (`fan_out`, `wire`).
 //!
@@ -17,58 +17,58 @@
 //!
 //! This crate contains no SQL and no XML stream handling.
 
-mod absent;
 mod account_removal;
 mod administration;
 mod affiliations;
-mod arrival;
 mod backpressure;
-mod behaviours;
 mod channel_search;
 mod config;
 mod creation;
 mod directory;
-mod durable;
+mod durable_occupancy;
 mod fan_out;
 mod ghosts;
+mod handlers;
 mod hats;
+mod history_budget;
 mod list_quota;
-mod logged;
 mod lookups;
 mod merge;
-mod message_memory;
+mod message_log;
 mod nickname;
 mod notification;
 mod occupant_counts;
 mod occupant_store;
 mod occupants;
+mod offline_members;
 mod ownership;
+mod permissions;
 mod persist;
+mod policy_hooks;
 mod queues;
-mod rates;
+mod rate_limits;
 mod record;
 mod relay;
-mod relays;
+mod relay_registry;
 mod request;
-mod rights;
 mod room;
 mod room_events;
 mod room_limit;
 mod room_request;
-mod screening;
 mod service;
+mod session_transfer;
 mod settings;
 mod shared_map;
 mod slow_readers;
 mod state;
 mod trust_level;
 mod unloaded;
-mod visits;
+mod visit_log;
 mod wire;
 
 pub use account_removal::RoomsFeature;
-pub use logged::archived_message;
 pub use lookups::{ArchivedRoom, RoomArchive};
+pub use message_log::archived_message;
 pub use occupant_counts::OccupantCounts;
 pub use ownership::{ClusterOwnership, Ownership, RoomClaim, RoomClaimOutcome};
 pub use service::Rooms;
@@ -76,26 +76,26 @@ pub use settings::{CreationPolicy, LiveSettings, RoomDefaults, Settings};
 
 /// Limits that this crate enforces.
 pub const LIMITS: &[&base::limits::Limit] = &[
-    &rates::USER_STANZAS,
-    &rates::USER_BYTES,
-    &rates::DOMAIN_STANZAS,
-    &rates::FORWARDED_STANZAS,
-    &rates::FORWARDED_BYTES,
-    &rates::RESPONSE_BYTES,
-    &rates::INVITATIONS,
-    &rates::REQUESTS,
-    &rates::ROOM_STARTS,
+    &rate_limits::USER_STANZAS,
+    &rate_limits::USER_BYTES,
+    &rate_limits::DOMAIN_STANZAS,
+    &rate_limits::FORWARDED_STANZAS,
+    &rate_limits::FORWARDED_BYTES,
+    &rate_limits::RESPONSE_BYTES,
+    &rate_limits::INVITATIONS,
+    &rate_limits::REQUESTS,
+    &rate_limits::ROOM_STARTS,
     &queues::ROOM_QUEUE,
     &queues::NODE_QUEUE,
     &slow_readers::UNREAD_STANZAS,
-    &behaviours::SLOTS,
+    &handlers::SLOTS,
     &affiliations::AFFILIATION_LISTS,
     &list_quota::CREATOR_LISTS,
     &creation::ROOMS_PER_CREATOR,
     &room_limit::JOINED_ROOMS,
     &service::CONCURRENT_LOADS,
-    &message_memory::HISTORY_CACHE,
-    &visits::VISIT_WRITE_QUEUE,
-    &absent::ABSENT_MEMBER_QUEUE,
+    &history_budget::HISTORY_CACHE,
+    &visit_log::VISIT_WRITE_QUEUE,
+    &offline_members::ABSENT_MEMBER_QUEUE,
     &occupant_store::OCCUPANT_WRITE_QUEUE,
 ];

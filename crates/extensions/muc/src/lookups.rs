@@ -7,11 +7,11 @@ use router::{BoxFuture, Context, MAX_REMOTE_RESPONSE_BYTES, Trust, async_trait};
 use storage::{LogId, LogOwner, RoomId};
 
 use crate::{
-    behaviours::StrangerSlots,
-    logged::LoggedMessage,
+    handlers::StrangerSlots,
+    message_log::LoggedMessage,
     nickname::Nickname,
+    permissions::Right,
     request::{Invitation, IqRequest, MessageRequest, PresenceRequest, Request},
-    rights::Right,
     room_request::{InviteeStatus, RequestInputs},
     service::Shared,
     state::RoomState,
@@ -88,7 +88,7 @@ pub(crate) async fn fetch_inputs(
 }
 
 /// Applies the administrator's policy rules in the cases that the router cannot check, because only the room knows the
-/// real recipient or the nickname. External policy hooks would block the whole room, so the `screening` module handles
+/// real recipient or the nickname. External policy hooks would block the whole room, so the `policy_hooks` module handles
 /// those.
 fn check_rules(
     cx: &Context,

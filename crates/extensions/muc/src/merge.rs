@@ -12,7 +12,7 @@ use protocol::{
 use storage::LogId;
 
 use crate::{
-    logged::LoggedMessage,
+    message_log::LoggedMessage,
     nickname::Nickname,
     notification::{Cause, Notification, PresenceAnnouncement, Recipients, status},
     occupants::{Occupant, OccupantSession},

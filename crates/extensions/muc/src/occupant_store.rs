@@ -1,7 +1,7 @@
 //! Background writer that batches the occupant changes of all rooms on this node.
 //!
 //! Occupants are stored so that remote users and hibernating sessions can stay in a room when a node fails. The
-//! `durable` module decides which rows to write.
+//! `durable_occupancy` module decides which rows to write.
 
 use std::time::Duration;
 

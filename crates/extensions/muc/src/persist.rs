@@ -13,10 +13,10 @@ use storage::{
 
 use crate::{
     affiliations::Affiliations,
-    behaviours::avatar,
     config::Config,
+    handlers::avatar,
     hats::Hats,
-    logged::{LoggedMessage, RequestId},
+    message_log::{LoggedMessage, RequestId},
     notification::Recipients,
     room_events,
     room_request::Output,

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use protocol::Jid;
 
 use crate::{
-    logged::RequestId,
+    message_log::RequestId,
     wire::{RecordDelta, Report, SessionRecord},
 };
 

@@ -21,16 +21,16 @@ use tokio::{
 };
 
 use crate::{
-    arrival::{ARRIVAL_TIMEOUT, ArrivalBuffers, departure},
     backpressure::Backpressure,
-    durable::{ADOPTION_TIMEOUT, is_remote},
-    logged::RequestId,
+    durable_occupancy::{ADOPTION_TIMEOUT, is_remote},
+    message_log::RequestId,
     ownership::RoomClaimOutcome,
     queues::Reservation,
     record::Record,
-    relays::{ClientStanza, EventReceiver, RelayEvent},
+    relay_registry::{ClientStanza, EventReceiver, RelayEvent},
     room::{Room, RoomEvent, RoomHandle},
     service::Shared,
+    session_transfer::{ARRIVAL_TIMEOUT, ArrivalBuffers, departure},
     slow_readers::{self, SlowReaders},
     trust_level::is_limited_by_domain,
     wire::{Content, Delivery, Request, SessionRecord, Update},

@@ -15,7 +15,7 @@ use storage::LogId;
 
 use crate::{
     administration::{self, ADMIN_NS, is_service},
-    logged::is_subject_change,
+    message_log::is_subject_change,
     nickname::Nickname,
 };
 

@@ -37,21 +37,21 @@ use tokio::{
 };
 
 use crate::{
-    absent::AbsentMemberQueue,
     affiliations::Affiliations,
     config::Config,
-    durable::{DurableOccupants, StoredSession},
-    logged::RequestId,
-    message_memory::HistoryReservation,
+    durable_occupancy::{DurableOccupants, StoredSession},
+    history_budget::HistoryReservation,
+    message_log::RequestId,
     occupant_counts::CountHandle,
+    offline_members::AbsentMemberQueue,
     ownership::RoomClaim,
     persist,
     record::Record,
-    relays::{EventReceiver, EventSender, QueuedEvent, RelayEvent},
+    relay_registry::{EventReceiver, EventSender, QueuedEvent, RelayEvent},
     room_request::Output,
     service::Shared,
     state::RoomState,
-    visits::VisitTracker,
+    visit_log::VisitTracker,
     wire::{Content, Delivery},
 };
 use durable_occupants::MissedDeliveries;

@@ -10,7 +10,7 @@ use storage::{
     events::{AffiliationData, EventData, EventType, OccupantData, RoomData, RoomMessageData},
 };
 
-use crate::{logged::LoggedMessage, state::RoomState};
+use crate::{message_log::LoggedMessage, state::RoomState};
 
 fn create(cx: &Context, room: &Jid, data: &EventData) -> Option<NewEvent> {
     cx.storage().events().create(cx.owning_host(room), data)

@@ -16,12 +16,12 @@ use router::Context;
 use storage::{LogId, ServerClock};
 
 use crate::{
-    behaviours::{self, StrangerSlots},
-    logged::{LoggedMessage, RequestId},
+    handlers::{self, StrangerSlots},
+    message_log::{LoggedMessage, RequestId},
     notification::{Cause, Notification, PresenceAnnouncement},
     occupants::Occupant,
+    permissions::{Privileges, Right},
     request::{DestroyRequest, Request},
-    rights::{Privileges, Right},
     service::Shared,
     settings::Settings,
     state::RoomState,
@@ -152,7 +152,7 @@ impl<'a> RoomRequest<'a> {
     /// # Errors
     /// Returns the stanza error to bounce. The room state may be partially modified and must be discarded.
     pub(crate) fn run(mut self, request: Request) -> Result<Output, StanzaError> {
-        let response = behaviours::handle(&mut self, request)?;
+        let response = handlers::handle(&mut self, request)?;
         let is_request = matches!(self.stanza.kind, Kind::Iq(kind) if kind.is_request());
         let payload = match response {
             Reply::Done => None,

@@ -29,24 +29,24 @@ use tokio::{
 };
 
 use crate::{
-    absent,
-    arrival::is_arrival,
     directory,
-    durable::is_remote,
+    durable_occupancy::is_remote,
+    history_budget::HistoryBudget,
     lookups::RoomArchive,
-    message_memory::HistoryBudget,
     occupant_counts::CountTable,
     occupant_store::OccupantStore,
+    offline_members,
     ownership::Ownership,
+    policy_hooks,
     queues::{self, QueueBudget},
-    rates::RateLimiters,
-    relays::{RelayEvent, Relays},
+    rate_limits::RateLimiters,
+    relay_registry::{RelayEvent, Relays},
     room::RoomResync,
-    screening,
+    session_transfer::is_arrival,
     settings::LiveSettings,
     trust_level::is_limited_by_domain,
     unloaded,
-    visits::VisitLog,
+    visit_log::VisitLog,
     wire::{Content, MAX_STANZA_BYTES, Message, Packet, Report, Update},
 };
 
@@ -162,7 +162,7 @@ impl Rooms {
             list_quota_lock: tokio::sync::Mutex::default(),
             visit_log: VisitLog::default(),
             occupant_store: OccupantStore::default(),
-            absent_budget: absent::budget(),
+            absent_budget: offline_members::budget(),
             is_draining: AtomicBool::new(false),
             is_stopping: AtomicBool::new(false),
             pending_handovers: watch::Sender::new(()),
@@ -459,10 +459,10 @@ impl Service for Rooms {
         if to.local().is_none() {
             return directory::receive(cx, shared, flow).await;
         }
-        if absent::is_bounce(&flow.stanza) {
+        if offline_members::is_bounce(&flow.stanza) {
             return Ok(());
         }
-        // The server uses presence probes internally to announce that a session has moved (see `arrival`). Rooms trust
+        // The server uses presence probes internally to announce that a session has moved (see `session_transfer`). Rooms trust
         // these, so drop any probe from a client or remote server.
         let is_from_outside =
             || flow.sender.is_some() || flow.stanza.from.as_ref().is_some_and(|jid| is_remote(cx, jid));
@@ -504,7 +504,7 @@ impl Service for Rooms {
     }
 
     async fn final_recipients(&self, cx: &Context, stanza: &Stanza) -> Result<Vec<Jid>, StanzaError> {
-        screening::final_recipients(self, cx, stanza).await
+        policy_hooks::final_recipients(self, cx, stanza).await
     }
 
     fn is_main_room_service(&self, domain: &str, host: &str) -> bool {

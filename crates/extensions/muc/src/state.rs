@@ -12,11 +12,11 @@ use storage::LogId;
 use crate::{
     administration::is_service,
     affiliations::Affiliations,
-    behaviours::Cooldowns,
     config::Config,
-    logged::{LoggedMessage, is_subject_change},
+    handlers::Cooldowns,
+    message_log::{LoggedMessage, is_subject_change},
     occupants::{Occupant, Occupants},
-    rights::{Privileges, Right},
+    permissions::{Privileges, Right},
 };
 
 /// Maximum number of messages cached for the join history and for catching up lagging nodes.

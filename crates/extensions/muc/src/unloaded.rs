@@ -9,11 +9,10 @@ use crate::{
     config::Config,
     lookups,
     notification::Recipients,
-    persist,
+    persist, policy_hooks,
     request::{IqRequest, MessageRequest, PresenceRequest, Request},
     room::no_such_room,
     room_request::{Output, RoomRequest},
-    screening,
     service::Shared,
     state::RoomState,
 };
@@ -54,7 +53,7 @@ async fn try_handle(
     };
 
     let service = shared.service_at(cx, room.domain()).ok_or_else(no_such_room)?;
-    let charged_jid = screening::charged_jid(&parsed, sender);
+    let charged_jid = policy_hooks::charged_jid(&parsed, sender);
     let permit = shared
         .load_budget
         .acquire(cx.trust_policy().origin(charged_jid).to_owned(), 1)

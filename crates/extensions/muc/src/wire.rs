@@ -15,7 +15,7 @@ use protocol::{Jid, Stanza};
 use router::MAX_SERVICE_MESSAGE;
 use serde::{Deserialize, Serialize};
 
-use crate::{logged::RequestId, service::NAME};
+use crate::{message_log::RequestId, service::NAME};
 
 /// Maximum size of a stanza sent to a room. Leaves space in a cluster message for the recipient list.
 pub(crate) const MAX_STANZA_BYTES: usize = MAX_SERVICE_MESSAGE / 10 * 6;

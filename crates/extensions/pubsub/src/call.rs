@@ -11,7 +11,7 @@ use crate::{
     Settings,
     node::Node,
     owner::{Owner, RosterOwner},
-    rights::{Action, Roster as _},
+    permissions::{Action, Roster as _},
     strangers::StrangerRateLimiters,
 };
 

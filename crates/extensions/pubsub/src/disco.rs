@@ -11,7 +11,7 @@ use protocol::{
     },
 };
 
-use crate::{call::RequestContext, node::Node, rights::Action};
+use crate::{call::RequestContext, node::Node, permissions::Action};
 
 /// Defines the advertised feature lists. Features before the first `|` are common to accounts and services.
 macro_rules! features {

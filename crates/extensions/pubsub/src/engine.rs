@@ -17,12 +17,12 @@ use crate::{
     Settings,
     call::{Actor, RequestContext, storage_error},
     clients::{Capabilities, ClientInterests, Interests, RemoteClients},
+    deferred_items::DeferredItems,
     interest_changes::InterestChanges,
     legacy::{AvatarHashCache, group_bookmarks::GroupBookmarks},
     owner::{Owner, RosterOwner},
     settings::SettingsReader,
     strangers::StrangerRateLimiters,
-    waiting_items::DeferredItems,
 };
 
 /// Number of lock stripes. Different owners may hash to the same lock.

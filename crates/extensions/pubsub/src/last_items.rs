@@ -17,15 +17,15 @@ use storage::{ItemStart, LastItemOwners, LastItemsQuery, PubsubItem, RosterItem,
 use tokio::time::timeout;
 
 use crate::{
-    announce::{FEATURE_NAME, has_blocked, notification_message},
     clients::Capabilities,
+    deferred_items::{self, DeferredNode},
     engine::Engine,
+    fan_out::{FEATURE_NAME, has_blocked, notification_message},
     interest_changes::{self, CapsChange},
     legacy,
     node::Node,
+    permissions::{Action, Roster},
     requests::to_published_item,
-    rights::{Action, Roster},
-    waiting_items::{self, DeferredNode},
 };
 
 /// Bytes charged against a client's rate limit for each capabilities change, which triggers a disco request or database
@@ -251,7 +251,7 @@ async fn deliver(engine: &Arc<Engine>, cx: &Context, client: &Jid, outgoing: Vec
         {
             let rest = std::iter::once(item).chain(outgoing);
             let rest = rest.map(|outgoing| (outgoing.waiting_node(client), outgoing.item.ordinal));
-            waiting_items::send_later(engine, cx, session, rest);
+            deferred_items::send_later(engine, cx, session, rest);
             return;
         }
         item.send(cx, client).await;

@@ -6,19 +6,20 @@
 //! - Entry points: `pep` ([`Pubsub`]) for accounts, `service` for hosts, and `disco` for service discovery
 //! - Requests: `requests` contains the handlers, `call` and `owner` provide their context, and `writer` picks the
 //!   cluster node that executes writes
-//! - Access control: `rights`, subscription approval (`pending`, `approval`) and quotas for non-contacts (`strangers`)
-//! - Notifications: `notification` and `announce` build and send them, and `clients` tracks which ones each client
+//! - Access control: `permissions`, subscription approval (`pending`, `approval`) and quotas for non-contacts (`strangers`)
+//! - Notifications: `notification` and `fan_out` build and send them, and `clients` tracks which ones each client
 //!   wants
-//! - Last published items: `last_items`, `interest_changes` and `waiting_items`
+//! - Last published items: `last_items`, `interest_changes` and `deferred_items`
 //! - Legacy vCard, avatar and bookmark protocols, and bookmarks for group rooms: `legacy`
 //! - Shared locks and caches: `engine`
 
-mod announce;
 mod approval;
 mod call;
 mod clients;
+mod deferred_items;
 mod disco;
 mod engine;
+mod fan_out;
 mod interest_changes;
 mod last_items;
 mod legacy;
@@ -27,12 +28,11 @@ mod notification;
 mod owner;
 mod pending;
 mod pep;
+mod permissions;
 mod requests;
-mod rights;
 mod service;
 mod settings;
 mod strangers;
-mod waiting_items;
 mod writer;
 
 pub use pep::Pubsub;

@@ -3,7 +3,7 @@
 use protocol::xep::pubsub::{AccessModel, Affiliation, Limit, NodeConfig, SubscriptionState};
 use storage::{NodeRelation, PubsubNode};
 
-use crate::rights::Entity;
+use crate::permissions::Entity;
 
 /// A node with its parsed configuration and one entity's relationship to it.
 #[derive(Clone)]

@@ -9,8 +9,8 @@ use protocol::{
 use storage::{PubsubSubscription, PubsubTransaction, StorageError};
 
 use crate::{
-    announce,
     call::RequestContext,
+    fan_out,
     node::{self, Node},
 };
 
@@ -42,7 +42,7 @@ impl OwnerMessages {
     pub(crate) async fn send(self, ctx: &RequestContext<'_>) {
         let cx = ctx.cx.on_behalf_of(&self.charged_jid);
         for message in self.messages {
-            announce::send(&cx, &ctx.actor.jid, message).await;
+            fan_out::send(&cx, &ctx.actor.jid, message).await;
         }
     }
 }

@@ -8,7 +8,7 @@ use protocol::{Jid, xep::pubsub::AccessModel};
 use router::{Account, Context};
 use storage::{HostId, NodeOwner, NodeOwnerId, StorageError};
 
-use crate::{node::Node, rights::Roster};
+use crate::{node::Node, permissions::Roster};
 
 /// The account or service that a set of nodes belongs to.
 #[derive(Clone)]

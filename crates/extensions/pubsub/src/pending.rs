@@ -10,7 +10,7 @@ use protocol::{
     },
 };
 
-use crate::{approval, call::RequestContext, random_id, rights};
+use crate::{approval, call::RequestContext, permissions, random_id};
 
 /// The command's disco node.
 pub(crate) const NODE: &str = "http://jabber.org/protocol/pubsub#get-pending";
@@ -65,7 +65,7 @@ async fn node_form(ctx: &RequestContext<'_>) -> Result<Form, StanzaError> {
 }
 
 async fn approval_requests(ctx: &RequestContext<'_>, name: &str) -> Result<Vec<Stanza>, StanzaError> {
-    let node = ctx.read_node(name, rights::Action::Manage).await?;
+    let node = ctx.read_node(name, permissions::Action::Manage).await?;
     let _lock = ctx.list_lock.lock().await;
     let rows = ctx.map_db_err(ctx.cx.storage().pubsub().subscriptions(&node.stored).await)?;
     let pending = rows

@@ -20,13 +20,12 @@ use router::{
 use tokio::time::{Instant, timeout};
 
 use crate::{
-    Settings,
-    announce::{self, FEATURE_NAME},
-    approval,
+    Settings, approval,
     call::{Actor, RequestContext, storage_error},
     clients::Capabilities,
     disco,
     engine::{Engine, node_not_found},
+    fan_out::{self, FEATURE_NAME},
     last_items,
     legacy::{self, group_bookmarks},
     notification::Outcome,
@@ -132,7 +131,7 @@ impl Pubsub {
             if message.to.as_ref().map(Jid::bare_str) == Some(requester.bare_str()) {
                 request.send(message);
             } else {
-                announce::send(&request.cx, requester, message).await;
+                fan_out::send(&request.cx, requester, message).await;
             }
         }
         outcome.response
@@ -318,7 +317,7 @@ pub(crate) async fn handle_forwarded(
         cx.send(message).await;
     }
     for message in outcome.messages {
-        announce::send(cx, from, message).await;
+        fan_out::send(cx, from, message).await;
     }
     Ok(fan_out.recipients * RECIPIENT_COST)
 }

@@ -11,11 +11,11 @@ use storage::HostId;
 use tokio::time::Instant;
 
 use crate::{
-    announce,
     approval::{self, Approval},
     call::{Actor, RequestContext, storage_error},
     disco,
     engine::Engine,
+    fan_out,
     node::Node,
     notification::Outcome,
     owner::{self, Owner},
@@ -219,7 +219,7 @@ impl HostService {
             to_owners.send(&ctx).await;
         }
         for message in messages {
-            announce::send(cx, &ctx.actor.jid, message).await;
+            fan_out::send(cx, &ctx.actor.jid, message).await;
         }
         let cost = fan_out.recipients * RECIPIENT_COST;
         Ok(cost.max(fan_out.bytes / BYTES_COST_DIVISOR))
@@ -237,7 +237,7 @@ impl HostService {
         let ctx = self.request_context(cx, request, &owner, parsed.node()).await?;
         let _lock = self.engine.lock_with_deadline(&owner, request.start_deadline).await?;
         for message in requests::handle(&ctx, parsed).await?.messages {
-            announce::send(cx, &ctx.actor.jid, message).await;
+            fan_out::send(cx, &ctx.actor.jid, message).await;
         }
         Ok(())
     }

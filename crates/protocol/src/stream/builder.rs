@@ -12,7 +12,7 @@ use smallvec::SmallVec;
 use super::{
     Frame, Limits,
     canonical::{CanonicalWriter, Parent, WrittenTag},
-    fault,
+    errors,
     scope::{Mark, Ns, ParentNamespaces, Scope},
     tag::{self, Attribute, Attributes, Tag},
     text::Context,
@@ -120,7 +120,7 @@ impl Builder {
     /// Returns a stream error if the element cannot be skipped.
     pub(super) fn reject_too_large(&mut self) -> Result<Frame, StreamError> {
         let text = format!("stanza exceeds the limit of {} bytes", self.limits.stanza_bytes);
-        self.reject(text.into()).ok_or_else(fault::too_large)
+        self.reject(text.into()).ok_or_else(errors::too_large)
     }
 
     /// Rejects the stanza after [`Self::feed`] failed on `token`. The caller must skip that token and the rest of the
@@ -161,7 +161,7 @@ impl Builder {
             TokenKind::End => self.end_element(tag::end_name(&token.bytes))?,
             TokenKind::Text => self.text(&token.bytes, Context::Text)?,
             TokenKind::CData => self.text(&token.bytes[9..token.bytes.len() - 3], Context::CData)?,
-            TokenKind::Declaration => return Err(fault::restricted("processing instructions are not allowed")),
+            TokenKind::Declaration => return Err(errors::restricted("processing instructions are not allowed")),
         }
         Ok(self.open_elements.is_empty())
     }
@@ -179,15 +179,15 @@ impl Builder {
             prefix => self.scope.resolve(prefix)?,
         };
         if ns == Ns::Stream && !self.may_begin_stream_element() {
-            return Err(fault::bad_format(
+            return Err(errors::bad_format(
                 "stream elements must not be nested in other elements",
             ));
         }
         if ns == Ns::Server && self.is_in_bosh_body() {
-            return Err(fault::invalid_namespace("wrong content namespace for this stream"));
+            return Err(errors::invalid_namespace("wrong content namespace for this stream"));
         }
         if ns == Ns::Xml {
-            return Err(fault::bad_prefix("the xml prefix is only allowed on attributes"));
+            return Err(errors::bad_prefix("the xml prefix is only allowed on attributes"));
         }
 
         self.scope.resolve_attributes(&mut attributes)?;
@@ -282,7 +282,7 @@ impl Builder {
                 self.pop_element();
                 Ok(())
             }
-            _ => Err(fault::not_well_formed("mismatched end tag")),
+            _ => Err(errors::not_well_formed("mismatched end tag")),
         }
     }
 
@@ -305,7 +305,7 @@ impl Builder {
 
     fn text(&mut self, bytes: &[u8], context: Context) -> Result<(), StreamError> {
         if self.open_elements.is_empty() {
-            return Err(fault::not_well_formed("unexpected text outside an element"));
+            return Err(errors::not_well_formed("unexpected text outside an element"));
         }
         self.count_node()?;
         if self.target == Target::Tree {
@@ -364,9 +364,9 @@ fn stanza_name(local: &[u8], ns: Ns, content_ns: &'static str) -> Result<Option<
         (Ns::Client, ns::CLIENT | ns::COMPONENT) | (Ns::Server, ns::SERVER | ns::COMPONENT)
     );
     match ns {
-        Ns::Stream if local == b"stream" => Err(fault::bad_format("stream is already open")),
+        Ns::Stream if local == b"stream" => Err(errors::bad_format("stream is already open")),
         Ns::Client | Ns::Server if !is_content => {
-            Err(fault::invalid_namespace("wrong content namespace for this stream"))
+            Err(errors::invalid_namespace("wrong content namespace for this stream"))
         }
         // XEP-0114 §3: the component handshake is in the content namespace but is not a stanza.
         Ns::Client | Ns::Server if content_ns == ns::COMPONENT && local == b"handshake" => Ok(None),

@@ -1,7 +1,7 @@
 //! The XML declaration (XML 1.0 §2.8, RFC 6120 §11.5).
 
 use super::{
-    Limits, fault,
+    Limits, errors,
     tag::{Attributes, Tag},
     text::is_whitespace,
 };
@@ -12,16 +12,16 @@ pub(super) fn check(bytes: &[u8]) -> Result<(), StreamError> {
     let inner = bytes
         .strip_prefix(b"<?")
         .and_then(|inner| inner.strip_suffix(b"?>"))
-        .ok_or_else(|| fault::not_well_formed("unterminated XML declaration"))?;
+        .ok_or_else(|| errors::not_well_formed("unterminated XML declaration"))?;
     if !matches!(inner.strip_prefix(b"xml"), Some(rest) if rest.first().is_none_or(|&byte| is_whitespace(byte))) {
-        return Err(fault::restricted("processing instructions are not allowed"));
+        return Err(errors::restricted("processing instructions are not allowed"));
     }
     // Apart from the question marks, a declaration has the same syntax as a start tag.
     let tag = [b"<", inner, b">"].concat();
     let mut attributes = Attributes::new();
     let tag = Tag::parse(&tag, &Limits::before_authentication(), &mut attributes)?;
     if tag.is_empty {
-        return Err(fault::not_well_formed("invalid XML declaration"));
+        return Err(errors::not_well_formed("invalid XML declaration"));
     }
 
     let mut attributes = attributes
@@ -29,17 +29,17 @@ pub(super) fn check(bytes: &[u8]) -> Result<(), StreamError> {
         .map(|attribute| (attribute.name.bytes(), attribute.raw))
         .peekable();
     if attributes.next() != Some((b"version", b"1.0")) {
-        return Err(fault::not_well_formed("XML version must be 1.0"));
+        return Err(errors::not_well_formed("XML version must be 1.0"));
     }
     if let Some((_, encoding)) = attributes.next_if(|(name, _)| *name == b"encoding")
         && !encoding.eq_ignore_ascii_case(b"utf-8")
     {
-        return Err(fault::encoding());
+        return Err(errors::encoding());
     }
     attributes.next_if(|attribute| matches!(attribute, (b"standalone", b"yes" | b"no")));
     match attributes.next() {
         None => Ok(()),
-        Some(_) => Err(fault::not_well_formed("invalid XML declaration")),
+        Some(_) => Err(errors::not_well_formed("invalid XML declaration")),
     }
 }
 

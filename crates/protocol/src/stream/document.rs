@@ -3,7 +3,7 @@
 use super::{
     Frame, Limits,
     builder::Builder,
-    declaration, fault,
+    declaration, errors,
     scope::ParentNamespaces,
     text::is_whitespace,
     token::{ScanResult, Scanner, TokenKind},
@@ -61,7 +61,7 @@ pub(super) fn parse_single(xml: &[u8], mut builder: Builder) -> Result<Frame, St
         let is_first = rest.len() == xml.len();
         let token = match scanner.next(&mut rest, max_bytes)? {
             ScanResult::Token(token) => token,
-            ScanResult::Incomplete => return Err(fault::not_well_formed("unterminated element")),
+            ScanResult::Incomplete => return Err(errors::not_well_formed("unterminated element")),
             ScanResult::TooLarge => return builder.reject_too_large(),
         };
         match token.kind {
@@ -75,7 +75,7 @@ pub(super) fn parse_single(xml: &[u8], mut builder: Builder) -> Result<Frame, St
         }
     }
     if !rest.iter().copied().all(is_whitespace) {
-        return Err(fault::not_well_formed("trailing data after the element"));
+        return Err(errors::not_well_formed("trailing data after the element"));
     }
     Ok(builder.finish())
 }

@@ -1,6 +1,6 @@
 //! Per-stream parser limits, which are advertised to the remote end via XEP-0478.
 
-use super::fault;
+use super::errors;
 use crate::StreamError;
 
 /// Hard cap on nesting depth, so that recursing over a tree cannot overflow the stack.
@@ -134,7 +134,7 @@ impl Limits {
 
 pub(super) fn check_limit(value: usize, max: usize, message: &'static str) -> Result<(), StreamError> {
     if value > max {
-        Err(fault::policy(message))
+        Err(errors::policy(message))
     } else {
         Ok(())
     }

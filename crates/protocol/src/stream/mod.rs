@@ -16,7 +16,7 @@ mod builder;
 mod canonical;
 mod declaration;
 mod document;
-mod fault;
+mod errors;
 mod head;
 mod header;
 pub mod limits;

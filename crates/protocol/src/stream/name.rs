@@ -1,6 +1,6 @@
 //! Element and attribute names (XML 1.0 §2.3, Namespaces in XML §3 and §4).
 
-use super::fault;
+use super::errors;
 use crate::StreamError;
 
 /// A qualified name: either `local` or `prefix:local`, with no empty parts.
@@ -15,7 +15,7 @@ impl<'a> QName<'a> {
     /// Parses the name at the start of `text`, stopping at the first byte that is not a name character. `text` must be
     /// valid UTF-8.
     pub(super) fn parse_leading(text: &'a [u8]) -> Result<Self, StreamError> {
-        Self::scan(text).ok_or_else(|| fault::not_well_formed("missing or invalid name"))
+        Self::scan(text).ok_or_else(|| errors::not_well_formed("missing or invalid name"))
     }
 
     /// Parses `text`, which must consist of exactly one name.

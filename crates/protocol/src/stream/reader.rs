@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use super::{
     Frame, Limits,
     builder::Builder,
-    declaration, fault,
+    declaration, errors,
     scope::ParentNamespaces,
     tag::{self, Attributes, Tag},
     text,
@@ -91,7 +91,7 @@ impl DocumentReader {
             let token = match self.scanner.next(input, max_bytes)? {
                 ScanResult::Token(token) => token,
                 ScanResult::Incomplete => return Ok(None),
-                ScanResult::TooLarge => return Err(fault::too_large()),
+                ScanResult::TooLarge => return Err(errors::too_large()),
             };
             if let Some(part) = self.feed(&token)? {
                 return Ok(Some(part));
@@ -116,14 +116,14 @@ impl DocumentReader {
                 self.has_begun = true;
                 declaration::check(&token.bytes).map(|()| None)
             }
-            TokenKind::Declaration => Err(fault::restricted("processing instructions are not allowed")),
+            TokenKind::Declaration => Err(errors::restricted("processing instructions are not allowed")),
             TokenKind::Text | TokenKind::CData => self.check_text(&token.bytes).map(|()| None),
         }
     }
 
     fn start(&mut self, token: &Token<'_>) -> Result<Option<DocumentPart>, StreamError> {
         if self.is_complete() {
-            return Err(fault::not_well_formed("trailing data after the root element"));
+            return Err(errors::not_well_formed("trailing data after the root element"));
         }
         (self.has_begun, self.has_root) = (true, true);
 
@@ -182,7 +182,7 @@ impl DocumentReader {
     fn end(&mut self, token: &Token<'_>) -> Result<DocumentPart, StreamError> {
         match self.containers.pop() {
             Some(container) if container.name == tag::end_name(&token.bytes) => Ok(DocumentPart::End),
-            _ => Err(fault::not_well_formed("mismatched end tag")),
+            _ => Err(errors::not_well_formed("mismatched end tag")),
         }
     }
 
@@ -190,7 +190,7 @@ impl DocumentReader {
     fn check_text(&self, bytes: &[u8]) -> Result<(), StreamError> {
         let bytes = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes);
         if self.containers.is_empty() && !bytes.iter().copied().all(text::is_whitespace) {
-            return Err(fault::not_well_formed("input is not XML"));
+            return Err(errors::not_well_formed("input is not XML"));
         }
         Ok(())
     }

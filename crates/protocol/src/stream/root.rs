@@ -3,7 +3,7 @@
 use compact_str::CompactString;
 
 use super::{
-    Limits, StreamHeader, fault,
+    Limits, StreamHeader, errors,
     head::parse_language_tag,
     scope::{ParentNamespaces, Scope},
     tag::{Attribute, Attributes, Tag},
@@ -28,7 +28,7 @@ impl Root {
         Scope::with_parent(&namespaces).0.resolve_attributes(&mut attributes)?;
         check_names(&tag, &namespaces, content_ns)?;
         if tag.is_empty {
-            return Err(fault::bad_format("stream header must not be self-closing"));
+            return Err(errors::bad_format("stream header must not be self-closing"));
         }
         let root = Self {
             name: text::from_utf8(tag.name.bytes())?.into(),
@@ -55,7 +55,7 @@ fn parse_declarations(
         let uri = attribute.value()?;
         limits.check_name(uri.len())?;
         if !prefix.is_empty() && tag.name.prefix() == prefix && uri != ns::STREAM {
-            return Err(fault::invalid_namespace("invalid stream namespace"));
+            return Err(errors::invalid_namespace("invalid stream namespace"));
         }
         scope.declare(prefix, uri.as_bytes())?;
         if prefix.is_empty() {
@@ -79,16 +79,16 @@ fn check_names(tag: &Tag<'_>, namespaces: &ParentNamespaces, content_ns: &str) -
             .iter()
             .find(|(declared_prefix, _)| declared_prefix.as_bytes() == prefix)
             .map(|(_, uri)| uri.as_str())
-            .ok_or_else(|| fault::bad_prefix("undeclared stream prefix"))?,
+            .ok_or_else(|| errors::bad_prefix("undeclared stream prefix"))?,
     };
     if tag.name.local() != b"stream" {
-        return Err(fault::bad_format("expected a stream header"));
+        return Err(errors::bad_format("expected a stream header"));
     }
     if ns != ns::STREAM {
-        return Err(fault::invalid_namespace("invalid stream namespace"));
+        return Err(errors::invalid_namespace("invalid stream namespace"));
     }
     if !tag.name.prefix().is_empty() && namespaces.default != content_ns {
-        return Err(fault::invalid_namespace("wrong content namespace for this stream"));
+        return Err(errors::invalid_namespace("wrong content namespace for this stream"));
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 use compact_str::CompactString;
 use smallvec::SmallVec;
 
-use super::{fault, tag::Attribute};
+use super::{errors, tag::Attribute};
 use crate::{StreamError, ns};
 
 const XMLNS: &[u8] = b"http://www.w3.org/2000/xmlns/";
@@ -117,7 +117,7 @@ impl Scope {
             .rev()
             .find(|binding| self.slice(binding.prefix_start, binding.prefix_len) == prefix)
             .map(|binding| binding.ns)
-            .ok_or_else(|| fault::bad_prefix("undeclared namespace prefix"))
+            .ok_or_else(|| errors::bad_prefix("undeclared namespace prefix"))
     }
 
     /// Resolves the prefixes of `attributes`, rejecting any two that expand to the same name.
@@ -131,13 +131,13 @@ impl Scope {
             }
             attribute.ns = self.resolve(prefix)?;
             if attribute.ns == Ns::Stream {
-                return Err(fault::bad_format("attributes must not be in the stream namespace"));
+                return Err(errors::bad_format("attributes must not be in the stream namespace"));
             }
             let is_same = |other: &Attribute<'_>| {
                 other.name.local() == attribute.name.local() && self.is_same(other.ns, attribute.ns)
             };
             if before.iter().any(is_same) {
-                return Err(fault::not_well_formed("duplicate attribute"));
+                return Err(errors::not_well_formed("duplicate attribute"));
             }
         }
         Ok(())
@@ -214,7 +214,7 @@ fn check_declaration(prefix: &[u8], uri: &[u8]) -> Result<(), StreamError> {
         _ => false,
     };
     if is_forbidden {
-        return Err(fault::bad_prefix("forbidden prefix or namespace declaration"));
+        return Err(errors::bad_prefix("forbidden prefix or namespace declaration"));
     }
     Ok(())
 }

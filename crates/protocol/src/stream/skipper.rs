@@ -6,7 +6,7 @@
 use smallvec::SmallVec;
 
 use super::{
-    fault,
+    errors,
     token::{SearchState, TokenKind},
 };
 use crate::StreamError;
@@ -52,7 +52,7 @@ impl Skipper {
     pub(super) fn skip(&mut self, input: &mut &[u8]) -> Result<bool, StreamError> {
         self.advance(input)?;
         if self.depth > 0 && self.bytes_left == 0 {
-            return Err(fault::too_large());
+            return Err(errors::too_large());
         }
         Ok(self.depth == 0)
     }
@@ -106,7 +106,7 @@ impl Skipper {
             TokenKind::Start => self.depth += 1,
             TokenKind::End => self.depth -= 1,
             TokenKind::Text | TokenKind::CData => {}
-            TokenKind::Declaration => return Err(fault::restricted("processing instructions are not allowed")),
+            TokenKind::Declaration => return Err(errors::restricted("processing instructions are not allowed")),
         }
         Ok(())
     }

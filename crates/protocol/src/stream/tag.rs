@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use smallvec::SmallVec;
 
 use super::{
-    Limits, fault,
+    Limits, errors,
     name::QName,
     scope::Ns,
     text::{self, is_whitespace},
@@ -74,7 +74,7 @@ impl<'a> Tag<'a> {
             // This slash cannot belong to an attribute value, since a closing quote would follow it.
             [b'<', inner @ .., b'/', b'>'] => (inner, true),
             [b'<', inner @ .., b'>'] => (inner, false),
-            _ => return Err(fault::not_well_formed("unterminated tag")),
+            _ => return Err(errors::not_well_formed("unterminated tag")),
         };
         let is_plain = text::is_plain(inner);
         if !is_plain {
@@ -118,7 +118,7 @@ fn push_attribute<'a>(
     limits.check_attributes(attributes.len() + 1)?;
     let name = attribute.name.bytes();
     if attributes.iter().any(|other| other.name.bytes() == name) {
-        return Err(fault::not_well_formed("duplicate attribute"));
+        return Err(errors::not_well_formed("duplicate attribute"));
     }
     attributes.push(attribute);
     Ok(())
@@ -132,17 +132,17 @@ fn parse_attribute(text: &[u8], is_plain: bool) -> Result<Option<(Attribute<'_>,
         return Ok(None);
     }
     if trimmed.len() == text.len() {
-        return Err(fault::not_well_formed("missing whitespace before attribute"));
+        return Err(errors::not_well_formed("missing whitespace before attribute"));
     }
 
     let name = QName::parse_leading(trimmed)?;
     let [b'=', rest @ ..] = skip_whitespace(&trimmed[name.bytes().len()..]) else {
-        return Err(fault::not_well_formed("missing attribute value"));
+        return Err(errors::not_well_formed("missing attribute value"));
     };
     let [quote @ (b'\'' | b'"'), rest @ ..] = skip_whitespace(rest) else {
-        return Err(fault::not_well_formed("attribute value must be quoted"));
+        return Err(errors::not_well_formed("attribute value must be quoted"));
     };
-    let end = memchr::memchr(*quote, rest).ok_or_else(|| fault::not_well_formed("unterminated attribute value"))?;
+    let end = memchr::memchr(*quote, rest).ok_or_else(|| errors::not_well_formed("unterminated attribute value"))?;
 
     let raw = &rest[..end];
     let attribute = Attribute {

@@ -4,7 +4,7 @@
 
 use std::borrow::Cow;
 
-use super::fault;
+use super::errors;
 use crate::StreamError;
 
 /// Bit flags for bytes that may need special handling.
@@ -85,7 +85,7 @@ pub(super) fn is_canonical_attribute(bytes: &[u8]) -> bool {
 
 /// Validates `bytes` as UTF-8.
 pub(super) fn from_utf8(bytes: &[u8]) -> Result<&str, StreamError> {
-    std::str::from_utf8(bytes).map_err(|_| fault::not_well_formed("invalid UTF-8"))
+    std::str::from_utf8(bytes).map_err(|_| errors::not_well_formed("invalid UTF-8"))
 }
 
 /// Where character data appears, which determines how references and whitespace are handled.
@@ -132,8 +132,8 @@ fn decode_special(raw: &str, at: usize, context: Context, out: &mut String) -> R
     let rest = &raw[at..];
     match rest.as_bytes()[0] {
         b'&' => return decode_reference(rest, out),
-        b'<' => return Err(fault::not_well_formed("attribute value must not contain `<`")),
-        b'>' if raw[..at].ends_with("]]") => return Err(fault::not_well_formed("text must not contain `]]>`")),
+        b'<' => return Err(errors::not_well_formed("attribute value must not contain `<`")),
+        b'>' if raw[..at].ends_with("]]") => return Err(errors::not_well_formed("text must not contain `]]>`")),
         b'>' => out.push('>'),
         b'\r' => {
             out.push(if context == Context::Attribute { ' ' } else { '\n' });
@@ -143,19 +143,19 @@ fn decode_special(raw: &str, at: usize, context: Context, out: &mut String) -> R
         0xef => {
             let character = rest.chars().next().expect("`rest` is not empty");
             if !is_xml_char(character) {
-                return Err(fault::not_well_formed("invalid XML character"));
+                return Err(errors::not_well_formed("invalid XML character"));
             }
             out.push(character);
             return Ok(character.len_utf8());
         }
-        _ => return Err(fault::not_well_formed("control characters are not allowed in XML")),
+        _ => return Err(errors::not_well_formed("control characters are not allowed in XML")),
     }
     Ok(1)
 }
 
 fn decode_reference(rest: &str, out: &mut String) -> Result<usize, StreamError> {
     let Some(end) = rest.find(';') else {
-        return Err(fault::not_well_formed("unterminated reference"));
+        return Err(errors::not_well_formed("unterminated reference"));
     };
     let name = &rest[1..end];
     out.push(match name {
@@ -166,9 +166,9 @@ fn decode_reference(rest: &str, out: &mut String) -> Result<usize, StreamError> 
         "quot" => '"',
         _ => match name.strip_prefix('#') {
             Some(number) => {
-                parse_char_reference(number).ok_or_else(|| fault::not_well_formed("invalid character reference"))?
+                parse_char_reference(number).ok_or_else(|| errors::not_well_formed("invalid character reference"))?
             }
-            None => return Err(fault::restricted("only the five predefined entities are allowed")),
+            None => return Err(errors::restricted("only the five predefined entities are allowed")),
         },
     });
     Ok(end + 1)

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 
 use quick_xml::parser::{ElementParser, Parser};
 
-use super::fault;
+use super::errors;
 use crate::StreamError;
 
 const CDATA: &[u8] = b"<![CDATA[";
@@ -145,14 +145,14 @@ fn classify(bytes: &[u8]) -> Result<Option<SearchState>, StreamError> {
         [b'<', b'!', ..] => {
             let prefix_len = bytes.len().min(CDATA.len());
             if bytes[..prefix_len] != CDATA[..prefix_len] {
-                return Err(fault::restricted("comments and DTDs are not allowed"));
+                return Err(errors::restricted("comments and DTDs are not allowed"));
             }
             (prefix_len == CDATA.len()).then_some(SearchState::End(TokenKind::CData))
         }
         [b'<', b'?', ..] => Some(SearchState::End(TokenKind::Declaration)),
         // This looks like UTF-16.
-        [b'<', 0, ..] => return Err(fault::encoding()),
-        [b'<', b'>', ..] => return Err(fault::not_well_formed("missing tag name")),
+        [b'<', 0, ..] => return Err(errors::encoding()),
+        [b'<', b'>', ..] => return Err(errors::not_well_formed("missing tag name")),
         [b'<', ..] => Some(SearchState::Tag(ElementParser::Outside)),
         _ => Some(SearchState::End(TokenKind::Text)),
     })

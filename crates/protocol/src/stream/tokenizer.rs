@@ -5,7 +5,7 @@ use std::fmt;
 use super::{
     Limits, StreamHeader,
     builder::Builder,
-    declaration, fault,
+    declaration, errors,
     limits::{WHITESPACE_FACTOR, check_limit},
     root::Root,
     scope::ParentNamespaces,
@@ -196,10 +196,10 @@ impl Tokenizer {
         match (input.first(), self.state) {
             (None, _) => Ok(false),
             (Some(b'<'), _) => Ok(true),
-            (Some(_), State::Open) => Err(fault::bad_format("unexpected text between stanzas")),
+            (Some(_), State::Open) => Err(errors::bad_format("unexpected text between stanzas")),
             // A UTF-16 or UTF-32 stream would start with one of these bytes.
-            (Some(0 | 0xfe | 0xff), _) => Err(fault::encoding()),
-            _ => Err(fault::not_well_formed("input is not XML")),
+            (Some(0 | 0xfe | 0xff), _) => Err(errors::encoding()),
+            _ => Err(errors::not_well_formed("input is not XML")),
         }
     }
 
@@ -217,7 +217,7 @@ impl Tokenizer {
             *input = rest;
         }
         if (1..BYTE_ORDER_MARK.len()).contains(read) && !input.is_empty() {
-            return Err(fault::not_well_formed("input is not XML"));
+            return Err(errors::not_well_formed("input is not XML"));
         }
         Ok(())
     }
@@ -249,12 +249,12 @@ impl Tokenizer {
                 (State::Open, TokenKind::Start) => self.gap_bytes = 0,
                 (State::Open, TokenKind::End) => return self.handle_stream_close(&token),
                 (State::Open, TokenKind::Declaration) => {
-                    return Err(fault::restricted("processing instructions are not allowed"));
+                    return Err(errors::restricted("processing instructions are not allowed"));
                 }
-                (State::Open, _) => return Err(fault::bad_format("unexpected text between stanzas")),
+                (State::Open, _) => return Err(errors::bad_format("unexpected text between stanzas")),
                 (_, TokenKind::Declaration) => return self.handle_declaration(&token),
                 (_, TokenKind::Start) => return self.handle_stream_open(&token),
-                _ => return Err(fault::not_well_formed("expected a stream header")),
+                _ => return Err(errors::not_well_formed("expected a stream header")),
             }
             match partial.builder.feed(&token) {
                 Ok(false) => {}
@@ -278,7 +278,7 @@ impl Tokenizer {
     fn handle_declaration(&mut self, token: &Token<'_>) -> Result<ReadOutcome, StreamError> {
         let is_first = matches!(self.state, State::Start(_)) && self.gap_bytes == 0;
         if !is_first && self.state != State::Restarted {
-            return Err(fault::restricted("XML declaration must come first"));
+            return Err(errors::restricted("XML declaration must come first"));
         }
         declaration::check(&token.bytes)?;
         self.state = State::Header;
@@ -297,7 +297,7 @@ impl Tokenizer {
     fn handle_stream_close(&self, token: &Token<'_>) -> Result<ReadOutcome, StreamError> {
         let root = self.root.as_ref().expect("an open stream has a root");
         if tag::end_name(&token.bytes) != root.name.as_bytes() {
-            return Err(fault::not_well_formed("mismatched end tag"));
+            return Err(errors::not_well_formed("mismatched end tag"));
         }
         Ok(ReadOutcome::Other(Box::new(Frame::Close)))
     }

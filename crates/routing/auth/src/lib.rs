@@ -25,7 +25,7 @@
 //! - Authentication backends such as LDAP: `backends`
 //! - Passwords and SCRAM keys: `passwords`, `password_rules`, `device_password`, `key_derivation` and `upgrade`
 //! - Self-registration: `registration`, `invitation` and `reserved_names`
-//! - Failed login reporting: `failure_report` and `unoffered`
+//! - Failed login reporting: `failure_report` and `unoffered_mechanisms`
 
 mod account_lookup;
 pub mod admission;
@@ -45,6 +45,7 @@ mod guess_limits;
 mod invitation;
 mod key_derivation;
 mod lockout;
+mod login_policy;
 mod oauth_bearer;
 mod password_rules;
 mod passwords;
@@ -54,13 +55,12 @@ mod registration;
 mod rejection_delay;
 mod reserved_names;
 mod scram;
-mod screening;
 mod self_test;
 mod settings;
 mod step;
 mod token;
 pub mod totp;
-mod unoffered;
+mod unoffered_mechanisms;
 mod upgrade;
 
 // `#[crate::boxed]` makes an async function return a boxed future. Public functions use it so that their futures are
@@ -75,10 +75,10 @@ pub use error::PasswordError;
 pub use exchange::Exchange;
 pub use invitation::InvitationToken;
 pub use lockout::{LimitedSource, LoginEvent, LoginKind, LoginSource, Outcome, SharedFailures, SourceFailures};
+pub use login_policy::{LoginAttempt, PolicyRejection, Screening};
 pub use password_rules::PasswordRules;
 pub use random::{Random, SystemRandom};
 pub use registration::{Applicant, PreparedRegistration, RegisteredAccount, RegistrationError, RegistrationSettings};
-pub use screening::{LoginAttempt, PolicyRejection, Screening};
 pub use self_test::SELF_TEST_MECHANISM;
 pub use settings::{CertificateAccount, InvalidCertificateAccount, Settings};
 pub use step::{AuthenticatedClient, Step};

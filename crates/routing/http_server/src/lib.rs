@@ -5,18 +5,18 @@
 //! - `file_pages`: uploads and downloads
 //! - `health`: `/healthz` and `/readyz`
 //! - `serve`, `connection_slots`: the general-purpose listener and its connection limits
-//! - `sandbox`, `forwarded`, `joined_body`: security headers, proxy support and body coalescing for all listeners
+//! - `security_headers`, `forwarded`, `coalesced_body`: security headers, proxy support and body coalescing for all listeners
 //!
 //! `/metrics` is served from this file, and the metrics are defined in `base::metrics`.
 
 mod bosh;
 mod clients;
+mod coalesced_body;
 mod connection_slots;
 mod file_pages;
 mod forwarded;
 mod health;
-mod joined_body;
-mod sandbox;
+mod security_headers;
 mod serve;
 mod settings;
 #[cfg(test)]

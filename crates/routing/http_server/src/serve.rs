@@ -29,10 +29,9 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
     HttpSettings,
+    coalesced_body::CoalescedBody,
     connection_slots::{BusyBody, ConnectionSlots, Slot},
-    forwarded,
-    joined_body::CoalescedBody,
-    sandbox,
+    forwarded, security_headers,
 };
 
 /// Connection limits and timeouts for an HTTP listener.
@@ -197,7 +196,7 @@ impl Server {
             let response = base::limits::with_client(network, service.call(request.map(CoalescedBody::new)));
             async move {
                 let Ok(response) = response.await;
-                Ok::<_, Infallible>(sandbox::apply_defaults(response).map(|body| BusyBody::new(body, busy)))
+                Ok::<_, Infallible>(security_headers::apply_defaults(response).map(|body| BusyBody::new(body, busy)))
             }
         });
         let connection = http.serve_connection(TokioIo::new(stream), service);

@@ -3,11 +3,11 @@
 //!
 //! - `recipients` selects the sessions (RFC 6121 §8.5).
 //! - `live` delivers to them and writes to the message log.
-//! - `repeats` recognizes messages that arrive once per device.
+//! - `deduplication` recognizes messages that arrive once per device.
 
+mod deduplication;
 mod live;
 mod recipients;
-mod repeats;
 
 use std::sync::Arc;
 
@@ -19,9 +19,9 @@ use crate::{
     MessageEvents, MessageLog, Point, Replayer, Router, SessionTable, Step, Tracer, UndeliveredMessage,
     carbons::Carbons, expects_response, message_rules::should_store,
 };
+use deduplication::RepeatTracker;
 use live::DeliveryOutcome;
 use recipients::Route;
-use repeats::RepeatTracker;
 
 /// Delivers messages to local accounts: to their sessions on any node, or to offline storage.
 pub(crate) struct MessageDelivery {

@@ -14,7 +14,7 @@
 //! - Sessions: `bind`, `access`, `session`, `session_end`, `directory`, `session_table`
 //! - Backpressure: `inbox`, `inbox_overflow`, `admission`
 //! - Accounts: `account`, `accounts` (cache), `sharing` (shared groups), `resync`, `removal`
-//! - Trust and content policy: `trust`, `correspondents`, `view`, `policy`, `published`, `solicited`
+//! - Trust and content policy: `trust`, `correspondents`, `view`, `policy`, `publish_policy`, `solicited`
 //! - Extension points: `feature`, `ports`, `service`, `context`, `abuse`, `devices`, `hibernation`
 //! - Integrations: `message_events`, `on_behalf`
 //! - Cross-node delivery: `peers`
@@ -51,7 +51,7 @@ mod hosts;
 mod in_flight;
 mod inbox;
 mod inbox_overflow;
-mod invited;
+mod inviter_subscription;
 mod iq;
 mod message_events;
 mod message_rules;
@@ -65,7 +65,7 @@ mod pending_requests;
 mod policy;
 mod ports;
 mod presence;
-mod published;
+mod publish_policy;
 mod recent_recipients;
 mod recipients;
 mod removal;
@@ -183,7 +183,7 @@ pub mod frame {
 /// Limits that this crate enforces.
 pub const LIMITS: &[&base::limits::Limit] = &[
     &sender_queues::HOOK_BACKLOG_LIMIT,
-    &published::HOOK_QUEUE_LIMIT,
+    &publish_policy::HOOK_QUEUE_LIMIT,
     &admission::INBOX,
     &correspondents::CORRESPONDENT_LIMIT,
     &correspondents::WRITE_QUEUE_LIMIT,
@@ -227,7 +227,7 @@ pub struct Router {
     trace_search: Arc<TraceSearch>,
     features: Arc<Features>,
     pipeline: Pipeline,
-    hook_queues: published::HookQueues,
+    hook_queues: publish_policy::HookQueues,
     device_hooks: Arc<dyn DeviceHooks>,
     hibernation: Arc<dyn Hibernation>,
     settings: Settings,
@@ -308,7 +308,7 @@ impl Router {
             abuse_control: extensions.abuse_control,
             features,
             pipeline: Pipeline::new(extensions.stages),
-            hook_queues: published::HookQueues::default(),
+            hook_queues: publish_policy::HookQueues::default(),
             device_hooks: extensions.device_hooks,
             hibernation: extensions.hibernation,
         });

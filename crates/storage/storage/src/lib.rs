@@ -19,7 +19,7 @@
 //! - `logins`, `login_cache`, `login_timeout`, `session_data`: login queries, including during a database outage.
 //! - `audit`, `db/audit_scope`: the audit log, written in the same transaction as the audited change.
 //! - `audit_erasure`, `contact_removal`: removal of deleted accounts from the audit log and from other users' rosters.
-//! - `waiting`: removal of pending messages and requests from blocked senders.
+//! - `pending_deliveries`: removal of pending messages and requests from blocked senders.
 //! - `health`, `db/query_stats`: database health and slow statements.
 
 mod access;
@@ -69,7 +69,6 @@ mod imports;
 mod integrations;
 mod invitations;
 mod journal;
-mod key_shapes;
 mod list_quota;
 mod locked_accounts;
 mod log;
@@ -85,7 +84,9 @@ mod new_account_quotas;
 mod new_accounts;
 mod node_history;
 mod node_outages;
+mod openfire_values;
 mod options;
+mod pending_deliveries;
 mod private;
 mod properties;
 mod pubsub;
@@ -97,6 +98,7 @@ mod reports;
 mod rooms;
 mod roster;
 mod roster_row;
+mod scram_parameters;
 mod second_factors;
 mod secrets;
 mod self_tests;
@@ -111,10 +113,8 @@ mod text_column;
 mod tokens;
 mod traces;
 mod user_sessions;
-mod values;
 mod vcard_search;
 mod vcards;
-mod waiting;
 
 // Public async functions return boxed futures so that they are not recompiled in every calling crate.
 use async_recursion::async_recursion as boxed;
@@ -171,7 +171,6 @@ pub use idempotency::{IdempotencyKeys, SendAttempt};
 pub use integrations::{Integration, IntegrationKind, Integrations, NewIntegration};
 pub use invitations::{AddInvitationOutcome, InitialVcard, Invitation, InvitationPurpose, Invitations, NewInvitation};
 pub use journal::{Invalidation, Journal, JournalCursor};
-pub use key_shapes::{KeyShape, KeyShapeCount};
 pub use list_quota::ListQuota;
 pub use log::{
     AppendFuture, ArchiveEnds, ArchiveFilter, Conversation, LOG_PAGE_BYTES, Log, LogDirection, LogOwner, LogPage,
@@ -187,7 +186,9 @@ pub use new_account_data::NewAccountData;
 pub use new_account_quotas::NewAccountCharge;
 pub use node_history::{NodeHistory, NodeSample};
 pub use node_outages::{NodeOutage, OutageCause};
+pub use openfire_values::ValueOwner;
 pub use options::{DatabaseKind, Options};
+pub use pending_deliveries::{PendingDeliveries, PurgeContext};
 pub use private::PrivateXml;
 pub use properties::{NewValue, Properties, Property, PropertyChange, Redaction, Scope};
 pub use pubsub::{
@@ -206,6 +207,7 @@ pub use rooms::{
     Rooms, StoredRoom, StoredRoomWebhook, VisitFilter, WebhookRoom,
 };
 pub use roster::{Roster, RosterChange, RosterDelta, RosterEdit, RosterEditOutcome, RosterItem, Subscription};
+pub use scram_parameters::{KeyShape, KeyShapeCount};
 pub use second_factors::{SecondFactor, SecondFactors};
 pub use secrets::Secrets;
 pub use self_tests::{SelfTests, StoredSelfTest};
@@ -219,10 +221,8 @@ pub use text_column::{decode_text, encode_text};
 pub use tokens::{NewToken, Token, TokenId, Tokens};
 pub use traces::{TraceBlock, TraceNote, TraceNoteKind, Traces, trace_hash};
 pub use user_sessions::UserSession;
-pub use values::ValueOwner;
 pub use vcard_search::{UserSearchQuery, UserSearchResult, VcardNames, WithoutVcard};
 pub use vcards::Vcards;
-pub use waiting::{PendingDeliveries, PurgeContext};
 
 /// Limits that this crate enforces.
 pub const LIMITS: &[&base::limits::Limit] = &[&log::QUEUE_LIMIT, &db::CLIENT_QUOTA];

@@ -16,7 +16,7 @@ use ops::{
     sessions::{FilterSessions, Session, SessionFilter},
 };
 
-use super::{account_nav::AccountNav, blocklist, new_password, person, roles};
+use super::{account_nav::AccountNav, avatar, blocklist, new_password, roles};
 use crate::{
     error_page::{self, render_html},
     fields::{Choice, encode_segment, with_query},

@@ -13,7 +13,7 @@ use ops::{
     },
 };
 
-use super::{accounts::ListQuery, person};
+use super::{accounts::ListQuery, avatar};
 use crate::{
     auth::MAX_FORM_BYTES,
     error_page::render_with_status,

@@ -8,7 +8,7 @@ use ops::{
     hosts::ListDomains,
 };
 
-use super::{account_bulk::ACTIONS, person};
+use super::{account_bulk::ACTIONS, avatar};
 use crate::{
     error_page::render_html,
     fields::{Fields, with_query},

@@ -14,8 +14,8 @@ use ops::{
 };
 
 use super::{
+    avatar,
     groups::{GroupForm, SHOWN, parse_form, path, shown},
-    person,
 };
 use crate::{
     error_page::{self, render_html},

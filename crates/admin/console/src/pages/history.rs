@@ -7,7 +7,7 @@ use ops::{
     properties::{ChangePage, ListPropertyChanges, PropertyChange, PropertyEdit, UndoPropertyChange},
 };
 
-use super::setting_loss::require_confirmation;
+use super::retention_confirmation::require_confirmation;
 use crate::{
     error_page::render_html,
     fields::with_query,

@@ -13,8 +13,8 @@ use ops::{
 };
 
 use super::{
+    retention_confirmation::{data_loss_warning, require_confirmation},
     setting_conflict::conflict_warning,
-    setting_loss::{data_loss_warning, require_confirmation},
 };
 use crate::{
     error_page::{self, render_html},

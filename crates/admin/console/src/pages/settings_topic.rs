@@ -9,7 +9,7 @@ use ops::{
     properties::{ListProperties, Property, PropertySource, SetProperties},
 };
 
-use super::{setting_conflict::conflict_warning, setting_loss::data_loss_warning};
+use super::{retention_confirmation::data_loss_warning, setting_conflict::conflict_warning};
 use crate::{
     error_page::{self, render_html},
     frame::PageLayout,

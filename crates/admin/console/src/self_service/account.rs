@@ -17,7 +17,7 @@ use crate::{
     fields::with_query,
     format,
     language::{Label, filters},
-    pages::portable,
+    pages::account_export,
     qr_code::{self, QrImage},
     sso::{self, Link},
 };
@@ -137,7 +137,7 @@ pub(super) async fn set_recovery_address(request: PortalRequest, user: User) -> 
 
 pub(super) async fn export(request: PortalRequest, user: User) -> PortalResult {
     match request.ops().export(&user).await {
-        Ok(document) => Ok(portable::download(user.jid.as_str(), document)),
+        Ok(document) => Ok(account_export::download(user.jid.as_str(), document)),
         Err(error) => show(&request, &user, Some(error)).await,
     }
 }

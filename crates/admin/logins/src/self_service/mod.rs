@@ -4,14 +4,14 @@
 //! export.
 //!
 //! - `devices`: device management and per-device passwords for SSO users
-//! - `hand_over`: opening the web client without a second login
+//! - `web_client_login`: opening the web client without a second login
 //! - `password`: password change, and reset by email
 //! - `recovery`: the recovery address that receives reset links
 
 mod devices;
-pub(crate) mod hand_over;
 mod password;
 mod recovery;
+pub(crate) mod web_client_login;
 
 use std::{
     net::IpAddr,
@@ -41,7 +41,7 @@ pub use recovery::{AddressUpdate, CONFIRMATION_PATH};
 
 /// Lifetime of a password login.
 const PASSWORD_LOGIN_TTL: Duration = Duration::from_hours(1);
-/// Lifetime of a login that was started through single sign-on (SSO) or by the `hand_over` module. The password issued
+/// Lifetime of a login that was started through single sign-on (SSO) or by the `web_client_login` module. The password issued
 /// to the web client expires at the same time.
 const SSO_LOGIN_TTL: Duration = Duration::from_hours(12);
 
@@ -357,7 +357,7 @@ impl SelfService {
     }
 
     /// Stores a new login and returns its token. `backend` is the SSO provider's name, `DevicePassword::NO_BACKEND` for
-    /// a login from the `hand_over` module, or `None` for a password login.
+    /// a login from the `web_client_login` module, or `None` for a password login.
     async fn start_login(&self, grant: Grant<(AccountId, i64)>, backend: Option<&str>) -> Result<Token, OpsError> {
         let account = *grant;
         let token = Token::generate();

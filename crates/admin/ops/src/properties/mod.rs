@@ -5,16 +5,16 @@
 //! - `effective`: resolving the value in effect and its source
 //! - `change`: setting and unsetting properties
 //! - `write`: authorizing and storing a change
-//! - `dependent`: read-modify-write updates
+//! - `read_modify_write`: read-modify-write updates
 //! - `history`: change history and undo
-//! - `loss`: confirmation for changes that delete data
+//! - `data_loss`: confirmation for changes that delete data
 //! - `secrets`: encrypted values
 
 mod change;
-mod dependent;
+mod data_loss;
 mod effective;
 mod history;
-mod loss;
+mod read_modify_write;
 mod secrets;
 mod write;
 
@@ -32,8 +32,8 @@ use storage::{Redaction, Scope, Storage};
 
 use crate::{access::locked_out_ip, cluster, operation::prelude::*};
 
-pub(crate) use self::dependent::{change_list, retry_on_conflict};
-pub use self::{change::*, effective::*, history::*, loss::*, secrets::*};
+pub(crate) use self::read_modify_write::{change_list, retry_on_conflict};
+pub use self::{change::*, data_loss::*, effective::*, history::*, secrets::*};
 
 pub(crate) fn declare(table: &mut impl OperationTable) {
     table.add_with_command::<ListProperties>();

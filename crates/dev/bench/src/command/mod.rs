@@ -1,8 +1,8 @@
 //! Command-line parsing and subcommand dispatch.
 
+mod launcher;
 mod relay;
 mod run;
-mod under;
 
 use crate::archive::ArchiveArgs;
 use crate::cluster::{ClusterArgs, GrowthArgs};
@@ -32,7 +32,7 @@ enum Subcommands {
     /// Measure the cost of querying a large archive.
     Archive(ArchiveArgs),
     #[command(hide = true)]
-    Under(under::UnderArgs),
+    Under(launcher::UnderArgs),
 }
 
 impl Command {

@@ -8,8 +8,8 @@ use storage::LogId;
 
 use super::Room;
 use crate::{
-    behaviours::{moderate, remove_blocked},
-    logged::LoggedMessage,
+    handlers::{moderate, remove_blocked},
+    message_log::LoggedMessage,
     room_request::{RequestInputs, RoomRequest},
 };
 

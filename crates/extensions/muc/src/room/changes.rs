@@ -9,14 +9,14 @@ use storage::{LogId, RoomId, StorageError};
 
 use super::{Room, requests::no_such_room};
 use crate::{
-    behaviours::remove_session,
     fan_out::FanOut,
     ghosts::{self, Liveness},
-    logged::RequestId,
+    handlers::remove_session,
+    message_log::RequestId,
     notification::{Cause, Notification, status},
     persist,
     record::push_recent,
-    relays::RelayEvent,
+    relay_registry::RelayEvent,
     room_events,
     room_request::{Output, RequestInputs, RoomRequest},
     slow_readers,

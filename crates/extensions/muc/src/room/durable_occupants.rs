@@ -1,4 +1,4 @@
-//! Handles [durable occupants](crate::durable), the remote users and stored local sessions that stay in a room when
+//! Handles [durable occupants](crate::durable_occupancy), the remote users and stored local sessions that stay in a room when
 //! their node goes down.
 //!
 //! This module restores them when a node takes over the room (see `takeover`), resends the stanzas that a failed node
@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::Room;
 use crate::{
-    durable::{DurableOccupants, is_remote, password_digest},
+    durable_occupancy::{DurableOccupants, is_remote, password_digest},
     merge::add_session,
     notification::{Cause, Notification, PresenceAnnouncement, status},
     occupants::Occupant,

@@ -8,7 +8,7 @@ use storage::{GroupAffiliations, RoomAffiliation};
 
 use super::Room;
 use crate::{
-    behaviours::change_groups,
+    handlers::change_groups,
     room_request::{RequestInputs, RoomRequest},
 };
 

@@ -6,7 +6,7 @@ use storage::{ArchiveFilter, LogId};
 
 use super::Room;
 use crate::{
-    logged::LoggedMessage,
+    message_log::LoggedMessage,
     persist,
     record::{MAX_RECENT_REQUESTS, Record},
     state::HistoryCache,

@@ -21,7 +21,7 @@ use storage::{AppendFuture, LogId, RoomId, StorageError};
 use super::Room;
 use crate::{
     fan_out::UPDATE_BYTES,
-    logged::{LoggedMessage, RequestId},
+    message_log::{LoggedMessage, RequestId},
     notification::Notification,
     persist,
     room_request::Output,

@@ -12,19 +12,17 @@ use tokio::time::Instant;
 use super::{Room, UNLOCK_TIMEOUT};
 use crate::{
     administration::is_service,
-    arrival::{is_arrival, is_departure, marks_persisted},
-    behaviours::needs_older_history,
     creation::{self, NewRoom},
-    durable::is_remote,
-    list_quota,
-    logged::RequestId,
-    lookups,
+    durable_occupancy::is_remote,
+    handlers::needs_older_history,
+    list_quota, lookups,
+    message_log::RequestId,
     notification::Recipients,
-    persist,
-    rates::{Traffic, TrafficClass},
+    persist, policy_hooks,
+    rate_limits::{Traffic, TrafficClass},
     request::{IqRequest, MessageRequest, PresenceRequest, Request},
     room_request::{Output, RoomRequest},
-    screening,
+    session_transfer::{is_arrival, is_departure, marks_persisted},
     trust_level::TrustLevel,
     unloaded::is_join,
     wire,
@@ -58,7 +56,7 @@ impl Room {
             }
         };
 
-        // Departures and arrivals are internal stanzas that move a session between nodes; see the `arrival` module.
+        // Departures and arrivals are internal stanzas that move a session between nodes; see the `session_transfer` module.
         if is_departure(&stanza) {
             self.adopt_remote_session(&sender, node);
             return self.send_ack(node, request_id.number);
@@ -109,7 +107,7 @@ impl Room {
             .as_ref()
             .map(|request| TrafficClass::classify(request, &self.state, sender));
         let charged_jid = match &request {
-            Ok(request) => screening::charged_jid(request, sender).clone(),
+            Ok(request) => policy_hooks::charged_jid(request, sender).clone(),
             Err(_) => sender.clone(),
         };
         let traffic = Traffic {
@@ -127,7 +125,7 @@ impl Room {
         }
 
         let request = request?;
-        screening::check_recipient(&self.state, stanza, screened_recipients)?;
+        policy_hooks::check_recipient(&self.state, stanza, screened_recipients)?;
         let may_pipeline = matches!(request, Request::Message(MessageRequest::Groupchat)) && !self.has_stale_groups;
         if !may_pipeline {
             self.flush_pending().await;

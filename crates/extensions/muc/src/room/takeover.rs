@@ -8,7 +8,7 @@
 //! 2. Once all live nodes have reported, it rebuilds the room from their records (`finish_takeover`).
 //! 3. It sends each node whatever its occupants have missed (`synchronize`).
 //! 4. It removes each session of a failed node exactly once, unless the session has moved to another node or is
-//!    [durable](crate::durable) (`reassign_orphaned_sessions`).
+//!    [durable](crate::durable_occupancy) (`reassign_orphaned_sessions`).
 //!
 //! A node that fell behind, or that was declared dead and has returned, reports later and goes through step 3 again
 //! (`on_late_report`).
@@ -23,10 +23,10 @@ use storage::LogId;
 
 use super::Room;
 use crate::{
-    durable::is_remote,
+    durable_occupancy::is_remote,
     fan_out::{FanOut, full_updates},
-    logged::LoggedMessage,
     merge::{add_occupants, announce_new_occupants, catch_up_notifications},
+    message_log::LoggedMessage,
     notification::{Notification, Recipients},
     record::{Record, keep_recent},
     wire::{self, Content, Delivery, Report},

@@ -4,11 +4,11 @@
 //! discovery. A result is shared between clients only if it matches the hash.
 //!
 //! - `capabilities`: hash parsing and verification
-//! - `known`: the cache of resolved hashes
+//! - `caps_cache`: the cache of resolved hashes
 //! - `remote`: contacts' clients on remote servers
 
 mod capabilities;
-mod known;
+mod caps_cache;
 mod remote;
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
@@ -19,7 +19,7 @@ use router::Context;
 use tokio::time::timeout;
 
 pub(crate) use capabilities::Capabilities;
-use known::CapsCache;
+use caps_cache::CapsCache;
 pub(crate) use remote::{REMOTE_CLIENTS, RemoteClients};
 
 /// Maximum number of node names that one client can be interested in.

@@ -15,7 +15,7 @@ use router::{Account, Context, ResyncHandler, StaleSet, async_trait};
 use storage::{Invalidation, StorageError};
 
 use super::{find, has_expired, last_payload, owner_actor, publish, vcard};
-use crate::{call::RequestContext, engine::Engine, notification::Outcome, owner::Owner, rights::Action};
+use crate::{call::RequestContext, engine::Engine, notification::Outcome, owner::Owner, permissions::Action};
 
 /// Cache of avatar hashes for locally connected accounts, so that adding the hash to a presence needs no database
 /// query. The hash is also the avatar's item ID.

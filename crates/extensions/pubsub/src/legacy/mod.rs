@@ -38,8 +38,8 @@ use crate::{
     node::Node,
     notification::Outcome,
     owner::Owner,
+    permissions::Action,
     requests,
-    rights::Action,
 };
 
 /// Handles a PEP request and updates the legacy copies.

@@ -9,7 +9,7 @@ use protocol::{
 use storage::{PubsubAffiliation, PubsubSubscription, PubsubTransaction};
 
 use super::{check_entries, check_jid_length, subscribe::subscription_notice};
-use crate::{call::RequestContext, node::Node, notification::Outcome, rights::Action};
+use crate::{call::RequestContext, node::Node, notification::Outcome, permissions::Action};
 
 /// Maximum number of affiliations per node.
 const MAX_AFFILIATIONS: usize = 10_000;

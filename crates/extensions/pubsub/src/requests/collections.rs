@@ -16,7 +16,7 @@ use crate::{
     call::RequestContext,
     node::Node,
     notification::{Audience, Notification},
-    rights::Action,
+    permissions::Action,
 };
 
 /// Maximum number of nodes in one collection.

@@ -16,7 +16,7 @@ use crate::{
     call::RequestContext,
     node::{Node, base_config},
     notification::{Audience, Notification, Outcome},
-    rights::Action,
+    permissions::Action,
 };
 
 /// Returns a node's configuration form (§8.2.1).

@@ -9,7 +9,7 @@ use super::collections;
 use crate::{
     call::RequestContext,
     notification::{Audience, Notification, Outcome},
-    rights::Action,
+    permissions::Action,
 };
 
 /// Deletes a node (§8.4). `successor` is the URI of the node that replaces it.

@@ -14,7 +14,7 @@ use crate::{
     call::{MAX_RESPONSE_BYTES, RequestContext},
     node::Node,
     notification::Outcome,
-    rights::Action,
+    permissions::Action,
 };
 
 /// Maximum number of items per response.

@@ -8,7 +8,7 @@ use protocol::{
     },
 };
 
-use crate::{call::RequestContext, notification::Outcome, rights::Action};
+use crate::{call::RequestContext, notification::Outcome, permissions::Action};
 
 /// Returns a subscription's options form (§6.3.2).
 pub(super) async fn get(ctx: &RequestContext<'_>, name: &str, jid: &Jid) -> Result<Outcome, StanzaError> {

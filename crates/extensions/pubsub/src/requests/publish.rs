@@ -18,8 +18,8 @@ use crate::{
     call::RequestContext,
     node::Node,
     notification::{Audience, Notification, Outcome},
+    permissions::Action,
     random_id,
-    rights::Action,
     strangers::ITEM_BYTES,
 };
 

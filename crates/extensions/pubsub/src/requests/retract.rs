@@ -9,7 +9,7 @@ use super::check_changes;
 use crate::{
     call::RequestContext,
     notification::{Audience, Notification, Outcome},
-    rights::Action,
+    permissions::Action,
 };
 
 /// Retracts items. Publishers may retract their own items, and owners may retract any. `force_notify` forces notifications

@@ -15,8 +15,8 @@ use crate::{
     last_items,
     node::{self, Node},
     notification::{Audience, Outcome, OwnerMessages},
+    permissions::Action,
     random_id,
-    rights::Action,
 };
 
 /// Maximum number of subscriptions to a node across one entity's resources, so that it cannot take every slot.

@@ -10,7 +10,7 @@ use super::{
     check_entries, check_jid_length,
     subscribe::{last_item, subscription_element, subscription_notice},
 };
-use crate::{call::RequestContext, notification::Outcome, rights::Action};
+use crate::{call::RequestContext, notification::Outcome, permissions::Action};
 
 /// Lists the sender's subscriptions, optionally limited to one node (§5.6).
 pub(super) async fn list_own(ctx: &RequestContext<'_>, node: Option<&str>) -> Result<Outcome, StanzaError> {

@@ -5,12 +5,12 @@
 //!
 //! - `session`: the per-session task
 //! - `window`: request ordering, retransmission, polling and inactivity
-//! - `agreement`: negotiated session parameters
+//! - `parameters`: negotiated session parameters
 //! - `key_sequence`: protection against session hijacking
 //! - `response`: responses and terminal conditions
 
-mod agreement;
 mod key_sequence;
+mod parameters;
 mod response;
 mod session;
 mod window;
@@ -33,11 +33,11 @@ use tokio::{
 };
 use transport::ConnectionLimiter;
 
-use agreement::SessionParams;
+use parameters::SessionParams;
 use session::{QueuedRequest, Session};
 use window::Window;
 
-pub use agreement::BoshSettings;
+pub use parameters::BoshSettings;
 pub use response::{BoshCondition, BoshResponse};
 
 /// Maximum request body size, chosen to fit in a single message between nodes.

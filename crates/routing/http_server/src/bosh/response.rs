@@ -4,7 +4,7 @@ use bytes::Bytes;
 use protocol::xep::bosh::write_response;
 use serde::{Deserialize, Serialize};
 
-use super::agreement::{DEFAULT_CONTENT_TYPE, SessionParams};
+use super::parameters::{DEFAULT_CONTENT_TYPE, SessionParams};
 
 /// A response to a BOSH request, serializable so that it can be relayed between nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -370,7 +370,7 @@ mod tests {
     use stream::memory_pair;
 
     use super::*;
-    use crate::bosh::agreement::{BoshSettings, SessionParams};
+    use crate::bosh::parameters::{BoshSettings, SessionParams};
 
     fn request(rid: u64, rest: &str) -> Request {
         let xml = format!("<body xmlns='http://jabber.org/protocol/httpbind' rid='{rid}' {rest}/>");

@@ -15,8 +15,8 @@ use protocol::xep::bosh::{Action, Request};
 use tokio::time::Instant;
 
 use super::{
-    agreement::SessionParams,
     key_sequence::KeySequence,
+    parameters::SessionParams,
     response::{BoshCondition, BoshResponse},
 };
 

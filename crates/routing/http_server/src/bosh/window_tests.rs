@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::Window;
 use crate::bosh::{
-    agreement::{BoshSettings, SessionParams},
+    parameters::{BoshSettings, SessionParams},
     response::BoshCondition,
 };
 

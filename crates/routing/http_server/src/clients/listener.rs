@@ -34,7 +34,7 @@ use super::{
     ClientPages,
     metered_io::{MeteredIo, ReadMeter},
 };
-use crate::{forwarded, joined_body::CoalescedBody, sandbox};
+use crate::{coalesced_body::CoalescedBody, forwarded, security_headers};
 
 /// Timeout for reading request headers, which also closes idle keep-alive connections.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -187,7 +187,7 @@ impl Server {
                     Some(response) => response.await?,
                     None => unknown_client(),
                 };
-                Ok::<_, Infallible>(sandbox::apply_defaults(response))
+                Ok::<_, Infallible>(security_headers::apply_defaults(response))
             }
         });
 

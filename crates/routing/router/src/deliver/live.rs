@@ -11,8 +11,8 @@ use storage::{LogDirection, LogId};
 
 use super::{
     MessageDelivery,
+    deduplication::is_relayed_by_room,
     recipients::{Recipients, Route},
-    repeats::is_relayed_by_room,
 };
 use crate::{
     Account, Delivery, FilterResult, Flow, Router, Session, SessionEntry, Step, carbons::CarbonRecipients,
@@ -140,7 +140,7 @@ impl MessageDelivery {
             .map_or(DeliveryOutcome::Undelivered, DeliveryOutcome::StoredOnly))
     }
 
-    /// Handles a message that arrives once per device, such as a private message from a room (see `repeats`). If an
+    /// Handles a message that arrives once per device, such as a private message from a room (see `deduplication`). If an
     /// earlier copy is already stored, delivers this one to the addressed session only, reusing the same row. Returns
     /// `false` if the message is not such a repeat.
     pub(super) fn deliver_repeat(

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use protocol::{Jid, Stanza};
 use storage::{LogId, Storage};
 
-use super::{complete_log::LogCompletion, frame::MessageOutcome};
+use super::{frame::MessageOutcome, log_barrier::LogCompletion};
 use crate::{
     Accounts, ClusterState, Delivery, Directory, Flow, Session, SessionEntry,
     carbons::targets,

@@ -31,7 +31,7 @@
 //! - Sending: `forwarder`, `broadcast`, `services`, `undelivered`
 //! - Receiving: `receive`, `requests`, `deliver`
 //! - Row locks and acks: `lock_message`, `in_flight_query`, `late_acks`
-//! - Message ordering and archive completeness: `backlog`, `flush_status`, `complete_log`
+//! - Message ordering and archive completeness: `backlog`, `flush_status`, `log_barrier`
 //! - Session transfer: `transfer`, with `transfer_out` and `transfer_backlog` on the old node and `transfer_in` on the
 //!   new one
 //! - Fetching rosters and blocklists from peers while the database is slow: `profile`
@@ -39,7 +39,6 @@
 mod backlog;
 mod broadcast;
 mod cluster_state;
-mod complete_log;
 mod deliver;
 mod departures;
 pub(crate) mod entry;
@@ -49,6 +48,7 @@ pub(crate) mod frame;
 mod in_flight_query;
 mod late_acks;
 mod lock_message;
+mod log_barrier;
 mod membership;
 mod profile;
 mod receive;

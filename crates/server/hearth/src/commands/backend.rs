@@ -21,7 +21,7 @@ use ops::{
 use storage::Storage;
 use tokio_util::task::TaskTracker;
 
-use super::owner_process::OwnerProcess;
+use super::privilege_separation::OwnerProcess;
 use crate::{
     config::{Config, Configuration, DataDir, DataDirLock, absolute, mask_url},
     control::local_actor,

@@ -10,7 +10,7 @@ mod check;
 mod config;
 mod health;
 mod help;
-mod owner_process;
+mod privilege_separation;
 mod restore;
 mod shell;
 mod suggestions;
@@ -99,7 +99,7 @@ impl Invocation {
             .try_get_matches()
             .unwrap_or_else(|error| suggestions::replace_suggestions(error, &parser(), std::env::args_os()).exit());
         // Child processes inherit the arguments, and their parent has already printed the notices.
-        if !owner_process::is_child() && !calls::is_secret_reader() {
+        if !privilege_separation::is_child() && !calls::is_secret_reader() {
             aliases::print_notices(&matches);
         }
         let options = Options::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
@@ -171,8 +171,8 @@ pub(crate) fn run(command: Command, invocation: &Invocation) -> Result<(), Failu
 async fn run_configured(command: Command, configuration: &Configuration, output: Output) -> Result<(), Failure> {
     // An import can run before the server has ever started.
     let may_create = matches!(&command, Command::Other(arguments) if arguments.subcommand_name() == Some("import"));
-    if owner_process::is_child() {
-        return owner_process::serve(configuration, may_create)
+    if privilege_separation::is_child() {
+        return privilege_separation::serve(configuration, may_create)
             .await
             .map_err(to_failure);
     }

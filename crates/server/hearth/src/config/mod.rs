@@ -3,7 +3,7 @@
 //!
 //! - `keys` declares the keys, and `sections` holds their typed values and defaults.
 //! - `layers` merges the values from `file`, `environment` and `flags`, reporting errors through `problem`.
-//! - `parts` derives subsystem options from the result.
+//! - `subsystem_options` derives subsystem options from the result.
 //! - `data_dir` manages the data directory and its lock.
 //! - `sample` and `show` implement the `hearth config` subcommands.
 
@@ -15,12 +15,12 @@ mod file;
 mod flags;
 mod keys;
 mod layers;
-mod parts;
 mod ports;
 mod problem;
 mod sample;
 mod sections;
 mod show;
+mod subsystem_options;
 #[cfg(test)]
 mod tests;
 mod warnings;

@@ -14,9 +14,9 @@ mod catalogue;
 mod current;
 mod effect;
 mod kind;
-mod nearest;
 mod properties;
 mod slot;
+mod suggestions;
 mod value;
 
 pub use catalogue::{Applies, Catalogue, Definition, is_secret_name};
@@ -25,9 +25,9 @@ pub use effect::Effect;
 pub use i18n::StaticText;
 pub use kind::{BadValue, Check, Kind};
 pub use macros::Properties;
-pub use nearest::nearest;
 pub use properties::{Declaration, Properties, Values};
 pub use slot::{AsList, AsText, Choice, Enumerable, Slot};
+pub use suggestions::nearest;
 pub use value::Value;
 
 /// Seconds per day, for use in property ranges.

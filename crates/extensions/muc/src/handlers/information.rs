@@ -1,0 +1,175 @@
+//! Service discovery for a room (XEP-0045 §6.4, §6.5, §7.12).
+
+use protocol::{
+    Child, Condition, StanzaError, ns,
+    xep::{
+        data_forms::{Field, FieldKind, Form, FormKind},
+        disco::{Identity, Info, Item, Items},
+        muc::{INFO_FORM, OFFLINE_FEATURE},
+    },
+};
+
+use super::hats;
+use crate::{
+    directory,
+    permissions::Right,
+    room_request::{Reply, RoomRequest},
+    state::RoomState,
+};
+
+/// Disco node for querying the requester's reserved nickname (§7.12).
+const OWN_NICKNAME: &str = "x-roomuser-item";
+
+/// Features that every room advertises.
+const FEATURES: [&str; 17] = [
+    ns::MUC,
+    // Reflected messages keep the client's `id` (§7.4).
+    "http://jabber.org/protocol/muc#stable_id",
+    // XEP-0410 §3.3.
+    "http://jabber.org/protocol/muc#self-ping-optimization",
+    ns::DISCO_INFO,
+    ns::DISCO_ITEMS,
+    ns::PING,
+    ns::COMMANDS,
+    ns::HATS,
+    ns::VCARD,
+    ns::STANZA_IDS,
+    ns::OCCUPANT_ID,
+    ns::RETRACT,
+    "urn:xmpp:message-retract:1#tombstone",
+    ns::MODERATE,
+    ns::LEGACY_RETRACT,
+    ns::LEGACY_MODERATE,
+    OFFLINE_FEATURE,
+];
+
+/// Responds to a `disco#info` query.
+pub(super) fn info(request: &RoomRequest<'_>, node: Option<&str>) -> Result<Reply, StanzaError> {
+    let info = match node {
+        None => room_info(request),
+        Some(OWN_NICKNAME) => own_nickname(request),
+        Some(_) => return Err(Condition::ItemNotFound.into()),
+    };
+    Ok(Reply::Result(info.to_element()))
+}
+
+/// Responds to a `disco#items` query with the occupants or commands that the sender is allowed to see.
+pub(super) fn items(request: &RoomRequest<'_>, node: Option<&str>) -> Result<Reply, StanzaError> {
+    match node {
+        None => {}
+        Some(ns::COMMANDS) => return Ok(hats::commands(request)),
+        Some(_) => return Err(Condition::ItemNotFound.into()),
+    }
+    let may_list = request.may(Right::ListOccupants);
+    let occupants = request.room.occupants.iter();
+    let visible = occupants.filter(|occupant| may_list && request.room.is_visible(occupant.role));
+    let mut items = Items {
+        node: None,
+        items: visible
+            .map(|occupant| Item {
+                jid: occupant.occupant_jid.clone(),
+                node: None,
+                name: None,
+            })
+            .collect(),
+    };
+    directory::truncate_to_size(&mut items.items, request.inputs.max_list_bytes);
+    Ok(Reply::Result(items.to_element()))
+}
+
+fn own_nickname(request: &RoomRequest<'_>) -> Info {
+    let nick = request.room.affiliations.reserved_nick(request.sender);
+    Info {
+        node: Some(OWN_NICKNAME.to_owned()),
+        identities: nick.map(|nick| identity(nick.as_str())).into_iter().collect(),
+        ..Info::default()
+    }
+}
+
+fn identity(name: &str) -> Identity {
+    Identity::new("conference", "text", name)
+}
+
+fn room_info(request: &RoomRequest<'_>) -> Info {
+    let config = &request.room.config;
+    let kinds = [
+        (config.is_public, "muc_public", "muc_hidden"),
+        (config.is_persistent, "muc_persistent", "muc_temporary"),
+        (config.is_members_only, "muc_membersonly", "muc_open"),
+        (config.is_moderated, "muc_moderated", "muc_unmoderated"),
+        (config.is_password_protected, "muc_passwordprotected", "muc_unsecured"),
+        (config.is_non_anonymous(), "muc_nonanonymous", "muc_semianonymous"),
+    ];
+    let kinds = kinds.map(|(is_enabled, yes, no)| if is_enabled { yes } else { no });
+    let registration = config.allows_registration.then_some(ns::REGISTER);
+    let archive: &[&str] = if config.is_archived {
+        request.inputs.archive_features
+    } else {
+        &[]
+    };
+    let name = match config.title.as_str() {
+        "" => request.room.jid.local().unwrap_or_default(),
+        title => title,
+    };
+    Info {
+        node: None,
+        identities: vec![identity(name)],
+        features: FEATURES
+            .into_iter()
+            .chain(kinds)
+            .chain(registration)
+            .chain(archive.iter().copied())
+            .map(str::to_owned)
+            .collect(),
+        forms: vec![form(request)],
+    }
+}
+
+/// Builds the extended info form. The subject is included only if the sender may read the room's messages.
+fn form(request: &RoomRequest<'_>) -> Form {
+    let config = &request.room.config;
+    let subject = request.may(Right::ReadArchive).then(|| subject(request.room)).flatten();
+    let flag = |value: bool| Some(if value { "1" } else { "0" }.to_owned());
+    let avatar_hash = request.room.avatar_hash.as_deref().map(str::to_owned);
+    let fields = [
+        ("muc#roominfo_subject", subject),
+        ("muc#roominfo_subjectmod", flag(config.participants_may_change_subject)),
+        ("muc#roominfo_occupants", Some(request.room.occupants.len().to_string())),
+        ("muc#roominfo_lang", Some(config.language.clone())),
+        ("muc#roominfo_avatarhash", avatar_hash.clone()),
+        // Gajim still expects this field name, which predates XEP-0486.
+        ("{http://modules.prosody.im/mod_vcard_muc}avatar#sha1", avatar_hash),
+        (
+            "muc#roominfo_slow_mode_duration",
+            Some(config.slow_mode_secs.to_string()),
+        ),
+        ("muc#maxhistoryfetch", Some(config.max_history.to_string())),
+        ("muc#roomconfig_pubsub", Some(config.pubsub_node.clone())),
+        ("muc#roomconfig_allowinvites", flag(config.members_may_invite)),
+    ];
+    // Include the name and description even if empty, so that clients can detect an unnamed room.
+    let text = |var, value: &String| Field::new(var, FieldKind::TextSingle).value(value.clone());
+    let mut form = Form::with_form_type(FormKind::Result, INFO_FORM)
+        .field(text("muc#roomconfig_roomname", &config.title))
+        .field(text("muc#roominfo_description", &config.description));
+    let non_empty = fields
+        .into_iter()
+        .filter_map(|(var, value)| Some((var, value.filter(|value| !value.is_empty())?)));
+    form.fields
+        .extend(non_empty.map(|(var, value)| Field::new(var, field_kind(var)).value(value)));
+    form
+}
+
+/// Returns a field's registered type (XEP-0045 §15.5, XEP-0486), which client libraries validate.
+fn field_kind(var: &str) -> FieldKind {
+    match var {
+        "muc#roominfo_subjectmod" | "muc#roomconfig_allowinvites" => FieldKind::Boolean,
+        "muc#roominfo_avatarhash" => FieldKind::TextMulti,
+        _ => FieldKind::TextSingle,
+    }
+}
+
+fn subject(room: &RoomState) -> Option<String> {
+    let message = &room.subject.as_ref()?.stanza;
+    message.find("subject", ns::CLIENT).map(Child::text)
+}

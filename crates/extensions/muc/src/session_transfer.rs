@@ -1,0 +1,165 @@
+//! Preserves stanza order when a session moves to another node through stream resumption (XEP-0198 §5).
+//!
+//! A room delivers its stanzas through a *relay* task on each occupant's node. When a session moves, its new node
+//! immediately sends each of its rooms an *arrival*, an internal presence that makes the room switch to the new relay.
+//! If the rooms waited for the client's next stanza instead, they would keep routing through the previous node, and the
+//! client would miss messages if that node stopped.
+//!
+//! Room stanzas may still be in flight through the previous node at that point. To keep them from being overtaken, the
+//! new node's relay buffers later stanzas until the previous node's relay confirms that it has delivered everything.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use protocol::{Element, Jid, Kind, PresenceType, Stanza};
+use router::{Context, Session};
+
+use crate::Rooms;
+
+/// Time to wait for the previous node to finish delivering. After that, stanzas may be reordered.
+pub(crate) const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(3);
+/// Maximum number of stanzas buffered per session. Additional stanzas are delivered out of order.
+const MAX_STANZAS: usize = 1000;
+/// Maximum size of the stanzas buffered per session.
+const MAX_BYTES: usize = 1 << 20;
+/// Maximum number of confirmations kept for moves that this node has not heard of yet.
+const MAX_EARLY_CONFIRMATIONS: usize = 1000;
+/// Namespace of the markers that an arrival can carry.
+const NS: &str = "urn:hearth:room";
+const PERSISTED_MARKER: &str = "recorded";
+const DEPARTURE_MARKER: &str = "departing";
+
+impl Rooms {
+    /// Notifies a session's rooms that it has been stored in the database and now [survives its node](crate::durable_occupancy).
+    pub(crate) async fn announce_persisted(&self, cx: &Context, session: &Session) {
+        let payload = Element::new(PERSISTED_MARKER, NS);
+        for room in self.joined_rooms(session) {
+            cx.send(arrival(&session.jid, room).child(&payload)).await;
+        }
+    }
+
+    /// Notifies a session's rooms that it has moved to this node.
+    pub(crate) async fn announce_arrival(&self, cx: &Context, session: &Session) {
+        for room in self.joined_rooms(session) {
+            cx.send(arrival(&session.jid, room)).await;
+        }
+    }
+}
+
+/// Builds an arrival: an internal stanza whose only effect is to update the sender's node in the room.
+fn arrival(session: &Jid, room: Jid) -> Stanza {
+    Stanza::presence(PresenceType::Probe).from(session.clone()).to(room)
+}
+
+/// Returns whether `stanza` only announces which node its sender is on.
+pub(crate) fn is_arrival(stanza: &Stanza) -> bool {
+    stanza.kind == Kind::Presence(PresenceType::Probe)
+}
+
+/// Returns whether an [arrival](is_arrival) marks its session as stored in the database.
+pub(crate) fn marks_persisted(stanza: &Stanza) -> bool {
+    stanza.has(PERSISTED_MARKER, NS)
+}
+
+/// Builds the stanza with which a stopping node asks the room's owner node to start serving an occupant from a remote
+/// server.
+pub(crate) fn departure(session: &Jid, room: &Jid) -> Stanza {
+    arrival(session, room.clone()).child(&Element::new(DEPARTURE_MARKER, NS))
+}
+
+/// Returns whether `stanza` is a [`departure`].
+pub(crate) fn is_departure(stanza: &Stanza) -> bool {
+    is_arrival(stanza) && stanza.has(DEPARTURE_MARKER, NS)
+}
+
+/// A relay's buffers for sessions that have just moved to this node.
+#[derive(Default)]
+pub(crate) struct ArrivalBuffers {
+    buffers: BTreeMap<Jid, Buffer>,
+    /// Sessions whose previous node finished delivering before this node learned of the move.
+    early_confirmations: BTreeSet<Jid>,
+}
+
+/// Stanzas held back for one session, oldest first.
+#[derive(Default)]
+struct Buffer {
+    stanzas: Vec<Stanza>,
+    bytes: usize,
+}
+
+impl ArrivalBuffers {
+    /// Starts buffering stanzas for `session`. Returns `false` if its previous node has already finished delivering.
+    pub(crate) fn begin(&mut self, session: &Jid) -> bool {
+        if self.early_confirmations.remove(session) {
+            return false;
+        }
+        self.buffers.entry(session.clone()).or_default();
+        true
+    }
+
+    /// Buffers `stanza` if it must be held back. Returns `false` if the caller should deliver it now.
+    pub(crate) fn try_buffer(&mut self, session: &Jid, stanza: &Stanza) -> bool {
+        let Some(buffer) = self.buffers.get_mut(session) else {
+            return false;
+        };
+        let bytes = buffer.bytes + stanza.size();
+        if buffer.stanzas.len() >= MAX_STANZAS || bytes > MAX_BYTES {
+            return false;
+        }
+        buffer.bytes = bytes;
+        buffer.stanzas.push(stanza.clone());
+        true
+    }
+
+    /// Records that the session's previous node has finished delivering, and returns the buffered stanzas.
+    pub(crate) fn complete(&mut self, session: &Jid) -> Vec<Stanza> {
+        if !self.buffers.contains_key(session) && self.early_confirmations.len() < MAX_EARLY_CONFIRMATIONS {
+            self.early_confirmations.insert(session.clone());
+        }
+        self.end(session)
+    }
+
+    /// Stops buffering for `session` and returns the buffered stanzas.
+    pub(crate) fn end(&mut self, session: &Jid) -> Vec<Stanza> {
+        let buffer = self.buffers.remove(session);
+        buffer.map(|buffer| buffer.stanzas).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use protocol::MessageType;
+
+    use super::*;
+
+    #[test]
+    fn stanzas_are_buffered_until_previous_node_finishes() {
+        let carol: Jid = "carol@localhost/a".parse().unwrap();
+        let dave: Jid = "dave@localhost/a".parse().unwrap();
+        let stanza = Stanza::message(MessageType::Groupchat);
+        let mut arrivals = ArrivalBuffers::default();
+        assert!(arrivals.begin(&carol));
+        assert!(arrivals.try_buffer(&carol, &stanza) && !arrivals.try_buffer(&dave, &stanza));
+        assert_eq!(arrivals.complete(&carol).len(), 1);
+        assert!(!arrivals.try_buffer(&carol, &stanza));
+
+        // The move and the confirmation come from different nodes and may arrive in either order.
+        assert!(arrivals.complete(&dave).is_empty());
+        assert!(!arrivals.begin(&dave), "nothing is in flight");
+        assert!(arrivals.begin(&dave), "a confirmation applies to only one move");
+        assert!(arrivals.end(&dave).is_empty());
+    }
+
+    #[test]
+    fn buffer_is_bounded() {
+        let carol: Jid = "carol@localhost/a".parse().unwrap();
+        let stanza = Stanza::message(MessageType::Groupchat);
+        let mut arrivals = ArrivalBuffers::default();
+        assert!(arrivals.begin(&carol));
+        let results = std::iter::repeat_with(|| arrivals.try_buffer(&carol, &stanza)).take(MAX_STANZAS + 1);
+        assert_eq!(results.filter(|is_buffered| *is_buffered).count(), MAX_STANZAS);
+    }
+}
