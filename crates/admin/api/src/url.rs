@@ -6,8 +6,8 @@ use serde_json::Value;
 /// empty.
 #[must_use]
 pub fn expand_path(path: &str, fields: &Value) -> Option<String> {
-    let fill = |part: &str| match part.strip_prefix('{').and_then(|part| part.strip_suffix('}')) {
-        None => Some(part.to_owned()),
+    let expand = |segment: &str| match segment.strip_prefix('{').and_then(|segment| segment.strip_suffix('}')) {
+        None => Some(segment.to_owned()),
         Some(name) => {
             let text = parameter_value(&fields[name]).filter(|text| !text.is_empty())?;
             let escaped: String = form_urlencoded::byte_serialize(text.as_bytes()).collect();
@@ -15,8 +15,8 @@ pub fn expand_path(path: &str, fields: &Value) -> Option<String> {
             Some(escaped.replace('+', "%20"))
         }
     };
-    let parts: Option<Vec<String>> = path.split('/').map(fill).collect();
-    Some(format!("/api/v1{}", parts?.join("/")))
+    let segments: Option<Vec<String>> = path.split('/').map(expand).collect();
+    Some(format!("/api/v1{}", segments?.join("/")))
 }
 
 /// Encodes the non-null fields as a query string with a leading `?`. Returns an empty string if there are none.

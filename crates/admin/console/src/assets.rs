@@ -74,7 +74,7 @@ pub(crate) fn style() -> &'static str {
 }
 
 /// Returns the path of the live update script.
-pub(crate) fn script() -> &'static str {
+pub(crate) fn live_script() -> &'static str {
     &PATHS[1]
 }
 
@@ -114,7 +114,7 @@ fn hashed_path(asset: &Asset) -> String {
 }
 
 /// Serves `/assets/{version}/{name}`.
-pub(crate) async fn file(Path((version, name)): Path<(String, String)>) -> Response {
+pub(crate) async fn serve(Path((version, name)): Path<(String, String)>) -> Response {
     let path = format!("/assets/{version}/{name}");
     let found = PATHS.iter().zip(&ASSETS).find(|(asset_path, _)| **asset_path == path);
     match found {

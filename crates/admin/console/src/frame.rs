@@ -64,7 +64,7 @@ impl PageLayout {
             permissions: role.clone(),
             csrf: user.token.csrf(),
             style: assets::style(),
-            script: assets::script(),
+            script: assets::live_script(),
             icon: assets::icon(),
         }
     }

@@ -171,7 +171,7 @@ pub(crate) fn public(console: &Console) -> Router {
             "/setup/account",
             get(setup::account::page).post(setup::account::create_owner),
         )
-        .route("/assets/{version}/{name}", get(assets::file))
+        .route("/assets/{version}/{name}", get(assets::serve))
         .route("/manual", get(manual::first_page))
         .route("/manual/{*path}", get(manual::file))
         .route("/favicon.ico", get(no_icon))

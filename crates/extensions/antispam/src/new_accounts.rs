@@ -278,7 +278,7 @@ fn quota_key(account: &Account, limit: &Limit) -> String {
 fn is_automatic(stanza: &Stanza) -> bool {
     match stanza.kind {
         Kind::Message(MessageType::Error) => true,
-        Kind::Message(_) => !StanzaView::new(stanza).counts_for(ContentBarrier::NewAccountQuota),
+        Kind::Message(_) => !StanzaView::new(stanza).meets_threshold(ContentBarrier::NewAccountQuota),
         Kind::Presence(_) | Kind::Iq(_) => false,
     }
 }

@@ -219,7 +219,7 @@ fn counts_as_message(view: &StanzaView<'_>, account: Option<&Account>) -> bool {
     match view.stanza().kind {
         Kind::Message(_) if should_store(view.stanza()) => true,
         Kind::Message(_) => {
-            view.counts_for(ContentBarrier::StrangerRate)
+            view.meets_threshold(ContentBarrier::StrangerRate)
                 && !account.is_some_and(|recipient| is_solicited(recipient, view))
         }
         Kind::Presence(kind) => kind == PresenceType::Subscribe || view.is_visible(),

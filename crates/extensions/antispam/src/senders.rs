@@ -92,8 +92,8 @@ impl SenderStats {
     /// Counts a stanza whose sender is a stranger to its recipient.
     pub(crate) fn count_for_stranger(&self, from: &Jid, stanza: &Stanza) {
         let Some(to) = &stanza.to else { return };
-        let is_message =
-            matches!(stanza.kind, Kind::Message(_)) && StanzaView::new(stanza).counts_for(ContentBarrier::StrangerRate);
+        let is_message = matches!(stanza.kind, Kind::Message(_))
+            && StanzaView::new(stanza).meets_threshold(ContentBarrier::StrangerRate);
         self.count(from, |counts| match stanza.kind {
             Kind::Presence(PresenceType::Subscribe) => counts.add_request(to),
             _ if is_message => counts.add_message(to),
@@ -129,8 +129,9 @@ impl SenderStats {
             return;
         };
         let is_requested = || {
-            let is_server_response =
-                flow.initiator().is_none() && view.wrappers().next().is_some() && self.trust_policy.is_generated(flow);
+            let is_server_response = flow.initiator().is_none()
+                && view.wrappers().next().is_some()
+                && self.trust_policy.is_server_generated(flow);
             is_server_response || account.is_some_and(|account| is_solicited(account, &view))
         };
         if self.trust_policy.trust_for_server(author).is_stranger() && !is_requested() {

@@ -95,7 +95,7 @@ impl StrangerFilter {
         let Some(author) = view.author() else {
             return Decision::Deliver;
         };
-        if view.wrappers().next().is_some() && self.trust_policy.is_generated(flow) {
+        if view.wrappers().next().is_some() && self.trust_policy.is_server_generated(flow) {
             // This server wrapped the content itself, for example in a PubSub notification. Deliver it unless a
             // stranger triggered it, for example by subscribing the user to a PubSub node.
             return match account.zip(flow.initiator()) {
@@ -123,13 +123,13 @@ impl StrangerFilter {
             return Decision::Deliver;
         }
         if message.kind.is_error() {
-            return match self.trust_policy.is_generated(flow) {
+            return match self.trust_policy.is_server_generated(flow) {
                 true => Decision::Deliver,
                 false => Decision::StripError,
             };
         }
         // Silently drop messages without real content, such as chat states. They are not worth holding or bouncing.
-        if !view.counts_for(ContentBarrier::StrangerPolicy) {
+        if !view.meets_threshold(ContentBarrier::StrangerPolicy) {
             return Decision::Drop;
         }
         if !view.is_notification() {

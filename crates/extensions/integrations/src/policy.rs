@@ -417,7 +417,7 @@ fn classify_action(router: &Router, view: &StanzaView<'_>, to: &Jid) -> Option<A
 /// Returns whether a user sent the stanza deliberately. Chat states, receipts and errors without text neither count as
 /// rule hits nor trigger hooks.
 fn is_user_initiated(view: &StanzaView<'_>) -> bool {
-    !matches!(view.stanza().kind, Kind::Message(_)) || view.counts_for(ContentBarrier::Policy)
+    !matches!(view.stanza().kind, Kind::Message(_)) || view.meets_threshold(ContentBarrier::Policy)
 }
 
 fn is_host(router: &Router, jid: &Jid) -> bool {

@@ -1,17 +1,19 @@
 //! Multi-User Chat (XEP-0045), with rooms that survive the failure of the node that runs them.
 //!
-//! Each room runs on a single *owner node*. Every node with occupants in the room has a *relay*, which forwards their
-//! stanzas to the owner node, delivers the room's stanzas to them, and keeps a record of what they have seen. If the
-//! owner node fails, another node rebuilds the room from the relays' records and takes over.
+//! Each room runs on a single *owner node* (unrelated to the owner affiliation). Every node with occupants in the room
+//! has a *relay*, which forwards their stanzas to the owner node, delivers the room's stanzas to them, and keeps a
+//! record of what they have seen. If the owner node fails, another node rebuilds the room from the relays' records and
+//! takes over.
 //!
 //! A stanza is processed as follows, by the modules named in parentheses:
 //!
 //! 1. The service receives it from a client and finds the room's relay (`service`, `relay_registry`).
-//! 2. The relay numbers it, sends it to the owner node, and buffers it until it is acked (`relay`).
+//! 2. The relay assigns it a sequence number, sends it to the owner node, and buffers it until acked (`relay`).
 //! 3. The room task parses it and fetches any external data it needs (`room`, `request`, `lookups`, `creation`).
-//! 4. A pure function validates it and applies it to the room state (`room_request`, `handlers`, `permissions`, `state`).
+//! 4. A pure function validates it and applies it to the room state (`room_request`, `handlers`, `permissions`,
+//!    `state`).
 //! 5. The changes are written to the database (`persist`).
-//! 6. Each node is sent one update, whose stanzas its relay delivers (`fan_out`, `wire`).
+//! 6. The room sends one update to each node, whose relay delivers the stanzas (`fan_out`, `wire`).
 //!
 //! For failover, start with `ownership`, `record` and `merge`. Resource limits are listed in `LIMITS`.
 //!
@@ -88,9 +90,9 @@ pub const LIMITS: &[&base::limits::Limit] = &[
     &queues::ROOM_QUEUE,
     &queues::NODE_QUEUE,
     &slow_readers::UNREAD_STANZAS,
-    &handlers::SLOTS,
+    &handlers::OCCUPANT_SLOTS,
     &affiliations::AFFILIATION_LISTS,
-    &list_quota::CREATOR_LISTS,
+    &list_quota::LIST_BYTES_PER_CREATOR,
     &creation::ROOMS_PER_CREATOR,
     &room_limit::JOINED_ROOMS,
     &service::CONCURRENT_LOADS,

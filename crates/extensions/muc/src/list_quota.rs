@@ -27,7 +27,7 @@ const ROOM_BYTES: u64 = 128 * 1024;
 /// Per-room allowance for bans that does not count against the quota.
 const FREE_BANS_BYTES: u64 = 32 * 1024;
 
-pub(crate) const CREATOR_LISTS: Limit = Limit {
+pub(crate) const LIST_BYTES_PER_CREATOR: Limit = Limit {
     name: "muc_creator_lists",
     subject: "Memory for affiliations and hats across one creator's rooms",
     unit: Unit::Bytes,
@@ -73,7 +73,7 @@ pub(crate) async fn check<'a>(
     if bytes + estimated_bytes(other_rooms_usage)
         > QUOTA_BYTES as u64 + room_count.saturating_sub(QUOTA_ROOMS) * ROOM_BYTES
     {
-        CREATOR_LISTS.count_rejection();
+        LIST_BYTES_PER_CREATOR.count_rejection();
         return Err(StanzaError::with_text(
             Condition::ResourceConstraint,
             "this creator's rooms have too many list entries; remove some or contact the server administrator",

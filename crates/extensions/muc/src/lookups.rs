@@ -88,8 +88,8 @@ pub(crate) async fn fetch_inputs(
 }
 
 /// Applies the administrator's policy rules in the cases that the router cannot check, because only the room knows the
-/// real recipient or the nickname. External policy hooks would block the whole room, so the `policy_hooks` module handles
-/// those.
+/// real recipient or the nickname. External policy hooks would block the whole room, so the `policy_hooks` module
+/// handles those.
 fn check_rules(
     cx: &Context,
     state: &RoomState,

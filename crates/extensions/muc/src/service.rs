@@ -462,8 +462,8 @@ impl Service for Rooms {
         if offline_members::is_bounce(&flow.stanza) {
             return Ok(());
         }
-        // The server uses presence probes internally to announce that a session has moved (see `session_transfer`). Rooms trust
-        // these, so drop any probe from a client or remote server.
+        // The server uses presence probes internally to announce that a session has moved (see `session_transfer`).
+        // Rooms trust these, so drop any probe from a client or remote server.
         let is_from_outside =
             || flow.sender.is_some() || flow.stanza.from.as_ref().is_some_and(|jid| is_remote(cx, jid));
         if is_arrival(&flow.stanza) && is_from_outside() {

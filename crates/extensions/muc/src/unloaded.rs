@@ -58,8 +58,8 @@ async fn try_handle(
         .load_budget
         .acquire(cx.trust_policy().origin(charged_jid).to_owned(), 1)
         .await;
-    // If occupants are stored, the node that ran the room has gone down. The sender may be one of them, so start the
-    // room.
+    // If the database still lists occupants, the node that ran the room has gone down. The sender may be one of them,
+    // so start the room.
     let is_occupied = cx
         .storage()
         .rooms()
@@ -73,8 +73,8 @@ async fn try_handle(
 
     let loaded = persist::load_without_messages(cx.storage(), service, room).await;
     let loaded = loaded.map_err(|error| cx.unavailable("looking up a room", &error))?;
-    // An unloaded room that is still locked is left over from a crash, so treat it as nonexistent. An unloaded
-    // temporary room does count as existing, because its occupants may be about to rejoin.
+    // An unloaded room that is still locked (awaiting initial configuration) is left over from a crash, so treat it as
+    // nonexistent. An unloaded temporary room does count as existing, because its occupants may be about to rejoin.
     let loaded = loaded.filter(|room| room.destroyed.is_none() && !room.state.is_locked);
     let (mut state, number) = match loaded {
         Some(room) => (room.state, Some(room.number)),
@@ -91,7 +91,7 @@ async fn try_handle(
             query.await;
             return Ok(Some(Vec::new()));
         }
-        // Hats are loaded only for running rooms.
+        // Ad hoc commands manage hats (XEP-0317), which are loaded only for running rooms.
         (Request::Iq(IqRequest::RunCommand(_)), Some(_)) => return Ok(None),
         (Request::Iq(IqRequest::ToOccupant(_) | IqRequest::ResponseToOccupant(_)), None) => {}
         (Request::Iq(_) | Request::Message(MessageRequest::Post(_)), None) => return Err(no_such_room()),

@@ -6,7 +6,8 @@
 //! - Entry points: `pep` ([`Pubsub`]) for accounts, `service` for hosts, and `disco` for service discovery
 //! - Requests: `requests` contains the handlers, `call` and `owner` provide their context, and `writer` picks the
 //!   cluster node that executes writes
-//! - Access control: `permissions`, subscription approval (`pending`, `approval`) and quotas for non-contacts (`strangers`)
+//! - Access control: `permissions`, subscription approval (`pending`, `approval`) and quotas for non-contacts
+//!   (`strangers`)
 //! - Notifications: `notification` and `fan_out` build and send them, and `clients` tracks which ones each client
 //!   wants
 //! - Last published items: `last_items`, `interest_changes` and `deferred_items`

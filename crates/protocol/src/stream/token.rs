@@ -57,9 +57,9 @@ pub(super) enum SearchState {
     #[default]
     UnknownKind,
     /// Looking for the end of a start tag.
-    Tag(ElementParser),
+    InStartTag(ElementParser),
     /// Looking for the end of any other kind of token.
-    End(TokenKind),
+    InToken(TokenKind),
 }
 
 impl Scanner {
@@ -131,7 +131,7 @@ impl Scanner {
         ScanResult::Incomplete
     }
 
-    /// Returns whether a token that is still incomplete after `additional` bytes are appended is bound to exceed `max_bytes`.
+    /// Returns whether appending `additional` bytes leaves no room to complete the token within `max_bytes`.
     fn is_too_large(&self, additional: usize, max_bytes: usize) -> bool {
         self.partial_token.len() + additional >= max_bytes
     }
@@ -141,20 +141,20 @@ impl Scanner {
 fn classify(bytes: &[u8]) -> Result<Option<SearchState>, StreamError> {
     Ok(match bytes {
         [] | [b'<'] => None,
-        [b'<', b'/', ..] => Some(SearchState::End(TokenKind::End)),
+        [b'<', b'/', ..] => Some(SearchState::InToken(TokenKind::End)),
         [b'<', b'!', ..] => {
             let prefix_len = bytes.len().min(CDATA.len());
             if bytes[..prefix_len] != CDATA[..prefix_len] {
                 return Err(errors::restricted("comments and DTDs are not allowed"));
             }
-            (prefix_len == CDATA.len()).then_some(SearchState::End(TokenKind::CData))
+            (prefix_len == CDATA.len()).then_some(SearchState::InToken(TokenKind::CData))
         }
-        [b'<', b'?', ..] => Some(SearchState::End(TokenKind::Declaration)),
+        [b'<', b'?', ..] => Some(SearchState::InToken(TokenKind::Declaration)),
         // This looks like UTF-16.
         [b'<', 0, ..] => return Err(errors::encoding()),
         [b'<', b'>', ..] => return Err(errors::not_well_formed("missing tag name")),
-        [b'<', ..] => Some(SearchState::Tag(ElementParser::Outside)),
-        _ => Some(SearchState::End(TokenKind::Text)),
+        [b'<', ..] => Some(SearchState::InStartTag(ElementParser::Outside)),
+        _ => Some(SearchState::InToken(TokenKind::Text)),
     })
 }
 
@@ -173,18 +173,18 @@ impl SearchState {
     pub(super) fn find(&mut self, before: &[u8], chunk: &[u8]) -> Option<usize> {
         match self {
             Self::UnknownKind => None,
-            Self::Tag(parser) => parser.feed(chunk).map(|at| at + 1),
-            Self::End(TokenKind::Text) => memchr::memchr(b'<', chunk),
-            Self::End(TokenKind::CData) => find_end(b"]]", before, chunk),
-            Self::End(TokenKind::Declaration) => find_end(b"?", before, chunk),
-            Self::End(TokenKind::Start | TokenKind::End) => memchr::memchr(b'>', chunk).map(|at| at + 1),
+            Self::InStartTag(parser) => parser.feed(chunk).map(|at| at + 1),
+            Self::InToken(TokenKind::Text) => memchr::memchr(b'<', chunk),
+            Self::InToken(TokenKind::CData) => find_end(b"]]", before, chunk),
+            Self::InToken(TokenKind::Declaration) => find_end(b"?", before, chunk),
+            Self::InToken(TokenKind::Start | TokenKind::End) => memchr::memchr(b'>', chunk).map(|at| at + 1),
         }
     }
 
     pub(super) fn kind(self) -> TokenKind {
         match self {
-            Self::End(kind) => kind,
-            Self::UnknownKind | Self::Tag(_) => TokenKind::Start,
+            Self::InToken(kind) => kind,
+            Self::UnknownKind | Self::InStartTag(_) => TokenKind::Start,
         }
     }
 

@@ -38,8 +38,8 @@ impl RegisterRequest {
     /// # Errors
     /// Returns `bad-request` if the payload is empty or `<remove/>` has siblings, or `not-acceptable` if a field is
     /// missing.
-    pub fn parse(query: &Element, is_set: bool) -> Result<Self, StanzaError> {
-        if !is_set {
+    pub fn parse(query: &Element, is_iq_set: bool) -> Result<Self, StanzaError> {
+        if !is_iq_set {
             return Ok(Self::GetForm);
         }
         if query.find("remove", ns::REGISTER).is_some() {
@@ -70,16 +70,16 @@ impl RegisterRequest {
     }
 }
 
-/// Builds the registration form. For an existing account, pass the username as `registered` to prefill the form for a
-/// password change.
+/// Builds the registration form. For an existing account, pass the username as `existing_username` to prefill the form
+/// for a password change.
 #[must_use]
-pub fn registration_form(instructions: &str, registered: Option<&str>) -> Element {
+pub fn registration_form(instructions: &str, existing_username: Option<&str>) -> Element {
     let element = |name: &str| Element::new(name, ns::REGISTER);
     let mut query = Element::new("query", ns::REGISTER);
-    if registered.is_some() {
+    if existing_username.is_some() {
         query = query.child(element("registered"));
     }
-    let username = match registered {
+    let username = match existing_username {
         Some(username) => element("username").text(username),
         None => element("username"),
     };
@@ -95,9 +95,9 @@ mod tests {
     use super::*;
     use crate::stream::tree;
 
-    fn parse(children: &str, is_set: bool) -> Result<RegisterRequest, Condition> {
+    fn parse(children: &str, is_iq_set: bool) -> Result<RegisterRequest, Condition> {
         let xml = format!("<query xmlns='jabber:iq:register'>{children}</query>");
-        RegisterRequest::parse(&tree::parse(xml.as_bytes(), "").unwrap(), is_set).map_err(|error| error.condition)
+        RegisterRequest::parse(&tree::parse(xml.as_bytes(), "").unwrap(), is_iq_set).map_err(|error| error.condition)
     }
 
     #[test]
@@ -108,7 +108,7 @@ mod tests {
         }));
         let form = "<x xmlns='jabber:x:data' type='submit'><field var='username'><value>bill</value></field>\
                     <field var='password'><value>Calliope</value></field></x>";
-        for (children, is_set, expected) in [
+        for (children, is_iq_set, expected) in [
             ("", false, Ok(RegisterRequest::GetForm)),
             ("<remove/>", true, Ok(RegisterRequest::Remove)),
             ("<remove/><username>bill</username>", true, Err(Condition::BadRequest)),
@@ -136,7 +136,7 @@ mod tests {
                 Err(Condition::NotAcceptable),
             ),
         ] {
-            assert_eq!(parse(children, is_set), expected, "{children}");
+            assert_eq!(parse(children, is_iq_set), expected, "{children}");
         }
     }
 

@@ -104,7 +104,7 @@ impl Exchange {
         let is_locked = found.login.is_locked(now);
         // Each established account that logs in raises the number of failures tolerated from its IP address (see
         // `lockout`). Accounts that registered under new account limits do not count.
-        if found.login.new_until.is_none() && !is_locked {
+        if found.login.new_account_limits_until.is_none() && !is_locked {
             self.inner.lockout.count_known_user(self.attempt(lookup), now);
         }
         self.inner.lockout.record_success(self.attempt(lookup), now);
@@ -140,7 +140,7 @@ impl Exchange {
             jid: found.jid,
             credentials_version: found.login.credentials_version,
             revocations_version: found.login.revocations_version,
-            new_until: found.login.new_until,
+            new_account_limits_until: found.login.new_account_limits_until,
             mechanism: self.mechanism,
             device: None,
             additional_data: None,
@@ -160,7 +160,7 @@ impl AuthenticatedClient {
             jid,
             credentials_version: 0,
             revocations_version: 0,
-            new_until: None,
+            new_account_limits_until: None,
             mechanism: Mechanism::Anonymous,
             device: None,
             additional_data: None,

@@ -187,7 +187,7 @@ impl Authenticator {
                 invited_by: applicant
                     .invitation
                     .map(|(_, invitation)| invitation.created_by.as_str()),
-                new_until: is_limited.then(|| rules.new_account_limits_expiry(now)),
+                new_account_limits_until: is_limited.then(|| rules.new_account_limits_expiry(now)),
                 quota: is_limited.then_some(rules.quota),
                 reserved_since: rules.reserved_since(now),
             },

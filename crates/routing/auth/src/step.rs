@@ -38,7 +38,7 @@ pub struct AuthenticatedClient {
     pub revocations_version: i64,
     /// When the stricter limits for newly self-registered accounts stop applying to this account. This may be in the
     /// past. `None` for guests and for accounts that an administrator vouches for.
-    pub new_until: Option<Timestamp>,
+    pub new_account_limits_until: Option<Timestamp>,
     /// The mechanism used. Bearer tokens always report OAUTHBEARER, even when sent as a password.
     pub mechanism: Mechanism,
     /// The device ID, if the client used a [device password](storage::DevicePassword).

@@ -18,7 +18,7 @@ use crate::{
 /// stanzas (`h` in XEP-0198) is not final.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Holds a stream until the client resumes it, it is no longer resumable, or the session ends.
+/// Holds a stream until the client resumes it, resumption becomes impossible, or the session ends.
 pub(crate) async fn park(server: Arc<Server>, mut bound: BoundStream) {
     let Some(mut hibernated) = Box::pin(hibernate(&server, &mut bound)).await else {
         return Box::pin(end_session(&server, bound)).await;
@@ -50,14 +50,13 @@ pub(crate) async fn park(server: Arc<Server>, mut bound: BoundStream) {
     tokio::spawn(hibernated.run(unacked));
 }
 
-/// Ends a session that was disconnected by shutdown. If the device has push enabled, the session lives on in the
-/// database.
+/// Ends a session that was disconnected by shutdown. If the device has push enabled, the session is persisted.
 pub(crate) async fn end_on_shutdown(server: &Server, mut bound: BoundStream) {
     if server.stopping.is_cancelled()
         && bound.session.can_hibernate()
         && let Some(hibernated) = Box::pin(hibernate(server, &mut bound)).await
     {
-        hibernated.outlive_node();
+        hibernated.persist_across_shutdown();
     }
     end_session(server, bound).await;
 }
@@ -75,7 +74,7 @@ async fn hibernate(server: &Server, bound: &mut BoundStream) -> Option<Box<dyn H
         handled: session.pending_acks.final_count(outbox.received()),
         acked: outbox.acked(),
         unacked: outbox.unacked().collect(),
-        resume_time: Duration::from_secs(server.settings().resume_secs.into()),
+        resume_timeout: Duration::from_secs(server.settings().resume_secs.into()),
     };
     Some(
         server

@@ -266,7 +266,7 @@ pub(crate) async fn resume_stream(
         }
         Ok(false) => {
             end_cancel_safe(server, resumed.bound).await;
-            Err(ResumeError::Stream(outdated_login_error()))
+            Err(ResumeError::Stream(stale_login_error()))
         }
         Err(error) => {
             tracing::warn!(target: "c2s", %error, "failed to revalidate login before resuming stream");
@@ -300,7 +300,7 @@ async fn classify_failure(server: &Server, account: &Account, request: &Element,
 }
 
 /// Returns the stream error for a client whose account has changed since it authenticated.
-pub(crate) fn outdated_login_error() -> StreamError {
+pub(crate) fn stale_login_error() -> StreamError {
     let text = "the account has changed since you logged in; log in again";
     StreamError::with_text(StreamCondition::NotAuthorized, text)
 }

@@ -144,7 +144,7 @@ impl Server {
 
         let (account, inner) = match privileged {
             PrivilegedRequest::Roster(kind) if privileges.roster.is_some_and(|access| access.allows(kind)) => {
-                let account = router.access().account_to_act_for(to).await?;
+                let account = router.access().delegated_account(to).await?;
                 if kind == IqType::Set {
                     return change_roster(router, &account, stanza).await.map(|()| None);
                 }
@@ -157,11 +157,11 @@ impl Server {
                     .as_ref()
                     .filter(|jid| is_message && jid.is_bare() && jid.domain() == host);
                 let sender = sender.ok_or_else(|| forbidden("the message must be from a bare JID on this host"))?;
-                (router.access().account_to_act_for(sender).await?, message)
+                (router.access().delegated_account(sender).await?, message)
             }
             PrivilegedRequest::Iq(Some(request)) => {
                 check_request(privileges, stanza, &request)?;
-                (router.access().account_to_act_for(to).await?, request)
+                (router.access().delegated_account(to).await?, request)
             }
             PrivilegedRequest::Upload => (self.upload_account(from.domain(), host).await?, stanza.clone()),
             PrivilegedRequest::Message(None) | PrivilegedRequest::Iq(None) => {
@@ -202,7 +202,7 @@ impl Server {
             }
             Some(_) => {}
         }
-        router.access().account_to_act_for(&jid).await
+        router.access().delegated_account(&jid).await
     }
 }
 

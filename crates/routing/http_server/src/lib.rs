@@ -5,7 +5,8 @@
 //! - `file_pages`: uploads and downloads
 //! - `health`: `/healthz` and `/readyz`
 //! - `serve`, `connection_slots`: the general-purpose listener and its connection limits
-//! - `security_headers`, `forwarded`, `coalesced_body`: security headers, proxy support and body coalescing for all listeners
+//! - `security_headers`, `forwarded`, `coalesced_body`: security headers, proxy support and body coalescing for all
+//!   listeners
 //!
 //! `/metrics` is served from this file, and the metrics are defined in `base::metrics`.
 

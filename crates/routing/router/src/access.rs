@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// How long a Bind 2 (XEP-0386) login waits for all nodes to write their pending messages to the database. If they
-/// finish in time, the query that validates the login also reads the archive's first and last message. Otherwise, that
+/// finish in time, the query that validates the login also reads the archive's first and last messages. Otherwise, that
 /// takes a separate query later.
 const LOG_FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -46,23 +46,25 @@ impl AccessControl {
     pub(crate) async fn check_login(&self, session: &Session) -> Result<(), StanzaError> {
         match self.is_login_valid(session, &session.client).await {
             Ok(true) => Ok(()),
-            Ok(false) => Err(outdated_login_error()),
+            Ok(false) => Err(stale_login_error()),
             Err(error) => Err(unavailable("binding a resource", &error)),
         }
     }
 
-    /// Like [`Self::check_login`], but also loads the session's initial data in the same query. Returns `None` for a
-    /// guest or during a database outage.
+    /// Like [`Self::check_login`], but also loads the session's initial data in the same query. Returns `None` for an
+    /// anonymous account or during a database outage.
     pub(crate) async fn start_session(&self, session: &Session) -> Result<Option<SessionData>, StanzaError> {
         let account = &session.account;
         if account.is_anonymous {
             return Ok(None);
         }
-        let host = self.hosts.id(account.jid.domain()).ok_or_else(outdated_login_error)?;
+        let host = self.hosts.id(account.jid.domain()).ok_or_else(stale_login_error)?;
         let accounts = self.storage.accounts();
+        // Sample this counter before the query, to detect offline messages that are stored in the meantime.
         let waiting_events = account.waiting_events();
-        // Bind 2 reports where the archive ends, and the client must not miss any message after that point. Reading it
-        // this early is safe if the account has no other session, because every new message then goes to this one.
+        // Bind 2 reports where the archive ends, and the client must not miss any message after that point. Reading
+        // that position this early is safe if the account has no other session, because every new message then goes to
+        // this one.
         let with_archive = session.client.is_bind2
             && self.session_table.is_only_session(session)
             && matches!(
@@ -80,7 +82,7 @@ impl AccessControl {
         match with_login_timeout(start).await {
             Ok(SessionStart::Valid(data)) => {
                 self.check_device(session, data.revocations_version).await?;
-                resync::close_predecessors(&self.directory, account);
+                resync::close_deleted_account_sessions(&self.directory, account);
                 session.set_prefetched(&data, waiting_events);
                 if account
                     .loaded_profile()
@@ -90,18 +92,18 @@ impl AccessControl {
                 }
                 Ok(Some(data))
             }
-            Ok(SessionStart::WithoutDatabase { revocations_version }) => {
+            Ok(SessionStart::ValidFromCache { revocations_version }) => {
                 self.check_device(session, revocations_version).await?;
                 // The login was validated from the cache, so recheck it once the database is available again.
                 self.resync.request(Invalidation::Access(account.id));
                 Ok(None)
             }
-            Ok(SessionStart::Rejected) => Err(outdated_login_error()),
+            Ok(SessionStart::Rejected) => Err(stale_login_error()),
             Err(error) => Err(unavailable("binding a resource", &error)),
         }
     }
 
-    /// Rejects a session whose device was logged out after it authenticated.
+    /// Rejects a session whose device was logged out after the session authenticated.
     ///
     /// `revocations_version` increases whenever any of the account's devices is logged out. If it has not changed since
     /// the login, no query is needed.
@@ -111,7 +113,7 @@ impl AccessControl {
         }
         match self.is_device_valid(session).await {
             Ok(true) => Ok(()),
-            Ok(false) => Err(outdated_login_error()),
+            Ok(false) => Err(stale_login_error()),
             Err(error) => Err(unavailable("binding a resource", &error)),
         }
     }
@@ -204,7 +206,7 @@ impl AccessControl {
     ///
     /// # Errors
     /// Returns `item-not-found` if the account does not exist, or `forbidden` if it is locked.
-    pub async fn account_to_act_for(&self, jid: &Jid) -> Result<Arc<Account>, StanzaError> {
+    pub async fn delegated_account(&self, jid: &Jid) -> Result<Arc<Account>, StanzaError> {
         let missing = || StanzaError::with_text(Condition::ItemNotFound, format!("account {jid} not found"));
         let (local, host) = jid.local().zip(self.hosts.id(jid.domain())).ok_or_else(missing)?;
         let found = with_database_timeout(self.storage.accounts().find(host, local)).await;
@@ -218,7 +220,7 @@ impl AccessControl {
     }
 }
 
-fn outdated_login_error() -> StanzaError {
+fn stale_login_error() -> StanzaError {
     StanzaError::with_text(
         Condition::NotAuthorized,
         "the account has changed since you logged in; log in again",

@@ -54,7 +54,7 @@ pub struct Account {
     /// Limits for a guest or a self-registered account, set at login.
     pub(crate) new_account_limits: ArcSwapOption<NewAccountLimits>,
     /// Time at which the account stops counting as new. `None` until a login or a database query has determined it.
-    pub(crate) new_until: parking_lot::Mutex<Option<jiff::Timestamp>>,
+    pub(crate) new_account_limits_until: parking_lot::Mutex<Option<jiff::Timestamp>>,
     profile: OnceCell<Profile>,
     /// JIDs that the user has sent messages to. Those recorded in the database are added when the profile is loaded.
     pub(crate) correspondents: Arc<Correspondents>,
@@ -108,7 +108,7 @@ impl Account {
             is_anonymous: false,
             is_self_test: false,
             new_account_limits: ArcSwapOption::empty(),
-            new_until: parking_lot::Mutex::default(),
+            new_account_limits_until: parking_lot::Mutex::default(),
             profile: OnceCell::new(),
             correspondents: Arc::default(),
             registered_rooms: RegisteredRooms::default(),

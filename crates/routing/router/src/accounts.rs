@@ -244,15 +244,15 @@ impl Accounts {
         let account = self.get_cached(sender.bare_str());
         let until = account
             .filter(|account| !account.is_anonymous)
-            .and_then(|account| *account.new_until.lock());
+            .and_then(|account| *account.new_account_limits_until.lock());
         until.is_some_and(|until| self.storage.now() < until)
     }
 
     /// Returns whether an account counts as new. Queries the database, since the user may have logged in on a peer.
     pub async fn is_new_account(&self, account: &Account) -> Result<bool, StorageError> {
         let origin = self.storage.accounts().origin(account.id).await?;
-        let until = origin.and_then(|origin| origin.new_until);
-        *account.new_until.lock() = Some(until.unwrap_or_default());
+        let until = origin.and_then(|origin| origin.new_account_limits_until);
+        *account.new_account_limits_until.lock() = Some(until.unwrap_or_default());
         Ok(until.is_some_and(|until| self.storage.now() < until))
     }
 

@@ -60,7 +60,7 @@ pub trait HibernatedSession: Send {
 
     /// Called when this node is shutting down. Arranges for the session to be restored from its record after it ends
     /// here.
-    fn outlive_node(&self);
+    fn persist_across_shutdown(&self);
 
     /// Ends hibernation because the client is resuming its stream, and returns the stanzas to deliver.
     #[must_use]
@@ -84,7 +84,7 @@ pub struct LostStream<'a> {
     /// The unacknowledged stanzas, in order.
     pub unacked: Vec<&'a Delivery>,
     /// The resumption window that applies if the device loses its push registration.
-    pub resume_time: Duration,
+    pub resume_timeout: Duration,
 }
 
 /// The reason [`HibernatedSession::hibernate_until`] returned.

@@ -34,8 +34,8 @@ pub struct AccountOrigin {
     /// The user or API client that issued the invitation. A deleted account's JID is replaced with a placeholder.
     pub invited_by: Option<String>,
     /// When the stricter anti-spam limits for new accounts expire, which may be in the past. `None` if an administrator
-    /// vouches for the account.
-    pub new_until: Option<Timestamp>,
+    /// has marked the account as trusted. Stored in the `young_until` column.
+    pub new_account_limits_until: Option<Timestamp>,
 }
 
 /// Records the origin of an account.
@@ -53,7 +53,7 @@ impl Accounts {
         row.map_or(Ok(None), |row| AccountOrigin::read(&row, 0))
     }
 
-    /// Lifts the new-account limits because an administrator vouches for the account.
+    /// Lifts the new-account limits because an administrator has marked the account as trusted.
     #[crate::boxed]
     pub async fn lift_new_account_limits(&self, account: AccountId) -> Result<(), StorageError> {
         const LIFT: &str = "UPDATE account_origins SET young_until = NULL WHERE account_id = ?";
@@ -72,7 +72,9 @@ impl NewAccount<'_> {
             id.into(),
             self.source.as_str().into(),
             self.registration.and_then(|details| details.invited_by).into(),
-            self.registration.and_then(|details| details.new_until).into(),
+            self.registration
+                .and_then(|details| details.new_account_limits_until)
+                .into(),
         ]
     }
 }
@@ -88,7 +90,7 @@ impl AccountOrigin {
         Ok(Some(Self {
             source,
             invited_by: row.maybe_text(first + 1)?,
-            new_until: row.maybe_time(first + 2)?,
+            new_account_limits_until: row.maybe_time(first + 2)?,
         }))
     }
 }

@@ -34,8 +34,8 @@ pub struct Login {
     pub revocations_version: i64,
     /// The account's link to its authentication backend. See [`Account::link`].
     pub link: BackendLink,
-    /// Until when the restrictions on new accounts apply. See [`AccountOrigin::new_until`].
-    pub new_until: Option<Timestamp>,
+    /// Until when the restrictions on new accounts apply. See [`AccountOrigin::new_account_limits_until`].
+    pub new_account_limits_until: Option<Timestamp>,
     /// Creation time, if the account came from an import or a directory and has never logged in to this server.
     pub imported_at: Option<Timestamp>,
 }
@@ -315,7 +315,7 @@ fn build_login(
         credentials_version: account.credentials_version,
         revocations_version,
         link: account.link,
-        new_until: origin.and_then(|origin| origin.new_until),
+        new_account_limits_until: origin.and_then(|origin| origin.new_account_limits_until),
         imported_at: (is_imported && account.last_login.is_none()).then_some(account.created_at),
     }
 }

@@ -65,8 +65,8 @@ pub struct NewRegistration<'a> {
     pub address: IpAddr,
     /// The actor that created the invitation, if any.
     pub invited_by: Option<&'a str>,
-    /// See [`AccountOrigin::new_until`].
-    pub new_until: Option<Timestamp>,
+    /// See [`AccountOrigin::new_account_limits_until`].
+    pub new_account_limits_until: Option<Timestamp>,
     /// The limits to enforce. With `None`, the registration is neither limited nor counted.
     pub quota: Option<RegistrationQuota>,
     /// Names of accounts deleted after this time are still reserved.
@@ -200,10 +200,10 @@ impl Accounts {
         row.as_ref().map(Registration::read).transpose()
     }
 
-    /// Approves a pending account so that it can log in. Any new-account limits then apply until `new_until`. Returns
-    /// `false` if the account is not pending.
+    /// Approves a pending account so that it can log in. Any new-account limits then apply until
+    /// `new_account_limits_until`. Returns `false` if the account is not pending.
     #[crate::boxed]
-    pub async fn approve(&self, account: AccountId, new_until: Timestamp) -> Result<bool, StorageError> {
+    pub async fn approve(&self, account: AccountId, new_account_limits_until: Timestamp) -> Result<bool, StorageError> {
         const UNLOCK: &str = "UPDATE accounts SET locked = 0, lock_reason = NULL WHERE id = ? AND lock_reason = ?";
         const SET_NEW_UNTIL: &str =
             "UPDATE account_origins SET young_until = ? WHERE account_id = ? AND young_until IS NOT NULL";
@@ -213,7 +213,8 @@ impl Accounts {
             if tx.execute(UNLOCK, args![account, reason!()]).await? == 0 {
                 return Ok(false);
             }
-            tx.execute(SET_NEW_UNTIL, args![new_until, account]).await?;
+            tx.execute(SET_NEW_UNTIL, args![new_account_limits_until, account])
+                .await?;
             tx.execute(MARK_APPROVED, args![account]).await?;
             self.log
                 .events

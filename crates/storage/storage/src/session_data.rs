@@ -25,7 +25,7 @@ pub enum SessionStart {
     Rejected,
     /// The database is unavailable, but the login is valid according to the login cache that each node keeps for
     /// outages.
-    WithoutDatabase {
+    ValidFromCache {
         /// See [`SessionData::revocations_version`].
         revocations_version: i64,
     },
@@ -144,7 +144,7 @@ impl Accounts {
                     .revalidate_login(host, localpart, account, credentials_version)
                     .await?;
                 return Ok(
-                    login.map_or(SessionStart::Rejected, |login| SessionStart::WithoutDatabase {
+                    login.map_or(SessionStart::Rejected, |login| SessionStart::ValidFromCache {
                         revocations_version: login.revocations_version,
                     }),
                 );

@@ -7,11 +7,11 @@ const MAX_EXTENSION_BYTES: usize = 16;
 /// Fallback for unusable names.
 const DEFAULT_NAME: &str = "file";
 
-/// Strips path components and invisible characters from a file name. Everything else is preserved, in particular the
-/// extension (XEP-0363 §4).
+/// Strips path components and invisible characters from a file name, trims whitespace, and truncates an overlong name
+/// while preserving its extension (XEP-0363 §4).
 pub(crate) fn sanitize(name: &str) -> String {
-    let last = name.rsplit(['/', '\\']).next().unwrap_or_default();
-    let visible: String = last.chars().filter(|character| !is_invisible(*character)).collect();
+    let basename = name.rsplit(['/', '\\']).next().unwrap_or_default();
+    let visible: String = basename.chars().filter(|character| !is_invisible(*character)).collect();
     let name = truncate(visible.trim());
     match name.as_str() {
         // Clients and proxies would normalize these path segments away.

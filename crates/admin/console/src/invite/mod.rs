@@ -137,7 +137,7 @@ pub fn invite_pages(self_service: Arc<SelfService>, channel: Channel, changes: &
     Router::new()
         .route("/invite/{token}", get(page).post(submit))
         .route("/language", post(pages::language::choose))
-        .route("/assets/{version}/{name}", get(assets::file))
+        .route("/assets/{version}/{name}", get(assets::serve))
         .route("/brand/accent/{colour}", get(brand::accent))
         .route("/brand/logo/{domain}", get(logo))
         .route_layer(from_fn_with_state(channel, self_service::check))

@@ -24,7 +24,7 @@ use super::{Omissions, pep, read::excerpt};
 
 /// Number of PEP nodes fetched per query.
 const NODES_PER_PAGE: u32 = 50;
-/// Maximum number of items in an imported node, chosen to be at least as high as any server's own limit.
+/// Maximum number of items in an imported node, at least as high as the limit of any server we import from.
 const MAX_ITEMS: u32 = 1_000_000;
 
 /// A PEP node with its configuration, affiliations, subscriptions and items.
@@ -102,9 +102,9 @@ pub async fn store_node(storage: &Storage, id: AccountId, jid: &Jid, node: &Node
         jid: jid.to_string(),
         id: NodeOwnerId::Account(id),
     };
-    let mut change = storage.pubsub().begin(&owner).await?;
+    let mut tx = storage.pubsub().begin(&owner).await?;
     let config = node.config.to_stored(&NodeConfig::pep_default());
-    let Some(stored) = change.create(&node.name, &owner.jid, &config, None).await? else {
+    let Some(stored) = tx.create(&node.name, &owner.jid, &config, None).await? else {
         return Ok(());
     };
 
@@ -123,22 +123,20 @@ pub async fn store_node(storage: &Storage, id: AccountId, jid: &Jid, node: &Node
             payload: &item.payload,
             lifetime,
         };
-        change.put_item(&stored, &item).await?;
+        tx.put_item(&stored, &item).await?;
     }
-    change.trim(&stored, node.config.max_items.capped_at(MAX_ITEMS)).await?;
+    tx.trim(&stored, node.config.max_items.capped_at(MAX_ITEMS)).await?;
 
     // The account is always the owner, so skip any explicit affiliation for it.
     for entry in node.affiliations.iter().filter(|entry| entry.jid != owner.jid) {
-        change
-            .set_affiliation(&stored, &entry.jid, Some(&entry.affiliation))
+        tx.set_affiliation(&stored, &entry.jid, Some(&entry.affiliation))
             .await?;
     }
     for subscription in &node.subscriptions {
-        change
-            .subscribe(&stored, strip_resource(&subscription.jid), subscription)
+        tx.subscribe(&stored, strip_resource(&subscription.jid), subscription)
             .await?;
     }
-    change.commit().await
+    tx.commit().await
 }
 
 /// Builds the two `pubsub` elements that hold the nodes' settings and items.
@@ -157,9 +155,9 @@ pub(super) fn write(nodes: &[NodeData]) -> Vec<Element> {
 /// Parses a user's PEP nodes, skipping and reporting invalid data.
 pub(super) fn read(user: &Element, omissions: &mut Omissions) -> Vec<NodeData> {
     let mut nodes = BTreeMap::new();
-    let is_pubsub = |part: &&Element| part.is("pubsub", pep::SETTINGS_NS) || part.is("pubsub", pep::ITEMS_NS);
-    for part in user.elements().filter(is_pubsub).flat_map(Element::elements) {
-        let name = part.get("node").unwrap_or_default();
+    let is_pubsub = |child: &&Element| child.is("pubsub", pep::SETTINGS_NS) || child.is("pubsub", pep::ITEMS_NS);
+    for child in user.elements().filter(is_pubsub).flat_map(Element::elements) {
+        let name = child.get("node").unwrap_or_default();
         if name.is_empty() {
             omissions.add(text!("an unnamed PEP node"));
         }
@@ -168,17 +166,17 @@ pub(super) fn read(user: &Element, omissions: &mut Omissions) -> Vec<NodeData> {
             continue;
         }
         let node = nodes.entry(name).or_insert_with(|| NodeData::new(name));
-        match part.name.as_str() {
-            "configure" => node.read_config(part, omissions),
+        match child.name.as_str() {
+            "configure" => node.read_config(child, omissions),
             "affiliations" => {
                 node.affiliations
-                    .extend(parse_entries(part, |entry| parse_affiliation(name, entry), omissions));
+                    .extend(parse_entries(child, |entry| parse_affiliation(name, entry), omissions));
             }
             "subscriptions" => {
                 node.subscriptions
-                    .extend(parse_entries(part, |entry| parse_subscription(name, entry), omissions));
+                    .extend(parse_entries(child, |entry| parse_subscription(name, entry), omissions));
             }
-            "items" => node.items.extend(parse_entries(part, parse_item, omissions)),
+            "items" => node.items.extend(parse_entries(child, parse_item, omissions)),
             other => omissions.add(text!(
                 "the element {other} in PEP node {node}",
                 other = excerpt(other),
@@ -206,13 +204,13 @@ fn parse_entries<T>(list: &Element, read: impl Fn(&Element) -> Option<T>, omissi
         .elements()
         .filter(|entry| !is_none_entry(entry))
         .filter_map(|entry| {
-            let read = read(entry);
-            if read.is_none() {
+            let parsed = read(entry);
+            if parsed.is_none() {
                 let kind = excerpt(&entry.name);
                 let node = excerpt(list.get("node").unwrap_or_default());
                 omissions.add(text!("an invalid {kind} element in PEP node {node}"));
             }
-            read
+            parsed
         });
     entries.collect()
 }

@@ -41,8 +41,8 @@ pub use recovery::{AddressUpdate, CONFIRMATION_PATH};
 
 /// Lifetime of a password login.
 const PASSWORD_LOGIN_TTL: Duration = Duration::from_hours(1);
-/// Lifetime of a login that was started through single sign-on (SSO) or by the `web_client_login` module. The password issued
-/// to the web client expires at the same time.
+/// Lifetime of a login that was started through single sign-on (SSO) or by the `web_client_login` module. The password
+/// issued to the web client expires at the same time.
 const SSO_LOGIN_TTL: Duration = Duration::from_hours(12);
 
 const EXPORT_RATE: Rate = Rate::per(1, 1200, 3);

@@ -144,7 +144,8 @@ impl Operation for ChangeAccounts {
 }
 
 impl ChangeAccounts {
-    /// Looks up an account. Fails if the action would be a no-op or is too risky to apply to it in bulk.
+    /// Looks up an account. Fails if the action would be a no-op, would lock or delete an administrator, or would
+    /// unlock an account that is awaiting approval.
     async fn find_eligible_account(&self, cx: Call<'_>, address: &str) -> Result<FoundAccount, OpsError> {
         let target = cx.account(address).await?;
         let FoundAccount { jid, account } = &target;
@@ -203,11 +204,11 @@ impl ChangeAccounts {
 
 impl ChangedAccounts {
     /// Records the result for these JIDs. Fails, aborting the bulk action, if the database is unavailable.
-    fn record(&mut self, addresses: &[String], result: Result<(), OpsError>) -> Result<(), OpsError> {
+    fn record(&mut self, jids: &[String], result: Result<(), OpsError>) -> Result<(), OpsError> {
         match result {
-            Ok(()) => self.changed += addresses.len(),
+            Ok(()) => self.changed += jids.len(),
             Err(error) if error.is_unavailable() => return Err(error),
-            Err(error) => self.skipped.extend(addresses.iter().map(|jid| SkippedAccount {
+            Err(error) => self.skipped.extend(jids.iter().map(|jid| SkippedAccount {
                 jid: jid.clone(),
                 reason: error.text(),
             })),

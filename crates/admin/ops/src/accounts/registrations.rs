@@ -167,8 +167,8 @@ impl Command for ApproveAccount {
 /// `false` if the account was not awaiting approval.
 pub(super) async fn approve_pending(cx: Call<'_>, account: AccountId) -> Result<bool, OpsError> {
     let now = cx.storage.now();
-    let new_until = cx.authenticator.settings().registration.new_account_limits_expiry(now);
-    Ok(cx.storage.accounts().approve(account, new_until).await?)
+    let new_account_limits_until = cx.authenticator.settings().registration.new_account_limits_expiry(now);
+    Ok(cx.storage.accounts().approve(account, new_account_limits_until).await?)
 }
 
 /// Reject a pending registration and delete the account.
@@ -418,7 +418,7 @@ impl AccountOrigin {
             source: stored.source,
             invited_by: stored.invited_by,
             address,
-            young_until: stored.new_until.filter(|until| *until > now),
+            young_until: stored.new_account_limits_until.filter(|until| *until > now),
         }
     }
 

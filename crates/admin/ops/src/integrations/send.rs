@@ -113,7 +113,7 @@ impl Operation for SendMessage {
         let message = self.build_message(router)?;
         let account = router
             .access()
-            .account_to_act_for(&from)
+            .delegated_account(&from)
             .await
             .map_err(rejection_error)?;
         let to = message.to.clone().unwrap_or_else(|| from.clone());

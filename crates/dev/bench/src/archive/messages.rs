@@ -73,7 +73,7 @@ impl Messages {
         let mut next = 0;
         while next < self.count {
             let end = self.count.min(next.saturating_add(BATCH_SIZE));
-            let writes = (next..end).map(|number| log.append(self.row(account, number)));
+            let writes = (next..end).map(|index| log.append(self.row(account, index)));
             try_join_all(writes.collect::<Result<Vec<_>, _>>()?).await?;
             next = end;
         }
@@ -86,7 +86,7 @@ impl Messages {
             "<message xmlns='jabber:client' type='chat' from='{peer}/phone' to='{}@{DOMAIN}' id='{index}'>\
              <body>What say you, can you love the gentleman? {}</body></message>",
             Accounts::default().user(0),
-            words(index)
+            search_terms(index)
         );
         StoredMessage {
             is_archived: true,
@@ -97,7 +97,7 @@ impl Messages {
 }
 
 /// Prunes the archive to one day, as the retention job would, and returns the throughput in rows per second.
-pub(super) fn delete_old(url: &str) -> anyhow::Result<f64> {
+pub(super) fn prune_archive(url: &str) -> anyhow::Result<f64> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     runtime.block_on(async {
         let storage = Storage::open(&Options::new(url)).await?;
@@ -121,13 +121,15 @@ pub(super) fn peer(index: u32) -> String {
     format!("contact{}@{DOMAIN}", index % CONTACTS)
 }
 
-/// Returns three search terms, which occur in one of every 10, 1,000 and 100,000 messages.
-fn words(index: u32) -> String {
-    [10, 1_000, 100_000].map(|interval| word(interval, index)).join(" ")
+/// Returns three search terms, which occur in one of every 10, 1,000 and 100,000 messages, respectively.
+fn search_terms(index: u32) -> String {
+    [10, 1_000, 100_000]
+        .map(|interval| search_term(interval, index))
+        .join(" ")
 }
 
 /// Returns the term in message `index` that recurs every `interval` messages.
-pub(super) fn word(interval: u32, index: u32) -> String {
+pub(super) fn search_term(interval: u32, index: u32) -> String {
     format!("every{interval}x{}x", index % interval)
 }
 

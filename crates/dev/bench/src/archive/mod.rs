@@ -90,7 +90,7 @@ impl ArchiveArgs {
         })?;
         let sections: Vec<Section<'_>> = queries.iter().map(Query::section).collect();
         print!("{}", table::render(&sections, &[name], name, &results));
-        let delete_rate = messages::delete_old(&url)?;
+        let delete_rate = messages::prune_archive(&url)?;
         println!(
             "retention: {delete_rate:.0} rows/s deleted; log writer in isolation: {write_rate:.0} rows/s written\n"
         );

@@ -1,6 +1,6 @@
 //! The MAM queries to benchmark, and their performance targets.
 
-use super::messages::{Messages, peer, word};
+use super::messages::{Messages, peer, search_term};
 use crate::compare::measure::{Metric, PerfTarget, Row};
 use crate::compare::table::Section;
 use protocol::xep::datetime;
@@ -55,13 +55,13 @@ pub(super) fn all(messages: &Messages) -> Vec<Query> {
             LAST_PAGE,
         ),
         search("search matching every message", "gentleman".to_owned()),
-        search("search matching 1 in 10 messages", word(10, 1)),
-        search("search matching 1 in 100,000 messages", word(100_000, 1)),
+        search("search matching 1 in 10 messages", search_term(10, 1)),
+        search("search matching 1 in 100,000 messages", search_term(100_000, 1)),
         Query {
             expects_no_results: true,
             ..search(
                 "search for two common terms that never occur together",
-                format!("{} {}", word(10, 1), word(10, 2)),
+                format!("{} {}", search_term(10, 1), search_term(10, 2)),
             )
         },
     ]

@@ -229,10 +229,10 @@ impl EventLoop {
             self.writers.mark_dirty(slot);
         }
         let reader = &mut self.readers[slot];
-        if reader.is_tls_established || reader.tls.as_ref().is_none_or(Tls::is_handshaking) {
+        if reader.is_handshake_reported || reader.tls.as_ref().is_none_or(Tls::is_handshaking) {
             return;
         }
-        reader.is_tls_established = true;
+        reader.is_handshake_reported = true;
         handler.on_tls_established(slot, &mut self.writers);
     }
 
@@ -245,7 +245,7 @@ impl EventLoop {
                 let Some(reader) = self.readers.get_mut(slot) else {
                     return;
                 };
-                reader.start_frames();
+                reader.start_websocket();
                 self.writers.get(slot).websocket_side = Some(sender);
                 handler.on_websocket_started(slot, &mut self.writers);
             }

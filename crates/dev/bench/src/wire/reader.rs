@@ -17,7 +17,7 @@ pub(super) struct Reader {
     /// Whether the TCP connection is established.
     pub(super) connected: bool,
     /// Whether the handler has been notified that the TLS handshake completed.
-    pub(super) is_tls_established: bool,
+    pub(super) is_handshake_reported: bool,
     /// Buffered bytes of an incomplete TLS record.
     partial_record: Vec<u8>,
     /// Buffered bytes of an incomplete stanza.
@@ -43,14 +43,14 @@ impl Reader {
             tls,
             frames: None,
             connected,
-            is_tls_established: false,
+            is_handshake_reported: false,
             partial_record: Vec::new(),
             partial_stanza: Vec::new(),
         }
     }
 
-    /// Performs one read into `input` and passes each complete item to `on_item`, stopping unless it returns
-    /// `NextAction::Continue`. TLS handshake messages are written to `output`.
+    /// Performs one read into `input` and passes each complete top-level item, such as a stanza or stream header, to
+    /// `on_item` for as long as it returns `NextAction::Continue`. TLS handshake messages are written to `output`.
     pub(super) fn read(
         &mut self,
         input: &mut [u8],
@@ -107,8 +107,8 @@ impl Reader {
         self.tls = Some(tls);
     }
 
-    /// Switches to WebSocket framing. No frames can be buffered yet, because the peer waits for us before sending any.
-    pub(super) fn start_frames(&mut self) {
+    /// Switches to WebSocket framing. No frames can have arrived yet, because the peer waits for us before sending any.
+    pub(super) fn start_websocket(&mut self) {
         self.partial_stanza = Vec::new();
         self.frames = Some(FrameReader::default());
     }

@@ -211,7 +211,7 @@ impl Harness {
         let registration = storage::NewRegistration {
             address: Ipv4Addr::LOCALHOST.into(),
             invited_by: None,
-            new_until: Some(jiff::Timestamp::MAX),
+            new_account_limits_until: Some(jiff::Timestamp::MAX),
             quota: None,
             reserved_since: storage::time(0),
         };

@@ -35,7 +35,7 @@ fn registration_from(address: &str) -> NewRegistration<'static> {
     NewRegistration {
         address: address.parse().unwrap(),
         invited_by: None,
-        new_until: Some(storage::time(START + HOUR)),
+        new_account_limits_until: Some(storage::time(START + HOUR)),
         quota: Some(QUOTA),
         reserved_since: storage::time(0),
     }
@@ -256,7 +256,7 @@ async fn registration_ip_is_searchable_until_pruned(fx: Fixture) {
             .await
             .unwrap()
             .unwrap()
-            .new_until
+            .new_account_limits_until
     };
     assert_eq!(restricted_until().await, Some(storage::time(START + HOUR)));
     accounts.lift_new_account_limits(juliet).await.unwrap();
@@ -288,7 +288,7 @@ async fn approval_queue_holds_accounts_and_is_limited_per_network(fx: Fixture) {
     );
     assert_eq!(accounts.get(juliet).await.unwrap().unwrap().lock, None);
     assert_eq!(
-        accounts.origin(juliet).await.unwrap().unwrap().new_until,
+        accounts.origin(juliet).await.unwrap().unwrap().new_account_limits_until,
         Some(storage::time(77))
     );
     accounts.set_lock(ids[0], Some(&Lock::default())).await.unwrap();

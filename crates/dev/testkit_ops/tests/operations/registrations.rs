@@ -40,7 +40,7 @@ async fn unapproved_accounts_and_old_ip_addresses_expire() {
     let registration = NewRegistration {
         address: [192, 0, 2, 1].into(),
         invited_by: None,
-        new_until: None,
+        new_account_limits_until: None,
         quota: None,
         reserved_since: storage::time(0),
     };
@@ -97,7 +97,7 @@ async fn new_account_period_starts_on_approval() {
     let registration = NewRegistration {
         address: [192, 0, 2, 1].into(),
         invited_by: None,
-        new_until: Some(storage::time(1)),
+        new_account_limits_until: Some(storage::time(1)),
         quota: None,
         reserved_since: storage::time(0),
     };

@@ -37,7 +37,7 @@ pub use removal::RemovalCounts;
 pub use rules::BlockRule;
 use rules::Rules;
 
-/// How long after a sender is blocked messages that had already passed the check may still reach storage.
+/// How long in-flight messages can still reach storage after their sender is blocked.
 const IN_FLIGHT_WINDOW: Duration = Duration::from_secs(5);
 
 /// How often each rule has matched since the counts were last written to the database.
@@ -99,7 +99,7 @@ impl ServerBlocklist {
         self.rules.load().find(jid.bare_str())
     }
 
-    /// Returns the ID of the shared list published at PubSub node `node` on `service`, if the server follows that list.
+    /// Returns the ID of the shared list published at PubSub node `node` on `service`, if the server subscribes to it.
     #[must_use]
     pub fn shared_list(&self, service: &Jid, node: &str) -> Option<i64> {
         let rules = self.rules.load();
@@ -134,8 +134,8 @@ impl ServerBlocklist {
             return Ok(true);
         };
         self.tracer.trace(stanza, router::Step::BlockedByServer);
-        let is_own_request = flow.sender.is_some() && stanza.kind == Kind::Presence(PresenceType::Subscribe);
-        match is_own_request || expects_response(stanza) {
+        let is_local_subscribe = flow.sender.is_some() && stanza.kind == Kind::Presence(PresenceType::Subscribe);
+        match is_local_subscribe || expects_response(stanza) {
             true => Err(StanzaError::with_text(Condition::NotAllowed, text)),
             false => Ok(false),
         }
@@ -164,13 +164,13 @@ impl ServerBlocklist {
     }
 
     /// Routing stage that rejects a local client's stanza to a blocked JID.
-    pub fn block_sent<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub fn filter_client_stanza<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         self.check(flow).into()
     }
 
     /// Routing stage that rejects a stanza to or from a blocked JID. Stanzas from local clients are skipped, because
-    /// `block_sent` has already checked them.
-    pub fn block_routed<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    /// `filter_client_stanza` has already checked them.
+    pub fn filter_routed_stanza<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         if flow.sender.is_some() {
             return Verdict::Continue;
         }

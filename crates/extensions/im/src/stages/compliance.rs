@@ -94,7 +94,7 @@ impl ComplianceRecorder {
         let view = StanzaView::new(message);
         // Whether the message carries a PubSub event or a MAM result.
         let is_wrapped = view.wrappers().next().is_some();
-        let is_new = if is_wrapped && self.trust_policy.is_generated(flow) {
+        let is_new = if is_wrapped && self.trust_policy.is_server_generated(flow) {
             // Content retrieved from local archives and PubSub nodes is not recorded, but an item pushed to a user who
             // never subscribed counts as a message.
             let is_unrequested = flow.initiator().is_some_and(|initiator| *initiator != account.jid);
@@ -239,7 +239,7 @@ fn is_recordable(stanza: &Stanza) -> bool {
     use PresenceType::{Subscribe, Subscribed, Unsubscribe, Unsubscribed};
     let view = StanzaView::new(stanza);
     match stanza.kind {
-        Kind::Message(_) => view.counts_for(ContentBarrier::Compliance),
+        Kind::Message(_) => view.meets_threshold(ContentBarrier::Compliance),
         Kind::Presence(Subscribe | Subscribed | Unsubscribe | Unsubscribed) => view.is_visible(),
         Kind::Presence(_) | Kind::Iq(_) => false,
     }

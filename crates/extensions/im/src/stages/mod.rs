@@ -34,7 +34,7 @@ pub fn extensions(core: &Core, features: Vec<Arc<dyn Feature>>) -> Extensions {
     let stages = vec![
         // This comes first so that no other stage records the stanzas sent by the server's self-test.
         Stage::new(FromClient, builtin::isolate_self_test),
-        Stage::from_method(FromClient, &antispam.blocklist, ServerBlocklist::block_sent),
+        Stage::from_method(FromClient, &antispam.blocklist, ServerBlocklist::filter_client_stanza),
         Stage::new(FromClient, builtin::sender_filters),
         Stage::from_method(FromClient, &antispam.new_accounts, NewAccountQuotas::limit_recipients),
         Stage::new(FromClient, builtin::apply_policy),
@@ -51,7 +51,7 @@ pub fn extensions(core: &Core, features: Vec<Arc<dyn Feature>>) -> Extensions {
         // From remote servers and components.
         Stage::new(FromServer, builtin::apply_policy_unless_blocked),
         // Stanzas of any origin, before the recipient's domain selects a service.
-        Stage::from_method(Dispatch, &antispam.blocklist, ServerBlocklist::block_routed),
+        Stage::from_method(Dispatch, &antispam.blocklist, ServerBlocklist::filter_routed_stanza),
         Stage::new(Dispatch, builtin::take_response),
         Stage::from_method(Dispatch, &compliance, ComplianceRecorder::archive_for_room),
         // Stanzas for a local account: the stages common to all kinds, then the kind-specific ones.

@@ -461,7 +461,7 @@ async fn trace_shows_message_left_for_hibernating_phone() {
         handled: Some(0),
         acked: 0,
         unacked: Vec::new(),
-        resume_time: Duration::ZERO,
+        resume_timeout: Duration::ZERO,
     };
     let sleeper = router.hibernation().hibernate(router, &phone.session, stream).await;
     sleeper.run([Delivery::new(message)].into()).await;

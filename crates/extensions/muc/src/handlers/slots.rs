@@ -29,7 +29,7 @@ const MAX_SESSIONS: usize = 100;
 /// Size of JID and presence that one slot covers. A session takes an additional slot for each multiple of this size.
 const SLOT_BYTES: usize = 1024;
 
-pub(crate) const SLOTS: Limit = Limit {
+pub(crate) const OCCUPANT_SLOTS: Limit = Limit {
     name: "muc_places",
     subject: "Room occupants",
     unit: Unit::Count,
@@ -141,11 +141,11 @@ pub(super) fn check_quota(request: &RoomRequest<'_>, presence: &Children) -> Res
         return Ok(());
     }
 
-    SLOTS.count_rejection();
+    OCCUPANT_SLOTS.count_rejection();
     // Record an abuse signal against the domain only if it would be over quota even with no other strangers in the
     // room. A domain must leave as many slots free as it uses, so its usage counts twice.
     if 2 * strangers.used_by_domain + additional > quota {
-        let _ = request.inputs.exceeded_limit.set(&SLOTS);
+        let _ = request.inputs.exceeded_limit.set(&OCCUPANT_SLOTS);
     }
     Err(room_full(
         "the room cannot admit more users from your server; ask a room owner to make you a member",

@@ -1,5 +1,5 @@
-//! Handles [durable occupants](crate::durable_occupancy), the remote users and stored local sessions that stay in a room when
-//! their node goes down.
+//! Handles [durable occupants](crate::durable_occupancy), the remote users and stored local sessions that stay in a
+//! room when their node goes down.
 //!
 //! This module restores them when a node takes over the room (see `takeover`), resends the stanzas that a failed node
 //! did not deliver, and notifies them when the service shuts down.

@@ -56,7 +56,8 @@ impl Room {
             }
         };
 
-        // Departures and arrivals are internal stanzas that move a session between nodes; see the `session_transfer` module.
+        // Departures and arrivals are internal stanzas that move a session between nodes; see the `session_transfer`
+        // module.
         if is_departure(&stanza) {
             self.adopt_remote_session(&sender, node);
             return self.send_ack(node, request_id.number);

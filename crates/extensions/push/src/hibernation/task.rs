@@ -66,7 +66,7 @@ impl Hibernator {
         let mut task = HibernationTask::new(router, session, now, now);
         task.has_stream = true;
         task.backlog = Backlog::try_new(&stream.unacked, &self.backlog_budget).map(Box::new);
-        task.expiry_without_push += stream.resume_time;
+        task.expiry_without_push += stream.resume_timeout;
 
         let mut unacked = Vec::new();
         for (delivery, count) in stream.unacked.into_iter().zip(1..) {
@@ -195,7 +195,7 @@ impl HibernationTask {
                 if reason.condition == StreamCondition::SystemShutdown
                     && Devices::from_router(&self.router).hibernator.is_stopping()
                 {
-                    self.outlive_node();
+                    self.persist_across_shutdown();
                 }
                 return HibernationEvent::End;
             }
@@ -227,7 +227,7 @@ impl HibernationTask {
         };
         // The session was already unresumable, so here this event means that it has been asked to leave the node.
         if event == HibernationEvent::Unresumable {
-            self.outlive_node();
+            self.persist_across_shutdown();
         }
 
         let router = self.router.clone();
@@ -434,7 +434,7 @@ impl HibernatedSession for HibernationTask {
         }
     }
 
-    fn outlive_node(&self) {
+    fn persist_across_shutdown(&self) {
         let ending = &mut hibernation_state(&self.session).lock().end_reason;
         if *ending == EndReason::Final {
             *ending = EndReason::OutlivesNode;

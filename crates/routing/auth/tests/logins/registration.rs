@@ -88,7 +88,7 @@ async fn only_admin_invitation_or_trusted_network_bypasses_limits() {
                 (origin_kind, made_by),
                 "{row}"
             );
-            assert_eq!(origin.new_until.is_some(), is_limited, "{row}");
+            assert_eq!(origin.new_account_limits_until.is_some(), is_limited, "{row}");
         }
         let fourth = world.register("dan", from, hash.as_ref()).await;
         let is_rejected = matches!(fourth, Err(RegistrationError::TooMany(RegistrationLimit::Address)));
@@ -140,5 +140,5 @@ async fn pending_approval_is_disclosed_only_after_correct_password() {
         .await
         .unwrap();
     let login = world.plain(&tls(), "", "ann", PASSWORD).await.unwrap();
-    assert_eq!(login.new_until, Some(storage::time(77)));
+    assert_eq!(login.new_account_limits_until, Some(storage::time(77)));
 }

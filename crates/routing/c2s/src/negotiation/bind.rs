@@ -11,7 +11,7 @@ use stream::{ConnectionError, random_id};
 use super::{LoginStep, Negotiation, Step, not_authorized};
 use crate::{
     bound_stream::BoundStream,
-    resume::{ResumeError, ResumedStream, outdated_login_error, resume_stream, unacked_stanzas},
+    resume::{ResumeError, ResumedStream, resume_stream, stale_login_error, unacked_stanzas},
 };
 
 impl Negotiation {
@@ -63,7 +63,7 @@ impl Negotiation {
 
         match self.server.authenticator.is_device_revoked(authenticated).await {
             Ok(false) => {}
-            Ok(true) => return Err(outdated_login_error().into()),
+            Ok(true) => return Err(stale_login_error().into()),
             Err(error) => {
                 return Ok(Err(self
                     .server
@@ -84,7 +84,7 @@ impl Negotiation {
         let policy = self.settings.conflict_policy;
         let binding = self.server.router.bind(&account, full, client, policy);
         match self.with_admission(LoginStep::Bind, binding).await {
-            Err(error) if error.condition == Condition::NotAuthorized => Err(outdated_login_error().into()),
+            Err(error) if error.condition == Condition::NotAuthorized => Err(stale_login_error().into()),
             Ok(session) if requested.is_none() => {
                 session.set_flag(router::UNGUESSABLE_RESOURCE);
                 Ok(Ok(session))

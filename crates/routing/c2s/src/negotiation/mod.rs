@@ -31,7 +31,7 @@ use transport::client_network;
 
 use crate::{
     Peer, PendingLogin, Server, Settings, TlsMode, admission::LoginStep, bound_stream::BoundStream, close,
-    resume::outdated_login_error, shutdown::shutting_down,
+    resume::stale_login_error, shutdown::shutting_down,
 };
 use deadline::Deadline;
 use invitation::VerifiedInvitation;
@@ -219,7 +219,7 @@ impl Negotiation {
         let version = self.authenticated.as_ref().map_or(0, |login| login.credentials_version);
         tokio::select! {
             frame = self.connection().next_frame() => frame,
-            () = account.wait_for_login_revoked(version) => Err(outdated_login_error().into()),
+            () = account.wait_for_login_revoked(version) => Err(stale_login_error().into()),
         }
     }
 
@@ -322,7 +322,7 @@ impl Negotiation {
         };
         let account = self.server.router.accounts().get_or_insert(id, &authenticated.jid);
         let limits = |until| NewAccountLimits::for_account(until, recipients);
-        account.set_new_account_limits(authenticated.new_until.map(limits));
+        account.set_new_account_limits(authenticated.new_account_limits_until.map(limits));
         account
     }
 }

@@ -48,7 +48,7 @@ impl NewAccountLimits {
 impl Account {
     /// Sets the limits determined at login. `None` means that an administrator vouches for the account.
     pub fn set_new_account_limits(&self, limits: Option<NewAccountLimits>) {
-        *self.new_until.lock() = Some(
+        *self.new_account_limits_until.lock() = Some(
             limits
                 .as_ref()
                 .map_or(Timestamp::UNIX_EPOCH, |limits| limits.expires_at),
@@ -76,7 +76,7 @@ impl Context {
     /// # Errors
     /// Fails if the database is unavailable.
     pub async fn is_new_account(&self, account: &Account) -> Result<bool, StorageError> {
-        let cached = *account.new_until.lock();
+        let cached = *account.new_account_limits_until.lock();
         match cached {
             Some(until) => Ok(self.storage().now() < until),
             None => self.router.accounts.is_new_account(account).await,

@@ -140,9 +140,9 @@ impl MessageDelivery {
             .map_or(DeliveryOutcome::Undelivered, DeliveryOutcome::StoredOnly))
     }
 
-    /// Handles a message that arrives once per device, such as a private message from a room (see `deduplication`). If an
-    /// earlier copy is already stored, delivers this one to the addressed session only, reusing the same row. Returns
-    /// `false` if the message is not such a repeat.
+    /// Handles a message that arrives once per device, such as a private message from a room (see `deduplication`). If
+    /// an earlier copy is already stored, delivers this one to the addressed session only, reusing the same row.
+    /// Returns `false` if the message is not such a repeat.
     pub(super) fn deliver_repeat(
         &self,
         router: &Arc<Router>,

@@ -136,7 +136,7 @@ async fn recheck(storage: &Storage, session: &Session) -> Result<(), StorageErro
 }
 
 /// Closes the sessions of a deleted account whose name now belongs to `account`, without waiting for the next poll.
-pub(crate) fn close_predecessors(directory: &Directory, account: &Account) {
+pub(crate) fn close_deleted_account_sessions(directory: &Directory, account: &Account) {
     for session in directory.sessions(account.jid.as_str()) {
         if session.account.id != account.id {
             Revocation::Deleted.close(&session);

@@ -35,7 +35,7 @@ use tokio::time::sleep;
 
 use crate::{Account, Context, Router, database_timeout::with_database_timeout};
 
-pub(crate) use logins::{REVOKED_FLAG, close_predecessors};
+pub(crate) use logins::{REVOKED_FLAG, close_deleted_account_sessions};
 
 /// Interval between polls of the journal, which bounds the delay of a change whose notification was missed.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

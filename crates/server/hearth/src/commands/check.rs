@@ -17,7 +17,7 @@ use crate::{
 
 const CONFIGURATION: StaticText = StaticText("configuration");
 
-/// Runs all checks and prints the findings. Fails if one of them is an error.
+/// Runs all checks and prints the findings. Fails if any finding is an error.
 pub(super) async fn run(configuration: &Configuration, output: Output) -> Result<(), Failure> {
     let path = &configuration.config.data_dir;
     let data = DataDir::new(path);
@@ -56,10 +56,10 @@ pub(super) fn invalid_configuration(problems: &Problems, output: Output) -> Fail
 
 fn print(findings: &[Finding], output: Output) {
     // `print` only fails if the printout carries a failure, and this one never does.
-    let _ = output.print(&findings, printout(findings));
+    let _ = output.print(&findings, format_findings(findings));
 }
 
-fn printout(findings: &[Finding]) -> Printout {
+fn format_findings(findings: &[Finding]) -> Printout {
     let longest = findings.iter().map(|finding| finding.subject.0.len()).max();
     let width = longest.unwrap_or(0) + 2;
     let lines = findings.iter().map(|finding| {
@@ -80,7 +80,7 @@ fn printout(findings: &[Finding]) -> Printout {
 }
 
 fn configuration_findings(configuration: &Configuration) -> Vec<Finding> {
-    let from = match &configuration.file {
+    let source = match &configuration.file {
         Some(file) => text!("read from {file}", file = file.display()),
         None => text!("no file; using defaults, environment variables and flags"),
     };
@@ -90,7 +90,7 @@ fn configuration_findings(configuration: &Configuration) -> Vec<Finding> {
         message: Text::untranslated(text),
         advice: None,
     };
-    let mut findings = vec![Finding::ok(CONFIGURATION, from)];
+    let mut findings = vec![Finding::ok(CONFIGURATION, source)];
     findings.extend(warnings(configuration).into_iter().map(warning));
     findings
 }
@@ -144,6 +144,9 @@ mod tests {
     #[test]
     fn long_subject_is_separated_from_message() {
         let finding = Finding::ok(StaticText("authentication backend"), text!("responds"));
-        assert_eq!(printout(&[finding]).text, "ok      authentication backend  responds");
+        assert_eq!(
+            format_findings(&[finding]).text,
+            "ok      authentication backend  responds"
+        );
     }
 }

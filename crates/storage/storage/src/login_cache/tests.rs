@@ -16,7 +16,7 @@ fn login(account: i64) -> Arc<Login> {
         credentials_version: 0,
         revocations_version: 0,
         link: crate::BackendLink::default(),
-        new_until: None,
+        new_account_limits_until: None,
         imported_at: None,
     })
 }

@@ -1,6 +1,6 @@
 //! Token bucket rate limiting, which allows a sustained rate plus a burst after an idle period.
 //!
-//! Instead of counting tokens, a bucket tracks its *debt*: the time it needs to refill completely.
+//! Instead of counting tokens, a bucket tracks its *debt*: the time it needs to refill completely (as in GCRA).
 
 use std::time::{Duration, Instant};
 
@@ -221,7 +221,7 @@ mod tests {
     }
 
     proptest! {
-        /// A sender that respects the delays never gets more than the burst and the rate allow, plus or minus one read.
+        /// A sender that respects the delays never exceeds the burst plus the sustained rate by more than one read.
         #[test]
         fn throughput_is_bounded_by_rate(
             per_second in 1_u32..100_000,
@@ -233,7 +233,7 @@ mod tests {
             let mut now = start;
             let mut passed = 0_u128;
             for (amount, pause) in reads {
-                // A single read worth more than the longest delay would exceed the rate.
+                // A read whose delay is capped at `MAX_THROTTLE_DELAY` would exceed the rate.
                 let amount = amount.min(50 * usize::try_from(per_second).unwrap());
                 let wait = limit.spend(now, amount);
                 prop_assert!(wait <= MAX_THROTTLE_DELAY);

@@ -22,7 +22,7 @@ pub(super) enum Token {
     Literal(Vec<u8>),
     Punct(u8),
     /// The end of a statement.
-    End,
+    EndOfStatement,
     /// A string left unterminated at the end of its line, or a byte that is invalid in SQL.
     Invalid,
     Eof,
@@ -54,9 +54,9 @@ impl<R: BufRead> Lexer<R> {
                 return Ok(Token::Eof);
             };
             return Ok(match byte {
-                b'\n' if self.dialect == Dialect::Hsqldb => Token::End,
+                b'\n' if self.dialect == Dialect::Hsqldb => Token::EndOfStatement,
                 b' ' | b'\t' | b'\r' | b'\n' => continue,
-                b';' => Token::End,
+                b';' => Token::EndOfStatement,
                 _ if byte == b'-' && self.skip(b'-')? || byte == b'#' && self.dialect == Dialect::Mysql => {
                     let comment = self.rest_of_line()?.unwrap_or_default();
                     // Matches both "Dump completed" (mysqldump) and "database dump complete" (pg_dump).

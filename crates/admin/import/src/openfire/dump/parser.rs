@@ -32,8 +32,10 @@ pub(super) struct Parser<'a, R> {
     /// Line number of the current token.
     pub(super) line: u64,
     dialect: Dialect,
-    /// The current database and schema.
-    scope: [String; 2],
+    /// Current database, for unqualified table names.
+    database: String,
+    /// Current schema, for unqualified table names.
+    schema: String,
     tables: &'a mut Collector,
 }
 
@@ -41,10 +43,11 @@ impl<'a, R: BufRead> Parser<'a, R> {
     pub(super) fn new(source: R, dialect: Dialect, tables: &'a mut Collector) -> Self {
         Self {
             lexer: Lexer::new(source, dialect),
-            token: Token::End,
+            token: Token::EndOfStatement,
             line: 1,
             dialect,
-            scope: Default::default(),
+            database: String::new(),
+            schema: String::new(),
             tables,
         }
     }
@@ -59,7 +62,7 @@ impl<'a, R: BufRead> Parser<'a, R> {
         loop {
             match self.advance()? {
                 Token::Eof => return Ok(()),
-                Token::End => {}
+                Token::EndOfStatement => {}
                 Token::Punct(b'\\') => self.parse_psql_command()?,
                 Token::Word(word) => {
                     let word = word.to_lowercase();
@@ -89,19 +92,20 @@ impl<'a, R: BufRead> Parser<'a, R> {
             "copy" => self.parse_copy()?,
             "delete" if self.dialect == Dialect::Hsqldb => self.parse_delete()?,
             "alter" if self.dialect == Dialect::Hsqldb => self.parse_alter()?,
-            "use" => self.scope[0] = self.parse_identifier()?,
-            "set" if self.skip("search_path")? => {
+            "use" => self.database = self.parse_identifier()?,
+            "set" if self.eat_keyword("search_path")? => {
                 self.advance()?;
-                self.scope[1] = self.parse_identifier().unwrap_or_default();
+                self.schema = self.parse_identifier().unwrap_or_default();
             }
             "delete" | "alter" => {}
             other if IGNORED_KEYWORDS.split_whitespace().any(|ignored| ignored == other) => {}
             _ => return Err(ParseError::Syntax),
         }
 
-        while self.token != Token::End {
+        while self.token != Token::EndOfStatement {
             match self.token {
-                // HSQLDB terminates every line, but other dumps may omit the final semicolon.
+                // HSQLDB ends every statement with a newline, so EOF here means truncation. Other dumps may omit the
+                // final semicolon.
                 Token::Eof if self.dialect == Dialect::Hsqldb => {
                     return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
                 }
@@ -117,18 +121,18 @@ impl<'a, R: BufRead> Parser<'a, R> {
     fn parse_psql_command(&mut self) -> Result<(), ParseError> {
         let line = self.lexer.rest_of_line()?.unwrap_or_default();
         if let Some(("c" | "connect", database)) = String::from_utf8_lossy(&line).split_once(' ') {
-            database.trim_matches([' ', ';', '"']).clone_into(&mut self.scope[0]);
+            database.trim_matches([' ', ';', '"']).clone_into(&mut self.database);
         }
         Ok(())
     }
 
     fn parse_create(&mut self) -> Result<(), ParseError> {
-        let is_cached = self.skip("cached")?;
-        self.skip_all("memory unlogged")?;
-        if !self.skip("table")? {
+        let is_cached = self.eat_keyword("cached")?;
+        self.eat_keywords("memory unlogged")?;
+        if !self.eat_keyword("table")? {
             return Ok(());
         }
-        self.skip_all("if not exists")?;
+        self.eat_keywords("if not exists")?;
         let Some((schema, name)) = self.parse_table_name()? else {
             return Ok(());
         };
@@ -156,12 +160,12 @@ impl<'a, R: BufRead> Parser<'a, R> {
     }
 
     fn parse_alter(&mut self) -> Result<(), ParseError> {
-        if self.skip("table")?
+        if self.eat_keyword("table")?
             && let Some((schema, name)) = self.parse_table_name()?
-            && self.skip("add")?
-            && !self.skip("constraint")?
+            && self.eat_keyword("add")?
+            && !self.eat_keyword("constraint")?
         {
-            self.skip("column")?;
+            self.eat_keyword("column")?;
             let column = self.parse_identifier()?.to_lowercase();
             self.tables.table(&schema, &name).find_or_add_column(&column);
         }
@@ -169,12 +173,12 @@ impl<'a, R: BufRead> Parser<'a, R> {
     }
 
     fn parse_insert(&mut self) -> Result<(), ParseError> {
-        self.skip_all("low_priority delayed ignore into")?;
+        self.eat_keywords("low_priority delayed ignore into")?;
         let Some((schema, name)) = self.parse_table_name()? else {
             return Ok(());
         };
         let positions = self.parse_column_list(&schema, &name)?;
-        self.skip_all("overriding system value values")?;
+        self.eat_keywords("overriding system value values")?;
         loop {
             let line = self.line;
             match self.parse_row() {
@@ -200,7 +204,7 @@ impl<'a, R: BufRead> Parser<'a, R> {
             .map(|(schema, name)| self.parse_column_list(schema, name))
             .transpose()?;
         let mut has_rows = false;
-        while !matches!(self.token, Token::End | Token::Eof) {
+        while !matches!(self.token, Token::EndOfStatement | Token::Eof) {
             has_rows |= self.is_keyword("stdin");
             self.advance()?;
         }
@@ -223,13 +227,13 @@ impl<'a, R: BufRead> Parser<'a, R> {
 
     /// Parses a deletion from the HSQLDB log, such as `DELETE FROM T WHERE A=1 AND B IS NULL`.
     fn parse_delete(&mut self) -> Result<(), ParseError> {
-        self.skip("from")?;
+        self.eat_keyword("from")?;
         let Some((schema, name)) = self.parse_table_name()? else {
             return Ok(());
         };
         let mut columns = Vec::new();
         let mut values = Vec::new();
-        while self.skip("where")? || self.skip("and")? {
+        while self.eat_keyword("where")? || self.eat_keyword("and")? {
             columns.push(self.parse_identifier()?.to_lowercase());
             self.advance()?;
             values.push(self.parse_value()?);
@@ -263,7 +267,8 @@ impl<'a, R: BufRead> Parser<'a, R> {
 
     /// Parses a table name into `(schema, name)`. Returns `None` if the import does not need the table.
     fn parse_table_name(&mut self) -> Result<Option<(String, String)>, ParseError> {
-        let [mut database, mut schema] = self.scope.clone();
+        let mut database = self.database.clone();
+        let mut schema = self.schema.clone();
         let mut name = self.parse_identifier()?;
         while self.token == Token::Punct(b'.') {
             self.advance()?;
@@ -327,24 +332,24 @@ impl<'a, R: BufRead> Parser<'a, R> {
     /// Parses a value up to the next comma or closing parenthesis. Introducers and casts, as in `_binary 'a'` and
     /// `'a'::text`, are ignored.
     fn parse_value(&mut self) -> Result<Option<Vec<u8>>, ParseError> {
-        let mut text = None;
-        let mut word = Vec::new();
+        let mut quoted = None;
+        let mut unquoted = Vec::new();
         let mut depth = 0;
         while !self.is_keyword("and") || depth > 0 {
             match &mut self.token {
                 Token::Punct(b',' | b')') if depth == 0 => break,
-                Token::End | Token::Eof => break,
+                Token::EndOfStatement | Token::Eof => break,
                 Token::Invalid => return Err(ParseError::Syntax),
                 Token::Punct(b'(') => depth += 1,
                 Token::Punct(b')') => depth -= 1,
-                Token::Punct(punct) => word.push(*punct),
-                Token::Word(part) => word.extend(part.to_lowercase().bytes()),
-                Token::QuotedIdent(name) => text = text.or(Some(std::mem::take(name).into_bytes())),
-                Token::Literal(bytes) => text = text.or(Some(std::mem::take(bytes))),
+                Token::Punct(punct) => unquoted.push(*punct),
+                Token::Word(part) => unquoted.extend(part.to_lowercase().bytes()),
+                Token::QuotedIdent(name) => quoted = quoted.or(Some(std::mem::take(name).into_bytes())),
+                Token::Literal(bytes) => quoted = quoted.or(Some(std::mem::take(bytes))),
             }
             self.advance()?;
         }
-        Ok(text.or((!word.starts_with(b"null")).then_some(word)))
+        Ok(quoted.or((!unquoted.starts_with(b"null")).then_some(unquoted)))
     }
 
     fn parse_identifier(&mut self) -> Result<String, ParseError> {
@@ -361,18 +366,20 @@ impl<'a, R: BufRead> Parser<'a, R> {
     }
 
     /// Consumes the current token if it is `keyword`, and returns whether it did.
-    fn skip(&mut self, keyword: &str) -> Result<bool, ParseError> {
+    fn eat_keyword(&mut self, keyword: &str) -> Result<bool, ParseError> {
         Ok(self.is_keyword(keyword) && self.advance().map(|_| true)?)
     }
 
     /// Consumes each of the space-separated `keywords` that is present, in order.
-    fn skip_all(&mut self, keywords: &str) -> Result<(), ParseError> {
-        keywords.split(' ').try_for_each(|keyword| self.skip(keyword).map(drop))
+    fn eat_keywords(&mut self, keywords: &str) -> Result<(), ParseError> {
+        keywords
+            .split(' ')
+            .try_for_each(|keyword| self.eat_keyword(keyword).map(drop))
     }
 
     fn advance(&mut self) -> Result<&Token, ParseError> {
         self.token = self.lexer.next()?;
-        if self.token != Token::End {
+        if self.token != Token::EndOfStatement {
             self.line = self.lexer.line;
         }
         Ok(&self.token)
