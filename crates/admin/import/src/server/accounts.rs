@@ -14,7 +14,7 @@ use storage::{
 
 use super::{
     Writer,
-    change::{Change, deleted_locally},
+    diff::{Change, deleted_locally},
 };
 use crate::records::{Category, Part, RecordKind};
 

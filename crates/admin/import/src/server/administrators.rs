@@ -19,7 +19,7 @@ use storage::{Account, ScramKeys};
 
 use super::{
     Writer,
-    change::{Change, record_name},
+    diff::{Change, record_name},
 };
 use crate::records::{Category, Part, Record, RecordKind};
 

@@ -5,7 +5,7 @@ use storage::{Group, GroupConfig, ShownTo};
 
 use super::{
     Writer,
-    change::{Change, deleted_locally},
+    diff::{Change, deleted_locally},
 };
 use crate::records::{Category, Part, RecordKind};
 

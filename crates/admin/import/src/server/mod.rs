@@ -5,18 +5,18 @@
 //! after the data they describe, so an import can be interrupted at any point: the next run reapplies the same
 //! differences.
 //!
-//! - `change` diffs a record and tracks the outcome for each part.
-//! - `accounts`, `nodes`, `groups`, `rooms` and `settings` store the individual record kinds.
+//! - `diff` diffs a record and tracks the outcome for each part.
+//! - `accounts`, `pubsub`, `groups`, `rooms` and `settings` store the individual record kinds.
 //! - `administrators` decides which accounts are granted the owner role.
-//! - `running` manages imports started from the admin console.
+//! - `background` manages imports started from the admin console.
 
 mod accounts;
 mod administrators;
-mod change;
+mod background;
+mod diff;
 mod groups;
-mod nodes;
+mod pubsub;
 mod rooms;
-mod running;
 mod settings;
 
 use ops::{
@@ -26,9 +26,9 @@ use ops::{
 use storage::{AccountId, Host, HostId, LogDirection, LogId, LogOwner, StoredMessage};
 
 use crate::records::{self, Batch, Message, Outcome, RecordKind};
-use change::{Change, record_name};
+use diff::{Change, record_name};
 
-pub use running::*;
+pub use background::*;
 
 pub(crate) fn declare(table: &mut impl OperationTable) {
     table.add::<ImportRecords>();

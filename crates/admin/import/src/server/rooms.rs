@@ -7,7 +7,7 @@ use storage::{RoomAffiliation, RoomConfig, RoomId, RoomService};
 
 use super::{
     Writer,
-    change::{Change, deleted_locally},
+    diff::{Change, deleted_locally},
 };
 use crate::records::{Category, Part, RecordKind};
 

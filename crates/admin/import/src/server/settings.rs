@@ -12,7 +12,7 @@ use ops::{
 };
 use storage::ArchiveLimitOverrides;
 
-use super::{Writer, change::Change};
+use super::{Writer, diff::Change};
 use crate::records::{Category, Part};
 
 /// Imported properties that restrict access and have permissive defaults.

@@ -9,7 +9,7 @@ use storage::{NewPubsubItem, NodeOwner, NodeOwnerId, PubsubNode, PubsubSubscript
 
 use super::{
     Writer,
-    change::{Change, deleted_locally},
+    diff::{Change, deleted_locally},
 };
 use crate::records::{Category, Part};
 
