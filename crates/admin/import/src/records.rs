@@ -1,9 +1,9 @@
 //! The intermediate format for migrating a whole server. The `openfire` module converts the old server's database to
 //! this format, and the `server` module stores the result in Hearth.
 //!
-//! A [`Record`] represents an entity such as an account or a room. It consists of [`Part`]s, such as the account's
-//! password or one of its contacts. Hearth remembers a digest of every part that it has imported. A repeated import
-//! therefore applies only what has changed on the old server, and preserves changes made in Hearth.
+//! A [`Record`] represents an entity such as an account or a room. It consists of [`RecordPart`]s, such as the
+//! account's password or one of its contacts. Hearth stores a digest of every part that it has imported. A repeated
+//! import therefore applies only what has changed on the old server, and preserves changes made in Hearth.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use i18n::{StaticText, Text};
@@ -41,10 +41,10 @@ pub struct Outcome {
     pub previously_imported: Vec<(RecordKind, String)>,
     /// Kind, name and database ID of each account and room in the batch that was accepted, and whose archived messages
     /// can therefore be imported. An ID may be 0 in a dry run.
-    pub owners: Vec<(RecordKind, String, i64)>,
+    pub archive_owners: Vec<(RecordKind, String, i64)>,
     /// Number of parts per category and disposition.
     pub counts: Vec<(Category, Disposition, u64)>,
-    /// Notes on skipped parts and anything else that needs the operator's attention.
+    /// Notes on skipped parts and anything else that needs the administrator's attention.
     pub notes: Vec<Note>,
     /// For each message in the batch, whether at least one of its copies had not been stored before.
     pub new_messages: Vec<bool>,
@@ -61,14 +61,14 @@ pub enum Disposition {
     Removed,
 }
 
-/// A notice to the operator about one part.
+/// A notice to the administrator about one part.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Note {
     /// The kind of part.
     pub category: Category,
-    /// `true` if the part was skipped, `false` if it was imported with changes.
+    /// `true` if the part was skipped, `false` if the note is only informational.
     pub is_skipped: bool,
-    /// Explanation for the operator. The report groups notes by this text.
+    /// Explanation for the administrator. The report groups notes by this text.
     pub reason: Text,
     /// The account or room, followed by the part's key or its line in the dump.
     pub location: String,
@@ -103,7 +103,7 @@ pub struct Record {
     pub name: String,
     /// The entity's data, starting with the part that describes the entity itself. An account without parts was deleted
     /// on the old server.
-    pub parts: Vec<Part>,
+    pub parts: Vec<RecordPart>,
     /// An account's creation time and last logout time.
     #[serde(serialize_with = "serialize_times", deserialize_with = "deserialize_times")]
     pub times: [Option<Timestamp>; 2],
@@ -126,7 +126,7 @@ fn deserialize_times<'de, D: Deserializer<'de>>(deserializer: D) -> Result<[Opti
 /// the affected parts as changed.
 #[derive(Clone, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "fields are described in the variant docs")]
-pub enum Part {
+pub enum RecordPart {
     /// The account itself.
     Account {
         /// The name shown in other users' rosters.
@@ -242,7 +242,7 @@ pub enum Part {
         /// Whether room creation is restricted.
         is_restricted: bool,
     },
-    /// A property value. It does not overwrite a value that the operator has set in Hearth.
+    /// A property value. It does not overwrite a value that the administrator has set in Hearth.
     Property {
         name: String,
         value: String,
@@ -264,14 +264,14 @@ pub enum Part {
     /// An administrator on the old server, who is granted the owner role in Hearth.
     Administrator {
         localpart: String,
-        /// A copy of the account's [`Part::Password`], if it has one. It is used to verify that the account in Hearth
-        /// belongs to the same user.
-        password: Option<Box<Part>>,
+        /// A copy of the account's [`RecordPart::Password`], if it has one. It is used to verify that the account in
+        /// Hearth belongs to the same user.
+        password: Option<Box<RecordPart>>,
     },
     /// An access restriction on the old server that cannot be converted automatically. To avoid dropping it silently,
-    /// the import fails until the operator has set the corresponding Hearth property.
+    /// the import fails until the administrator has set the corresponding Hearth property.
     Unconvertible {
-        /// Name of the Hearth property that the operator must set.
+        /// Name of the Hearth property that the administrator must set.
         name: String,
         /// Name of the setting on the old server.
         origin: String,
@@ -295,7 +295,7 @@ pub struct Message {
 pub struct MessageCopy {
     /// The owning account or room, or `None` for the compliance archive.
     pub owner: Option<(RecordKind, String)>,
-    /// The owner's database ID, from [`Outcome::owners`].
+    /// The owner's database ID, from [`Outcome::archive_owners`].
     pub owner_id: i64,
     /// The other party's JID. For rooms and the compliance archive, this is the sender.
     pub peer: String,
@@ -308,6 +308,8 @@ pub struct MessageCopy {
 macro_rules! categories {
     ($($name:ident $label:expr,)+) => {
         /// A kind of data, shown as one row in the import report.
+        ///
+        /// The variant names are stored with the digests and must not change. The labels give the current terms.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         #[serde(rename_all = "snake_case")]
         #[expect(missing_docs, reason = "see the labels")]
@@ -357,7 +359,7 @@ categories! {
     Properties StaticText("settings"),
 }
 
-impl Part {
+impl RecordPart {
     /// Returns the key that identifies the part within its record. Keys for PubSub items, affiliations and
     /// subscriptions are prefixed with the node ID and a newline.
     #[must_use]
@@ -404,7 +406,7 @@ impl Part {
 impl Record {
     /// Creates a record without timestamps.
     #[must_use]
-    pub fn new(kind: RecordKind, name: impl Into<String>, parts: Vec<Part>) -> Self {
+    pub fn new(kind: RecordKind, name: impl Into<String>, parts: Vec<RecordPart>) -> Self {
         let name = name.into();
         let times = [None; 2];
         Self {
@@ -418,10 +420,10 @@ impl Record {
     /// Formats the location of the part with `key`, for use in a note.
     #[must_use]
     pub fn location(&self, key: &str) -> String {
-        let parts = [self.name.as_str(), &key.replace('\n', " ")].map(str::to_owned);
-        parts
+        let segments = [self.name.as_str(), &key.replace('\n', " ")].map(str::to_owned);
+        segments
             .into_iter()
-            .filter(|part| !part.is_empty())
+            .filter(|segment| !segment.is_empty())
             .collect::<Vec<_>>()
             .join(": ")
     }

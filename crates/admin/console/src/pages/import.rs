@@ -68,7 +68,7 @@ async fn start(request: PageRequest) -> PageResult {
             request
                 .call(StartImport {
                     options,
-                    is_rehearsal: action != "import",
+                    is_dry_run: action != "import",
                 })
                 .await
         }

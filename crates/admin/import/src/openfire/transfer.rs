@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 use crate::{
     openfire::{Openfire, Report, Target, blocking, convert, plugins},
-    records::{Batch, Category, Message, Note, Outcome, Part, Record, RecordKind},
+    records::{Batch, Category, Message, Note, Outcome, Record, RecordKind, RecordPart},
 };
 
 /// Maximum number of day markers per batch.
@@ -172,7 +172,7 @@ impl<T: Target> Transfer<'_, T> {
                     ..Batch::default()
                 })
                 .await?
-                .owners;
+                .archive_owners;
             self.owners
                 .extend(owners.into_iter().map(|(kind, name, id)| ((kind, name), id)));
             let is_owner = |(kind, _): &&(RecordKind, String)| matches!(kind, RecordKind::Account | RecordKind::Room);
@@ -204,14 +204,15 @@ impl<T: Target> Transfer<'_, T> {
     fn drop_rejected_grants(&mut self, record: &mut Record) {
         for part in std::mem::take(&mut record.parts) {
             let holder = match &part {
-                Part::Affiliation { jid, affiliation, .. } | Part::NodeAffiliation { jid, affiliation, .. } => {
+                RecordPart::Affiliation { jid, affiliation, .. }
+                | RecordPart::NodeAffiliation { jid, affiliation, .. } => {
                     if affiliation == "outcast" {
                         None
                     } else {
                         Some(jid)
                     }
                 }
-                Part::Subscription { jid, .. } => Some(jid),
+                RecordPart::Subscription { jid, .. } => Some(jid),
                 _ => None,
             };
             let holder = holder.and_then(|jid| jid.split('/').next()?.split_once('@'));

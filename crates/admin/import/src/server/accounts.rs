@@ -1,5 +1,9 @@
 //! Stores imported accounts and their data. New accounts are created in bulk, together with their rosters, blocklists
 //! and vCards. For an account that already exists, only the changes since the previous import are applied.
+//!
+//! Each account arrives as one import record. A [`RecordPart`] is one piece of its data, such as the password or a
+//! roster item. The [`RecordDiff`] lists the parts that were added, changed or removed on the old server since the
+//! previous import.
 
 use std::thread;
 
@@ -13,10 +17,10 @@ use storage::{
 };
 
 use super::{
-    Writer,
-    diff::{Change, deleted_locally},
+    BatchWriter,
+    diff::{RecordDiff, deleted_in_hearth_error},
 };
-use crate::records::{Category, Part, RecordKind};
+use crate::records::{Category, RecordKind, RecordPart};
 
 /// Imported rosters and blocklists may be of any size. Hearth's quotas apply only to what users add later.
 const NO_QUOTA: ListQuota = ListQuota {
@@ -32,42 +36,37 @@ struct InitialData {
     link: BackendLink,
     contacts: Vec<RosterItem>,
     blocked: Vec<String>,
-    /// The vCard's XML, and the names extracted from it for user search.
+    /// The vCard's XML, and the fields extracted from it for user search.
     vcard: Option<(Vec<u8>, storage::VcardNames)>,
 }
 
-impl Writer<'_> {
-    pub(super) async fn store_accounts(&mut self, changes: &mut [Change<'_>]) -> Result<(), OpsError> {
+impl BatchWriter<'_> {
+    pub(super) async fn store_accounts(&mut self, diffs: &mut [RecordDiff<'_>]) -> Result<(), OpsError> {
         let mut new_accounts = Vec::new();
-        let mut offline = Vec::new();
-        for change in changes {
-            let existing = self
-                .cx
-                .storage
-                .accounts()
-                .find(self.host.id, &change.record.name)
-                .await?;
+        let mut offline_messages = Vec::new();
+        for diff in diffs {
+            let existing = self.cx.storage.accounts().find(self.host.id, &diff.record.name).await?;
             let result = match existing {
-                None if !change.was_imported() => {
-                    new_accounts.push(change);
+                None if !diff.was_imported() => {
+                    new_accounts.push(diff);
                     continue;
                 }
-                None if change.record.parts.is_empty() => Ok(()),
-                None => Err(deleted_locally()),
-                Some(account) => Box::pin(self.update_account(&account, change, &mut offline)).await,
+                None if diff.record.parts.is_empty() => Ok(()),
+                None => Err(deleted_in_hearth_error()),
+                Some(account) => Box::pin(self.update_account(&account, diff, &mut offline_messages)).await,
             };
-            change.skip_all_if_rejected(result)?;
+            diff.skip_all_if_rejected(result)?;
         }
         if self.is_dry_run {
-            let owners = new_accounts
+            let archive_owners = new_accounts
                 .iter()
-                .map(|change| (RecordKind::Account, change.record.name.clone(), 0));
-            self.outcome.owners.extend(owners);
+                .map(|diff| (RecordKind::Account, diff.record.name.clone(), 0));
+            self.outcome.archive_owners.extend(archive_owners);
             return Ok(());
         }
 
-        let mut times = Vec::new();
-        for (created, change) in self
+        let mut timestamps = Vec::new();
+        for (created, diff) in self
             .create_accounts(&mut new_accounts)
             .await?
             .into_iter()
@@ -75,32 +74,32 @@ impl Writer<'_> {
         {
             let result = async {
                 let id = created?;
-                times.push((id, change.record.times));
+                timestamps.push((id, diff.record.times));
                 self.outcome
-                    .owners
-                    .push((RecordKind::Account, change.record.name.clone(), id.get()));
-                self.store_other_data(id, change, &mut offline).await?;
-                self.cx.sessions.evict_account(&self.account_jid(&change.record.name)?);
+                    .archive_owners
+                    .push((RecordKind::Account, diff.record.name.clone(), id.get()));
+                self.store_remaining_data(id, diff, &mut offline_messages).await?;
+                self.cx.sessions.evict_account(&self.account_jid(&diff.record.name)?);
                 Ok(())
             };
             let result = Box::pin(result).await;
-            change.skip_all_if_rejected(result)?;
+            diff.skip_all_if_rejected(result)?;
         }
-        if !times.is_empty() {
-            self.cx.storage.hosts().backdate_accounts(&times).await?;
+        if !timestamps.is_empty() {
+            self.cx.storage.hosts().backdate_accounts(&timestamps).await?;
         }
-        Ok(self.cx.storage.log().add_backdated(offline).await.map(drop)?)
+        Ok(self.cx.storage.log().add_backdated(offline_messages).await.map(drop)?)
     }
 
     /// Creates accounts in bulk, returning either an ID or an error for each.
     async fn create_accounts(
         &self,
-        changes: &mut [&mut Change<'_>],
+        diffs: &mut [&mut RecordDiff<'_>],
     ) -> Result<Vec<Result<AccountId, OpsError>>, OpsError> {
         let mut initial = Vec::new();
         // Deriving SCRAM keys is CPU-bound, so process only as many accounts concurrently as there are CPUs.
-        for chunk in changes.chunks_mut(thread::available_parallelism().map_or(1, usize::from)) {
-            for data in join_all(chunk.iter_mut().map(|change| self.initial_data(change))).await {
+        for chunk in diffs.chunks_mut(thread::available_parallelism().map_or(1, usize::from)) {
+            for data in join_all(chunk.iter_mut().map(|diff| self.initial_data(diff))).await {
                 initial.push(data?);
             }
         }
@@ -114,26 +113,26 @@ impl Writer<'_> {
             names: initial.vcard.as_ref().map(|(_, names)| names),
         });
         let data: Vec<_> = data.collect();
-        let new = changes
+        let new_accounts = diffs
             .iter()
             .zip(&initial)
             .zip(&data)
-            .map(|((change, initial), data)| NewAccount {
+            .map(|((diff, initial), data)| NewAccount {
                 lock: initial.lock.as_ref(),
                 link: Some(&initial.link),
                 data: Some(data),
                 source: OriginKind::Import,
-                ..NewAccount::new(self.host.id, &change.record.name, &initial.credentials)
+                ..NewAccount::new(self.host.id, &diff.record.name, &initial.credentials)
             });
 
-        let new: Vec<_> = new.collect();
+        let new_accounts: Vec<_> = new_accounts.collect();
         let accounts = self.cx.storage.accounts();
         let mut results = Vec::new();
-        for (new, id) in new.iter().zip(accounts.add_many(&new).await?) {
+        for (account, id) in new_accounts.iter().zip(accounts.add_many(&new_accounts).await?) {
             // Retry a failed account on its own to get the specific error.
             let created = match id {
                 Some(id) => Ok(CreateAccountOutcome::Created(id)),
-                None => accounts.add(new).await,
+                None => accounts.add(account).await,
             };
             results.push(match created {
                 Ok(CreateAccountOutcome::Created(id)) => Ok(id),
@@ -146,31 +145,34 @@ impl Writer<'_> {
         Ok(results)
     }
 
-    async fn initial_data(&self, change: &mut Change<'_>) -> Result<InitialData, OpsError> {
+    async fn initial_data(&self, diff: &mut RecordDiff<'_>) -> Result<InitialData, OpsError> {
         let mut data = InitialData::default();
-        for part in change.parts.clone() {
+        for part in diff.pending.clone() {
             match part {
-                Part::Account { display_name, source } => {
+                RecordPart::Account {
+                    display_name,
+                    source: backend,
+                } => {
                     data.link.display_name.clone_from(display_name);
-                    data.link.backend.clone_from(source);
+                    data.link.backend.clone_from(backend);
                 }
-                Part::Password { .. } => {
-                    data.credentials = change
+                RecordPart::Password { .. } => {
+                    data.credentials = diff
                         .skip_if_rejected(part, self.credentials(part).await)?
                         .unwrap_or_default();
                 }
-                Part::Lock { until } => data.lock = Some(import_lock(*until)),
-                Part::Blocked { jid } => data.blocked.push(jid.clone()),
-                Part::Vcard { xml } => data.vcard = Some((xml.clone().into_bytes(), vcard_names(xml))),
+                RecordPart::Lock { until } => data.lock = Some(import_lock(*until)),
+                RecordPart::Blocked { jid } => data.blocked.push(jid.clone()),
+                RecordPart::Vcard { xml } => data.vcard = Some((xml.clone().into_bytes(), vcard_search_fields(xml))),
                 _ => data.contacts.extend(roster_item(part)),
             }
         }
         Ok(data)
     }
 
-    async fn credentials(&self, part: &Part) -> Result<Credentials, OpsError> {
+    async fn credentials(&self, part: &RecordPart) -> Result<Credentials, OpsError> {
         match part {
-            Part::Password {
+            RecordPart::Password {
                 password: Some(password),
                 ..
             } => loop {
@@ -180,7 +182,7 @@ impl Writer<'_> {
                     derived => return Ok(derived?),
                 }
             },
-            Part::Password { keys: Some(keys), .. } => Ok(Credentials {
+            RecordPart::Password { keys: Some(keys), .. } => Ok(Credentials {
                 // SCRAM-SHA-1 keys are 20 bytes long.
                 sha1: Some(keys.decode(20).map_err(OpsError::InvalidRecord)?),
                 sha256: None,
@@ -194,22 +196,23 @@ impl Writer<'_> {
     async fn update_account(
         &mut self,
         account: &Account,
-        change: &mut Change<'_>,
-        offline: &mut Vec<StoredMessage>,
+        diff: &mut RecordDiff<'_>,
+        offline_messages: &mut Vec<StoredMessage>,
     ) -> Result<(), OpsError> {
         let storage = &self.cx.storage;
         let id = account.id;
-        if !change.was_imported() {
-            self.check_existing_account(account, change).await?;
+        if !diff.was_imported() {
+            self.check_existing_account(account, diff).await?;
         }
-        if change.record.parts.is_empty() {
-            return self.lock_deleted_account(account, change).await;
+        // A record without parts means that the account was deleted on the old server.
+        if diff.record.parts.is_empty() {
+            return self.lock_deleted_account(account, diff).await;
         }
         self.outcome
-            .owners
+            .archive_owners
             .push((RecordKind::Account, account.localpart.clone(), id.get()));
-        self.reject_weak_password(account, change).await?;
-        if self.is_dry_run || change.is_empty() {
+        self.skip_weak_admin_password(account, diff).await?;
+        if self.is_dry_run || diff.is_empty() {
             return Ok(());
         }
 
@@ -217,11 +220,18 @@ impl Writer<'_> {
             .lock
             .as_ref()
             .is_some_and(|current| current.reason == import_lock(None).reason);
-        let has_lock = change.record.parts.iter().any(|part| matches!(part, Part::Lock { .. }));
-        if is_locked_by_import && !has_lock && (change.was_deleted() || change.removed(Category::Locks).count() > 0) {
+        let has_lock = diff
+            .record
+            .parts
+            .iter()
+            .any(|part| matches!(part, RecordPart::Lock { .. }));
+        if is_locked_by_import
+            && !has_lock
+            && (diff.was_deleted_on_old_server() || diff.removed(Category::Locks).count() > 0)
+        {
             storage.accounts().set_lock(id, None).await?;
         }
-        for (category, key) in &change.removed {
+        for (category, key) in &diff.removed {
             match category {
                 Category::Contacts => drop(storage.roster().remove(id, key).await?),
                 Category::Blocked => storage.blocking().remove(id, &[key]).await?,
@@ -242,22 +252,26 @@ impl Writer<'_> {
             }
         }
 
-        for part in change.parts.clone() {
+        for part in diff.pending.clone() {
             let result = self
-                .update_initial_data(account, part, change.had_part(part) || change.was_deleted())
+                .update_initial_data(
+                    account,
+                    part,
+                    diff.was_part_imported(part) || diff.was_deleted_on_old_server(),
+                )
                 .await;
-            change.skip_if_rejected(part, result)?;
+            diff.skip_if_rejected(part, result)?;
         }
-        self.store_other_data(id, change, offline).await?;
+        self.store_remaining_data(id, diff, offline_messages).await?;
         self.cx.sessions.profile_changed(&self.account_jid(&account.localpart)?);
         Ok(())
     }
 
     /// Checks that imported data may be merged into an account that already existed in Hearth.
     ///
-    /// A self-registered account is rejected, because it may belong to a different user with the same name. Any other
-    /// account keeps its current password, which is noted in the report.
-    async fn check_existing_account(&self, account: &Account, change: &mut Change<'_>) -> Result<(), OpsError> {
+    /// A self-registered account is rejected, because it may belong to a different user with the same username. Any
+    /// other account keeps its current password, which is noted in the report.
+    async fn check_existing_account(&self, account: &Account, diff: &mut RecordDiff<'_>) -> Result<(), OpsError> {
         let origin = self
             .cx
             .storage
@@ -273,48 +287,51 @@ impl Writer<'_> {
                 "a user has already registered this name in Hearth: delete that account and import again"
             )));
         }
-        let has_password = change.parts.iter().any(|part| matches!(part, Part::Password { .. }));
+        let has_password = diff
+            .pending
+            .iter()
+            .any(|part| matches!(part, RecordPart::Password { .. }));
         if has_password && account.has_keys && origin != Some(OriginKind::Import) {
             let reason = text!("the account already exists in Hearth and keeps its current password");
-            change.add_remark(&(Category::Passwords, String::new()), reason);
+            diff.add_info(&(Category::Passwords, String::new()), reason);
         }
         Ok(())
     }
 
-    /// Locks an account that was deleted on the source server, keeping its data.
-    async fn lock_deleted_account(&self, account: &Account, change: &mut Change<'_>) -> Result<(), OpsError> {
-        change.removed.retain(|(category, _)| *category == Category::Accounts);
-        let Some(key) = change.removed.first().cloned() else {
+    /// Locks an account that was deleted on the old server, keeping its data.
+    async fn lock_deleted_account(&self, account: &Account, diff: &mut RecordDiff<'_>) -> Result<(), OpsError> {
+        diff.removed.retain(|(category, _)| *category == Category::Accounts);
+        let Some(key) = diff.removed.first().cloned() else {
             return Ok(());
         };
         if self.cx.storage.administrators().is_last_owner(account.id).await? {
-            change.add_remark(
+            diff.add_info(
                 &key,
                 text!("removed on the old server, but kept because it is the last owner in Hearth"),
             );
             return Ok(());
         }
-        change.add_remark(
+        diff.add_info(
             &key,
             text!("removed on the old server, so the account is locked in Hearth"),
         );
         match self.is_dry_run {
             true => Ok(()),
             false => {
-                self.update_initial_data(account, &Part::Lock { until: None }, false)
+                self.update_initial_data(account, &RecordPart::Lock { until: None }, false)
                     .await
             }
         }
     }
 
-    /// Updates a part that is normally stored at account creation. `is_update` is true if an earlier import stored the
-    /// part.
-    async fn update_initial_data(&self, account: &Account, part: &Part, is_update: bool) -> Result<(), OpsError> {
+    /// Updates a part that belongs to [`InitialData`], and ignores any other. `is_update` is true if an earlier import
+    /// stored the part.
+    async fn update_initial_data(&self, account: &Account, part: &RecordPart, is_update: bool) -> Result<(), OpsError> {
         let storage = &self.cx.storage;
         let id = account.id;
         let jid = self.account_jid(&account.localpart)?;
         match part {
-            Part::Account { display_name, .. } if account.link.backend.is_none() => {
+            RecordPart::Account { display_name, .. } if account.link.backend.is_none() => {
                 let link = BackendLink {
                     display_name: display_name.clone(),
                     ..account.link.clone()
@@ -325,31 +342,31 @@ impl Writer<'_> {
                     .await?;
             }
             // The user was removed from their authentication backend, and a local password would let them log in again.
-            Part::Password { .. } if account.link.deprovisioned_at.is_some() => {
+            RecordPart::Password { .. } if account.link.deprovisioned_at.is_some() => {
                 return Err(OpsError::Rejected(text!("the account cannot log in")));
             }
-            Part::Password { .. } if is_update || !account.has_keys => {
+            RecordPart::Password { .. } if is_update || !account.has_keys => {
                 storage
                     .accounts()
                     .change_credentials(id, &self.credentials(part).await?)
                     .await?;
                 self.cx.sessions.access_changed(&jid, id).await;
             }
-            Part::Lock { .. } if storage.administrators().is_last_owner(id).await? => {
+            RecordPart::Lock { .. } if storage.administrators().is_last_owner(id).await? => {
                 return Err(OpsError::LastOwner(jid.to_string()));
             }
-            Part::Lock { until } => {
+            RecordPart::Lock { until } => {
                 storage.accounts().set_lock(id, Some(&import_lock(*until))).await?;
                 self.cx.sessions.access_changed(&jid, id).await;
             }
-            Part::Blocked { jid } => storage.blocking().add(id, &[jid], NO_QUOTA).await?,
-            Part::Vcard { xml }
+            RecordPart::Blocked { jid } => storage.blocking().add(id, &[jid], NO_QUOTA).await?,
+            RecordPart::Vcard { xml }
                 if is_update || account.last_login.is_none() || storage.vcards().get(id).await?.is_none() =>
             {
                 storage.vcards().set(id, xml.as_bytes(), usize::MAX).await?;
-                storage.vcards().set_names(id, &vcard_names(xml)).await?;
+                storage.vcards().set_names(id, &vcard_search_fields(xml)).await?;
             }
-            Part::Vcard { .. } => {
+            RecordPart::Vcard { .. } => {
                 return Err(OpsError::Rejected(text!(
                     "the account already exists in Hearth and has a vCard"
                 )));
@@ -367,58 +384,58 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Stores the data that is not part of account creation. Offline messages are appended to `offline` for the caller
-    /// to store.
-    async fn store_other_data(
+    /// Stores the data that [`InitialData`] does not cover. Offline messages are appended to `offline_messages` for the
+    /// caller to store.
+    async fn store_remaining_data(
         &self,
         id: AccountId,
-        change: &mut Change<'_>,
-        offline: &mut Vec<StoredMessage>,
+        diff: &mut RecordDiff<'_>,
+        offline_messages: &mut Vec<StoredMessage>,
     ) -> Result<(), OpsError> {
         let storage = &self.cx.storage;
-        let jid = self.account_jid(&change.record.name)?;
-        for part in change.parts.clone() {
+        let jid = self.account_jid(&diff.record.name)?;
+        for part in diff.pending.clone() {
             let result = match part {
-                Part::Private { name, namespace, xml } => {
+                RecordPart::Private { name, namespace, xml } => {
                     storage
                         .private_xml()
                         .set(id, name, namespace, xml.as_bytes(), usize::MAX)
                         .await
                 }
-                Part::Value { name, value } => {
+                RecordPart::Value { name, value } => {
                     storage
                         .hosts()
                         .set_values(ValueOwner::Account(id), &[(name, Some(value))])
                         .await
                 }
-                Part::Offline {
+                RecordPart::Offline {
                     id: log_id,
                     from,
                     stanza,
                 } => {
                     let log_id = storage.clock().backdated_id(LogId::from_raw(*log_id));
-                    offline.push(StoredMessage::received(id, log_id, from, stanza.clone()));
+                    offline_messages.push(StoredMessage::received(id, log_id, from, stanza.clone()));
                     Ok(())
                 }
                 _ => Ok(()),
             };
-            change.skip_if_rejected(part, result)?;
+            diff.skip_if_rejected(part, result)?;
         }
 
-        self.store_legacy_bookmarks(id, change).await?;
+        self.store_legacy_bookmarks(id, diff).await?;
         let owner = NodeOwner {
             jid: jid.to_string(),
             id: NodeOwnerId::Account(id),
         };
-        self.store_nodes(&owner, change).await
+        self.store_pubsub_nodes(&owner, diff).await
     }
 
     /// Updates the bookmarks in private XML (XEP-0048), preserving those that the user added in Hearth.
-    async fn store_legacy_bookmarks(&self, id: AccountId, change: &Change<'_>) -> Result<(), OpsError> {
-        let mut changed_keys: Vec<&str> = change.removed(Category::Bookmarks).collect();
+    async fn store_legacy_bookmarks(&self, id: AccountId, diff: &RecordDiff<'_>) -> Result<(), OpsError> {
+        let mut changed_keys: Vec<&str> = diff.removed(Category::Bookmarks).collect();
         let mut new_bookmarks = Vec::new();
-        for part in &change.parts {
-            if let Part::Bookmark { address, xml, .. } = part {
+        for part in &diff.pending {
+            if let RecordPart::Bookmark { address, xml, .. } = part {
                 changed_keys.push(address);
                 new_bookmarks.extend(tree::parse(xml.as_bytes(), "").ok());
             }
@@ -427,8 +444,8 @@ impl Writer<'_> {
             return Ok(());
         }
 
-        let private = self.cx.storage.private_xml();
-        let stored = private.get(id, "storage", ns::LEGACY_BOOKMARKS).await?;
+        let private_xml = self.cx.storage.private_xml();
+        let stored = private_xml.get(id, "storage", ns::LEGACY_BOOKMARKS).await?;
         let stored = stored.and_then(|xml| tree::parse(&xml, "").ok());
         let mut bookmarks = stored.unwrap_or_else(|| Element::new("storage", ns::LEGACY_BOOKMARKS));
         let is_changed = |bookmark: &Element| {
@@ -438,19 +455,19 @@ impl Writer<'_> {
             .nodes
             .retain(|node| matches!(node, Node::Element(bookmark) if !is_changed(bookmark)));
         let xml = bookmarks.children_from(new_bookmarks).to_xml();
-        Ok(private
+        Ok(private_xml
             .set(id, "storage", ns::LEGACY_BOOKMARKS, xml.as_bytes(), usize::MAX)
             .await?)
     }
 
     /// Looks up an account, failing unless an import stored it.
     pub(super) async fn imported_account(&self, localpart: &str) -> Result<Account, OpsError> {
-        let name = super::record_name(RecordKind::Account, localpart);
+        let key = super::storage_key(RecordKind::Account, localpart);
         let is_imported = !self
             .cx
             .storage
             .hosts()
-            .import_records(self.host.id, &[&name])
+            .import_records(self.host.id, &[&key])
             .await?
             .is_empty();
         let account = self.cx.storage.accounts().find(self.host.id, localpart).await?;
@@ -475,13 +492,13 @@ fn import_lock(until: Option<Timestamp>) -> Lock {
     }
 }
 
-fn vcard_names(vcard: &str) -> storage::VcardNames {
-    let card = tree::parse(vcard.as_bytes(), "");
-    card.map(|card| fields_from_vcard(&card)).unwrap_or_default()
+fn vcard_search_fields(vcard: &str) -> storage::VcardNames {
+    let element = tree::parse(vcard.as_bytes(), "");
+    element.map(|element| fields_from_vcard(&element)).unwrap_or_default()
 }
 
-fn roster_item(part: &Part) -> Option<RosterItem> {
-    let Part::Contact {
+fn roster_item(part: &RecordPart) -> Option<RosterItem> {
+    let RecordPart::Contact {
         jid,
         name,
         groups,

@@ -5,6 +5,9 @@
 //!
 //! An account with a weak password gets no role at all. Forcing a password change at first login would not help,
 //! because an attacker who guessed the password could make that change.
+//!
+//! Each administrator is one [`RecordPart`] of the imported settings record. The [`RecordDiff`] lists the parts that
+//! were added, changed or removed on the old server since the previous import.
 
 use auth::PasswordRules;
 use ops::{
@@ -18,22 +21,22 @@ use protocol::sasl::{
 use storage::{Account, ScramKeys};
 
 use super::{
-    Writer,
-    diff::{Change, record_name},
+    BatchWriter,
+    diff::{RecordDiff, storage_key},
 };
-use crate::records::{Category, Part, Record, RecordKind};
+use crate::records::{Category, Record, RecordKind, RecordPart};
 
 /// The password in Openfire's initial schema.
 const DEFAULT_PASSWORD: &str = "admin";
 const SHA_1_BYTES: usize = 20;
 
-impl Writer<'_> {
+impl BatchWriter<'_> {
     /// Grants the roles and lists each new owner in the report. Must be called after the authentication backends in the
     /// same record have been stored.
-    pub(super) async fn store_administrators(&self, change: &mut Change<'_>) -> Result<(), OpsError> {
-        let record = change.record;
+    pub(super) async fn store_administrators(&self, diff: &mut RecordDiff<'_>) -> Result<(), OpsError> {
+        let record = diff.record;
         for part in &record.parts {
-            let Part::Administrator { localpart, password } = part else {
+            let RecordPart::Administrator { localpart, password } = part else {
                 continue;
             };
             let password = password.as_deref();
@@ -42,7 +45,7 @@ impl Writer<'_> {
                 && self.cx.is_administrator(account).await?
             {
                 if self.is_weak(localpart, password).await? && self.password_matches(account, password).await? {
-                    change.add_remark(
+                    diff.add_info(
                         &part.key(),
                         text!("already an administrator, but the password is too weak: change it now"),
                     );
@@ -50,10 +53,10 @@ impl Writer<'_> {
                 continue;
             }
 
-            if change.take_pending(part) {
-                let granted = self.promote(localpart, password, account, change).await;
-                if change.skip_if_rejected(part, granted)?.is_some() {
-                    change.add_remark(
+            if diff.take_pending(part) {
+                let granted = self.grant_owner_role(localpart, password, account, diff).await;
+                if diff.skip_if_rejected(part, granted)?.is_some() {
+                    diff.add_info(
                         &part.key(),
                         text!("the account becomes an owner, with full access to all hosts"),
                     );
@@ -64,25 +67,25 @@ impl Writer<'_> {
     }
 
     /// Skips a weak password that would replace an administrator's current one.
-    pub(super) async fn reject_weak_password(
+    pub(super) async fn skip_weak_admin_password(
         &self,
         account: &Account,
-        change: &mut Change<'_>,
+        diff: &mut RecordDiff<'_>,
     ) -> Result<(), OpsError> {
-        let Some(part) = change
-            .parts
+        let Some(part) = diff
+            .pending
             .iter()
             .copied()
-            .find(|part| matches!(part, Part::Password { .. }))
+            .find(|part| matches!(part, RecordPart::Password { .. }))
         else {
             return Ok(());
         };
-        if replaces_password(account, change, part)
+        if replaces_password(account, diff, part)
             && self.cx.is_administrator(account).await?
             && self.is_weak(&account.localpart, Some(part)).await?
         {
-            change.take_pending(part);
-            change.skip(
+            diff.take_pending(part);
+            diff.skip(
                 part,
                 text!("the new password is too weak for an administrator, so the previous one stays valid"),
             );
@@ -91,15 +94,15 @@ impl Writer<'_> {
     }
 
     /// Grants the owner role to an account, provided that it passes the checks described in the module documentation.
-    async fn promote(
+    async fn grant_owner_role(
         &self,
         localpart: &str,
-        password: Option<&Part>,
+        password: Option<&RecordPart>,
         account: Option<Account>,
-        change: &Change<'_>,
+        diff: &RecordDiff<'_>,
     ) -> Result<(), OpsError> {
         if let Some(account) = &account {
-            self.require_same_credential(account, password, change).await?;
+            self.require_same_credential(account, password, diff).await?;
         }
         let is_weak = self.is_weak(localpart, password).await?;
         if self.is_dry_run {
@@ -111,10 +114,10 @@ impl Writer<'_> {
             self.cx.storage.accounts().mark_weak_password(imported.id).await?;
             return Err(weak_password_error());
         }
-        // First-run setup is disabled as soon as an owner exists, so an owner who cannot log in would lock the operator
+        // First-run setup is disabled as soon as an owner exists, so an owner who cannot log in would lock everyone
         // out.
         if account.is_none() || imported.is_locked(self.cx.now()) {
-            return Err(cannot_log_in());
+            return Err(cannot_log_in_error());
         }
         let grant = GrantRole {
             jid: self.account_jid(localpart)?.to_string(),
@@ -124,21 +127,23 @@ impl Writer<'_> {
         self.cx.call(grant).await
     }
 
+    /// Rejects an account unless it uses the imported password or an imported authentication backend.
     async fn require_same_credential(
         &self,
         account: &Account,
-        password: Option<&Part>,
-        change: &Change<'_>,
+        password: Option<&RecordPart>,
+        diff: &RecordDiff<'_>,
     ) -> Result<(), OpsError> {
-        let is_same = match &account.link.backend {
-            Some(source) => change.has_part(&(Category::Sources, source.clone())),
-            None if !account.has_keys && password.is_none() => return Err(cannot_log_in()),
+        let is_same_user = match &account.link.backend {
+            // `Sources` is the category of authentication backends.
+            Some(backend) => diff.is_part_accepted(&(Category::Sources, backend.clone())),
+            None if !account.has_keys && password.is_none() => return Err(cannot_log_in_error()),
             None if self.is_dry_run => {
-                self.would_get_password(account, password).await? || self.password_matches(account, password).await?
+                self.would_set_password(account, password).await? || self.password_matches(account, password).await?
             }
             None => self.password_matches(account, password).await?,
         };
-        if is_same {
+        if is_same_user {
             return Ok(());
         }
         Err(OpsError::Rejected(text!(
@@ -148,29 +153,29 @@ impl Writer<'_> {
     }
 
     /// In a dry run, returns whether a real import would already have set the account's password to `password`.
-    async fn would_get_password(&self, account: &Account, password: Option<&Part>) -> Result<bool, OpsError> {
+    async fn would_set_password(&self, account: &Account, password: Option<&RecordPart>) -> Result<bool, OpsError> {
         let Some(password) = password else {
             return Ok(false);
         };
-        let name = record_name(RecordKind::Account, &account.localpart);
-        let mut digests = self.cx.storage.hosts().import_records(self.host.id, &[&name]).await?;
+        let key = storage_key(RecordKind::Account, &account.localpart);
+        let mut digests = self.cx.storage.hosts().import_records(self.host.id, &[&key]).await?;
         let record = Record::new(RecordKind::Account, account.localpart.as_str(), vec![password.clone()]);
-        let change = Change::diff(&record, digests.remove(&name));
-        Ok(!change.parts.is_empty() && replaces_password(account, &change, password))
+        let diff = RecordDiff::new(&record, digests.remove(&key));
+        Ok(!diff.pending.is_empty() && replaces_password(account, &diff, password))
     }
 
     /// Returns whether the account's current password is the imported `password`.
-    async fn password_matches(&self, account: &Account, password: Option<&Part>) -> Result<bool, OpsError> {
+    async fn password_matches(&self, account: &Account, password: Option<&RecordPart>) -> Result<bool, OpsError> {
         let credentials = self.cx.storage.accounts().credentials(account.id).await?;
         let Some(stored) = credentials.and_then(|credentials| credentials.sha1) else {
             return Ok(false);
         };
         match password {
-            Some(Part::Password {
+            Some(RecordPart::Password {
                 password: Some(password),
                 ..
             }) => matches_any(stored, vec![password.clone()]).await,
-            Some(Part::Password { keys: Some(keys), .. }) => {
+            Some(RecordPart::Password { keys: Some(keys), .. }) => {
                 Ok(keys.decode(SHA_1_BYTES).is_ok_and(|keys| keys == stored))
             }
             _ => Ok(false),
@@ -179,9 +184,9 @@ impl Writer<'_> {
 
     /// Returns whether the imported password is too weak for an administrator. If only SCRAM keys are available, the
     /// password rules cannot be applied, so the keys are tested against a list of obvious passwords instead.
-    async fn is_weak(&self, localpart: &str, password: Option<&Part>) -> Result<bool, OpsError> {
+    async fn is_weak(&self, localpart: &str, password: Option<&RecordPart>) -> Result<bool, OpsError> {
         match password {
-            Some(Part::Password {
+            Some(RecordPart::Password {
                 password: Some(password),
                 ..
             }) => Ok(self
@@ -189,7 +194,7 @@ impl Writer<'_> {
                 .authenticator
                 .check_new_password(localpart, password, true)
                 .is_err()),
-            Some(Part::Password { keys: Some(keys), .. }) => {
+            Some(RecordPart::Password { keys: Some(keys), .. }) => {
                 let mut guesses = vec![DEFAULT_PASSWORD.to_owned(), localpart.to_owned()];
                 guesses.extend(PasswordRules::default().blocklist);
                 matches_any(keys.decode(SHA_1_BYTES).map_err(OpsError::InvalidRecord)?, guesses).await
@@ -199,9 +204,9 @@ impl Writer<'_> {
     }
 }
 
-/// Returns whether a new or changed [`Part::Password`] overwrites the account's password.
-fn replaces_password(account: &Account, change: &Change<'_>, part: &Part) -> bool {
-    change.had_part(part) || change.was_deleted() || !account.has_keys
+/// Returns whether a new or changed [`RecordPart::Password`] overwrites the account's password.
+fn replaces_password(account: &Account, diff: &RecordDiff<'_>, part: &RecordPart) -> bool {
+    diff.was_part_imported(part) || diff.was_deleted_on_old_server() || !account.has_keys
 }
 
 /// Returns whether the SCRAM-SHA-1 `keys` were derived from any of `passwords`.
@@ -218,6 +223,6 @@ async fn matches_any(keys: ScramKeys, passwords: Vec<String>) -> Result<bool, Op
         .map_err(|error| OpsError::Rejected(Text::untranslated(error)))
 }
 
-fn cannot_log_in() -> OpsError {
+fn cannot_log_in_error() -> OpsError {
     OpsError::Rejected(text!("the account cannot log in"))
 }

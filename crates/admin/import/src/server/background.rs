@@ -34,7 +34,7 @@ pub struct StartImport {
     /// Data location and import options.
     pub options: OpenfireOptions,
     /// Whether this is a dry run, which must not change anything.
-    pub is_rehearsal: bool,
+    pub is_dry_run: bool,
 }
 
 impl Operation for StartImport {
@@ -44,8 +44,8 @@ impl Operation for StartImport {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        let rehearsal = self.is_rehearsal.then(|| "rehearsal".to_owned());
-        Some(Entry::new(self.options.redacted_source()).after(rehearsal))
+        let detail = self.is_dry_run.then(|| "rehearsal".to_owned());
+        Some(Entry::new(self.options.redacted_source()).after(detail))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -58,15 +58,21 @@ impl Operation for StartImport {
 
         let progress = Progress::default();
         let request = self.clone();
-        let mut target = LocalTarget(Services::clone(&cx), cx.actor.clone());
+        let mut target = LocalTarget {
+            services: Services::clone(&cx),
+            actor: cx.actor.clone(),
+        };
         let task_progress = progress.clone();
         let task = tokio::spawn(async move {
             let report = async {
                 let openfire = Openfire::open(self.options, task_progress).await?;
-                openfire.transfer(&mut target, self.is_rehearsal).await
+                openfire.transfer(&mut target, self.is_dry_run).await
             };
             let report = report.await;
-            target.0.subsystem::<RunningImport>().finish(report.map(Arc::new));
+            target
+                .services
+                .subsystem::<RunningImport>()
+                .finish(report.map(Arc::new));
         });
         let result = None;
         let task = task.abort_handle();
@@ -128,11 +134,14 @@ impl RunningImport {
 }
 
 /// Stores batches in-process, on behalf of the administrator who started the import.
-struct LocalTarget(Services, Actor);
+struct LocalTarget {
+    services: Services,
+    actor: Actor,
+}
 
 impl crate::openfire::Target for LocalTarget {
     async fn store(&mut self, batch: &Batch) -> Result<Outcome, Text> {
-        let stored = self.0.call(&self.1, ImportRecords::from_batch(batch)).await;
+        let stored = self.services.call(&self.actor, ImportRecords::from_batch(batch)).await;
         stored.map_err(|error| error.text())?.outcome()
     }
 }

@@ -1,4 +1,4 @@
-//! Works out what has changed in a record since the previous import, and tracks which of those changes were stored.
+//! Computes what has changed in a record since the previous import, and tracks which of those changes were stored.
 //!
 //! A record, such as an account, consists of parts, such as its contacts (see the `records` module). Each import stores
 //! a digest of every part, and the next import compares against those digests.
@@ -9,48 +9,49 @@ use ops::prelude::*;
 use protocol::sasl::scram::{DerivedKeys, Hash};
 use sha2::{Digest as _, Sha256};
 
-use crate::records::{Category, Disposition, Note, Outcome, Part, Record, RecordKind};
+use crate::records::{Category, Disposition, Note, Outcome, Record, RecordKind, RecordPart};
 
 /// Identifies a part within its record.
-pub(super) type Key = (Category, String);
+pub(super) type PartKey = (Category, String);
 /// The digest of each part in a record.
-type Digests = BTreeMap<Key, u64>;
+type Digests = BTreeMap<PartKey, u64>;
 
-/// The pending changes to one record.
-pub(super) struct Change<'a> {
+/// The differences between a record and its previously imported version.
+pub(super) struct RecordDiff<'a> {
     pub(super) record: &'a Record,
-    /// New or changed parts, in record order.
-    pub(super) parts: Vec<&'a Part>,
-    /// Parts that no longer exist on the source server.
-    pub(super) removed: Vec<Key>,
+    /// New or changed parts that need to be stored, in record order.
+    pub(super) pending: Vec<&'a RecordPart>,
+    /// Parts that no longer exist on the old server.
+    pub(super) removed: Vec<PartKey>,
     /// Digests from the previous import, or `None` if the record is new.
     old_digests: Option<Digests>,
     /// Digests of the record's current parts.
     new_digests: Digests,
     /// Parts that were not stored, and therefore keep their previous digest.
-    skipped: BTreeSet<Key>,
+    skipped: BTreeSet<PartKey>,
     /// Whether the whole record was rejected, in which case its stored digests are left unchanged.
     is_rejected: bool,
     notes: Vec<Note>,
 }
 
 /// Returns the storage key for a record's digests.
-pub(super) fn record_name(kind: RecordKind, name: &str) -> String {
+pub(super) fn storage_key(kind: RecordKind, name: &str) -> String {
     format!("{kind:?} {name}")
 }
 
-impl<'a> Change<'a> {
+impl<'a> RecordDiff<'a> {
     /// Compares a record with its stored digests.
-    pub(super) fn diff(record: &'a Record, stored: Option<Vec<u8>>) -> Self {
-        let old_digests = stored.map(|stored| serde_json::from_slice::<Vec<(Key, u64)>>(&stored).unwrap_or_default());
+    pub(super) fn new(record: &'a Record, stored: Option<Vec<u8>>) -> Self {
+        let old_digests =
+            stored.map(|stored| serde_json::from_slice::<Vec<(PartKey, u64)>>(&stored).unwrap_or_default());
         let old_digests: Option<Digests> = old_digests.map(Digests::from_iter);
         let mut new_digests = Digests::new();
-        let mut parts = Vec::new();
+        let mut pending = Vec::new();
         for part in &record.parts {
             let key = part.key();
             let digest = digest(part);
             if old_digests.as_ref().and_then(|old_digests| old_digests.get(&key)) != Some(&digest) {
-                parts.push(part);
+                pending.push(part);
             }
             new_digests.insert(key, digest);
         }
@@ -61,7 +62,7 @@ impl<'a> Change<'a> {
         Self {
             removed: removed.cloned().collect(),
             record,
-            parts,
+            pending,
             old_digests,
             new_digests,
             skipped: BTreeSet::new(),
@@ -79,8 +80,8 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Returns whether the previous import found the record deleted on the source server.
-    pub(super) fn was_deleted(&self) -> bool {
+    /// Returns whether the previous import found the record deleted on the old server.
+    pub(super) fn was_deleted_on_old_server(&self) -> bool {
         self.old_digests.as_ref().is_some_and(Digests::is_empty)
     }
 
@@ -90,14 +91,14 @@ impl<'a> Change<'a> {
     }
 
     /// Returns whether an earlier import stored any version of `part`.
-    pub(super) fn had_part(&self, part: &Part) -> bool {
+    pub(super) fn was_part_imported(&self, part: &RecordPart) -> bool {
         self.old_digests
             .as_ref()
-            .is_some_and(|before| before.contains_key(&part.key()))
+            .is_some_and(|digests| digests.contains_key(&part.key()))
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.parts.is_empty() && self.removed.is_empty()
+        self.pending.is_empty() && self.removed.is_empty()
     }
 
     /// Yields the keys of the removed parts in `category`.
@@ -110,25 +111,25 @@ impl<'a> Change<'a> {
     }
 
     /// Reports a part as skipped. The next import will retry it.
-    pub(super) fn skip(&mut self, part: &Part, reason: Text) {
+    pub(super) fn skip(&mut self, part: &RecordPart, reason: Text) {
         self.add_note(&part.key(), true, reason);
         self.skipped.insert(part.key());
     }
 
     /// Returns whether the record contains this part and it has not been skipped.
-    pub(super) fn has_part(&self, key: &Key) -> bool {
+    pub(super) fn is_part_accepted(&self, key: &PartKey) -> bool {
         self.new_digests.contains_key(key) && !self.skipped.contains(key)
     }
 
     /// Removes `part` from the pending parts, and returns whether it was among them.
-    pub(super) fn take_pending(&mut self, part: &Part) -> bool {
-        let count = self.parts.len();
-        self.parts.retain(|other| !std::ptr::eq(*other, part));
-        self.parts.len() < count
+    pub(super) fn take_pending(&mut self, part: &RecordPart) -> bool {
+        let count = self.pending.len();
+        self.pending.retain(|other| !std::ptr::eq(*other, part));
+        self.pending.len() < count
     }
 
     /// Adds an informational note about a part.
-    pub(super) fn add_remark(&mut self, key: &Key, reason: Text) {
+    pub(super) fn add_info(&mut self, key: &PartKey, reason: Text) {
         self.add_note(key, false, reason);
     }
 
@@ -138,7 +139,7 @@ impl<'a> Change<'a> {
     /// Propagates database failures.
     pub(super) fn skip_if_rejected<T>(
         &mut self,
-        part: &Part,
+        part: &RecordPart,
         result: Result<T, impl Into<OpsError>>,
     ) -> Result<Option<T>, OpsError> {
         match result.map_err(Into::into) {
@@ -156,7 +157,7 @@ impl<'a> Change<'a> {
             Err(error) if !error.is_unavailable() => {
                 self.removed.clear();
                 self.is_rejected = true;
-                for part in self.parts.clone() {
+                for part in self.pending.clone() {
                     if !self.skipped.contains(&part.key()) {
                         self.skip(part, error.text());
                     }
@@ -171,11 +172,7 @@ impl<'a> Change<'a> {
     pub(super) fn finish(mut self, outcome: &mut Outcome) -> Option<Vec<u8>> {
         // Each array counts the imported, unchanged and removed parts, in that order.
         let mut counts: BTreeMap<Category, [u64; 3]> = BTreeMap::new();
-        let old_digest = |key: &Key| {
-            self.old_digests
-                .as_ref()
-                .and_then(|old_digest| old_digest.get(key).copied())
-        };
+        let old_digest = |key: &PartKey| self.old_digests.as_ref().and_then(|digests| digests.get(key).copied());
         for (key, digest) in self.new_digests.iter().filter(|(key, _)| !self.skipped.contains(key)) {
             counts.entry(key.0).or_default()[usize::from(old_digest(key) == Some(*digest))] += 1;
         }
@@ -208,7 +205,7 @@ impl<'a> Change<'a> {
         serde_json::to_vec(&Vec::from_iter(final_digests)).ok()
     }
 
-    fn add_note(&mut self, (category, key): &Key, is_skipped: bool, reason: Text) {
+    fn add_note(&mut self, (category, key): &PartKey, is_skipped: bool, reason: Text) {
         self.notes.push(Note {
             category: *category,
             is_skipped,
@@ -219,22 +216,22 @@ impl<'a> Change<'a> {
 }
 
 /// Returns the error for a previously imported record that an administrator or user has since deleted in Hearth.
-pub(super) fn deleted_locally() -> OpsError {
+pub(super) fn deleted_in_hearth_error() -> OpsError {
     OpsError::Rejected(text!("deleted in Hearth after an earlier import"))
 }
 
-fn digest(part: &Part) -> u64 {
+fn digest(part: &RecordPart) -> u64 {
     let json = || serde_json::to_string(part).unwrap_or_default();
     let digest = match part {
-        Part::Password { fingerprint, .. } => Sha256::digest(fingerprint),
+        RecordPart::Password { fingerprint, .. } => Sha256::digest(fingerprint),
         // These parts may contain secrets. Use SCRAM's slow key derivation, so that the stored digest is no easier to
         // brute-force than a stored password.
-        Part::Property { .. } | Part::Source { .. } => {
+        RecordPart::Property { .. } | RecordPart::Source { .. } => {
             Sha256::digest(&*DerivedKeys::from_password(Hash::Sha256, &json(), b"import", 4096).stored_key)
         }
         // Hash only the localpart, exactly as version 0.1.0 did. If the digest changed, the next import would grant the
         // role again even though it has since been revoked in Hearth.
-        Part::Administrator { localpart, .. } => {
+        RecordPart::Administrator { localpart, .. } => {
             Sha256::digest(serde_json::json!({"Administrator": {"localpart": localpart}}).to_string())
         }
         _ => Sha256::digest(json()),

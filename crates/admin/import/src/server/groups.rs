@@ -1,32 +1,40 @@
 //! Stores imported groups, their members and their shared roster settings.
+//!
+//! Each group arrives as two import records, the second for its shared roster settings. A [`RecordPart`] is one piece
+//! of a record, such as a member. The [`RecordDiff`] lists the parts that were added, changed or removed on the old
+//! server since the previous import.
 
 use ops::{groups::check_name, prelude::*};
 use storage::{Group, GroupConfig, ShownTo};
 
 use super::{
-    Writer,
-    diff::{Change, deleted_locally},
+    BatchWriter,
+    diff::{RecordDiff, deleted_in_hearth_error},
 };
-use crate::records::{Category, Part, RecordKind};
+use crate::records::{Category, RecordKind, RecordPart};
 
-impl Writer<'_> {
-    pub(super) async fn store_group(&self, change: &mut Change<'_>) -> Result<(), OpsError> {
+impl BatchWriter<'_> {
+    pub(super) async fn store_group(&self, diff: &mut RecordDiff<'_>) -> Result<(), OpsError> {
         let groups = self.cx.storage.groups();
-        let name = &change.record.name;
+        let name = &diff.record.name;
         check_name(name)?;
         let existing = groups.get(self.host.id, name).await?;
-        if existing.is_none() && change.was_imported() && !change.was_deleted() && !change.record.parts.is_empty() {
-            return Err(deleted_locally());
+        if existing.is_none()
+            && diff.was_imported()
+            && !diff.was_deleted_on_old_server()
+            && !diff.record.parts.is_empty()
+        {
+            return Err(deleted_in_hearth_error());
         }
-        if self.is_dry_run || change.is_empty() {
+        if self.is_dry_run || diff.is_empty() {
             return Ok(());
         }
 
         // A record without parts means that the group was deleted on the old server.
-        if change.record.parts.is_empty() {
+        if diff.record.parts.is_empty() {
             groups.delete(self.host.id, name).await?;
             // Clear the sharing digests so that the settings are reapplied if the group is recreated.
-            let sharing = (super::record_name(RecordKind::Sharing, name), Vec::new());
+            let sharing = (super::storage_key(RecordKind::Sharing, name), Vec::new());
             return Ok(self
                 .cx
                 .storage
@@ -34,7 +42,11 @@ impl Writer<'_> {
                 .put_import_records(self.host.id, &[sharing])
                 .await?);
         }
-        if let Some(Part::Group { description, source }) = change.parts.first() {
+        if let Some(RecordPart::Group {
+            description,
+            source: backend,
+        }) = diff.pending.first()
+        {
             let config = GroupConfig {
                 description: description.clone(),
                 ..existing
@@ -45,26 +57,26 @@ impl Writer<'_> {
                 Some(_) => groups.update(self.host.id, name, &config).await?,
                 None => {
                     groups
-                        .create_with_backend(source.as_deref(), self.host.id, name, &config)
+                        .create_with_backend(backend.as_deref(), self.host.id, name, &config)
                         .await?
                 }
             };
         }
 
         let group = self.require_group(name).await?.number;
-        for localpart in change.removed(Category::Members) {
+        for localpart in diff.removed(Category::Members) {
             if let Some(account) = self.cx.storage.accounts().find(self.host.id, localpart).await? {
                 groups.remove_member(group, account.id).await?;
             }
         }
         let mut members = Vec::new();
         let mut admin_updates = Vec::new();
-        for part in change.parts.clone() {
-            if let Part::Member { localpart, is_admin } = part
-                && let Some(account) = change.skip_if_rejected(part, self.imported_account(localpart).await)?
+        for part in diff.pending.clone() {
+            if let RecordPart::Member { localpart, is_admin } = part
+                && let Some(account) = diff.skip_if_rejected(part, self.imported_account(localpart).await)?
             {
                 members.push(account.id);
-                admin_updates.extend((*is_admin || change.had_part(part)).then_some((account.id, *is_admin)));
+                admin_updates.extend((*is_admin || diff.was_part_imported(part)).then_some((account.id, *is_admin)));
             }
         }
         groups.add_members(group, &members).await?;
@@ -75,17 +87,17 @@ impl Writer<'_> {
     }
 
     /// Stores a group's shared roster settings, which determine whose rosters show the group.
-    pub(super) async fn store_sharing(&self, change: &Change<'_>) -> Result<(), OpsError> {
-        if self.is_dry_run || change.is_empty() {
+    pub(super) async fn store_shared_roster(&self, diff: &RecordDiff<'_>) -> Result<(), OpsError> {
+        if self.is_dry_run || diff.is_empty() {
             return Ok(());
         }
-        let name = &change.record.name;
+        let name = &diff.record.name;
         let mut config = unshared_config(name, &self.require_group(name).await?.config.description);
-        if let Some(Part::Sharing {
+        if let Some(RecordPart::Sharing {
             display_name,
             is_for_all,
             viewers,
-        }) = change.parts.first()
+        }) = diff.pending.first()
         {
             config.display_name.clone_from(display_name);
             config.viewers = viewers.iter().filter(|viewer| *viewer != name).cloned().collect();

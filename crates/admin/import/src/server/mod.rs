@@ -1,9 +1,9 @@
 //! The receiving side of a server migration: stores the batches of [`records`] that the `openfire` module sends.
 //!
-//! A record is an entity such as an account, and consists of parts such as its contacts. Each part is compared with the
-//! digest that the previous import stored for it, and only the differences are applied. New digests are always written
-//! after the data they describe, so an import can be interrupted at any point: the next run reapplies the same
-//! differences.
+//! A record is an entity such as an account, and consists of parts such as its contacts. The *old server* is the one
+//! being migrated from. Each part is compared with the digest that the previous import stored for it, and only the
+//! differences are applied. New digests are always written after the data they describe, so an import can be
+//! interrupted at any point: the next run reapplies the same differences.
 //!
 //! - `diff` diffs a record and tracks the outcome for each part.
 //! - `accounts`, `pubsub`, `groups`, `rooms` and `settings` store the individual record kinds.
@@ -26,7 +26,7 @@ use ops::{
 use storage::{AccountId, Host, HostId, LogDirection, LogId, LogOwner, StoredMessage};
 
 use crate::records::{self, Batch, Message, Outcome, RecordKind};
-use diff::{Change, record_name};
+use diff::{RecordDiff, storage_key};
 
 pub use background::*;
 
@@ -56,14 +56,14 @@ impl ImportRecords {
     /// Encodes `batch` as a request.
     #[must_use]
     pub fn from_batch(batch: &Batch) -> Self {
-        let source = if batch.is_dry_run {
+        let old_server = if batch.is_dry_run {
             None
         } else {
             batch.old_server.as_ref()
         };
         Self {
             data: records::encode(batch),
-            source: source.map(|source| format!("{} from {source}", batch.host)),
+            source: old_server.map(|old_server| format!("{} from {old_server}", batch.host)),
         }
     }
 }
@@ -91,11 +91,11 @@ impl Operation for ImportRecords {
 
     async fn run(self, cx: Call<'_>) -> Result<ImportedRecords, OpsError> {
         let batch: Batch = records::decode(&self.data).ok_or_else(|| OpsError::Rejected(version_mismatch()))?;
-        let mut writer = Writer::new(cx, &batch).await?;
+        let mut writer = BatchWriter::new(cx, &batch).await?;
         if batch.old_server.is_some() {
             writer.load_imported_names().await?;
         }
-        for records in batch.records.chunk_by(|one, next| one.kind == next.kind) {
+        for records in batch.records.chunk_by(|a, b| a.kind == b.kind) {
             Box::pin(writer.store(records)).await?;
         }
         if !writer.is_dry_run {
@@ -115,7 +115,7 @@ fn version_mismatch() -> Text {
 }
 
 /// Stores one batch.
-struct Writer<'a> {
+struct BatchWriter<'a> {
     cx: Call<'a>,
     /// The destination host. If it does not exist in a dry run, this is a placeholder whose ID of 0 matches no rows.
     host: Host,
@@ -125,7 +125,7 @@ struct Writer<'a> {
     outcome: Outcome,
 }
 
-impl<'a> Writer<'a> {
+impl<'a> BatchWriter<'a> {
     async fn new(cx: Call<'a>, batch: &Batch) -> Result<Self, OpsError> {
         let host = match cx.host_details(&batch.host).await {
             Err(OpsError::NoHost { .. }) if batch.is_dry_run => Host {
@@ -152,59 +152,59 @@ impl<'a> Writer<'a> {
     async fn load_imported_names(&mut self) -> Result<(), OpsError> {
         use RecordKind::{Account, Day, Group, Node, Room};
         for kind in [Account, Group, Room, Node, Day] {
-            let prefix = record_name(kind, "");
-            let names = self
+            let prefix = storage_key(kind, "");
+            let keys = self
                 .cx
                 .storage
                 .hosts()
                 .import_record_names(self.host.id, &prefix)
                 .await?;
-            let imported = names.iter().map(|name| (kind, name[prefix.len()..].to_owned()));
+            let imported = keys.iter().map(|key| (kind, key[prefix.len()..].to_owned()));
             self.outcome.previously_imported.extend(imported);
         }
         Ok(())
     }
 
-    /// Stores a non-empty run of records that all have the same kind.
+    /// Stores a non-empty slice of records that all have the same kind.
     async fn store(&mut self, records: &[records::Record]) -> Result<(), OpsError> {
         let cx = self.cx;
         let hosts = cx.storage.hosts();
-        let names: Vec<_> = records
+        let keys: Vec<_> = records
             .iter()
-            .map(|record| record_name(record.kind, &record.name))
+            .map(|record| storage_key(record.kind, &record.name))
             .collect();
         let mut stored_digests = hosts
-            .import_records(self.host.id, &names.iter().map(String::as_str).collect::<Vec<_>>())
+            .import_records(self.host.id, &keys.iter().map(String::as_str).collect::<Vec<_>>())
             .await?;
-        let changes = records
+        let diffs = records
             .iter()
-            .zip(&names)
-            .map(|(record, name)| Change::diff(record, stored_digests.remove(name)));
-        let mut changes: Vec<Change<'_>> = changes.collect();
+            .zip(&keys)
+            .map(|(record, key)| RecordDiff::new(record, stored_digests.remove(key)));
+        let mut diffs: Vec<RecordDiff<'_>> = diffs.collect();
         if self.is_incomplete {
-            changes.iter_mut().for_each(Change::cancel_removals);
+            diffs.iter_mut().for_each(RecordDiff::cancel_removals);
         }
 
         if records[0].kind == RecordKind::Account {
-            Box::pin(self.store_accounts(&mut changes)).await?;
+            Box::pin(self.store_accounts(&mut diffs)).await?;
         }
-        for change in &mut changes {
-            let result = match change.record.kind {
+        for diff in &mut diffs {
+            let result = match diff.record.kind {
                 RecordKind::Account | RecordKind::Day => Ok(()),
                 RecordKind::Settings => {
-                    Box::pin(self.store_restrictions(change)).await?;
-                    Box::pin(self.store_settings(change)).await
+                    Box::pin(self.store_access_restrictions(diff)).await?;
+                    Box::pin(self.store_settings(diff)).await
                 }
-                RecordKind::Group => self.store_group(change).await,
-                RecordKind::Sharing => self.store_sharing(change).await,
-                RecordKind::Room => self.store_room(change).await,
-                RecordKind::Node => self.store_service_node(change).await,
+                RecordKind::Group => self.store_group(diff).await,
+                RecordKind::Sharing => self.store_shared_roster(diff).await,
+                RecordKind::Room => self.store_room(diff).await,
+                RecordKind::Node => self.store_service_node(diff).await,
             };
-            change.skip_all_if_rejected(result)?;
+            diff.skip_all_if_rejected(result)?;
         }
 
-        let digests = names.into_iter().zip(changes);
-        let digests = digests.filter_map(|(name, change)| Some((name, change.finish(&mut self.outcome)?)));
+        let digests = keys.into_iter().zip(diffs);
+        let digests = digests.filter_map(|(key, diff)| Some((key, diff.finish(&mut self.outcome)?)));
         let digests: Vec<_> = digests.collect();
         if self.is_dry_run || digests.is_empty() {
             return Ok(());
@@ -216,9 +216,10 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
+    /// Writes every copy of each message to its archive, and reports which messages were new.
     async fn store_messages(&mut self, messages: Vec<Message>) -> Result<(), OpsError> {
         let mut rows = Vec::new();
-        let counts = messages.iter().map(|message| message.copies.len()).collect::<Vec<_>>();
+        let copy_counts = messages.iter().map(|message| message.copies.len()).collect::<Vec<_>>();
         for message in messages {
             let stanza = bytes::Bytes::from(message.stanza);
             for copy in message.copies {
@@ -244,7 +245,7 @@ impl<'a> Writer<'a> {
 
         let mut is_new = self.cx.storage.log().add_backdated(rows).await?.into_iter();
         let any_new = |count| is_new.by_ref().take(count).fold(false, |any, is_new| any | is_new);
-        self.outcome.new_messages = counts.into_iter().map(any_new).collect();
+        self.outcome.new_messages = copy_counts.into_iter().map(any_new).collect();
         Ok(())
     }
 }

@@ -1,4 +1,7 @@
 //! Stores imported PubSub nodes: both an account's PEP nodes and the nodes on the host's PubSub service.
+//!
+//! Each PubSub node, item, affiliation and subscription is one [`RecordPart`] of an import record. The [`RecordDiff`]
+//! lists the parts that were added, changed or removed on the old server since the previous import.
 
 use ops::prelude::*;
 use protocol::{
@@ -8,13 +11,14 @@ use protocol::{
 use storage::{NewPubsubItem, NodeOwner, NodeOwnerId, PubsubNode, PubsubSubscription, PubsubTransaction, StorageError};
 
 use super::{
-    Writer,
-    diff::{Change, deleted_locally},
+    BatchWriter,
+    diff::{RecordDiff, deleted_in_hearth_error},
 };
-use crate::records::{Category, Part};
+use crate::records::{Category, RecordPart};
 
-impl Writer<'_> {
-    pub(super) async fn store_service_node(&self, change: &mut Change<'_>) -> Result<(), OpsError> {
+impl BatchWriter<'_> {
+    /// Stores one node of the host's PubSub service.
+    pub(super) async fn store_service_node(&self, diff: &mut RecordDiff<'_>) -> Result<(), OpsError> {
         if self
             .cx
             .properties
@@ -34,23 +38,28 @@ impl Writer<'_> {
         };
         match self.is_dry_run {
             true => Ok(()),
-            false => self.store_nodes(&owner, change).await,
+            false => self.store_pubsub_nodes(&owner, diff).await,
         }
     }
 
     /// Applies all changes to the PubSub nodes of one account or service in a single transaction. This includes room
     /// bookmarks, which are PEP items (XEP-0402).
-    pub(super) async fn store_nodes(&self, owner: &NodeOwner, change: &mut Change<'_>) -> Result<(), OpsError> {
+    pub(super) async fn store_pubsub_nodes(
+        &self,
+        owner: &NodeOwner,
+        diff: &mut RecordDiff<'_>,
+    ) -> Result<(), OpsError> {
         use Category::{Bookmarks, Items, NodeAffiliations, Nodes, Subscriptions};
-        let is_pubsub = |kind: Category| matches!(kind, Nodes | Items | NodeAffiliations | Subscriptions | Bookmarks);
-        let removed: Vec<_> = change
+        let is_pubsub =
+            |category: Category| matches!(category, Nodes | Items | NodeAffiliations | Subscriptions | Bookmarks);
+        let removed: Vec<_> = diff
             .removed
             .iter()
-            .filter(|(kind, _)| is_pubsub(*kind))
+            .filter(|(category, _)| is_pubsub(*category))
             .cloned()
             .collect();
-        let parts: Vec<_> = change
-            .parts
+        let parts: Vec<_> = diff
+            .pending
             .iter()
             .copied()
             .filter(|part| is_pubsub(part.key().0))
@@ -59,66 +68,65 @@ impl Writer<'_> {
             return Ok(());
         }
 
-        let mut nodes = self.cx.storage.pubsub().begin(owner).await?;
+        let mut tx = self.cx.storage.pubsub().begin(owner).await?;
         for (category, key) in &removed {
-            remove_part(&mut nodes, *category, key).await?;
+            remove_part(&mut tx, *category, key).await?;
         }
         for part in parts {
-            let result = store_part(&mut nodes, &owner.jid, part).await;
-            change.skip_if_rejected(part, result)?;
+            let result = store_part(&mut tx, &owner.jid, part).await;
+            diff.skip_if_rejected(part, result)?;
         }
-        Ok(nodes.commit().await?)
+        Ok(tx.commit().await?)
     }
 }
 
-async fn store_part(nodes: &mut PubsubTransaction, owner: &str, part: &Part) -> Result<(), OpsError> {
+async fn store_part(tx: &mut PubsubTransaction, owner: &str, part: &RecordPart) -> Result<(), OpsError> {
     match part {
-        Part::Node {
+        RecordPart::Node {
             node,
             creator,
             config,
             collection,
         } => {
             let collection = match collection {
-                Some(name) => find_node(nodes, name).await?,
+                Some(name) => find_node(tx, name).await?,
                 None => None,
             };
-            match find_node(nodes, node).await? {
-                Some(stored) => nodes.configure(&stored, config, collection.as_ref()).await?,
-                None => drop(nodes.create(node, creator, config, collection.as_ref()).await?),
+            match find_node(tx, node).await? {
+                Some(stored) => tx.configure(&stored, config, collection.as_ref()).await?,
+                None => drop(tx.create(node, creator, config, collection.as_ref()).await?),
             }
         }
-        Part::Item {
+        RecordPart::Item {
             node,
             id,
             publisher,
             payload,
-        } => put_item(nodes, node, [id, publisher, payload]).await?,
-        Part::Bookmark {
+        } => put_item(tx, node, [id, publisher, payload]).await?,
+        RecordPart::Bookmark {
             address,
             item: Some(payload),
             ..
         } => {
             let config = known_nodes::initial_config(ns::BOOKMARKS).to_stored(&NodeConfig::pep_default());
-            if find_node(nodes, ns::BOOKMARKS).await?.is_none() {
-                nodes.create(ns::BOOKMARKS, owner, &config, None).await?;
+            if find_node(tx, ns::BOOKMARKS).await?.is_none() {
+                tx.create(ns::BOOKMARKS, owner, &config, None).await?;
             }
-            put_item(nodes, ns::BOOKMARKS, [address, owner, payload]).await?;
+            put_item(tx, ns::BOOKMARKS, [address, owner, payload]).await?;
         }
-        Part::NodeAffiliation { node, jid, affiliation } => {
-            let node = find_node(nodes, node).await?.ok_or_else(deleted_locally)?;
-            nodes.set_affiliation(&node, jid, Some(affiliation)).await?;
+        RecordPart::NodeAffiliation { node, jid, affiliation } => {
+            let node = find_node(tx, node).await?.ok_or_else(deleted_in_hearth_error)?;
+            tx.set_affiliation(&node, jid, Some(affiliation)).await?;
         }
-        Part::Subscription { node, jid, state } => {
+        RecordPart::Subscription { node, jid, state } => {
             let subscription = PubsubSubscription {
                 node: node.clone(),
                 jid: jid.clone(),
                 state: state.clone(),
                 options: SubscriptionOptions::default().to_stored(),
             };
-            let node = find_node(nodes, node).await?.ok_or_else(deleted_locally)?;
-            nodes
-                .subscribe(&node, jid.split('/').next().unwrap_or_default(), &subscription)
+            let node = find_node(tx, node).await?.ok_or_else(deleted_in_hearth_error)?;
+            tx.subscribe(&node, jid.split('/').next().unwrap_or_default(), &subscription)
                 .await?;
         }
         _ => {}
@@ -126,38 +134,34 @@ async fn store_part(nodes: &mut PubsubTransaction, owner: &str, part: &Part) -> 
     Ok(())
 }
 
-async fn put_item(
-    nodes: &mut PubsubTransaction,
-    node: &str,
-    [id, publisher, payload]: [&str; 3],
-) -> Result<(), OpsError> {
-    let node = find_node(nodes, node).await?.ok_or_else(deleted_locally)?;
+async fn put_item(tx: &mut PubsubTransaction, node: &str, [id, publisher, payload]: [&str; 3]) -> Result<(), OpsError> {
+    let node = find_node(tx, node).await?.ok_or_else(deleted_in_hearth_error)?;
     let item = NewPubsubItem {
         id,
         publisher,
         payload: payload.as_bytes(),
         lifetime: None,
     };
-    Ok(nodes.put_item(&node, &item).await?)
+    Ok(tx.put_item(&node, &item).await?)
 }
 
-/// Removes a part that no longer exists on the old server. `key` has the format that `Part::key` describes.
-async fn remove_part(nodes: &mut PubsubTransaction, category: Category, key: &str) -> Result<(), StorageError> {
+/// Removes a part that no longer exists on the old server. `key` has the format that `RecordPart::key` describes.
+async fn remove_part(tx: &mut PubsubTransaction, category: Category, key: &str) -> Result<(), StorageError> {
     let (node, name) = match category {
         Category::Bookmarks => (ns::BOOKMARKS, key),
         _ => key.split_once('\n').unwrap_or((key, "")),
     };
-    let Some(node) = find_node(nodes, node).await? else {
+    let Some(node) = find_node(tx, node).await? else {
         return Ok(());
     };
     match category {
-        Category::Nodes => nodes.delete(&node).await,
-        Category::NodeAffiliations => nodes.set_affiliation(&node, name, None).await,
-        Category::Subscriptions => nodes.unsubscribe(&node, name).await.map(drop),
-        _ => nodes.remove_item(&node, name).await.map(drop),
+        Category::Nodes => tx.delete(&node).await,
+        Category::NodeAffiliations => tx.set_affiliation(&node, name, None).await,
+        Category::Subscriptions => tx.unsubscribe(&node, name).await.map(drop),
+        _ => tx.remove_item(&node, name).await.map(drop),
     }
 }
 
-async fn find_node(nodes: &mut PubsubTransaction, name: &str) -> Result<Option<PubsubNode>, StorageError> {
-    Ok(nodes.lock_node(name, "").await?.map(|(node, _)| node))
+async fn find_node(tx: &mut PubsubTransaction, name: &str) -> Result<Option<PubsubNode>, StorageError> {
+    Ok(tx.lock_node(name, "").await?.map(|(node, _)| node))
 }

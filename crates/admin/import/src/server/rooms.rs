@@ -1,20 +1,24 @@
 //! Stores imported rooms. They are written directly to the database, so the server need not be running. If a room is
 //! currently loaded, it is reloaded afterward.
+//!
+//! Each room arrives as one import record. A [`RecordPart`] is one piece of its data, such as the subject or an
+//! affiliation. The [`RecordDiff`] lists the parts that were added, changed or removed on the old server since the
+//! previous import.
 
 use ops::{prelude::*, rooms::host_room_services};
 use protocol::Jid;
 use storage::{RoomAffiliation, RoomConfig, RoomId, RoomService};
 
 use super::{
-    Writer,
-    diff::{Change, deleted_locally},
+    BatchWriter,
+    diff::{RecordDiff, deleted_in_hearth_error},
 };
-use crate::records::{Category, Part, RecordKind};
+use crate::records::{Category, RecordKind, RecordPart};
 
-impl Writer<'_> {
-    pub(super) async fn store_room(&mut self, change: &mut Change<'_>) -> Result<(), OpsError> {
+impl BatchWriter<'_> {
+    pub(super) async fn store_room(&mut self, diff: &mut RecordDiff<'_>) -> Result<(), OpsError> {
         let rooms = self.cx.storage.rooms();
-        let name = &change.record.name;
+        let name = &diff.record.name;
         let (localpart, subdomain) = name.split_once('@').unwrap_or_default();
         let existing = match self.room_service(subdomain) {
             Ok(service) => rooms.find(service, localpart).await?,
@@ -22,44 +26,46 @@ impl Writer<'_> {
             Err(error) => return Err(error),
         };
         let is_destroyed = existing.as_ref().is_none_or(|room| room.destroyed.is_some());
-        if change.record.parts.is_empty() {
-            if !std::mem::take(&mut change.removed).is_empty() && !is_destroyed {
+        if diff.record.parts.is_empty() {
+            if !std::mem::take(&mut diff.removed).is_empty() && !is_destroyed {
                 let reason = text!("removed on the old server: destroy the room in Hearth if you no longer need it");
-                change.add_remark(&(Category::Rooms, String::new()), reason);
+                diff.add_info(&(Category::Rooms, String::new()), reason);
             }
             return Ok(());
         }
-        if is_destroyed && change.was_imported() {
-            return Err(deleted_locally());
+        if is_destroyed && diff.was_imported() {
+            return Err(deleted_in_hearth_error());
         }
 
-        let mut number = if is_destroyed {
+        let mut room_id = if is_destroyed {
             None
         } else {
             existing.map(|room| room.id)
         };
-        if let Some(number) = number
-            && !change.was_imported()
+        if let Some(room_id) = room_id
+            && !diff.was_imported()
         {
-            self.require_matching_owners(number, change).await?;
+            self.require_matching_owners(room_id, diff).await?;
         }
-        if !self.is_dry_run && !change.is_empty() {
-            number = Some(self.write_room(number, change).await?);
+        if !self.is_dry_run && !diff.is_empty() {
+            room_id = Some(self.write_room(room_id, diff).await?);
             if !is_destroyed {
                 self.reload_room(name).await;
             }
         }
-        let number = number.map_or(0, RoomId::get);
-        self.outcome.owners.push((RecordKind::Room, name.clone(), number));
+        let room_id = room_id.map_or(0, RoomId::get);
+        self.outcome
+            .archive_owners
+            .push((RecordKind::Room, name.clone(), room_id));
         Ok(())
     }
 
     /// Rejects the import of a room that already exists in Hearth if any of its owners is not also an owner on the old
     /// server. That user would otherwise gain access to the imported history.
-    async fn require_matching_owners(&self, room: RoomId, change: &Change<'_>) -> Result<(), OpsError> {
+    async fn require_matching_owners(&self, room: RoomId, diff: &RecordDiff<'_>) -> Result<(), OpsError> {
         let is_imported_owner = |owner: &str| {
-            let mut parts = change.parts.iter();
-            parts.any(|part| matches!(part, Part::Affiliation { jid, affiliation, .. } if jid == owner && affiliation == "owner"))
+            let mut parts = diff.pending.iter();
+            parts.any(|part| matches!(part, RecordPart::Affiliation { jid, affiliation, .. } if jid == owner && affiliation == "owner"))
         };
         let existing = self.cx.storage.rooms().affiliations(room).await?;
         let mut owners = existing
@@ -73,11 +79,12 @@ impl Writer<'_> {
         }
     }
 
-    async fn write_room(&self, existing: Option<RoomId>, change: &mut Change<'_>) -> Result<RoomId, OpsError> {
+    /// Creates or updates the room, including its subject and affiliations.
+    async fn write_room(&self, existing: Option<RoomId>, diff: &mut RecordDiff<'_>) -> Result<RoomId, OpsError> {
         let rooms = self.cx.storage.rooms();
-        let (localpart, subdomain) = change.record.name.split_once('@').unwrap_or_default();
+        let (localpart, subdomain) = diff.record.name.split_once('@').unwrap_or_default();
         let mut room = existing;
-        if let Some(Part::Room { title, is_public, form }) = change.parts.first() {
+        if let Some(RecordPart::Room { title, is_public, form }) = diff.pending.first() {
             let config = RoomConfig {
                 title: title.clone(),
                 is_public: *is_public,
@@ -97,21 +104,21 @@ impl Writer<'_> {
         }
         let room = room.ok_or_else(|| OpsError::Rejected(text!("the name is reserved or already taken in Hearth")))?;
 
-        for group in change.removed(Category::RoomGroups) {
+        for group in diff.removed(Category::RoomGroups) {
             if let Some(group) = self.cx.storage.groups().get(self.host.id, group).await? {
                 rooms.set_group(room, group.number, None).await?;
             }
         }
         let mut affiliations = Vec::new();
-        for part in change.parts.clone() {
+        for part in diff.pending.clone() {
             match part {
-                Part::Affiliation { jid, affiliation, nick } => affiliations.push(RoomAffiliation {
+                RecordPart::Affiliation { jid, affiliation, nick } => affiliations.push(RoomAffiliation {
                     nick: nick.clone(),
                     ..RoomAffiliation::new(jid, affiliation)
                 }),
-                Part::Subject { stanza } => rooms.set_subject(room, stanza.as_bytes()).await?,
-                Part::RoomGroup { group, affiliation } => {
-                    if let Some(group) = change.skip_if_rejected(part, self.require_group(group).await)? {
+                RecordPart::Subject { stanza } => rooms.set_subject(room, stanza.as_bytes()).await?,
+                RecordPart::RoomGroup { group, affiliation } => {
+                    if let Some(group) = diff.skip_if_rejected(part, self.require_group(group).await)? {
                         rooms.set_group(room, group.number, Some(affiliation)).await?;
                     }
                 }
@@ -119,7 +126,7 @@ impl Writer<'_> {
             }
         }
         // Also remove the owner affiliation of the empty creator used above.
-        let removed = change.removed(Category::Affiliations).chain([""]).map(str::to_owned);
+        let removed = diff.removed(Category::Affiliations).chain([""]).map(str::to_owned);
         rooms
             .set_affiliations(room, &affiliations, &removed.collect::<Vec<_>>())
             .await?;

@@ -1,5 +1,9 @@
 //! Stores imported properties, authentication backends and roles. Most changes go through the same operations that an
 //! administrator would use, so they appear in the audit log.
+//!
+//! The settings arrive as an import record. Each [`RecordPart`] of that record is one setting, such as a property
+//! or a backend. The [`RecordDiff`] lists the parts that were added, changed or removed on the old server since the
+//! previous import.
 
 use base::settings::Value;
 use ops::{
@@ -12,11 +16,11 @@ use ops::{
 };
 use storage::ArchiveLimitOverrides;
 
-use super::{Writer, diff::Change};
-use crate::records::{Category, Part};
+use super::{BatchWriter, diff::RecordDiff};
+use crate::records::{Category, RecordPart};
 
 /// Imported properties that restrict access and have permissive defaults.
-const RESTRICTIONS: [&str; 7] = [
+const ACCESS_RESTRICTIONS: [&str; 7] = [
     "c2s.allowed",
     "connections.blocked",
     "console.allowed",
@@ -26,58 +30,61 @@ const RESTRICTIONS: [&str; 7] = [
     "s2s.enabled",
 ];
 
-impl Writer<'_> {
+impl BatchWriter<'_> {
     /// Stores the access restrictions. Must run before the data they protect is stored.
     ///
     /// # Errors
     /// Aborts the import if a restriction cannot be stored and its property still has the permissive default.
-    pub(super) async fn store_restrictions(&self, change: &mut Change<'_>) -> Result<(), OpsError> {
-        for part in change.parts.clone() {
+    pub(super) async fn store_access_restrictions(&self, diff: &mut RecordDiff<'_>) -> Result<(), OpsError> {
+        for part in diff.pending.clone() {
             let name = match part {
-                Part::Unconvertible { name, .. } => name.as_str(),
-                Part::Property { name, .. } if RESTRICTIONS.contains(&name.as_str()) => name.as_str(),
+                RecordPart::Unconvertible { name, .. } => name.as_str(),
+                RecordPart::Property { name, .. } if ACCESS_RESTRICTIONS.contains(&name.as_str()) => name.as_str(),
                 _ => continue,
             };
             let is_default = self.cx.properties.get(name).await?.source == PropertySource::Default;
-            let result = Box::pin(self.store_setting(part, change.had_part(part))).await;
+            let result = Box::pin(self.store_setting(part, diff.was_part_imported(part))).await;
             if let Err(error) = &result
                 && is_default
                 && !error.is_unavailable()
             {
                 return Err(OpsError::Rejected(text!(
-                    "an access restriction would be lost: {why}. Set the property {name} yourself, then import again",
-                    why = error.text()
+                    "an access restriction would be lost: {reason}. Set {name} manually, then rerun the import",
+                    reason = error.text()
                 )));
             }
-            change.take_pending(part);
-            change.skip_if_rejected(part, result)?;
+            diff.take_pending(part);
+            diff.skip_if_rejected(part, result)?;
         }
         Ok(())
     }
 
-    pub(super) async fn store_settings(&mut self, change: &mut Change<'_>) -> Result<(), OpsError> {
-        let mut parts = change.parts.clone();
-        // Store secrets last, so that the properties naming the server that receives a secret are already in place.
-        parts.sort_by_key(|part| !self.destination_properties(part).is_empty());
+    /// Stores the remaining settings and updates the roles. A setting that was removed on the old server is kept,
+    /// whereas a removed administrator loses their role.
+    pub(super) async fn store_settings(&mut self, diff: &mut RecordDiff<'_>) -> Result<(), OpsError> {
+        let mut parts = diff.pending.clone();
+        // Store secrets last, after their endpoint properties (such as the SMTP hostname and port).
+        parts.sort_by_key(|part| !self.endpoint_properties(part).is_empty());
         for part in parts {
-            let result = match Box::pin(self.require_imported_destination(part, change)).await {
-                Ok(()) => Box::pin(self.store_setting(part, change.had_part(part))).await,
+            let result = match Box::pin(self.check_secret_endpoint(part, diff)).await {
+                Ok(()) => Box::pin(self.store_setting(part, diff.was_part_imported(part))).await,
                 Err(error) => Err(error),
             };
-            change.skip_if_rejected(part, result)?;
+            diff.skip_if_rejected(part, result)?;
         }
-        Box::pin(self.store_administrators(change)).await?;
+        Box::pin(self.store_administrators(diff)).await?;
 
-        for key in std::mem::take(&mut change.removed) {
-            let reason = if key.0 != Category::Administrators {
+        for key in std::mem::take(&mut diff.removed) {
+            let (category, name) = &key;
+            let reason = if *category != Category::Administrators {
                 text!("removed on the old server, but kept in Hearth")
-            } else if let Err(error) = self.revoke_role(&key.1).await {
+            } else if let Err(error) = self.revoke_role(name).await {
                 error.text()
             } else {
-                change.removed.push(key);
+                diff.removed.push(key);
                 continue;
             };
-            change.add_remark(&key, reason);
+            diff.add_info(&key, reason);
         }
         if !self.is_dry_run {
             self.host = self.cx.host_details(&self.host.domain).await?;
@@ -85,11 +92,11 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// If `part` is a secret property, such as an SMTP password, returns the properties that identify the server it is
+    /// If `part` is a secret property, such as an SMTP password, returns the properties that define the endpoint it is
     /// sent to. Otherwise returns an empty list.
-    fn destination_properties(&self, part: &Part) -> &'static [&'static str] {
+    fn endpoint_properties(&self, part: &RecordPart) -> &'static [&'static str] {
         match part {
-            Part::Property { name, .. } => self
+            RecordPart::Property { name, .. } => self
                 .cx
                 .properties
                 .definition(name)
@@ -98,20 +105,20 @@ impl Writer<'_> {
         }
     }
 
-    /// Rejects a secret if Hearth would send it to a server other than the one in the imported settings.
-    async fn require_imported_destination(&self, part: &Part, change: &Change<'_>) -> Result<(), OpsError> {
-        let destination = self.destination_properties(part);
-        for other in &change.record.parts {
-            if let (Part::Property { name: secret, .. }, Part::Property { name, value, .. }) = (part, other)
-                && destination.contains(&name.as_str())
+    /// Rejects a secret if Hearth would send it to an endpoint other than the imported one, which would leak it.
+    async fn check_secret_endpoint(&self, part: &RecordPart, diff: &RecordDiff<'_>) -> Result<(), OpsError> {
+        let endpoint_properties = self.endpoint_properties(part);
+        for other in &diff.record.parts {
+            if let (RecordPart::Property { name: secret, .. }, RecordPart::Property { name, value, .. }) = (part, other)
+                && endpoint_properties.contains(&name.as_str())
             {
-                let is_imported = match self.is_dry_run {
-                    true => change.has_part(&other.key()),
+                let matches_import = match self.is_dry_run {
+                    true => diff.is_part_accepted(&other.key()),
                     false => self.cx.properties.get(name).await?.value.to_string() == *value,
                 };
-                if !is_imported {
+                if !matches_import {
                     return Err(OpsError::Rejected(text!(
-                        "{secret} would be sent to a different server: unset it first, or enter it again along with {name}"
+                        "skipped {secret} because {name} differs from the imported value: set both manually"
                     )));
                 }
             }
@@ -119,15 +126,18 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Stores one setting. `is_update` is true if an earlier import stored the part.
-    async fn store_setting(&self, part: &Part, is_update: bool) -> Result<(), OpsError> {
+    /// Stores one setting. `is_update` is true if an earlier import stored a version of it.
+    async fn store_setting(&self, part: &RecordPart, is_update: bool) -> Result<(), OpsError> {
         let cx = self.cx;
         let host = self.host.domain.clone();
         match part.clone() {
-            Part::Property { name, value, entry } => {
-                self.set_property(&name, &value, entry.as_deref(), is_update).await
-            }
-            Part::Source { name, settings } => {
+            RecordPart::Property {
+                name,
+                value,
+                entry: entry_key,
+            } => self.set_property(&name, &value, entry_key.as_deref(), is_update).await,
+            // An authentication backend. A new one is placed first in the host's backend order.
+            RecordPart::Source { name, settings } => {
                 if !is_update && ops::auth_backends::exists(cx, &host, &name).await? {
                     return Err(OpsError::Rejected(text!("already set in Hearth")));
                 }
@@ -144,17 +154,17 @@ impl Writer<'_> {
                     false => cx.call(SetBackend { host, name, body }).await,
                 }
             }
-            Part::Unconvertible { origin, .. } => Err(OpsError::Rejected(text!("{origin} cannot be converted"))),
+            RecordPart::Unconvertible { origin, .. } => Err(OpsError::Rejected(text!("{origin} cannot be converted"))),
             _ if self.is_dry_run => Ok(()),
             // The host's default MUC service, which is stored with an empty subdomain, already exists.
-            Part::RoomService { subdomain, .. }
+            RecordPart::RoomService { subdomain, .. }
                 if self
                     .room_service(&subdomain)
                     .is_ok_and(|service| service.subdomain.is_empty()) =>
             {
                 Ok(())
             }
-            Part::RoomService {
+            RecordPart::RoomService {
                 subdomain,
                 title,
                 is_hidden: hidden,
@@ -169,30 +179,33 @@ impl Writer<'_> {
                 })
                 .await
             }
-            Part::Archives {
-                keep_days,
-                is_compliance,
-            } => self.configure_archives(keep_days, is_compliance, is_update).await,
+            RecordPart::Archives {
+                keep_days: retention_days,
+                is_compliance: enable_compliance,
+            } => {
+                self.configure_archives(retention_days, enable_compliance, is_update)
+                    .await
+            }
             _ => Ok(()),
         }
     }
 
-    /// Sets a property, unless the operator has already set it in Hearth. If `entry` is given, adds or replaces only
-    /// the list entry with that key. `is_update` is true if an earlier import set the property, which allows
-    /// overwriting it.
+    /// Sets a property, unless the administrator has already set it in Hearth. If `entry_key` is given, adds or
+    /// replaces only the list entry with that key. `is_update` is true if an earlier import set the property, which
+    /// allows overwriting it.
     async fn set_property(
         &self,
         name: &str,
         value: &str,
-        entry: Option<&str>,
+        entry_key: Option<&str>,
         is_update: bool,
     ) -> Result<(), OpsError> {
         let properties = &self.cx.properties;
         let current = properties.get(name).await?;
-        let value = match entry {
-            Some(entry) => {
+        let value = match entry_key {
+            Some(key) => {
                 let mut list = properties.effective_list(name).await?;
-                list.retain(|other| other.split('=').next() != Some(entry));
+                list.retain(|entry| entry.split('=').next() != Some(key));
                 list.push(value.to_owned());
                 list.join(",")
             }
@@ -207,17 +220,18 @@ impl Writer<'_> {
     }
 
     /// Sets the host's archive retention and enables the compliance archive if requested. The host needs its own
-    /// retention limits, because under the server-wide ones old imported messages would be deleted within an hour.
+    /// retention limits, because the server-wide limits would purge old imported messages within an hour.
     async fn configure_archives(
         &self,
-        keep_days: u32,
+        retention_days: u32,
         enable_compliance: bool,
         is_update: bool,
     ) -> Result<(), OpsError> {
         let archives = self.cx.storage.archives();
         if is_update || archives.host_limits(self.host.id).await? == ArchiveLimitOverrides::default() {
             let limits = ArchiveLimitOverrides {
-                max_days: Some(keep_days),
+                max_days: Some(retention_days),
+                // 0 means unlimited.
                 max_messages: Some(0),
             };
             archives.set_host_limits(self.host.id, limits).await?;
@@ -225,8 +239,9 @@ impl Writer<'_> {
         if enable_compliance && self.host.compliance.since.is_none() {
             let enable = EnableCompliance {
                 host: self.host.domain.clone(),
-                keep_days: Some(keep_days),
+                keep_days: Some(retention_days),
                 notice: None,
+                // Do not backfill from the existing archives.
                 only_new: true,
             };
             self.cx.call(enable).await?;
@@ -243,6 +258,7 @@ impl Writer<'_> {
                     .call(RevokeRole {
                         jid,
                         transfer_to: None,
+                        // Also revoke the links and integrations that this administrator created.
                         end: true,
                     })
                     .await

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     openfire::tables::{Index, Row},
-    records::{Category, Part, Record, RecordKind},
+    records::{Category, Record, RecordKind, RecordPart},
 };
 
 /// Tables scanned for usernames when Openfire keeps its accounts in LDAP or an external database.
@@ -43,8 +43,8 @@ pub(super) struct AccountSummary {
     pub(super) has_sha_1_only: bool,
     /// Number of contacts in the largest roster.
     pub(super) largest_roster: usize,
-    /// Each administrator's [`Part::Password`], by localpart.
-    pub(super) administrator_passwords: HashMap<String, Part>,
+    /// Each administrator's [`RecordPart::Password`], by localpart.
+    pub(super) administrator_passwords: HashMap<String, RecordPart>,
 }
 
 /// The per-account tables, indexed by localpart.
@@ -92,14 +92,20 @@ impl Converter<'_> {
         let administrators: Vec<_> = configured.filter_map(|name| data.jids.parse_local_user(name)).collect();
         for name in self.users.clone() {
             let record = self.convert_account(&name, &mut tables, backends)?;
-            let contacts = record.parts.iter().filter(|part| matches!(part, Part::Contact { .. }));
+            let contacts = record
+                .parts
+                .iter()
+                .filter(|part| matches!(part, RecordPart::Contact { .. }));
             summary.largest_roster = summary.largest_roster.max(contacts.count());
             summary.has_sha_1_only |= record
                 .parts
                 .iter()
-                .any(|part| matches!(part, Part::Password { password: None, .. }));
+                .any(|part| matches!(part, RecordPart::Password { password: None, .. }));
             if administrators.contains(&name)
-                && let Some(password) = record.parts.iter().find(|part| matches!(part, Part::Password { .. }))
+                && let Some(password) = record
+                    .parts
+                    .iter()
+                    .find(|part| matches!(part, RecordPart::Password { .. }))
             {
                 summary.administrator_passwords.insert(name, password.clone());
             }
@@ -201,7 +207,7 @@ impl Converter<'_> {
             Some(Ok(_)) => None,
             _ => backends.for_accounts(),
         };
-        let mut parts = vec![Part::Account {
+        let mut parts = vec![RecordPart::Account {
             display_name: full_name.clone(),
             source: backend.map(str::to_owned),
         }];
@@ -225,7 +231,7 @@ impl Converter<'_> {
             .take(name)?
             .into_iter()
             .filter(|row| !row.text("name").starts_with("console."));
-        parts.extend(values.map(|row| Part::Value {
+        parts.extend(values.map(|row| RecordPart::Value {
             name: row.text("name").to_owned(),
             value: row.text("propvalue").to_owned(),
         }));
@@ -256,7 +262,7 @@ impl Converter<'_> {
         })
     }
 
-    fn convert_lock(&mut self, flag: &Row, name: &str) -> Option<Part> {
+    fn convert_lock(&mut self, flag: &Row, name: &str) -> Option<RecordPart> {
         let until = flag.time("endtime");
         if flag.text("name") != "lockout" || until.is_some_and(|until| until <= Timestamp::now()) {
             return None;
@@ -267,11 +273,11 @@ impl Converter<'_> {
             self.note_skipped(Category::Locks, reason, name.to_owned());
             return None;
         }
-        Some(Part::Lock { until })
+        Some(RecordPart::Lock { until })
     }
 
     /// Builds the vCard, merging in the full name and email address that Openfire stores separately.
-    fn convert_vcard(&mut self, row: Option<&Row>, name: &str, [full_name, email]: [&str; 2]) -> Option<Part> {
+    fn convert_vcard(&mut self, row: Option<&Row>, name: &str, [full_name, email]: [&str; 2]) -> Option<RecordPart> {
         let stored = row
             .and_then(|row| self.parse_xml(row.text("vcard"), ns::VCARD, Category::Profiles, &|| row.location(name)));
         let is_stored = stored.is_some();
@@ -293,24 +299,24 @@ impl Converter<'_> {
             let reason = text!("the vCard's email address is used instead of the account's");
             self.note_altered(Category::Profiles, reason, format!("{name}: {email}"));
         }
-        (is_stored || !card.nodes.is_empty()).then(|| Part::Vcard { xml: card.to_xml() })
+        (is_stored || !card.nodes.is_empty()).then(|| RecordPart::Vcard { xml: card.to_xml() })
     }
 
     /// Adds a private XML element (XEP-0049).
-    pub(super) fn add_private_xml(&mut self, element: &Element, user: &str, parts: &mut Vec<Part>) {
+    pub(super) fn add_private_xml(&mut self, element: &Element, user: &str, parts: &mut Vec<RecordPart>) {
         if element.is("storage", ns::LEGACY_BOOKMARKS) {
             return self.add_legacy_bookmarks(element, user, parts);
         }
         let name = element.name.to_string();
         let namespace = element.ns.to_string();
-        parts.push(Part::Private {
+        parts.push(RecordPart::Private {
             name,
             namespace,
             xml: element.to_xml(),
         });
     }
 
-    fn convert_offline_message(&mut self, row: &Row, account: &Jid) -> Option<Part> {
+    fn convert_offline_message(&mut self, row: &Row, account: &Jid) -> Option<RecordPart> {
         let location = || {
             row.location(&format!(
                 "{}: {}",
@@ -338,7 +344,7 @@ impl Converter<'_> {
         // `log_id` reserves four consecutive IDs per message. The first three are for archived copies, and the last is
         // for the offline queue.
         let id = log_id(at, row.int("messageid").unwrap_or(0)) + 3;
-        Some(Part::Offline {
+        Some(RecordPart::Offline {
             id,
             from,
             stanza: serialize(&message),

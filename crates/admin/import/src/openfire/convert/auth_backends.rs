@@ -8,7 +8,7 @@ use i18n::{Text, text};
 use super::Converter;
 use crate::{
     openfire::{jdbc, properties::Properties},
-    records::{Category, Part},
+    records::{Category, RecordPart},
 };
 
 type Settings = Vec<(String, String)>;
@@ -29,8 +29,8 @@ impl Backends {
     }
 
     /// Yields the backends in reverse order, because each one is inserted at the front of the host's list.
-    pub(super) fn into_parts(self) -> impl Iterator<Item = Part> {
-        self.all.into_iter().rev().map(|(name, settings)| Part::Source {
+    pub(super) fn into_parts(self) -> impl Iterator<Item = RecordPart> {
+        self.all.into_iter().rev().map(|(name, settings)| RecordPart::Source {
             name: name.to_owned(),
             settings,
         })

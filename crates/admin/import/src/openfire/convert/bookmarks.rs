@@ -11,7 +11,7 @@ use protocol::{
 };
 
 use super::{Converter, accounts::MAX_NAME_BYTES, invalid_jid, property_value};
-use crate::records::{Category, Part};
+use crate::records::{Category, RecordPart};
 
 /// The bookmarks that an administrator has assigned to users through a plugin.
 ///
@@ -21,7 +21,7 @@ pub(super) struct ServerBookmarks(Vec<(Element, bool, Option<HashSet<String>>)>)
 
 impl Converter<'_> {
     /// Adds the bookmarks in an XEP-0048 `<storage/>` element to `parts`.
-    pub(super) fn add_legacy_bookmarks(&mut self, storage: &Element, user: &str, parts: &mut Vec<Part>) {
+    pub(super) fn add_legacy_bookmarks(&mut self, storage: &Element, user: &str, parts: &mut Vec<RecordPart>) {
         for element in storage.elements() {
             let mut element = element.clone();
             // The plugins mark their bookmarks with `<shared_bookmark/>`, and clients keep that marker when they save
@@ -41,7 +41,7 @@ impl Converter<'_> {
     }
 
     /// Adds an XEP-0402 bookmark item.
-    pub(super) fn add_bookmark_item(&mut self, id: &str, payload: &Element, user: &str, parts: &mut Vec<Part>) {
+    pub(super) fn add_bookmark_item(&mut self, id: &str, payload: &Element, user: &str, parts: &mut Vec<RecordPart>) {
         let room = self
             .data
             .jids
@@ -53,7 +53,7 @@ impl Converter<'_> {
         let storage = bookmarks::to_storage(std::slice::from_ref(&room), None);
         let xml = storage.elements().map(Element::to_xml).collect();
         add_once(
-            Part::Bookmark {
+            RecordPart::Bookmark {
                 address: room.jid.to_string(),
                 xml,
                 item: Some(room.to_payload().to_xml()),
@@ -122,9 +122,9 @@ impl Converter<'_> {
 
 impl ServerBookmarks {
     /// Adds the bookmarks that apply to `user`, except where the user has already bookmarked the same room or URL.
-    pub(super) fn add_to(&self, user: &str, parts: &mut Vec<Part>) {
+    pub(super) fn add_to(&self, user: &str, parts: &mut Vec<RecordPart>) {
         let full_name = match parts.first() {
-            Some(Part::Account { display_name, .. }) => display_name.clone(),
+            Some(RecordPart::Account { display_name, .. }) => display_name.clone(),
             _ => String::new(),
         };
         for (element, uses_name_as_nick, users) in &self.0 {
@@ -141,10 +141,10 @@ impl ServerBookmarks {
 }
 
 /// Converts a child of `<storage/>`. Returns `None` for a room with an invalid JID.
-fn convert_bookmark(element: &Element) -> Option<Part> {
+fn convert_bookmark(element: &Element) -> Option<RecordPart> {
     if element.name != "conference" {
         let address = element.get("url").unwrap_or(&element.name).to_owned();
-        return Some(Part::Bookmark {
+        return Some(RecordPart::Bookmark {
             address,
             xml: element.to_xml(),
             item: None,
@@ -154,7 +154,7 @@ fn convert_bookmark(element: &Element) -> Option<Part> {
     let room = bookmarks::from_storage(&storage).pop()?;
     let mut element = element.clone();
     element.set_attr("jid", room.jid.as_str());
-    Some(Part::Bookmark {
+    Some(RecordPart::Bookmark {
         address: room.jid.to_string(),
         xml: element.to_xml(),
         item: Some(room.to_payload().to_xml()),
@@ -162,11 +162,11 @@ fn convert_bookmark(element: &Element) -> Option<Part> {
 }
 
 /// Adds a bookmark unless it is already present. Clients store the same bookmark in several formats.
-fn add_once(new: Part, parts: &mut Vec<Part>) {
+fn add_once(new: RecordPart, parts: &mut Vec<RecordPart>) {
     let key = new.key();
     if !parts
         .iter()
-        .any(|part| matches!(part, Part::Bookmark { address, .. } if *address == key.1))
+        .any(|part| matches!(part, RecordPart::Bookmark { address, .. } if *address == key.1))
     {
         parts.push(new);
     }

@@ -10,7 +10,7 @@ use crate::{
         Snapshot,
         tables::{Index, Row},
     },
-    records::{Category, Part},
+    records::{Category, RecordPart},
 };
 
 pub(super) struct ContactTables<'a> {
@@ -37,7 +37,7 @@ impl Converter<'_> {
         &mut self,
         account: &Jid,
         tables: &mut ContactTables<'_>,
-        parts: &mut Vec<Part>,
+        parts: &mut Vec<RecordPart>,
     ) -> Result<(), Text> {
         let name = account.local().unwrap_or_default();
         for row in tables.items.take(name)? {
@@ -61,7 +61,7 @@ impl Converter<'_> {
         Ok(())
     }
 
-    fn convert_contact(&mut self, account: &Jid, row: &Row, groups: &[Row]) -> Result<Part, Text> {
+    fn convert_contact(&mut self, account: &Jid, row: &Row, groups: &[Row]) -> Result<RecordPart, Text> {
         let jids = &self.data.jids;
         let raw_jid = row.text("jid");
         let location = || format!("{}: {raw_jid}", account.local().unwrap_or_default());
@@ -111,7 +111,7 @@ impl Converter<'_> {
         let name = self.sanitize(row.text("nick"), MAX_NAME_BYTES, Category::Contacts, &location);
         // Openfire hides roster items that represent nothing but a pending inbound request.
         let is_listed = request.is_none() || to || ask || !name.is_empty() || !group_names.is_empty();
-        Ok(Part::Contact {
+        Ok(RecordPart::Contact {
             jid: jid.to_string(),
             name,
             groups: group_names,
@@ -131,7 +131,7 @@ impl Converter<'_> {
         &mut self,
         list: &Element,
         is_default: bool,
-        parts: &mut Vec<Part>,
+        parts: &mut Vec<RecordPart>,
         location: &dyn Fn() -> String,
     ) {
         for rule in list.elements() {
@@ -141,17 +141,17 @@ impl Converter<'_> {
             let location = || format!("{} {value}", location()).trim_end().to_owned();
             match rule.get("type") {
                 Some("jid") if is_block => match self.data.jids.parse(value) {
-                    Some(jid) => parts.push(Part::Blocked { jid: jid.to_string() }),
+                    Some(jid) => parts.push(RecordPart::Blocked { jid: jid.to_string() }),
                     None => self.note_skipped(Category::Blocked, invalid_jid(), location()),
                 },
                 Some("group") if is_block => {
                     let members = parts.iter().filter_map(|part| match part {
-                        Part::Contact { jid, groups, .. } if groups.iter().any(|group| group == value) => {
+                        RecordPart::Contact { jid, groups, .. } if groups.iter().any(|group| group == value) => {
                             Some(jid.clone())
                         }
                         _ => None,
                     });
-                    let members: Vec<_> = members.map(|jid| Part::Blocked { jid }).collect();
+                    let members: Vec<_> = members.map(|jid| RecordPart::Blocked { jid }).collect();
                     parts.extend(members);
                     let reason =
                         text!("a roster group rule was converted to individual blocks for the group's current members");

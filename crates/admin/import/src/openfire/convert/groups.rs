@@ -7,7 +7,7 @@ use i18n::{StaticText, Text, text};
 use super::{Converter, accounts::MAX_NAME_BYTES, auth_backends::Backends, property_value};
 use crate::{
     openfire::jid_mapper::decode_group_jid,
-    records::{Category, Part, Record, RecordKind},
+    records::{Category, Record, RecordKind, RecordPart},
 };
 
 impl Converter<'_> {
@@ -37,8 +37,8 @@ impl Converter<'_> {
             }
             let members = admin_flags
                 .into_iter()
-                .map(|(localpart, is_admin)| Part::Member { localpart, is_admin });
-            let parts = [Part::Group {
+                .map(|(localpart, is_admin)| RecordPart::Member { localpart, is_admin });
+            let parts = [RecordPart::Group {
                 description,
                 source: backend.clone(),
             }]
@@ -63,7 +63,7 @@ impl Converter<'_> {
                 let viewers = property_value(&properties, "sharedRoster.groupList")
                     .unwrap_or_default()
                     .split(',');
-                Part::Sharing {
+                RecordPart::Sharing {
                     display_name: self.sanitize(display_name.trim(), MAX_NAME_BYTES, Category::SharedGroups, &|| {
                         name.clone()
                     }),

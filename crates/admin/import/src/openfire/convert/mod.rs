@@ -27,7 +27,7 @@ use crate::{
         tables::{Index, Row},
         transfer::ConvertedBatch,
     },
-    records::{Category, Note, Part, Record, RecordKind},
+    records::{Category, Note, Record, RecordKind, RecordPart},
     xep0227::parse_leniently,
 };
 
@@ -322,10 +322,10 @@ fn serialize(stanza: &Stanza) -> String {
     String::from_utf8(xml).unwrap_or_default()
 }
 
-fn property(name: &str, value: impl Into<String>) -> Part {
+fn property(name: &str, value: impl Into<String>) -> RecordPart {
     let name = name.to_owned();
     let value = value.into();
-    Part::Property {
+    RecordPart::Property {
         name,
         value,
         entry: None,
@@ -333,11 +333,11 @@ fn property(name: &str, value: impl Into<String>) -> Part {
 }
 
 /// Builds one entry of a list-valued property.
-fn list_entry(name: &str, value: &str) -> Part {
+fn list_entry(name: &str, value: &str) -> RecordPart {
     let entry = value.split('=').next().map(str::to_owned);
     let name = name.to_owned();
     let value = value.to_owned();
-    Part::Property { name, value, entry }
+    RecordPart::Property { name, value, entry }
 }
 
 /// Looks up a property in rows that have `name` and `propValue` columns.

@@ -15,7 +15,7 @@ use crate::{
         Snapshot,
         tables::{Index, Row},
     },
-    records::{Category, Part, Record, RecordKind},
+    records::{Category, Record, RecordKind, RecordPart},
 };
 
 /// Maps node configuration fields (XEP-0060 §16.4.4) to Openfire's columns.
@@ -79,7 +79,7 @@ impl Converter<'_> {
         &mut self,
         account: &Jid,
         tables: &mut NodeTables<'_>,
-        parts: &mut Vec<Part>,
+        parts: &mut Vec<RecordPart>,
     ) -> Result<(), Text> {
         let user = account.local().unwrap_or_default();
         // Skip the collection node that Openfire creates for each account. Hearth's PEP has no collections.
@@ -110,7 +110,7 @@ impl Converter<'_> {
             if !is_bookmarks {
                 let node = name.to_owned();
                 let config = config.to_stored(&NodeConfig::pep_default());
-                parts.push(Part::Node {
+                parts.push(RecordPart::Node {
                     node,
                     creator: account.to_string(),
                     config,
@@ -177,7 +177,7 @@ impl Converter<'_> {
             let items = self.read_items(&key, config.max_items, &mut tables)?;
             let node = name.to_owned();
             let config = config.to_stored(&NodeConfig::service_default());
-            let mut parts = vec![Part::Node {
+            let mut parts = vec![RecordPart::Node {
                 node,
                 creator: creator.to_string(),
                 config,
@@ -295,9 +295,9 @@ impl Converter<'_> {
         (key, owner): (&str, &Jid),
         items: Vec<Item>,
         tables: &mut NodeTables<'_>,
-        parts: &mut Vec<Part>,
+        parts: &mut Vec<RecordPart>,
     ) -> Result<(), Text> {
-        parts.extend(items.into_iter().map(|(id, publisher, payload)| Part::Item {
+        parts.extend(items.into_iter().map(|(id, publisher, payload)| RecordPart::Item {
             node: node.to_owned(),
             id,
             publisher: publisher.as_ref().unwrap_or(owner).bare_str().to_owned(),
@@ -326,18 +326,18 @@ impl Converter<'_> {
                     self.note_skipped(category, text!("Openfire has no such account"), location());
                 }
                 Some(jid) if category == Category::NodeAffiliations => {
-                    parts.push(Part::NodeAffiliation {
+                    parts.push(RecordPart::NodeAffiliation {
                         node,
                         jid: jid.bare_str().to_owned(),
                         affiliation: value,
                     });
                 }
-                Some(jid) if value == "unconfigured" => parts.push(Part::Subscription {
+                Some(jid) if value == "unconfigured" => parts.push(RecordPart::Subscription {
                     node,
                     jid: jid.to_string(),
                     state: "pending".to_owned(),
                 }),
-                Some(jid) => parts.push(Part::Subscription {
+                Some(jid) => parts.push(RecordPart::Subscription {
                     node,
                     jid: jid.to_string(),
                     state: value,

@@ -7,7 +7,7 @@ use protocol::sasl::scram::{DerivedKeys, Hash};
 
 use crate::{
     openfire::{Snapshot, security::Ciphers, tables::Row},
-    records::Part,
+    records::RecordPart,
     xep0227::Keys,
 };
 
@@ -31,7 +31,7 @@ impl Passwords {
     ///
     /// # Errors
     /// Returns the reason if neither is available.
-    pub(super) fn recover(&self, user: &Row, scram: &[Row]) -> Result<Part, Text> {
+    pub(super) fn recover(&self, user: &Row, scram: &[Row]) -> Result<RecordPart, Text> {
         let keys = scram_keys(
             scram
                 .iter()
@@ -67,12 +67,12 @@ impl Passwords {
             Some(password) if password.is_empty() => {
                 Err(text!("the password is empty: send the user a password reset link"))
             }
-            Some(_) => Ok(Part::Password {
+            Some(_) => Ok(RecordPart::Password {
                 password,
                 keys: None,
                 fingerprint,
             }),
-            None => Ok(Part::Password {
+            None => Ok(RecordPart::Password {
                 password,
                 keys,
                 fingerprint,

@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     openfire::{Snapshot, jid_mapper::decode_group_jid, tables::Row},
-    records::{Category, Part, Record, RecordKind},
+    records::{Category, Record, RecordKind, RecordPart},
 };
 
 /// Maps boolean room configuration fields to Openfire's columns.
@@ -115,7 +115,7 @@ impl Converter<'_> {
     }
 
     /// Converts a room's configuration. `service` holds the MUC service's properties.
-    fn convert_room_config(&mut self, row: &Row, room: &Room, service: &[Row]) -> Part {
+    fn convert_room_config(&mut self, row: &Row, room: &Room, service: &[Row]) -> RecordPart {
         let location = || room.name.clone();
         let [title, description, password] = ["naturalname", "description", "roompassword"]
             .map(|column| self.sanitize(row.text(column), MAX_NAME_BYTES, Category::Rooms, &location));
@@ -193,7 +193,7 @@ impl Converter<'_> {
         let roles = Field::new("muc#roomconfig_presencebroadcast", FieldKind::ListMulti)
             .values_from(roles.map(|(_, role)| role));
         let form = fields.fold(Form::new(FormKind::Submit).field(roles), Form::field);
-        Part::Room {
+        RecordPart::Room {
             title,
             is_public,
             form: form.to_element().to_xml(),
@@ -201,7 +201,12 @@ impl Converter<'_> {
     }
 
     /// Converts a room's subject. `last_change` is the time and author of the last subject change in the room's history.
-    fn convert_subject(&mut self, row: &Row, room: &Room, last_change: Option<&(Timestamp, String)>) -> Option<Part> {
+    fn convert_subject(
+        &mut self,
+        row: &Row,
+        room: &Room,
+        last_change: Option<&(Timestamp, String)>,
+    ) -> Option<RecordPart> {
         let text = row.non_empty("subject")?;
         let location = || room.name.clone();
         // Since schema 38, the column may hold a complete message stanza.
@@ -235,13 +240,13 @@ impl Converter<'_> {
             by: room.jid.clone(),
         };
         let message = to_room_history(message, &room.jid, nick.as_deref().unwrap_or_default());
-        Some(Part::Subject {
+        Some(RecordPart::Subject {
             stanza: serialize(&message.child(&id.to_element())),
         })
     }
 
     /// Converts `ofMucAffiliation` and `ofMucMember` rows. If a JID has several rows, the first one wins.
-    fn convert_affiliations(&mut self, room: &Room, rows: impl Iterator<Item = Row>, parts: &mut Vec<Part>) {
+    fn convert_affiliations(&mut self, room: &Room, rows: impl Iterator<Item = Row>, parts: &mut Vec<RecordPart>) {
         let mut by_jid = BTreeMap::<String, (&str, Option<String>)>::new();
         let mut has_owner = false;
         for row in rows {
@@ -256,7 +261,7 @@ impl Converter<'_> {
                 (Some(group), _) if affiliation == "outcast" => self.banned_members(&group, room),
                 (Some(group), _) => {
                     has_owner |= affiliation == "owner";
-                    parts.push(Part::RoomGroup {
+                    parts.push(RecordPart::RoomGroup {
                         group: group.trim().to_owned(),
                         affiliation: affiliation.to_owned(),
                     });
@@ -287,7 +292,7 @@ impl Converter<'_> {
             self.note_altered(Category::Rooms, reason, room.name.clone());
         }
         let by_jid = by_jid.into_iter();
-        parts.extend(by_jid.map(|(jid, (affiliation, nick))| Part::Affiliation {
+        parts.extend(by_jid.map(|(jid, (affiliation, nick))| RecordPart::Affiliation {
             jid,
             affiliation: affiliation.to_owned(),
             nick,

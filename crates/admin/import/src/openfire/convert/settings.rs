@@ -13,7 +13,7 @@ use super::{
     messages::{MessageSurvey, enables_compliance},
     networks, property, property_value,
 };
-use crate::records::{Category, Part, Record, RecordKind};
+use crate::records::{Category, Record, RecordKind, RecordPart};
 
 /// Conversion from an Openfire property value to its Hearth equivalent.
 #[derive(Clone, Copy)]
@@ -108,7 +108,7 @@ impl Converter<'_> {
                 .get("conversation.maxAge")
                 .and_then(|days| days.parse().ok())
                 .unwrap_or(0);
-            parts.push(Part::Archives {
+            parts.push(RecordPart::Archives {
                 keep_days,
                 is_compliance: has_compliance_archive,
             });
@@ -123,12 +123,12 @@ impl Converter<'_> {
         let names: BTreeSet<_> = parts
             .iter()
             .filter_map(|part| match part {
-                Part::Property {
+                RecordPart::Property {
                     name,
                     value,
                     entry: None,
                 } if !name.contains("secret") && name != "mail.password" => Some(format!("{name} = {value}")),
-                Part::Property { name, .. } => Some(name.clone()),
+                RecordPart::Property { name, .. } => Some(name.clone()),
                 _ => None,
             })
             .collect();
@@ -174,7 +174,7 @@ impl Converter<'_> {
                 .parse_local_user(name)
                 .filter(|user| self.users.contains(user))
             {
-                Some(localpart) => parts.push(Part::Administrator {
+                Some(localpart) => parts.push(RecordPart::Administrator {
                     password: summary.administrator_passwords.get(&localpart).cloned().map(Box::new),
                     localpart,
                 }),
@@ -197,7 +197,7 @@ impl Converter<'_> {
             .collect()
     }
 
-    fn convert_properties(&mut self) -> Vec<Part> {
+    fn convert_properties(&mut self) -> Vec<RecordPart> {
         let properties = &self.data.properties;
         let mut parts = Vec::new();
         for (openfire_name, hearth_name, conversion) in COUNTERPARTS {
@@ -271,7 +271,7 @@ impl Converter<'_> {
         parts
     }
 
-    fn convert_room_services(&mut self, parts: &mut Vec<Part>) -> Result<(), Text> {
+    fn convert_room_services(&mut self, parts: &mut Vec<RecordPart>) -> Result<(), Text> {
         let tables = &self.data.tables;
         let mut values = tables.index("ofmucserviceprop", |row| row.text("serviceid").to_owned())?;
         for row in tables.load_rows("ofmucservice")? {
@@ -305,7 +305,7 @@ impl Converter<'_> {
             let title = self.sanitize(row.text("description"), MAX_NAME_BYTES, Category::RoomServices, &|| {
                 subdomain.clone()
             });
-            parts.push(Part::RoomService {
+            parts.push(RecordPart::RoomService {
                 subdomain,
                 title,
                 is_hidden: row.flag("ishidden"),
@@ -316,7 +316,7 @@ impl Converter<'_> {
     }
 
     /// Adds the federation allowlist and blocklist, and the component secrets.
-    fn convert_federation(&mut self, parts: &mut Vec<Part>) -> Result<(), Text> {
+    fn convert_federation(&mut self, parts: &mut Vec<RecordPart>) -> Result<(), Text> {
         let tables = &self.data.tables;
         let properties = &self.data.properties;
         let has_allowlist = properties.get("xmpp.server.permission") == Some("whitelist");
@@ -389,8 +389,8 @@ fn not_imported() -> Text {
 
 /// Marks the Openfire access restriction `origin` as impossible to convert. The import then stops until the operator
 /// has set the Hearth property `name` manually.
-fn unconvertible(origin: &str, name: &str) -> Part {
-    Part::Unconvertible {
+fn unconvertible(origin: &str, name: &str) -> RecordPart {
+    RecordPart::Unconvertible {
         name: name.to_owned(),
         origin: origin.to_owned(),
     }
