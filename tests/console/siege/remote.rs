@@ -98,7 +98,7 @@ impl Remote {
 /// Serves one stream opened by the server under test.
 async fn serve(mut stream: Peer, received: StanzaLog) {
     stream.respond_to_header().await;
-    while let Ok(frame) = stream.next_without_deadline().await {
+    while let Ok(frame) = stream.next_without_timeout().await {
         let outcome = Outcome::Valid;
         let response = match frame {
             Frame::Stanza(stanza) => {

@@ -8,7 +8,7 @@ mod proxy;
 use std::{net::SocketAddr, sync::Arc};
 
 use arc_swap::ArcSwap;
-use http_server::{Bosh, ClientListener, ClientPages, DirectTlsPorts, HttpSettings};
+use http_server::{Bosh, ClientHttpState, ClientListener, DirectTlsPorts, HttpSettings};
 use protocol::{Jid, ns};
 use testkit::{
     client::{Client, authenticate},
@@ -31,7 +31,7 @@ fn listen_with(server: &Server, settings: HttpSettings, tls: Option<TlsServer>) 
     let listener = Listener::bind(address, ListenerSettings::default(), limiter.clone()).expect("a free port");
     let address = listener.local_addr();
     let bosh = Bosh::new(server.clients.clone(), limiter);
-    let pages = ClientPages {
+    let pages = ClientHttpState {
         clients: server.clients.clone(),
         bosh: bosh.clone(),
         settings: Arc::new(ArcSwap::from_pointee(settings)),

@@ -58,7 +58,7 @@ fn rename_keys(kind: NameKind, map: &mut Map<String, Value>) -> Result<Vec<&'sta
     Ok(used)
 }
 
-pub(crate) fn add_headers(headers: &mut HeaderMap, used: &[&Alias]) {
+pub(crate) fn add_deprecation_headers(headers: &mut HeaderMap, used: &[&Alias]) {
     for alias in used {
         let notice = HeaderValue::try_from(alias.to_string()).expect("aliases are printable ASCII");
         headers.append(DEPRECATION_NOTICE, notice);

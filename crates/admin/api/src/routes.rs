@@ -73,7 +73,7 @@ pub(crate) fn public() -> Router {
 async fn respond(api: &Api, endpoint: &Endpoint, path_alias: Option<&'static Alias>, request: Request) -> Response {
     let mut used_aliases = Vec::from_iter(path_alias);
     let mut response = handle(api, endpoint, request, &mut used_aliases).await.into_response();
-    aliases::add_headers(response.headers_mut(), &used_aliases);
+    aliases::add_deprecation_headers(response.headers_mut(), &used_aliases);
     response
 }
 

@@ -100,8 +100,8 @@ const ENDPOINT: Check = Check {
             ("http", Some(Host::Ipv6(address))) => address.is_loopback(),
             _ => false,
         };
-        let is_plain = text.len() <= 1000 && text.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'@');
-        text.is_empty() || (is_plain && Url::parse(text).is_ok_and(is_safe))
+        let is_well_formed = text.len() <= 1000 && text.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'@');
+        text.is_empty() || (is_well_formed && Url::parse(text).is_ok_and(is_safe))
     },
 };
 

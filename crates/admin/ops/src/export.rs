@@ -57,7 +57,7 @@ pub fn items_element(node: &str, items: &[PubsubItem]) -> Element {
 #[must_use]
 pub fn too_large() -> StorageError {
     StorageError::TooLarge {
-        what: StaticText("the document, in bytes,"),
+        what: StaticText("the size of the document in bytes"),
         limit: DOCUMENT_MAX_BYTES,
     }
 }

@@ -46,8 +46,9 @@ pub(crate) async fn keep_connected(core: Arc<Core>, peer: Arc<Peer>, purpose: Pu
 }
 
 fn should_dial(core: &Core, peer: &Peer, purpose: Purpose) -> bool {
-    let is_possible = purpose != Purpose::Data || core.group().is_some();
-    is_possible && !peer.is_up(purpose) && !peer.addresses.lock().is_empty()
+    // Data connections require Raft group membership.
+    let can_dial = purpose != Purpose::Data || core.group().is_some();
+    can_dial && !peer.is_up(purpose) && !peer.addresses.lock().is_empty()
 }
 
 /// Waits before the next attempt. The backoff ends early if the peer's state changes, but `HIGHER_ID_DELAY` always

@@ -91,12 +91,12 @@ impl Peer {
 
     /// Receives the next frame, or returns an error if the connection has closed.
     pub async fn next(&mut self) -> io::Result<Frame> {
-        let frame = timeout(STEP_TIMEOUT, self.next_without_deadline()).await;
+        let frame = timeout(STEP_TIMEOUT, self.next_without_timeout()).await;
         frame.expect("timed out waiting for a frame")
     }
 
     /// Like [`Self::next`], but never times out. Use this for streams that may stay idle.
-    pub async fn next_without_deadline(&mut self) -> io::Result<Frame> {
+    pub async fn next_without_timeout(&mut self) -> io::Result<Frame> {
         match self.0.next_frame().await {
             Ok(frame) => Ok(frame),
             Err(ConnectionError::Lost(error)) => Err(error),

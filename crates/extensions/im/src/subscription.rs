@@ -267,7 +267,7 @@ async fn redeem_invitation(cx: &Context, account: &Account, contact: &Jid, reque
     let used = cx
         .storage()
         .invitations()
-        .use_for_contact(&token.hash(), account.id)
+        .redeem_for_contact(&token.hash(), account.id)
         .await;
     // XEP-0379 §4.1: without a valid token, fall back to manual approval.
     used.unwrap_or_else(|error| {

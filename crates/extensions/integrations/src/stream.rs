@@ -173,7 +173,7 @@ impl Integrations {
         // Wait for all nodes to write their earlier events, which may still be buffered, especially after an outage. A
         // dead node cannot stall this for long, because it soon leaves the cluster.
         let flushing = async {
-            while router.forwarder().flush_cluster_log().await.is_err() {
+            while router.forwarder().flush_all_message_logs().await.is_err() {
                 sleep(POLL_INTERVAL).await;
             }
         };

@@ -28,7 +28,7 @@ use async_recursion::async_recursion as boxed;
 
 pub use bosh::{Bosh, BoshCondition, BoshForwarder, BoshResponse, BoshSettings, BoxFuture, MAX_BOSH_REQUEST_BYTES};
 pub use clients::{
-    ClientListener, ClientPages, DirectTlsPorts, ProviderFileError, ProviderFiles, default_provider_details,
+    ClientHttpState, ClientListener, DirectTlsPorts, ProviderFileError, ProviderFiles, default_provider_details,
     provider_file_route, serve_clients,
 };
 pub use file_pages::file_routes;

@@ -1,4 +1,7 @@
 //! Validates logins when a session is bound or resumed, and closes sessions whose access was revoked.
+//!
+//! A *login* is a successful authentication. It becomes stale if, for example, the password changes or the account is
+//! locked before the client binds a resource, so it has to be checked again at that point.
 
 use std::{borrow::Cow, sync::Arc, time::Duration};
 
@@ -12,9 +15,9 @@ use crate::{
 };
 
 /// How long a Bind 2 (XEP-0386) login waits for all nodes to write their pending messages to the database. If they
-/// finish in time, the query that validates the login also reads the archive's first and last messages. Otherwise, that
-/// takes a separate query later.
-const LOG_FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
+/// finish in time, the query that validates the login also reads the archive's first and last messages. Otherwise,
+/// those are fetched separately.
+const MESSAGE_FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Ensures that every session is backed by a valid login.
 pub struct AccessControl {
@@ -61,14 +64,14 @@ impl AccessControl {
         let host = self.hosts.id(account.jid.domain()).ok_or_else(stale_login_error)?;
         let accounts = self.storage.accounts();
         // Sample this counter before the query, to detect offline messages that are stored in the meantime.
-        let waiting_events = account.waiting_events();
-        // Bind 2 reports where the archive ends, and the client must not miss any message after that point. Reading
-        // that position this early is safe if the account has no other session, because every new message then goes to
-        // this one.
-        let with_archive = session.client.is_bind2
+        let offline_generation = account.offline_generation();
+        // Bind 2 reports the last archive ID, and the client must receive every later message. Reading that ID this
+        // early is safe if the account has no other session, because every new message is then delivered to this
+        // session.
+        let prefetch_archive_bounds = session.client.is_bind2
             && self.session_table.is_only_session(session)
             && matches!(
-                timeout(LOG_FLUSH_TIMEOUT, self.forwarder.flush_cluster_log()).await,
+                timeout(MESSAGE_FLUSH_TIMEOUT, self.forwarder.flush_all_message_logs()).await,
                 Ok(Ok(()))
             );
 
@@ -77,13 +80,13 @@ impl AccessControl {
             account.jid.as_str(),
             account.id,
             session.credentials_version(),
-            with_archive,
+            prefetch_archive_bounds,
         );
         match with_login_timeout(start).await {
             Ok(SessionStart::Valid(data)) => {
                 self.check_device(session, data.revocations_version).await?;
                 resync::close_deleted_account_sessions(&self.directory, account);
-                session.set_prefetched(&data, waiting_events);
+                session.set_prefetched(&data, offline_generation);
                 if account
                     .loaded_profile()
                     .is_some_and(|profile| profile.contacts().version() < data.roster_version)
@@ -128,12 +131,12 @@ impl AccessControl {
         if account.is_anonymous {
             return Ok(true);
         }
-        let Some((host, local)) = self.hosts.id(account.jid.domain()).zip(account.jid.local()) else {
+        let Some((host, localpart)) = self.hosts.id(account.jid.domain()).zip(account.jid.local()) else {
             return Ok(false);
         };
 
         let accounts = self.storage.accounts();
-        let login = accounts.revalidate_login(host, local, account.id, client.credentials_version);
+        let login = accounts.revalidate_login(host, localpart, account.id, client.credentials_version);
         let Some(login) = with_login_timeout(login).await? else {
             return Ok(false);
         };
@@ -142,47 +145,50 @@ impl AccessControl {
 
     async fn is_device_valid(&self, session: &Session) -> Result<bool, StorageError> {
         let id = session.account.id;
-        let stored = with_login_timeout(self.storage.accounts().access(&[id])).await?;
-        Ok(stored.get(&id).is_some_and(|access| !session.is_device_revoked(access)))
+        let access_states = with_login_timeout(self.storage.accounts().access(&[id])).await?;
+        Ok(access_states
+            .get(&id)
+            .is_some_and(|access| !session.is_device_revoked(access)))
     }
 
-    /// Closes the sessions matching `account` on all nodes, and returns the number closed on this node.
+    /// Closes the sessions matching `jid` on all nodes, and returns the number closed on this node.
     ///
     /// A full JID matches one session. A bare JID matches all of the account's sessions, as well as its streams that
     /// have not bound a resource yet. To keep one local session open, pass its `Session::generation` as `except`.
-    pub fn close_sessions(&self, account: &Jid, reason: &StreamError, except: Option<u64>) -> usize {
-        self.broadcast_close(account, reason, false);
-        self.close_local(account, reason, except)
+    pub fn close_sessions(&self, jid: &Jid, reason: &StreamError, except: Option<u64>) -> usize {
+        self.broadcast_close(jid, reason, false);
+        self.close_local(jid, reason, except)
     }
 
-    pub(crate) fn close_local(&self, account: &Jid, reason: &StreamError, except: Option<u64>) -> usize {
-        if account.is_bare()
-            && let Some(account) = self.accounts.get_cached(account.as_str())
+    /// Like [`Self::close_sessions`], but only on this node.
+    pub(crate) fn close_local(&self, jid: &Jid, reason: &StreamError, except: Option<u64>) -> usize {
+        if jid.is_bare()
+            && let Some(account) = self.accounts.get_cached(jid.as_str())
         {
             account.close_unbound_streams(i64::MAX);
         }
-        let sessions = self.directory.sessions(account.bare_str());
+        let sessions = self.directory.sessions(jid.bare_str());
         let matching = sessions.iter().filter(|session| {
-            let is_match = account.is_bare() || session.jid == *account;
+            let is_match = jid.is_bare() || session.jid == *jid;
             is_match && Some(session.generation) != except
         });
         matching.map(|session| session.close(reason.clone())).count()
     }
 
-    /// Asks all peers to close the matching sessions. `is_removed` means that the account was deleted, so they must
-    /// also evict it from their caches.
-    pub(crate) fn broadcast_close(&self, account: &Jid, reason: &StreamError, is_removed: bool) {
+    /// Asks all peers to close the matching sessions. If `is_account_deleted` is set, they also evict the account from
+    /// their caches.
+    pub(crate) fn broadcast_close(&self, jid: &Jid, reason: &StreamError, is_account_deleted: bool) {
         self.cluster_state.send_all(&Frame::CloseSessions {
-            account: account.as_str(),
+            account: jid.as_str(),
             condition: reason.condition.as_str(),
             text: reason.text.as_deref().unwrap_or_default(),
-            is_removed,
+            is_account_deleted,
         });
     }
 
     /// Handles a peer's `broadcast_close`.
-    pub(crate) fn on_close_sessions(&self, account: &str, condition: &str, text: &str, is_removed: bool) {
-        let Ok(account) = account.parse::<Jid>() else { return };
+    pub(crate) fn on_close_sessions(&self, jid: &str, condition: &str, text: &str, is_account_deleted: bool) {
+        let Ok(jid) = jid.parse::<Jid>() else { return };
         let condition = StreamCondition::ALL
             .iter()
             .find(|candidate| candidate.as_str() == condition)
@@ -193,12 +199,12 @@ impl AccessControl {
             ..StreamError::new(condition)
         };
         // The cause may be a password change or a device logout, either of which invalidates the cached login.
-        if let Some((host, localpart)) = self.hosts.id(account.domain()).zip(account.local()) {
+        if let Some((host, localpart)) = self.hosts.id(jid.domain()).zip(jid.local()) {
             self.storage.accounts().evict_login(host, localpart);
         }
-        self.close_local(&account, &reason, None);
-        if is_removed {
-            self.accounts.invalidate_local(&account);
+        self.close_local(&jid, &reason, None);
+        if is_account_deleted {
+            self.accounts.invalidate_local(&jid);
         }
     }
 
@@ -207,11 +213,11 @@ impl AccessControl {
     /// # Errors
     /// Returns `item-not-found` if the account does not exist, or `forbidden` if it is locked.
     pub async fn delegated_account(&self, jid: &Jid) -> Result<Arc<Account>, StanzaError> {
-        let missing = || StanzaError::with_text(Condition::ItemNotFound, format!("account {jid} not found"));
-        let (local, host) = jid.local().zip(self.hosts.id(jid.domain())).ok_or_else(missing)?;
-        let found = with_database_timeout(self.storage.accounts().find(host, local)).await;
+        let not_found = || StanzaError::with_text(Condition::ItemNotFound, format!("account {jid} not found"));
+        let (localpart, host) = jid.local().zip(self.hosts.id(jid.domain())).ok_or_else(not_found)?;
+        let found = with_database_timeout(self.storage.accounts().find(host, localpart)).await;
         let found = found.map_err(|error| unavailable("looking up an account", &error))?;
-        let found = found.ok_or_else(missing)?;
+        let found = found.ok_or_else(not_found)?;
         if found.is_locked(self.storage.now()) || found.link.deprovisioned_at.is_some() {
             let text = format!("account {jid} is locked");
             return Err(StanzaError::with_text(Condition::Forbidden, text));

@@ -74,7 +74,7 @@ pub struct Account {
     /// Whether the log may contain waiting messages.
     has_waiting: AtomicBool,
     /// Incremented whenever any node may have added a waiting message to the log.
-    waiting_events: AtomicU32,
+    offline_generation: AtomicU32,
     /// Whether a replay retry is scheduled because a peer did not respond in time.
     replay_scheduled: AtomicBool,
     /// Used to notify peers of changes. `None` for guests.
@@ -118,7 +118,7 @@ impl Account {
             in_flight: Arc::default(),
             last_waiting: AtomicI64::new(0),
             has_waiting: AtomicBool::new(true),
-            waiting_events: AtomicU32::new(0),
+            offline_generation: AtomicU32::new(0),
             replay_scheduled: AtomicBool::new(false),
             cluster_state: None,
             sharing: None,
@@ -485,18 +485,18 @@ impl Account {
 
     pub(crate) fn set_has_waiting(&self, has_waiting: bool) {
         if has_waiting {
-            self.record_waiting_event();
+            self.bump_offline_generation();
         }
         self.has_waiting.store(has_waiting, Ordering::Release);
     }
 
-    pub(crate) fn record_waiting_event(&self) {
-        self.waiting_events.fetch_add(1, Ordering::AcqRel);
+    pub(crate) fn bump_offline_generation(&self) {
+        self.offline_generation.fetch_add(1, Ordering::AcqRel);
     }
 
     /// Returns a counter that changes whenever the log may have gained a waiting message.
-    pub(crate) fn waiting_events(&self) -> u32 {
-        self.waiting_events.load(Ordering::Acquire)
+    pub(crate) fn offline_generation(&self) -> u32 {
+        self.offline_generation.load(Ordering::Acquire)
     }
 
     /// Returns the latest row passed to [`Self::mark_waiting`], even if it has since been delivered.

@@ -209,7 +209,7 @@ impl Replayer {
     ///
     /// The caller must hold the account's delivery lock.
     pub async fn replay_to_any(&self, router: &Arc<Router>, account: &Account) {
-        account.record_waiting_event();
+        account.bump_offline_generation();
         let mut sessions = self.directory.sessions(account.jid.as_str());
         sessions.retain(|session| session.accepts_messages());
         sessions.sort_by_key(|session| Reverse((session.stats.is_connected(), session.priority())));

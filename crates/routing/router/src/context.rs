@@ -225,12 +225,12 @@ impl Context {
     }
 
     /// Waits until every message sent or received so far is committed to the log. See
-    /// [`Forwarder::flush_cluster_log`](crate::Forwarder::flush_cluster_log).
+    /// [`Forwarder::flush_all_message_logs`](crate::Forwarder::flush_all_message_logs).
     ///
     /// # Errors
     /// Fails if the database or a peer does not respond.
-    pub async fn flush_cluster_log(&self) -> Result<(), StorageError> {
-        self.router.forwarder.flush_cluster_log().await
+    pub async fn flush_all_message_logs(&self) -> Result<(), StorageError> {
+        self.router.forwarder.flush_all_message_logs().await
     }
 
     /// Releases rows that were locked for a session but not delivered to it.

@@ -69,7 +69,7 @@ pub fn execute() -> ExitCode {
 fn run(invocation: &Invocation, options: &RunOptions) -> Result<(), Failure> {
     let configuration = invocation.configuration()?;
     DataDir::new(&configuration.config.data_dir)
-        .become_owner()
+        .switch_to_owner_user()
         .map_err(anyhow::Error::from)?;
 
     let log = &configuration.config.log;

@@ -99,7 +99,7 @@ impl ApiTokens {
                            parent_token) VALUES (?, ?, ?, ?, ?, ?, ?, ?)";
         const SCOPES: &str = "INSERT INTO api_token_scopes (token_name, scopes) VALUES (?, ?)";
         let name = checked_key(
-            StaticText("the token name, in bytes,"),
+            StaticText("the size of the token name in bytes"),
             &token.name,
             Self::MAX_NAME_BYTES,
         )?;

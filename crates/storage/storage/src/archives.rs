@@ -136,7 +136,7 @@ impl Archives {
         let always = always.map(|jid| (jid, ArchiveRule::Always));
         let never = preferences.never.iter().map(|jid| (jid, ArchiveRule::Never));
         for (jid, rule) in always.chain(never) {
-            let jid = checked_key(StaticText("a JID, in bytes,"), jid, MAX_JID_BYTES)?;
+            let jid = checked_key(StaticText("the size of a JID in bytes"), jid, MAX_JID_BYTES)?;
             tx.execute(ADD, args![account, jid, rule.as_str()]).await?;
         }
         tx.journal(Invalidation::Profile(account)).await?;

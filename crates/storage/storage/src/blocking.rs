@@ -5,10 +5,10 @@ use i18n::StaticText;
 use crate::db::{Db, MAX_JID_BYTES, Sql, Value, args, checked_key};
 use crate::{AccountId, HostId, Invalidation, ListQuota, StorageError};
 
-/// Names of the blocklist's item and byte quotas, as they appear in the error "… is too large: the limit is …".
+/// Names of the blocklist's item and byte quotas, as they appear in the error "… exceeds the limit of …".
 pub(crate) const QUOTA_LABELS: [StaticText; 2] = [
     StaticText("the blocklist, in JIDs,"),
-    StaticText("the blocklist, in bytes,"),
+    StaticText("the size of the blocklist in bytes"),
 ];
 
 /// Storage handle for per-account blocklists.
@@ -93,7 +93,11 @@ impl Blocking {
                 ADD,
                 args![
                     account,
-                    checked_key(StaticText("the blocked JID, in bytes,"), jid.as_ref(), MAX_JID_BYTES)?
+                    checked_key(
+                        StaticText("the size of the blocked JID in bytes"),
+                        jid.as_ref(),
+                        MAX_JID_BYTES
+                    )?
                 ],
             )
             .await?;

@@ -63,7 +63,7 @@ impl Blocklist {
         const ADD: &str =
             "INSERT INTO blocklist (is_exempt, reason, added_by, added_at, jid, hits) VALUES (?, ?, ?, ?, ?, 0)";
         const COUNT_OTHERS: &str = "SELECT COUNT(*) FROM blocklist WHERE jid <> ?";
-        let jid = checked_key(StaticText("the blocked JID, in bytes,"), jid, MAX_JID_BYTES)?;
+        let jid = checked_key(StaticText("the size of the blocked JID in bytes"), jid, MAX_JID_BYTES)?;
         let (mut tx, version) = self.begin_change().await?;
         let others = tx
             .row(COUNT_OTHERS, args![jid])

@@ -215,7 +215,7 @@ impl Hosts {
             "INSERT INTO legal_holds (host_id, address, reason, created_by, created_at) VALUES (?, ?, ?, ?, ?) \
              ON DUPLICATE KEY UPDATE reason = VALUES(reason)",
         );
-        let address = checked_key(StaticText("the JID, in bytes,"), &hold.address, MAX_JID_BYTES)?;
+        let address = checked_key(StaticText("the size of the JID in bytes"), &hold.address, MAX_JID_BYTES)?;
         let reason = hold.reason.as_str();
         let created_by = hold.created_by.as_str();
         let values = args![host.get(), address, reason, created_by, hold.created_at];

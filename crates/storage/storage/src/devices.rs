@@ -95,7 +95,11 @@ impl Devices {
         // Merge updates per device, sorted so that all nodes lock rows in the same order.
         let mut latest: BTreeMap<(AccountId, &str), [Value<'_>; 7]> = BTreeMap::new();
         for (account, activity) in activities {
-            let client = checked_key(StaticText("the client ID, in bytes,"), &activity.client, MAX_PART_BYTES)?;
+            let client = checked_key(
+                StaticText("the size of the client ID in bytes"),
+                &activity.client,
+                MAX_PART_BYTES,
+            )?;
             let values = activity.values(*account);
             let merged_row = latest.entry((*account, client)).or_insert(values);
             for (column, value) in merged_row.iter_mut().zip(values).filter(|(_, value)| !value.is_null()) {

@@ -44,7 +44,11 @@ impl DismissedWarnings {
         const ADD: &str = "INSERT INTO dismissed_warnings (account_id, warning, dismissed_at) VALUES (?, ?, ?)";
         const SURPLUS: &str = "SELECT dismissed_at FROM dismissed_warnings WHERE account_id = ? \
                                ORDER BY dismissed_at DESC LIMIT 1 OFFSET ?";
-        let warning = checked_key(StaticText("the warning hash, in bytes,"), warning, MAX_HASH_BYTES)?;
+        let warning = checked_key(
+            StaticText("the size of the warning hash in bytes"),
+            warning,
+            MAX_HASH_BYTES,
+        )?;
         let mut tx = self.db.begin().await?;
         tx.lock_account(account).await?;
         tx.execute(REMOVE, args![account, warning]).await?;

@@ -73,7 +73,7 @@ impl Translatable for StorageError {
                 why = reason(cause)
             ),
             Self::Schema(error) => error.text(),
-            Self::TooLarge { what, limit } => text!("{what} is too large: the limit is {limit}"),
+            Self::TooLarge { what, limit } => text!("{what} exceeds the limit of {limit}"),
             Self::Nul => text!("a string to be stored or looked up contains U+0000"),
             Self::Full => text!("too many messages are waiting for the database"),
             Self::Closed => text!("the storage is closed"),

@@ -110,7 +110,7 @@ impl HeldMessages {
             "INSERT INTO held_messages (id, account_id, peer, origin, is_remote, cost, claim, noticed_at, stanza) \
              VALUES (?, ?, ?, ?, ?, ?, 0, ?, ?) ON DUPLICATE KEY UPDATE id = id",
         );
-        let peer = checked_key(StaticText("the JID, in bytes,"), from.peer, MAX_JID_BYTES)?;
+        let peer = checked_key(StaticText("the size of the JID in bytes"), from.peer, MAX_JID_BYTES)?;
         let cost = i64::try_from(cost).unwrap_or(i64::MAX);
         let stanza = message.stanza.as_slice();
         // Copy the last notification time into the new row, so that it is still known after the older rows are deleted.

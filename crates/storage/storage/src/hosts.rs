@@ -83,7 +83,7 @@ impl Hosts {
             .execute(
                 ADD,
                 args![
-                    checked_key(StaticText("the domain, in bytes,"), domain, MAX_PART_BYTES)?,
+                    checked_key(StaticText("the size of the domain in bytes"), domain, MAX_PART_BYTES)?,
                     self.clock.now()
                 ],
             )
@@ -111,7 +111,7 @@ impl Hosts {
     #[crate::boxed]
     pub async fn add_and_notify(&self, domain: &str) -> Result<bool, StorageError> {
         const ADD: &str = "INSERT INTO hosts (domain, created_at) VALUES (?, ?)";
-        let domain = checked_key(StaticText("the domain, in bytes,"), domain, MAX_PART_BYTES)?;
+        let domain = checked_key(StaticText("the size of the domain in bytes"), domain, MAX_PART_BYTES)?;
         let mut tx = self.db.begin().await?;
         // Bump the counter first, because its row lock serializes changes across all nodes.
         tx.execute(

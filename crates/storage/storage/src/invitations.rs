@@ -145,7 +145,7 @@ impl Invitations {
         const ADD_GROUP: &str = "INSERT INTO invitation_groups (invitation_id, group_id) VALUES (?, ?)";
         let localpart = new.localpart.as_deref();
         checked_key(
-            StaticText("the localpart, in bytes,"),
+            StaticText("the size of the localpart in bytes"),
             localpart.unwrap_or_default(),
             MAX_PART_BYTES,
         )?;
@@ -231,7 +231,7 @@ impl Invitations {
     /// Consumes one use of an invitation to become a contact of `account`. Returns `false` if no valid invitation
     /// matches.
     #[crate::boxed]
-    pub async fn use_for_contact(&self, token_hash: &[u8], account: AccountId) -> Result<bool, StorageError> {
+    pub async fn redeem_for_contact(&self, token_hash: &[u8], account: AccountId) -> Result<bool, StorageError> {
         const USE: &str = "UPDATE invitations SET uses = uses - 1 WHERE token_hash = ? AND account_id = ? AND uses > 0 \
                            AND expires_at > ? AND purpose <> 'password'";
         let mut tx = self.db.begin().await?;

@@ -97,7 +97,11 @@ impl<'a> NewAccount<'a> {
 
     /// Returns the localpart, or an error if it is too long.
     pub(crate) fn checked_localpart(&self) -> Result<&'a str, StorageError> {
-        checked_key(StaticText("the localpart, in bytes,"), self.localpart, MAX_PART_BYTES)
+        checked_key(
+            StaticText("the size of the localpart in bytes"),
+            self.localpart,
+            MAX_PART_BYTES,
+        )
     }
 
     /// Returns the bind parameters for [`INSERT`].

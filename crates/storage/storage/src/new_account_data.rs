@@ -94,7 +94,11 @@ impl Transaction {
 impl<'a> NewAccountData<'a> {
     fn unique_contacts(&self) -> Result<Vec<&'a RosterItem>, StorageError> {
         for item in self.contacts {
-            checked_key(StaticText("the contact JID, in bytes,"), &item.jid, MAX_JID_BYTES)?;
+            checked_key(
+                StaticText("the size of the contact JID in bytes"),
+                &item.jid,
+                MAX_JID_BYTES,
+            )?;
         }
         let unique: BTreeMap<&str, &RosterItem> = self.contacts.iter().map(|item| (item.jid.as_str(), item)).collect();
         let bytes: usize = unique.values().map(|item| item.size()).sum();
@@ -105,7 +109,7 @@ impl<'a> NewAccountData<'a> {
 
     fn unique_blocked(&self) -> Result<BTreeSet<&'a str>, StorageError> {
         for jid in self.blocked {
-            checked_key(StaticText("the blocked JID, in bytes,"), jid, MAX_JID_BYTES)?;
+            checked_key(StaticText("the size of the blocked JID in bytes"), jid, MAX_JID_BYTES)?;
         }
         let unique: BTreeSet<&str> = self.blocked.iter().map(String::as_str).collect();
         let bytes: usize = unique.iter().map(|jid| jid.len()).sum();

@@ -93,8 +93,9 @@ impl Hosts {
         let (owner, [list, set, delete]) = owner.statements();
         let mut tx = self.db.begin().await?;
         for (name, value) in changes {
-            let name = checked_key(StaticText("the name, in bytes,"), name, MAX_PART_BYTES)?;
-            let value = value.map(|value| checked_key(StaticText("the value, in bytes,"), value, MAX_VALUE_BYTES));
+            let name = checked_key(StaticText("the size of the name in bytes"), name, MAX_PART_BYTES)?;
+            let value =
+                value.map(|value| checked_key(StaticText("the size of the value in bytes"), value, MAX_VALUE_BYTES));
             match value.transpose()? {
                 Some(value) => tx.execute(set, args![owner, name, value]).await?,
                 None => tx.execute(delete, args![owner, name]).await?,

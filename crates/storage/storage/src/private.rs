@@ -71,9 +71,13 @@ impl PrivateXml {
         let mut tx = self.db.begin().await?;
         tx.lock_account(account).await?;
         for (name, namespace, xml) in elements {
-            let name = checked_key(StaticText("the element name, in bytes,"), name, MAX_PART_BYTES)?;
+            let name = checked_key(
+                StaticText("the size of the element name in bytes"),
+                name,
+                MAX_PART_BYTES,
+            )?;
             let namespace = checked_key(
-                StaticText("the element namespace, in bytes,"),
+                StaticText("the size of the element namespace in bytes"),
                 namespace,
                 MAX_PART_BYTES,
             )?;
@@ -82,7 +86,7 @@ impl PrivateXml {
         let size = tx.row(SIZE, args![account]).await?.map_or(Ok(0), |row| row.int(0))?;
         if usize::try_from(size).unwrap_or(usize::MAX) > max_bytes {
             return Err(StorageError::TooLarge {
-                what: StaticText("the account's private XML, in bytes,"),
+                what: StaticText("the size of the account's private XML in bytes"),
                 limit: max_bytes,
             });
         }

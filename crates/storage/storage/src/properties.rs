@@ -377,17 +377,17 @@ fn current_name(stored: &str) -> String {
 fn check_lengths(scope: &Scope, name: &str, value: Option<&str>) -> Result<(), StorageError> {
     let bounds = [
         (
-            StaticText("the node name, in bytes,"),
+            StaticText("the size of the node name in bytes"),
             scope.text().len(),
             Properties::MAX_NAME_BYTES,
         ),
         (
-            StaticText("the property name, in bytes,"),
+            StaticText("the size of the property name in bytes"),
             name.len(),
             Properties::MAX_NAME_BYTES,
         ),
         (
-            StaticText("the property value, in bytes,"),
+            StaticText("the size of the property value in bytes"),
             value.map_or(0, str::len),
             Properties::MAX_VALUE_BYTES,
         ),

@@ -133,11 +133,19 @@ impl PushServices {
              AND (r.resource = ? OR (r.client = ? AND r.client <> '') OR (r.client = '' AND r.resource = '')))";
         const NEWEST_EXCESS: &str =
             "SELECT id FROM push_services WHERE account_id = ? ORDER BY id DESC LIMIT 1 OFFSET ?";
-        let service = checked_key(StaticText("the push service JID, in bytes,"), service, MAX_JID_BYTES)?;
-        let node = checked_key(StaticText("the push service node, in bytes,"), node, MAX_PART_BYTES)?;
+        let service = checked_key(
+            StaticText("the size of the push service JID in bytes"),
+            service,
+            MAX_JID_BYTES,
+        )?;
+        let node = checked_key(
+            StaticText("the size of the push service node in bytes"),
+            node,
+            MAX_PART_BYTES,
+        )?;
         if options.is_some_and(|options| options.len() > Self::OPTIONS_MAX_BYTES) {
             return Err(StorageError::TooLarge {
-                what: StaticText("the push options form, in bytes,"),
+                what: StaticText("the size of the push options form in bytes"),
                 limit: Self::OPTIONS_MAX_BYTES,
             });
         }

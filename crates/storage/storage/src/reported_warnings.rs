@@ -55,7 +55,11 @@ impl ReportedWarnings {
         let mut tx = self.db.begin().await?;
         tx.execute(PRUNE, args![now - DEDUP_WINDOW]).await?;
         for warning in &stale {
-            let warning = checked_key(StaticText("the warning hash, in bytes,"), warning, MAX_HASH_BYTES)?;
+            let warning = checked_key(
+                StaticText("the size of the warning hash in bytes"),
+                warning,
+                MAX_HASH_BYTES,
+            )?;
             tx.execute(REMOVE, args![warning]).await?;
             tx.execute(ADD, args![warning, now]).await?;
         }

@@ -213,7 +213,7 @@ impl Roster {
         decide: impl FnOnce(Option<&RosterItem>) -> RosterEdit + Send,
     ) -> Result<RosterEditOutcome, StorageError> {
         let quota = quota.into();
-        let jid = checked_key(StaticText("the contact JID, in bytes,"), jid, MAX_JID_BYTES)?;
+        let jid = checked_key(StaticText("the size of the contact JID in bytes"), jid, MAX_JID_BYTES)?;
         let mut tx = self.db.begin().await?;
         let previous_version = lock(&mut tx, account).await?;
         let before = tx
@@ -310,7 +310,7 @@ const PUT: Sql = Sql::with_mysql(
 /// Error message labels for the roster's item and byte quotas.
 pub(crate) const QUOTA_LABELS: [StaticText; 2] = [
     StaticText("the number of contacts in the roster"),
-    StaticText("the roster, in bytes,"),
+    StaticText("the size of the roster in bytes"),
 ];
 
 /// Locks the roster for this transaction and returns its version.

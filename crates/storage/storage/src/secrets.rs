@@ -34,7 +34,7 @@ impl Secrets {
             .execute(
                 ADD,
                 args![
-                    checked_key(StaticText("the secret name, in bytes,"), name, MAX_PART_BYTES)?,
+                    checked_key(StaticText("the size of the secret name in bytes"), name, MAX_PART_BYTES)?,
                     secret.as_slice()
                 ],
             )

@@ -106,8 +106,12 @@ impl Blocklist {
         const UPDATE: &str = "UPDATE shared_blocklists SET host = ?, due_at = 0 WHERE service = ? AND node = ?";
         const ADD: &str = "INSERT INTO shared_blocklists (id, version, service, node, host, entries, hits, state, \
                            detail, due_at) VALUES (?, ?, ?, ?, ?, 0, 0, 'new', '', 0)";
-        let service = checked_key(StaticText("the list service JID, in bytes,"), service, MAX_JID_BYTES)?;
-        let node = checked_key(StaticText("the list name, in bytes,"), node, MAX_PART_BYTES)?;
+        let service = checked_key(
+            StaticText("the size of the list service JID in bytes"),
+            service,
+            MAX_JID_BYTES,
+        )?;
+        let node = checked_key(StaticText("the size of the list name in bytes"), node, MAX_PART_BYTES)?;
         let (mut tx, version) = self.begin_change().await?;
         if tx.execute(UPDATE, args![host, service, node]).await? == 0 {
             let lists = tx.row("SELECT COUNT(*) FROM shared_blocklists", args![]).await?;

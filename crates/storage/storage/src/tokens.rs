@@ -106,7 +106,7 @@ impl Tokens {
         const ADD: &str = "INSERT INTO tokens (account_id, client, mechanism, secret, expires_at, counter, created_at) \
                            SELECT a.id, ?, ?, ?, ?, 0, ? FROM accounts a WHERE a.id = ? AND NOT EXISTS (SELECT 1 FROM \
                            device_revocations r WHERE r.account_id = a.id AND r.client = ? AND r.version > ?)";
-        let client = checked_key(StaticText("the client ID, in bytes,"), client, MAX_PART_BYTES)?;
+        let client = checked_key(StaticText("the size of the client ID in bytes"), client, MAX_PART_BYTES)?;
         let secret = token.secret.as_slice();
         let now = self.clock.now();
 

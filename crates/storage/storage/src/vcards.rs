@@ -41,7 +41,7 @@ impl Vcards {
     pub async fn set(&self, account: AccountId, xml: &[u8], max_bytes: usize) -> Result<(), StorageError> {
         if xml.len() > max_bytes {
             return Err(StorageError::TooLarge {
-                what: StaticText("the vCard, in bytes,"),
+                what: StaticText("the size of the vCard in bytes"),
                 limit: max_bytes,
             });
         }

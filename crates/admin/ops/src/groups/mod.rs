@@ -397,7 +397,7 @@ pub fn check_name(name: &str) -> Result<(), OpsError> {
     }
     if name.len() > GroupStore::MAX_NAME_BYTES {
         return Err(OpsError::Storage(storage::StorageError::TooLarge {
-            what: StaticText("the group's name, in bytes,"),
+            what: StaticText("the size of the group's name in bytes"),
             limit: GroupStore::MAX_NAME_BYTES,
         }));
     }

@@ -353,7 +353,7 @@ async fn claim_idempotency_key(
             Some(attempt) if attempt.is_sent || attempt.message_id == new_attempt.message_id => return Ok(attempt),
             Some(other) if Instant::now() >= deadline || storage::later(other.claimed_at, ATTEMPT_TIMEOUT) < now => {
                 // The other attempt's node may have crashed either before or after committing the message.
-                router.forwarder().flush_cluster_log().await?;
+                router.forwarder().flush_all_message_logs().await?;
                 if keys.is_logged(&other, direction).await? {
                     keys.mark_sent(&other).await?;
                     return Ok(SendAttempt { is_sent: true, ..other });

@@ -15,7 +15,7 @@ use std::{net::SocketAddr, sync::Arc};
 
 use arc_swap::ArcSwap;
 use assembly::{C2sConfig, ServerParts};
-use http_server::{Bosh, ClientListener, ClientPages, DirectTlsPorts, HttpSettings};
+use http_server::{Bosh, ClientHttpState, ClientListener, DirectTlsPorts, HttpSettings};
 use protocol::{Kind, MessageType};
 use testkit::test_router::jid;
 use tokio_util::sync::CancellationToken;
@@ -30,7 +30,7 @@ use crate::{
 /// A server with an HTTP listener.
 pub(super) struct HttpFixture {
     _server: Server,
-    pages: ClientPages,
+    pages: ClientHttpState,
     address: SocketAddr,
     juliet: Client,
     headers: Vec<u8>,
@@ -51,7 +51,7 @@ impl HttpFixture {
         let server = Server::with_streams(time.open_database().await, streams).await;
         server.account(&jid("romeo@localhost")).await;
         let clients = Arc::clone(server.assembled.clients());
-        let pages = ClientPages {
+        let pages = ClientHttpState {
             bosh: Bosh::new(clients.clone(), ConnectionLimiter::new(ConnectionLimits::default())),
             clients,
             settings: Arc::new(ArcSwap::from_pointee(HttpSettings {
@@ -121,7 +121,7 @@ impl HttpFixture {
     }
 }
 
-fn listen(pages: &ClientPages, settings: ListenerSettings) -> SocketAddr {
+fn listen(pages: &ClientHttpState, settings: ListenerSettings) -> SocketAddr {
     let listener = socket::listener(settings);
     let address = listener.local_addr();
     let listener = ClientListener { listener, tls: None };

@@ -186,18 +186,18 @@ async fn contact_invitation_is_single_use(fx: Fixture) {
         "a contact invitation should not allow registration"
     );
     assert!(
-        !invitations.use_for_contact(&[1; 32], romeo).await.unwrap(),
+        !invitations.redeem_for_contact(&[1; 32], romeo).await.unwrap(),
         "the invitation belongs to juliet"
     );
-    assert!(invitations.use_for_contact(&[1; 32], juliet).await.unwrap());
-    assert!(!invitations.use_for_contact(&[1; 32], juliet).await.unwrap());
+    assert!(invitations.redeem_for_contact(&[1; 32], juliet).await.unwrap());
+    assert!(!invitations.redeem_for_contact(&[1; 32], juliet).await.unwrap());
     let password = NewInvitation {
         purpose: InvitationPurpose::Password,
         account: Some(juliet),
         ..new_invitation(&fx, 2)
     };
     add(&fx, &password).await;
-    assert!(!invitations.use_for_contact(&[2; 32], juliet).await.unwrap());
+    assert!(!invitations.redeem_for_contact(&[2; 32], juliet).await.unwrap());
     assert_eq!(register(&fx, "tybalt", Some(2)).await, CreateAccountOutcome::NotInvited);
 }
 

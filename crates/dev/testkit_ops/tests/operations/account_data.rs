@@ -406,8 +406,8 @@ async fn import_enforces_roster_and_blocklist_quotas() {
     assert_eq!(
         reasons,
         [
-            "the roster, in bytes, is too large: the limit is 100",
-            "the blocklist, in bytes, is too large: the limit is 100"
+            "the size of the roster in bytes exceeds the limit of 100",
+            "the size of the blocklist in bytes exceeds the limit of 100"
         ]
     );
 }

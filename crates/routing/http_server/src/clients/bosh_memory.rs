@@ -51,7 +51,7 @@ pub(crate) const UNREAD_RESPONSES: Limit = Limit {
 
 /// Tracks body memory for one listener. Clones share the same budgets.
 #[derive(Clone)]
-pub(super) struct BodyMemory {
+pub(super) struct BodyBudget {
     requests: Budget<IpAddr>,
     unread: Arc<Mutex<UnreadResponses>>,
 }
@@ -74,9 +74,9 @@ struct WithPermit<P> {
 }
 
 /// Guard that stops counting a response as unread when dropped.
-struct UnreadGuard(BodyMemory, ResponseId);
+struct UnreadGuard(BodyBudget, ResponseId);
 
-impl Default for BodyMemory {
+impl Default for BodyBudget {
     fn default() -> Self {
         Self {
             requests: Budget::new(&LARGE_REQUESTS, MAX_LARGE_REQUESTS, MAX_LARGE_REQUESTS_PER_IP),
@@ -85,7 +85,7 @@ impl Default for BodyMemory {
     }
 }
 
-impl BodyMemory {
+impl BodyBudget {
     /// Reads a request body. Returns `None` on timeout or if the body is incomplete.
     ///
     /// An oversized body is truncated to one byte over the limit. The result may hold a permit that other large
@@ -117,7 +117,7 @@ impl BodyMemory {
     ///
     /// If this exceeds the address's quota, the connections with the oldest responses are closed through their
     /// `closing` tokens. Their clients can retransmit the requests (XEP-0124 §14.3).
-    pub(super) fn count_response(&self, body: Bytes, client_ip: IpAddr, closing: &CancellationToken) -> Bytes {
+    pub(super) fn charge_response(&self, body: Bytes, client_ip: IpAddr, closing: &CancellationToken) -> Bytes {
         if body.len() <= SMALL_BODY_BYTES {
             return body;
         }
@@ -168,7 +168,7 @@ mod tests {
 
     #[tokio::test]
     async fn slow_bodies_from_one_ip_do_not_delay_others() {
-        let memory = BodyMemory::default();
+        let memory = BodyBudget::default();
         let endless = || Body::from_stream(stream::pending::<Result<Bytes, Infallible>>());
         let mut reading: Vec<_> = (0..MAX_LARGE_REQUESTS)
             .map(|_| Box::pin(memory.read(endless(), CLIENT_IP)))
@@ -182,7 +182,7 @@ mod tests {
 
     #[tokio::test]
     async fn large_request_holds_permit_until_dropped() {
-        let memory = BodyMemory::default();
+        let memory = BodyBudget::default();
         let read = |bytes| {
             memory
                 .read(Body::from(vec![b'x'; bytes]), CLIENT_IP)
@@ -199,10 +199,10 @@ mod tests {
     #[test]
     fn excess_unread_responses_close_oldest_connections_of_same_ip() {
         const QUARTER: usize = MAX_UNREAD_BYTES / 4;
-        let memory = BodyMemory::default();
+        let memory = BodyBudget::default();
         let respond = |bytes, to| {
             let closing = CancellationToken::new();
-            (memory.count_response(vec![b'x'; bytes].into(), to, &closing), closing)
+            (memory.charge_response(vec![b'x'; bytes].into(), to, &closing), closing)
         };
         let other = respond(2 * MAX_UNREAD_BYTES, OTHER_IP);
         let mut unread: Vec<_> = (0..4).map(|_| respond(QUARTER, CLIENT_IP)).collect();

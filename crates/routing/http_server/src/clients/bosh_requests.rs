@@ -15,8 +15,8 @@ use axum::{
 };
 
 use super::{
-    ClientPages,
-    bosh_memory::BodyMemory,
+    ClientHttpState,
+    bosh_memory::BodyBudget,
     listener::{HttpClient, Socket},
     origins,
 };
@@ -26,23 +26,23 @@ use crate::{BoshResponse, bosh::BoshClient};
 const METHODS: &str = "POST, OPTIONS";
 
 /// Returns the handlers to mount on each BOSH path.
-pub(super) fn methods() -> MethodRouter<ClientPages> {
+pub(super) fn methods() -> MethodRouter<ClientHttpState> {
     post(handle_post).options(preflight).get(describe_endpoint)
 }
 
 async fn handle_post(
-    State(pages): State<ClientPages>,
+    State(state): State<ClientHttpState>,
     Extension(client): Extension<HttpClient>,
     Extension(socket): Extension<Arc<Socket>>,
-    Extension(memory): Extension<BodyMemory>,
+    Extension(budget): Extension<BodyBudget>,
     headers: HeaderMap,
     body: Body,
 ) -> Response {
-    let settings = pages.settings.load_full();
+    let settings = state.settings.load_full();
     if is_navigation(&headers) {
         return (StatusCode::FORBIDDEN, describe_endpoint().await).into_response();
     }
-    if !pages.may_connect(&headers) {
+    if !state.is_origin_allowed(&headers) {
         return origins::forbidden();
     }
     let client = BoshClient {
@@ -50,8 +50,8 @@ async fn handle_post(
         is_encrypted: client.is_encrypted,
         page_origin: origins::same_origin(&headers),
     };
-    let response = match memory.read(body, client.address.ip()).await {
-        Some(body) => pages.bosh.handle_request(body, &client, &settings.bosh).await,
+    let response = match budget.read(body, client.address.ip()).await {
+        Some(body) => state.bosh.handle_request(body, &client, &settings.bosh).await,
         // A recoverable error leaves any existing session intact.
         None => BoshResponse::try_again(),
     };
@@ -60,7 +60,7 @@ async fn handle_post(
         content_type,
         body,
     } = response;
-    let body = memory.count_response(body, client.address.ip(), &socket.closing);
+    let body = budget.charge_response(body, client.address.ip(), &socket.closing);
     let status = StatusCode::from_u16(status).unwrap_or(StatusCode::OK);
     let cors = origins::response_headers(&headers, &settings.origins, METHODS);
     let fixed = [(CACHE_CONTROL, "no-store")];
@@ -79,8 +79,8 @@ fn is_navigation(headers: &HeaderMap) -> bool {
 }
 
 /// Handles CORS preflight requests.
-async fn preflight(State(pages): State<ClientPages>, headers: HeaderMap) -> Response {
-    let cors = origins::response_headers(&headers, &pages.settings.load().origins, METHODS);
+async fn preflight(State(state): State<ClientHttpState>, headers: HeaderMap) -> Response {
+    let cors = origins::response_headers(&headers, &state.settings.load().origins, METHODS);
     (StatusCode::NO_CONTENT, cors).into_response()
 }
 

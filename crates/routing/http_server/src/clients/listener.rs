@@ -31,7 +31,7 @@ use transport::{
 };
 
 use super::{
-    ClientPages,
+    ClientHttpState,
     metered_io::{MeteredIo, ReadMeter},
 };
 use crate::{coalesced_body::CoalescedBody, forwarded, security_headers};
@@ -100,13 +100,13 @@ impl Socket {
 struct Server {
     tls: Option<TlsServer>,
     router: Router,
-    pages: ClientPages,
+    pages: ClientHttpState,
     stop: CancellationToken,
 }
 
 /// Serves clients until `stop` is canceled, then waits for in-flight requests to finish.
 #[crate::boxed]
-pub async fn serve_clients(listener: ClientListener, pages: ClientPages, stop: CancellationToken) {
+pub async fn serve_clients(listener: ClientListener, pages: ClientHttpState, stop: CancellationToken) {
     let socket = match listener.tls {
         Some(_) => listener.listener,
         None => listener.listener.with_rejection_message(rejection_response),

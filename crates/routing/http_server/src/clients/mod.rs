@@ -34,7 +34,7 @@ use axum::{
 };
 
 use crate::{Bosh, HttpSettings};
-use bosh_memory::BodyMemory;
+use bosh_memory::BodyBudget;
 use host_meta::HostMeta;
 use listener::HttpClient;
 
@@ -51,7 +51,7 @@ const BOSH_PATHS: [&str; 4] = ["/http-bind", "/http-bind/", "/bosh", "/bosh/"];
 
 /// Shared state and routes for the client HTTP listener.
 #[derive(Clone)]
-pub struct ClientPages {
+pub struct ClientHttpState {
     /// The c2s server that runs the XMPP streams.
     pub clients: Arc<c2s::Server>,
     /// This node's BOSH session registry.
@@ -67,7 +67,7 @@ pub struct ClientPages {
     pub browser_routes: Router,
 }
 
-impl ClientPages {
+impl ClientHttpState {
     fn router(self) -> Router {
         let extra_routes = self.extra_routes.clone();
         let browser_routes = self.browser_routes.clone();
@@ -82,13 +82,13 @@ impl ClientPages {
         }
         router
             .fallback_service(browser_routes.layer(from_fn(require_browser)))
-            .layer(Extension(BodyMemory::default()))
+            .layer(Extension(BodyBudget::default()))
             .with_state(self)
             .merge(extra_routes)
     }
 
     /// Returns whether the request's origin may open XMPP connections.
-    fn may_connect(&self, headers: &HeaderMap) -> bool {
+    fn is_origin_allowed(&self, headers: &HeaderMap) -> bool {
         let settings = self.settings.load();
         origins::is_allowed(headers, &settings.origins)
             || origins::is_own_origin(headers, &settings.public_url, |domain| self.clients.serves(domain))
@@ -111,7 +111,7 @@ impl ClientPages {
 }
 
 async fn host_meta_xml(
-    State(pages): State<ClientPages>,
+    State(pages): State<ClientHttpState>,
     Extension(client): Extension<HttpClient>,
     uri: Uri,
     headers: HeaderMap,
@@ -123,7 +123,7 @@ async fn host_meta_xml(
 }
 
 async fn host_meta_json(
-    State(pages): State<ClientPages>,
+    State(pages): State<ClientHttpState>,
     Extension(client): Extension<HttpClient>,
     uri: Uri,
     headers: HeaderMap,

@@ -20,7 +20,7 @@ use stream::{MessageConnection, max_message_bytes};
 use transport::ChannelBindings;
 
 use super::{
-    ClientPages,
+    ClientHttpState,
     listener::{HttpClient, Socket, UpgradeParts},
     origins,
     websocket_transport::WebSocketTransport,
@@ -33,7 +33,7 @@ const BUFFER_BYTES: usize = 4096;
 
 /// Upgrades the request to a WebSocket and hands it to the c2s server, which treats it like any other stream.
 pub(super) async fn connect(
-    State(pages): State<ClientPages>,
+    State(pages): State<ClientHttpState>,
     Extension(client): Extension<HttpClient>,
     Extension(socket): Extension<Arc<Socket>>,
     headers: HeaderMap,
@@ -42,7 +42,7 @@ pub(super) async fn connect(
     let Ok(upgrade) = upgrade else {
         return upgrade_required();
     };
-    if !pages.may_connect(&headers) {
+    if !pages.is_origin_allowed(&headers) {
         return origins::forbidden();
     }
     let upgrade = upgrade.protocols([SUBPROTOCOL]);

@@ -79,13 +79,13 @@ pub(crate) enum Frame<'a> {
     ProfileChanged { account: &'a str },
     /// The account was created or deleted, so any cached data about it is invalid.
     ForgetAccount { account: &'a str },
-    /// Closes the sessions that match a bare or full JID. If `is_removed` is set, the account is also evicted from the
-    /// cache.
+    /// Closes the sessions that match a bare or full JID. If `is_account_deleted` is set, the account is also evicted
+    /// from the cache.
     CloseSessions {
         account: &'a str,
         condition: &'a str,
         text: &'a str,
-        is_removed: bool,
+        is_account_deleted: bool,
     },
     /// The sender now owns the session with this generation. The receiver must forward the stanzas queued for it.
     SessionMoved { generation: u64, entry: SessionEntry },

@@ -31,7 +31,7 @@ impl Forwarder {
     ///
     /// # Errors
     /// Fails if the database or a live peer does not respond.
-    pub async fn flush_cluster_log(&self) -> Result<(), StorageError> {
+    pub async fn flush_all_message_logs(&self) -> Result<(), StorageError> {
         let cluster_state = &self.cluster_state;
         let log = self.storage.log();
         log.flush_messages().await?;

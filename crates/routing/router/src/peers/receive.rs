@@ -132,8 +132,10 @@ impl Router {
                 account,
                 condition,
                 text,
-                is_removed,
-            } => self.access.on_close_sessions(account, condition, text, is_removed),
+                is_account_deleted,
+            } => self
+                .access
+                .on_close_sessions(account, condition, text, is_account_deleted),
             Frame::ServiceMessage { service, message } => {
                 self.inbound
                     .on_service_message(self, node, service, bytes.slice_ref(message))
@@ -349,7 +351,7 @@ impl Replayer {
         let Some(session) = self.directory.sessions(account).into_iter().next() else {
             return;
         };
-        session.account.record_waiting_event();
+        session.account.bump_offline_generation();
         let router = router.clone();
         self.cluster_state.spawn(async move {
             let _lock = session.account.delivery_lock().await;

@@ -20,8 +20,9 @@ const PREFETCH_TTL: Duration = Duration::from_secs(3);
 pub(crate) struct PrefetchedData {
     read_at: Instant,
     roster_version: i64,
-    /// If the log had no undelivered messages, the value of [`Account::waiting_events`](crate::Account::waiting_events)
-    /// before the query. That counter changes whenever an offline message may have been stored.
+    /// If the log had no undelivered messages, the value of
+    /// [`Account::offline_generation`](crate::Account::offline_generation) before the query. That counter changes
+    /// whenever an offline message may have been stored.
     empty_log_version: Option<u32>,
     /// Sequence number of the latest message of the day (MOTD) that the account has received.
     last_motd: i64,
@@ -33,12 +34,12 @@ pub(crate) struct PrefetchedData {
 }
 
 impl Session {
-    /// Caches the prefetched data. `waiting_events` must have been sampled before the query.
-    pub(crate) fn set_prefetched(&self, data: &SessionData, waiting_events: u32) {
+    /// Caches the prefetched data. `offline_generation` must have been sampled before the query.
+    pub(crate) fn set_prefetched(&self, data: &SessionData, offline_generation: u32) {
         *self.prefetched.lock() = Some(PrefetchedData {
             read_at: Instant::now(),
             roster_version: data.roster_version,
-            empty_log_version: (!data.may_have_messages).then_some(waiting_events),
+            empty_log_version: (!data.may_have_messages).then_some(offline_generation),
             last_motd: data.last_motd,
             is_new: data.is_new,
             has_read_archive: data.archive.is_some(),
@@ -57,7 +58,7 @@ impl Session {
     fn has_empty_log(&self) -> bool {
         let account = &self.account;
         self.fresh_prefetched()
-            .is_some_and(|data| data.empty_log_version == Some(account.waiting_events()))
+            .is_some_and(|data| data.empty_log_version == Some(account.offline_generation()))
             && account.in_flight().is_idle()
             && self
                 .cluster_state

@@ -219,14 +219,14 @@ async fn read_secret() -> anyhow::Result<String> {
 }
 
 /// Returns whether this process was spawned by `read_secret`.
-pub(super) fn is_secret_reader() -> bool {
+pub(super) fn is_turn_secret_helper() -> bool {
     env::var_os(SECRET_READER_VARIABLE).is_some()
 }
 
 /// Prints the secret, or nothing if it is unset. This is the entry point of the `read_secret` child process.
 pub(super) async fn print_secret(configuration: &Configuration) -> Result<(), Failure> {
     DataDir::new(&configuration.config.data_dir)
-        .become_owner()
+        .switch_to_owner_user()
         .map_err(anyhow::Error::from)?;
     let settings = diagnostics::stored_settings(&crate::deployment::describe(configuration)).await;
     let settings = settings.context("failed to read the database")?;

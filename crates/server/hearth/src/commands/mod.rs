@@ -99,7 +99,7 @@ impl Invocation {
             .try_get_matches()
             .unwrap_or_else(|error| suggestions::replace_suggestions(error, &parser(), std::env::args_os()).exit());
         // Child processes inherit the arguments, and their parent has already printed the notices.
-        if !privilege_separation::is_child() && !calls::is_secret_reader() {
+        if !privilege_separation::is_child() && !calls::is_turn_secret_helper() {
             aliases::print_notices(&matches);
         }
         let options = Options::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
@@ -163,12 +163,12 @@ pub(crate) fn run(command: Command, invocation: &Invocation) -> Result<(), Failu
     let logs = Logs::start("human", "warn").context("failed to initialize logging")?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("failed to start the async runtime")?;
-    let result = runtime.block_on(run_configured(command, &configuration, output));
+    let result = runtime.block_on(run_with_config(command, &configuration, output));
     logs.flush();
     result
 }
 
-async fn run_configured(command: Command, configuration: &Configuration, output: Output) -> Result<(), Failure> {
+async fn run_with_config(command: Command, configuration: &Configuration, output: Output) -> Result<(), Failure> {
     // An import can run before the server has ever started.
     let may_create = matches!(&command, Command::Other(arguments) if arguments.subcommand_name() == Some("import"));
     if privilege_separation::is_child() {
@@ -176,14 +176,14 @@ async fn run_configured(command: Command, configuration: &Configuration, output:
             .await
             .map_err(to_failure);
     }
-    if calls::is_secret_reader() {
+    if calls::is_turn_secret_helper() {
         return calls::print_secret(configuration).await;
     }
     match &command {
         Command::Check => {
             // Run the checks with the same permissions as the server.
             DataDir::new(&configuration.config.data_dir)
-                .become_owner()
+                .switch_to_owner_user()
                 .map_err(anyhow::Error::from)?;
             return check::run(configuration, output).await;
         }

@@ -71,7 +71,7 @@ pub(super) fn is_child() -> bool {
 
 /// Serves the parent's requests. This is the child's entry point.
 pub(super) async fn serve(configuration: &Configuration, may_create: bool) -> anyhow::Result<()> {
-    DataDir::new(&configuration.config.data_dir).become_owner()?;
+    DataDir::new(&configuration.config.data_dir).switch_to_owner_user()?;
     let mut stream = UnixStream::from_std(net::UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?))?;
     let (cli::Connection::Database(api, _), backend) = Backend::connect(configuration, may_create).await? else {
         bail!("the server has just started: run the command again");

@@ -64,7 +64,7 @@ pub(super) async fn run(
     let created_at = backup.info().created_at;
     let created = format_timestamp(created_at);
     let data_dir = DataDir::new(&config.data_dir);
-    data_dir.become_owner().map_err(anyhow::Error::from)?;
+    data_dir.switch_to_owner_user().map_err(anyhow::Error::from)?;
     data_dir.create().map_err(anyhow::Error::from)?;
     if data_dir.lock_for_command().map_err(anyhow::Error::from)?.is_none() {
         let holder = data_dir.lock_holder().unwrap_or_default();

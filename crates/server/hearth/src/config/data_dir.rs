@@ -78,7 +78,7 @@ impl DataDir {
     ///
     /// # Errors
     /// [`DataDirError::OtherOwner`] if the process cannot switch users.
-    pub fn become_owner(&self) -> Result<(), DataDirError> {
+    pub fn switch_to_owner_user(&self) -> Result<(), DataDirError> {
         let Some((user, group)) = self.other_owner() else {
             return Ok(());
         };

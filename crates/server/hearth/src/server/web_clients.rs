@@ -4,7 +4,7 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use ::console::Channel;
-use http_server::{ClientListener, ClientPages, DirectTlsPorts};
+use http_server::{ClientHttpState, ClientListener, DirectTlsPorts};
 use logins::self_service::{SelfService, SelfServiceSettings};
 use ops::Services;
 use transport::{Listener, TlsServer, TlsSettings, TrustAnchors};
@@ -46,7 +46,7 @@ impl Startup<'_> {
             let user_pages = ::console::invite_pages(Arc::clone(&self_service), channel, tasks)
                 .merge(::console::chat_pages(Arc::clone(&self_service), channel))
                 .merge(::console::account_pages(Arc::clone(&self_service), channel, tasks));
-            let pages = ClientPages {
+            let pages = ClientHttpState {
                 clients: Arc::clone(xmpp.server.clients()),
                 bosh: Arc::clone(&xmpp.bosh),
                 settings: Arc::clone(&self.http_settings),

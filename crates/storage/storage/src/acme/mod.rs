@@ -73,7 +73,11 @@ impl Acme {
              ON DUPLICATE KEY UPDATE terms = VALUES(terms), agreed_by = VALUES(agreed_by), \
              agreed_at = VALUES(agreed_at)",
         );
-        let directory = checked_key(StaticText("the directory URL, in bytes,"), directory, MAX_PART_BYTES)?;
+        let directory = checked_key(
+            StaticText("the size of the directory URL in bytes"),
+            directory,
+            MAX_PART_BYTES,
+        )?;
         let mut tx = self.db.begin().await?;
         crate::certificates::announce_change(&mut tx).await?;
         tx.execute(AGREE, args![directory, terms, accepted_by, self.clock.now()])
@@ -117,7 +121,11 @@ impl Acme {
     #[crate::boxed]
     pub async fn put_challenge(&self, token: &str, response: &str, ttl: Duration) -> Result<(), StorageError> {
         const TOKEN_BYTES: usize = 255;
-        let token = checked_key(StaticText("the challenge token, in bytes,"), token, TOKEN_BYTES)?;
+        let token = checked_key(
+            StaticText("the size of the challenge token in bytes"),
+            token,
+            TOKEN_BYTES,
+        )?;
         let now = self.clock.now();
         let mut tx = self.db.begin().await?;
         tx.execute("DELETE FROM acme_challenges WHERE expires_at <= ?", args![now])

@@ -142,9 +142,21 @@ impl Cluster {
                                  VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, " now " - ?, " now ")");
         const PREVIOUS: Sql =
             timed!("SELECT " now " - registered_at, id, link_key FROM cluster_node WHERE server_key = ?");
-        let server_key = checked_key(StaticText("the node key, in bytes,"), &node.server_key, MAX_KEY_BYTES)?;
-        let name = checked_key(StaticText("the node name, in bytes,"), &node.name, MAX_NAME_BYTES)?;
-        let version = checked_key(StaticText("the node version, in bytes,"), &node.version, MAX_KEY_BYTES)?;
+        let server_key = checked_key(
+            StaticText("the size of the node key in bytes"),
+            &node.server_key,
+            MAX_KEY_BYTES,
+        )?;
+        let name = checked_key(
+            StaticText("the size of the node name in bytes"),
+            &node.name,
+            MAX_NAME_BYTES,
+        )?;
+        let version = checked_key(
+            StaticText("the size of the node version in bytes"),
+            &node.version,
+            MAX_KEY_BYTES,
+        )?;
         let addresses = node.state.encode_addresses()?;
 
         let (mut tx, _) = self.begin().await?;
@@ -325,7 +337,7 @@ impl HeartbeatState {
         }
         for address in &self.addresses {
             checked_key(
-                StaticText("a node's socket address, in bytes,"),
+                StaticText("the size of a node's socket address in bytes"),
                 address,
                 MAX_ADDRESS_BYTES,
             )?;

@@ -303,7 +303,7 @@ impl ClusterRow {
 
 fn try_format_members(members: &[ListedMember]) -> Result<String, StorageError> {
     if members.len() > Cluster::MAX_MEMBERS {
-        let what = StaticText("the cluster, in members,");
+        let what = StaticText("the number of cluster members");
         let limit = Cluster::MAX_MEMBERS;
         return Err(StorageError::TooLarge { what, limit });
     }

@@ -26,7 +26,7 @@ impl Files {
         );
         if content.len() > FILE_CHUNK_BYTES {
             return Err(StorageError::TooLarge {
-                what: StaticText("a file chunk, in bytes,"),
+                what: StaticText("the size of a file chunk in bytes"),
                 limit: FILE_CHUNK_BYTES,
             });
         }

@@ -125,10 +125,18 @@ impl Files {
     pub async fn begin(&self, file: &NewFile, quota: &FileQuota) -> Result<BeginUploadOutcome, StorageError> {
         const ADD: &str = "INSERT INTO files (id, account_id, name, media_type, bytes, place, is_complete, created_at, \
                            expires_at) VALUES (?, ?, ?, ?, ?, ?, 0, ?, ?)";
-        let id = checked_key(StaticText("the file ID, in bytes,"), &file.id, Self::MAX_ID_BYTES)?;
-        let name = checked_key(StaticText("the file name, in bytes,"), &file.name, MAX_PART_BYTES)?;
+        let id = checked_key(
+            StaticText("the size of the file ID in bytes"),
+            &file.id,
+            Self::MAX_ID_BYTES,
+        )?;
+        let name = checked_key(
+            StaticText("the size of the file name in bytes"),
+            &file.name,
+            MAX_PART_BYTES,
+        )?;
         let media_type = checked_key(
-            StaticText("the media type, in bytes,"),
+            StaticText("the size of the media type in bytes"),
             &file.media_type,
             Self::MAX_TYPE_BYTES,
         )?;

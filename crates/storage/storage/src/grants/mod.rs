@@ -65,8 +65,8 @@ described! {
         RecoveryAddress = "recovery email address",
         RecoveryConfirmation = "pending recovery email confirmation",
         PasswordLink = "password reset links for the account",
-        IssuedPasswordLink = "password reset links it created",
-        Invitation = "invitations it created",
+        IssuedPasswordLink = "password reset links created by the account",
+        Invitation = "invitations created by the account",
         Webhook = "webhooks",
         Hook = "policy hooks",
         RoomWebhook = "room webhooks",
@@ -76,7 +76,7 @@ described! {
 described! {
     /// A change that takes access away from an account.
     RevocationEvent {
-        PasswordChanged = "Password changed (the client that changed it keeps its session and push; a reset by email keeps the recovery email address)",
+        PasswordChanged = "Password changed (the client that changed it keeps its session and push registration; a reset by email keeps the recovery email address)",
         BackendPasswordChanged = "Password changed in the authentication backend",
         BackendEntryChanged = "Entry changed in a directory that does not record password changes",
         BackendChanged = "Account moved to another backend",
@@ -86,7 +86,7 @@ described! {
         SsoEnded = "SSO provider no longer confirms the user (other providers' device passwords remain)",
         DeviceLoggedOut = "Device logged out (affects only that device)",
         LoggedOutEverywhere = "Log out everywhere",
-        SecondFactorReset = "Second factor reset",
+        SecondFactorReset = "2FA reset",
         RoleGranted = "Role granted",
         RoleReduced = "Role reduced (affects only what the new role could not create)",
         RoleRevoked = "Role revoked",
@@ -100,10 +100,10 @@ described! {
 described! {
     /// The effect of an event on a grant.
     GrantOutcome {
-        End = "Ends",
-        Disable = "Disabled until it is saved again",
-        Suspend = "Rejected until the event is undone",
-        Keep = "Remains",
+        End = "Revoked",
+        Disable = "Disabled until saved again",
+        Suspend = "Suspended while the condition lasts",
+        Keep = "Unaffected",
     }
 }
 

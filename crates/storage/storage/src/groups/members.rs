@@ -101,7 +101,7 @@ impl Groups {
             .map_or(Ok(0), |row| row.int(0))?;
         if usize::try_from(count).unwrap_or(usize::MAX) > Self::MAX_MEMBERS {
             return Err(StorageError::TooLarge {
-                what: StaticText("the group, in members,"),
+                what: StaticText("the number of group members"),
                 limit: Self::MAX_MEMBERS,
             });
         }

@@ -157,7 +157,11 @@ impl Groups {
         const ADD: &str = "INSERT INTO roster_groups (host_id, name, display_name, description, shown_to, version, \
                            created_at) VALUES (?, ?, ?, ?, ?, ?, ?)";
         const COUNT: &str = "SELECT COUNT(*) FROM roster_groups WHERE host_id = ?";
-        let name = checked_key(StaticText("the group's name, in bytes,"), name, Self::MAX_NAME_BYTES)?;
+        let name = checked_key(
+            StaticText("the size of the group's name in bytes"),
+            name,
+            Self::MAX_NAME_BYTES,
+        )?;
         config.validate()?;
 
         let (mut tx, version) = self.begin().await?;
@@ -311,12 +315,12 @@ async fn put_viewers(
 impl GroupConfig {
     fn validate(&self) -> Result<(), StorageError> {
         let name = (
-            StaticText("the display name, in bytes,"),
+            StaticText("the size of the display name in bytes"),
             &self.display_name,
             Groups::MAX_NAME_BYTES,
         );
         let description = (
-            StaticText("the description, in bytes,"),
+            StaticText("the size of the description in bytes"),
             &self.description,
             Groups::MAX_DESCRIPTION_BYTES,
         );

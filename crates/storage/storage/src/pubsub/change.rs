@@ -59,7 +59,7 @@ impl Pubsub {
     #[crate::boxed]
     pub async fn begin(&self, owner: &NodeOwner) -> Result<PubsubTransaction, StorageError> {
         checked_key(
-            StaticText("the PubSub owner JID, in bytes,"),
+            StaticText("the size of the PubSub owner JID in bytes"),
             &owner.jid,
             MAX_OWNER_BYTES,
         )?;
@@ -211,7 +211,7 @@ impl PubsubTransaction {
     pub async fn put_item(&mut self, node: &PubsubNode, item: &NewPubsubItem<'_>) -> Result<(), StorageError> {
         const ADD: &str = "INSERT INTO pubsub_items (node_id, item_id, publisher, published_at, expires_at, size, \
                            payload) VALUES (?, ?, ?, ?, ?, ?, ?)";
-        let id = checked_key(StaticText("the item ID, in bytes,"), item.id, MAX_JID_BYTES)?;
+        let id = checked_key(StaticText("the size of the item ID in bytes"), item.id, MAX_JID_BYTES)?;
         self.remove_item(node, id).await?;
         let size = i64::try_from(item.payload.len()).unwrap_or(i64::MAX);
         let expires_at = item.lifetime.map(|lifetime| crate::later(self.now, lifetime));
@@ -333,7 +333,11 @@ impl PubsubTransaction {
     ) -> Result<(), StorageError> {
         const ADD: &str = "INSERT INTO pubsub_affiliations (node_id, jid, affiliation) VALUES (?, ?, ?)";
         const BUMP_VERSION: &str = "UPDATE pubsub_nodes SET version = version + 1 WHERE id = ?";
-        let jid = checked_key(StaticText("the affiliated JID, in bytes,"), jid, MAX_JID_BYTES)?;
+        let jid = checked_key(
+            StaticText("the size of the affiliated JID in bytes"),
+            jid,
+            MAX_JID_BYTES,
+        )?;
         let remove = "DELETE FROM pubsub_affiliations WHERE node_id = ? AND jid = ?";
         self.tx.execute(remove, args![node.id, jid]).await?;
         if let Some(affiliation) = affiliation {
@@ -356,7 +360,7 @@ impl PubsubTransaction {
         const ADD: &str = "INSERT INTO pubsub_subscriptions (node_id, jid, subscriber, state, options, created_at) \
                            VALUES (?, ?, ?, ?, ?, ?)";
         let jid = checked_key(
-            StaticText("the subscriber JID, in bytes,"),
+            StaticText("the size of the subscriber JID in bytes"),
             &subscription.jid,
             MAX_JID_BYTES,
         )?;

@@ -128,7 +128,11 @@ pub(super) fn read_with_relation(row: &Row) -> Result<(PubsubNode, NodeRelation)
 
 /// Checks that a node name is within the length limit.
 pub(super) fn check_name(name: &str) -> Result<&str, StorageError> {
-    checked_key(StaticText("the PubSub node name, in bytes,"), name, MAX_PART_BYTES)
+    checked_key(
+        StaticText("the size of the PubSub node name in bytes"),
+        name,
+        MAX_PART_BYTES,
+    )
 }
 
 impl Pubsub {

@@ -95,9 +95,13 @@ pub(super) async fn put(tx: &mut Transaction, room: RoomId, affiliation: &RoomAf
          ON DUPLICATE KEY UPDATE affiliation = VALUES(affiliation), nick = VALUES(nick), reason = VALUES(reason), \
          is_granted = VALUES(is_granted), gets_messages = VALUES(gets_messages)",
     );
-    let jid = checked_key(StaticText("the JID, in bytes,"), &affiliation.jid, MAX_JID_BYTES)?;
+    let jid = checked_key(
+        StaticText("the size of the JID in bytes"),
+        &affiliation.jid,
+        MAX_JID_BYTES,
+    )?;
     let nick = affiliation.nick.as_deref();
-    let nick = nick.map(|nick| checked_key(StaticText("the nickname, in bytes,"), nick, MAX_PART_BYTES));
+    let nick = nick.map(|nick| checked_key(StaticText("the size of the nickname in bytes"), nick, MAX_PART_BYTES));
     let values = args![
         room.get(),
         jid,

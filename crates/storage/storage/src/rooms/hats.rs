@@ -48,7 +48,7 @@ impl Rooms {
             tx.execute(REMOVE, args![room.get(), jid.as_str()]).await?;
         }
         for (position, hat) in (0_i64..).zip(hats) {
-            let jid = checked_key(StaticText("the JID, in bytes,"), &hat.jid, MAX_JID_BYTES)?;
+            let jid = checked_key(StaticText("the size of the JID in bytes"), &hat.jid, MAX_JID_BYTES)?;
             let values = args![room.get(), jid, position, hat.uri.as_str(), hat.title.as_str()];
             tx.execute(ADD, values).await?;
         }

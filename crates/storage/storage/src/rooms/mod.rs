@@ -219,8 +219,8 @@ impl Rooms {
         let service = service.into();
         let host = service.host;
         let name = service.key(name);
-        let name = checked_key(StaticText("the room name, in bytes,"), &name, MAX_PART_BYTES)?;
-        let creator = checked_key(StaticText("the JID, in bytes,"), owner, MAX_JID_BYTES)?;
+        let name = checked_key(StaticText("the size of the room name in bytes"), &name, MAX_PART_BYTES)?;
+        let creator = checked_key(StaticText("the size of the JID in bytes"), owner, MAX_JID_BYTES)?;
         let title_folded = config.title.to_lowercase();
 
         if let Some(row) = self.db.row(TOMBSTONE, args![host.get(), name]).await? {

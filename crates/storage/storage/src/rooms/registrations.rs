@@ -34,12 +34,12 @@ impl Rooms {
         const REMOVE: &str = "DELETE FROM room_registrations WHERE account_id = ? AND jid = ?";
         const OTHERS: &str = "SELECT account_id FROM room_registrations WHERE account_id = ?";
         const ADD: &str = "INSERT INTO room_registrations (account_id, jid, nick) VALUES (?, ?, ?)";
-        let room = checked_key(StaticText("the JID, in bytes,"), room, MAX_JID_BYTES)?;
+        let room = checked_key(StaticText("the size of the JID in bytes"), room, MAX_JID_BYTES)?;
         let mut tx = self.db.begin().await?;
         tx.lock_account(account).await?;
         tx.execute(REMOVE, args![account, room]).await?;
         if let Some(nick) = nick {
-            let nick = checked_key(StaticText("the nickname, in bytes,"), nick, MAX_PART_BYTES)?;
+            let nick = checked_key(StaticText("the size of the nickname in bytes"), nick, MAX_PART_BYTES)?;
             if tx.rows(OTHERS, args![account]).await?.len() >= Self::MAX_REGISTRATIONS {
                 return Err(StorageError::TooLarge {
                     what: StaticText("the number of room registrations for the account"),
