@@ -258,7 +258,7 @@ impl BatchWriter<'_> {
                     .call(RevokeRole {
                         jid,
                         transfer_to: None,
-                        // Also revoke the links and integrations that this administrator created.
+                        // Also revoke this administrator's invitations and disable their webhooks and policy hooks.
                         end: true,
                     })
                     .await
