@@ -10,7 +10,7 @@ use clap::Args;
 use i18n::Text;
 use import::{
     openfire::{Count, Openfire, Options, Progress, Report},
-    records::{Batch, Outcome},
+    records::{Batch, BatchOutcome},
     server::ImportRecords,
 };
 use ops::{Printout, one_line};
@@ -62,7 +62,7 @@ impl CustomCommand for Import {
 }
 
 impl import::openfire::Target for Client {
-    async fn store(&mut self, batch: &Batch) -> Result<Outcome, Text> {
+    async fn store(&mut self, batch: &Batch) -> Result<BatchOutcome, Text> {
         let stored = self.call(&ImportRecords::from_batch(batch)).await;
         stored
             .map_err(|(Failure::Operation(reason) | Failure::Usage(reason))| Text::untranslated(reason))?

@@ -17,6 +17,6 @@ use async_recursion::async_recursion as boxed;
 
 /// Adds the operations that have a REST route to `table`.
 pub fn declare(table: &mut impl ops::OperationTable) {
-    accounts::declare(table);
-    server::declare(table);
+    accounts::register_operations(table);
+    server::register_operations(table);
 }

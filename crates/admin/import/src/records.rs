@@ -8,7 +8,7 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use i18n::{StaticText, Text};
 use jiff::Timestamp;
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::xep0227::Keys;
 
@@ -23,21 +23,28 @@ pub struct Batch {
     /// treated as deleted.
     pub is_incomplete: bool,
     /// Description of the old server. It is set only in an import's first batch, which also makes Hearth create the
-    /// host and fill in [`Outcome::previously_imported`].
-    pub old_server: Option<String>,
+    /// host and fill in [`BatchOutcome::previously_imported`].
+    pub old_server_description: Option<String>,
     /// Records to store, in order.
     pub records: Vec<Record>,
     /// Archived messages.
-    pub messages: Vec<Message>,
+    pub messages: Vec<ArchivedMessage>,
     /// Rooms that received messages and must be reloaded, identified by [`Record::name`].
-    pub changed_rooms: Vec<String>,
+    pub rooms_to_reload: Vec<String>,
+}
+
+impl Batch {
+    /// Returns whether this is the first batch of an import.
+    pub(crate) fn is_first(&self) -> bool {
+        self.old_server_description.is_some()
+    }
 }
 
 /// Result of a [`Batch`].
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub struct Outcome {
+pub struct BatchOutcome {
     /// Kind and name of the records that earlier imports stored: accounts, groups, rooms, PubSub nodes and day markers
-    /// (see `RecordKind::Day`).
+    /// (see `RecordKind::ArchiveDayMarker`).
     pub previously_imported: Vec<(RecordKind, String)>,
     /// Kind, name and database ID of each account and room in the batch that was accepted, and whose archived messages
     /// can therefore be imported. An ID may be 0 in a dry run.
@@ -47,7 +54,7 @@ pub struct Outcome {
     /// Notes on skipped parts and anything else that needs the administrator's attention.
     pub notes: Vec<Note>,
     /// For each message in the batch, whether at least one of its copies had not been stored before.
-    pub new_messages: Vec<bool>,
+    pub is_message_new: Vec<bool>,
 }
 
 /// The action that an import took for a part.
@@ -84,14 +91,14 @@ pub enum RecordKind {
     /// A group and its members.
     Group,
     /// A group's shared roster settings. These are separate because they may refer to groups that are imported later.
-    Sharing,
+    SharedRoster,
     /// A room, named `localpart@subdomain`.
     Room,
     /// A node on the host's PubSub service.
-    Node,
+    PubsubNode,
     /// A day marker, which records that all messages from one day have been stored, so that a later import can skip
     /// them. It has no parts. Its name includes a digest of the messages, and so stops matching if they change.
-    Day,
+    ArchiveDayMarker,
 }
 
 /// An entity such as an account or a room, with all of its data.
@@ -104,26 +111,18 @@ pub struct Record {
     /// The entity's data, starting with the part that describes the entity itself. An account without parts was deleted
     /// on the old server.
     pub parts: Vec<RecordPart>,
-    /// An account's creation time and last logout time.
-    #[serde(serialize_with = "serialize_times", deserialize_with = "deserialize_times")]
-    pub times: [Option<Timestamp>; 2],
-}
-
-fn serialize_times<S: Serializer>(times: &[Option<Timestamp>; 2], serializer: S) -> Result<S::Ok, S::Error> {
-    times
-        .map(|time| time.map(Timestamp::as_microsecond))
-        .serialize(serializer)
-}
-
-fn deserialize_times<'de, D: Deserializer<'de>>(deserializer: D) -> Result<[Option<Timestamp>; 2], D::Error> {
-    let micros = <[Option<i64>; 2]>::deserialize(deserializer)?;
-    Ok(micros.map(|micros| micros.map(storage::time)))
+    /// An account's creation time.
+    #[serde(with = "jiff::fmt::serde::timestamp::microsecond::optional")]
+    pub created_at: Option<Timestamp>,
+    /// An account's last logout time.
+    #[serde(with = "jiff::fmt::serde::timestamp::microsecond::optional")]
+    pub last_logout: Option<Timestamp>,
 }
 
 /// An individually tracked piece of a record. JIDs are normalized and XML is well-formed.
 ///
-/// Do not rename variants or fields: the stored digests are computed from the JSON form, so the next import would treat
-/// the affected parts as changed.
+/// Keep the serialized names and the field order stable. The stored digests are computed from the JSON form, so the
+/// next import would otherwise treat the affected parts as changed.
 #[derive(Clone, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "fields are described in the variant docs")]
 pub enum RecordPart {
@@ -132,7 +131,8 @@ pub enum RecordPart {
         /// The name shown in other users' rosters.
         display_name: String,
         /// Name of the authentication backend that holds the password, if any.
-        source: Option<String>,
+        #[serde(rename = "source")]
+        backend: Option<String>,
     },
     /// An account's password, or its SCRAM-SHA-1 keys if the plaintext is unavailable.
     Password {
@@ -148,9 +148,11 @@ pub enum RecordPart {
         until: Option<Timestamp>,
     },
     /// A custom property that an application stored on the account.
-    Value { name: String, value: String },
+    #[serde(rename = "Value")]
+    AccountProperty { name: String, value: String },
     /// A roster item. `to`, `from` and `ask` hold its subscription state (RFC 6121).
-    Contact {
+    #[serde(rename = "Contact")]
+    RosterItem {
         jid: String,
         name: String,
         groups: Vec<String>,
@@ -158,82 +160,102 @@ pub enum RecordPart {
         from: bool,
         ask: bool,
         /// The contact's pending subscription request, as XML.
-        request: Option<String>,
-        /// Whether the item appears in the roster. If not, it exists only to hold `request`.
-        is_listed: bool,
+        #[serde(rename = "request")]
+        pending_in: Option<String>,
+        /// Whether the item appears in the roster. If not, it exists only to hold `pending_in`.
+        #[serde(rename = "is_listed")]
+        is_in_roster: bool,
     },
     /// A blocklist entry.
-    Blocked { jid: String },
+    #[serde(rename = "Blocked")]
+    BlockedJid { jid: String },
     /// The account's vCard.
     Vcard { xml: String },
     /// A private XML element.
-    Private {
+    #[serde(rename = "Private")]
+    PrivateXml {
         name: String,
         namespace: String,
         xml: String,
     },
-    /// A bookmark in XEP-0048 format. For a room, `item` holds the XEP-0402 equivalent.
+    /// A bookmark in XEP-0048 format. For a room, `pep_payload` holds the XEP-0402 equivalent.
     Bookmark {
         /// The room JID or URL that identifies the bookmark.
-        address: String,
+        #[serde(rename = "address")]
+        jid_or_url: String,
         xml: String,
-        item: Option<String>,
+        #[serde(rename = "item")]
+        pep_payload: Option<String>,
     },
     /// An offline message. `id` is its [`LogId`](storage::LogId).
-    Offline { id: i64, from: String, stanza: String },
+    #[serde(rename = "Offline")]
+    OfflineMessage { id: i64, from: String, stanza: String },
     /// A PubSub node, with its configuration in storage format.
-    Node {
+    #[serde(rename = "Node")]
+    PubsubNode {
         node: String,
         creator: String,
         config: String,
         collection: Option<String>,
     },
     /// A PubSub item. Items are ordered oldest first.
-    Item {
+    #[serde(rename = "Item")]
+    PubsubItem {
         node: String,
         id: String,
         publisher: String,
         payload: String,
     },
     /// An affiliation with a PubSub node.
-    NodeAffiliation {
+    #[serde(rename = "NodeAffiliation")]
+    PubsubAffiliation {
         node: String,
         jid: String,
         affiliation: String,
     },
     /// A subscription to a PubSub node.
-    Subscription { node: String, jid: String, state: String },
+    #[serde(rename = "Subscription")]
+    PubsubSubscription { node: String, jid: String, state: String },
     /// The group itself.
     Group {
         description: String,
         /// Name of the authentication backend that manages the members, if any.
-        source: Option<String>,
+        #[serde(rename = "source")]
+        backend: Option<String>,
     },
     /// A group member.
-    Member { localpart: String, is_admin: bool },
-    /// A group's shared roster settings. If `is_for_all` is set, the group appears in every user's roster. Otherwise it
-    /// is shown to members of the groups in `viewers`, or to its own members if that list is empty.
-    Sharing {
+    #[serde(rename = "Member")]
+    GroupMember { localpart: String, is_admin: bool },
+    /// A group's shared roster settings. If `is_shared_with_all` is set, the group appears in every user's roster.
+    /// Otherwise it is shown to members of `viewer_groups`, or to its own members if that list is empty.
+    #[serde(rename = "Sharing")]
+    SharedRoster {
         display_name: String,
-        is_for_all: bool,
-        viewers: Vec<String>,
+        #[serde(rename = "is_for_all")]
+        is_shared_with_all: bool,
+        #[serde(rename = "viewers")]
+        viewer_groups: Vec<String>,
     },
     /// A room, with its full configuration as a data form.
     Room {
         title: String,
         is_public: bool,
-        form: String,
+        #[serde(rename = "form")]
+        config_form: String,
     },
     /// The message that set the room's subject.
-    Subject { stanza: String },
+    #[serde(rename = "Subject")]
+    RoomSubject { stanza: String },
     /// An affiliation with a room.
-    Affiliation {
+    #[serde(rename = "Affiliation")]
+    RoomAffiliation {
         jid: String,
         affiliation: String,
         nick: Option<String>,
     },
     /// A group's affiliation with a room.
-    RoomGroup { group: String, affiliation: String },
+    #[serde(rename = "RoomGroup")]
+    RoomGroupAffiliation { group: String, affiliation: String },
     /// A MUC service.
     RoomService {
         subdomain: String,
@@ -247,17 +269,22 @@ pub enum RecordPart {
         name: String,
         value: String,
         /// If set, the property is a list, and `value` adds or replaces only the entry with this key.
-        entry: Option<String>,
+        #[serde(rename = "entry")]
+        entry_key: Option<String>,
     },
     /// Message archive settings.
-    Archives {
+    #[serde(rename = "Archives")]
+    ArchiveSettings {
         /// Retention in days, where 0 means unlimited.
-        keep_days: u32,
+        #[serde(rename = "keep_days")]
+        retention_days: u32,
         /// Whether to enable the compliance archive, which records all of a host's messages.
-        is_compliance: bool,
+        #[serde(rename = "is_compliance")]
+        enable_compliance: bool,
     },
     /// An authentication backend. Its name is also its type, such as `ldap`.
-    Source {
+    #[serde(rename = "Source")]
+    AuthBackend {
         name: String,
         settings: Vec<(String, String)>,
     },
@@ -270,17 +297,20 @@ pub enum RecordPart {
     },
     /// An access restriction on the old server that cannot be converted automatically. To avoid dropping it silently,
     /// the import fails until the administrator has set the corresponding Hearth property.
-    Unconvertible {
+    #[serde(rename = "Unconvertible")]
+    UnconvertibleRestriction {
         /// Name of the Hearth property that the administrator must set.
-        name: String,
+        #[serde(rename = "name")]
+        property: String,
         /// Name of the setting on the old server.
-        origin: String,
+        #[serde(rename = "origin")]
+        old_setting: String,
     },
 }
 
 /// An archived message.
 #[derive(Serialize, Deserialize)]
-pub struct Message {
+pub struct ArchivedMessage {
     /// The [`LogId`](storage::LogId) of the recipient's or room's copy. The sender's copy uses `id + 1`, and the copy
     /// in the compliance archive uses `id + 2`.
     pub id: i64,
@@ -295,7 +325,7 @@ pub struct Message {
 pub struct MessageCopy {
     /// The owning account or room, or `None` for the compliance archive.
     pub owner: Option<(RecordKind, String)>,
-    /// The owner's database ID, from [`Outcome::archive_owners`].
+    /// The owner's database ID, from [`BatchOutcome::archive_owners`].
     pub owner_id: i64,
     /// The other party's JID. For rooms and the compliance archive, this is the sender.
     pub peer: String,
@@ -306,15 +336,16 @@ pub struct MessageCopy {
 }
 
 macro_rules! categories {
-    ($($name:ident $label:expr,)+) => {
+    ($($(#[$attribute:meta])* $name:ident $label:expr,)+) => {
         /// A kind of data, shown as one row in the import report.
         ///
-        /// The variant names are stored with the digests and must not change. The labels give the current terms.
+        /// The serialized names are stored with the digests and must not change. Neither may the `Debug` names of
+        /// `Messages` and `RoomMessages`, which are stored in archive day markers.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         #[serde(rename_all = "snake_case")]
         #[expect(missing_docs, reason = "see the labels")]
         pub enum Category {
-            $($name,)+
+            $($(#[$attribute])* $name,)+
         }
 
         impl Category {
@@ -334,28 +365,41 @@ categories! {
     Passwords StaticText("passwords"),
     Locks StaticText("account locks"),
     Administrators StaticText("administrators"),
-    Contacts StaticText("contacts"),
-    Blocked StaticText("blocked JIDs"),
-    Profiles StaticText("vCards"),
+    #[serde(rename = "contacts")]
+    RosterItems StaticText("contacts"),
+    #[serde(rename = "blocked")]
+    BlockedJids StaticText("blocked JIDs"),
+    #[serde(rename = "profiles")]
+    Vcards StaticText("vCards"),
     OfflineMessages StaticText("offline messages"),
     PrivateXml StaticText("private XML"),
     Bookmarks StaticText("bookmarks"),
-    Values StaticText("account properties"),
+    #[serde(rename = "values")]
+    AccountProperties StaticText("account properties"),
     Groups StaticText("groups"),
-    Members StaticText("group members"),
+    #[serde(rename = "members")]
+    GroupMembers StaticText("group members"),
     SharedGroups StaticText("shared groups"),
-    Nodes StaticText("PEP and PubSub nodes"),
-    Items StaticText("published items"),
-    NodeAffiliations StaticText("PubSub affiliations"),
-    Subscriptions StaticText("PubSub subscriptions"),
+    #[serde(rename = "nodes")]
+    PubsubNodes StaticText("PEP and PubSub nodes"),
+    #[serde(rename = "items")]
+    PubsubItems StaticText("published items"),
+    #[serde(rename = "node_affiliations")]
+    PubsubAffiliations StaticText("PubSub affiliations"),
+    #[serde(rename = "subscriptions")]
+    PubsubSubscriptions StaticText("PubSub subscriptions"),
     RoomServices StaticText("chat room services"),
     Rooms StaticText("chat rooms"),
-    Subjects StaticText("room subjects"),
-    Affiliations StaticText("room affiliations"),
-    RoomGroups StaticText("groups in rooms"),
+    #[serde(rename = "subjects")]
+    RoomSubjects StaticText("room subjects"),
+    #[serde(rename = "affiliations")]
+    RoomAffiliations StaticText("room affiliations"),
+    #[serde(rename = "room_groups")]
+    RoomGroupAffiliations StaticText("groups in rooms"),
     RoomMessages StaticText("room messages"),
     Messages StaticText("archived messages"),
-    Sources StaticText("authentication backends"),
+    #[serde(rename = "sources")]
+    AuthBackends StaticText("authentication backends"),
     Properties StaticText("settings"),
 }
 
@@ -369,35 +413,36 @@ impl RecordPart {
             Self::Account { .. } => (Category::Accounts, String::new()),
             Self::Password { .. } => (Category::Passwords, String::new()),
             Self::Lock { .. } => (Category::Locks, String::new()),
-            Self::Value { name, .. } => (Category::Values, name.clone()),
-            Self::Contact { jid, .. } => (Category::Contacts, jid.clone()),
-            Self::Blocked { jid } => (Category::Blocked, jid.clone()),
-            Self::Vcard { .. } => (Category::Profiles, String::new()),
-            Self::Private { name, namespace, .. } => (Category::PrivateXml, format!("{name} {namespace}")),
-            Self::Bookmark { address, .. } => (Category::Bookmarks, address.clone()),
-            Self::Offline { id, .. } => (Category::OfflineMessages, id.to_string()),
-            Self::Node { node, .. } => (Category::Nodes, node.clone()),
-            Self::Item { node, id, .. } => (Category::Items, node_key(node, id)),
-            Self::NodeAffiliation { node, jid, .. } => (Category::NodeAffiliations, node_key(node, jid)),
-            Self::Subscription { node, jid, .. } => (Category::Subscriptions, node_key(node, jid)),
+            Self::AccountProperty { name, .. } => (Category::AccountProperties, name.clone()),
+            Self::RosterItem { jid, .. } => (Category::RosterItems, jid.clone()),
+            Self::BlockedJid { jid } => (Category::BlockedJids, jid.clone()),
+            Self::Vcard { .. } => (Category::Vcards, String::new()),
+            Self::PrivateXml { name, namespace, .. } => (Category::PrivateXml, format!("{name} {namespace}")),
+            Self::Bookmark { jid_or_url, .. } => (Category::Bookmarks, jid_or_url.clone()),
+            Self::OfflineMessage { id, .. } => (Category::OfflineMessages, id.to_string()),
+            Self::PubsubNode { node, .. } => (Category::PubsubNodes, node.clone()),
+            Self::PubsubItem { node, id, .. } => (Category::PubsubItems, node_key(node, id)),
+            Self::PubsubAffiliation { node, jid, .. } => (Category::PubsubAffiliations, node_key(node, jid)),
+            Self::PubsubSubscription { node, jid, .. } => (Category::PubsubSubscriptions, node_key(node, jid)),
             Self::Group { .. } => (Category::Groups, String::new()),
-            Self::Member { localpart, .. } => (Category::Members, localpart.clone()),
-            Self::Sharing { .. } => (Category::SharedGroups, String::new()),
+            Self::GroupMember { localpart, .. } => (Category::GroupMembers, localpart.clone()),
+            Self::SharedRoster { .. } => (Category::SharedGroups, String::new()),
             Self::Room { .. } => (Category::Rooms, String::new()),
-            Self::Subject { .. } => (Category::Subjects, String::new()),
-            Self::Affiliation { jid, .. } => (Category::Affiliations, jid.clone()),
-            Self::RoomGroup { group, .. } => (Category::RoomGroups, group.clone()),
+            Self::RoomSubject { .. } => (Category::RoomSubjects, String::new()),
+            Self::RoomAffiliation { jid, .. } => (Category::RoomAffiliations, jid.clone()),
+            Self::RoomGroupAffiliation { group, .. } => (Category::RoomGroupAffiliations, group.clone()),
             Self::RoomService { subdomain, .. } => (Category::RoomServices, subdomain.clone()),
-            Self::Property { name, entry: None, .. } | Self::Unconvertible { name, .. } => {
-                (Category::Properties, name.clone())
+            Self::Property {
+                name, entry_key: None, ..
             }
+            | Self::UnconvertibleRestriction { property: name, .. } => (Category::Properties, name.clone()),
             Self::Property {
                 name,
-                entry: Some(entry),
+                entry_key: Some(entry_key),
                 ..
-            } => (Category::Properties, format!("{name} {entry}")),
-            Self::Archives { .. } => (Category::Properties, "archives".to_owned()),
-            Self::Source { name, .. } => (Category::Sources, name.clone()),
+            } => (Category::Properties, format!("{name} {entry_key}")),
+            Self::ArchiveSettings { .. } => (Category::Properties, "archives".to_owned()),
+            Self::AuthBackend { name, .. } => (Category::AuthBackends, name.clone()),
             Self::Administrator { localpart, .. } => (Category::Administrators, localpart.clone()),
         }
     }
@@ -408,12 +453,12 @@ impl Record {
     #[must_use]
     pub fn new(kind: RecordKind, name: impl Into<String>, parts: Vec<RecordPart>) -> Self {
         let name = name.into();
-        let times = [None; 2];
         Self {
             kind,
             name,
             parts,
-            times,
+            created_at: None,
+            last_logout: None,
         }
     }
 
@@ -429,7 +474,8 @@ impl Record {
     }
 }
 
-/// Encodes a [`Batch`] or an [`Outcome`] for embedding in a JSON string. Only the same Hearth version can decode it.
+/// Encodes a [`Batch`] or a [`BatchOutcome`] for embedding in a JSON string. Only the same Hearth version can
+/// decode it.
 ///
 /// # Panics
 /// Panics if serialization fails, which cannot happen for these types.

@@ -121,7 +121,7 @@ impl Parts {
 
         Services {
             subsystems: Subsystems::default()
-                .with(Arc::new(import::server::RunningImport::default()))
+                .with(Arc::new(import::server::LatestImport::default()))
                 .with(Arc::new(Logins::new(
                     storage.clone(),
                     authenticator.clone(),

@@ -156,7 +156,7 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
     };
     Services {
         subsystems: Subsystems::default()
-            .with(Arc::new(import::server::RunningImport::default()))
+            .with(Arc::new(import::server::LatestImport::default()))
             .with(Arc::new(Logins::new(
                 storage.clone(),
                 authenticator.clone(),

@@ -1,6 +1,7 @@
 //! Tracks the data already imported from another XMPP server, so that subsequent imports apply only the differences.
 //!
-//! The importer stores this state as named *import records*, whose contents are opaque to this module.
+//! For each imported entity, such as an account, the importer saves digests of its data under a key. The digests are
+//! opaque to this module. In the `imported_records` table, `name` holds the key and `items` holds the digests.
 
 use std::collections::HashMap;
 
@@ -11,20 +12,27 @@ use crate::db::{Sql, Value, args, padded_params, repeat_rows};
 use crate::{AccountId, HostId, Hosts, StorageError};
 
 impl Hosts {
-    /// Reads the named import records, omitting any that do not exist.
+    /// Loads the digests saved under each key. Unknown keys are omitted from the result.
     #[crate::boxed]
-    pub async fn import_records(&self, host: HostId, names: &[&str]) -> Result<HashMap<String, Vec<u8>>, StorageError> {
-        const BY_NAMES: &str = concat!(
+    pub async fn load_import_digests(
+        &self,
+        host: HostId,
+        keys: &[&str],
+    ) -> Result<HashMap<String, Vec<u8>>, StorageError> {
+        const SELECT_BY_KEYS: &str = concat!(
             "SELECT name, items FROM imported_records WHERE host_id = ? AND name IN (",
             repeat_rows!("?"),
             ")"
         );
-        let names: Vec<_> = names.iter().map(|name| [Value::from(*name)]).collect();
+        let keys: Vec<_> = keys.iter().map(|key| [Value::from(*key)]).collect();
         let mut found = HashMap::new();
-        for chunk in names.chunks(crate::db::ROWS_PER_STATEMENT) {
+        for chunk in keys.chunks(crate::db::ROWS_PER_STATEMENT) {
             for row in self
                 .db
-                .rows(BY_NAMES, &[&args![host.get()][..], &padded_params(chunk)].concat())
+                .rows(
+                    SELECT_BY_KEYS,
+                    &[&args![host.get()][..], &padded_params(chunk)].concat(),
+                )
                 .await?
             {
                 found.insert(row.text(0)?, row.bytes(1)?);
@@ -33,21 +41,21 @@ impl Hosts {
         Ok(found)
     }
 
-    /// Lists the import record names that start with `prefix`.
+    /// Lists the digest keys that start with `prefix`.
     #[crate::boxed]
-    pub async fn import_record_names(&self, host: HostId, prefix: &str) -> Result<Vec<String>, StorageError> {
-        const NAMES: &str = "SELECT name FROM imported_records WHERE host_id = ? AND name >= ? AND name < ?";
-        let (first, end) = prefix_bounds(prefix);
+    pub async fn list_import_digest_keys(&self, host: HostId, prefix: &str) -> Result<Vec<String>, StorageError> {
+        const SELECT_KEYS: &str = "SELECT name FROM imported_records WHERE host_id = ? AND name >= ? AND name < ?";
+        let (start, end) = prefix_bounds(prefix);
         let rows = self
             .db
-            .rows(NAMES, args![host.get(), first.as_str(), end.as_str()])
+            .rows(SELECT_KEYS, args![host.get(), start.as_str(), end.as_str()])
             .await?;
         rows.iter().map(|row| row.text(0)).collect()
     }
 
-    /// Upserts `(name, contents)` import records in one transaction.
+    /// Upserts `(key, digests)` entries in one transaction.
     #[crate::boxed]
-    pub async fn put_import_records(&self, host: HostId, records: &[(String, Vec<u8>)]) -> Result<(), StorageError> {
+    pub async fn save_import_digests(&self, host: HostId, entries: &[(String, Vec<u8>)]) -> Result<(), StorageError> {
         const SET: Sql = Sql::with_mysql(
             "INSERT INTO imported_records (host_id, name, items) VALUES (?, ?, ?) \
              ON CONFLICT (host_id, name) DO UPDATE SET items = excluded.items",
@@ -55,8 +63,8 @@ impl Hosts {
              ON DUPLICATE KEY UPDATE items = VALUES(items)",
         );
         let mut tx = self.db.begin().await?;
-        for (name, items) in records {
-            tx.execute(SET, args![host.get(), name.as_str(), items.as_slice()])
+        for (key, digests) in entries {
+            tx.execute(SET, args![host.get(), key.as_str(), digests.as_slice()])
                 .await?;
         }
         tx.commit().await

@@ -20,7 +20,7 @@ pub use self::{
     record::AccountRecord,
 };
 
-pub(crate) fn declare(table: &mut impl OperationTable) {
+pub(crate) fn register_operations(table: &mut impl OperationTable) {
     table.add::<ExportAccounts>();
     table.add_download::<ExportAccount>("application/xml");
     table.add::<ImportAccounts>();

@@ -33,7 +33,7 @@ use std::{ops::RangeInclusive, path::PathBuf, sync::Arc};
 use i18n::{StaticText, Text, text};
 use parking_lot::Mutex;
 
-use crate::records::{Batch, Outcome};
+use crate::records::{Batch, BatchOutcome};
 use jid_mapper::JidMapper;
 use location::Location;
 use properties::Properties;
@@ -86,7 +86,7 @@ pub trait Target {
     ///
     /// # Errors
     /// Fails only on database errors. Rejected records are reported in the outcome.
-    fn store(&mut self, batch: &Batch) -> impl Future<Output = Result<Outcome, Text>>;
+    fn store(&mut self, batch: &Batch) -> impl Future<Output = Result<BatchOutcome, Text>>;
 }
 
 /// Shared handle to an import's progress, stored as `(current step, units done, total units)`.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use i18n::Text;
 use serde::Serialize;
 
-use crate::records::{Category, Disposition, Note, Outcome};
+use crate::records::{BatchOutcome, Category, Disposition, Note};
 
 /// Maximum number of distinct locations that a `NoteGroup` lists.
 const MAX_LOCATIONS: usize = 10_000;
@@ -95,7 +95,7 @@ impl Report {
     }
 
     /// Adds the counts from one stored batch, and moves its notes into the report.
-    pub(crate) fn add_outcome(&mut self, outcome: &mut Outcome) {
+    pub(crate) fn add_outcome(&mut self, outcome: &mut BatchOutcome) {
         for (category, disposition, number) in &outcome.counts {
             let count = self.count_mut(*category);
             *match disposition {

@@ -2,7 +2,7 @@
 //! while the target stores the current one. The `records` module defines the format.
 //!
 //! Messages are tracked per day rather than individually. Once all messages from one day are stored, a *day marker*
-//! (`RecordKind::Day`) is stored as well, so that a later import can skip that day.
+//! (`RecordKind::ArchiveDayMarker`) is stored as well, so that a later import can skip that day.
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 use crate::{
     openfire::{Openfire, Report, Target, blocking, convert, plugins},
-    records::{Batch, Category, Message, Note, Outcome, Record, RecordKind, RecordPart},
+    records::{ArchivedMessage, Batch, BatchOutcome, Category, Note, Record, RecordKind, RecordPart},
 };
 
 /// Maximum number of day markers per batch.
@@ -24,7 +24,7 @@ const DAYS_PER_BATCH: usize = 1000;
 #[derive(Default)]
 pub(crate) struct ConvertedBatch {
     pub(crate) records: Vec<Record>,
-    pub(crate) messages: Vec<(Category, Message)>,
+    pub(crate) messages: Vec<(Category, ArchivedMessage)>,
     /// Markers for the days whose messages have all been sent, as `(days since the Unix epoch, marker)`.
     pub(crate) day_markers: Vec<(i64, Record)>,
     /// Notes on data that the converter skipped or altered.
@@ -42,7 +42,7 @@ struct Transfer<'a, T> {
     owners: HashMap<(RecordKind, String), i64>,
     /// Accounts and rooms that the target rejected.
     rejected_owners: HashSet<(RecordKind, String)>,
-    changed_rooms: BTreeSet<String>,
+    rooms_to_reload: BTreeSet<String>,
     /// Records that an earlier import stored. If the target now rejects one of them, the record has since been deleted
     /// in Hearth, so there is no point in retrying its messages.
     previously_imported: HashSet<(RecordKind, String)>,
@@ -70,15 +70,15 @@ impl Openfire {
             report: self.empty_report(is_dry_run)?,
             owners: HashMap::new(),
             rejected_owners: HashSet::new(),
-            changed_rooms: BTreeSet::new(),
+            rooms_to_reload: BTreeSet::new(),
             previously_imported: HashSet::new(),
             incomplete_days: HashSet::new(),
             is_incomplete: self.0.is_incomplete(),
         };
-        let old_server = Some(self.0.options.redacted_source());
+        let old_server_description = Some(self.0.options.redacted_source());
         let previously_imported = transfer
             .store(Batch {
-                old_server,
+                old_server_description,
                 ..Batch::default()
             })
             .await?
@@ -94,11 +94,11 @@ impl Openfire {
         }
         converter.await?;
 
-        let changed_rooms = Vec::from_iter(std::mem::take(&mut transfer.changed_rooms));
-        for rooms in changed_rooms.chunks(100) {
+        let rooms_to_reload = Vec::from_iter(std::mem::take(&mut transfer.rooms_to_reload));
+        for rooms in rooms_to_reload.chunks(100) {
             transfer
                 .store(Batch {
-                    changed_rooms: rooms.to_vec(),
+                    rooms_to_reload: rooms.to_vec(),
                     ..Batch::default()
                 })
                 .await?;
@@ -204,15 +204,15 @@ impl<T: Target> Transfer<'_, T> {
     fn drop_rejected_grants(&mut self, record: &mut Record) {
         for part in std::mem::take(&mut record.parts) {
             let holder = match &part {
-                RecordPart::Affiliation { jid, affiliation, .. }
-                | RecordPart::NodeAffiliation { jid, affiliation, .. } => {
+                RecordPart::RoomAffiliation { jid, affiliation, .. }
+                | RecordPart::PubsubAffiliation { jid, affiliation, .. } => {
                     if affiliation == "outcast" {
                         None
                     } else {
                         Some(jid)
                     }
                 }
-                RecordPart::Subscription { jid, .. } => Some(jid),
+                RecordPart::PubsubSubscription { jid, .. } => Some(jid),
                 _ => None,
             };
             let holder = holder.and_then(|jid| jid.split('/').next()?.split_once('@'));
@@ -234,7 +234,7 @@ impl<T: Target> Transfer<'_, T> {
         }
     }
 
-    async fn send_messages(&mut self, converted: Vec<(Category, Message)>) -> Result<(), Text> {
+    async fn send_messages(&mut self, converted: Vec<(Category, ArchivedMessage)>) -> Result<(), Text> {
         let mut categories = Vec::new();
         let mut messages = Vec::new();
         for (category, mut message) in converted {
@@ -270,14 +270,14 @@ impl<T: Target> Transfer<'_, T> {
                     ..Batch::default()
                 })
                 .await?
-                .new_messages
+                .is_message_new
             }
         };
         for ((category, room), is_new) in categories.into_iter().zip(is_new) {
             let count = self.report.count_mut(category);
             *(if is_new { &mut count.new } else { &mut count.unchanged }) += 1;
             if is_new && !self.report.is_rehearsal {
-                self.changed_rooms.extend(room);
+                self.rooms_to_reload.extend(room);
             }
         }
         Ok(())
@@ -285,7 +285,7 @@ impl<T: Target> Transfer<'_, T> {
 
     /// Fills in the owner ID for each copy of a message, and drops the copies whose owner is missing. Returns the name
     /// of a missing owner, if any.
-    fn resolve_owners(&mut self, message: &mut Message) -> Option<String> {
+    fn resolve_owners(&mut self, message: &mut ArchivedMessage) -> Option<String> {
         let mut missing = None;
         message.copies.retain_mut(|copy| {
             let Some(owner) = &copy.owner else { return true };
@@ -301,7 +301,7 @@ impl<T: Target> Transfer<'_, T> {
         missing
     }
 
-    async fn store(&mut self, batch: Batch) -> Result<Outcome, Text> {
+    async fn store(&mut self, batch: Batch) -> Result<BatchOutcome, Text> {
         let host = self.report.host.clone();
         let is_dry_run = self.report.is_rehearsal;
         let stored = self

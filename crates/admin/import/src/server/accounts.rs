@@ -28,9 +28,9 @@ const NO_QUOTA: ListQuota = ListQuota {
     bytes: usize::MAX,
 };
 
-/// The data stored in the same transaction that creates an account.
+/// An account's core data, which is stored in the same transaction that creates the account.
 #[derive(Default)]
-struct InitialData {
+struct CoreData {
     credentials: Credentials,
     lock: Option<Lock>,
     link: BackendLink,
@@ -55,7 +55,7 @@ impl BatchWriter<'_> {
                 None => Err(deleted_in_hearth_error()),
                 Some(account) => Box::pin(self.update_account(&account, diff, &mut offline_messages)).await,
             };
-            diff.skip_all_if_rejected(result)?;
+            diff.skip_record_if_rejected(result)?;
         }
         if self.is_dry_run {
             let archive_owners = new_accounts
@@ -74,16 +74,16 @@ impl BatchWriter<'_> {
         {
             let result = async {
                 let id = created?;
-                timestamps.push((id, diff.record.times));
+                timestamps.push((id, [diff.record.created_at, diff.record.last_logout]));
                 self.outcome
                     .archive_owners
                     .push((RecordKind::Account, diff.record.name.clone(), id.get()));
-                self.store_remaining_data(id, diff, &mut offline_messages).await?;
+                self.store_extra_data(id, diff, &mut offline_messages).await?;
                 self.cx.sessions.evict_account(&self.account_jid(&diff.record.name)?);
                 Ok(())
             };
             let result = Box::pin(result).await;
-            diff.skip_all_if_rejected(result)?;
+            diff.skip_record_if_rejected(result)?;
         }
         if !timestamps.is_empty() {
             self.cx.storage.hosts().backdate_accounts(&timestamps).await?;
@@ -96,33 +96,33 @@ impl BatchWriter<'_> {
         &self,
         diffs: &mut [&mut RecordDiff<'_>],
     ) -> Result<Vec<Result<AccountId, OpsError>>, OpsError> {
-        let mut initial = Vec::new();
+        let mut core_data = Vec::new();
         // Deriving SCRAM keys is CPU-bound, so process only as many accounts concurrently as there are CPUs.
         for chunk in diffs.chunks_mut(thread::available_parallelism().map_or(1, usize::from)) {
-            for data in join_all(chunk.iter_mut().map(|diff| self.initial_data(diff))).await {
-                initial.push(data?);
+            for data in join_all(chunk.iter_mut().map(|diff| self.build_core_data(diff))).await {
+                core_data.push(data?);
             }
         }
 
-        let data = initial.iter().map(|initial| NewAccountData {
-            contacts: &initial.contacts,
+        let data = core_data.iter().map(|core| NewAccountData {
+            contacts: &core.contacts,
             contacts_quota: NO_QUOTA,
-            blocked: &initial.blocked,
+            blocked: &core.blocked,
             blocked_quota: NO_QUOTA,
-            vcard: initial.vcard.as_ref().map(|(xml, _)| xml.as_slice()),
-            names: initial.vcard.as_ref().map(|(_, names)| names),
+            vcard: core.vcard.as_ref().map(|(xml, _)| xml.as_slice()),
+            names: core.vcard.as_ref().map(|(_, names)| names),
         });
         let data: Vec<_> = data.collect();
         let new_accounts = diffs
             .iter()
-            .zip(&initial)
+            .zip(&core_data)
             .zip(&data)
-            .map(|((diff, initial), data)| NewAccount {
-                lock: initial.lock.as_ref(),
-                link: Some(&initial.link),
+            .map(|((diff, core), data)| NewAccount {
+                lock: core.lock.as_ref(),
+                link: Some(&core.link),
                 data: Some(data),
                 source: OriginKind::Import,
-                ..NewAccount::new(self.host.id, &diff.record.name, &initial.credentials)
+                ..NewAccount::new(self.host.id, &diff.record.name, &core.credentials)
             });
 
         let new_accounts: Vec<_> = new_accounts.collect();
@@ -145,24 +145,21 @@ impl BatchWriter<'_> {
         Ok(results)
     }
 
-    async fn initial_data(&self, diff: &mut RecordDiff<'_>) -> Result<InitialData, OpsError> {
-        let mut data = InitialData::default();
+    async fn build_core_data(&self, diff: &mut RecordDiff<'_>) -> Result<CoreData, OpsError> {
+        let mut data = CoreData::default();
         for part in diff.pending.clone() {
             match part {
-                RecordPart::Account {
-                    display_name,
-                    source: backend,
-                } => {
+                RecordPart::Account { display_name, backend } => {
                     data.link.display_name.clone_from(display_name);
                     data.link.backend.clone_from(backend);
                 }
                 RecordPart::Password { .. } => {
                     data.credentials = diff
-                        .skip_if_rejected(part, self.credentials(part).await)?
+                        .skip_if_rejected(part, self.derive_credentials(part).await)?
                         .unwrap_or_default();
                 }
-                RecordPart::Lock { until } => data.lock = Some(import_lock(*until)),
-                RecordPart::Blocked { jid } => data.blocked.push(jid.clone()),
+                RecordPart::Lock { until } => data.lock = Some(imported_account_lock(*until)),
+                RecordPart::BlockedJid { jid } => data.blocked.push(jid.clone()),
                 RecordPart::Vcard { xml } => data.vcard = Some((xml.clone().into_bytes(), vcard_search_fields(xml))),
                 _ => data.contacts.extend(roster_item(part)),
             }
@@ -170,7 +167,7 @@ impl BatchWriter<'_> {
         Ok(data)
     }
 
-    async fn credentials(&self, part: &RecordPart) -> Result<Credentials, OpsError> {
+    async fn derive_credentials(&self, part: &RecordPart) -> Result<Credentials, OpsError> {
         match part {
             RecordPart::Password {
                 password: Some(password),
@@ -202,7 +199,7 @@ impl BatchWriter<'_> {
         let storage = &self.cx.storage;
         let id = account.id;
         if !diff.was_imported() {
-            self.check_existing_account(account, diff).await?;
+            self.check_can_merge(account, diff).await?;
         }
         // A record without parts means that the account was deleted on the old server.
         if diff.record.parts.is_empty() {
@@ -219,7 +216,7 @@ impl BatchWriter<'_> {
         let is_locked_by_import = account
             .lock
             .as_ref()
-            .is_some_and(|current| current.reason == import_lock(None).reason);
+            .is_some_and(|current| current.reason == imported_account_lock(None).reason);
         let has_lock = diff
             .record
             .parts
@@ -227,16 +224,16 @@ impl BatchWriter<'_> {
             .any(|part| matches!(part, RecordPart::Lock { .. }));
         if is_locked_by_import
             && !has_lock
-            && (diff.was_deleted_on_old_server() || diff.removed(Category::Locks).count() > 0)
+            && (diff.was_deleted_on_old_server() || diff.removed_keys(Category::Locks).count() > 0)
         {
             storage.accounts().set_lock(id, None).await?;
         }
         for (category, key) in &diff.removed {
             match category {
-                Category::Contacts => drop(storage.roster().remove(id, key).await?),
-                Category::Blocked => storage.blocking().remove(id, &[key]).await?,
-                Category::Profiles => storage.vcards().remove(id).await?,
-                Category::Values => {
+                Category::RosterItems => drop(storage.roster().remove(id, key).await?),
+                Category::BlockedJids => storage.blocking().remove(id, &[key]).await?,
+                Category::Vcards => storage.vcards().remove(id).await?,
+                Category::AccountProperties => {
                     storage
                         .hosts()
                         .set_values(ValueOwner::Account(id), &[(key, None)])
@@ -254,7 +251,7 @@ impl BatchWriter<'_> {
 
         for part in diff.pending.clone() {
             let result = self
-                .update_initial_data(
+                .update_core_data(
                     account,
                     part,
                     diff.was_part_imported(part) || diff.was_deleted_on_old_server(),
@@ -262,7 +259,7 @@ impl BatchWriter<'_> {
                 .await;
             diff.skip_if_rejected(part, result)?;
         }
-        self.store_remaining_data(id, diff, offline_messages).await?;
+        self.store_extra_data(id, diff, offline_messages).await?;
         self.cx.sessions.profile_changed(&self.account_jid(&account.localpart)?);
         Ok(())
     }
@@ -271,7 +268,7 @@ impl BatchWriter<'_> {
     ///
     /// A self-registered account is rejected, because it may belong to a different user with the same username. Any
     /// other account keeps its current password, which is noted in the report.
-    async fn check_existing_account(&self, account: &Account, diff: &mut RecordDiff<'_>) -> Result<(), OpsError> {
+    async fn check_can_merge(&self, account: &Account, diff: &mut RecordDiff<'_>) -> Result<(), OpsError> {
         let origin = self
             .cx
             .storage
@@ -293,7 +290,7 @@ impl BatchWriter<'_> {
             .any(|part| matches!(part, RecordPart::Password { .. }));
         if has_password && account.has_keys && origin != Some(OriginKind::Import) {
             let reason = text!("the account already exists in Hearth and keeps its current password");
-            diff.add_info(&(Category::Passwords, String::new()), reason);
+            diff.add_info_note(&(Category::Passwords, String::new()), reason);
         }
         Ok(())
     }
@@ -305,28 +302,28 @@ impl BatchWriter<'_> {
             return Ok(());
         };
         if self.cx.storage.administrators().is_last_owner(account.id).await? {
-            diff.add_info(
+            diff.add_info_note(
                 &key,
                 text!("removed on the old server, but kept because it is the last owner in Hearth"),
             );
             return Ok(());
         }
-        diff.add_info(
+        diff.add_info_note(
             &key,
             text!("removed on the old server, so the account is locked in Hearth"),
         );
         match self.is_dry_run {
             true => Ok(()),
             false => {
-                self.update_initial_data(account, &RecordPart::Lock { until: None }, false)
+                self.update_core_data(account, &RecordPart::Lock { until: None }, false)
                     .await
             }
         }
     }
 
-    /// Updates a part that belongs to [`InitialData`], and ignores any other. `is_update` is true if an earlier import
+    /// Updates a part that belongs to [`CoreData`], and ignores any other. `is_update` is true if an earlier import
     /// stored the part.
-    async fn update_initial_data(&self, account: &Account, part: &RecordPart, is_update: bool) -> Result<(), OpsError> {
+    async fn update_core_data(&self, account: &Account, part: &RecordPart, is_update: bool) -> Result<(), OpsError> {
         let storage = &self.cx.storage;
         let id = account.id;
         let jid = self.account_jid(&account.localpart)?;
@@ -348,7 +345,7 @@ impl BatchWriter<'_> {
             RecordPart::Password { .. } if is_update || !account.has_keys => {
                 storage
                     .accounts()
-                    .change_credentials(id, &self.credentials(part).await?)
+                    .change_credentials(id, &self.derive_credentials(part).await?)
                     .await?;
                 self.cx.sessions.access_changed(&jid, id).await;
             }
@@ -356,10 +353,13 @@ impl BatchWriter<'_> {
                 return Err(OpsError::LastOwner(jid.to_string()));
             }
             RecordPart::Lock { until } => {
-                storage.accounts().set_lock(id, Some(&import_lock(*until))).await?;
+                storage
+                    .accounts()
+                    .set_lock(id, Some(&imported_account_lock(*until)))
+                    .await?;
                 self.cx.sessions.access_changed(&jid, id).await;
             }
-            RecordPart::Blocked { jid } => storage.blocking().add(id, &[jid], NO_QUOTA).await?,
+            RecordPart::BlockedJid { jid } => storage.blocking().add(id, &[jid], NO_QUOTA).await?,
             RecordPart::Vcard { xml }
                 if is_update || account.last_login.is_none() || storage.vcards().get(id).await?.is_none() =>
             {
@@ -384,9 +384,9 @@ impl BatchWriter<'_> {
         Ok(())
     }
 
-    /// Stores the data that [`InitialData`] does not cover. Offline messages are appended to `offline_messages` for the
+    /// Stores the data that [`CoreData`] does not cover. Offline messages are appended to `offline_messages` for the
     /// caller to store.
-    async fn store_remaining_data(
+    async fn store_extra_data(
         &self,
         id: AccountId,
         diff: &mut RecordDiff<'_>,
@@ -396,19 +396,19 @@ impl BatchWriter<'_> {
         let jid = self.account_jid(&diff.record.name)?;
         for part in diff.pending.clone() {
             let result = match part {
-                RecordPart::Private { name, namespace, xml } => {
+                RecordPart::PrivateXml { name, namespace, xml } => {
                     storage
                         .private_xml()
                         .set(id, name, namespace, xml.as_bytes(), usize::MAX)
                         .await
                 }
-                RecordPart::Value { name, value } => {
+                RecordPart::AccountProperty { name, value } => {
                     storage
                         .hosts()
                         .set_values(ValueOwner::Account(id), &[(name, Some(value))])
                         .await
                 }
-                RecordPart::Offline {
+                RecordPart::OfflineMessage {
                     id: log_id,
                     from,
                     stanza,
@@ -432,11 +432,11 @@ impl BatchWriter<'_> {
 
     /// Updates the bookmarks in private XML (XEP-0048), preserving those that the user added in Hearth.
     async fn store_legacy_bookmarks(&self, id: AccountId, diff: &RecordDiff<'_>) -> Result<(), OpsError> {
-        let mut changed_keys: Vec<&str> = diff.removed(Category::Bookmarks).collect();
+        let mut changed_keys: Vec<&str> = diff.removed_keys(Category::Bookmarks).collect();
         let mut new_bookmarks = Vec::new();
         for part in &diff.pending {
-            if let RecordPart::Bookmark { address, xml, .. } = part {
-                changed_keys.push(address);
+            if let RecordPart::Bookmark { jid_or_url, xml, .. } = part {
+                changed_keys.push(jid_or_url);
                 new_bookmarks.extend(tree::parse(xml.as_bytes(), "").ok());
             }
         }
@@ -461,13 +461,13 @@ impl BatchWriter<'_> {
     }
 
     /// Looks up an account, failing unless an import stored it.
-    pub(super) async fn imported_account(&self, localpart: &str) -> Result<Account, OpsError> {
-        let key = super::storage_key(RecordKind::Account, localpart);
+    pub(super) async fn require_imported_account(&self, localpart: &str) -> Result<Account, OpsError> {
+        let key = super::digest_key(RecordKind::Account, localpart);
         let is_imported = !self
             .cx
             .storage
             .hosts()
-            .import_records(self.host.id, &[&key])
+            .load_import_digests(self.host.id, &[&key])
             .await?
             .is_empty();
         let account = self.cx.storage.accounts().find(self.host.id, localpart).await?;
@@ -485,7 +485,7 @@ impl BatchWriter<'_> {
 }
 
 /// Builds the lock that an import places on an account. A later import recognizes the lock by its reason.
-fn import_lock(until: Option<Timestamp>) -> Lock {
+fn imported_account_lock(until: Option<Timestamp>) -> Lock {
     Lock {
         reason: Some("locked or deleted at the old server".to_owned()),
         until,
@@ -498,15 +498,15 @@ fn vcard_search_fields(vcard: &str) -> storage::VcardNames {
 }
 
 fn roster_item(part: &RecordPart) -> Option<RosterItem> {
-    let RecordPart::Contact {
+    let RecordPart::RosterItem {
         jid,
         name,
         groups,
         to,
         from,
         ask,
-        request,
-        is_listed,
+        pending_in,
+        is_in_roster,
     } = part.clone()
     else {
         return None;
@@ -521,9 +521,9 @@ fn roster_item(part: &RecordPart) -> Option<RosterItem> {
             (false, false) => Subscription::None,
         },
         ask,
-        pending_in: request.map(String::into_bytes),
+        pending_in: pending_in.map(String::into_bytes),
         approved: false,
         groups,
-        listed: is_listed,
+        listed: is_in_roster,
     })
 }

@@ -22,12 +22,12 @@ use storage::{Account, ScramKeys};
 
 use super::{
     BatchWriter,
-    diff::{RecordDiff, storage_key},
+    diff::{RecordDiff, digest_key},
 };
 use crate::records::{Category, Record, RecordKind, RecordPart};
 
 /// The password in Openfire's initial schema.
-const DEFAULT_PASSWORD: &str = "admin";
+const OPENFIRE_DEFAULT_PASSWORD: &str = "admin";
 const SHA_1_BYTES: usize = 20;
 
 impl BatchWriter<'_> {
@@ -44,8 +44,9 @@ impl BatchWriter<'_> {
             if let Some(account) = &account
                 && self.cx.is_administrator(account).await?
             {
-                if self.is_weak(localpart, password).await? && self.password_matches(account, password).await? {
-                    diff.add_info(
+                if self.is_weak_password(localpart, password).await? && self.password_matches(account, password).await?
+                {
+                    diff.add_info_note(
                         &part.key(),
                         text!("already an administrator, but the password is too weak: change it now"),
                     );
@@ -53,10 +54,10 @@ impl BatchWriter<'_> {
                 continue;
             }
 
-            if diff.take_pending(part) {
+            if diff.remove_pending(part) {
                 let granted = self.grant_owner_role(localpart, password, account, diff).await;
                 if diff.skip_if_rejected(part, granted)?.is_some() {
-                    diff.add_info(
+                    diff.add_info_note(
                         &part.key(),
                         text!("the account becomes an owner, with full access to all hosts"),
                     );
@@ -82,9 +83,9 @@ impl BatchWriter<'_> {
         };
         if replaces_password(account, diff, part)
             && self.cx.is_administrator(account).await?
-            && self.is_weak(&account.localpart, Some(part)).await?
+            && self.is_weak_password(&account.localpart, Some(part)).await?
         {
-            diff.take_pending(part);
+            diff.remove_pending(part);
             diff.skip(
                 part,
                 text!("the new password is too weak for an administrator, so the previous one stays valid"),
@@ -104,12 +105,12 @@ impl BatchWriter<'_> {
         if let Some(account) = &account {
             self.require_same_credential(account, password, diff).await?;
         }
-        let is_weak = self.is_weak(localpart, password).await?;
+        let is_weak = self.is_weak_password(localpart, password).await?;
         if self.is_dry_run {
             return if is_weak { Err(weak_password_error()) } else { Ok(()) };
         }
 
-        let imported = self.imported_account(localpart).await?;
+        let imported = self.require_imported_account(localpart).await?;
         if is_weak {
             self.cx.storage.accounts().mark_weak_password(imported.id).await?;
             return Err(weak_password_error());
@@ -135,8 +136,7 @@ impl BatchWriter<'_> {
         diff: &RecordDiff<'_>,
     ) -> Result<(), OpsError> {
         let is_same_user = match &account.link.backend {
-            // `Sources` is the category of authentication backends.
-            Some(backend) => diff.is_part_accepted(&(Category::Sources, backend.clone())),
+            Some(backend) => diff.is_part_accepted(&(Category::AuthBackends, backend.clone())),
             None if !account.has_keys && password.is_none() => return Err(cannot_log_in_error()),
             None if self.is_dry_run => {
                 self.would_set_password(account, password).await? || self.password_matches(account, password).await?
@@ -157,8 +157,13 @@ impl BatchWriter<'_> {
         let Some(password) = password else {
             return Ok(false);
         };
-        let key = storage_key(RecordKind::Account, &account.localpart);
-        let mut digests = self.cx.storage.hosts().import_records(self.host.id, &[&key]).await?;
+        let key = digest_key(RecordKind::Account, &account.localpart);
+        let mut digests = self
+            .cx
+            .storage
+            .hosts()
+            .load_import_digests(self.host.id, &[&key])
+            .await?;
         let record = Record::new(RecordKind::Account, account.localpart.as_str(), vec![password.clone()]);
         let diff = RecordDiff::new(&record, digests.remove(&key));
         Ok(!diff.pending.is_empty() && replaces_password(account, &diff, password))
@@ -174,7 +179,7 @@ impl BatchWriter<'_> {
             Some(RecordPart::Password {
                 password: Some(password),
                 ..
-            }) => matches_any(stored, vec![password.clone()]).await,
+            }) => keys_match_any_password(stored, vec![password.clone()]).await,
             Some(RecordPart::Password { keys: Some(keys), .. }) => {
                 Ok(keys.decode(SHA_1_BYTES).is_ok_and(|keys| keys == stored))
             }
@@ -184,7 +189,7 @@ impl BatchWriter<'_> {
 
     /// Returns whether the imported password is too weak for an administrator. If only SCRAM keys are available, the
     /// password rules cannot be applied, so the keys are tested against a list of obvious passwords instead.
-    async fn is_weak(&self, localpart: &str, password: Option<&RecordPart>) -> Result<bool, OpsError> {
+    async fn is_weak_password(&self, localpart: &str, password: Option<&RecordPart>) -> Result<bool, OpsError> {
         match password {
             Some(RecordPart::Password {
                 password: Some(password),
@@ -195,9 +200,9 @@ impl BatchWriter<'_> {
                 .check_new_password(localpart, password, true)
                 .is_err()),
             Some(RecordPart::Password { keys: Some(keys), .. }) => {
-                let mut guesses = vec![DEFAULT_PASSWORD.to_owned(), localpart.to_owned()];
+                let mut guesses = vec![OPENFIRE_DEFAULT_PASSWORD.to_owned(), localpart.to_owned()];
                 guesses.extend(PasswordRules::default().blocklist);
-                matches_any(keys.decode(SHA_1_BYTES).map_err(OpsError::InvalidRecord)?, guesses).await
+                keys_match_any_password(keys.decode(SHA_1_BYTES).map_err(OpsError::InvalidRecord)?, guesses).await
             }
             _ => Ok(false),
         }
@@ -210,7 +215,7 @@ fn replaces_password(account: &Account, diff: &RecordDiff<'_>, part: &RecordPart
 }
 
 /// Returns whether the SCRAM-SHA-1 `keys` were derived from any of `passwords`.
-async fn matches_any(keys: ScramKeys, passwords: Vec<String>) -> Result<bool, OpsError> {
+async fn keys_match_any_password(keys: ScramKeys, passwords: Vec<String>) -> Result<bool, OpsError> {
     let search = tokio::task::spawn_blocking(move || {
         passwords.iter().any(|password| {
             let prepared = saslprep(password).unwrap_or(password.as_str().into());

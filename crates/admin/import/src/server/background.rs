@@ -7,14 +7,14 @@ use parking_lot::Mutex;
 use super::ImportRecords;
 use crate::{
     openfire::Openfire,
-    records::{Batch, Outcome},
+    records::{Batch, BatchOutcome},
 };
 
 pub use crate::openfire::{Options as OpenfireOptions, Progress, Report};
 
 /// Shared handle to the most recent import on this node.
 #[derive(Clone, Default)]
-pub struct RunningImport(Arc<Mutex<Option<ImportState>>>);
+pub struct LatestImport(Arc<Mutex<Option<ImportState>>>);
 
 /// State of an import.
 #[derive(Clone)]
@@ -49,7 +49,7 @@ impl Operation for StartImport {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let mut state = cx.subsystem::<RunningImport>().0.lock();
+        let mut state = cx.subsystem::<LatestImport>().0.lock();
         if state.as_ref().is_some_and(|state| state.result.is_none()) {
             return Err(OpsError::Rejected(text!(
                 "an import is already running: wait for it to finish, or stop it"
@@ -58,7 +58,7 @@ impl Operation for StartImport {
 
         let progress = Progress::default();
         let request = self.clone();
-        let mut target = LocalTarget {
+        let mut target = InProcessTarget {
             services: Services::clone(&cx),
             actor: cx.actor.clone(),
         };
@@ -69,10 +69,7 @@ impl Operation for StartImport {
                 openfire.transfer(&mut target, self.is_dry_run).await
             };
             let report = report.await;
-            target
-                .services
-                .subsystem::<RunningImport>()
-                .finish(report.map(Arc::new));
+            target.services.subsystem::<LatestImport>().finish(report.map(Arc::new));
         });
         let result = None;
         let task = task.abort_handle();
@@ -97,7 +94,7 @@ impl Operation for ShowImport {
     type Output = Option<ImportState>;
 
     async fn run(self, cx: Call<'_>) -> Result<Self::Output, OpsError> {
-        Ok(cx.subsystem::<RunningImport>().0.lock().clone())
+        Ok(cx.subsystem::<LatestImport>().0.lock().clone())
     }
 }
 
@@ -116,15 +113,15 @@ impl Operation for StopImport {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        cx.subsystem::<RunningImport>()
+        cx.subsystem::<LatestImport>()
             .finish(Err(text!("the import was stopped; start it again to continue")));
         Ok(())
     }
 }
 
-impl Subsystem for RunningImport {}
+impl Subsystem for LatestImport {}
 
-impl RunningImport {
+impl LatestImport {
     fn finish(&self, result: Result<Arc<Report>, Text>) {
         if let Some(state) = self.0.lock().as_mut().filter(|state| state.result.is_none()) {
             state.task.abort();
@@ -134,13 +131,13 @@ impl RunningImport {
 }
 
 /// Stores batches in-process, on behalf of the administrator who started the import.
-struct LocalTarget {
+struct InProcessTarget {
     services: Services,
     actor: Actor,
 }
 
-impl crate::openfire::Target for LocalTarget {
-    async fn store(&mut self, batch: &Batch) -> Result<Outcome, Text> {
+impl crate::openfire::Target for InProcessTarget {
+    async fn store(&mut self, batch: &Batch) -> Result<BatchOutcome, Text> {
         let stored = self.services.call(&self.actor, ImportRecords::from_batch(batch)).await;
         stored.map_err(|error| error.text())?.outcome()
     }

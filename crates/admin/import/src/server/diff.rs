@@ -9,7 +9,7 @@ use ops::prelude::*;
 use protocol::sasl::scram::{DerivedKeys, Hash};
 use sha2::{Digest as _, Sha256};
 
-use crate::records::{Category, Disposition, Note, Outcome, Record, RecordKind, RecordPart};
+use crate::records::{BatchOutcome, Category, Disposition, Note, Record, RecordKind, RecordPart};
 
 /// Identifies a part within its record.
 pub(super) type PartKey = (Category, String);
@@ -34,9 +34,18 @@ pub(super) struct RecordDiff<'a> {
     notes: Vec<Note>,
 }
 
-/// Returns the storage key for a record's digests.
-pub(super) fn storage_key(kind: RecordKind, name: &str) -> String {
-    format!("{kind:?} {name}")
+/// Returns the key under which a record's digests are stored. The prefixes are persisted and must not change.
+pub(super) fn digest_key(kind: RecordKind, name: &str) -> String {
+    let prefix = match kind {
+        RecordKind::Settings => "Settings",
+        RecordKind::Account => "Account",
+        RecordKind::Group => "Group",
+        RecordKind::SharedRoster => "Sharing",
+        RecordKind::Room => "Room",
+        RecordKind::PubsubNode => "Node",
+        RecordKind::ArchiveDayMarker => "Day",
+    };
+    format!("{prefix} {name}")
 }
 
 impl<'a> RecordDiff<'a> {
@@ -102,7 +111,7 @@ impl<'a> RecordDiff<'a> {
     }
 
     /// Yields the keys of the removed parts in `category`.
-    pub(super) fn removed(&self, category: Category) -> impl Iterator<Item = &str> {
+    pub(super) fn removed_keys(&self, category: Category) -> impl Iterator<Item = &str> {
         let keys = self
             .removed
             .iter()
@@ -122,14 +131,14 @@ impl<'a> RecordDiff<'a> {
     }
 
     /// Removes `part` from the pending parts, and returns whether it was among them.
-    pub(super) fn take_pending(&mut self, part: &RecordPart) -> bool {
+    pub(super) fn remove_pending(&mut self, part: &RecordPart) -> bool {
         let count = self.pending.len();
         self.pending.retain(|other| !std::ptr::eq(*other, part));
         self.pending.len() < count
     }
 
     /// Adds an informational note about a part.
-    pub(super) fn add_info(&mut self, key: &PartKey, reason: Text) {
+    pub(super) fn add_info_note(&mut self, key: &PartKey, reason: Text) {
         self.add_note(key, false, reason);
     }
 
@@ -152,7 +161,7 @@ impl<'a> RecordDiff<'a> {
     }
 
     /// Skips the whole record if storing it was rejected. Like [`Self::skip_if_rejected`], propagates database failures.
-    pub(super) fn skip_all_if_rejected(&mut self, result: Result<(), OpsError>) -> Result<(), OpsError> {
+    pub(super) fn skip_record_if_rejected(&mut self, result: Result<(), OpsError>) -> Result<(), OpsError> {
         match result {
             Err(error) if !error.is_unavailable() => {
                 self.removed.clear();
@@ -169,7 +178,7 @@ impl<'a> RecordDiff<'a> {
     }
 
     /// Adds the counts and notes to `outcome`. Returns the serialized digests if they need to be updated.
-    pub(super) fn finish(mut self, outcome: &mut Outcome) -> Option<Vec<u8>> {
+    pub(super) fn finish(mut self, outcome: &mut BatchOutcome) -> Option<Vec<u8>> {
         // Each array counts the imported, unchanged and removed parts, in that order.
         let mut counts: BTreeMap<Category, [u64; 3]> = BTreeMap::new();
         let old_digest = |key: &PartKey| self.old_digests.as_ref().and_then(|digests| digests.get(key).copied());
@@ -226,7 +235,7 @@ fn digest(part: &RecordPart) -> u64 {
         RecordPart::Password { fingerprint, .. } => Sha256::digest(fingerprint),
         // These parts may contain secrets. Use SCRAM's slow key derivation, so that the stored digest is no easier to
         // brute-force than a stored password.
-        RecordPart::Property { .. } | RecordPart::Source { .. } => {
+        RecordPart::Property { .. } | RecordPart::AuthBackend { .. } => {
             Sha256::digest(&*DerivedKeys::from_password(Hash::Sha256, &json(), b"import", 4096).stored_key)
         }
         // Hash only the localpart, exactly as version 0.1.0 did. If the digest changed, the next import would grant the

@@ -33,20 +33,16 @@ impl BatchWriter<'_> {
         // A record without parts means that the group was deleted on the old server.
         if diff.record.parts.is_empty() {
             groups.delete(self.host.id, name).await?;
-            // Clear the sharing digests so that the settings are reapplied if the group is recreated.
-            let sharing = (super::storage_key(RecordKind::Sharing, name), Vec::new());
+            // Clear the shared roster digests so that the settings are reapplied if the group is recreated.
+            let empty_digests = (super::digest_key(RecordKind::SharedRoster, name), Vec::new());
             return Ok(self
                 .cx
                 .storage
                 .hosts()
-                .put_import_records(self.host.id, &[sharing])
+                .save_import_digests(self.host.id, &[empty_digests])
                 .await?);
         }
-        if let Some(RecordPart::Group {
-            description,
-            source: backend,
-        }) = diff.pending.first()
-        {
+        if let Some(RecordPart::Group { description, backend }) = diff.pending.first() {
             let config = GroupConfig {
                 description: description.clone(),
                 ..existing
@@ -64,7 +60,7 @@ impl BatchWriter<'_> {
         }
 
         let group = self.require_group(name).await?.number;
-        for localpart in diff.removed(Category::Members) {
+        for localpart in diff.removed_keys(Category::GroupMembers) {
             if let Some(account) = self.cx.storage.accounts().find(self.host.id, localpart).await? {
                 groups.remove_member(group, account.id).await?;
             }
@@ -72,8 +68,8 @@ impl BatchWriter<'_> {
         let mut members = Vec::new();
         let mut admin_updates = Vec::new();
         for part in diff.pending.clone() {
-            if let RecordPart::Member { localpart, is_admin } = part
-                && let Some(account) = diff.skip_if_rejected(part, self.imported_account(localpart).await)?
+            if let RecordPart::GroupMember { localpart, is_admin } = part
+                && let Some(account) = diff.skip_if_rejected(part, self.require_imported_account(localpart).await)?
             {
                 members.push(account.id);
                 admin_updates.extend((*is_admin || diff.was_part_imported(part)).then_some((account.id, *is_admin)));
@@ -93,15 +89,19 @@ impl BatchWriter<'_> {
         }
         let name = &diff.record.name;
         let mut config = unshared_config(name, &self.require_group(name).await?.config.description);
-        if let Some(RecordPart::Sharing {
+        if let Some(RecordPart::SharedRoster {
             display_name,
-            is_for_all,
-            viewers,
+            is_shared_with_all,
+            viewer_groups,
         }) = diff.pending.first()
         {
             config.display_name.clone_from(display_name);
-            config.viewers = viewers.iter().filter(|viewer| *viewer != name).cloned().collect();
-            config.shown_to = match (is_for_all, config.viewers.is_empty(), viewers.contains(name)) {
+            config.viewers = viewer_groups.iter().filter(|viewer| *viewer != name).cloned().collect();
+            config.shown_to = match (
+                is_shared_with_all,
+                config.viewers.is_empty(),
+                viewer_groups.contains(name),
+            ) {
                 (true, ..) => ShownTo::Host,
                 (_, true, _) => ShownTo::Members,
                 (_, _, true) => ShownTo::Groups,

@@ -1,11 +1,11 @@
 //! The receiving side of a server migration: stores the batches of [`records`] that the `openfire` module sends.
 //!
-//! A record is an entity such as an account, and consists of parts such as its contacts. The *old server* is the one
-//! being migrated from. Each part is compared with the digest that the previous import stored for it, and only the
-//! differences are applied. New digests are always written after the data they describe, so an import can be
-//! interrupted at any point: the next run reapplies the same differences.
+//! A record is an entity such as an account, and consists of parts such as its roster items. Each part's digest is
+//! compared with the one that the previous import stored, and only the differences are applied. New digests are always
+//! written after the data they describe, so an import can be interrupted at any point: the next run reapplies the same
+//! differences.
 //!
-//! - `diff` diffs a record and tracks the outcome for each part.
+//! - `diff` computes a record's changes and tracks the outcome for each part.
 //! - `accounts`, `pubsub`, `groups`, `rooms` and `settings` store the individual record kinds.
 //! - `administrators` decides which accounts are granted the owner role.
 //! - `background` manages imports started from the admin console.
@@ -25,12 +25,12 @@ use ops::{
 };
 use storage::{AccountId, Host, HostId, LogDirection, LogId, LogOwner, StoredMessage};
 
-use crate::records::{self, Batch, Message, Outcome, RecordKind};
-use diff::{RecordDiff, storage_key};
+use crate::records::{self, ArchivedMessage, Batch, BatchOutcome, RecordKind};
+use diff::{RecordDiff, digest_key};
 
 pub use background::*;
 
-pub(crate) fn declare(table: &mut impl OperationTable) {
+pub(crate) fn register_operations(table: &mut impl OperationTable) {
     table.add::<ImportRecords>();
 }
 
@@ -41,14 +41,14 @@ pub(crate) fn declare(table: &mut impl OperationTable) {
 pub struct ImportRecords {
     /// The records, in a version-specific encoding.
     pub data: String,
-    /// Description of the source server, for the audit log. Set only in an import's first request.
+    /// Description of the old server, for the audit log. Set only in an import's first request.
     pub source: Option<String>,
 }
 
 /// Result of storing records.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct ImportedRecords {
-    /// Counts and notes, in a version-specific encoding.
+    /// The batch's import report, in a version-specific encoding.
     pub data: String,
 }
 
@@ -56,14 +56,14 @@ impl ImportRecords {
     /// Encodes `batch` as a request.
     #[must_use]
     pub fn from_batch(batch: &Batch) -> Self {
-        let old_server = if batch.is_dry_run {
+        let description = if batch.is_dry_run {
             None
         } else {
-            batch.old_server.as_ref()
+            batch.old_server_description.as_ref()
         };
         Self {
             data: records::encode(batch),
-            source: old_server.map(|old_server| format!("{} from {old_server}", batch.host)),
+            source: description.map(|description| format!("{} from {description}", batch.host)),
         }
     }
 }
@@ -73,7 +73,7 @@ impl ImportedRecords {
     ///
     /// # Errors
     /// Fails if a different Hearth version produced it.
-    pub fn outcome(&self) -> Result<Outcome, Text> {
+    pub fn outcome(&self) -> Result<BatchOutcome, Text> {
         records::decode(&self.data).ok_or_else(version_mismatch)
     }
 }
@@ -92,15 +92,15 @@ impl Operation for ImportRecords {
     async fn run(self, cx: Call<'_>) -> Result<ImportedRecords, OpsError> {
         let batch: Batch = records::decode(&self.data).ok_or_else(|| OpsError::Rejected(version_mismatch()))?;
         let mut writer = BatchWriter::new(cx, &batch).await?;
-        if batch.old_server.is_some() {
-            writer.load_imported_names().await?;
+        if batch.is_first() {
+            writer.report_previously_imported().await?;
         }
         for records in batch.records.chunk_by(|a, b| a.kind == b.kind) {
-            Box::pin(writer.store(records)).await?;
+            Box::pin(writer.store_records(records)).await?;
         }
         if !writer.is_dry_run {
             writer.store_messages(batch.messages).await?;
-            for room in &batch.changed_rooms {
+            for room in &batch.rooms_to_reload {
                 writer.reload_room(room).await;
             }
         }
@@ -122,7 +122,7 @@ struct BatchWriter<'a> {
     is_dry_run: bool,
     /// Whether some of the old server's data could not be read, in which case nothing is removed.
     is_incomplete: bool,
-    outcome: Outcome,
+    outcome: BatchOutcome,
 }
 
 impl<'a> BatchWriter<'a> {
@@ -136,7 +136,7 @@ impl<'a> BatchWriter<'a> {
                 room_services: Vec::new(),
                 compliance: storage::ComplianceSettings::default(),
             },
-            Err(OpsError::NoHost { .. }) if batch.old_server.is_some() => add_host(cx, &batch.host).await?,
+            Err(OpsError::NoHost { .. }) if batch.is_first() => add_host(cx, &batch.host).await?,
             result => result?,
         };
         Ok(Self {
@@ -144,20 +144,20 @@ impl<'a> BatchWriter<'a> {
             host,
             is_dry_run: batch.is_dry_run,
             is_incomplete: batch.is_incomplete,
-            outcome: Outcome::default(),
+            outcome: BatchOutcome::default(),
         })
     }
 
     /// Adds the names of all previously imported records to the outcome.
-    async fn load_imported_names(&mut self) -> Result<(), OpsError> {
-        use RecordKind::{Account, Day, Group, Node, Room};
-        for kind in [Account, Group, Room, Node, Day] {
-            let prefix = storage_key(kind, "");
+    async fn report_previously_imported(&mut self) -> Result<(), OpsError> {
+        use RecordKind::{Account, ArchiveDayMarker, Group, PubsubNode, Room};
+        for kind in [Account, Group, Room, PubsubNode, ArchiveDayMarker] {
+            let prefix = digest_key(kind, "");
             let keys = self
                 .cx
                 .storage
                 .hosts()
-                .import_record_names(self.host.id, &prefix)
+                .list_import_digest_keys(self.host.id, &prefix)
                 .await?;
             let imported = keys.iter().map(|key| (kind, key[prefix.len()..].to_owned()));
             self.outcome.previously_imported.extend(imported);
@@ -166,15 +166,15 @@ impl<'a> BatchWriter<'a> {
     }
 
     /// Stores a non-empty slice of records that all have the same kind.
-    async fn store(&mut self, records: &[records::Record]) -> Result<(), OpsError> {
+    async fn store_records(&mut self, records: &[records::Record]) -> Result<(), OpsError> {
         let cx = self.cx;
         let hosts = cx.storage.hosts();
         let keys: Vec<_> = records
             .iter()
-            .map(|record| storage_key(record.kind, &record.name))
+            .map(|record| digest_key(record.kind, &record.name))
             .collect();
         let mut stored_digests = hosts
-            .import_records(self.host.id, &keys.iter().map(String::as_str).collect::<Vec<_>>())
+            .load_import_digests(self.host.id, &keys.iter().map(String::as_str).collect::<Vec<_>>())
             .await?;
         let diffs = records
             .iter()
@@ -190,17 +190,17 @@ impl<'a> BatchWriter<'a> {
         }
         for diff in &mut diffs {
             let result = match diff.record.kind {
-                RecordKind::Account | RecordKind::Day => Ok(()),
+                RecordKind::Account | RecordKind::ArchiveDayMarker => Ok(()),
                 RecordKind::Settings => {
                     Box::pin(self.store_access_restrictions(diff)).await?;
                     Box::pin(self.store_settings(diff)).await
                 }
                 RecordKind::Group => self.store_group(diff).await,
-                RecordKind::Sharing => self.store_shared_roster(diff).await,
+                RecordKind::SharedRoster => self.store_shared_roster(diff).await,
                 RecordKind::Room => self.store_room(diff).await,
-                RecordKind::Node => self.store_service_node(diff).await,
+                RecordKind::PubsubNode => self.store_pubsub_service_node(diff).await,
             };
-            diff.skip_all_if_rejected(result)?;
+            diff.skip_record_if_rejected(result)?;
         }
 
         let digests = keys.into_iter().zip(diffs);
@@ -209,21 +209,21 @@ impl<'a> BatchWriter<'a> {
         if self.is_dry_run || digests.is_empty() {
             return Ok(());
         }
-        hosts.put_import_records(self.host.id, &digests).await?;
-        if matches!(records[0].kind, RecordKind::Group | RecordKind::Sharing) {
+        hosts.save_import_digests(self.host.id, &digests).await?;
+        if matches!(records[0].kind, RecordKind::Group | RecordKind::SharedRoster) {
             self.cx.sessions.sharing_changed().await;
         }
         Ok(())
     }
 
     /// Writes every copy of each message to its archive, and reports which messages were new.
-    async fn store_messages(&mut self, messages: Vec<Message>) -> Result<(), OpsError> {
+    async fn store_messages(&mut self, messages: Vec<ArchivedMessage>) -> Result<(), OpsError> {
         let mut rows = Vec::new();
         let copy_counts = messages.iter().map(|message| message.copies.len()).collect::<Vec<_>>();
         for message in messages {
             let stanza = bytes::Bytes::from(message.stanza);
             for copy in message.copies {
-                // Each copy has its own offset from the base ID; see `Message::id`.
+                // ID offsets: recipient or room +0, sender +1, compliance archive +2.
                 let id = message.id + copy.owner.as_ref().map_or(2, |_| i64::from(copy.is_sent));
                 let id = self.cx.storage.clock().backdated_id(LogId::from_raw(id));
                 let owner = match copy.owner {
@@ -245,7 +245,7 @@ impl<'a> BatchWriter<'a> {
 
         let mut is_new = self.cx.storage.log().add_backdated(rows).await?.into_iter();
         let any_new = |count| is_new.by_ref().take(count).fold(false, |any, is_new| any | is_new);
-        self.outcome.new_messages = copy_counts.into_iter().map(any_new).collect();
+        self.outcome.is_message_new = copy_counts.into_iter().map(any_new).collect();
         Ok(())
     }
 }

@@ -18,7 +18,7 @@ use crate::records::{Category, RecordPart};
 
 impl BatchWriter<'_> {
     /// Stores one node of the host's PubSub service.
-    pub(super) async fn store_service_node(&self, diff: &mut RecordDiff<'_>) -> Result<(), OpsError> {
+    pub(super) async fn store_pubsub_service_node(&self, diff: &mut RecordDiff<'_>) -> Result<(), OpsError> {
         if self
             .cx
             .properties
@@ -49,9 +49,13 @@ impl BatchWriter<'_> {
         owner: &NodeOwner,
         diff: &mut RecordDiff<'_>,
     ) -> Result<(), OpsError> {
-        use Category::{Bookmarks, Items, NodeAffiliations, Nodes, Subscriptions};
-        let is_pubsub =
-            |category: Category| matches!(category, Nodes | Items | NodeAffiliations | Subscriptions | Bookmarks);
+        use Category::{Bookmarks, PubsubAffiliations, PubsubItems, PubsubNodes, PubsubSubscriptions};
+        let is_pubsub = |category: Category| {
+            matches!(
+                category,
+                PubsubNodes | PubsubItems | PubsubAffiliations | PubsubSubscriptions | Bookmarks
+            )
+        };
         let removed: Vec<_> = diff
             .removed
             .iter()
@@ -82,7 +86,7 @@ impl BatchWriter<'_> {
 
 async fn store_part(tx: &mut PubsubTransaction, owner: &str, part: &RecordPart) -> Result<(), OpsError> {
     match part {
-        RecordPart::Node {
+        RecordPart::PubsubNode {
             node,
             creator,
             config,
@@ -97,28 +101,28 @@ async fn store_part(tx: &mut PubsubTransaction, owner: &str, part: &RecordPart) 
                 None => drop(tx.create(node, creator, config, collection.as_ref()).await?),
             }
         }
-        RecordPart::Item {
+        RecordPart::PubsubItem {
             node,
             id,
             publisher,
             payload,
         } => put_item(tx, node, [id, publisher, payload]).await?,
         RecordPart::Bookmark {
-            address,
-            item: Some(payload),
+            jid_or_url: room_jid,
+            pep_payload: Some(payload),
             ..
         } => {
             let config = known_nodes::initial_config(ns::BOOKMARKS).to_stored(&NodeConfig::pep_default());
             if find_node(tx, ns::BOOKMARKS).await?.is_none() {
                 tx.create(ns::BOOKMARKS, owner, &config, None).await?;
             }
-            put_item(tx, ns::BOOKMARKS, [address, owner, payload]).await?;
+            put_item(tx, ns::BOOKMARKS, [room_jid, owner, payload]).await?;
         }
-        RecordPart::NodeAffiliation { node, jid, affiliation } => {
+        RecordPart::PubsubAffiliation { node, jid, affiliation } => {
             let node = find_node(tx, node).await?.ok_or_else(deleted_in_hearth_error)?;
             tx.set_affiliation(&node, jid, Some(affiliation)).await?;
         }
-        RecordPart::Subscription { node, jid, state } => {
+        RecordPart::PubsubSubscription { node, jid, state } => {
             let subscription = PubsubSubscription {
                 node: node.clone(),
                 jid: jid.clone(),
@@ -155,9 +159,9 @@ async fn remove_part(tx: &mut PubsubTransaction, category: Category, key: &str) 
         return Ok(());
     };
     match category {
-        Category::Nodes => tx.delete(&node).await,
-        Category::NodeAffiliations => tx.set_affiliation(&node, name, None).await,
-        Category::Subscriptions => tx.unsubscribe(&node, name).await.map(drop),
+        Category::PubsubNodes => tx.delete(&node).await,
+        Category::PubsubAffiliations => tx.set_affiliation(&node, name, None).await,
+        Category::PubsubSubscriptions => tx.unsubscribe(&node, name).await.map(drop),
         _ => tx.remove_item(&node, name).await.map(drop),
     }
 }

@@ -29,7 +29,7 @@ impl BatchWriter<'_> {
         if diff.record.parts.is_empty() {
             if !std::mem::take(&mut diff.removed).is_empty() && !is_destroyed {
                 let reason = text!("removed on the old server: destroy the room in Hearth if you no longer need it");
-                diff.add_info(&(Category::Rooms, String::new()), reason);
+                diff.add_info_note(&(Category::Rooms, String::new()), reason);
             }
             return Ok(());
         }
@@ -48,7 +48,7 @@ impl BatchWriter<'_> {
             self.require_matching_owners(room_id, diff).await?;
         }
         if !self.is_dry_run && !diff.is_empty() {
-            room_id = Some(self.write_room(room_id, diff).await?);
+            room_id = Some(self.upsert_room(room_id, diff).await?);
             if !is_destroyed {
                 self.reload_room(name).await;
             }
@@ -65,7 +65,7 @@ impl BatchWriter<'_> {
     async fn require_matching_owners(&self, room: RoomId, diff: &RecordDiff<'_>) -> Result<(), OpsError> {
         let is_imported_owner = |owner: &str| {
             let mut parts = diff.pending.iter();
-            parts.any(|part| matches!(part, RecordPart::Affiliation { jid, affiliation, .. } if jid == owner && affiliation == "owner"))
+            parts.any(|part| matches!(part, RecordPart::RoomAffiliation { jid, affiliation, .. } if jid == owner && affiliation == "owner"))
         };
         let existing = self.cx.storage.rooms().affiliations(room).await?;
         let mut owners = existing
@@ -80,17 +80,22 @@ impl BatchWriter<'_> {
     }
 
     /// Creates or updates the room, including its subject and affiliations.
-    async fn write_room(&self, existing: Option<RoomId>, diff: &mut RecordDiff<'_>) -> Result<RoomId, OpsError> {
+    async fn upsert_room(&self, existing: Option<RoomId>, diff: &mut RecordDiff<'_>) -> Result<RoomId, OpsError> {
         let rooms = self.cx.storage.rooms();
         let (localpart, subdomain) = diff.record.name.split_once('@').unwrap_or_default();
         let mut room = existing;
-        if let Some(RecordPart::Room { title, is_public, form }) = diff.pending.first() {
+        if let Some(RecordPart::Room {
+            title,
+            is_public,
+            config_form,
+        }) = diff.pending.first()
+        {
             let config = RoomConfig {
                 title: title.clone(),
                 is_public: *is_public,
                 is_persistent: true,
                 is_locked: false,
-                settings: form.clone().into_bytes(),
+                settings: config_form.clone().into_bytes(),
             };
             match existing {
                 Some(room) => rooms.configure(room, &config).await?,
@@ -104,7 +109,7 @@ impl BatchWriter<'_> {
         }
         let room = room.ok_or_else(|| OpsError::Rejected(text!("the name is reserved or already taken in Hearth")))?;
 
-        for group in diff.removed(Category::RoomGroups) {
+        for group in diff.removed_keys(Category::RoomGroupAffiliations) {
             if let Some(group) = self.cx.storage.groups().get(self.host.id, group).await? {
                 rooms.set_group(room, group.number, None).await?;
             }
@@ -112,12 +117,12 @@ impl BatchWriter<'_> {
         let mut affiliations = Vec::new();
         for part in diff.pending.clone() {
             match part {
-                RecordPart::Affiliation { jid, affiliation, nick } => affiliations.push(RoomAffiliation {
+                RecordPart::RoomAffiliation { jid, affiliation, nick } => affiliations.push(RoomAffiliation {
                     nick: nick.clone(),
                     ..RoomAffiliation::new(jid, affiliation)
                 }),
-                RecordPart::Subject { stanza } => rooms.set_subject(room, stanza.as_bytes()).await?,
-                RecordPart::RoomGroup { group, affiliation } => {
+                RecordPart::RoomSubject { stanza } => rooms.set_subject(room, stanza.as_bytes()).await?,
+                RecordPart::RoomGroupAffiliation { group, affiliation } => {
                     if let Some(group) = diff.skip_if_rejected(part, self.require_group(group).await)? {
                         rooms.set_group(room, group.number, Some(affiliation)).await?;
                     }
@@ -126,7 +131,10 @@ impl BatchWriter<'_> {
             }
         }
         // Also remove the owner affiliation of the empty creator used above.
-        let removed = diff.removed(Category::Affiliations).chain([""]).map(str::to_owned);
+        let removed = diff
+            .removed_keys(Category::RoomAffiliations)
+            .chain([""])
+            .map(str::to_owned);
         rooms
             .set_affiliations(room, &affiliations, &removed.collect::<Vec<_>>())
             .await?;
@@ -146,7 +154,7 @@ impl BatchWriter<'_> {
     pub(super) fn room_service(&self, subdomain: &str) -> Result<RoomService, OpsError> {
         let domain = format!("{subdomain}.{}", self.host.domain);
         let found = host_room_services(self.cx, &self.host).find(|(service_domain, _)| *service_domain == domain);
-        let missing = || OpsError::Rejected(text!("the room service was skipped, or was removed in Hearth"));
-        found.map(|(_, service)| service).ok_or_else(missing)
+        let not_found_error = || OpsError::Rejected(text!("the room service was skipped, or was removed in Hearth"));
+        found.map(|(_, service)| service).ok_or_else(not_found_error)
     }
 }

@@ -38,7 +38,7 @@ impl BatchWriter<'_> {
     pub(super) async fn store_access_restrictions(&self, diff: &mut RecordDiff<'_>) -> Result<(), OpsError> {
         for part in diff.pending.clone() {
             let name = match part {
-                RecordPart::Unconvertible { name, .. } => name.as_str(),
+                RecordPart::UnconvertibleRestriction { property: name, .. } => name.as_str(),
                 RecordPart::Property { name, .. } if ACCESS_RESTRICTIONS.contains(&name.as_str()) => name.as_str(),
                 _ => continue,
             };
@@ -53,7 +53,7 @@ impl BatchWriter<'_> {
                     reason = error.text()
                 )));
             }
-            diff.take_pending(part);
+            diff.remove_pending(part);
             diff.skip_if_rejected(part, result)?;
         }
         Ok(())
@@ -84,7 +84,7 @@ impl BatchWriter<'_> {
                 diff.removed.push(key);
                 continue;
             };
-            diff.add_info(&key, reason);
+            diff.add_info_note(&key, reason);
         }
         if !self.is_dry_run {
             self.host = self.cx.host_details(&self.host.domain).await?;
@@ -131,13 +131,11 @@ impl BatchWriter<'_> {
         let cx = self.cx;
         let host = self.host.domain.clone();
         match part.clone() {
-            RecordPart::Property {
-                name,
-                value,
-                entry: entry_key,
-            } => self.set_property(&name, &value, entry_key.as_deref(), is_update).await,
-            // An authentication backend. A new one is placed first in the host's backend order.
-            RecordPart::Source { name, settings } => {
+            RecordPart::Property { name, value, entry_key } => {
+                self.set_property(&name, &value, entry_key.as_deref(), is_update).await
+            }
+            // A new backend is placed first in the host's backend order.
+            RecordPart::AuthBackend { name, settings } => {
                 if !is_update && ops::auth_backends::exists(cx, &host, &name).await? {
                     return Err(OpsError::Rejected(text!("already set in Hearth")));
                 }
@@ -154,7 +152,10 @@ impl BatchWriter<'_> {
                     false => cx.call(SetBackend { host, name, body }).await,
                 }
             }
-            RecordPart::Unconvertible { origin, .. } => Err(OpsError::Rejected(text!("{origin} cannot be converted"))),
+            RecordPart::UnconvertibleRestriction { old_setting, .. } => Err(OpsError::Rejected(text!(
+                "{origin} cannot be converted",
+                origin = old_setting
+            ))),
             _ if self.is_dry_run => Ok(()),
             // The host's default MUC service, which is stored with an empty subdomain, already exists.
             RecordPart::RoomService { subdomain, .. }
@@ -179,9 +180,9 @@ impl BatchWriter<'_> {
                 })
                 .await
             }
-            RecordPart::Archives {
-                keep_days: retention_days,
-                is_compliance: enable_compliance,
+            RecordPart::ArchiveSettings {
+                retention_days,
+                enable_compliance,
             } => {
                 self.configure_archives(retention_days, enable_compliance, is_update)
                     .await

@@ -95,7 +95,7 @@ impl Converter<'_> {
             let contacts = record
                 .parts
                 .iter()
-                .filter(|part| matches!(part, RecordPart::Contact { .. }));
+                .filter(|part| matches!(part, RecordPart::RosterItem { .. }));
             summary.largest_roster = summary.largest_roster.max(contacts.count());
             summary.has_sha_1_only |= record
                 .parts
@@ -115,12 +115,12 @@ impl Converter<'_> {
 
         for (index, category) in [
             (&tables.flags, Category::Locks),
-            (&tables.properties, Category::Values),
-            (&tables.vcards, Category::Profiles),
+            (&tables.properties, Category::AccountProperties),
+            (&tables.vcards, Category::Vcards),
             (&tables.offline, Category::OfflineMessages),
             (&tables.private, Category::PrivateXml),
-            (&tables.contacts.items, Category::Contacts),
-            (&tables.contacts.privacy_lists, Category::Blocked),
+            (&tables.contacts.items, Category::RosterItems),
+            (&tables.contacts.privacy_lists, Category::BlockedJids),
         ] {
             self.note_orphans(index, category, "username")?;
         }
@@ -209,7 +209,7 @@ impl Converter<'_> {
         };
         let mut parts = vec![RecordPart::Account {
             display_name: full_name.clone(),
-            source: backend.map(str::to_owned),
+            backend: backend.map(str::to_owned),
         }];
         match password {
             Some(Ok(password)) => parts.push(password),
@@ -231,7 +231,7 @@ impl Converter<'_> {
             .take(name)?
             .into_iter()
             .filter(|row| !row.text("name").starts_with("console."));
-        parts.extend(values.map(|row| RecordPart::Value {
+        parts.extend(values.map(|row| RecordPart::AccountProperty {
             name: row.text("name").to_owned(),
             value: row.text("propvalue").to_owned(),
         }));
@@ -254,10 +254,11 @@ impl Converter<'_> {
             .take(name)?
             .first()
             .and_then(|row| row.time("offlinedate"));
-        let times =
+        let [created_at, last_logout] =
             [user.and_then(|user| user.time("creationdate")), logout].map(|at| at.filter(|at| *at < Timestamp::now()));
         Ok(Record {
-            times,
+            created_at,
+            last_logout,
             ..Record::new(RecordKind::Account, name, parts)
         })
     }
@@ -278,8 +279,8 @@ impl Converter<'_> {
 
     /// Builds the vCard, merging in the full name and email address that Openfire stores separately.
     fn convert_vcard(&mut self, row: Option<&Row>, name: &str, [full_name, email]: [&str; 2]) -> Option<RecordPart> {
-        let stored = row
-            .and_then(|row| self.parse_xml(row.text("vcard"), ns::VCARD, Category::Profiles, &|| row.location(name)));
+        let stored =
+            row.and_then(|row| self.parse_xml(row.text("vcard"), ns::VCARD, Category::Vcards, &|| row.location(name)));
         let is_stored = stored.is_some();
         let mut card = Element {
             nodes: stored.map(|card| card.nodes).unwrap_or_default(),
@@ -297,7 +298,7 @@ impl Converter<'_> {
             );
         } else if !card.to_xml().contains(email) {
             let reason = text!("the vCard's email address is used instead of the account's");
-            self.note_altered(Category::Profiles, reason, format!("{name}: {email}"));
+            self.note_altered(Category::Vcards, reason, format!("{name}: {email}"));
         }
         (is_stored || !card.nodes.is_empty()).then(|| RecordPart::Vcard { xml: card.to_xml() })
     }
@@ -309,7 +310,7 @@ impl Converter<'_> {
         }
         let name = element.name.to_string();
         let namespace = element.ns.to_string();
-        parts.push(RecordPart::Private {
+        parts.push(RecordPart::PrivateXml {
             name,
             namespace,
             xml: element.to_xml(),
@@ -344,7 +345,7 @@ impl Converter<'_> {
         // `log_id` reserves four consecutive IDs per message. The first three are for archived copies, and the last is
         // for the offline queue.
         let id = log_id(at, row.int("messageid").unwrap_or(0)) + 3;
-        Some(RecordPart::Offline {
+        Some(RecordPart::OfflineMessage {
             id,
             from,
             stanza: serialize(&message),

@@ -30,10 +30,13 @@ impl Backends {
 
     /// Yields the backends in reverse order, because each one is inserted at the front of the host's list.
     pub(super) fn into_parts(self) -> impl Iterator<Item = RecordPart> {
-        self.all.into_iter().rev().map(|(name, settings)| RecordPart::Source {
-            name: name.to_owned(),
-            settings,
-        })
+        self.all
+            .into_iter()
+            .rev()
+            .map(|(name, settings)| RecordPart::AuthBackend {
+                name: name.to_owned(),
+                settings,
+            })
     }
 }
 
@@ -81,7 +84,7 @@ impl Converter<'_> {
                         host = self.data.jids.host()
                     ));
                 }
-                Err(reason) => self.note_skipped(Category::Sources, reason, provider.to_owned()),
+                Err(reason) => self.note_skipped(Category::AuthBackends, reason, provider.to_owned()),
             }
         }
 
@@ -111,7 +114,7 @@ impl Converter<'_> {
                         text!("the administrators are not in Openfire's database: add them with hearth admin grant"),
                     ),
                     _ => (
-                        Category::Sources,
+                        Category::AuthBackends,
                         text!("the provider's data is not in Openfire's database"),
                     ),
                 };
@@ -136,7 +139,7 @@ impl Converter<'_> {
         let is_unencrypted = !is_tls && !properties.is_true("ldap.startTlsEnabled");
         if is_unencrypted {
             self.note_altered(
-                Category::Sources,
+                Category::AuthBackends,
                 text!("passwords are sent to this backend unencrypted, as they were in Openfire"),
                 "ldap".to_owned(),
             );
@@ -156,7 +159,7 @@ impl Converter<'_> {
         };
         for (name, _) in unsupported.into_iter().filter(differs) {
             self.note_altered(
-                Category::Sources,
+                Category::AuthBackends,
                 text!("this setting has no equivalent"),
                 format!("ldap.{name}"),
             );

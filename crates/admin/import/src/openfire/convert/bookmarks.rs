@@ -54,9 +54,9 @@ impl Converter<'_> {
         let xml = storage.elements().map(Element::to_xml).collect();
         add_once(
             RecordPart::Bookmark {
-                address: room.jid.to_string(),
+                jid_or_url: room.jid.to_string(),
                 xml,
-                item: Some(room.to_payload().to_xml()),
+                pep_payload: Some(room.to_payload().to_xml()),
             },
             parts,
         );
@@ -143,11 +143,11 @@ impl ServerBookmarks {
 /// Converts a child of `<storage/>`. Returns `None` for a room with an invalid JID.
 fn convert_bookmark(element: &Element) -> Option<RecordPart> {
     if element.name != "conference" {
-        let address = element.get("url").unwrap_or(&element.name).to_owned();
+        let jid_or_url = element.get("url").unwrap_or(&element.name).to_owned();
         return Some(RecordPart::Bookmark {
-            address,
+            jid_or_url,
             xml: element.to_xml(),
-            item: None,
+            pep_payload: None,
         });
     }
     let storage = Element::new("storage", ns::LEGACY_BOOKMARKS).child(element.clone());
@@ -155,9 +155,9 @@ fn convert_bookmark(element: &Element) -> Option<RecordPart> {
     let mut element = element.clone();
     element.set_attr("jid", room.jid.as_str());
     Some(RecordPart::Bookmark {
-        address: room.jid.to_string(),
+        jid_or_url: room.jid.to_string(),
         xml: element.to_xml(),
-        item: Some(room.to_payload().to_xml()),
+        pep_payload: Some(room.to_payload().to_xml()),
     })
 }
 
@@ -166,7 +166,7 @@ fn add_once(new: RecordPart, parts: &mut Vec<RecordPart>) {
     let key = new.key();
     if !parts
         .iter()
-        .any(|part| matches!(part, RecordPart::Bookmark { address, .. } if *address == key.1))
+        .any(|part| matches!(part, RecordPart::Bookmark { jid_or_url, .. } if *jid_or_url == key.1))
     {
         parts.push(new);
     }

@@ -46,7 +46,7 @@ impl Converter<'_> {
             match self.convert_contact(account, &row, &groups) {
                 Ok(contact) => parts.push(contact),
                 Err(reason) => self.note_skipped(
-                    Category::Contacts,
+                    Category::RosterItems,
                     reason,
                     row.location(&format!("{name}: {}", row.text("jid"))),
                 ),
@@ -54,7 +54,7 @@ impl Converter<'_> {
         }
         for row in tables.privacy_lists.take(name)? {
             let location = || row.location(&format!("{name}: {}", row.text("name")));
-            if let Some(list) = self.parse_xml(row.text("list"), "", Category::Blocked, &location) {
+            if let Some(list) = self.parse_xml(row.text("list"), "", Category::BlockedJids, &location) {
                 self.convert_privacy_list(&list, row.flag("isdefault"), parts, &location);
             }
         }
@@ -71,7 +71,7 @@ impl Converter<'_> {
             if let Some(user) = to_localpart(raw_jid).filter(|user| self.users.contains(user)) {
                 jid = Jid::from_parts(Some(&user), jids.host(), None).map_err(|_| invalid_jid())?;
                 self.note_altered(
-                    Category::Contacts,
+                    Category::RosterItems,
                     text!("the JID had no domain, so the host's domain was added"),
                     location(),
                 );
@@ -93,7 +93,7 @@ impl Converter<'_> {
         let request = (row.int("recv") == Some(1) && !from).then(|| {
             let sent = row
                 .non_empty("stanza")
-                .and_then(|xml| self.parse_stanza(xml, Category::Contacts, &location));
+                .and_then(|xml| self.parse_stanza(xml, Category::RosterItems, &location));
             let sent = sent.filter(|stanza| stanza.kind == Kind::Presence(PresenceType::Subscribe));
             let request = sent.unwrap_or_else(|| Stanza::presence(PresenceType::Subscribe));
             serialize(&request.from(jid.clone()).to(account.clone()))
@@ -101,25 +101,25 @@ impl Converter<'_> {
 
         let mut group_names: Vec<String> = Vec::new();
         for group in groups.iter().filter_map(|group| group.non_empty("groupname")) {
-            let group = self.sanitize(group, MAX_NAME_BYTES, Category::Contacts, &location);
+            let group = self.sanitize(group, MAX_NAME_BYTES, Category::RosterItems, &location);
             if !group_names.contains(&group) {
                 group_names.push(group);
             }
         }
         // `ask` is 0 if the user's own subscription request is pending.
         let ask = row.int("ask") == Some(0) && !to;
-        let name = self.sanitize(row.text("nick"), MAX_NAME_BYTES, Category::Contacts, &location);
+        let name = self.sanitize(row.text("nick"), MAX_NAME_BYTES, Category::RosterItems, &location);
         // Openfire hides roster items that represent nothing but a pending inbound request.
         let is_listed = request.is_none() || to || ask || !name.is_empty() || !group_names.is_empty();
-        Ok(RecordPart::Contact {
+        Ok(RecordPart::RosterItem {
             jid: jid.to_string(),
             name,
             groups: group_names,
             to,
             from,
             ask,
-            request,
-            is_listed,
+            pending_in: request,
+            is_in_roster: is_listed,
         })
     }
 
@@ -141,27 +141,27 @@ impl Converter<'_> {
             let location = || format!("{} {value}", location()).trim_end().to_owned();
             match rule.get("type") {
                 Some("jid") if is_block => match self.data.jids.parse(value) {
-                    Some(jid) => parts.push(RecordPart::Blocked { jid: jid.to_string() }),
-                    None => self.note_skipped(Category::Blocked, invalid_jid(), location()),
+                    Some(jid) => parts.push(RecordPart::BlockedJid { jid: jid.to_string() }),
+                    None => self.note_skipped(Category::BlockedJids, invalid_jid(), location()),
                 },
                 Some("group") if is_block => {
                     let members = parts.iter().filter_map(|part| match part {
-                        RecordPart::Contact { jid, groups, .. } if groups.iter().any(|group| group == value) => {
+                        RecordPart::RosterItem { jid, groups, .. } if groups.iter().any(|group| group == value) => {
                             Some(jid.clone())
                         }
                         _ => None,
                     });
-                    let members: Vec<_> = members.map(|jid| RecordPart::Blocked { jid }).collect();
+                    let members: Vec<_> = members.map(|jid| RecordPart::BlockedJid { jid }).collect();
                     parts.extend(members);
                     let reason =
                         text!("a roster group rule was converted to individual blocks for the group's current members");
-                    self.note_altered(Category::Blocked, reason, location());
+                    self.note_altered(Category::BlockedJids, reason, location());
                 }
                 // Ignore the customary fall-through rule that allows everything else.
                 None if rule.get("action") == Some("allow") => {}
                 _ => {
                     let reason = text!("the privacy list rule is not an unconditional block of a JID");
-                    self.note_skipped(Category::Blocked, reason, location());
+                    self.note_skipped(Category::BlockedJids, reason, location());
                 }
             }
         }

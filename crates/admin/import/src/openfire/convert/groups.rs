@@ -28,7 +28,7 @@ impl Converter<'_> {
                     None => {
                         let reason = text!("not an account on this host");
                         self.note_skipped(
-                            Category::Members,
+                            Category::GroupMembers,
                             reason,
                             row.location(&format!("{name}: {}", row.text("username"))),
                         );
@@ -37,45 +37,49 @@ impl Converter<'_> {
             }
             let members = admin_flags
                 .into_iter()
-                .map(|(localpart, is_admin)| RecordPart::Member { localpart, is_admin });
+                .map(|(localpart, is_admin)| RecordPart::GroupMember { localpart, is_admin });
             let parts = [RecordPart::Group {
                 description,
-                source: backend.clone(),
+                backend: backend.clone(),
             }]
             .into_iter()
             .chain(members);
             self.add(Record::new(RecordKind::Group, name.trim(), parts.collect()))?;
             self.data.progress.advance(1);
         }
-        self.note_orphans(&members, Category::Members, "groupname")?;
+        self.note_orphans(&members, Category::GroupMembers, "groupname")?;
         self.add_tombstones(RecordKind::Group)?;
 
         // Shared roster settings can refer to other groups, so they are added after all groups exist.
         for name in groups.keys() {
             let properties = properties.take(name)?;
-            let is_for_all = match property_value(&properties, "sharedRoster.showInRoster") {
+            let is_shared_with_all = match property_value(&properties, "sharedRoster.showInRoster") {
                 Some("everybody") => Some(true),
                 Some("onlyGroup" | "spefgroups") => Some(false),
                 _ => None,
             };
-            let sharing = is_for_all.map(|is_for_all| {
+            let sharing = is_shared_with_all.map(|is_shared_with_all| {
                 let display_name = property_value(&properties, "sharedRoster.displayName").unwrap_or(name);
                 let viewers = property_value(&properties, "sharedRoster.groupList")
                     .unwrap_or_default()
                     .split(',');
-                RecordPart::Sharing {
+                RecordPart::SharedRoster {
                     display_name: self.sanitize(display_name.trim(), MAX_NAME_BYTES, Category::SharedGroups, &|| {
                         name.clone()
                     }),
-                    is_for_all,
-                    viewers: viewers
+                    is_shared_with_all,
+                    viewer_groups: viewers
                         .map(str::trim)
-                        .filter(|viewer| !is_for_all && !viewer.is_empty())
+                        .filter(|viewer| !is_shared_with_all && !viewer.is_empty())
                         .map(str::to_owned)
                         .collect(),
                 }
             });
-            self.add(Record::new(RecordKind::Sharing, name.trim(), Vec::from_iter(sharing)))?;
+            self.add(Record::new(
+                RecordKind::SharedRoster,
+                name.trim(),
+                Vec::from_iter(sharing),
+            ))?;
         }
         self.flush()
     }

@@ -19,7 +19,7 @@ use storage::LogId;
 use super::{Converter, invalid_jid, rooms, serialize};
 use crate::{
     openfire::{Snapshot, tables::Row},
-    records::{Category, Message, MessageCopy, Record, RecordKind},
+    records::{ArchivedMessage, Category, MessageCopy, Record, RecordKind},
 };
 
 /// The message tables, each with its report category and timestamp column.
@@ -115,7 +115,7 @@ impl Converter<'_> {
         survey.days.retain(|day, (count, digest)| {
             let is_imported = self
                 .previous_records
-                .contains(&(RecordKind::Day, record_name(day, *digest)));
+                .contains(&(RecordKind::ArchiveDayMarker, record_name(day, *digest)));
             self.batch.unchanged.extend(is_imported.then_some((day.0, *count)));
             !is_imported
         });
@@ -143,7 +143,9 @@ impl Converter<'_> {
                     Ok((stanza, copies)) => {
                         self.batch_bytes += stanza.len();
                         let id = log_id(at, row.int("messageid").unwrap_or(same_time.1));
-                        self.batch.messages.push((category, Message { id, stanza, copies }));
+                        self.batch
+                            .messages
+                            .push((category, ArchivedMessage { id, stanza, copies }));
                     }
                     Err((reason, location)) => self.note_skipped(category, reason, location),
                 }
@@ -158,7 +160,7 @@ impl Converter<'_> {
         let days = survey.days.iter().map(|(day, (_, digest))| {
             (
                 day.1,
-                Record::new(RecordKind::Day, record_name(day, *digest), Vec::new()),
+                Record::new(RecordKind::ArchiveDayMarker, record_name(day, *digest), Vec::new()),
             )
         });
         self.batch.day_markers = days.collect();

@@ -328,7 +328,7 @@ fn property(name: &str, value: impl Into<String>) -> RecordPart {
     RecordPart::Property {
         name,
         value,
-        entry: None,
+        entry_key: None,
     }
 }
 
@@ -337,7 +337,11 @@ fn list_entry(name: &str, value: &str) -> RecordPart {
     let entry = value.split('=').next().map(str::to_owned);
     let name = name.to_owned();
     let value = value.to_owned();
-    RecordPart::Property { name, value, entry }
+    RecordPart::Property {
+        name,
+        value,
+        entry_key: entry,
+    }
 }
 
 /// Looks up a property in rows that have `name` and `propValue` columns.
@@ -352,20 +356,20 @@ fn category_for_table(table: &str) -> Category {
         "user" => Category::Accounts,
         "userscram" => Category::Passwords,
         "userflag" => Category::Locks,
-        "userprop" | "presence" => Category::Values,
-        "roster" | "rostergroups" => Category::Contacts,
-        "vcard" => Category::Profiles,
+        "userprop" | "presence" => Category::AccountProperties,
+        "roster" | "rostergroups" => Category::RosterItems,
+        "vcard" => Category::Vcards,
         "offline" => Category::OfflineMessages,
         "private" => Category::PrivateXml,
-        "privacylist" => Category::Blocked,
+        "privacylist" => Category::BlockedJids,
         "group" | "groupprop" => Category::Groups,
-        "groupuser" => Category::Members,
+        "groupuser" => Category::GroupMembers,
         "mucroom" => Category::Rooms,
-        "mucaffiliation" | "mucmember" => Category::Affiliations,
+        "mucaffiliation" | "mucmember" => Category::RoomAffiliations,
         "mucconversationlog" => Category::RoomMessages,
         "messagearchive" => Category::Messages,
-        "pubsubitem" => Category::Items,
-        other if other.starts_with("pubsub") => Category::Nodes,
+        "pubsubitem" => Category::PubsubItems,
+        other if other.starts_with("pubsub") => Category::PubsubNodes,
         other if other.starts_with("bookmark") => Category::Bookmarks,
         _ => Category::Properties,
     }

@@ -110,7 +110,7 @@ impl Converter<'_> {
             if !is_bookmarks {
                 let node = name.to_owned();
                 let config = config.to_stored(&NodeConfig::pep_default());
-                parts.push(RecordPart::Node {
+                parts.push(RecordPart::PubsubNode {
                     node,
                     creator: account.to_string(),
                     config,
@@ -124,10 +124,10 @@ impl Converter<'_> {
 
     /// Reports PEP nodes whose account does not exist, and items whose node does not exist.
     pub(super) fn note_orphaned_nodes(&mut self, tables: &NodeTables<'_>) -> Result<(), Text> {
-        let nodes = tables.nodes.unclaimed().map(|row| (Category::Nodes, row));
-        for (category, row) in nodes.chain(tables.items.unclaimed().map(|row| (Category::Items, row))) {
+        let nodes = tables.nodes.unclaimed().map(|row| (Category::PubsubNodes, row));
+        for (category, row) in nodes.chain(tables.items.unclaimed().map(|row| (Category::PubsubItems, row))) {
             let row = row?;
-            if is_pep(&row) && (category == Category::Items || row.flag("leaf")) {
+            if is_pep(&row) && (category == Category::PubsubItems || row.flag("leaf")) {
                 let location = format!("{}: {}", row.text("serviceid"), row.text("nodeid"));
                 self.note_skipped(category, super::no_owner(), location);
             }
@@ -177,23 +177,23 @@ impl Converter<'_> {
             let items = self.read_items(&key, config.max_items, &mut tables)?;
             let node = name.to_owned();
             let config = config.to_stored(&NodeConfig::service_default());
-            let mut parts = vec![RecordPart::Node {
+            let mut parts = vec![RecordPart::PubsubNode {
                 node,
                 creator: creator.to_string(),
                 config,
                 collection,
             }];
             self.add_node_contents(name, (&key, &host), items, &mut tables, &mut parts)?;
-            self.add(Record::new(RecordKind::Node, name, parts))?;
+            self.add(Record::new(RecordKind::PubsubNode, name, parts))?;
             self.data.progress.advance(1);
         }
 
         for row in tables.items.unclaimed() {
             if let Some(row) = Some(row?).filter(|row| !is_pep(row)) {
-                self.note_skipped(Category::Items, super::no_owner(), row.text("nodeid").to_owned());
+                self.note_skipped(Category::PubsubItems, super::no_owner(), row.text("nodeid").to_owned());
             }
         }
-        self.add_tombstones(RecordKind::Node)
+        self.add_tombstones(RecordKind::PubsubNode)
     }
 
     fn convert_node_config(
@@ -208,12 +208,12 @@ impl Converter<'_> {
         config.access = AccessModel::Whitelist;
         for (field, column) in FIELDS {
             let Some(value) = row.non_empty(column) else { continue };
-            let value = self.sanitize(value.trim(), MAX_NAME_BYTES, Category::Nodes, &location);
+            let value = self.sanitize(value.trim(), MAX_NAME_BYTES, Category::PubsubNodes, &location);
             let form = Form::new(FormKind::Submit)
                 .field(Field::new(&format!("pubsub#{field}"), FieldKind::TextSingle).value(value));
             if config.apply(&form, UnknownFields::Ignore).is_err() {
                 self.note_altered(
-                    Category::Nodes,
+                    Category::PubsubNodes,
                     text!("the setting {field} has a different value in Hearth"),
                     location(),
                 );
@@ -266,14 +266,14 @@ impl Converter<'_> {
             let payload = match lob.as_deref().or(row.non_empty("payload")) {
                 _ if index < surplus => {
                     self.note_skipped(
-                        Category::Items,
+                        Category::PubsubItems,
                         text!("the item exceeds the PubSub node's item limit, which keeps only the newest"),
                         location(),
                     );
                     continue;
                 }
                 None => None,
-                Some(xml) => match self.parse_xml(xml, "", Category::Items, &location) {
+                Some(xml) => match self.parse_xml(xml, "", Category::PubsubItems, &location) {
                     None => continue,
                     payload => payload,
                 },
@@ -297,23 +297,27 @@ impl Converter<'_> {
         tables: &mut NodeTables<'_>,
         parts: &mut Vec<RecordPart>,
     ) -> Result<(), Text> {
-        parts.extend(items.into_iter().map(|(id, publisher, payload)| RecordPart::Item {
-            node: node.to_owned(),
-            id,
-            publisher: publisher.as_ref().unwrap_or(owner).bare_str().to_owned(),
-            payload: payload.as_ref().map(Element::to_xml).unwrap_or_default(),
-        }));
+        parts.extend(
+            items
+                .into_iter()
+                .map(|(id, publisher, payload)| RecordPart::PubsubItem {
+                    node: node.to_owned(),
+                    id,
+                    publisher: publisher.as_ref().unwrap_or(owner).bare_str().to_owned(),
+                    payload: payload.as_ref().map(Element::to_xml).unwrap_or_default(),
+                }),
+        );
 
         let affiliations = tables
             .affiliations
             .take(key)?
             .into_iter()
-            .map(|row| (Category::NodeAffiliations, row));
+            .map(|row| (Category::PubsubAffiliations, row));
         let subscriptions = tables
             .subscriptions
             .take(key)?
             .into_iter()
-            .map(|row| (Category::Subscriptions, row));
+            .map(|row| (Category::PubsubSubscriptions, row));
         for (category, row) in affiliations.chain(subscriptions) {
             let location = || row.location(&format!("{node}: {}", row.text("jid")));
             let node = node.to_owned();
@@ -325,19 +329,19 @@ impl Converter<'_> {
                 Some(jid) if self.is_missing_user(&jid) => {
                     self.note_skipped(category, text!("Openfire has no such account"), location());
                 }
-                Some(jid) if category == Category::NodeAffiliations => {
-                    parts.push(RecordPart::NodeAffiliation {
+                Some(jid) if category == Category::PubsubAffiliations => {
+                    parts.push(RecordPart::PubsubAffiliation {
                         node,
                         jid: jid.bare_str().to_owned(),
                         affiliation: value,
                     });
                 }
-                Some(jid) if value == "unconfigured" => parts.push(RecordPart::Subscription {
+                Some(jid) if value == "unconfigured" => parts.push(RecordPart::PubsubSubscription {
                     node,
                     jid: jid.to_string(),
                     state: "pending".to_owned(),
                 }),
-                Some(jid) => parts.push(RecordPart::Subscription {
+                Some(jid) => parts.push(RecordPart::PubsubSubscription {
                     node,
                     jid: jid.to_string(),
                     state: value,

@@ -105,8 +105,8 @@ impl Converter<'_> {
             self.add(Record::new(RecordKind::Room, room.name, parts))
         })?;
 
-        self.note_orphans(&affiliation_rows, Category::Affiliations, "jid")?;
-        self.note_orphans(&members, Category::Affiliations, "jid")?;
+        self.note_orphans(&affiliation_rows, Category::RoomAffiliations, "jid")?;
+        self.note_orphans(&members, Category::RoomAffiliations, "jid")?;
         for row in data.tables.load_rows("ofmucroomretiree")? {
             let reason = text!("the room was destroyed, and its JID is not reserved in Hearth");
             self.note_skipped(Category::Rooms, reason, row.location(row.text("name")));
@@ -196,7 +196,7 @@ impl Converter<'_> {
         RecordPart::Room {
             title,
             is_public,
-            form: form.to_element().to_xml(),
+            config_form: form.to_element().to_xml(),
         }
     }
 
@@ -211,12 +211,12 @@ impl Converter<'_> {
         let location = || room.name.clone();
         // Since schema 38, the column may hold a complete message stanza.
         let message = (self.data.schema >= 38 && text.starts_with("<message"))
-            .then(|| self.parse_stanza(text, Category::Subjects, &location));
+            .then(|| self.parse_stanza(text, Category::RoomSubjects, &location));
         let message = message
             .flatten()
             .filter(|it| it.has("subject", ns::CLIENT))
             .unwrap_or_else(|| {
-                let subject = self.sanitize(text, MAX_SUBJECT_BYTES, Category::Subjects, &location);
+                let subject = self.sanitize(text, MAX_SUBJECT_BYTES, Category::RoomSubjects, &location);
                 Stanza::message(MessageType::Groupchat).child(&Element::new("subject", ns::CLIENT).text(subject))
             });
         let nick = message
@@ -240,7 +240,7 @@ impl Converter<'_> {
             by: room.jid.clone(),
         };
         let message = to_room_history(message, &room.jid, nick.as_deref().unwrap_or_default());
-        Some(RecordPart::Subject {
+        Some(RecordPart::RoomSubject {
             stanza: serialize(&message.child(&id.to_element())),
         })
     }
@@ -261,7 +261,7 @@ impl Converter<'_> {
                 (Some(group), _) if affiliation == "outcast" => self.banned_members(&group, room),
                 (Some(group), _) => {
                     has_owner |= affiliation == "owner";
-                    parts.push(RecordPart::RoomGroup {
+                    parts.push(RecordPart::RoomGroupAffiliation {
                         group: group.trim().to_owned(),
                         affiliation: affiliation.to_owned(),
                     });
@@ -270,7 +270,7 @@ impl Converter<'_> {
                 (_, Some(jid)) if affiliation == "outcast" || !self.is_missing_user(&jid) => vec![jid],
                 (_, jid) => {
                     let reason = jid.map_or_else(invalid_jid, |_| text!("Openfire has no such account"));
-                    self.note_skipped(Category::Affiliations, reason, location());
+                    self.note_skipped(Category::RoomAffiliations, reason, location());
                     continue;
                 }
             };
@@ -292,7 +292,7 @@ impl Converter<'_> {
             self.note_altered(Category::Rooms, reason, room.name.clone());
         }
         let by_jid = by_jid.into_iter();
-        parts.extend(by_jid.map(|(jid, (affiliation, nick))| RecordPart::Affiliation {
+        parts.extend(by_jid.map(|(jid, (affiliation, nick))| RecordPart::RoomAffiliation {
             jid,
             affiliation: affiliation.to_owned(),
             nick,
@@ -304,12 +304,12 @@ impl Converter<'_> {
         let location = format!("{}: {group}", room.name);
         match self.data.properties.uses_default_provider("group") {
             true => self.note_altered(
-                Category::Affiliations,
+                Category::RoomAffiliations,
                 text!("a group ban was converted to bans of the group's members"),
                 location,
             ),
             false => self.note_skipped(
-                Category::Affiliations,
+                Category::RoomAffiliations,
                 text!("a directory group cannot be banned: ban its members individually"),
                 location,
             ),

@@ -108,9 +108,9 @@ impl Converter<'_> {
                 .get("conversation.maxAge")
                 .and_then(|days| days.parse().ok())
                 .unwrap_or(0);
-            parts.push(RecordPart::Archives {
-                keep_days,
-                is_compliance: has_compliance_archive,
+            parts.push(RecordPart::ArchiveSettings {
+                retention_days: keep_days,
+                enable_compliance: has_compliance_archive,
             });
         }
         if has_compliance_archive {
@@ -126,7 +126,7 @@ impl Converter<'_> {
                 RecordPart::Property {
                     name,
                     value,
-                    entry: None,
+                    entry_key: None,
                 } if !name.contains("secret") && name != "mail.password" => Some(format!("{name} = {value}")),
                 RecordPart::Property { name, .. } => Some(name.clone()),
                 _ => None,
@@ -390,9 +390,9 @@ fn not_imported() -> Text {
 /// Marks the Openfire access restriction `origin` as impossible to convert. The import then stops until the operator
 /// has set the Hearth property `name` manually.
 fn unconvertible(origin: &str, name: &str) -> RecordPart {
-    RecordPart::Unconvertible {
-        name: name.to_owned(),
-        origin: origin.to_owned(),
+    RecordPart::UnconvertibleRestriction {
+        property: name.to_owned(),
+        old_setting: origin.to_owned(),
     }
 }
 
