@@ -55,7 +55,7 @@ pub(super) async fn edit(caller: Caller, forms: Vec<Form>) -> Result<Report, Ops
             .call(RevokeRole {
                 jid: jid.to_owned(),
                 transfer_to: None,
-                end: true,
+                revoke_grants: true,
             })
             .await;
         results.push((

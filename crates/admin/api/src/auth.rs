@@ -97,15 +97,15 @@ async fn run(api: &Api, actor: Actor, mut request: Request, next: Next) -> Respo
         return Problem::new(StatusCode::PAYLOAD_TOO_LARGE, &detail).into_response();
     };
     let request = Request::from_parts(parts, Body::from(body));
-    run_mutation(&api.changes, async move { next.run(request).await }).await
+    run_mutation(&api.mutation_tasks, async move { next.run(request).await }).await
 }
 
 /// Runs a mutation in its own task so that it completes and is audited even if the client disconnects.
 pub(crate) async fn run_mutation(
-    changes: &TaskTracker,
+    mutation_tasks: &TaskTracker,
     change: impl Future<Output = Response> + Send + 'static,
 ) -> Response {
-    let result = changes.spawn(change).await;
+    let result = mutation_tasks.spawn(change).await;
     result.unwrap_or_else(|_| Problem::server_error(StatusCode::INTERNAL_SERVER_ERROR).into_response())
 }
 
@@ -145,18 +145,18 @@ mod tests {
 
     #[tokio::test]
     async fn shutdown_waits_for_change_after_client_disconnects() {
-        let changes = TaskTracker::new();
+        let mutation_tasks = TaskTracker::new();
         let may_end = Arc::new(Notify::new());
         let end = Arc::clone(&may_end);
         let change = async move {
             end.notified().await;
             StatusCode::NO_CONTENT.into_response()
         };
-        let request = timeout(Duration::ZERO, run_mutation(&changes, change)).await;
+        let request = timeout(Duration::ZERO, run_mutation(&mutation_tasks, change)).await;
         assert!(request.is_err(), "the client disconnects first");
-        assert_eq!(changes.len(), 1);
+        assert_eq!(mutation_tasks.len(), 1);
         may_end.notify_one();
-        changes.close();
-        changes.wait().await;
+        mutation_tasks.close();
+        mutation_tasks.wait().await;
     }
 }

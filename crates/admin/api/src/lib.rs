@@ -85,7 +85,7 @@ pub(crate) struct Api {
     services: Arc<Services>,
     scope: ListenerScope,
     /// Tracks the tasks that run mutating requests, so that shutdown can wait for them.
-    changes: TaskTracker,
+    mutation_tasks: TaskTracker,
 }
 
 /// Path prefix of [`router`].
@@ -93,13 +93,13 @@ pub const PREFIX: &str = "/api";
 
 /// Builds the API router, to be nested at [`PREFIX`].
 ///
-/// Mutating requests are spawned on `changes` so that they complete even if the client disconnects. Wait for those
-/// tasks before closing the database.
-pub fn router(services: Arc<Services>, scope: ListenerScope, changes: &TaskTracker) -> Router {
+/// Mutating requests are spawned on `mutation_tasks` so that they complete even if the client disconnects. Wait for
+/// those tasks before closing the database.
+pub fn router(services: Arc<Services>, scope: ListenerScope, mutation_tasks: &TaskTracker) -> Router {
     let api = Api {
         services,
         scope,
-        changes: changes.clone(),
+        mutation_tasks: mutation_tasks.clone(),
     };
     let all_routes = auth::require_caller(routes::protected(), &api).merge(routes::public());
     middleware::wrap(all_routes, &api)
@@ -110,11 +110,11 @@ pub const OPENFIRE_PREFIX: &str = "/plugins";
 
 /// Builds the Openfire-compatible counterpart of [`router`], which rejects all requests unless `openfire_api.enabled`
 /// is set.
-pub fn openfire_router(services: Arc<Services>, scope: ListenerScope, changes: &TaskTracker) -> Router {
+pub fn openfire_router(services: Arc<Services>, scope: ListenerScope, mutation_tasks: &TaskTracker) -> Router {
     let api = Api {
         services,
         scope,
-        changes: changes.clone(),
+        mutation_tasks: mutation_tasks.clone(),
     };
     let routes = Router::new().route("/{*path}", axum::routing::any(openfire::handle));
     middleware::wrap(routes.with_state(api.clone()), &api)

@@ -19,10 +19,10 @@ use crate::{ListenerScope, PREFIX, Services, router};
 pub struct LocalApi(TowerToHyperService<Router>);
 
 impl LocalApi {
-    /// Creates the service. See [`router`] for the purpose of `changes`.
+    /// Creates the service. See [`router`] for the purpose of `mutation_tasks`.
     #[must_use]
-    pub fn new(services: Arc<Services>, changes: &TaskTracker) -> Self {
-        let api = router(services, ListenerScope::ControlSocket, changes);
+    pub fn new(services: Arc<Services>, mutation_tasks: &TaskTracker) -> Self {
+        let api = router(services, ListenerScope::ControlSocket, mutation_tasks);
         Self(TowerToHyperService::new(Router::new().nest(PREFIX, api)))
     }
 

@@ -23,14 +23,14 @@ use crate::{auth::run_mutation, middleware, problem::Problem};
 const MAX_BODY_BYTES: usize = 64 * 1024;
 
 /// Builds the router for incoming room webhooks, which need no token. See [`router`](crate::router) for the purpose of
-/// `changes`.
-pub fn room_webhook_router(services: Arc<Services>, changes: &TaskTracker) -> Router {
+/// `mutation_tasks`.
+pub fn room_webhook_router(services: Arc<Services>, mutation_tasks: &TaskTracker) -> Router {
     let route = Router::new().route(&format!("{ROOM_WEBHOOK_PATH}{{secret}}"), post(handle));
-    route.with_state((services, changes.clone()))
+    route.with_state((services, mutation_tasks.clone()))
 }
 
 async fn handle(
-    State((services, changes)): State<(Arc<Services>, TaskTracker)>,
+    State((services, mutation_tasks)): State<(Arc<Services>, TaskTracker)>,
     Path(secret): Path<String>,
     request: Request,
 ) -> Response {
@@ -69,7 +69,7 @@ async fn handle(
             Err(error) => Problem::from(error).into_response(),
         }
     };
-    run_mutation(&changes, post).await
+    run_mutation(&mutation_tasks, post).await
 }
 
 /// Extracts the message text from a JSON body, or from JSON in a form's `payload` field. Tries both, because tools

@@ -6,7 +6,7 @@ use clap::Args;
 use i18n::Translatable;
 use ops::{
     Printout, format_timestamp,
-    server::{ListLogLines, MAX_LOG_PAGE, MissingLog, ServerLine},
+    server::{ListLogLines, MAX_LOG_PAGE, MissingLog, NodeLogLine},
 };
 
 use crate::{Client, Commands, Failure, tree::CustomCommand};
@@ -78,7 +78,7 @@ impl CustomCommand for Log {
     }
 }
 
-fn format_line(ServerLine { server, line }: &ServerLine) -> String {
+fn format_line(NodeLogLine { server, line }: &NodeLogLine) -> String {
     let at = format_timestamp(line.at);
     let level = line.level.name().to_uppercase();
     format!("{at} {server} {level:5} {}: {}", line.target, line.text)

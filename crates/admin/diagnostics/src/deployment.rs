@@ -1,4 +1,4 @@
-//! Input to the checks, which the binary builds from the configuration.
+//! Input to the diagnostic checks, built from the configuration.
 
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 

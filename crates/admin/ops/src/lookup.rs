@@ -75,7 +75,7 @@ impl Call<'_> {
     }
 
     /// Looks up an account, checking that the actor can modify it.
-    pub async fn account_to_change(self, address: &str) -> Result<FoundAccount, OpsError> {
+    pub async fn writable_account(self, address: &str) -> Result<FoundAccount, OpsError> {
         let found = self.account(address).await?;
         self.require_account_change(&found.jid).await?;
         Ok(found)
@@ -104,7 +104,7 @@ impl Call<'_> {
     /// For an ordinary user's account, no effect applies. For an administrator's, every effect applies except
     /// `FullControl`, which requires the account to be an owner.
     pub(crate) async fn account_access_has_effect(self, address: &str, effect: Effect) -> Result<bool, OpsError> {
-        let found = self.account_to_change(address).await?;
+        let found = self.writable_account(address).await?;
         let role = self.storage.administrators().role(found.account.id).await?;
         Ok(role.is_some_and(|role| effect != Effect::FullControl || role == storage::Role::Owner))
     }

@@ -408,7 +408,7 @@ fn audit_entry(owner: &str) -> Entry {
 /// Submits a request that modifies a PubSub node to the running server.
 async fn submit_change(cx: Call<'_>, owner: &str, name: &str, payload: Element) -> Result<(), OpsError> {
     if owner.contains('@') {
-        let found = cx.account_to_change(owner).await?;
+        let found = cx.writable_account(owner).await?;
         find_node(cx, owner, name).await?;
         return found.send_request(cx, payload).await;
     }

@@ -282,10 +282,10 @@ async fn probe_addresses(links: &Links, addresses: &[SocketAddr]) -> Option<Prob
     for address in addresses {
         match links.probe(*address).await {
             Ok(hello) => return Some(ProbeResult::Alive(hello.node)),
-            Err(HandshakeError::OtherNode(hello)) => return Some(ProbeResult::Alive(hello.node)),
+            Err(HandshakeError::UnexpectedNode(hello)) => return Some(ProbeResult::Alive(hello.node)),
             Err(HandshakeError::Rejected(Rejection::SelfConnection)) => return Some(ProbeResult::Alive(links.node())),
             Err(HandshakeError::ConnectionRefused) => {}
-            Err(HandshakeError::Rejected(_) | HandshakeError::Failed(_)) => all_refuse = false,
+            Err(HandshakeError::Rejected(_) | HandshakeError::Io(_)) => all_refuse = false,
         }
     }
     all_refuse.then_some(ProbeResult::Refused)

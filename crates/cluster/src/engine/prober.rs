@@ -88,7 +88,7 @@ pub(super) fn spawn_finder(
 fn responding_node(address: SocketAddr, probed: Result<Hello, HandshakeError>) -> Option<NodeId> {
     match probed {
         Ok(hello) => Some(hello.node),
-        Err(HandshakeError::OtherNode(hello)) => Some(hello.node),
+        Err(HandshakeError::UnexpectedNode(hello)) => Some(hello.node),
         Err(HandshakeError::Rejected(Rejection::SelfConnection)) => None,
         Err(error) => {
             tracing::debug!(target: "cluster", %address, %error, "no cluster node at this address");

@@ -23,7 +23,7 @@ use super::process_key::ProcessKey;
 use crate::NodeId;
 
 /// DNS name included in every node certificate, in addition to the node's own.
-pub(crate) const COMMON_NAME: &str = "node.hearth";
+pub(crate) const CLUSTER_SERVER_NAME: &str = "node.hearth";
 /// Certificates are backdated by this much to tolerate clock skew.
 const NOT_BEFORE_MARGIN: Duration = Duration::from_secs(24 * 60 * 60);
 /// The CA is meant to last as long as the database. A shorter lifetime would add no security, because anyone who knows
@@ -153,7 +153,7 @@ pub(super) fn self_signed(
 }
 
 fn node_parameters(node: NodeId, now: SystemTime, lifetime: Duration) -> Result<CertificateParams, rcgen::Error> {
-    let mut parameters = CertificateParams::new(vec![COMMON_NAME.to_owned(), node_name(node)])?;
+    let mut parameters = CertificateParams::new(vec![CLUSTER_SERVER_NAME.to_owned(), node_name(node)])?;
     parameters.not_before = (now - NOT_BEFORE_MARGIN).into();
     parameters.not_after = (now + lifetime).into();
     parameters.distinguished_name.push(DnType::CommonName, node_name(node));
@@ -164,7 +164,7 @@ fn node_parameters(node: NodeId, now: SystemTime, lifetime: Duration) -> Result<
 
 /// Returns the DNS name that identifies `node` in its certificate.
 pub(crate) fn node_name(node: NodeId) -> String {
-    format!("n{node}.{COMMON_NAME}")
+    format!("n{node}.{CLUSTER_SERVER_NAME}")
 }
 
 fn ca_parameters() -> Result<CertificateParams, rcgen::Error> {

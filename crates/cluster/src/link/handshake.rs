@@ -4,8 +4,8 @@
 //! 2. The initiator sends a `Hello`, and the responder replies with its own.
 //! 3. The responder accepts the connection with `Welcome`, or rejects it with a reason.
 //!
-//! **Invariant:** a node sends its `Hello` only to an authenticated peer, and accepts one only if its node ID matches
-//! the peer's certificate.
+//! **Invariant:** a node sends its `Hello` only to an authenticated peer, and accepts one only if the node ID in it
+//! matches the peer's certificate.
 
 use std::io;
 use std::net::SocketAddr;
@@ -19,12 +19,11 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use super::core::Core;
 use super::frame::{FrameReader, HANDSHAKE_VERSION, Header, MAX_HANDSHAKE_BYTES, invalid_data};
 use super::hello::{Hello, Purpose, Rejection, send_frame};
-use super::identity::{common_name, is_issued_for};
+use super::identity::{cluster_server_name, is_issued_for};
 use super::socket::Socket;
 use crate::NodeId;
 
-/// Timeout for the whole handshake, whose two round trips and two signatures normally take milliseconds. Shorter than
-/// the time it takes to declare a silent node dead.
+/// Timeout for the whole handshake, which normally takes milliseconds. Shorter than the failure detection timeout.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The read half of a connection.
@@ -57,15 +56,15 @@ pub enum HandshakeError {
     /// The TCP connection was refused, which shows that no node is running at that socket address.
     #[error("connection refused")]
     ConnectionRefused,
-    /// A different node than expected responded.
+    /// An unexpected node responded.
     #[error("reached {} instead of the expected node", storage::node_name(.0.node.0))]
-    OtherNode(Box<Hello>),
+    UnexpectedNode(Box<Hello>),
     /// The connection was rejected at the link protocol level.
     #[error("connection rejected: {0}")]
     Rejected(#[from] Rejection),
     /// A TCP or TLS error, an invalid frame, an unregistered peer or a timeout.
     #[error("{0}")]
-    Failed(#[from] io::Error),
+    Io(#[from] io::Error),
 }
 
 /// Connects to `address` and performs the initiator's side of the handshake.
@@ -73,22 +72,22 @@ pub(crate) async fn initiate(
     core: &Core,
     address: SocketAddr,
     purpose: Purpose,
-    to: Option<NodeId>,
+    expected_peer: Option<NodeId>,
 ) -> Result<CompletedHandshake, HandshakeError> {
     let handshake = async {
         let stream = transport::Socket::connect(address)
             .await
             .map_err(|error| match error.kind() {
                 io::ErrorKind::ConnectionRefused => HandshakeError::ConnectionRefused,
-                _ => HandshakeError::Failed(error),
+                _ => HandshakeError::Io(error),
             })?;
         set_socket_options(&stream)?;
         let connector = TlsConnector::from(Arc::clone(&core.identity.tls_configs().client));
-        let stream = connector.connect(common_name(), Socket::new(stream)).await?;
-        exchange_hellos(core, stream.into(), purpose, to).await
+        let stream = connector.connect(cluster_server_name(), Socket::new(stream)).await?;
+        exchange_hellos(core, stream.into(), purpose, expected_peer).await
     };
-    let timed = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await;
-    let result = timed.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut).into()));
+    let result = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await;
+    let result = result.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut).into()));
     if let (Err(HandshakeError::Rejected(Rejection::NotRegistered)), Some(keys)) =
         (&result, core.identity.registered_keys())
     {
@@ -111,19 +110,19 @@ async fn exchange_hellos(
     core: &Core,
     stream: TlsStream<Socket>,
     purpose: Purpose,
-    to: Option<NodeId>,
+    expected_peer: Option<NodeId>,
 ) -> Result<CompletedHandshake, HandshakeError> {
     let (mut halves, certificates) = split_stream(stream);
     if !core.identity.trusts(&certificates).await? {
         return Err(invalid_data("peer is not registered in this node's database").into());
     }
-    send_frame(&mut halves.1, &Header::Hello(core.hello(purpose, to))).await?;
+    send_frame(&mut halves.1, &Header::Hello(core.hello(purpose, expected_peer))).await?;
     let hello = read_hello(&mut halves.0, &certificates).await?;
     if hello.node == core.node() {
         return Err(Rejection::SelfConnection.into());
     }
-    if to.is_some_and(|to| to != hello.node) {
-        return Err(HandshakeError::OtherNode(Box::new(hello)));
+    if expected_peer.is_some_and(|expected| expected != hello.node) {
+        return Err(HandshakeError::UnexpectedNode(Box::new(hello)));
     }
     match halves.0.next(HANDSHAKE_VERSION, MAX_HANDSHAKE_BYTES).await?.0 {
         Header::Welcome => check_hello(core, halves, hello).map_err(HandshakeError::from),
@@ -155,8 +154,8 @@ pub(crate) async fn respond(core: &Core, stream: transport::Socket) -> Result<Co
             }
         }
     };
-    let timed = tokio::time::timeout(HANDSHAKE_TIMEOUT, exchange).await;
-    timed.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?
+    let result = tokio::time::timeout(HANDSHAKE_TIMEOUT, exchange).await;
+    result.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?
 }
 
 type Halves = (Reader, Writer);

@@ -18,7 +18,7 @@ use rustls::version::TLS13;
 use rustls::{ClientConfig, ServerConfig};
 use rustls_pki_types::{CertificateDer, ServerName};
 
-use super::ca::{COMMON_NAME, ClusterCa, IdentityError, node_name, self_signed};
+use super::ca::{CLUSTER_SERVER_NAME, ClusterCa, IdentityError, node_name, self_signed};
 use super::key_verifier::KeyVerifier;
 use super::process_key::{ProcessKey, certificate_key_hash};
 use super::server_keys::ServerKeys;
@@ -157,8 +157,8 @@ pub(crate) fn is_issued_for(certificate: Option<&CertificateDer<'_>>, node: Node
 }
 
 /// Returns the TLS server name shared by all nodes. The node ID is verified after the TLS handshake.
-pub(crate) fn common_name() -> ServerName<'static> {
-    ServerName::try_from(COMMON_NAME).expect("COMMON_NAME is a valid DNS name")
+pub(crate) fn cluster_server_name() -> ServerName<'static> {
+    ServerName::try_from(CLUSTER_SERVER_NAME).expect("CLUSTER_SERVER_NAME is a valid DNS name")
 }
 
 /// Issues a node's certificates and builds TLS configurations from them.

@@ -176,7 +176,7 @@ impl Links {
         let started_at = Instant::now();
         let proof = match initiate(&self.core, address, Purpose::Probe, Some(node)).await {
             Err(HandshakeError::ConnectionRefused) if self.core.settings.trust_refused => ExitProof::Refused,
-            Err(HandshakeError::OtherNode(hello)) => ExitProof::AnotherProcess(hello.node),
+            Err(HandshakeError::UnexpectedNode(hello)) => ExitProof::AnotherProcess(hello.node),
             _ => ExitProof::Inconclusive,
         };
         match self.last_heard(node) {

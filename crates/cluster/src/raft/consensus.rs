@@ -21,7 +21,7 @@ use super::log::Log;
 use super::network::Network;
 use super::proposals::Proposals;
 use super::rounds::Rounds;
-use super::store::{Applier, ChangeListener, Store};
+use super::store::{ChangeListener, Store, StoreHandle};
 use super::transport::RaftTransport;
 use crate::lease::{Micros, RaftView};
 use crate::state::{Batch, Outcome, StateMachine};
@@ -82,8 +82,8 @@ impl Consensus {
             rounds: Arc::clone(&rounds),
         };
         let config = Arc::new(config(group).validate().map_err(|error| error.to_string())?);
-        let applier = Applier(Arc::clone(&store));
-        let raft = Raft::new(me.0, config, network, log, applier).await;
+        let store_handle = StoreHandle(Arc::clone(&store));
+        let raft = Raft::new(me.0, config, network, log, store_handle).await;
         let raft = raft.map_err(|error| error.to_string())?;
         let purger = AbortOnDropHandle::new(tokio::spawn(compact_log(raft.clone(), Arc::clone(&store))));
         Ok(Arc::new(Self {

@@ -59,9 +59,9 @@ impl Store {
     pub(super) fn purge_indexes(&self) -> Option<(u64, u64)> {
         let state = self.state.read();
         let applied = state.last_applied?.index;
-        let bytes = state.machine.memory_size();
+        let state_size = state.machine.memory_size();
         drop(state);
-        Some((applied, self.log.purge_index(bytes)?.min(applied)))
+        Some((applied, self.log.purge_index(state_size)?.min(applied)))
     }
 
     /// Builds a snapshot of the current state on demand. Returns `None` if no entry has been applied yet.
@@ -115,9 +115,9 @@ impl Store {
 
 /// openraft's handle to the store.
 #[derive(Clone)]
-pub(super) struct Applier(pub(super) Arc<Store>);
+pub(super) struct StoreHandle(pub(super) Arc<Store>);
 
-impl RaftStateMachine<Types> for Applier {
+impl RaftStateMachine<Types> for StoreHandle {
     type SnapshotBuilder = Self;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, Membership), StorageError> {
@@ -141,8 +141,8 @@ impl RaftStateMachine<Types> for Applier {
         if let Some(last) = last {
             self.0.applied_index.send_replace(last);
         }
-        let bytes = self.0.state.read().machine.memory_size();
-        if self.0.log.needs_purge(bytes) {
+        let state_size = self.0.state.read().machine.memory_size();
+        if self.0.log.needs_purge(state_size) {
             self.0.purge_needed.notify_one();
         }
         Ok(outcomes)
@@ -173,13 +173,13 @@ impl RaftStateMachine<Types> for Applier {
         Ok(())
     }
 
-    /// Returns the current state. Storing a snapshot would double memory usage and only provide staler data.
+    /// Returns the current state. Storing a snapshot would double memory usage, and it would soon be stale.
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<Types>>, StorageError> {
         Ok(self.0.snapshot())
     }
 }
 
-impl RaftSnapshotBuilder<Types> for Applier {
+impl RaftSnapshotBuilder<Types> for StoreHandle {
     /// Builds a snapshot, which is not stored and serves only to let openraft purge the log.
     async fn build_snapshot(&mut self) -> Result<Snapshot<Types>, StorageError> {
         let empty = Snapshot {

@@ -22,7 +22,8 @@ use crate::{
     settings::MAX_REJECTION_BYTES,
 };
 
-/// Maximum number of in-flight requests to a hook configured by a server owner. Each sender may use a quarter.
+/// Maximum number of in-flight requests to a hook configured by a server owner. Each sender is limited to a quarter
+/// of this.
 const MAX_IN_FLIGHT: usize = 512;
 /// The corresponding limit for a hook configured by the administrator of a single virtual host.
 const MAX_HOST_IN_FLIGHT: usize = 64;
@@ -36,7 +37,8 @@ pub(crate) const REQUESTS: Limit = Limit {
         ("node", Bound::Fixed(MAX_IN_FLIGHT)),
         ("account or remote domain", Bound::Fixed(MAX_IN_FLIGHT / 4)),
     ],
-    when_exceeded: "A sender over its quota is rejected. Other requests are queued, which counts toward their timeout.",
+    when_exceeded: "A sender over its quota is rejected. Other requests are queued; time in the queue counts toward \
+                    the timeout.",
 };
 
 /// The request sent to a policy hook. Fields that do not apply to the action are omitted.
@@ -111,7 +113,7 @@ pub(crate) struct Hook {
     timeout: Duration,
     on_failure: Decision,
     in_flight: Budget<String>,
-    counts: Arc<Counters>,
+    counters: Arc<Counters>,
 }
 
 impl Hook {
@@ -119,7 +121,7 @@ impl Hook {
         stored: &storage::Integration,
         settings: &HookSettings,
         endpoint: Endpoint,
-        counts: Arc<Counters>,
+        counters: Arc<Counters>,
     ) -> Self {
         let total = if stored.is_set_by_owner {
             MAX_IN_FLIGHT
@@ -132,7 +134,7 @@ impl Hook {
             timeout: Duration::from_millis(settings.timeout_ms.into()),
             on_failure: settings.on_failure,
             in_flight: Budget::new(&REQUESTS, total, total / 4),
-            counts,
+            counters,
         }
     }
 
@@ -149,7 +151,7 @@ impl Hook {
             permit => permit.ok(),
         };
 
-        self.counts.add_hit();
+        self.counters.add_hit();
         let response = timeout(self.timeout, async {
             let _permit = match permit {
                 Some(permit) => permit,
@@ -180,7 +182,7 @@ impl Hook {
     fn handle_failure(&self, reason: Text) -> Result<Option<String>, PolicyRejection> {
         base::metrics::HOOK_FAILURES.increment();
         tracing::debug!(target: "events", hook = self.name, error = reason.to_string(), "hook failed");
-        self.counts.add_failure(Timestamp::now(), reason);
+        self.counters.add_failure(Timestamp::now(), reason);
         match self.on_failure {
             Decision::Allow => Ok(None),
             Decision::Refuse => Err(temporary_rejection(

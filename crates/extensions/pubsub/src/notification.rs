@@ -14,7 +14,7 @@ use crate::{
     node::{self, Node},
 };
 
-/// Maximum number of ancestor collections whose subscribers are notified. Any further up are ignored.
+/// Maximum number of ancestor collections whose subscribers are notified. More distant ancestors are ignored.
 const MAX_DEPTH: usize = 8;
 
 /// The stanzas to send after a successful request.
@@ -27,10 +27,11 @@ pub(crate) struct Outcome {
     /// Individually addressed messages, to send after the notifications.
     pub(crate) messages: Vec<Stanza>,
     /// Subscription notices for the node's owners.
-    pub(crate) to_owners: Option<OwnerMessages>,
+    pub(crate) owner_notices: Option<OwnerMessages>,
 }
 
-/// Messages for a node's owners, kept separate because the requester did not choose these recipients.
+/// Messages for a node's owners. The requester did not choose these recipients, so the messages count against
+/// `charged_jid`'s limits.
 pub(crate) struct OwnerMessages {
     /// The JID whose limits these messages count against. See
     /// [`Owner::charged_jid`](crate::owner::Owner::charged_jid).
@@ -88,7 +89,7 @@ pub(crate) struct Subscriber {
 
 impl Audience {
     /// Loads the node's audience within the current transaction.
-    pub(crate) async fn read(tx: &mut PubsubTransaction, node: &Node) -> Result<Arc<Self>, StorageError> {
+    pub(crate) async fn load(tx: &mut PubsubTransaction, node: &Node) -> Result<Arc<Self>, StorageError> {
         let affiliations = tx.affiliations(&node.stored).await?;
         let affiliations = affiliations.into_iter().map(|row| {
             let affiliation = node::parse_affiliation(Some(&row.affiliation));
@@ -117,8 +118,8 @@ impl Audience {
         self.subscribers.len() + inherited.sum::<usize>()
     }
 
-    pub(crate) fn affiliation(&self, bare: &str) -> Affiliation {
-        self.affiliations.get(bare).copied().unwrap_or(Affiliation::None)
+    pub(crate) fn affiliation(&self, bare_jid: &str) -> Affiliation {
+        self.affiliations.get(bare_jid).copied().unwrap_or(Affiliation::None)
     }
 
     /// Returns the bare JIDs of the node's owners, excluding the implicit owner of a PEP node.

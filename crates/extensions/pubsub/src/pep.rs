@@ -118,8 +118,8 @@ impl Pubsub {
         if let Some(sender) = &request.sender {
             sender.add_cost(fan_out.recipients * RECIPIENT_COST);
         }
-        if let Some(to_owners) = outcome.to_owners {
-            to_owners.send(ctx).await;
+        if let Some(owner_notices) = outcome.owner_notices {
+            owner_notices.send(ctx).await;
         }
         for message in fan_out.to_own_clients {
             request.send(message);
@@ -310,8 +310,8 @@ pub(crate) async fn handle_forwarded(
 
     cx.send(stanza.result(outcome.response.as_ref())).await;
     let fan_out = engine.send_notifications(&ctx, &outcome.notifications).await;
-    if let Some(to_owners) = outcome.to_owners {
-        to_owners.send(&ctx).await;
+    if let Some(owner_notices) = outcome.owner_notices {
+        owner_notices.send(&ctx).await;
     }
     for message in fan_out.to_own_clients {
         cx.send(message).await;

@@ -210,13 +210,13 @@ impl HostService {
             response,
             notifications,
             messages,
-            to_owners,
+            owner_notices,
         } = requests::handle(&ctx, parsed).await?;
 
         respond(cx, request.stanza, response.as_ref()).await;
         let fan_out = self.engine.send_notifications(&ctx, &notifications).await;
-        if let Some(to_owners) = to_owners {
-            to_owners.send(&ctx).await;
+        if let Some(owner_notices) = owner_notices {
+            owner_notices.send(&ctx).await;
         }
         for message in messages {
             fan_out::send(cx, &ctx.actor.jid, message).await;

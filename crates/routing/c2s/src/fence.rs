@@ -1,7 +1,7 @@
 //! Pauses streams while this node is fenced.
 //!
 //! A node is *fenced* when it has lost contact with its cluster. Its peers may then have declared it dead and taken
-//! responsibility for its sessions. Until the fence is lifted, a stream must therefore neither write output nor process
+//! over its sessions. Until the fence is lifted, a stream must therefore neither write output nor process
 //! input, even input that it has already read.
 
 use std::{future::poll_fn, sync::Arc};
@@ -12,7 +12,7 @@ use crate::Server;
 
 /// Waits until the fence is lifted. Returns `false` if the session is closed first, for example because the node stayed
 /// fenced for too long.
-pub(crate) async fn wait_until_active(server: &Arc<Server>, session: &Session) -> bool {
+pub(crate) async fn wait_until_unfenced(server: &Arc<Server>, session: &Session) -> bool {
     let closed = async { while let InboxEvent::Stanzas = poll_fn(|cx| session.inbox.poll_signals(cx)).await {} };
     let is_active = tokio::select! {
         biased;

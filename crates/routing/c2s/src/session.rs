@@ -198,7 +198,7 @@ impl ConnectedStream {
                 Event::Inbox(InboxEvent::Close(_)) if !self.server.router.is_active() => return Disconnect::Fenced,
                 Event::Inbox(InboxEvent::Close(reason)) => return Disconnect::Closed(Some(reason)),
                 Event::Fenced => {
-                    let is_active = Box::pin(fence::wait_until_active(&self.server, &self.bound.session)).await;
+                    let is_active = Box::pin(fence::wait_until_unfenced(&self.server, &self.bound.session)).await;
                     if !is_active {
                         return Disconnect::Fenced;
                     }

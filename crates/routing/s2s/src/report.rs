@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{AuthMethod, DomainName, Server};
 
-/// Timeout for requests to peers.
+/// Timeout for RPCs to other cluster nodes.
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of connections that a node lists.
 const MAX_LISTED_CONNECTIONS: usize = 1000;
@@ -31,14 +31,14 @@ pub struct RemoteConnection {
     /// Whether the stream uses TLS.
     pub is_encrypted: bool,
     /// The method by which the sending domain authenticated, if the stream is open.
-    pub proof: Option<AuthMethod>,
+    pub auth_method: Option<AuthMethod>,
     /// When the stream was opened, or `None` if it is not open.
     #[serde(with = "jiff::fmt::serde::timestamp::microsecond::optional")]
-    pub since: Option<Timestamp>,
+    pub opened_at: Option<Timestamp>,
     /// Number of queued stanzas.
-    pub waiting: usize,
+    pub queued: usize,
     /// The error from the last connection attempt, if it failed.
-    pub failure: Option<String>,
+    pub last_error: Option<String>,
 }
 
 /// The direction in which a stream carries stanzas.
@@ -100,9 +100,9 @@ impl Server {
         let (responses, unreachable_nodes) = self.router.context().gather(&ListConnections, RPC_TIMEOUT).await;
         let mut connections = self.local_connections();
         connections.extend(responses.into_iter().flatten());
-        connections.sort_by(|one, other| {
-            let key = |connection: &RemoteConnection| (connection.direction, connection.node, connection.since);
-            (&one.remote, &one.local, key(one)).cmp(&(&other.remote, &other.local, key(other)))
+        connections.sort_by(|a, b| {
+            let key = |connection: &RemoteConnection| (connection.direction, connection.node, connection.opened_at);
+            (&a.remote, &a.local, key(a)).cmp(&(&b.remote, &b.local, key(b)))
         });
         RemoteConnections {
             connections,
@@ -153,15 +153,15 @@ impl Server {
                 },
                 address: report.stream.map(|stream| stream.address),
                 is_encrypted: report.stream.is_some_and(|stream| stream.is_encrypted),
-                proof: report.stream.map(|stream| stream.auth_method),
-                since: report.stream.map(|stream| stream.since),
-                waiting: link.queue.len(),
-                failure: report.failure,
+                auth_method: report.stream.map(|stream| stream.auth_method),
+                opened_at: report.stream.map(|stream| stream.since),
+                queued: link.queue.len(),
+                last_error: report.failure,
             }
         });
         // Omit idle links unless they have a failure to report.
-        let outgoing =
-            outgoing.filter(|connection| connection.state != ConnectionState::Closed || connection.failure.is_some());
+        let outgoing = outgoing
+            .filter(|connection| connection.state != ConnectionState::Closed || connection.last_error.is_some());
         let incoming = self.incoming_streams.report().into_iter().flat_map(|peer| {
             let address = peer.address;
             let is_encrypted = peer.is_encrypted;
@@ -174,10 +174,10 @@ impl Server {
                 state: ConnectionState::Open,
                 address: Some(address),
                 is_encrypted,
-                proof: Some(domain.auth_method),
-                since: Some(since),
-                waiting: 0,
-                failure: None,
+                auth_method: Some(domain.auth_method),
+                opened_at: Some(since),
+                queued: 0,
+                last_error: None,
             })
         });
         outgoing.chain(incoming).take(MAX_LISTED_CONNECTIONS).collect()

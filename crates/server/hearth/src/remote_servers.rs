@@ -78,15 +78,15 @@ fn to_api_connection(connection: s2s::RemoteConnection) -> RemoteConnection {
         },
         address: connection.address.map(|address| address.to_string()),
         is_encrypted: connection.is_encrypted,
-        proof: connection.proof.map(|proof| match proof {
+        proof: connection.auth_method.map(|proof| match proof {
             AuthMethod::Certificate => DomainProof::Certificate,
             AuthMethod::Dialback => DomainProof::Dialback,
         }),
-        since: connection.since,
+        since: connection.opened_at,
         // Filled in by the calling operation.
         stanzas_to_strangers: 0,
         limits_hit: 0,
-        waiting: connection.waiting,
-        failure: connection.failure,
+        waiting: connection.queued,
+        failure: connection.last_error,
     }
 }

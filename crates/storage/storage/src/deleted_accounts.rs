@@ -83,7 +83,7 @@ const RELEASE: &str = "DELETE FROM deleted_accounts WHERE host_id = ? AND localp
 /// Reserves the name of an account that is being deleted. Skips accounts that were never approved, since no one else
 /// knows their JID.
 pub(crate) async fn reserve_name(tx: &mut Transaction, account: &Account, now: Timestamp) -> Result<(), StorageError> {
-    const ADD: &str = "INSERT INTO deleted_accounts (host_id, localpart, skeleton, deleted_at) VALUES (?, ?, ?, ?)";
+    const INSERT: &str = "INSERT INTO deleted_accounts (host_id, localpart, skeleton, deleted_at) VALUES (?, ?, ?, ?)";
     if account.last_login.is_none() && account.lock.as_ref().is_some_and(Lock::is_pending_approval) {
         return Ok(());
     }
@@ -91,7 +91,7 @@ pub(crate) async fn reserve_name(tx: &mut Transaction, account: &Account, now: T
     let name = account.localpart.as_str();
     let name_skeleton = skeleton(&account.localpart);
     tx.execute(RELEASE, args![host, name]).await?;
-    tx.execute(ADD, args![host, name, name_skeleton.as_str(), now])
+    tx.execute(INSERT, args![host, name, name_skeleton.as_str(), now])
         .await
         .map(|_| ())
 }
@@ -116,7 +116,7 @@ async fn find(
     const EXACT: &str = "SELECT localpart FROM deleted_accounts WHERE host_id = ? AND localpart = ? AND deleted_at > ?";
     const LOOKALIKE: &str =
         "SELECT localpart FROM deleted_accounts WHERE host_id = ? AND skeleton = ? AND deleted_at > ? LIMIT 1";
-    // Confusable names share a skeleton (Unicode TS #39). Try an exact match first, because a Unicode update can change
+    // Confusable names share a skeleton (UTS #39). Try an exact match first, because a Unicode update can change
     // a name's skeleton.
     let mut row = reader.row(EXACT, args![host.get(), localpart, since]).await?;
     if row.is_none() && lookalikes == LookalikePolicy::Rejected {

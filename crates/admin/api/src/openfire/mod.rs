@@ -53,18 +53,18 @@ pub(crate) async fn handle(State(api): State<Api>, request: Request) -> Response
         .and_then(|value| value.to_str().ok())
         .unwrap_or_default();
     // Openfire defaults to XML when the client states no preference.
-    let is_json = accept_header
+    let wants_json = accept_header
         .find("json")
         .is_some_and(|json| accept_header.find("xml").is_none_or(|xml| json < xml));
-    let changes = api.changes.clone();
+    let mutation_tasks = api.mutation_tasks.clone();
     let respond = async move {
         match Box::pin(process(&api, request)).await {
-            Ok(reply) => reply.render(is_json),
-            Err(failure) => failure.render(is_json),
+            Ok(reply) => reply.render(wants_json),
+            Err(failure) => failure.render(wants_json),
         }
         .into_response()
     };
-    run_mutation(&changes, respond).await
+    run_mutation(&mutation_tasks, respond).await
 }
 
 async fn process(api: &Api, request: Request) -> ApiResult {
@@ -152,7 +152,7 @@ impl Call {
     }
 
     /// Runs a read-only operation with the server's own privileges, to look up data needed to translate a request. The
-    /// caller may not be allowed to see that data, so never pass the result on to the client unfiltered.
+    /// API client might not be authorized to see that data, so never return the result unfiltered.
     async fn run_as_server<O: Operation>(&self, request: O) -> Result<O::Output, ApiError> {
         Ok(self.services.call(&Actor::server(), request).await?)
     }
@@ -193,7 +193,7 @@ impl Call {
         format!("{}@{}", localpart(name), self.host)
     }
 
-    /// Converts a value that may be either a username or a JID to a JID.
+    /// Normalizes a username or JID to a JID.
     fn to_jid(&self, name: &str) -> String {
         if name.contains('@') {
             name.to_owned()

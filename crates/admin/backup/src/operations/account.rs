@@ -230,7 +230,7 @@ impl AccountRestore<'_> {
                     .push(text!("The group {group} no longer exists.", group = membership.group)),
             }
         }
-        cx.sessions.sharing_changed().await;
+        cx.sessions.notify_shared_rosters_changed().await;
         Ok(())
     }
 

@@ -199,7 +199,7 @@ async fn restore_group_affiliations(
         }
     }
     if !entries.is_empty() {
-        cx.sessions.sharing_changed().await;
+        cx.sessions.notify_shared_rosters_changed().await;
     }
     Ok(())
 }

@@ -29,7 +29,7 @@ const TICK_SECS: [i64; 17] = [
 const MAX_TICKS: i64 = 5;
 
 /// Returns the value at the middle of a y-axis that starts at zero and is tall enough for `peak`. The value is rounded
-/// up so that it looks round when displayed in `unit`.
+/// up to a nice number in `unit`.
 pub(super) fn midpoint(peak: u64, unit: Unit) -> u64 {
     // Without a minimum, noise from an idle node would fill the chart.
     let minimum = match unit {
@@ -47,9 +47,9 @@ pub(super) fn midpoint(peak: u64, unit: Unit) -> u64 {
     } else {
         1
     };
-    let power = 10_u64.pow((needed / display_unit).ilog10());
+    let magnitude = 10_u64.pow((needed / display_unit).ilog10());
     let candidates = [10, 15, 20, 25, 30, 40, 50, 60, 80, 100].into_iter();
-    let mut candidates = candidates.map(|tenths| (power.saturating_mul(tenths) / 10).saturating_mul(display_unit));
+    let mut candidates = candidates.map(|tenths| (magnitude.saturating_mul(tenths) / 10).saturating_mul(display_unit));
     candidates.find(|half| *half >= needed).unwrap_or(needed)
 }
 
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn ticks_are_round_in_page_time_zone() {
+    fn ticks_align_to_local_time() {
         for (from, hours, expected) in [
             ("2026-12-01T08:10Z", 1, "13:45 14:00 14:15 14:30"),
             ("2026-12-01T08:10Z", 24, "18:00 12-02 06:00 12:00"),
@@ -129,8 +129,8 @@ mod tests {
                 step: Duration::from_mins(1),
                 zone: TimeZone::fixed(tz::offset(5).saturating_add(SignedDuration::from_mins(30))),
             };
-            let texts: Vec<String> = ticks(&axis).into_iter().map(|tick| tick.text).collect();
-            assert_eq!(texts.join(" "), expected);
+            let labels: Vec<String> = ticks(&axis).into_iter().map(|tick| tick.text).collect();
+            assert_eq!(labels.join(" "), expected);
         }
     }
 }

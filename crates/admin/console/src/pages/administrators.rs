@@ -93,11 +93,11 @@ async fn revoke(request: PageRequest) -> PageResult {
     let removal = RevokeRole {
         jid: request.form.get("address"),
         transfer_to: request.form.raw_opt("transfer-to").map(str::to_owned),
-        end: request.form.is_set("end"),
+        revoke_grants: request.form.is_set("end"),
     };
     // If listing the grants fails, fall through and let `RevokeRole` report the error.
     if removal.transfer_to.is_none()
-        && !removal.end
+        && !removal.revoke_grants
         && let Ok(list) = request
             .call(ListGrants {
                 jid: removal.jid.clone(),

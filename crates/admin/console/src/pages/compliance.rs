@@ -30,7 +30,7 @@ const PATH: &str = "/compliance";
 pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::get(PATH, ShowCompliance::PERMISSION, page),
-        Route::post(PATH, EnableCompliance::PERMISSION, change),
+        Route::post(PATH, EnableCompliance::PERMISSION, update),
         Route::post("/compliance/search", SearchCompliance::PERMISSION, search),
     ]
 }
@@ -45,7 +45,7 @@ struct Page<'a> {
     /// Submitted values, used to repopulate the forms.
     form: &'a Fields,
     /// The search results, if a search was submitted.
-    found: Option<RecordedMessages>,
+    results: Option<RecordedMessages>,
     error: Option<String>,
 }
 
@@ -53,7 +53,7 @@ async fn page(request: PageRequest) -> PageResult {
     show(&request, Ok(None)).await
 }
 
-async fn change(request: PageRequest) -> PageResult {
+async fn update(request: PageRequest) -> PageResult {
     let (_, host) = request.hosts().await?;
     let path = with_query(PATH, &[("host", &host)]);
     match apply(&request, host).await {
@@ -72,8 +72,8 @@ async fn apply(request: &PageRequest, host: String) -> Result<Label, OpsError> {
         "hold" => {
             if request.call(PlaceLegalHold { host, address, reason }).await?.is_unknown {
                 return Ok(Label(
-                    "The hold was placed, but no account has this JID. Unless the account was deleted, check the \
-                     JID for typos.",
+                    "The hold was placed, but no account has this JID. The account may have been deleted, or the \
+                     JID may contain a typo.",
                 ));
             }
         }
@@ -83,7 +83,7 @@ async fn apply(request: &PageRequest, host: String) -> Result<Label, OpsError> {
                 host,
                 keep_days: read_limits(request)?.keep_days,
                 notice: Some(form.get("notice")),
-                only_new: !form.is_set("earlier"),
+                skip_backfill: !form.is_set("earlier"),
             };
             request.call(enable).await?;
         }
@@ -99,7 +99,7 @@ async fn search(request: PageRequest) -> PageResult {
         Err(error) => return show(&request, Err(error)).await,
     };
     let filter = ComplianceFilter {
-        of: request.form.get("of"),
+        participant: request.form.get("of"),
         with: search.with,
         text: search.text,
         since: search.since,
@@ -131,7 +131,7 @@ async fn show(request: &PageRequest, results: Result<Option<RecordedMessages>, O
         hosts,
         host,
         form: &request.form,
-        found: results.unwrap_or_default(),
+        results: results.unwrap_or_default(),
         error: failure.as_ref().map(translate_message),
     };
     Ok(render_with_status(&page, failure.as_ref()))

@@ -12,7 +12,7 @@ use axum::{
 use jiff::Timestamp;
 use ops::{
     Operation as _,
-    server::{LogLine, ReadLogs, ServerLine},
+    server::{LogLine, NodeLogLine, ReadLogs},
 };
 
 use super::logs::parse_search;
@@ -37,31 +37,31 @@ async fn download(request: PageRequest) -> PageResult {
     if let Some(message) = filter_error {
         return Err(Rejection::new(StatusCode::BAD_REQUEST, &message));
     }
-    let name = disposition(if search.node.is_empty() { "all" } else { &search.node });
+    let content_disposition = disposition(if search.node.is_empty() { "all" } else { &search.node });
     let headers = [
         (CONTENT_TYPE, "text/plain; charset=utf-8".to_owned()),
-        (CONTENT_DISPOSITION, name),
+        (CONTENT_DISPOSITION, content_disposition),
     ];
     Ok((headers, read(&request, search).await?).into_response())
 }
 
 /// Reads the logs page by page, newest first, and returns the lines in chronological order.
 ///
-/// If the result is incomplete, for example because a node did not respond, it starts with notes that say so.
+/// If the result is incomplete, for example because a node did not respond, it starts with warnings that say so.
 async fn read(request: &PageRequest, mut search: ReadLogs) -> Result<String, Rejection> {
     let started_at = Instant::now();
     let mut pages = Vec::new();
     let mut bytes = 0;
-    let mut notes: Vec<String> = Vec::new();
+    let mut warnings: Vec<String> = Vec::new();
     loop {
         let log = request.call(search.clone()).await?;
-        for note in log.missing().iter().map(translate_message) {
-            if !notes.contains(&note) {
-                notes.push(note);
+        for warning in log.failed_nodes().iter().map(translate_message) {
+            if !warnings.contains(&warning) {
+                warnings.push(warning);
             }
         }
-        if pages.is_empty() && !notes.is_empty() && log.responses().next().is_none() {
-            return Err(Rejection::new(StatusCode::UNPROCESSABLE_ENTITY, &notes.join("; ")));
+        if pages.is_empty() && !warnings.is_empty() && log.responses().next().is_none() {
+            return Err(Rejection::new(StatusCode::UNPROCESSABLE_ENTITY, &warnings.join("; ")));
         }
 
         let text: String = log.lines.iter().map(format_line).collect();
@@ -76,13 +76,13 @@ async fn read(request: &PageRequest, mut search: ReadLogs) -> Result<String, Rej
         }
     }
 
-    pages.extend(notes.into_iter().map(|note| note + "\n"));
+    pages.extend(warnings.into_iter().map(|warning| warning + "\n"));
     pages.reverse();
     Ok(pages.concat())
 }
 
 /// Formats a line the way the server writes it to its own log, with the node name inserted after the timestamp.
-fn format_line(ServerLine { server, line }: &ServerLine) -> String {
+fn format_line(NodeLogLine { server, line }: &NodeLogLine) -> String {
     let LogLine {
         at,
         level,
@@ -101,8 +101,8 @@ fn format_line(ServerLine { server, line }: &ServerLine) -> String {
 /// Builds a `Content-Disposition` value whose filename includes the node name. Any character other than ASCII letters,
 /// digits and `.-_` is replaced.
 fn disposition(node_name: &str) -> String {
-    let is_plain = |ch: char| ch.is_ascii_alphanumeric() || ".-_".contains(ch);
-    let name = node_name.replace(|ch: char| !is_plain(ch), "_");
+    let is_safe = |ch: char| ch.is_ascii_alphanumeric() || ".-_".contains(ch);
+    let name = node_name.replace(|ch: char| !is_safe(ch), "_");
     format!("attachment; filename=\"hearth-{name}.log\"")
 }
 
@@ -114,21 +114,21 @@ mod tests {
 
     #[test]
     fn lines_match_native_log_format() {
-        let line = |at| ServerLine {
+        let line = |at| NodeLogLine {
             server: "chat1".to_owned(),
             line: LogLine {
                 number: 1,
                 at: ops::time(at),
                 level: LogLevel::Warn,
                 target: "c2s".to_owned(),
-                text: "words".to_owned(),
+                text: "message".to_owned(),
             },
         };
         assert_eq!(
             format_line(&line(1)),
-            "1970-01-01T00:00:00.000001Z chat1  WARN c2s: words\n"
+            "1970-01-01T00:00:00.000001Z chat1  WARN c2s: message\n"
         );
-        assert_eq!(format_line(&line(0)), "chat1 words\n");
+        assert_eq!(format_line(&line(0)), "chat1 message\n");
     }
 
     #[test]

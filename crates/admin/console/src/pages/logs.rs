@@ -10,7 +10,7 @@ use ops::{
     cluster::FindNode,
     server::{
         LOG_TARGETS, LevelOverride, LogFilter, LogLevel, LogPositions, MAX_LEVEL_MINUTES, MAX_LOG_PAGE, MergedLog,
-        MissingLog, NodeLog, ReadLogs, ServerLine, SetLogLevel,
+        MissingLog, NodeLog, NodeLogLine, ReadLogs, SetLogLevel,
     },
 };
 
@@ -84,7 +84,7 @@ struct Links {
 #[derive(Template)]
 #[template(path = "log_lines.html")]
 struct Lines {
-    lines: Vec<ServerLine>,
+    lines: Vec<NodeLogLine>,
     /// Whether timestamps include the date.
     has_dates: bool,
     /// Whether to label each line with its node, which is needed when there are several.
@@ -216,7 +216,9 @@ async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> P
             .filter_map(|(_, page)| page.file_bytes)
             .reduce(u64::saturating_add),
         links: Links::new(&selected, &request.query, &search.filter, &log),
-        missing: UnreachableNodes { servers: log.missing() },
+        missing: UnreachableNodes {
+            servers: log.failed_nodes(),
+        },
         servers: log.nodes.clone(),
         lines: Lines::new(log, !is_live),
         is_live,
@@ -327,7 +329,9 @@ impl Source for LogTail {
         updates.replace("levels", &Levels::new(request, &log), &mut self.last_levels_html);
         updates.replace(
             "missing",
-            &UnreachableNodes { servers: log.missing() },
+            &UnreachableNodes {
+                servers: log.failed_nodes(),
+            },
             &mut self.last_unreachable_html,
         );
         self.search.after = log.last.clone();

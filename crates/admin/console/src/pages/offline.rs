@@ -4,7 +4,9 @@ use askama::Template;
 use i18n::text;
 use ops::{
     Operation as _, OpsError,
-    accounts::{DeleteOfflineMessages, ListOfflineMessages, ReadMessage, ReadOfflineMessage, WaitingPage},
+    accounts::{
+        DeleteOfflineMessages, ListOfflineMessages, OfflineMessageContent, OfflineMessagePage, ReadOfflineMessage,
+    },
 };
 
 use super::account_nav::AccountNav;
@@ -37,9 +39,9 @@ struct Page {
     frame: PageLayout,
     nav: AccountNav,
     /// The current page of queued messages.
-    waiting: WaitingPage,
+    waiting: OfflineMessagePage,
     /// The message that the user has opened, if any.
-    read: Option<ReadMessage>,
+    read: Option<OfflineMessageContent>,
     paging: Paging,
     error: Option<String>,
 }
@@ -87,7 +89,11 @@ async fn delete(request: PageRequest) -> PageResult {
     }
 }
 
-async fn show(request: &PageRequest, opened_message: Option<ReadMessage>, failure: Option<OpsError>) -> PageResult {
+async fn show(
+    request: &PageRequest,
+    opened_message: Option<OfflineMessageContent>,
+    failure: Option<OpsError>,
+) -> PageResult {
     let nav = AccountNav::find(request, SUBPAGE).await?;
     let queue = request
         .call(ListOfflineMessages {

@@ -26,7 +26,7 @@ impl Operation for ReplaceVcard {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let target = cx.account_to_change(&self.jid).await?;
+        let target = cx.writable_account(&self.jid).await?;
         let card = parse_leniently(self.xml.as_deref().unwrap_or("<vCard/>"), ns::VCARD).ok();
         let card = card.filter(|(card, _)| card.is("vCard", ns::VCARD));
         let (card, _) = card.ok_or_else(|| OpsError::InvalidInput(text!("this is not an XEP-0054 vCard")))?;

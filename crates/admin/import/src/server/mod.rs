@@ -211,7 +211,7 @@ impl<'a> BatchWriter<'a> {
         }
         hosts.save_import_digests(self.host.id, &digests).await?;
         if matches!(records[0].kind, RecordKind::Group | RecordKind::SharedRoster) {
-            self.cx.sessions.sharing_changed().await;
+            self.cx.sessions.notify_shared_rosters_changed().await;
         }
         Ok(())
     }

@@ -242,8 +242,7 @@ impl BatchWriter<'_> {
                 host: self.host.domain.clone(),
                 keep_days: Some(retention_days),
                 notice: None,
-                // Do not backfill from the existing archives.
-                only_new: true,
+                skip_backfill: true,
             };
             self.cx.call(enable).await?;
         }
@@ -260,7 +259,7 @@ impl BatchWriter<'_> {
                         jid,
                         transfer_to: None,
                         // Also revoke this administrator's invitations and disable their webhooks and policy hooks.
-                        end: true,
+                        revoke_grants: true,
                     })
                     .await
             }

@@ -204,12 +204,12 @@ pub struct RevokeRole {
     #[arg(value_name = "ACCOUNT")]
     pub jid: String,
     /// Owner to transfer the administrator's invitations, webhooks and hooks to.
-    #[arg(long, value_name = "ACCOUNT", conflicts_with = "end")]
+    #[arg(long, value_name = "ACCOUNT", conflicts_with = "revoke_grants")]
     pub transfer_to: Option<String>,
     /// Revoke the administrator's invitations, and disable their webhooks and hooks.
-    #[serde(default)]
-    #[arg(long)]
-    pub end: bool,
+    #[serde(default, rename = "end")]
+    #[arg(long = "end")]
+    pub revoke_grants: bool,
 }
 
 impl Operation for RevokeRole {
@@ -239,7 +239,7 @@ impl Operation for RevokeRole {
             return Err(OpsError::LastOwner(self.jid));
         }
 
-        let successor = match (&self.transfer_to, self.end) {
+        let successor = match (&self.transfer_to, self.revoke_grants) {
             (_, true) => None,
             (Some(address), false) => Some(find_successor(cx, address, account).await?),
             (None, false) => {

@@ -84,7 +84,7 @@ impl Operation for SetArchiveLimits {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let id = cx.account_to_change(&self.jid).await?.account.id;
+        let id = cx.writable_account(&self.jid).await?.account.id;
         Ok(cx
             .storage
             .archives()
@@ -149,7 +149,7 @@ impl Operation for DeleteArchive {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<DeletedArchive, OpsError> {
-        let id = cx.account_to_change(&self.jid).await?.account.id;
+        let id = cx.writable_account(&self.jid).await?.account.id;
         let deleted_messages = cx.storage.log().delete_archived(id.into(), None).await?;
         Ok(DeletedArchive { deleted_messages })
     }

@@ -63,7 +63,7 @@ impl Operation for SetPassword {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<PasswordSet, OpsError> {
-        let FoundAccount { jid, account } = cx.account_to_change(&self.jid).await?;
+        let FoundAccount { jid, account } = cx.writable_account(&self.jid).await?;
         let password = self.password.reveal();
         let is_administrator = cx.is_administrator(&account).await?;
         cx.check_new_password(&account.localpart, &self.password, is_administrator)?;
@@ -157,7 +157,7 @@ impl Operation for LockAccount {
         if self.remove_waiting {
             return self.lock_and_purge(cx).await;
         }
-        let closed_sessions = lock_account(cx, &cx.account_to_change(&self.jid).await?, &self.to_lock()).await?;
+        let closed_sessions = lock_account(cx, &cx.writable_account(&self.jid).await?, &self.to_lock()).await?;
         Ok(Locked {
             closed_sessions,
             removed: None,
@@ -273,7 +273,7 @@ impl Operation for UnlockAccount {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let FoundAccount { jid, account } = cx.account_to_change(&self.jid).await?;
+        let FoundAccount { jid, account } = cx.writable_account(&self.jid).await?;
         // Unlocking an account that is awaiting approval approves it.
         let is_unlocked =
             approve_pending(cx, account.id).await? || cx.storage.accounts().set_lock(account.id, None).await?;
@@ -306,7 +306,7 @@ impl Operation for DeleteAccount {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Closed, OpsError> {
-        let closed_sessions = delete(cx, cx.account_to_change(&self.jid).await?).await?;
+        let closed_sessions = delete(cx, cx.writable_account(&self.jid).await?).await?;
         Ok(Closed { closed_sessions })
     }
 }

@@ -149,7 +149,7 @@ impl Operation for SetContact {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let target = cx.account_to_change(&self.jid).await?;
+        let target = cx.writable_account(&self.jid).await?;
         let groups = self
             .groups
             .iter()
@@ -185,7 +185,7 @@ impl Operation for RemoveContact {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let target = cx.account_to_change(&self.jid).await?;
+        let target = cx.writable_account(&self.jid).await?;
         let item = Element::new("item", ns::ROSTER)
             .attr("jid", &self.contact)
             .attr("subscription", "remove");
@@ -257,7 +257,7 @@ impl Operation for BlockForAccount {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let target = cx.account_to_change(&self.jid).await?;
+        let target = cx.writable_account(&self.jid).await?;
         target
             .send_request(cx, blocking_payload("block", parse_blocked(&self.address)?.as_str()))
             .await
@@ -285,7 +285,7 @@ impl Operation for UnblockForAccount {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let target = cx.account_to_change(&self.jid).await?;
+        let target = cx.writable_account(&self.jid).await?;
         let entry = match parse_blocked(&self.address) {
             Ok(jid) => jid.to_string(),
             // An old entry may be invalid under the current JID rules, so fall back to an exact match.

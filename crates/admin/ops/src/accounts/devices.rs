@@ -152,7 +152,7 @@ impl Operation for RevokeDevice {
 
     async fn run(self, cx: Call<'_>) -> Result<RevokedDevice, OpsError> {
         let id = DeviceId::new(parse_id(&self.device, "device")?);
-        let target = cx.account_to_change(&self.jid).await?;
+        let target = cx.writable_account(&self.jid).await?;
         target.revoke_device(&cx, id).await
     }
 }

@@ -101,7 +101,7 @@ impl Operation for SetStrangerPolicy {
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let policy = self.body.parse()?;
-        HeldInbox::new(&cx, cx.account_to_change(&self.jid).await?)
+        HeldInbox::new(&cx, cx.writable_account(&self.jid).await?)
             .set_policy(policy)
             .await
     }
@@ -250,7 +250,7 @@ impl Operation for ReleaseHeldMessages {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<ReleasedMessages, OpsError> {
-        let held = HeldInbox::new(&cx, cx.account_to_change(&self.messages.jid).await?);
+        let held = HeldInbox::new(&cx, cx.writable_account(&self.messages.jid).await?);
         held.release(self.messages.sender.as_deref()).await
     }
 }
@@ -292,7 +292,7 @@ impl Operation for DiscardHeldMessages {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<DiscardedMessages, OpsError> {
-        let held = HeldInbox::new(&cx, cx.account_to_change(&self.messages.jid).await?);
+        let held = HeldInbox::new(&cx, cx.writable_account(&self.messages.jid).await?);
         let discarded = held.discard(self.messages.sender.as_deref()).await?;
         Ok(DiscardedMessages { discarded })
     }

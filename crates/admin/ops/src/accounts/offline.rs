@@ -20,9 +20,10 @@ pub struct ListOfflineMessages {
 
 /// A page of offline messages, oldest first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct WaitingPage {
+#[schema(as = WaitingPage)]
+pub struct OfflineMessagePage {
     /// Messages on this page.
-    pub messages: Vec<WaitingMessage>,
+    pub messages: Vec<OfflineMessageInfo>,
     /// Total number of messages across all pages.
     pub total: u64,
     /// Total size of all messages, in bytes.
@@ -33,7 +34,8 @@ pub struct WaitingPage {
 
 /// Metadata about an offline message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct WaitingMessage {
+#[schema(as = WaitingMessage)]
+pub struct OfflineMessageInfo {
     /// Message ID. Encoded as a string because it exceeds the integer range of many languages.
     pub id: String,
     /// Bare JID of the sender.
@@ -51,22 +53,22 @@ impl Operation for ListOfflineMessages {
     const ROUTE: Route = Route::get("/accounts/{jid}/offline");
     const PERMISSION: Permission = Permission::AnyAdmin;
     const EFFECTS: &[Effect] = &[];
-    type Output = WaitingPage;
+    type Output = OfflineMessagePage;
 
-    async fn run(self, cx: Call<'_>) -> Result<WaitingPage, OpsError> {
+    async fn run(self, cx: Call<'_>) -> Result<OfflineMessagePage, OpsError> {
         let after = self.page.numeric_cursor()?.map(LogId::from_raw);
         let size = self.page.size()?;
         let log = cx.storage.log();
         let id = cx.account(&self.jid).await?.account.id.into();
         let usage = log.usage(id).await?;
         let mut stored = log.undelivered_messages(id, after, size + 1).await?;
-        Ok(WaitingPage {
+        Ok(OfflineMessagePage {
             total: usage.rows,
             bytes: usage.bytes,
             next: truncate_page(&mut stored, size).map(|message| message.id.raw().to_string()),
             messages: stored
                 .iter()
-                .map(|row| WaitingMessage::from_stored(row, log.clock()))
+                .map(|row| OfflineMessageInfo::from_stored(row, log.clock()))
                 .collect(),
         })
     }
@@ -83,9 +85,10 @@ pub struct ReadOfflineMessage {
 
 /// An offline message with its content.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ReadMessage {
+#[schema(as = ReadMessage)]
+pub struct OfflineMessageContent {
     /// Message metadata.
-    pub message: WaitingMessage,
+    pub message: OfflineMessageInfo,
     /// Message body. Null if there is none or it is encrypted.
     pub body: Option<String>,
     /// The complete stanza.
@@ -97,16 +100,17 @@ impl Operation for ReadOfflineMessage {
     const ROUTE: Route = Route::post("/accounts/{jid}/offline/{message}/read");
     const PERMISSION: Permission = Permission::Owner;
     const EFFECTS: &[Effect] = &[Effect::RevealsContent];
-    type Output = ReadMessage;
+    type Output = OfflineMessageContent;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::new(&self.jid).after(format!("message {}", self.message)))
+        let detail = format!("message {}", self.message);
+        Some(Entry::new(&self.jid).after(detail))
     }
 
-    async fn run(self, cx: Call<'_>) -> Result<ReadMessage, OpsError> {
+    async fn run(self, cx: Call<'_>) -> Result<OfflineMessageContent, OpsError> {
         let id = parse_id(&self.message, "message")?;
         let owner = cx.account(&self.jid).await?.account.id.into();
-        // The log can only be read from a cursor, so fetch the first message after `id - 1` and check its ID.
+        // The message log can only be read from a cursor, so fetch the first message after `id - 1` and check its ID.
         let cursor = id.checked_sub(1).map(LogId::from_raw);
         let mut rows = cx.storage.log().undelivered_messages(owner, cursor, 1).await?;
         let stored = rows
@@ -115,8 +119,8 @@ impl Operation for ReadOfflineMessage {
             .ok_or(OpsError::NoMessage)?;
         let stanza = Stanza::parse(&stored.stanza).ok();
         let body = stanza.as_ref().and_then(|stanza| stanza.find("body", ns::CLIENT));
-        Ok(ReadMessage {
-            message: WaitingMessage::from_stored(&stored, cx.storage.clock()),
+        Ok(OfflineMessageContent {
+            message: OfflineMessageInfo::from_stored(&stored, cx.storage.clock()),
             body: body.map(Child::text),
             xml: String::from_utf8_lossy(&stored.stanza).into_owned(),
         })
@@ -132,7 +136,8 @@ pub struct DeleteOfflineMessages {
 
 /// Result of deleting messages.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Deleted {
+#[schema(as = Deleted)]
+pub struct DeletedMessageCount {
     /// Number of messages deleted.
     pub deleted_messages: u64,
 }
@@ -142,15 +147,15 @@ impl Operation for DeleteOfflineMessages {
     const ROUTE: Route = Route::delete("/accounts/{jid}/offline");
     const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[];
-    type Output = Deleted;
+    type Output = DeletedMessageCount;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         Some(account_audit_entry(&self.jid))
     }
 
-    async fn run(self, cx: Call<'_>) -> Result<Deleted, OpsError> {
+    async fn run(self, cx: Call<'_>) -> Result<DeletedMessageCount, OpsError> {
         let log = cx.storage.log();
-        let id = cx.account_to_change(&self.jid).await?.account.id;
+        let id = cx.writable_account(&self.jid).await?.account.id;
         // Keep messages that arrive after this point.
         let cutoff = log.next_id();
         let mut deleted_messages = 0;
@@ -169,11 +174,11 @@ impl Operation for DeleteOfflineMessages {
             log.acknowledge(id, ids);
             log.flush().await?;
         }
-        Ok(Deleted { deleted_messages })
+        Ok(DeletedMessageCount { deleted_messages })
     }
 }
 
-impl WaitingMessage {
+impl OfflineMessageInfo {
     fn from_stored(row: &storage::StoredMessage, clock: &ServerClock) -> Self {
         Self {
             id: row.id.raw().to_string(),

@@ -149,7 +149,7 @@ impl Operation for ApproveAccount {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let target = cx.account_to_change(&self.jid).await?;
+        let target = cx.writable_account(&self.jid).await?;
         let is_approved = approve_pending(cx, target.account.id).await?;
         is_approved.then_some(()).ok_or_else(|| not_pending_error(&target))
     }
@@ -191,7 +191,7 @@ impl Operation for RejectAccount {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let target = cx.account_to_change(&self.jid).await?;
+        let target = cx.writable_account(&self.jid).await?;
         if !target.account.lock.as_ref().is_some_and(Lock::is_pending_approval) || target.account.last_login.is_some() {
             return Err(not_pending_error(&target));
         }
@@ -227,7 +227,7 @@ impl Operation for LiftLimits {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let id = cx.account_to_change(&self.jid).await?.account.id;
+        let id = cx.writable_account(&self.jid).await?.account.id;
         Ok(cx.storage.accounts().lift_new_account_limits(id).await?)
     }
 }

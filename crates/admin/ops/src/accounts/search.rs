@@ -190,7 +190,7 @@ impl Operation for FindAccounts {
                 }
             };
             results.total += usize::try_from(count).unwrap_or_default();
-            results.was_quick |= filter.is_text_at_start;
+            results.was_quick |= filter.is_prefix_search;
             // When sorting by name, results are grouped by host, so skip the hosts before the cursor.
             let after = match first_host {
                 Some(first) if host.id.get() == first => base_filter.after.clone(),
@@ -267,7 +267,7 @@ impl FindAccounts {
             let accounts = cx.storage.accounts();
             let all = AccountFilter::default();
             let filter = AccountFilter {
-                is_text_at_start: self.is_quick
+                is_prefix_search: self.is_quick
                     && !text.is_empty()
                     && accounts.count_matching(host.id, &all).await?.is_truncated,
                 text: text.clone(),

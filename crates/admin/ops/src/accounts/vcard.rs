@@ -106,7 +106,7 @@ impl Operation for SetVcard {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Vcard, OpsError> {
-        let target = cx.account_to_change(&self.jid).await?;
+        let target = cx.writable_account(&self.jid).await?;
         target.change_vcard(&cx, |_| self.body).await?;
         cx.call(ShowVcard { jid: self.jid }).await
     }

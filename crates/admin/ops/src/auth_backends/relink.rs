@@ -66,7 +66,7 @@ impl Operation for RelinkBackend {
                 .relink_all(&self.host, &self.name, self.include_leavers)
                 .await?),
             Some(account) if !self.all => {
-                let jid = cx.account_to_change(account).await?.jid;
+                let jid = cx.writable_account(account).await?.jid;
                 if jid.domain() != self.host {
                     return Err(invalid_selection());
                 }

@@ -128,9 +128,9 @@ pub struct EnableCompliance {
     #[arg(long, value_name = "TEXT")]
     pub notice: Option<String>,
     /// Do not copy existing messages from account and room archives.
-    #[serde(default)]
-    #[arg(long)]
-    pub only_new: bool,
+    #[serde(default, rename = "only_new")]
+    #[arg(long = "only-new")]
+    pub skip_backfill: bool,
 }
 
 impl Operation for EnableCompliance {
@@ -151,7 +151,7 @@ impl Operation for EnableCompliance {
         let started =
             cx.storage
                 .hosts()
-                .start_compliance(host.id, days, validate_text("notice", &notice)?, !self.only_new);
+                .start_compliance(host.id, days, validate_text("notice", &notice)?, !self.skip_backfill);
         Ok(started.await?)
     }
 }

@@ -23,7 +23,8 @@ pub(super) const PAGE_ROWS: u32 = 1000;
 pub struct ComplianceFilter {
     /// Only messages from or to this account, room or domain.
     #[arg(long = "jid", value_name = "ACCOUNT|DOMAIN", default_value = "")]
-    pub of: String,
+    #[serde(rename = "of")]
+    pub participant: String,
     /// Only messages exchanged with this second account, room or domain.
     #[arg(long, value_name = "ACCOUNT|DOMAIN", default_value = "")]
     pub with: String,
@@ -159,7 +160,7 @@ impl ComplianceFilter {
     fn describe(&self) -> String {
         let time = |time: Option<Timestamp>| time.map(format_timestamp).unwrap_or_default();
         let parts = [
-            ("of", self.of.clone()),
+            ("of", self.participant.clone()),
             ("with", self.with.clone()),
             ("since", time(self.since)),
             ("until", time(self.until)),
@@ -187,7 +188,7 @@ struct Scan {
 impl Scan {
     async fn new(cx: Call<'_>, host: &str, filter: &ComplianceFilter) -> Result<Self, OpsError> {
         let clock = cx.storage.clock();
-        let parties = [("of", &filter.of), ("with", &filter.with)].into_iter();
+        let parties = [("of", &filter.participant), ("with", &filter.with)].into_iter();
         let parties = parties.filter(|(_, address)| !address.trim().is_empty());
         let parties: Result<_, _> = parties
             .map(|(field, address)| parse_party(field, address, host))

@@ -183,7 +183,7 @@ impl Operation for AddMembers {
         result.added = cx.storage.groups().add_members(group.number, &accounts).await?;
         result.already += accounts.len() - result.added;
         if result.added > 0 {
-            cx.sessions.sharing_changed().await;
+            cx.sessions.notify_shared_rosters_changed().await;
             let group = qualified_name(&self.host, &self.group);
             let member = self.single_member_jid();
             tracing::info!(actor = %cx.actor, group, member, "group members added");
@@ -338,7 +338,7 @@ impl Operation for RemoveMember {
         if !cx.storage.groups().remove_member(group, account).await? {
             return Err(OpsError::NotMember(self.jid));
         }
-        cx.sessions.sharing_changed().await;
+        cx.sessions.notify_shared_rosters_changed().await;
         let group = qualified_name(&self.host, &self.group);
         tracing::info!(actor = %cx.actor, group, member = self.jid, "group member removed");
         Ok(())

@@ -191,7 +191,7 @@ impl Operation for CreateGroup {
         if !cx.storage.groups().create(host, &self.name, &config).await? {
             return Err(OpsError::GroupExists(qualified_name(&self.host, &self.name)));
         }
-        cx.sessions.sharing_changed().await;
+        cx.sessions.notify_shared_rosters_changed().await;
         load_group(cx, &self.host, &self.name).await
     }
 }
@@ -241,7 +241,7 @@ impl Operation for ChangeGroup {
         if !cx.storage.groups().update(host, &self.group, &config).await? {
             return Err(OpsError::NoGroup(qualified_name(&self.host, &self.group)));
         }
-        cx.sessions.sharing_changed().await;
+        cx.sessions.notify_shared_rosters_changed().await;
         load_group(cx, &self.host, &self.group).await
     }
 }
@@ -323,7 +323,7 @@ impl Operation for DeleteGroup {
         {
             return Err(OpsError::NoGroup(qualified_name(&self.host, &self.group)));
         }
-        cx.sessions.sharing_changed().await;
+        cx.sessions.notify_shared_rosters_changed().await;
         Ok(())
     }
 }

@@ -328,7 +328,7 @@ impl Operation for CreatePasswordLink {
 
     async fn run(self, cx: Call<'_>) -> Result<CreatedInvitation, OpsError> {
         let days = require_in_range(self.days.unwrap_or(PASSWORD_LINK_DAYS), MAX_PASSWORD_LINK_DAYS)?;
-        let FoundAccount { jid, account } = cx.account_to_change(&self.jid).await?;
+        let FoundAccount { jid, account } = cx.writable_account(&self.jid).await?;
         if let Some(backend) = cx.authenticator.managing_backend(jid.domain(), &account.link) {
             return Err(PasswordError::ManagedByBackend(backend.to_owned()).into());
         }
@@ -376,7 +376,7 @@ impl Operation for MailPasswordLink {
 
     async fn run(self, cx: Call<'_>) -> Result<SentPasswordLink, OpsError> {
         let Self { jid: account, days } = self;
-        let found = cx.account_to_change(&account).await?;
+        let found = cx.writable_account(&account).await?;
         if let Some(backend) = cx
             .authenticator
             .managing_backend(found.jid.domain(), &found.account.link)

@@ -27,7 +27,7 @@ impl Operation for SetNameAndEmail {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let found = cx.account_to_change(&self.jid).await?;
+        let found = cx.writable_account(&self.jid).await?;
         let [name, email] = [&self.name, &self.email].map(|text| text.as_deref().map(validate_text).transpose());
         let name = name?;
         let email = email?;
@@ -51,7 +51,7 @@ impl Operation for SetNameAndEmail {
                 .accounts()
                 .compare_and_swap_link(found.account.id, link, &renamed_link, None)
                 .await?;
-            cx.sessions.sharing_changed().await;
+            cx.sessions.notify_shared_rosters_changed().await;
         }
         Ok(())
     }
@@ -104,7 +104,7 @@ impl Operation for PutContact {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let found = cx.account_to_change(&self.jid).await?;
+        let found = cx.writable_account(&self.jid).await?;
         let mut item = Element::new("item", ns::ROSTER)
             .attr("jid", validate_text(&self.contact)?)
             .attr("name", validate_text(&self.name)?)
@@ -181,7 +181,7 @@ impl Operation for SetValues {
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let owner = match self.owner.contains('@') {
-            true => ValueOwner::Account(cx.account_to_change(&self.owner).await?.account.id),
+            true => ValueOwner::Account(cx.writable_account(&self.owner).await?.account.id),
             false => ValueOwner::Host(cx.host(&self.owner).await?),
         };
         let changes: Vec<_> = self

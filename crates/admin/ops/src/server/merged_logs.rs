@@ -29,7 +29,7 @@ pub struct LogPositions(BTreeMap<u64, u64>);
 #[derive(Debug, Clone, Default)]
 pub struct MergedLog {
     /// The lines, oldest first.
-    pub lines: Vec<ServerLine>,
+    pub lines: Vec<NodeLogLine>,
     /// All nodes, sorted by name, including those that were not queried.
     pub nodes: Vec<NodeLog>,
     /// Position of each node's most recent line.
@@ -40,7 +40,8 @@ pub struct MergedLog {
 
 /// A log line and the node that wrote it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ServerLine {
+#[schema(as = ServerLine)]
+pub struct NodeLogLine {
     /// Node name.
     pub server: String,
     /// The log record.
@@ -161,7 +162,7 @@ impl ReadLogs {
             older.extend(unreachable.map(|node_log| (node_log.node, self.before.get(node_log.node))));
         }
 
-        let merged_lines = lines.into_iter().skip(surplus).map(|(_, index, line)| ServerLine {
+        let merged_lines = lines.into_iter().skip(surplus).map(|(_, index, line)| NodeLogLine {
             server: nodes[index].name.clone(),
             line,
         });
@@ -193,7 +194,7 @@ impl MergedLog {
 
     /// Returns the nodes that were queried but failed to respond.
     #[must_use]
-    pub fn missing(&self) -> Vec<MissingLog> {
+    pub fn failed_nodes(&self) -> Vec<MissingLog> {
         let missing = self.nodes.iter().filter_map(|node_log| {
             let reason = node_log.page.as_ref()?.as_ref().err()?.clone();
             Some(MissingLog {
@@ -285,7 +286,7 @@ pub struct ListLogLines {
 #[schema(as = LogPage)]
 pub struct LatestLines {
     /// The lines, oldest first.
-    pub lines: Vec<ServerLine>,
+    pub lines: Vec<NodeLogLine>,
     /// Cursor to pass as `after` in the next request.
     pub last: String,
     /// Nodes that did not respond.
@@ -318,7 +319,7 @@ impl Operation for ListLogLines {
         };
         let log = cx.call(request).await?;
         Ok(LatestLines {
-            missing: log.missing(),
+            missing: log.failed_nodes(),
             last: log.last.to_string(),
             lines: log.lines,
         })
@@ -394,7 +395,7 @@ mod tests {
         let mut pages = Vec::new();
         loop {
             let log = read(&request, [&[10, 30, 60, 70, 0], &[20, 40, 50]]);
-            assert_eq!(log.missing()[0].server, "c");
+            assert_eq!(log.failed_nodes()[0].server, "c");
             pages.push(line_labels(&log));
             let Some(older) = log.older else { break };
             request.before = older.to_string().parse().unwrap();

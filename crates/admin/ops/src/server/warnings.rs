@@ -209,7 +209,7 @@ impl Operation for DismissWarning {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let account = account_to_change(cx, &self.warning).await?;
+        let account = writable_account(cx, &self.warning).await?;
         Ok(cx.storage.dismissed_warnings().add(account, &self.warning).await?)
     }
 }
@@ -233,7 +233,7 @@ impl Operation for RestoreWarning {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let account = account_to_change(cx, &self.warning).await?;
+        let account = writable_account(cx, &self.warning).await?;
         Ok(cx.storage.dismissed_warnings().remove(account, &self.warning).await?)
     }
 }
@@ -253,7 +253,7 @@ async fn audit_entry(cx: Call<'_>, id: &str) -> Entry {
 }
 
 /// Checks that the actor may dismiss or restore this warning, and returns the account to record it for.
-async fn account_to_change(cx: Call<'_>, id: &str) -> Result<AccountId, OpsError> {
+async fn writable_account(cx: Call<'_>, id: &str) -> Result<AccountId, OpsError> {
     // With an API token, this changes what the token's creator sees in the console, so a read-only token is not enough.
     if matches!(cx.actor, Actor::Token { .. }) {
         cx.actor.require(Permission::Owner)?;

@@ -62,7 +62,7 @@ pub trait SessionControl: Send + Sync {
     fn make_contacts<'a>(&'a self, new: (AccountId, &'a Jid), inviter: (AccountId, &'a Jid)) -> ControlFuture<'a>;
 
     /// Reloads shared groups after a change and notifies the affected clients.
-    fn sharing_changed(&self) -> ControlFuture<'_>;
+    fn notify_shared_rosters_changed(&self) -> ControlFuture<'_>;
 
     /// Submits a request on behalf of an account. It is subject to the same rules as a client's request, and the
     /// account's clients on every node are notified.
@@ -157,7 +157,7 @@ impl SessionControl for NoSessions {
         Box::pin(std::future::ready(()))
     }
 
-    fn sharing_changed(&self) -> ControlFuture<'_> {
+    fn notify_shared_rosters_changed(&self) -> ControlFuture<'_> {
         Box::pin(std::future::ready(()))
     }
 
@@ -256,7 +256,7 @@ impl SessionControl for LocalSessions {
         Box::pin(async move { self.0.make_contacts(new, inviter).await })
     }
 
-    fn sharing_changed(&self) -> ControlFuture<'_> {
+    fn notify_shared_rosters_changed(&self) -> ControlFuture<'_> {
         Box::pin(async {
             // The change is already stored. On failure, this node picks it up like its peers once the database
             // recovers.

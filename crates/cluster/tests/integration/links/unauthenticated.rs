@@ -54,7 +54,7 @@ async fn node_from_other_cluster_is_rejected() {
     let ours = TestGroup::new().node(1);
     let theirs = TestGroup::new().node(2);
     let probed = theirs.links.probe(ours.address()).await;
-    assert!(matches!(probed, Err(HandshakeError::Failed(_))), "{:?}", probed.err());
+    assert!(matches!(probed, Err(HandshakeError::Io(_))), "{:?}", probed.err());
     introduce(&ours, &theirs);
     with_timeout(async {
         while ours.links.unauthenticated_connections() < 2 || theirs.links.unauthenticated_connections() < 2 {

@@ -1,4 +1,4 @@
-//! `bench relay`: runs the null relay, the minimal server that serves as the baseline, in the foreground.
+//! `bench relay`: runs the null relay (a minimal baseline server) in the foreground.
 
 use crate::descriptors;
 use std::io::Write as _;

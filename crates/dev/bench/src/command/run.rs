@@ -38,7 +38,7 @@ pub(super) struct RunArgs {
     /// Create the accounts using in-band registration (XEP-0077).
     #[arg(long, global = true)]
     register: bool,
-    /// Create each account with this shell command; {user}, {domain} and {password} are replaced.
+    /// Create each account with this shell command; {user}, {domain} and {password} are substituted.
     #[arg(long, global = true)]
     create_with: Option<String>,
     /// Number of loopback addresses to connect from. If 0, the OS chooses the source address.
@@ -49,7 +49,7 @@ pub(super) struct RunArgs {
 impl RunArgs {
     /// Creates the accounts if requested, runs the scenario and prints the report.
     pub(super) fn execute(self) -> anyhow::Result<()> {
-        let accounts = self.scenario.accounts();
+        let account_count = self.scenario.accounts();
         descriptors::ensure_limit(self.scenario.sessions())?;
         let target = self.target()?;
         let server = ServerProcesses {
@@ -62,10 +62,10 @@ impl RunArgs {
             keys: &mut KeyCache::default(),
         };
         if self.register {
-            scenario::register(&mut context, accounts)?;
+            scenario::register(&mut context, account_count)?;
         }
         if let Some(command) = &self.create_with {
-            create_accounts(&target, accounts, command)?;
+            create_accounts(&target, account_count, command)?;
         }
         print!("{}", self.scenario.run(&mut context)?);
         Ok(())
@@ -91,8 +91,8 @@ impl RunArgs {
     }
 }
 
-fn create_accounts(target: &Target, accounts: usize, command: &str) -> anyhow::Result<()> {
-    for number in 0..accounts {
+fn create_accounts(target: &Target, account_count: usize, command: &str) -> anyhow::Result<()> {
+    for number in 0..account_count {
         let command = command
             .replace("{user}", &target.accounts.user(number))
             .replace("{domain}", &target.domain)

@@ -33,10 +33,10 @@ impl Hash {
         }
     }
 
-    pub(super) fn sign(self, key: &[u8], data: &[u8]) -> Vec<u8> {
+    pub(super) fn hmac(self, key: &[u8], data: &[u8]) -> Vec<u8> {
         match self {
-            Self::Sha1 => sign::<Hmac<Sha1>>(key, data),
-            Self::Sha256 => sign::<Hmac<Sha256>>(key, data),
+            Self::Sha1 => hmac::<Hmac<Sha1>>(key, data),
+            Self::Sha256 => hmac::<Hmac<Sha256>>(key, data),
         }
     }
 
@@ -48,7 +48,7 @@ impl Hash {
     }
 }
 
-fn sign<M: Mac + KeyInit>(key: &[u8], data: &[u8]) -> Vec<u8> {
+fn hmac<M: Mac + KeyInit>(key: &[u8], data: &[u8]) -> Vec<u8> {
     let mut mac = <M as KeyInit>::new_from_slice(key).expect("HMAC takes keys of any length");
     mac.update(data);
     mac.finalize().into_bytes().to_vec()

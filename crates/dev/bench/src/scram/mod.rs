@@ -22,10 +22,10 @@ impl Keys {
     #[must_use]
     pub fn derive(hash: Hash, password: &[u8], salt: &[u8], iterations: u32) -> Self {
         let salted = hash.salted_password(password, salt, iterations);
-        let client_key = hash.sign(&salted, b"Client Key");
+        let client_key = hash.hmac(&salted, b"Client Key");
         Self {
             stored_key: hash.digest(&client_key),
-            server_key: hash.sign(&salted, b"Server Key"),
+            server_key: hash.hmac(&salted, b"Server Key"),
             client_key,
             hash,
         }
@@ -33,12 +33,12 @@ impl Keys {
 
     /// XORs `key` with `ClientSignature`, which turns `ClientKey` into `ClientProof` and vice versa.
     fn mask(&self, key: &[u8], auth_message: &[u8]) -> Vec<u8> {
-        let signature = self.hash.sign(&self.stored_key, auth_message);
+        let signature = self.hash.hmac(&self.stored_key, auth_message);
         key.iter().zip(signature).map(|(k, s)| k ^ s).collect()
     }
 
     /// Computes `ServerSignature`.
     fn server_signature(&self, auth_message: &[u8]) -> Vec<u8> {
-        self.hash.sign(&self.server_key, auth_message)
+        self.hash.hmac(&self.server_key, auth_message)
     }
 }

@@ -5,7 +5,7 @@
 //! backup file itself.
 //!
 //! Invariants:
-//! - A failed restore leaves the database unchanged, and a successful one produces a database that opens.
+//! - A failed restore leaves the database unchanged, and a successful one produces a database that can be opened.
 //! - No uploaded file is written outside the upload directory.
 
 use std::{fs, io::Write, path::Path, sync::Arc};

@@ -391,10 +391,10 @@ async fn search_matches_vcard_name_and_email(fx: Fixture) {
     assert_eq!(vcards.with_avatars(&many).await.unwrap(), [(id, 21)].into());
 }
 
-async fn search(fx: &Fixture, host: HostId, text: &str, is_text_at_start: bool) -> Vec<Account> {
+async fn search(fx: &Fixture, host: HostId, text: &str, is_prefix_search: bool) -> Vec<Account> {
     let filter = AccountFilter {
         text: text.to_owned(),
-        is_text_at_start,
+        is_prefix_search,
         ..AccountFilter::default()
     };
     fx.storage.accounts().list(host, &filter, 9).await.unwrap()

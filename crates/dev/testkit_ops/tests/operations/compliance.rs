@@ -64,9 +64,9 @@ async fn run_job(fixture: &Fixture, name: &str) {
 }
 
 /// Searches the compliance archive and returns the recipient of each match.
-async fn search(fixture: &Fixture, [of, with, text]: [&str; 3]) -> Vec<String> {
+async fn search(fixture: &Fixture, [participant, with, text]: [&str; 3]) -> Vec<String> {
     let filter = ComplianceFilter {
-        of: of.into(),
+        participant: participant.into(),
         with: with.into(),
         text: text.into(),
         ..ComplianceFilter::default()

@@ -131,7 +131,7 @@ impl SessionControl for FakeSessions {
         Box::pin(std::future::ready(()))
     }
 
-    fn sharing_changed(&self) -> ControlFuture<'_> {
+    fn notify_shared_rosters_changed(&self) -> ControlFuture<'_> {
         *self.sharing_changes.lock().unwrap() += 1;
         Box::pin(async {
             if let Some(storage) = self.storage.get() {

@@ -101,7 +101,7 @@ async fn notification(
     event: Event,
 ) -> Result<Option<Notification>, StanzaError> {
     let Some(node) = collection else { return Ok(None) };
-    let audience = ctx.map_db_err(Audience::read(tx, &node).await)?;
+    let audience = ctx.map_db_err(Audience::load(tx, &node).await)?;
     Ok(Some(Notification { node, event, audience }))
 }
 
@@ -157,7 +157,7 @@ pub(super) async fn set_children(
     }
     check_changes(changed)?;
 
-    let audience = ctx.map_db_err(Audience::read(tx, collection).await)?;
+    let audience = ctx.map_db_err(Audience::load(tx, collection).await)?;
     let notification = |event| Notification {
         node: collection.clone(),
         event,

@@ -92,7 +92,7 @@ pub(super) async fn set(ctx: &RequestContext<'_>, name: &str, form: Option<&Form
     }
     notifications.extend(trim_items(ctx, &mut tx, &node).await?);
     if node.config.notifies_config {
-        let audience = ctx.map_db_err(Audience::read(&mut tx, &node).await)?;
+        let audience = ctx.map_db_err(Audience::load(&mut tx, &node).await)?;
         let form = node
             .config
             .delivers_payloads
@@ -120,7 +120,7 @@ async fn trim_items(
     if removed.is_empty() || is_silent {
         return Ok(Vec::new());
     }
-    let audience = ctx.map_db_err(Audience::read(tx, node).await)?;
+    let audience = ctx.map_db_err(Audience::load(tx, node).await)?;
     let notifications = removed.into_iter().take(MAX_CHANGES).map(|id| Notification {
         node: node.clone(),
         event: Event::Retracted(id),

@@ -20,7 +20,7 @@ pub(super) async fn delete(
 ) -> Result<Outcome, StanzaError> {
     let mut tx = ctx.begin().await?;
     let node = ctx.node_for_update(&mut tx, name, Action::Manage).await?;
-    let audience = ctx.map_db_err(Audience::read(&mut tx, &node).await)?;
+    let audience = ctx.map_db_err(Audience::load(&mut tx, &node).await)?;
     let collection = collections::lookup(ctx, &mut tx, &node.config.collection).await?;
     let dissociated = collections::dissociation_notification(ctx, &mut tx, collection, name).await?;
     ctx.map_db_err(tx.delete(&node.stored).await)?;
@@ -42,7 +42,7 @@ pub(super) async fn purge(ctx: &RequestContext<'_>, name: &str) -> Result<Outcom
     if node.config.kind == NodeKind::Collection || !node.config.persists_items {
         return Err(unsupported("persistent-items"));
     }
-    let audience = ctx.map_db_err(Audience::read(&mut tx, &node).await)?;
+    let audience = ctx.map_db_err(Audience::load(&mut tx, &node).await)?;
     ctx.map_db_err(tx.purge(&node.stored).await)?;
     ctx.commit(tx).await?;
     let purged = node.config.notifies_retract.then_some(Notification {

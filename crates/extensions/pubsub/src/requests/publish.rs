@@ -58,7 +58,7 @@ pub(super) async fn run(
     check_node_accepts(ctx, &node, &items)?;
     check_changes(items.len())?;
     let removed = store(ctx, &mut tx, &node, &items).await?;
-    let audience = ctx.map_db_err(Audience::read(&mut tx, &node).await)?;
+    let audience = ctx.map_db_err(Audience::load(&mut tx, &node).await)?;
     let bytes: usize = items.iter().map(|item| item.id.len() + item.xml.len()).sum();
     let bytes = bytes + items.len().max(1) * NOTIFICATION_BYTES;
     ctx.charge_notifications(&node, bytes.saturating_mul(audience.count()))?;

@@ -36,7 +36,7 @@ pub(super) async fn run(
         }
         ctx.map_db_err(tx.remove_item(&node.stored, id).await)?;
     }
-    let audience = ctx.map_db_err(Audience::read(&mut tx, &node).await)?;
+    let audience = ctx.map_db_err(Audience::load(&mut tx, &node).await)?;
     ctx.commit(tx).await?;
 
     if !force_notify && !node.config.notifies_retract {

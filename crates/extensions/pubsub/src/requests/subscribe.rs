@@ -67,14 +67,14 @@ pub(super) async fn subscribe(
         options: options.to_stored(),
     };
     ctx.map_db_err(tx.subscribe(&node.stored, ctx.sender_bare_jid(), &row).await)?;
-    let to_owners = match existing {
+    let owner_notices = match existing {
         Some(_) => None,
         None => owner_messages(ctx, &mut tx, &node, jid, state).await?,
     };
     ctx.commit(tx).await?;
 
     let mut outcome = Outcome::from(Element::new("pubsub", ns::PUBSUB).child(subscription_element(ns::PUBSUB, &row)));
-    outcome.to_owners = to_owners;
+    outcome.owner_notices = owner_notices;
     if state == SubscriptionState::Subscribed {
         let last = last_item(ctx, &node).await;
         outcome.messages.extend(last.map(|last| last.to(jid.clone())));
@@ -111,10 +111,10 @@ pub(super) async fn unsubscribe(ctx: &RequestContext<'_>, name: &str, jid: &Jid)
         ctx.check(Action::Subscribe, &node)?;
         return Err(Problem::NoSubscription.into());
     }
-    let to_owners = owner_messages(ctx, &mut tx, &node, jid, SubscriptionState::None).await?;
+    let owner_notices = owner_messages(ctx, &mut tx, &node, jid, SubscriptionState::None).await?;
     ctx.commit(tx).await?;
     Ok(Outcome {
-        to_owners,
+        owner_notices,
         ..Outcome::default()
     })
 }
@@ -142,7 +142,7 @@ async fn owner_messages(
         _ => return Ok(None),
     }
 
-    let audience = ctx.map_db_err(Audience::read(tx, node).await)?;
+    let audience = ctx.map_db_err(Audience::load(tx, node).await)?;
     let from = &ctx.owner.jid;
     let affiliated_owners = audience.owners().filter_map(|owner| owner.parse::<Jid>().ok());
     let implicit_owner = (!ctx.owner.is_service()).then(|| from.clone());

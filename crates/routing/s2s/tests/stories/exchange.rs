@@ -30,7 +30,7 @@ async fn auth_methods(server: &TestServer) -> Vec<(Direction, Option<AuthMethod>
     let found = server.server.connections().await;
     assert!(found.unreachable_nodes.is_empty());
     let connections = found.connections.into_iter();
-    connections.map(|it| (it.direction, it.proof)).collect()
+    connections.map(|it| (it.direction, it.auth_method)).collect()
 }
 
 fn condition(stanza: &Stanza) -> Option<Condition> {
@@ -104,7 +104,7 @@ async fn messages_bounce_if_certificate_is_invalid() {
     juliet.receives_nothing();
     romeo.receives_nothing();
     let listed = servers[0].server.connections().await.connections;
-    let failure = listed[0].failure.as_deref().unwrap_or_default();
+    let failure = listed[0].last_error.as_deref().unwrap_or_default();
     assert!(failure.contains("certificate is not valid"), "{listed:?}");
 }
 

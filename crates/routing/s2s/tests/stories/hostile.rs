@@ -294,7 +294,7 @@ fn fake_subscriptions() -> String {
 /// Returns the number of stanzas queued for `rome.example`.
 async fn queued(server: &TestServer) -> usize {
     let connections = server.server.connections().await.connections;
-    connections.iter().map(|connection| connection.waiting).sum()
+    connections.iter().map(|connection| connection.queued).sum()
 }
 
 /// Returns whether the client's account has enough quota left to send a large message.

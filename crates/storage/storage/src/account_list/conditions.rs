@@ -28,25 +28,25 @@ pub(super) struct Condition {
     /// Predicate on a row of `accounts`.
     pub(super) predicate: Fragment,
     /// Index-backed query for the IDs of all accounts that may match, in a column named `found`.
-    pub(super) ids: Option<Fragment>,
-    /// Whether the query must be restricted to `ids` even if there are many of them. This is set for the text search,
-    /// where the predicate matches anywhere in a name and only `ids` limits the match to the start.
-    pub(super) needs_ids: bool,
+    pub(super) candidate_query: Option<Fragment>,
+    /// Whether `candidate_query` must be used even if it is not selective. This is set for the text search, where the
+    /// predicate is a substring match and only `candidate_query` enforces the prefix match.
+    pub(super) requires_candidates: bool,
 }
 
 impl AccountFilter {
     /// Returns a condition for each active filter.
     ///
-    /// The caller drives its query from the `ids` of the first selective condition. The text search is listed first
-    /// because its results depend on its `ids` being used (see `needs_ids`).
+    /// The caller drives its query from the candidates of the first selective condition. The text search is listed
+    /// first because its results depend on its candidates being used (see `requires_candidates`).
     pub(super) fn conditions(&self, kind: DatabaseKind, host: HostId, now: Timestamp) -> Vec<Condition> {
-        let indexed = |predicate: Fragment| Condition::new(predicate.clone(), Some(ids_where(host, predicate)));
+        let indexed = |predicate: Fragment| Condition::new(predicate.clone(), Some(candidates_where(host, predicate)));
         let is_locked = "locked = 1 AND (locked_until IS NULL OR locked_until > ?)";
         let conditions = [
             (!self.text.is_empty()).then(|| Condition {
                 predicate: contains(kind, &self.text),
-                ids: self.is_text_at_start.then(|| starting_with(kind, host, &self.text)),
-                needs_ids: true,
+                candidate_query: self.is_prefix_search.then(|| prefix_candidates(kind, host, &self.text)),
+                requires_candidates: true,
             }),
             self.group.map(member_of),
             (!self.prefix.is_empty()).then(|| indexed(prefix_range("localpart", &self.prefix))),
@@ -55,6 +55,7 @@ impl AccountFilter {
                 .as_deref()
                 .map(|names| indexed(localpart_list(kind, "IN", names))),
             self.login.map(|login| inactive(kind, host, login)),
+            // Legacy column names: `in_directory` is set if the account has a backend, and `source_name` names it.
             self.backend.as_deref().map(|backend| match backend {
                 "" => indexed(Fragment::new("in_directory = 0", [])),
                 name => indexed(Fragment::new("in_directory = 1 AND source_name = ?", [name.into()])),
@@ -88,16 +89,16 @@ impl AccountFilter {
 }
 
 impl Condition {
-    fn new(predicate: Fragment, ids: Option<Fragment>) -> Self {
+    fn new(predicate: Fragment, candidate_query: Option<Fragment>) -> Self {
         Self {
             predicate,
-            ids,
-            needs_ids: false,
+            candidate_query,
+            requires_candidates: false,
         }
     }
 }
 
-fn ids_where(host: HostId, predicate: Fragment) -> Fragment {
+fn candidates_where(host: HostId, predicate: Fragment) -> Fragment {
     Fragment::new(
         "SELECT id AS found FROM accounts WHERE host_id = ? AND ",
         [host.get().into()],
@@ -116,13 +117,13 @@ fn prefix_range(column: &str, prefix: &str) -> Fragment {
 fn member_of(group: GroupNumber) -> Condition {
     const PREDICATE: &str =
         "EXISTS (SELECT 1 FROM roster_group_members WHERE group_id = ? AND account_id = accounts.id)";
-    const IDS: &str = "SELECT account_id AS found FROM roster_group_members WHERE group_id = ?";
-    let [predicate, ids] = [PREDICATE, IDS].map(|text| Fragment::new(text, [group.get().into()]));
-    Condition::new(predicate, Some(ids))
+    const CANDIDATES: &str = "SELECT account_id AS found FROM roster_group_members WHERE group_id = ?";
+    let [predicate, candidate_query] = [PREDICATE, CANDIDATES].map(|text| Fragment::new(text, [group.get().into()]));
+    Condition::new(predicate, Some(candidate_query))
 }
 
 fn inactive(kind: DatabaseKind, host: HostId, login: LoginFilter) -> Condition {
-    let by_index = match (login, kind) {
+    let indexed = match (login, kind) {
         (LoginFilter::Never, DatabaseKind::Mysql) => Fragment::new("last_login IS NULL", []),
         // With `= 0`, SQLite would sort all matches when ordering by last login.
         (LoginFilter::Never, _) => Fragment::new(format!("{LAST_LOGIN} < 1"), []),
@@ -131,18 +132,18 @@ fn inactive(kind: DatabaseKind, host: HostId, login: LoginFilter) -> Condition {
         }
         (LoginFilter::NotSince(time), _) => Fragment::new(format!("{LAST_LOGIN} < ?"), [time.into()]),
     };
-    let rest = match login {
+    let residual = match login {
         LoginFilter::Never => Fragment::default(),
         LoginFilter::NotSince(time) => Fragment::new(
             " AND created_at < ? AND COALESCE(last_logout, 0) < ?",
             [time.into(), time.into()],
         ),
     };
-    Condition::new(by_index.clone().append(rest), Some(ids_where(host, by_index)))
+    Condition::new(indexed.clone().append(residual), Some(candidates_where(host, indexed)))
 }
 
-/// Builds an `IN` or `NOT IN` predicate on the localpart. The names are bound as one JSON parameter, so their number is
-/// unlimited.
+/// Builds an `IN` or `NOT IN` predicate on the localpart. The names are bound as one JSON parameter to avoid the bind
+/// parameter limit.
 fn localpart_list(kind: DatabaseKind, operator: &str, names: &[String]) -> Fragment {
     let list = match kind {
         DatabaseKind::Sqlite => "SELECT value FROM json_each(?)",
@@ -156,9 +157,10 @@ fn localpart_list(kind: DatabaseKind, operator: &str, names: &[String]) -> Fragm
     Fragment::new(format!("localpart {operator} ({list})"), [Parameter::Text(json)])
 }
 
-/// Builds a substring match on an account's names. Unlike `LIKE`, `instr` and `strpos` have no wildcards.
+/// Builds a substring match on the localpart, vCard name and email address. Unlike `LIKE`, `instr` and `strpos`
+/// have no wildcards.
 fn contains(kind: DatabaseKind, text: &str) -> Fragment {
-    let joined = |parts: &[&str]| match kind {
+    let concat = |parts: &[&str]| match kind {
         DatabaseKind::Mysql => format!("CONCAT({})", parts.join(", ")),
         _ => parts.join(" || "),
     };
@@ -168,24 +170,24 @@ fn contains(kind: DatabaseKind, text: &str) -> Fragment {
         "instr"
     };
     // Search the domain only if `text` contains `@`. Otherwise any substring of the domain would match every account.
-    let address = match text.contains('@') {
-        true => joined(&[
+    let jid_expr = match text.contains('@') {
+        true => concat(&[
             "localpart",
             "'@'",
             "(SELECT domain FROM hosts WHERE hosts.id = accounts.host_id)",
         ]),
         false => "localpart".to_owned(),
     };
-    let names = joined(&["first_name_folded", "' '", "last_name_folded", "' '", "email_folded"]);
+    let names = concat(&["first_name_folded", "' '", "last_name_folded", "' '", "email_folded"]);
     let predicate = format!(
-        "({find}({address}, ?) > 0 OR \
+        "({find}({jid_expr}, ?) > 0 OR \
          EXISTS (SELECT 1 FROM vcard_names WHERE account_id = accounts.id AND {find}({names}, ?) > 0))"
     );
     Fragment::new(predicate, [text.into(), text.into()])
 }
 
 /// Selects the IDs of accounts with a name that starts with the first word of `text`. The vCard matches span all hosts.
-fn starting_with(kind: DatabaseKind, host: HostId, text: &str) -> Fragment {
+fn prefix_candidates(kind: DatabaseKind, host: HostId, text: &str) -> Fragment {
     let word = text.split([' ', '@']).next().unwrap_or_default();
     let collation = if kind == DatabaseKind::Postgres {
         " COLLATE \"C\""
@@ -198,13 +200,14 @@ fn starting_with(kind: DatabaseKind, host: HostId, text: &str) -> Fragment {
         ("first_name_folded", word),
     ];
     names.into_iter().fold(
-        ids_where(host, prefix_range("localpart", word)),
-        |all, (column, start)| {
-            all.append(Fragment::new(
-                " UNION ALL SELECT account_id FROM vcard_names WHERE ",
-                [],
-            ))
-            .append(prefix_range(&format!("{column}{collation}"), start))
+        candidates_where(host, prefix_range("localpart", word)),
+        |query, (column, prefix)| {
+            query
+                .append(Fragment::new(
+                    " UNION ALL SELECT account_id FROM vcard_names WHERE ",
+                    [],
+                ))
+                .append(prefix_range(&format!("{column}{collation}"), prefix))
         },
     )
 }

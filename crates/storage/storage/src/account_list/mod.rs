@@ -25,7 +25,7 @@ pub struct AccountFilter {
     /// matched against the bare JID.
     pub text: String,
     /// Whether `text` must match at the start of a field. Only such a search can use an index.
-    pub is_text_at_start: bool,
+    pub is_prefix_search: bool,
     /// Matches only accounts that are currently locked.
     pub is_locked: bool,
     /// Matches only inactive accounts.
@@ -191,12 +191,14 @@ impl Accounts {
     async fn candidates(&self, conditions: &[Condition]) -> Result<Option<Candidates>, StorageError> {
         let mut truncated = None;
         for condition in conditions {
-            let Some(ids) = condition.ids.clone() else { continue };
+            let Some(ids) = condition.candidate_query.clone() else {
+                continue;
+            };
             let is_truncated = self.count_capped(ids.clone()).await? > u64::from(Self::MAX_COUNT);
             if !is_truncated {
                 return Ok(Some(Candidates { ids, is_truncated }));
             }
-            if condition.needs_ids {
+            if condition.requires_candidates {
                 truncated = Some(Candidates { ids, is_truncated });
             }
         }

@@ -45,9 +45,9 @@ fn filters(group: GroupNumber) -> Vec<AccountFilter> {
         &|f| f.backend = Some(String::new()),
         &|f| f.among = Some(vec!["u000007".to_owned()]),
         &|f| f.prefix = "u00001".to_owned(),
-        &|f| (f.text, f.is_text_at_start) = ("l00007".to_owned(), true),
-        &|f| (f.text, f.is_text_at_start) = ("ann".to_owned(), true),
-        &|f| (f.text, f.is_text_at_start) = ("nobody".to_owned(), true),
+        &|f| (f.text, f.is_prefix_search) = ("l00007".to_owned(), true),
+        &|f| (f.text, f.is_prefix_search) = ("ann".to_owned(), true),
+        &|f| (f.text, f.is_prefix_search) = ("nobody".to_owned(), true),
         &|f| (f.login, f.is_locked) = (Some(LoginFilter::Never), true),
     ];
     let filters = changes.map(|change| {
