@@ -18,7 +18,7 @@ use ops::{
 use super::logs::parse_search;
 use crate::{
     format,
-    language::{t1, translate_message},
+    language::{t, t1, translate_message},
     page_request::{PageRequest, PageResult, Rejection},
     routes::Route,
 };
@@ -69,9 +69,16 @@ async fn read(request: &PageRequest, mut search: ReadLogs) -> Result<String, Rej
         pages.push(text);
         let Some(before) = log.older else { break };
         search.before = before;
-        if bytes >= MAX_FILE_BYTES || started_at.elapsed() >= READ_TIME_BUDGET {
+        if bytes >= MAX_FILE_BYTES {
             let size = format::bytes(&(bytes as u64));
             pages.push(t1("Older lines were omitted because this file reached {0}.", size) + "\n");
+            break;
+        }
+        if started_at.elapsed() >= READ_TIME_BUDGET {
+            pages.push(format!(
+                "{}\n",
+                t("Older lines were omitted because reading the logs took too long.")
+            ));
             break;
         }
     }
