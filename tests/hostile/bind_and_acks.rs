@@ -241,7 +241,7 @@ async fn unacknowledged_messages_are_not_lost() {
     const MESSAGES: usize = 700;
     for transport in Transport::ALL {
         let mut fixture = Fixture::start_with(*transport, |setup| {
-            setup.c2s.unacked_stanzas = 10;
+            setup.c2s.max_unacked_stanzas = 10;
             setup.c2s.slow_client_timeout_secs = 1;
             setup.router.inbox_stanzas = 600;
             setup.features.offline.max_messages = 10_000;

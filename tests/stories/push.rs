@@ -52,7 +52,7 @@ async fn push_client_gets_immediate_ack_request() {
     romeo.send(chat(&juliet.jid, 1)).await;
     juliet.message().await;
     juliet.receive_all().await;
-    assert!(!session.has_unconfirmed());
+    assert!(!session.has_pending_push());
 
     let mut juliet = SmClient::enable(juliet).await;
     // The second ack request is sent even though the first is still outstanding.
@@ -65,9 +65,9 @@ async fn push_client_gets_immediate_ack_request() {
             .await;
         assert_eq!(juliet.wire.element().await.name, "r");
         assert_eq!(juliet.wire.element().await.name, "a");
-        assert!(session.has_unconfirmed());
+        assert!(session.has_pending_push());
     }
     juliet.acknowledge().await;
     juliet.request_ack().await;
-    assert!(!session.has_unconfirmed());
+    assert!(!session.has_pending_push());
 }

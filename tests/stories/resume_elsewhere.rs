@@ -88,7 +88,7 @@ async fn remaining_offline_messages_precede_new_ones_after_move() {
     let servers = ServerCluster::with_setup(2, || {
         let mut setup = Setup::default();
         setup.router.inbox_stanzas = 20;
-        setup.c2s.unacked_stanzas = 20;
+        setup.c2s.max_unacked_stanzas = 20;
         setup
     })
     .await;

@@ -87,7 +87,11 @@ async fn later_login_finds_group_in_roster() {
     let accounts = [server.account("romeo").await, server.account("juliet").await];
     let group = TestGroup::create(&server.router, HOST, "Staff", ShownTo::Host, &[]).await;
     group.add(&[&accounts[0]]).await;
-    server.router.refresh_sharing().await.expect("query should succeed");
+    server
+        .router
+        .refresh_shared_groups()
+        .await
+        .expect("query should succeed");
     let mut juliet = server.client(&accounts[1], "sofa").await;
     let roster = juliet.send_iq("get", None, ROSTER).await;
     let items: Vec<&Element> = roster.elements().next().expect("a roster").elements().collect();

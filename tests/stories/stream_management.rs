@@ -491,7 +491,7 @@ async fn expired_stream_messages_go_to_offline_queue() {
 async fn client_that_never_acks_is_disconnected_without_message_loss() {
     const SENT: u32 = 900;
     let mut setup = Setup::default();
-    setup.c2s.unacked_stanzas = 10;
+    setup.c2s.max_unacked_stanzas = 10;
     setup.router.inbox_stanzas = 300;
     setup.c2s.slow_client_timeout_secs = 1;
     setup.features.offline.max_messages = 10_000;

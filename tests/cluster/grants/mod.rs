@@ -73,7 +73,7 @@ fn survives(kind: GrantKind, event: Option<RevocationEvent>) -> bool {
         GrantKind::PushRegistration => 3,
         GrantKind::FastToken => 4,
         GrantKind::DevicePassword => 5,
-        GrantKind::WebChatLogin => 6,
+        GrantKind::WebClientLogin => 6,
         GrantKind::PortalCookie => 7,
         GrantKind::ConsoleCookie => 8,
         GrantKind::Role => 9,
@@ -98,7 +98,7 @@ fn survives(kind: GrantKind, event: Option<RevocationEvent>) -> bool {
         BackendEntryChanged    => "+++ +-++ -- +++ -++ +++ ++",
         BackendChanged         => "--- ---- -- +++ -++ +++ --",
         BackendRemoved         => "--- ---- -- +++ -++ +++ --",
-        DroppedByBackend       => "--- ---- -- --- --- --- --",
+        Deprovisioned          => "--- ---- -- --- --- --- --",
         IdentityReplaced       => "--- ---- -- +++ -++ +++ --",
         SsoEnded               => "--- ++-- -- +++ +++ +++ ++",
         DeviceLoggedOut        => "--- ---- ++ +++ +++ +++ ++",
@@ -229,7 +229,7 @@ impl World {
                     .await?
             ),
             BackendRemoved => _ = accounts.revoke_backend_access(case.account.host, name).await?,
-            DroppedByBackend => {
+            Deprovisioned => {
                 let left = BackendLink {
                     deprovisioned_at: Some(self.storage.now()),
                     ..link.clone()

@@ -94,12 +94,12 @@ impl World {
             Barrier::SpamLimit => self.exhaust_spam_limit().await,
             Barrier::StrangerRejection => {
                 let policies = storage.stranger_policies();
-                policies.set_for_host(host, StrangerPolicy::Refuse).await.unwrap();
+                policies.set_for_host(host, StrangerPolicy::Reject).await.unwrap();
             }
             Barrier::Compliance => {
                 storage
                     .hosts()
-                    .start_compliance(host, 0, "We record.", false)
+                    .enable_compliance_archive(host, 0, "We record.", false)
                     .await
                     .unwrap();
             }
@@ -141,9 +141,9 @@ impl World {
     }
 
     /// Sets the hourly message limit per remote domain, where 0 means unlimited.
-    fn limit_remote_strangers(&self, domain_messages: u32) {
+    fn limit_remote_strangers(&self, stranger_messages_per_hour: u32) {
         self.server.harness.router.trust_policy().set_settings(TrustSettings {
-            domain_messages,
+            stranger_messages_per_hour,
             ..TrustSettings::default()
         });
     }

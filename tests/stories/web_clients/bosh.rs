@@ -294,7 +294,7 @@ async fn large_requests_are_rejected_before_login() {
 #[tokio::test]
 async fn pending_login_limit_is_reported_to_client() {
     let mut setup = Setup::default();
-    setup.c2s.pending_logins = 0;
+    setup.c2s.max_pending_logins = 0;
     let server = Server::start_with(setup).await;
     let (address, _) = listen(&server, HttpSettings::default());
     let first = format!("<body xmlns='http://jabber.org/protocol/httpbind' rid='1' to='{HOST}'/>");

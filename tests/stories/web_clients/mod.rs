@@ -148,7 +148,7 @@ async fn web_clients_are_notified_of_shutdown() {
 #[tokio::test]
 async fn oldest_pending_login_is_evicted_across_transports() {
     let mut setup = Setup::default();
-    setup.c2s.pending_logins = 3;
+    setup.c2s.max_pending_logins = 3;
     let server = Server::start_with(setup).await;
     let (address, _) = listen(&server, HttpSettings::default());
     let mut websocket = Transport::WebSocket.connect(address).await;

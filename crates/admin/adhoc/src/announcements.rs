@@ -31,6 +31,6 @@ pub(super) async fn send(caller: Caller, forms: Vec<Form>) -> Result<Report, Ops
     let mut report = Report::note(format!("{sessions} received the message."));
     report
         .notes
-        .extend(unreachable_notes(&delivery.silent, &delivery.node_names));
+        .extend(unreachable_notes(&delivery.unreachable_nodes, &delivery.node_names));
     Ok(report)
 }

@@ -37,7 +37,7 @@ pub(super) async fn run(
             _ => unknown_command_error(&parsed.node),
         });
     };
-    if !command.needs.allows(caller.actor.role()) {
+    if !command.permission.allows(caller.actor.role()) {
         return Err(Condition::Forbidden.into());
     }
 

@@ -1,7 +1,7 @@
 //! Helpers for building and parsing XEP-0133 forms.
 
 use i18n::text;
-use ops::{OpsError, accounts::Password, cluster::NodeNames, sessions::Silent};
+use ops::{OpsError, accounts::Password, cluster::NodeNames, sessions::UnreachableNode};
 use protocol::{
     ns,
     xep::{
@@ -76,8 +76,8 @@ pub(super) fn multiline_text(form: &Form, var: &str) -> String {
 }
 
 /// Returns an error note for each node that did not respond.
-pub(super) fn unreachable_notes(nodes: &[Silent], names: &NodeNames) -> impl Iterator<Item = Note> {
-    nodes.iter().map(move |Silent { node, reason }| {
+pub(super) fn unreachable_notes(nodes: &[UnreachableNode], names: &NodeNames) -> impl Iterator<Item = Note> {
+    nodes.iter().map(move |UnreachableNode { node, reason }| {
         Note::error(format!(
             "node {} is not responding: {reason}",
             names.display_name(*node)

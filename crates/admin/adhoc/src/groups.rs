@@ -43,9 +43,9 @@ pub(super) async fn add(caller: Caller, forms: SubmittedForms) -> Result<Report,
         .await?;
     let mut notes = vec![Note::info(format!(
         "added: {}; already members: {}",
-        added.added, added.already
+        added.added, added.already_members
     ))];
-    let rejected = added.refused.into_iter();
+    let rejected = added.rejected.into_iter();
     notes.extend(rejected.map(|line| Note::error(format!("{}: {}", line.jid, line.reason))));
     Ok(Report { notes, form: None })
 }

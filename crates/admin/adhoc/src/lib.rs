@@ -91,7 +91,7 @@ impl Commands {
     /// Resolves the sender's current permissions. Unauthorized senders get the same error regardless of the request.
     async fn caller(&self, request: &Request) -> Result<Caller, StanzaError> {
         let services = self.services.read().clone();
-        let (Some(session), Some(services)) = (&request.sender, &services) else {
+        let (Some(session), Some(services)) = (&request.sender_session, &services) else {
             return Err(Condition::Forbidden.into());
         };
         if session.account.is_anonymous {
@@ -208,7 +208,7 @@ fn disco_items(node: &str, caller: &Result<Caller, StanzaError>) -> IqResult {
 
 fn disco_info(node: &str, caller: &Caller) -> IqResult {
     let info = match table::find(node) {
-        Some(command) if command.needs.allows(caller.actor.role()) => command_info(command),
+        Some(command) if command.permission.allows(caller.actor.role()) => command_info(command),
         Some(_) => return Err(Condition::Forbidden.into()),
         None => Info {
             identities: vec![automation_identity("command-list", None)],
@@ -234,7 +234,7 @@ fn automation_identity(kind: &str, name: Option<&str>) -> Identity {
 fn allowed_command_items(caller: &Caller) -> Vec<Item> {
     let allowed = table::COMMANDS
         .iter()
-        .filter(|command| command.needs.allows(caller.actor.role()));
+        .filter(|command| command.permission.allows(caller.actor.role()));
     allowed
         .map(|command| Item {
             jid: caller.target.clone(),

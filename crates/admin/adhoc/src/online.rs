@@ -96,7 +96,7 @@ pub(super) async fn stats(caller: Caller, forms: SubmittedForms) -> Result<Repor
                 )),
         );
     Ok(Report {
-        notes: unreachable_notes(&page.silent, &page.node_names).collect(),
+        notes: unreachable_notes(&page.unreachable_nodes, &page.node_names).collect(),
         form: Some(form),
     })
 }
@@ -180,7 +180,7 @@ async fn online_users(caller: &Caller) -> Result<OnlineUsers, OpsError> {
                 filter: filter.clone(),
             })
             .await?;
-        users.notes = unreachable_notes(&page.silent, &page.node_names).collect();
+        users.notes = unreachable_notes(&page.unreachable_nodes, &page.node_names).collect();
         scanned_count += page.sessions.len();
         for session in &page.sessions {
             users.add(&session.info);

@@ -49,7 +49,7 @@ impl RunningCommand {
     /// Returns whether any user may run this command. Such commands are evicted first, so that users cannot displace an
     /// administrator's command.
     fn is_unprivileged(&self) -> bool {
-        crate::table::find(self.node).is_some_and(|command| command.needs == ops::Permission::AnyAccount)
+        crate::table::find(self.node).is_some_and(|command| command.permission == ops::Permission::AnyAccount)
     }
 }
 

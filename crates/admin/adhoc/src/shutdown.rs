@@ -78,7 +78,7 @@ async fn schedule_shutdown(caller: Caller, forms: &[Form], action: AfterDrain) -
         let delivery = caller.call(announcement).await?;
         report
             .notes
-            .extend(unreachable_notes(&delivery.silent, &delivery.node_names));
+            .extend(unreachable_notes(&delivery.unreachable_nodes, &delivery.node_names));
     }
 
     tokio::spawn(async move {

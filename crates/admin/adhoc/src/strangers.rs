@@ -88,7 +88,7 @@ pub(super) async fn apply_action(caller: Caller, forms: SubmittedForms) -> Resul
         Some("release") => {
             let released = inbox.release(selected_sender(&forms)).await?;
             let delivered = messages(released.delivered);
-            match released.kept {
+            match released.still_held {
                 0 => format!("Delivered: {delivered}."),
                 still_held => format!("Delivered: {delivered}. Still held: {still_held}; try again later."),
             }
@@ -121,7 +121,7 @@ fn label(policy: StrangerPolicy) -> &'static str {
         StrangerPolicy::Deliver => "Deliver all",
         StrangerPolicy::HoldRemote => "Hold if from other servers",
         StrangerPolicy::Hold => "Hold all",
-        StrangerPolicy::RefuseRemote => "Reject if from other servers",
-        StrangerPolicy::Refuse => "Reject all",
+        StrangerPolicy::RejectRemote => "Reject if from other servers",
+        StrangerPolicy::Reject => "Reject all",
     }
 }

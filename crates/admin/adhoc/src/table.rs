@@ -33,7 +33,7 @@ pub(super) struct Command {
     /// Name shown to users.
     pub(super) name: &'static str,
     /// Required permission, taken from the underlying operation.
-    pub(super) needs: Permission,
+    pub(super) permission: Permission,
     /// Number of forms to fill in.
     pub(super) steps: usize,
     handler: Handler,
@@ -120,11 +120,11 @@ macro_rules! command {
         Command {
             node: $node,
             name: $name,
-            needs: $operation::PERMISSION,
+            permission: $operation::PERMISSION,
             steps: $steps,
             handler: Handler::Custom {
-                form: |caller, filled| Box::pin($form(caller, filled)),
-                run: |caller, filled| Box::pin($run(caller, filled)),
+                form: |caller, forms| Box::pin($form(caller, forms)),
+                run: |caller, forms| Box::pin($run(caller, forms)),
             },
         }
     };
@@ -140,7 +140,7 @@ const fn each_account<O: Operation>(
     Command {
         node,
         name,
-        needs: O::PERMISSION,
+        permission: O::PERMISSION,
         steps: 1,
         handler: Handler::EachAccount { instruction, run },
     }

@@ -31,7 +31,7 @@ impl VerifiedSessions {
     /// Fails if 2FA is mandatory and the administrator has not enrolled, or on a database error.
     pub(super) async fn is_code_required(&self, caller: &Caller, command: &Command) -> Result<bool, OpsError> {
         // Regular users have no console login and therefore no second factor.
-        if matches!(command.needs, Permission::AnyAccount)
+        if matches!(command.permission, Permission::AnyAccount)
             || matches!(caller.actor.role(), Role::GroupAdmin | Role::User)
         {
             return Ok(false);

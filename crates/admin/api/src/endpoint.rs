@@ -39,7 +39,7 @@ pub struct Endpoint {
     /// Method and path.
     pub route: Route,
     /// Permission required to call the endpoint.
-    pub needs: Permission,
+    pub permission: Permission,
     /// Side effects that the operation declares, published as `x-effects` in the OpenAPI document.
     pub(crate) effects: &'static [Effect],
     pub(crate) request: RequestSchema,
@@ -101,7 +101,7 @@ impl OperationTable for Endpoints {
         };
         self.all.push(Endpoint {
             route: O::ROUTE,
-            needs: O::PERMISSION,
+            permission: O::PERMISSION,
             effects: O::EFFECTS,
             request: RequestSchema::new(&request, &self.schemas),
             content,
@@ -118,7 +118,7 @@ impl OperationTable for Endpoints {
         let request = self.register_dependencies::<O>();
         self.all.push(Endpoint {
             route: O::ROUTE,
-            needs: O::PERMISSION,
+            permission: O::PERMISSION,
             effects: O::EFFECTS,
             request: RequestSchema::new(&request, &self.schemas),
             content: Content::File(media_type),

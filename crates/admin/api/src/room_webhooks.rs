@@ -60,7 +60,7 @@ async fn handle(
         match result {
             // Some tools expect Slack's exact response body.
             Ok(()) => "ok".into_response(),
-            Err(OpsError::NoIntegration(_)) => {
+            Err(OpsError::IntegrationNotFound(_)) => {
                 Problem::new(StatusCode::NOT_FOUND, "No room webhook has this URL.").into_response()
             }
             Err(error) if error.is_unavailable() => {

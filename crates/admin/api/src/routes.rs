@@ -88,7 +88,7 @@ async fn handle(
     let actor = actor.ok_or_else(|| Problem::server_error(StatusCode::INTERNAL_SERVER_ERROR))?;
 
     // The operation also checks the role, but checking early avoids parsing input from unauthorized callers.
-    if !endpoint.needs.allows(actor.role()) {
+    if !endpoint.permission.allows(actor.role()) {
         let detail = format!("{actor} ({}) is not allowed to do this.", actor.role());
         return Err(Problem::new(StatusCode::FORBIDDEN, &detail));
     }

@@ -89,7 +89,7 @@ impl BackupManager {
         }
         let restores = storage.backups().restores().await?;
         let now = storage.now();
-        if restores.iter().all(|restore| restore.busy_until < now)
+        if restores.iter().all(|restore| restore.lease_expires_at < now)
             && let Err(error) = fs::remove_dir_all(&work_dir).await
         {
             tracing::warn!(%error, directory = %work_dir.display(), "failed to delete temporary restore files");

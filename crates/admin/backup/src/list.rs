@@ -47,7 +47,7 @@ impl State {
         match (record.bytes, record.failure.clone()) {
             (None, Some(error)) => Self::Failed(error),
             (Some(_), Some(error)) => Self::Damaged(error),
-            _ if record.checked_at.is_some() => Self::Good,
+            _ if record.verified_at.is_some() => Self::Good,
             _ if is_busy(record, now) => Self::Running,
             (None, None) => Self::Failed(text!("the node stopped before the backup completed")),
             (Some(_), None) => Self::Unchecked,
@@ -66,7 +66,7 @@ impl State {
 
 /// Returns whether a node is currently writing or verifying the backup.
 pub(crate) fn is_busy(record: &BackupRecord, now: Timestamp) -> bool {
-    record.busy_until.is_some_and(|until| now < until)
+    record.lease_expires_at.is_some_and(|until| now < until)
 }
 
 impl BackupList {
@@ -188,9 +188,9 @@ mod tests {
             started_at: at(100 - age),
             is_scheduled: kind != 'm',
             bytes: "gmud".contains(kind).then_some(1),
-            checked_at: "gm".contains(kind).then(|| at(100)),
+            verified_at: "gm".contains(kind).then(|| at(100)),
             failure: "df".contains(kind).then(Text::default),
-            busy_until: [('r', at(101)), ('i', at(100))]
+            lease_expires_at: [('r', at(101)), ('i', at(100))]
                 .iter()
                 .find(|lease| lease.0 == kind)
                 .map(|lease| lease.1),

@@ -1,7 +1,7 @@
 //! Management of stored backups. The backup list is in the database, so every node sees all backups.
 //!
-//! A node that is writing or verifying a backup holds a lease on its record (`busy_until`) and renews it periodically.
-//! If the lease expires, the work is considered interrupted.
+//! A node that is writing or verifying a backup holds a lease on its record (`lease_expires_at`) and renews it
+//! periodically. If the lease expires, the work is considered interrupted.
 
 use std::{path::PathBuf, pin::pin, sync::Arc, time::Duration};
 
@@ -99,7 +99,7 @@ impl BackupManager {
             location: self.destination(),
             is_scheduled,
             has_files: self.settings().with_files,
-            busy_until: Some(lease_expiry(storage)),
+            lease_expires_at: Some(lease_expiry(storage)),
             ..BackupRecord::default()
         };
         match storage.backups().add(&record).await? {
@@ -123,7 +123,7 @@ impl BackupManager {
         let work = async {
             Self::prepare(&record)?;
             record.bytes = Some(self.store(&record, source.backup(record.has_files).await?).await?);
-            record.busy_until = Some(lease_expiry(storage));
+            record.lease_expires_at = Some(lease_expiry(storage));
             storage.backups().update(&record).await.map_err(Text::untranslated)?;
             verify_archive(self.read(&record).await?.ok_or_else(missing_file_error)?).await
         };
@@ -141,7 +141,7 @@ impl BackupManager {
         if is_busy(&record, storage.now()) {
             return Err(CopyError::Other(text!("this backup is already being verified")));
         }
-        record.busy_until = Some(lease_expiry(storage));
+        record.lease_expires_at = Some(lease_expiry(storage));
         storage.backups().update(&record).await?;
         Ok(record)
     }
@@ -160,7 +160,7 @@ impl BackupManager {
         // An unreachable node or bucket does not mean that the backup is corrupt.
         if let Some(error) = chunks.as_ref().err().filter(|error| **error != missing_file_error()) {
             tracing::warn!(backup = record.name, "failed to verify backup: {error}");
-            record.busy_until = None;
+            record.lease_expires_at = None;
             storage.backups().update(&record).await?;
             return Ok(record);
         }
@@ -177,9 +177,9 @@ impl BackupManager {
         mut record: BackupRecord,
         result: Result<bool, Text>,
     ) -> Result<BackupRecord, StorageError> {
-        (record.busy_until, record.failure) = (None, None);
+        (record.lease_expires_at, record.failure) = (None, None);
         match result {
-            Ok(has_files) => (record.has_files, record.checked_at) = (has_files, Some(self.deps.storage.now())),
+            Ok(has_files) => (record.has_files, record.verified_at) = (has_files, Some(self.deps.storage.now())),
             Err(error) => {
                 tracing::error!(backup = record.name, "backup failed: {error}");
                 record.failure = Some(error);

@@ -123,14 +123,14 @@ impl CertificateManager {
         let _guard = self.change_lock.lock();
         let pair = parse_pair(chain, key).map_err(reject);
         if let Err(rejection) = pair.and_then(|pair| check_dates(&pair)) {
-            return Err(text!("certificate for {host}: {error}", error = rejection.why));
+            return Err(text!("certificate for {host}: {error}", error = rejection.reason));
         }
         let directory = self.sources.load().directory();
         directory
             .install_shared(host, chain, key, version)
             .map_err(|error| error.text())?;
         self.activate(vec![host.to_owned()])
-            .map_err(|rejection| rejection.why)?;
+            .map_err(|rejection| rejection.reason)?;
         tracing::info!(target: "acme", host, "installed cluster-wide certificate");
         Ok(())
     }
@@ -164,7 +164,7 @@ impl CertificateManager {
             let pair = active.as_ref().and_then(|active| active.for_host(host));
             let request = sources.directory().pending_request(host).map(|request| PendingCsr {
                 pem: request.pem,
-                made_at: timestamp(request.created_at),
+                created_at: timestamp(request.created_at),
             });
             HostCertificate {
                 request,

@@ -32,7 +32,7 @@ pub(crate) fn declare(commands: &mut Commands) {
 pub(crate) struct Add {
     /// Account JID, such as alice@localhost.
     #[arg(value_name = "ACCOUNT")]
-    address: String,
+    jid: String,
     #[command(flatten)]
     password: PasswordSource,
     /// Full name.
@@ -50,7 +50,7 @@ impl CustomCommand for Add {
     const COMMAND: &str = "account.add";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        let jid = self.address;
+        let jid = self.jid;
         // Check that the account does not exist yet before prompting for a password.
         match client.try_call(&ShowAccount { jid: jid.clone() }).await? {
             Ok(account) => {
@@ -138,7 +138,7 @@ pub(crate) struct Selection {
 pub(crate) struct ChangePassword {
     /// Account JID, such as alice@localhost.
     #[arg(value_name = "ACCOUNT")]
-    address: String,
+    jid: String,
     #[command(flatten)]
     password: PasswordSource,
 }
@@ -147,7 +147,7 @@ impl CustomCommand for ChangePassword {
     const COMMAND: &str = "account.password";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        let jid = self.address;
+        let jid = self.jid;
         // Check that the account exists before prompting for a password.
         client.call(&ShowAccount { jid: jid.clone() }).await?;
         let message = format!("{jid} has a new password");
@@ -172,7 +172,7 @@ impl CustomCommand for ChangePassword {
 pub(crate) struct Delete {
     /// Account JID, such as alice@localhost.
     #[arg(value_name = "ACCOUNT")]
-    address: String,
+    jid: String,
     #[command(flatten)]
     confirmation: Confirmation,
 }
@@ -181,8 +181,8 @@ impl CustomCommand for Delete {
     const COMMAND: &str = "account.delete";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        let message = format!("{} deleted", self.address);
-        let jid = self.address;
+        let message = format!("{} deleted", self.jid);
+        let jid = self.jid;
         let account = client.call(&ShowAccount { jid: jid.clone() }).await?;
         self.confirmation
             .require(&format!("Delete {} with all its data?", account.jid))?;
@@ -201,7 +201,7 @@ pub(crate) struct Bulk {
     action: BulkAction,
     /// Account JIDs, such as alice@localhost. Default: all accounts that match the filters.
     #[arg(value_name = "ACCOUNT", conflicts_with_all = ["AccountSelection", "host"])]
-    addresses: Vec<String>,
+    jids: Vec<String>,
     /// The group for add-to-group and remove-from-group.
     #[arg(long, default_value = "", value_name = "GROUP")]
     target_group: String,
@@ -221,7 +221,7 @@ impl CustomCommand for Bulk {
     const COMMAND: &str = "account.bulk";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        let mut jids = self.addresses;
+        let mut jids = self.jids;
         if jids.is_empty() {
             if self.host.is_none() && self.filters == AccountSelection::default() {
                 return Err(Failure::Operation(
@@ -282,7 +282,7 @@ const DEFAULT: &str = "default";
 pub(crate) struct Policy {
     /// Account JID, such as alice@localhost, or a host.
     #[arg(value_name = "ACCOUNT|DOMAIN")]
-    address: String,
+    jid: String,
     /// The new policy. The -remote variants apply only to strangers on remote servers. Use "default" to make an account
     /// inherit its host's policy.
     #[arg(value_parser = ["deliver", "hold-remote", "hold", "refuse-remote", "refuse", DEFAULT])]
@@ -296,8 +296,8 @@ impl CustomCommand for Policy {
         let new_policy = self.policy.map(|policy| PolicyName {
             policy: Some(policy).filter(|policy| policy != DEFAULT),
         });
-        if !self.address.contains('@') {
-            let host = self.address;
+        if !self.jid.contains('@') {
+            let host = self.jid;
             if let Some(body) = new_policy {
                 client
                     .call(&SetHostStrangerPolicy {
@@ -313,7 +313,7 @@ impl CustomCommand for Policy {
                 .await;
         }
 
-        let jid = self.address;
+        let jid = self.jid;
         if let Some(body) = new_policy {
             client.call(&SetStrangerPolicy { jid: jid.clone(), body }).await?;
         }

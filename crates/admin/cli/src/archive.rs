@@ -29,14 +29,14 @@ pub(crate) fn declare(commands: &mut Commands) {
 pub(crate) struct Show {
     /// Account JID, such as alice@localhost, or a host.
     #[arg(value_name = "ACCOUNT|DOMAIN")]
-    address: String,
+    jid: String,
 }
 
 impl CustomCommand for Show {
     const COMMAND: &str = "archive.show";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        match self.address {
+        match self.jid {
             jid if jid.contains('@') => client.print(&ShowArchive { jid }, format_archive).await,
             host => client.print(&ShowHostArchiveLimits { host }, format_limits).await,
         }
@@ -70,7 +70,7 @@ fn format_limits(limits: &ArchiveLimits) -> String {
 pub(crate) struct Search {
     /// Account JID, such as alice@localhost.
     #[arg(value_name = "ACCOUNT")]
-    address: String,
+    jid: String,
     /// Only messages exchanged with this JID.
     #[arg(long, default_value = "", value_name = "ACCOUNT|DOMAIN")]
     with: String,
@@ -83,7 +83,7 @@ impl CustomCommand for Search {
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         let request = SearchArchive {
-            jid: self.address,
+            jid: self.jid,
             body: self.filter.to_search(self.with),
         };
         self.filter.print(&request, client).await
@@ -158,7 +158,7 @@ impl Filter {
 pub(crate) struct Limit {
     /// Account JID, such as alice@localhost, or a host.
     #[arg(value_name = "ACCOUNT|DOMAIN")]
-    address: String,
+    jid: String,
     /// Delete messages after this many days. 0 keeps them forever.
     #[arg(long, value_name = "DAYS")]
     days: Option<u32>,
@@ -178,9 +178,9 @@ impl CustomCommand for Limit {
         };
         let message = format!(
             "{} has new limits; they take effect at the next hourly cleanup",
-            self.address
+            self.jid
         );
-        match self.address {
+        match self.jid {
             jid if jid.contains('@') => client.print(&SetArchiveLimits { jid, body }, |()| message).await,
             host => client.print(&SetHostArchiveLimits { host, body }, |()| message).await,
         }
@@ -192,7 +192,7 @@ impl CustomCommand for Limit {
 pub(crate) struct Delete {
     /// Account JID, such as alice@localhost.
     #[arg(value_name = "ACCOUNT")]
-    address: String,
+    jid: String,
     #[command(flatten)]
     confirmation: Confirmation,
 }
@@ -202,8 +202,8 @@ impl CustomCommand for Delete {
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         self.confirmation
-            .require(&format!("Delete the archived messages for {}?", self.address))?;
-        client.print(&DeleteArchive { jid: self.address }, format_deleted).await
+            .require(&format!("Delete the archived messages for {}?", self.jid))?;
+        client.print(&DeleteArchive { jid: self.jid }, format_deleted).await
     }
 }
 

@@ -88,7 +88,7 @@ impl CustomCommand for Test {
                     host,
                     name,
                     change,
-                    person: username,
+                    username,
                     password,
                 },
                 format_report,

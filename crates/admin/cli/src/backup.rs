@@ -112,7 +112,7 @@ impl CustomCommand for Fetch {
 struct Restore {
     /// JID of the account or room. A room JID must include its domain.
     #[arg(value_name = "ACCOUNT")]
-    address: String,
+    jid: String,
     /// Backup name [default: the newest good backup].
     #[arg(long, value_name = "BACKUP")]
     from: Option<String>,
@@ -125,20 +125,20 @@ impl CustomCommand for Restore {
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         client.require_running()?;
-        let address = self.address;
+        let jid = self.jid;
         let backup = self.from;
-        let plan = client.call(&PlanRestore { address, backup }).await?;
+        let plan = client.call(&PlanRestore { jid, backup }).await?;
         let effects = plan.effects.iter().chain(&plan.warning).map(ToString::to_string);
         let question = format!(
             "Restore {} from the backup taken {}?",
-            plan.address,
+            plan.jid,
             format_timestamp(plan.backup.started_at)
         );
         self.confirmation
             .require(&effects.chain([question]).collect::<Vec<_>>().join("\n"))?;
 
         let request = StartRestore {
-            address: plan.address,
+            jid: plan.jid,
             backup: Some(plan.backup.name),
             merge: plan.exists,
         };
@@ -153,7 +153,7 @@ impl CustomCommand for Restore {
         let summary = restore
             .summary
             .iter()
-            .map(|summary| format!("{} restored; {summary}", restore.address));
+            .map(|summary| format!("{} restored; {summary}", restore.jid));
         let printout: Printout = summary.chain(restore.notes.iter().map(ToString::to_string)).collect();
         let failure = restore.failure.as_ref().map(ToString::to_string);
         client.output.print(&restore, printout.with_failure(failure))

@@ -35,7 +35,7 @@ pub(crate) struct Import {
     host: Option<String>,
     /// Import the certificate on all cluster nodes, including those that join later.
     #[arg(long = "all-nodes")]
-    everywhere: bool,
+    all_nodes: bool,
 }
 
 impl CustomCommand for Import {
@@ -47,7 +47,7 @@ impl CustomCommand for Import {
             host: self.host,
             key: self.key.map(|key| read(&key).map(Password::new)).transpose()?,
             chain: read(&self.chain)?,
-            everywhere: self.everywhere,
+            everywhere: self.all_nodes,
         };
         client.print(&request, InstalledCertificate::printout).await
     }

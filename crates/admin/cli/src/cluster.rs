@@ -62,9 +62,12 @@ impl CustomCommand for Nodes {
             "NODE", "NAME", "ADDRESS", "VERSION", "STATE", "LEADER", "SESSIONS", "JOINED",
         ];
         let mut table = Printout::table(&list.nodes, headings, node_row);
-        table
-            .text
-            .extend(cluster.refused.iter().map(|node| format!("\n{}", node.summary())));
+        table.text.extend(
+            cluster
+                .rejected_nodes
+                .iter()
+                .map(|node| format!("\n{}", node.summary())),
+        );
         client.output.print(&(), table)
     }
 }
@@ -75,12 +78,12 @@ fn node_row(node: &Node) -> [String; 8] {
         node.name.clone(),
         or_dash(node.addresses.first()),
         node.version.clone(),
-        match node.slow.as_ref().map(|slow| slow.waits_for) {
-            Some(SlowCause::Processor) => format!("{}, slow (CPU)", node.state),
+        match node.slow.as_ref().map(|slow| slow.bottleneck) {
+            Some(SlowCause::Cpu) => format!("{}, slow (CPU)", node.state),
             Some(SlowCause::Database) => format!("{}, slow (database)", node.state),
             None => node.state.to_string(),
         },
-        yes_or_no(node.senior),
+        yes_or_no(node.is_leader),
         or_dash(node.sessions),
         or_dash(node.joined_at.map(format_timestamp)),
     ]

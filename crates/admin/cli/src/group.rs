@@ -5,7 +5,7 @@ use ops::{
     Printout, format_timestamp,
     groups::{
         AddMembers, AddedMembers, ChangeGroup, CreateGroup, DeleteGroup, GrantGroupAdmin, Group, ListGroups,
-        ListMembers, MAX_BULK_LINES, RemoveMember, Sharing, ShowGroup, Shown,
+        ListMembers, MAX_BULK_LINES, RemoveMember, RosterVisibility, Sharing, ShowGroup,
     },
 };
 use serde_json::json;
@@ -159,7 +159,7 @@ pub(crate) struct Share {
     target: GroupArgs,
     /// Users whose rosters include the members.
     #[arg(long)]
-    with: Shown,
+    with: RosterVisibility,
     /// A group whose members see this group in their rosters. Requires --with groups or --with other-groups. May be
     /// repeated.
     #[arg(long, required_if_eq("with", "groups"))]
@@ -230,27 +230,27 @@ impl CustomCommand for NewMembers {
             };
             let result = client.call(&request).await?;
             for jid in request.members {
-                if self.admin && result.refused.iter().all(|rejected| rejected.jid != jid.trim()) {
+                if self.admin && result.rejected.iter().all(|rejected| rejected.jid != jid.trim()) {
                     let host = host.clone();
                     let group = group.clone();
                     client.call(&GrantGroupAdmin { host, group, jid }).await?;
                 }
             }
             added.added += result.added;
-            added.already += result.already;
-            for mut rejected in result.refused {
+            added.already_members += result.already_members;
+            for mut rejected in result.rejected {
                 rejected.line += index * MAX_BULK_LINES;
-                added.refused.push(rejected);
+                added.rejected.push(rejected);
             }
         }
 
-        let counts = format!("added: {}; already members: {}", added.added, added.already);
+        let counts = format!("added: {}; already members: {}", added.added, added.already_members);
         let rejected = added
-            .refused
+            .rejected
             .iter()
             .map(|entry| format!("rejected: {}: {}", entry.jid, entry.reason));
         let printout: Printout = [counts].into_iter().chain(rejected).collect();
-        let failure = (!added.refused.is_empty()).then_some("not all accounts were added");
+        let failure = (!added.rejected.is_empty()).then_some("not all accounts were added");
         client.output.print(&added, printout.with_failure(failure))
     }
 }

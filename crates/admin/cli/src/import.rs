@@ -104,16 +104,18 @@ fn failure(reason: Text) -> Failure {
 
 fn format_report(report: &Report) -> String {
     let Report {
-        is_rehearsal,
+        is_dry_run,
         host,
-        schema,
+        schema_version,
         ..
     } = report;
-    let mut text = match is_rehearsal {
+    let mut text = match is_dry_run {
         true => {
-            format!("Dry run: nothing was imported. Openfire (schema {schema}) has the following data for {host}.\n\n")
+            format!(
+                "Dry run: nothing was imported. Openfire (schema {schema_version}) has the following data for {host}.\n\n"
+            )
         }
-        false => format!("Imported Openfire (schema {schema}) into {host}.\n\n"),
+        false => format!("Imported Openfire (schema {schema_version}) into {host}.\n\n"),
     };
 
     let counts: Vec<_> = report
@@ -121,7 +123,7 @@ fn format_report(report: &Report) -> String {
         .iter()
         .filter(|(_, count)| **count != Count::default())
         .collect();
-    let imported_heading = if *is_rehearsal { "TO IMPORT" } else { "IMPORTED" };
+    let imported_heading = if *is_dry_run { "TO IMPORT" } else { "IMPORTED" };
     let table = Printout::table(
         &counts,
         [
@@ -138,7 +140,7 @@ fn format_report(report: &Report) -> String {
                 count.found.to_string(),
                 count.new.to_string(),
                 count.unchanged.to_string(),
-                count.left_out.to_string(),
+                count.skipped.to_string(),
                 count.removed.to_string(),
             ]
         },
@@ -150,11 +152,11 @@ fn format_report(report: &Report) -> String {
             text += &format!("\n\n{heading}\n{}", lines.join("\n"));
         }
     };
-    for (heading, is_loss) in [("Skipped:", true), ("Differences in Hearth:", false)] {
+    for (heading, is_skipped) in [("Skipped:", true), ("Differences in Hearth:", false)] {
         let groups = report
-            .notes
+            .item_warnings
             .iter()
-            .filter(|group| group.is_loss == is_loss)
+            .filter(|group| group.is_skipped == is_skipped)
             .map(|group| {
                 let (items, more) = group.format_locations(MAX_LISTED_ITEMS);
                 let more = if more > 0 {
@@ -163,7 +165,7 @@ fn format_report(report: &Report) -> String {
                     String::new()
                 };
                 let label = group.category.label().0;
-                let reason = one_line(&group.why.to_string());
+                let reason = one_line(&group.reason.to_string());
                 format!("- {label} ({}): {reason}\n    {}{more}", group.count, one_line(&items))
             });
         section(heading, groups.collect());
@@ -179,9 +181,9 @@ fn format_report(report: &Report) -> String {
     section(
         "Note:",
         report
-            .remarks
+            .server_warnings
             .iter()
-            .map(|remark| format!("- {}", one_line(&remark.to_string())))
+            .map(|warning| format!("- {}", one_line(&warning.to_string())))
             .collect(),
     );
     text

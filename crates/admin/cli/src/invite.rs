@@ -118,7 +118,7 @@ fn row(invitation: &Invitation) -> [String; 8] {
         or_dash(invitation.account.as_ref()),
         invitation.uses.to_string(),
         format_timestamp(invitation.expires_at),
-        invitation.made_by.clone(),
+        invitation.created_by.clone(),
     ]
 }
 
@@ -127,7 +127,7 @@ fn row(invitation: &Invitation) -> [String; 8] {
 pub(crate) struct PasswordLinks {
     /// Account JIDs, such as alice@localhost.
     #[arg(value_name = "ACCOUNT", required_unless_present = "file")]
-    addresses: Vec<String>,
+    jids: Vec<String>,
     /// File containing additional JIDs, one per line.
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
@@ -153,7 +153,7 @@ impl CustomCommand for PasswordLinks {
             return client.output.print(&(), table.with_failure(failure));
         }
 
-        if let ([jid], None) = (self.addresses.as_slice(), &self.file) {
+        if let ([jid], None) = (self.jids.as_slice(), &self.file) {
             return client
                 .print(&CreatePasswordLink { jid: jid.clone(), days }, format_links)
                 .await;
@@ -201,13 +201,13 @@ impl PasswordLinks {
 
     /// Collects the JIDs from the arguments and from `--file`.
     fn jids(&self) -> Result<Vec<String>, Failure> {
-        let mut addresses = self.addresses.clone();
+        let mut jids = self.jids.clone();
         if let Some(path) = &self.file {
             let text = fs::read_to_string(path)
                 .map_err(|error| Failure::Usage(format!("failed to read {}: {error}", path.display())))?;
             let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
-            addresses.extend(lines.map(str::to_owned));
+            jids.extend(lines.map(str::to_owned));
         }
-        Ok(addresses)
+        Ok(jids)
     }
 }

@@ -50,7 +50,7 @@ impl CustomCommand for Log {
             node: self.node.unwrap_or_default(),
             after: String::new(),
             level: self.level,
-            part: self.module,
+            module: self.module,
             text: self.text,
             limit: Some(self.lines),
         };

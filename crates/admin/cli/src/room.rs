@@ -243,7 +243,7 @@ impl CustomCommand for Visits {
                     .left_at
                     .map_or_else(|| "still present".to_owned(), format_timestamp);
                 [
-                    format_timestamp(visit.entered_at),
+                    format_timestamp(visit.joined_at),
                     left,
                     visit.jid.clone(),
                     visit.nick.clone(),
@@ -294,7 +294,7 @@ pub(crate) struct SetAffiliations {
     affiliation: Affiliation,
     /// User JID, such as alice@localhost, or a domain to ban.
     #[arg(required = true, value_name = "ACCOUNT|DOMAIN")]
-    addresses: Vec<String>,
+    jids: Vec<String>,
     /// Reason shown to the room's occupants.
     #[arg(long, default_value = "")]
     reason: String,
@@ -304,7 +304,7 @@ impl CustomCommand for SetAffiliations {
     const COMMAND: &str = "room.affiliation.set";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        for address in self.addresses {
+        for address in self.jids {
             let request = SetAffiliation {
                 room: self.room.clone(),
                 address,

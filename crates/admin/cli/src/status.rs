@@ -130,7 +130,7 @@ fn section(name: &str, values: impl IntoIterator<Item = String>, if_empty: &str)
 
 fn format_node(node: &Node) -> String {
     let marks = [
-        node.senior.then_some(", leader"),
+        node.is_leader.then_some(", leader"),
         node.slow.is_some().then_some(", slow"),
     ];
     let marks: String = marks.into_iter().flatten().collect();
@@ -151,7 +151,7 @@ fn format_backup(last: &LastBackup) -> Vec<String> {
         Some(good) => format!(
             "good, created at {} by {}",
             format_timestamp(good.started_at),
-            good.server
+            good.node
         ),
         None => "none yet".to_owned(),
     };

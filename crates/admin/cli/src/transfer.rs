@@ -15,7 +15,7 @@ use clap::Args;
 use i18n::{Text, Translatable as _, counted};
 use import::accounts::{
     AccountRecord, ExportAccount, ExportAccounts, ImportAccounts, ImportResult, MAX_LISTED_EXISTING_ACCOUNTS,
-    OmittedData, RefusedAccount,
+    OmittedData, RejectedAccount,
 };
 use ops::{MAX_PAGE_SIZE, Page, properties::ShowProperty};
 
@@ -96,7 +96,7 @@ const MAX_LISTED_RECORDS: usize = 10_000;
 const UNCHANGED_NOTE: &str = "; they were not changed, and no contacts or messages were imported for them";
 
 /// A parsed record, or the reason its line was rejected.
-type Line = Result<AccountRecord, RefusedAccount>;
+type Line = Result<AccountRecord, RejectedAccount>;
 
 /// Exports all data for one account as an XEP-0227 document.
 async fn export_xep0227(jid: String, file: Option<PathBuf>, client: &mut Client) -> Result<(), Failure> {
@@ -260,7 +260,7 @@ fn is_sql(start: &[u8]) -> bool {
 fn print_result(totals: &ImportResult, options: &ImportOptions, output: crate::Output) -> Result<(), Failure> {
     output.print(totals, format_report(totals))?;
     if totals.created == 0 && totals.existing == 0 {
-        let reason = match totals.refused.first() {
+        let reason = match totals.rejected.first() {
             Some(rejected) => describe_rejected(rejected),
             None => "there are no accounts in the input".to_owned(),
         };
@@ -268,7 +268,7 @@ fn print_result(totals: &ImportResult, options: &ImportOptions, output: crate::O
     }
 
     let fails_on_existing = totals.existing > 0 && !options.skip_existing;
-    if totals.refused.is_empty() && !fails_on_existing {
+    if totals.rejected.is_empty() && !fails_on_existing {
         return Ok(());
     }
     let hint = if fails_on_existing {
@@ -332,7 +332,7 @@ impl Lines {
 
     /// Parses one line. The error never quotes the line, which may contain a password.
     fn parse_record(&self, line: &[u8]) -> Line {
-        serde_json::from_slice(line).map_err(|error| RefusedAccount {
+        serde_json::from_slice(line).map_err(|error| RejectedAccount {
             jid: format!("line {}", self.line_number),
             reason: Text::untranslated(format!("is not a valid record: see column {}", error.column())),
         })
@@ -353,14 +353,14 @@ fn derive_keys(batch: &mut [Line], iterations: u32) {
 fn derive_one(line: &mut Line, iterations: u32) {
     let Ok(record) = line else { return };
     if let Err(error) = record.derive_keys(iterations) {
-        *line = Err(RefusedAccount {
+        *line = Err(RejectedAccount {
             jid: record.jid.clone(),
             reason: error.text(),
         });
     }
 }
 
-fn split_rejected(batch: Vec<Line>) -> (Vec<AccountRecord>, Vec<RefusedAccount>) {
+fn split_rejected(batch: Vec<Line>) -> (Vec<AccountRecord>, Vec<RejectedAccount>) {
     let mut records = Vec::new();
     let mut rejected = Vec::new();
     for line in batch {
@@ -375,20 +375,20 @@ fn split_rejected(batch: Vec<Line>) -> (Vec<AccountRecord>, Vec<RefusedAccount>)
 pub(super) fn add_result(totals: &mut ImportResult, result: ImportResult) {
     totals.created += result.created;
     totals.existing += result.existing;
-    let remaining = MAX_LISTED_EXISTING_ACCOUNTS.saturating_sub(totals.existing_named.len());
+    let remaining = MAX_LISTED_EXISTING_ACCOUNTS.saturating_sub(totals.existing_jids.len());
     totals
-        .existing_named
-        .extend(result.existing_named.into_iter().take(remaining));
+        .existing_jids
+        .extend(result.existing_jids.into_iter().take(remaining));
     totals.without_password.extend(result.without_password);
     totals.sha_1_only += result.sha_1_only;
-    add_rejected(totals, result.refused);
-    let remaining = MAX_LISTED_RECORDS.saturating_sub(totals.left_out.len());
-    totals.left_out.extend(result.left_out.into_iter().take(remaining));
+    add_rejected(totals, result.rejected);
+    let remaining = MAX_LISTED_RECORDS.saturating_sub(totals.omitted.len());
+    totals.omitted.extend(result.omitted.into_iter().take(remaining));
 }
 
-pub(super) fn add_rejected(totals: &mut ImportResult, rejected: Vec<RefusedAccount>) {
-    let remaining = MAX_LISTED_RECORDS.saturating_sub(totals.refused.len());
-    totals.refused.extend(rejected.into_iter().take(remaining));
+pub(super) fn add_rejected(totals: &mut ImportResult, rejected: Vec<RejectedAccount>) {
+    let remaining = MAX_LISTED_RECORDS.saturating_sub(totals.rejected.len());
+    totals.rejected.extend(rejected.into_iter().take(remaining));
 }
 
 fn format_report(imported: &ImportResult) -> String {
@@ -412,31 +412,31 @@ fn format_report(imported: &ImportResult) -> String {
             imported.sha_1_only
         ));
     }
-    for rejected in &imported.refused {
+    for rejected in &imported.rejected {
         text.push_str(&format!("\nrejected: {}", describe_rejected(rejected)));
     }
-    if imported.refused.len() >= MAX_LISTED_RECORDS {
+    if imported.rejected.len() >= MAX_LISTED_RECORDS {
         text.push_str("\nrejected: more records, not listed here");
     }
-    text + &describe_omissions(&imported.left_out)
+    text + &describe_omissions(&imported.omitted)
 }
 
 /// Formats a rejected record. If the record could not be parsed, its `jid` field holds a location instead, and the
 /// reason continues the sentence: "line 3 is not a valid record". An actual JID is separated from the reason by a
 /// colon.
-fn describe_rejected(rejected: &RefusedAccount) -> String {
-    let RefusedAccount { jid, reason } = rejected;
+fn describe_rejected(rejected: &RejectedAccount) -> String {
+    let RejectedAccount { jid, reason } = rejected;
     let separator = if jid.contains('@') { ": " } else { " " };
     format!("{jid}{separator}{reason}")
 }
 
 /// Lists the first few accounts that already existed, counts the rest, and notes that they were left unchanged.
 fn describe_existing(imported: &ImportResult) -> String {
-    if imported.existing_named.is_empty() {
+    if imported.existing_jids.is_empty() {
         return String::new();
     }
-    let names = imported.existing_named.join(", ");
-    match imported.existing - imported.existing_named.len() as u64 {
+    let names = imported.existing_jids.join(", ");
+    match imported.existing - imported.existing_jids.len() as u64 {
         0 => format!(" ({names}){UNCHANGED_NOTE}"),
         more => format!(" ({names}, and {more} more){UNCHANGED_NOTE}"),
     }

@@ -9,7 +9,7 @@ use std::{
 
 use i18n::Text;
 use import::{
-    accounts::{ImportAccounts, ImportArchive, ImportResult, OmittedData, RefusedAccount},
+    accounts::{ImportAccounts, ImportArchive, ImportResult, OmittedData, RejectedAccount},
     xep0227::reader::{self, AccountReader, ArchiveFile, ReaderItem},
 };
 use protocol::{Element, ns};
@@ -48,25 +48,25 @@ pub(super) async fn import(
 ) -> Result<(), Failure> {
     let mut batch = Batch::default();
     for item in AccountReader::new(file, source, host) {
-        let (address, xml, archive) = match item {
+        let (jid, xml, archive) = match item {
             ReaderItem::Account {
                 host,
                 user,
                 archive,
                 replacement_line,
             } => {
-                let address = reader::account_jid(&host, &user);
-                totals.left_out.extend(replacement_line.map(|line| OmittedData {
-                    jid: address.clone(),
+                let jid = reader::account_jid(&host, &user);
+                totals.omitted.extend(replacement_line.map(|line| OmittedData {
+                    jid: jid.clone(),
                     what: Text::untranslated(format!("invalid XML characters in line {line}")),
                 }));
                 let host = Element::new("host", ns::PORTABLE).attr("jid", host).child(user);
-                (address, host.to_xml(), archive)
+                (jid, host.to_xml(), archive)
             }
             ReaderItem::Problem { location, reason } => {
                 add_rejected(
                     totals,
-                    vec![RefusedAccount {
+                    vec![RejectedAccount {
                         jid: location,
                         reason: Text::untranslated(reason),
                     }],
@@ -76,7 +76,7 @@ pub(super) async fn import(
         };
 
         if let Some(archive) = archive {
-            import_with_archive(address, xml, archive, allow_lookalikes, client, totals).await?;
+            import_with_archive(jid, xml, archive, allow_lookalikes, client, totals).await?;
             continue;
         }
         if batch.accounts.len() >= ACCOUNTS_PER_REQUEST || batch.bytes + xml.len() > BYTES_PER_REQUEST {
@@ -85,7 +85,7 @@ pub(super) async fn import(
                 .await?;
         }
         batch.bytes += xml.len();
-        batch.accounts.push((address, xml));
+        batch.accounts.push((jid, xml));
     }
     batch.send(allow_lookalikes, client, totals).await
 }
@@ -93,7 +93,7 @@ pub(super) async fn import(
 /// Imports an account and its message archive in three steps: creates the account marked as incomplete, uploads the
 /// archive, and then sends the account again to mark it complete. If this is interrupted, the next import finishes it.
 async fn import_with_archive(
-    address: String,
+    jid: String,
     xml: String,
     archive: ArchiveFile,
     allow_lookalikes: bool,
@@ -102,7 +102,7 @@ async fn import_with_archive(
 ) -> Result<(), Failure> {
     let first = Batch {
         archives_follow: true,
-        ..Batch::single(address.clone(), xml.clone())
+        ..Batch::single(jid.clone(), xml.clone())
     };
     let mut created = ImportResult::default();
     first.send(allow_lookalikes, client, &mut created).await?;
@@ -112,31 +112,31 @@ async fn import_with_archive(
     }
 
     let completed = async {
-        send_archive(&address, archive, client, totals).await?;
-        let last = Batch::single(address.clone(), xml);
+        send_archive(&jid, archive, client, totals).await?;
+        let last = Batch::single(jid.clone(), xml);
         last.send(allow_lookalikes, client, totals).await
     };
     completed
         .await
-        .map_err(|failure| incomplete_import_error(&address, failure))
+        .map_err(|failure| incomplete_import_error(&jid, failure))
 }
 
 /// Uploads a new account's message archive in chunks.
 async fn send_archive(
-    address: &str,
+    jid: &str,
     archive: ArchiveFile,
     client: &mut Client,
     totals: &mut ImportResult,
 ) -> Result<(), Failure> {
     let read_error = |error: io::Error| {
         Failure::Operation(format!(
-            "failed to read the temporary file with the message archive for {address}: {error}"
+            "failed to read the temporary file with the message archive for {jid}: {error}"
         ))
     };
     let mut parts = archive.into_chunks().map_err(read_error)?;
     while let Some(part) = parts.next_chunk().map_err(read_error)? {
         let request = ImportArchive {
-            jid: address.to_owned(),
+            jid: jid.to_owned(),
             archive: part,
         };
         match client.try_call(&request).await? {
@@ -144,13 +144,13 @@ async fn send_archive(
             Err(problem) if problem.status >= 500 => return Err(Failure::Operation(problem.detail)),
             Err(problem) => {
                 let omitted = OmittedData {
-                    jid: address.to_owned(),
+                    jid: jid.to_owned(),
                     what: Text::untranslated(format!("part of the message archive: {}", problem.detail)),
                 };
                 add_result(
                     totals,
                     ImportResult {
-                        left_out: vec![omitted],
+                        omitted: vec![omitted],
                         ..ImportResult::default()
                     },
                 );
@@ -161,18 +161,18 @@ async fn send_archive(
 }
 
 /// Adds context that identifies the partially imported account.
-fn incomplete_import_error(address: &str, failure: Failure) -> Failure {
+fn incomplete_import_error(jid: &str, failure: Failure) -> Failure {
     let (Failure::Operation(reason) | Failure::Usage(reason)) = failure;
     Failure::Operation(format!(
-        "{reason}; {address} is incomplete and remains locked until you import it again"
+        "{reason}; {jid} is incomplete and remains locked until you import it again"
     ))
 }
 
 impl Batch {
-    fn single(address: String, xml: String) -> Self {
+    fn single(jid: String, xml: String) -> Self {
         Self {
             bytes: xml.len(),
-            accounts: vec![(address, xml)],
+            accounts: vec![(jid, xml)],
             archives_follow: false,
         }
     }
@@ -195,7 +195,7 @@ impl Batch {
             let rejected = send_accounts(slice::from_ref(account), &options, client, totals).await?;
             if let Some(reason) = rejected {
                 let jid = account.0.clone();
-                add_rejected(totals, vec![RefusedAccount { jid, reason }]);
+                add_rejected(totals, vec![RejectedAccount { jid, reason }]);
             }
         }
         Ok(())

@@ -43,7 +43,7 @@ pub(crate) struct CurrentUser {
     pub(crate) is_recently_authenticated: bool,
     pub(crate) has_second_factor: bool,
     /// Whether two-factor authentication (2FA) is mandatory for all administrators.
-    pub(crate) is_factor_required: bool,
+    pub(crate) is_second_factor_required: bool,
 }
 
 /// The only paths available to an administrator who has yet to enroll in mandatory 2FA.
@@ -56,24 +56,24 @@ pub(crate) fn require_login(pages: Router<Console>, console: &Console) -> Router
         .with_state(console.clone())
 }
 
-/// Wraps `page` in a check that the user's role satisfies `needs`.
-pub(crate) fn require_role(page: MethodRouter<Console>, needs: Permission) -> MethodRouter<Console> {
+/// Wraps `page` in a check that the user's role satisfies `permission`.
+pub(crate) fn require_role(page: MethodRouter<Console>, permission: Permission) -> MethodRouter<Console> {
     page.layer(from_fn(move |request: Request, next: Next| {
-        check_role(needs, request, next)
+        check_role(permission, request, next)
     }))
 }
 
 async fn authenticate(State(console): State<Console>, request: Request, next: Next) -> Response {
-    let Some(client) = request_checks::client_ip(&request) else {
+    let Some(client_ip) = request_checks::client_ip(&request) else {
         return error_page::without_layout(StatusCode::FORBIDDEN, t("Could not determine your IP address."));
     };
     // The browser requests live updates on its own, so they must not reset the idle timeout.
     let is_activity = !wants_events(&request);
-    let user = match cookies::login_token(request.headers(), console.channel) {
+    let user = match cookies::login_token(request.headers(), console.scheme) {
         Some(token) => match console
             .services
             .subsystem::<Logins>()
-            .find(&token, client, is_activity)
+            .find(&token, client_ip, is_activity)
             .await
         {
             Ok(login) => login.map(|login| CurrentUser::new(login, token)),
@@ -104,12 +104,12 @@ impl CurrentUser {
             token,
             is_recently_authenticated: login.is_recently_authenticated,
             has_second_factor: login.has_second_factor,
-            is_factor_required: login.is_second_factor_required,
+            is_second_factor_required: login.is_second_factor_required,
         }
     }
 
     fn must_enroll(&self) -> bool {
-        self.is_factor_required && !self.has_second_factor
+        self.is_second_factor_required && !self.has_second_factor
     }
 }
 
@@ -168,7 +168,7 @@ async fn handle_form_post(console: &Console, user: CurrentUser, request: Request
     parts.extensions.insert(fields);
     let request = Request::from_parts(parts, Body::empty());
     let change = language::Locale::current().scope(async move { next.run(request).await });
-    console.changes.spawn(change).await.unwrap_or_else(|_| {
+    console.form_tasks.spawn(change).await.unwrap_or_else(|_| {
         error_page::without_layout(
             StatusCode::INTERNAL_SERVER_ERROR,
             t("The request failed. See the server log for details."),
@@ -195,10 +195,10 @@ pub(crate) async fn read_form(request: Request) -> Result<(Parts, Fields), Respo
     }
 }
 
-async fn check_role(needs: Permission, request: Request, next: Next) -> Response {
+async fn check_role(permission: Permission, request: Request, next: Next) -> Response {
     let user = request.extensions().get::<CurrentUser>();
     match user {
-        Some(user) if needs.allows(user.actor.role()) => next.run(request).await,
+        Some(user) if permission.allows(user.actor.role()) => next.run(request).await,
         Some(user) => error_page::without_layout(
             StatusCode::FORBIDDEN,
             &t2(

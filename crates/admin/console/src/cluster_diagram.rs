@@ -26,7 +26,7 @@ pub(crate) struct Member<'a> {
     pub(crate) severity: &'static str,
     pub(crate) state: &'a str,
     /// Whether the node has stopped responding.
-    pub(crate) is_silent: bool,
+    pub(crate) is_unresponsive: bool,
     pub(crate) is_leader: bool,
     pub(crate) is_local: bool,
     /// The node's own report, which includes its view of its links.
@@ -43,9 +43,9 @@ struct Dot {
     full_name: String,
     severity: &'static str,
     state: String,
-    is_silent: bool,
+    is_unresponsive: bool,
     /// Whether the node is the cluster's leader.
-    is_senior: bool,
+    is_leader: bool,
 }
 
 /// A link between two members.
@@ -90,8 +90,8 @@ impl Diagram {
             full_name: member.name.to_owned(),
             severity: member.severity,
             state: member.state.to_owned(),
-            is_silent: member.is_silent,
-            is_senior: member.is_leader,
+            is_unresponsive: member.is_unresponsive,
+            is_leader: member.is_leader,
         });
         let pairs = (0..members.len()).flat_map(|one| (one + 1..members.len()).map(move |other| (one, other)));
         Some(Self {
@@ -120,7 +120,7 @@ impl Line {
             .into_iter()
             .filter_map(|(from, to)| link_report(from, to))
             .collect();
-        let state = if a.is_silent || b.is_silent {
+        let state = if a.is_unresponsive || b.is_unresponsive {
             "cut"
         } else if ends.is_empty() {
             "unknown"
@@ -133,7 +133,7 @@ impl Line {
         let is_up = state == "up";
         let round_trip = ends.iter().filter_map(|end| end.round_trip_micros).max();
         // Both ends count the same bytes, one as sent and one as received.
-        let traffic = ends.iter().filter_map(|end| end.per_sec).max();
+        let traffic = ends.iter().filter_map(|end| end.bytes_per_sec).max();
         let is_labeled = members.len() <= MAX_FULLY_LABELED_NODES || a.is_local || b.is_local || state == "cut";
 
         Self {
@@ -224,7 +224,7 @@ mod tests {
                     node: *node,
                     is_up: *is_up,
                     round_trip_micros: Some(400 * node),
-                    per_sec: Some(1024),
+                    bytes_per_sec: Some(1024),
                     ..LinkInfo::default()
                 })
                 .collect(),
@@ -238,7 +238,7 @@ mod tests {
             name: "a name that is far too long to be drawn",
             severity: "good",
             state: "live",
-            is_silent: false,
+            is_unresponsive: false,
             is_leader: node == 1,
             is_local: node == 1,
             report,
@@ -268,7 +268,7 @@ mod tests {
         let up = report(&[(2, true)]);
         let back = report(&[(1, true)]);
         let silent = Member {
-            is_silent: true,
+            is_unresponsive: true,
             ..member(3, None)
         };
         let diagram = Diagram::new(&[member(1, Some(&up)), member(2, Some(&back)), silent]).unwrap();

@@ -18,63 +18,63 @@ pub(crate) struct PlainError(pub(crate) StatusCode, pub(crate) &'static str);
 
 #[derive(Template)]
 #[template(path = "error_plain.html")]
-struct BarePage<'a> {
+struct PageWithoutLayout<'a> {
     style: &'static str,
     icon: &'static str,
     title: &'a str,
-    why: &'a str,
+    message: &'a str,
 }
 
 #[derive(Template)]
 #[template(path = "error.html")]
-struct FramedPage<'a> {
-    frame: PageLayout,
-    why: &'a str,
+struct PageWithLayout<'a> {
+    layout: PageLayout,
+    message: &'a str,
 }
 
 /// Renders an error page without the menu and banner.
 pub(crate) fn without_layout(status: StatusCode, message: &str) -> Response {
-    let page = BarePage {
+    let page = PageWithoutLayout {
         style: assets::style(),
         icon: assets::icon(),
         title: title(status),
-        why: message,
+        message,
     };
     (status, render_html(&page)).into_response()
 }
 
 /// Renders an error page with the menu and banner.
-pub(crate) fn with_layout(mut frame: PageLayout, status: StatusCode, message: &str) -> Response {
-    frame.title = title(status).to_owned();
-    (status, render_html(&FramedPage { frame, why: message })).into_response()
+pub(crate) fn with_layout(mut layout: PageLayout, status: StatusCode, message: &str) -> Response {
+    layout.title = title(status).to_owned();
+    (status, render_html(&PageWithLayout { layout, message })).into_response()
 }
 
 /// Maps an operation error to an HTTP status.
 pub(crate) fn status(error: &OpsError) -> StatusCode {
     match error {
         OpsError::PermissionDenied { .. } => StatusCode::FORBIDDEN,
-        OpsError::NoHost { .. }
-        | OpsError::NoAccount(_)
-        | OpsError::NoProperty { .. }
-        | OpsError::NoNode(_)
-        | OpsError::NoRoom(_)
+        OpsError::HostNotFound { .. }
+        | OpsError::AccountNotFound(_)
+        | OpsError::PropertyNotFound { .. }
+        | OpsError::NodeNotFound(_)
+        | OpsError::RoomNotFound(_)
         | OpsError::InvalidRoomJid(_)
-        | OpsError::NoGroup(_)
+        | OpsError::GroupNotFound(_)
         | OpsError::NotMember(_)
-        | OpsError::NoMessage
-        | OpsError::NoInvitation
-        | OpsError::NoFile
-        | OpsError::NoPubsubNode(_)
-        | OpsError::NoBackup(_)
-        | OpsError::NoReport
-        | OpsError::NoDevice
-        | OpsError::NoAuthBackend(_)
-        | OpsError::NoCache(_)
-        | OpsError::NoSession(_)
+        | OpsError::MessageNotFound
+        | OpsError::InvitationNotFound
+        | OpsError::FileNotFound
+        | OpsError::PubsubNodeNotFound(_)
+        | OpsError::BackupNotFound(_)
+        | OpsError::ReportNotFound
+        | OpsError::DeviceNotFound
+        | OpsError::AuthBackendNotFound(_)
+        | OpsError::CacheNotFound(_)
+        | OpsError::SessionNotFound(_)
         | OpsError::InvalidSessionJid(_)
-        | OpsError::NoToken(_)
-        | OpsError::NoIntegration(_)
-        | OpsError::NoPropertyChange(_)
+        | OpsError::TokenNotFound(_)
+        | OpsError::IntegrationNotFound(_)
+        | OpsError::PropertyChangeNotFound(_)
         | OpsError::InvalidAccountJid(_) => StatusCode::NOT_FOUND,
         OpsError::TooManyCodes | OpsError::TooManyAttempts => StatusCode::TOO_MANY_REQUESTS,
         OpsError::BadCursor | OpsError::MalformedField { .. } => StatusCode::BAD_REQUEST,

@@ -23,10 +23,10 @@ pub(crate) struct PageLayout {
     /// The pages in the current menu section.
     pub(crate) tabs: Vec<Tab>,
     /// URL of the manual chapter that covers this page.
-    pub(crate) chapter: String,
+    pub(crate) manual_url: String,
     pub(crate) banner: Banner,
     /// The user's JID.
-    pub(crate) who: String,
+    pub(crate) user_jid: String,
     pub(crate) role: String,
     /// Determines which buttons are shown; see [`PageLayout::may`].
     permissions: Role,
@@ -57,9 +57,9 @@ impl PageLayout {
             notice: None,
             menu,
             tabs,
-            chapter: manual::chapter(path),
+            manual_url: manual::chapter(path),
             banner: Banner::from_summary(summary),
-            who: user.actor.to_string(),
+            user_jid: user.actor.to_string(),
             role: translate_message(role),
             permissions: role.clone(),
             csrf: user.token.csrf(),
@@ -85,11 +85,11 @@ impl Banner {
         let failed = describe_failed_nodes(&summary.failed);
 
         let (severity, text) = match (summary.state, summary.members, failed) {
-            (NodeState::Alone, _, _) if summary.problem.is_some() => {
+            (NodeState::Standalone, _, _) if summary.problem.is_some() => {
                 ("bad", with_problem(t("This node is not in the cluster")))
             }
-            (NodeState::Alone, _, Some(failed)) => ("bad", format!("{}. {failed}", t("Clustering is disabled"))),
-            (NodeState::Alone, _, None) => ("calm", t("Clustering is disabled").to_owned()),
+            (NodeState::Standalone, _, Some(failed)) => ("bad", format!("{}. {failed}", t("Clustering is disabled"))),
+            (NodeState::Standalone, _, None) => ("calm", t("Clustering is disabled").to_owned()),
             (NodeState::Member, members, Some(failed)) => {
                 ("bad", format!("{}: {failed}", t2("{0} of {1} members", members, total)))
             }
@@ -190,7 +190,7 @@ mod tests {
             name: format!("n{number}"),
             link_name: format!("n{number}"),
             slowness: ops::cluster::Slow {
-                waits_for: ops::cluster::SlowCause::Processor,
+                bottleneck: ops::cluster::SlowCause::Cpu,
                 since: ops::time(0),
             },
         };
@@ -204,7 +204,7 @@ mod tests {
                 "5 members, leader n1 · n1, n2, n3 are slow",
             ),
             (NodeState::Member, 4, "warn", "5 members, leader n1 · 4 nodes are slow"),
-            (NodeState::Alone, 1, "warn", "Clustering is disabled · n1 is slow"),
+            (NodeState::Standalone, 1, "warn", "Clustering is disabled · n1 is slow"),
             (
                 NodeState::Fenced,
                 1,
@@ -235,7 +235,7 @@ mod tests {
         );
         check_failed(NodeState::Member, 1, &[("chat3", None)], "1 of 2 members: chat3 fenced");
         check_failed(
-            NodeState::Alone,
+            NodeState::Standalone,
             0,
             &[silent],
             "Clustering is disabled. chat2 unresponsive since 1970-01-01 00:00 UTC",
@@ -251,9 +251,9 @@ mod tests {
 
     #[test]
     fn banner_shows_cluster_state() {
-        check(NodeState::Alone, 0, None, None, ("calm", "Clustering is disabled"));
+        check(NodeState::Standalone, 0, None, None, ("calm", "Clustering is disabled"));
         let text = "This node is not in the cluster: no port is free";
-        check(NodeState::Alone, 0, None, Some("no port is free"), ("bad", text));
+        check(NodeState::Standalone, 0, None, Some("no port is free"), ("bad", text));
         let text = "Single-node cluster: no failover";
         check(NodeState::Member, 1, Some("n1"), None, ("warn", text));
         check(NodeState::Member, 3, Some("n1"), None, ("good", "3 members, leader n1"));

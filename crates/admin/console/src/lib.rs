@@ -53,19 +53,19 @@ use ops::Services;
 use tokio::sync::Semaphore;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-pub use chat::chat_pages;
-pub use invite::invite_pages;
+pub use chat::web_client_router;
+pub use invite::invite_router;
 pub use routes::{RouteInfo, table};
-pub use self_service::account_pages;
-pub use start_page::start_pages;
+pub use self_service::portal_router;
+pub use start_page::start_page_router;
 
-/// Transport security between the browser and the listener.
+/// The URL scheme that a listener serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Channel {
+pub enum Scheme {
     /// Plain HTTP, only for browsers on this machine.
-    Plain,
+    Http,
     /// HTTPS.
-    Tls,
+    Https,
 }
 
 /// State shared by all handlers. Keep it small, because each route holds several clones.
@@ -76,19 +76,19 @@ pub(crate) struct Console {
     setup: Arc<Setup>,
     /// Directory containing the built manual. May not exist.
     manual: Arc<Path>,
-    channel: Channel,
+    scheme: Scheme,
     stop: CancellationToken,
     /// Tracks in-flight form submissions so that shutdown can wait for them.
-    changes: TaskTracker,
+    form_tasks: TaskTracker,
     /// Limits the concurrent event streams of pages whose content updates live.
     live_streams: Arc<Semaphore>,
     /// Limits the concurrent event streams of all other pages, which update only their cluster status banner.
     banner_streams: Arc<Semaphore>,
 }
 
-impl FromRef<Console> for Channel {
+impl FromRef<Console> for Scheme {
     fn from_ref(console: &Console) -> Self {
-        console.channel
+        console.scheme
     }
 }
 
@@ -100,28 +100,28 @@ const MAX_BANNER_STREAMS: usize = 24;
 
 /// Builds the console's router for one listener. `manual` is the directory containing the built manual.
 ///
-/// Live updates end when `stop` is canceled. Form submissions are spawned on `changes` so that they complete even if
+/// Live updates end when `stop` is canceled. Form submissions are spawned on `form_tasks` so that they complete even if
 /// the browser disconnects; wait for those tasks before closing the database.
 pub fn pages(
     services: Arc<Services>,
     setup: Setup,
     manual: &Path,
-    channel: Channel,
+    scheme: Scheme,
     stop: &CancellationToken,
-    changes: &TaskTracker,
+    form_tasks: &TaskTracker,
 ) -> Router {
     let console = Console {
         services,
         setup: Arc::new(setup),
         manual: manual.into(),
-        channel,
+        scheme,
         stop: stop.clone(),
-        changes: changes.clone(),
+        form_tasks: form_tasks.clone(),
         live_streams: Arc::new(Semaphore::new(MAX_LIVE_STREAMS)),
         banner_streams: Arc::new(Semaphore::new(MAX_BANNER_STREAMS)),
     };
     let protected = auth::require_login(routes::protected(&console), &console);
     let all_routes = routes::public(&console).fallback_service(protected);
     let checked = request_checks::wrap(all_routes, &console);
-    checked.layer(from_fn_with_state(channel, language::set_language))
+    checked.layer(from_fn_with_state(scheme, language::set_language))
 }

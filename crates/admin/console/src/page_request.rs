@@ -85,9 +85,9 @@ impl FromRequestParts<Console> for PageRequest {
             user,
             query: Fields::parse(parts.uri.query().unwrap_or_default().as_bytes()),
             form: parts.extensions.get::<Fields>().cloned().unwrap_or_default(),
-            origin: request_checks::origin(console.channel, parts),
+            origin: request_checks::origin(console.scheme, parts),
             first_invitation: Cookie::Invitation
-                .read(&parts.headers, console.channel)
+                .read(&parts.headers, console.scheme)
                 .map(str::to_owned),
             path: parts.uri.path().to_owned(),
             params,
@@ -159,11 +159,11 @@ impl PageRequest {
     }
 
     /// Builds the shared layout for a page with the given title.
-    pub(crate) async fn frame(&self, title: &str) -> PageLayout {
+    pub(crate) async fn layout(&self, title: &str) -> PageLayout {
         let summary = self.services().clustering.summary().await;
-        let mut frame = PageLayout::new(title, &self.path, &self.user, &summary);
-        frame.notice = self.notice();
-        frame
+        let mut layout = PageLayout::new(title, &self.path, &self.user, &summary);
+        layout.notice = self.notice();
+        layout
     }
 
     /// Redirects to `path` after a successful change, showing `notice` as a flash message.
@@ -188,7 +188,7 @@ impl PageRequest {
     /// Converts a rejection into a response.
     pub(crate) async fn reject(&self, rejection: Rejection) -> Response {
         match rejection {
-            Rejection::Error(status, message) => error_page::with_layout(self.frame("").await, status, &message),
+            Rejection::Error(status, message) => error_page::with_layout(self.layout("").await, status, &message),
             Rejection::Confirmation(page) => *page,
         }
     }

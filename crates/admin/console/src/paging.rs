@@ -25,7 +25,7 @@ pub(crate) struct Paging {
     /// `None` on the last page.
     pub(crate) next: Option<String>,
     /// A position label such as "Page 2" or "51–100 of 2,002". Empty if the position is unknown.
-    pub(crate) place: String,
+    pub(crate) position: String,
     /// Each page size and its link, which is `None` for the current size. Empty if the list needs no pagination.
     pub(crate) sizes: Vec<(u32, Option<String>)>,
     /// Number of entries before this page, if known.
@@ -89,7 +89,7 @@ impl Paging {
         let is_paginated = !is_first || next.is_some() || size != default_size;
         let sizes = if is_paginated { SIZES.to_vec() } else { Vec::new() };
         Self {
-            place: number.map(|number| t1("Page {0}", number)).unwrap_or_default(),
+            position: number.map(|number| t1("Page {0}", number)).unwrap_or_default(),
             offset: number.map(|number| u64::from(number - 1) * u64::from(size)),
             sizes: sizes
                 .into_iter()
@@ -112,7 +112,7 @@ impl Paging {
         {
             let last = skipped + page_len as u64;
             let [from, to, total] = [skipped + 1, last, total.max(last)].map(format::count);
-            self.place = match is_truncated {
+            self.position = match is_truncated {
                 true => t3("{0}–{1} of more than {2}", from, to, total),
                 false => t3("{0}–{1} of {2}", from, to, total),
             };
@@ -154,8 +154,11 @@ mod tests {
             assert_eq!(open(&urls[index]).previous.as_ref(), Some(&urls[index - 1]));
         }
         let last = open(&urls[14]).with_total(200, 100_002, false);
-        assert_eq!((&*last.place, &last.first), ("2,801–3,000 of 100,002", &urls[0]));
+        assert_eq!((&*last.position, &last.first), ("2,801–3,000 of 100,002", &urls[0]));
         let earlier_pages = std::iter::successors(Some(last), |page| page.previous.as_deref().map(open));
-        assert_eq!(earlier_pages.last().map(|page| page.place).as_deref(), Some("Page 5"));
+        assert_eq!(
+            earlier_pages.last().map(|page| page.position).as_deref(),
+            Some("Page 5")
+        );
     }
 }

@@ -28,7 +28,7 @@ use crate::{
 #[derive(Template)]
 #[template(path = "reauth.html")]
 struct Page<'a> {
-    frame: PageLayout,
+    layout: PageLayout,
     /// The path that the original form was submitted to.
     path: &'a str,
     /// The original form's fields, which are resubmitted along with the credentials.
@@ -52,9 +52,9 @@ const CONFIRMED_PATH: &str = "/me/confirmed";
 #[derive(Template)]
 #[template(path = "confirmed.html")]
 struct ConfirmedPage {
-    frame: PageLayout,
+    layout: PageLayout,
     /// Whether re-authentication succeeded.
-    is_proven: bool,
+    is_reauthenticated: bool,
 }
 
 pub(crate) fn routes() -> Vec<Route> {
@@ -63,8 +63,8 @@ pub(crate) fn routes() -> Vec<Route> {
 
 async fn confirmed_page(request: PageRequest) -> PageResult {
     Ok(render_html(&ConfirmedPage {
-        frame: request.frame(t("Confirm your identity")).await,
-        is_proven: request.user.is_recently_authenticated,
+        layout: request.layout(t("Confirm your identity")).await,
+        is_reauthenticated: request.user.is_recently_authenticated,
     }))
 }
 
@@ -77,7 +77,7 @@ async fn check(State(console): State<Console>, request: Request, next: Next) -> 
     let extensions = request.extensions();
     let user = extensions.get::<CurrentUser>().cloned();
     let fields = extensions.get::<Fields>().cloned();
-    let (Some(user), Some(fields), Some(client)) = (user, fields, request_checks::client_ip(&request)) else {
+    let (Some(user), Some(fields), Some(client_ip)) = (user, fields, request_checks::client_ip(&request)) else {
         return PlainError(StatusCode::UNAUTHORIZED, t("You are not logged in.")).into_response();
     };
     if user.is_recently_authenticated {
@@ -92,7 +92,7 @@ async fn check(State(console): State<Console>, request: Request, next: Next) -> 
     let password = Password::new(fields.raw(PASSWORD_FIELD).to_owned());
     let code = fields.raw(CODE_FIELD);
     let logins = console.services.subsystem::<Logins>();
-    let confirmation = logins.reauthenticate(&user.actor, &user.token, &password, code, client);
+    let confirmation = logins.reauthenticate(&user.actor, &user.token, &password, code, client_ip);
     match confirmation.await {
         Ok(()) => next.run(request).await,
         Err(error) => show_form(&console, &user, &path, &fields, Some(error)).await,
@@ -115,7 +115,7 @@ async fn show_form(
     let host = actor.rsplit('@').next();
     let page = Page {
         providers: sso::console_links(&console.services, host, CONFIRMED_PATH),
-        frame: PageLayout::new(t("Confirm your identity"), path, user, &summary),
+        layout: PageLayout::new(t("Confirm your identity"), path, user, &summary),
         path,
         fields: fields
             .iter()

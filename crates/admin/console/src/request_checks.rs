@@ -22,7 +22,7 @@ use axum::{
     response::{IntoResponse, Redirect, Response},
 };
 
-use crate::{Channel, Console, error_page, language::t, pages::login::safe_path};
+use crate::{Console, Scheme, error_page, language::t, pages::login::safe_path};
 
 /// Long enough for the slowest pages, which wait for other nodes or the database.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
@@ -62,7 +62,7 @@ async fn handle(State(console): State<Console>, request: Request, next: Next) ->
     };
 
     set_security_headers(response.headers_mut());
-    if needs_hsts(console.channel, host) {
+    if needs_hsts(console.scheme, host) {
         response
             .headers_mut()
             .insert(STRICT_TRANSPORT_SECURITY, HeaderValue::from_static(HSTS));
@@ -79,7 +79,7 @@ async fn run_with_timeout(request: Request, next: Next) -> Response {
 
 /// Applies the checks, timeout and security headers for end-user pages on the public HTTP listeners.
 pub(crate) async fn serve_public(
-    channel: Channel,
+    scheme: Scheme,
     render_error: fn(StatusCode, &str) -> Response,
     request: Request,
     next: Next,
@@ -89,7 +89,7 @@ pub(crate) async fn serve_public(
             StatusCode::FORBIDDEN,
             t("This form was submitted from another site. No changes were made."),
         )
-    } else if !is_secure_transport(channel, &request) {
+    } else if !is_secure_transport(scheme, &request) {
         render_error(
             StatusCode::FORBIDDEN,
             t("This page requires an encrypted connection. Use a link that begins with https."),
@@ -103,7 +103,7 @@ pub(crate) async fn serve_public(
 }
 
 /// Returns the console's origin as seen by the browser. The middleware has already validated the hostname.
-pub(crate) fn origin(channel: Channel, parts: &Parts) -> String {
+pub(crate) fn origin(scheme: Scheme, parts: &Parts) -> String {
     let header = |name: &str| parts.headers.get(name).and_then(|value| value.to_str().ok());
     let peer = parts
         .extensions
@@ -114,8 +114,8 @@ pub(crate) fn origin(channel: Channel, parts: &Parts) -> String {
         .get::<ConnectInfo<IpAddr>>()
         .map(|client| client.to_canonical())
         != peer;
-    let has_tls =
-        channel == Channel::Tls || header("x-forwarded-proto").map_or(is_forwarded, |scheme| scheme == "https");
+    let has_tls = scheme == Scheme::Https
+        || header("x-forwarded-proto").map_or(is_forwarded, |forwarded_proto| forwarded_proto == "https");
     let host = parts
         .uri
         .authority()
@@ -161,8 +161,8 @@ async fn is_known_host(console: &Console, host: Option<&str>) -> bool {
 /// Returns whether to send the HSTS header for this hostname.
 ///
 /// Loopback hosts are excluded, because HSTS applies to all ports and would affect every other local web server.
-fn needs_hsts(channel: Channel, host: Option<&str>) -> bool {
-    channel == Channel::Tls && host.is_some_and(|host| !is_loopback(host))
+fn needs_hsts(scheme: Scheme, host: Option<&str>) -> bool {
+    scheme == Scheme::Https && host.is_some_and(|host| !is_loopback(host))
 }
 
 /// Returns whether `host` is `localhost` or a loopback IP address.
@@ -197,7 +197,7 @@ fn rejection(console: &Console, request: &Request) -> Option<Response> {
         return Some(response);
     }
 
-    if console.channel == Channel::Plain && !is_local(request) {
+    if console.scheme == Scheme::Http && !is_local(request) {
         return Some(error_page::without_layout(
             StatusCode::FORBIDDEN,
             t(
@@ -257,16 +257,16 @@ fn is_local(request: &Request) -> bool {
 /// Requests from this machine or from a trusted proxy count as secure even without TLS, since a proxy is assumed to
 /// terminate TLS. The exception is a proxy that sends `X-Forwarded-Proto: http`: the browser's connection is then
 /// unencrypted, even if the proxy connects to this server over TLS. All other requests must use TLS.
-fn is_secure_transport(channel: Channel, request: &Request) -> bool {
+fn is_secure_transport(scheme: Scheme, request: &Request) -> bool {
     let peer = request.extensions().get::<ConnectInfo<SocketAddr>>();
     let peer = peer.map(|ConnectInfo(address)| address.ip().to_canonical());
     let is_forwarded = client_ip(request).is_some_and(|client| Some(client.to_canonical()) != peer);
     let is_trusted = is_forwarded || peer.is_some_and(|peer| peer.is_loopback());
-    let scheme = request.headers().get("x-forwarded-proto");
+    let forwarded_proto = request.headers().get("x-forwarded-proto");
     if is_trusted {
-        scheme.is_none_or(|scheme| scheme != "http")
+        forwarded_proto.is_none_or(|forwarded_proto| forwarded_proto != "http")
     } else {
-        channel == Channel::Tls
+        scheme == Scheme::Https
     }
 }
 
@@ -341,16 +341,16 @@ mod tests {
 
     #[test]
     fn hsts_requires_tls_and_non_loopback_host() {
-        for (channel, host, expected) in [
-            (Channel::Tls, Some("chat.example.org"), true),
-            (Channel::Tls, Some("192.0.2.7"), true),
-            (Channel::Tls, Some("localhost"), false),
-            (Channel::Tls, Some("127.0.0.2"), false),
-            (Channel::Tls, Some("[::1]"), false),
-            (Channel::Tls, None, false),
-            (Channel::Plain, Some("chat.example.org"), false),
+        for (scheme, host, expected) in [
+            (Scheme::Https, Some("chat.example.org"), true),
+            (Scheme::Https, Some("192.0.2.7"), true),
+            (Scheme::Https, Some("localhost"), false),
+            (Scheme::Https, Some("127.0.0.2"), false),
+            (Scheme::Https, Some("[::1]"), false),
+            (Scheme::Https, None, false),
+            (Scheme::Http, Some("chat.example.org"), false),
         ] {
-            assert_eq!(needs_hsts(channel, host), expected, "{host:?}");
+            assert_eq!(needs_hsts(scheme, host), expected, "{host:?}");
         }
     }
 
@@ -374,20 +374,20 @@ mod tests {
 
     #[test]
     fn secure_transport_requires_tls_loopback_or_trusted_proxy() {
-        for (channel, peer, browser, scheme, expected) in [
-            (Channel::Tls, "192.0.2.1", "192.0.2.1", "", true),
-            (Channel::Tls, "192.0.2.1", "192.0.2.1", "http", true),
-            (Channel::Tls, "10.0.0.1", "192.0.2.1", "https", true),
-            (Channel::Tls, "10.0.0.1", "192.0.2.1", "http", false),
-            (Channel::Plain, "192.0.2.1", "192.0.2.1", "", false),
-            (Channel::Plain, "192.0.2.1", "192.0.2.1", "https", false),
-            (Channel::Plain, "127.0.0.1", "127.0.0.1", "", true),
-            (Channel::Plain, "10.0.0.1", "192.0.2.1", "", true),
-            (Channel::Plain, "10.0.0.1", "192.0.2.1", "https", true),
-            (Channel::Plain, "10.0.0.1", "192.0.2.1", "http", false),
-            (Channel::Plain, "127.0.0.1", "192.0.2.1", "http", false),
+        for (scheme, peer, browser, forwarded_proto, expected) in [
+            (Scheme::Https, "192.0.2.1", "192.0.2.1", "", true),
+            (Scheme::Https, "192.0.2.1", "192.0.2.1", "http", true),
+            (Scheme::Https, "10.0.0.1", "192.0.2.1", "https", true),
+            (Scheme::Https, "10.0.0.1", "192.0.2.1", "http", false),
+            (Scheme::Http, "192.0.2.1", "192.0.2.1", "", false),
+            (Scheme::Http, "192.0.2.1", "192.0.2.1", "https", false),
+            (Scheme::Http, "127.0.0.1", "127.0.0.1", "", true),
+            (Scheme::Http, "10.0.0.1", "192.0.2.1", "", true),
+            (Scheme::Http, "10.0.0.1", "192.0.2.1", "https", true),
+            (Scheme::Http, "10.0.0.1", "192.0.2.1", "http", false),
+            (Scheme::Http, "127.0.0.1", "192.0.2.1", "http", false),
         ] {
-            let request = Request::get("/").header("x-forwarded-proto", scheme);
+            let request = Request::get("/").header("x-forwarded-proto", forwarded_proto);
             let mut request = request.body(Body::empty()).expect("valid request");
             let [peer, browser]: [IpAddr; 2] = [peer, browser].map(|text| text.parse().expect("valid IP address"));
             request
@@ -395,9 +395,9 @@ mod tests {
                 .insert(ConnectInfo(SocketAddr::new(peer, 4711)));
             request.extensions_mut().insert(ConnectInfo(browser));
             assert_eq!(
-                is_secure_transport(channel, &request),
+                is_secure_transport(scheme, &request),
                 expected,
-                "{peer} {browser} {scheme}"
+                "{peer} {browser} {forwarded_proto}"
             );
         }
     }

@@ -27,7 +27,7 @@ pub struct RouteInfo {
     /// Path pattern, with parameters in braces.
     pub path: &'static str,
     /// The permission that the user's role must grant.
-    pub needs: Permission,
+    pub permission: Permission,
     /// Whether the route requires recent authentication because it grants access or is destructive. Always true for
     /// owner-only POST routes.
     pub needs_reauth: bool,
@@ -144,7 +144,7 @@ pub(crate) fn protected(console: &Console) -> Router<Console> {
         } else {
             route.handler
         };
-        router.route(route.info.path, auth::require_role(page, route.info.needs))
+        router.route(route.info.path, auth::require_role(page, route.info.permission))
     });
     router.fallback(not_found)
 }
@@ -190,32 +190,32 @@ async fn no_icon() -> Response {
 
 impl Route {
     /// Declares a GET route.
-    pub(crate) fn get<F>(path: &'static str, needs: Permission, handler: fn(PageRequest) -> F) -> Self
+    pub(crate) fn get<F>(path: &'static str, permission: Permission, handler: fn(PageRequest) -> F) -> Self
     where
         F: Future<Output = PageResult> + Send + 'static,
     {
         Self::new(
             MethodFilter::GET,
             path,
-            needs,
+            permission,
             Arc::new(move |request| Box::pin(handler(request))),
         )
     }
 
     /// Declares a POST route.
-    pub(crate) fn post<F>(path: &'static str, needs: Permission, handler: fn(PageRequest) -> F) -> Self
+    pub(crate) fn post<F>(path: &'static str, permission: Permission, handler: fn(PageRequest) -> F) -> Self
     where
         F: Future<Output = PageResult> + Send + 'static,
     {
         Self::new(
             MethodFilter::POST,
             path,
-            needs,
+            permission,
             Arc::new(move |request| Box::pin(handler(request))),
         )
     }
 
-    fn new(filter: MethodFilter, path: &'static str, needs: Permission, page: Handler) -> Self {
+    fn new(filter: MethodFilter, path: &'static str, permission: Permission, page: Handler) -> Self {
         let method = if filter == MethodFilter::GET { "GET" } else { "POST" };
         let handler = on(filter, |request: PageRequest| async move {
             match page(request.clone()).await {
@@ -226,8 +226,8 @@ impl Route {
         let info = RouteInfo {
             method,
             path,
-            needs,
-            needs_reauth: method == "POST" && needs == Permission::Owner,
+            permission,
+            needs_reauth: method == "POST" && permission == Permission::Owner,
         };
         Self { info, handler }
     }

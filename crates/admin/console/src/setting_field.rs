@@ -24,23 +24,23 @@ pub(crate) struct SettingField {
     /// Whether to show the property name as a link to its history.
     pub(crate) has_link: bool,
     /// Whether the value is a boolean, which is shown as a checkbox.
-    pub(crate) is_switch: bool,
+    pub(crate) is_checkbox: bool,
     /// Whether to render a text area.
-    pub(crate) has_lines: bool,
+    pub(crate) is_multiline: bool,
     pub(crate) choices: Vec<Choice>,
     /// Unit options for a numeric value. Each option's value is its multiplier.
     pub(crate) units: Vec<Choice>,
     pub(crate) value: String,
     /// The value when the form was loaded, used to detect edits and conflicts.
-    pub(crate) was: String,
+    pub(crate) original: String,
     pub(crate) default: String,
     /// Describes the allowed values. `None` if the control already lists them.
     pub(crate) allowed: Option<String>,
     /// Explains why the value is read-only here.
-    pub(crate) locked: Option<String>,
+    pub(crate) read_only_reason: Option<String>,
     pub(crate) needs_restart: bool,
     /// The submitted value, if it triggered a warning. Submitting the same value again confirms it.
-    pub(crate) to_confirm: Option<String>,
+    pub(crate) unconfirmed_value: Option<String>,
     pub(crate) error: Option<String>,
 }
 
@@ -48,20 +48,24 @@ impl SettingField {
     /// Creates a control that shows the current value.
     pub(crate) fn new(info: Property, id: &str) -> Self {
         let base_unit = BaseUnit::for_property(&info.name);
-        let was = info.value.to_string();
+        let original = info.value.to_string();
         let (number, multiplier) = match info.value.as_int() {
             Some(value) => base_unit.split(value),
             None => (0, 1),
         };
         // This is always false for secrets, because redacting a value discards its type.
-        let is_switch = info.value.as_bool().is_some();
+        let is_checkbox = info.value.as_bool().is_some();
         let mut field = Self {
             id: id.to_owned(),
             label: translate_message(&info.label),
             has_link: false,
-            is_switch,
-            has_lines: (info.is_multiline || is_long_list(&info.value)) && !info.is_secret,
-            choices: if is_switch { Vec::new() } else { choices(&info, &was) },
+            is_checkbox,
+            is_multiline: (info.is_multiline || is_long_list(&info.value)) && !info.is_secret,
+            choices: if is_checkbox {
+                Vec::new()
+            } else {
+                choices(&info, &original)
+            },
             units: if info.value.as_int().is_some() {
                 units(base_unit)
             } else {
@@ -70,14 +74,14 @@ impl SettingField {
             value: match &info.value {
                 Value::Int(_) => number.to_string(),
                 Value::List(entries) => entries.join(", "),
-                Value::Bool(_) | Value::Text(_) => was.clone(),
+                Value::Bool(_) | Value::Text(_) => original.clone(),
             },
-            was,
+            original,
             default: display_value(&info, &info.default),
             allowed: describe_allowed_values(&info),
-            locked: None,
+            read_only_reason: None,
             needs_restart: info.needs_restart,
-            to_confirm: None,
+            unconfirmed_value: None,
             error: None,
             info,
         };
@@ -91,21 +95,21 @@ impl SettingField {
             return self;
         };
         self.value = match form.raw_opt(&self.id) {
-            Some(input) if !self.is_switch => input.to_owned(),
+            Some(input) if !self.is_checkbox => input.to_owned(),
             _ => value,
         };
         select(&mut self.units, form.raw_opt(&unit_field(&self.id)).unwrap_or("1"));
         let selected = self.value.clone();
         select(&mut self.choices, &selected);
-        if let Some(was) = original_value(form, &self.id) {
-            self.was = was;
+        if let Some(original) = original_value(form, &self.id) {
+            self.original = original;
         }
         self
     }
 
     /// Adds a warning. Saving the same value again confirms it.
     pub(crate) fn with_warning(mut self, warning: &str, form: &Fields) -> Self {
-        self.to_confirm = submitted_value(form, &self.id, &self.info);
+        self.unconfirmed_value = submitted_value(form, &self.id, &self.info);
         self.error = Some(warning.to_owned());
         self
     }

@@ -17,7 +17,7 @@ use ops::{
 };
 
 use crate::{
-    Channel, assets,
+    Scheme, assets,
     cookies::{self, Cookie},
     error_page::{self, render_html},
     fields::{Fields, with_query},
@@ -47,7 +47,7 @@ pub(crate) struct Link {
 /// The site that a user is logging in to: the console or the account portal.
 pub(crate) struct Site<'a> {
     pub(crate) services: &'a Services,
-    pub(crate) channel: Channel,
+    pub(crate) scheme: Scheme,
     /// The console's origin. `None` for the account portal, which uses the host's public URL.
     pub(crate) origin: Option<String>,
 }
@@ -55,7 +55,7 @@ pub(crate) struct Site<'a> {
 /// The result of a successful callback.
 pub(crate) struct CompletedSso {
     pub(crate) identity: SsoLogin,
-    pub(crate) client: IpAddr,
+    pub(crate) client_ip: IpAddr,
     /// Name of the authentication backend.
     pub(crate) backend: String,
     /// The path to redirect to after login.
@@ -131,7 +131,7 @@ impl Site<'_> {
                     ("next", safe_path(query.raw("next"))),
                 ];
                 let state = URL_SAFE_NO_PAD.encode(with_query("", &state).trim_start_matches('?'));
-                let cookie = Cookie::Sso.set(&format!("{state}; Max-Age={ATTEMPT_TTL_SECS}"), self.channel);
+                let cookie = Cookie::Sso.set(&format!("{state}; Max-Age={ATTEMPT_TTL_SECS}"), self.scheme);
                 cookies::with_cookie(cookie, Redirect::to(&url))
             }
             Err(error) => error_response(&attempt, &error),
@@ -141,21 +141,21 @@ impl Site<'_> {
     /// Validates the provider's callback. On failure, returns the response to send instead.
     pub(crate) async fn finish(&self, parts: &Parts) -> Result<CompletedSso, Response> {
         let decoded = Cookie::Sso
-            .read(&parts.headers, self.channel)
+            .read(&parts.headers, self.scheme)
             .and_then(|text| URL_SAFE_NO_PAD.decode(text).ok());
         let state = decoded
             .map(|bytes| Fields::parse(&bytes))
             .filter(|state| !state.raw("secret").is_empty());
         let query = parts.uri.query().unwrap_or_default();
-        let Some((state, &ConnectInfo(client))) = state.zip(parts.extensions.get::<ConnectInfo<IpAddr>>()) else {
+        let Some((state, &ConnectInfo(client_ip))) = state.zip(parts.extensions.get::<ConnectInfo<IpAddr>>()) else {
             return Err(handle_missing_cookie(query));
         };
 
         let attempt = self.attempt(&state, state.raw("secret").to_owned());
-        match logins::finish_sso(self.services, &attempt, query, client).await {
+        match logins::finish_sso(self.services, &attempt, query, client_ip).await {
             Ok(identity) => Ok(CompletedSso {
                 identity,
-                client,
+                client_ip,
                 backend: attempt.backend,
                 next: safe_path(state.raw("next")).to_owned(),
             }),

@@ -14,7 +14,7 @@ use axum::{
 use logins::self_service::SelfService;
 
 use crate::{
-    Channel,
+    Scheme,
     brand::Brand,
     chat,
     chat_apps::Platform,
@@ -27,20 +27,20 @@ use crate::{
 #[template(path = "start_page.html")]
 struct StartPage {
     brand: Brand,
-    device: Platform,
+    platform: Platform,
     has_account_portal: bool,
 }
 
-/// Builds the landing page's router for the public HTTP listeners. It relies on [`invite_pages`] serving the shared
+/// Builds the landing page's router for the public HTTP listeners. It relies on [`invite_router`] serving the shared
 /// assets on the same origin.
 ///
-/// [`invite_pages`]: crate::invite_pages
-pub fn start_pages(self_service: Arc<SelfService>, channel: Channel) -> Router {
+/// [`invite_router`]: crate::invite_router
+pub fn start_page_router(self_service: Arc<SelfService>, scheme: Scheme) -> Router {
     Router::new()
         .route("/", get(start))
         .fallback(not_found)
         .layer(from_fn(add_security_headers))
-        .layer(from_fn_with_state(channel, language::set_language))
+        .layer(from_fn_with_state(scheme, language::set_language))
         .with_state(self_service)
 }
 
@@ -54,13 +54,13 @@ async fn add_security_headers(request: Request, next: Next) -> Response {
 async fn start(State(self_service): State<Arc<SelfService>>, request: Request) -> Response {
     let web_client = &self_service.services().web_client;
     let host = request_checks::hostname(&request).unwrap_or_default();
-    let device = Platform::from_headers(request.headers());
+    let platform = Platform::from_headers(request.headers());
     if web_client.find_package().await.is_some() {
         return Redirect::to(chat::PATH).into_response();
     }
     render_html(&StartPage {
         brand: Brand::for_host(web_client, &web_client.login_domain(&host)),
-        device,
+        platform,
         has_account_portal: self_service.is_enabled(),
     })
 }

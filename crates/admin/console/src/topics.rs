@@ -9,7 +9,7 @@ pub(crate) struct Topic {
     pub(crate) slug: &'static str,
     pub(crate) title: Label,
     /// A one-line description.
-    pub(crate) about: Label,
+    pub(crate) description: Label,
     /// Property name prefixes. A property belongs to the topic with the longest matching prefix.
     prefixes: &'static [&'static str],
 }
@@ -19,13 +19,13 @@ pub(crate) const TOPICS: &[Topic] = &[
     Topic {
         slug: "registration",
         title: Label("New accounts"),
-        about: Label("Who can register an account."),
+        description: Label("Who can register an account."),
         prefixes: &["registration.", "invitations.", "accounts.reject_lookalikes"],
     },
     Topic {
         slug: "login",
         title: Label("Passwords and login"),
-        about: Label("Password policy and authentication methods."),
+        description: Label("Password policy and authentication methods."),
         prefixes: &[
             "passwords.",
             "registration.password_change",
@@ -37,91 +37,93 @@ pub(crate) const TOPICS: &[Topic] = &[
     Topic {
         slug: "guessing",
         title: Label("Brute-force protection"),
-        about: Label("When failed logins are throttled and IP addresses are blocked."),
+        description: Label("When failed logins are throttled and IP addresses are blocked."),
         prefixes: &["lockout.", "c2s.max_auth_attempts"],
     },
     Topic {
         slug: "about",
         title: Label("Branding"),
-        about: Label("Name, color and logo, greetings, contact details, and outage notices."),
+        description: Label("Name, color and logo, greetings, contact details, and outage notices."),
         prefixes: &["branding.", "greetings.", "contacts.", "outage_status.", "provider."],
     },
     Topic {
         slug: "privacy",
         title: Label("Privacy"),
-        about: Label("What information strangers can see."),
+        description: Label("What information strangers can see."),
         prefixes: &["vcard.audience", "search.", "trust.", "version."],
     },
     Topic {
         slug: "offline",
         title: Label("Offline messages and notifications"),
-        about: Label("Offline storage and push notifications."),
+        description: Label("Offline storage and push notifications."),
         prefixes: &["offline.", "push."],
     },
     Topic {
         slug: "archive",
         title: Label("Message archive"),
-        about: Label("Which conversations are archived, and their retention period."),
+        description: Label("Which conversations are archived, and their retention period."),
         prefixes: &["archive."],
     },
     Topic {
         slug: "rooms",
         title: Label("Chat rooms"),
-        about: Label("Room creation, rate limits and message retention."),
+        description: Label("Room creation, rate limits and message retention."),
         prefixes: &["muc."],
     },
     Topic {
         slug: "domains",
         title: Label("Federation"),
-        about: Label("Whether users can chat with users on remote servers, and how those servers are authenticated."),
+        description: Label(
+            "Whether users can chat with users on remote servers, and how those servers are authenticated.",
+        ),
         prefixes: &["s2s.", "components."],
     },
     Topic {
         slug: "files",
         title: Label("File sharing"),
-        about: Label("Upload permissions, quotas and storage."),
+        description: Label("Upload permissions, quotas and storage."),
         prefixes: &["files.", "proxy65."],
     },
     Topic {
         slug: "calls",
         title: Label("Calls"),
-        about: Label("STUN and TURN servers that clients use for calls."),
+        description: Label("STUN and TURN servers that clients use for calls."),
         prefixes: &["external_services."],
     },
     Topic {
         slug: "publishing",
         title: Label("PubSub"),
-        about: Label("Data that accounts publish to their contacts or to everyone, such as avatars and keys."),
+        description: Label("Data that accounts publish to their contacts or to everyone, such as avatars and keys."),
         prefixes: &["pubsub."],
     },
     Topic {
         slug: "limits",
         title: Label("Account limits"),
-        about: Label("How much data each account can store."),
+        description: Label("How much data each account can store."),
         prefixes: &["roster.", "multicast.", "blocking.", "vcard.", "private."],
     },
     Topic {
         slug: "resources",
         title: Label("Multiple devices"),
-        about: Label("Concurrent sessions and the device list for each account."),
+        description: Label("Concurrent sessions and the device list for each account."),
         prefixes: &["sessions.max_per_account", "c2s.conflict_policy", "devices."],
     },
     Topic {
         slug: "encryption",
         title: Label("Encryption"),
-        about: Label("TLS requirements for client connections."),
+        description: Label("TLS requirements for client connections."),
         prefixes: &["tls.", "c2s.tls_required"],
     },
     Topic {
         slug: "connections",
         title: Label("Connections and load"),
-        about: Label("Connection, traffic and memory limits."),
+        description: Label("Connection, traffic and memory limits."),
         prefixes: &["connections.", "c2s.", "sessions.", "accounts.", "sasl.password_queue"],
     },
     Topic {
         slug: "resuming",
         title: Label("Timeouts and resumption"),
-        about: Label(
+        description: Label(
             "How long the server waits for a slow or disconnected client, and what it queues in the meantime.",
         ),
         prefixes: &[
@@ -138,19 +140,19 @@ pub(crate) const TOPICS: &[Topic] = &[
     Topic {
         slug: "proxies",
         title: Label("Reverse proxy and URLs"),
-        about: Label("Trusted reverse proxies, and how browsers reach this server."),
+        description: Label("Trusted reverse proxies, and how browsers reach this server."),
         prefixes: &["http.", "proxy_protocol."],
     },
     Topic {
         slug: "cluster",
         title: Label("Clustering"),
-        about: Label("Node discovery, membership and timeouts."),
+        description: Label("Node discovery, membership and timeouts."),
         prefixes: &["cluster."],
     },
     Topic {
         slug: "acme",
         title: Label("Automatic certificates (ACME)"),
-        about: Label(
+        description: Label(
             "The CA, such as Let’s Encrypt, and which hosts get certificates. See the Certificates page for their \
              status.",
         ),
@@ -159,25 +161,25 @@ pub(crate) const TOPICS: &[Topic] = &[
     Topic {
         slug: "events",
         title: Label("Events"),
-        about: Label("Event retention for webhooks and feeds."),
+        description: Label("Event retention for webhooks and feeds."),
         prefixes: &["events."],
     },
     Topic {
         slug: "mail",
         title: Label("Email"),
-        about: Label("The mail server that sends warnings and password reset links."),
+        description: Label("The mail server that sends warnings and password reset links."),
         prefixes: &["mail."],
     },
     Topic {
         slug: "backup",
         title: Label("Backups"),
-        about: Label("Backup schedule and destination."),
+        description: Label("Backup schedule and destination."),
         prefixes: &["backup."],
     },
     Topic {
         slug: "administration",
         title: Label("Administration"),
-        about: Label("The admin console, and retention of the audit log, property history and delivery traces."),
+        description: Label("The admin console, and retention of the audit log, property history and delivery traces."),
         prefixes: &[
             "console.",
             "openfire_api.",
@@ -191,13 +193,13 @@ pub(crate) const TOPICS: &[Topic] = &[
     Topic {
         slug: "sources",
         title: Label("Authentication backends (raw JSON)"),
-        about: Label("To edit a backend in a form, use the Authentication backends page."),
+        description: Label("To edit a backend in a form, use the Authentication backends page."),
         prefixes: &["auth_backends.", "ldap."],
     },
     Topic {
         slug: "more",
         title: Label("Miscellaneous"),
-        about: Label("All other properties."),
+        description: Label("All other properties."),
         prefixes: &[""],
     },
 ];

@@ -66,18 +66,18 @@ mod tests {
             enabled: true,
             state: Some(state),
             node: Some(1),
-            group: None,
-            senior: None,
+            cluster_id: None,
+            leader: None,
             name: None,
-            senior_name: None,
+            leader_name: None,
             members: 2,
-            servers: Some(2),
+            node_count: Some(2),
             database: "postgres".to_owned(),
             can_enable: true,
             reason: None,
             problem: problem.map(i18n::Text::untranslated),
             pending: None,
-            refused: Vec::new(),
+            rejected_nodes: Vec::new(),
         }
     }
 
@@ -108,7 +108,7 @@ mod tests {
         for (status, level) in [
             (status(NodeState::Member, None), Level::Ok),
             (status(NodeState::Joining, None), Level::Error),
-            (status(NodeState::Alone, Some("no port free")), Level::Error),
+            (status(NodeState::Standalone, Some("no port free")), Level::Error),
             (status(NodeState::Member, Some("the database is away")), Level::Error),
         ] {
             let finding = check(&links, true, Some(&status)).unwrap();

@@ -162,7 +162,7 @@ pub async fn check_dns(listeners: &Listeners, domains: &[String]) -> Vec<Finding
 }
 
 /// Reports a problem with an ACME order.
-pub(crate) fn certificate_order(message: Text, is_error: bool) -> Finding {
+pub(crate) fn acme_order_finding(message: Text, is_error: bool) -> Finding {
     const SUBJECT: StaticText = StaticText("certificate");
     let advice = text!("check the status of automatic certificates (ACME)");
     if is_error {
@@ -173,7 +173,7 @@ pub(crate) fn certificate_order(message: Text, is_error: bool) -> Finding {
 }
 
 /// Reports that the last backup failed.
-pub(crate) fn failed_backup(failure: &backup::BackupFailure) -> Finding {
+pub(crate) fn backup_failed_finding(failure: &backup::BackupFailure) -> Finding {
     let advice = if failure.will_retry {
         text!("free up space, change the backup destination, or lower backup.keep; the server retries every hour")
     } else {
@@ -187,7 +187,7 @@ pub(crate) fn failed_backup(failure: &backup::BackupFailure) -> Finding {
 }
 
 /// Reports that automatic backups are disabled even though the server has users.
-pub(crate) fn no_backups() -> Finding {
+pub(crate) fn backups_disabled_finding() -> Finding {
     Finding::warning(
         StaticText("backup"),
         text!("automatic backups are disabled"),

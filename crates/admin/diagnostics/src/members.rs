@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Serialize, Deserialize)]
 struct GetProblems {
     /// Whether the node should also rerun its checks.
-    checks_again: bool,
+    recheck: bool,
 }
 
 base::rpc::requests! {
@@ -32,7 +32,7 @@ base::rpc::requests! {
 #[derive(Clone, Serialize, Deserialize)]
 struct Problem {
     /// Name of the node that has the problem.
-    server: String,
+    node_name: String,
     /// Whether this is an error rather than a warning.
     is_serious: bool,
     subject: Text,
@@ -42,8 +42,8 @@ struct Problem {
 
 /// Registers the RPC handler that reports this node's problems to its peers.
 pub fn register(handlers: &Handlers, health: HealthMonitor) {
-    handlers.register(move |_, GetProblems { checks_again }| {
-        if checks_again {
+    handlers.register(move |_, GetProblems { recheck }| {
+        if recheck {
             health.check_locally();
         }
         let problems = health
@@ -63,7 +63,7 @@ pub async fn collect(cluster: Arc<Cluster>, health: HealthMonitor) {
         // Wait for the next poll, or until an administrator requests a recheck.
         let requested = tokio::time::timeout(POLL_INTERVAL, health.recheck_peers.notified());
         let request = GetProblems {
-            checks_again: requested.await.is_ok(),
+            recheck: requested.await.is_ok(),
         };
         let responses = cluster.call(Targets::Others, &request, Some(POLL_INTERVAL)).await;
         let problems = responses.into_iter().filter_map(|(node, response)| match response {
@@ -88,7 +88,7 @@ pub async fn collect(cluster: Arc<Cluster>, health: HealthMonitor) {
 impl Problem {
     fn from_finding(node_name: &str, finding: Finding) -> Self {
         Self {
-            server: node_name.to_owned(),
+            node_name: node_name.to_owned(),
             is_serious: finding.severity == "bad",
             subject: finding.subject,
             message: finding.message,
@@ -103,6 +103,6 @@ impl Problem {
             message: self.message,
             advice: self.advice,
         };
-        (self.server, finding)
+        (self.node_name, finding)
     }
 }

@@ -15,7 +15,7 @@ use jiff::Timestamp;
 use ops::{
     Services,
     certificates::Severity,
-    server::{Certificate, HealthWarnings, KEY_TOPIC, SelfTest, SelfTestSettings},
+    server::{Certificate, ENCRYPTION_KEY_TOPIC, HealthWarnings, SelfTest, SelfTestSettings},
 };
 use parking_lot::Mutex;
 use storage::{AccountFilter, ClockChecks, NodeStatus, RegisteredNode, Storage, StorageError};
@@ -66,7 +66,7 @@ struct Results {
     backup_failure: Option<BackupFailure>,
     /// Warnings about senders that are flooding the server. These are based on cluster-wide counters, so they are not
     /// exchanged with peers.
-    senders: Vec<ops::server::Finding>,
+    flooding_senders: Vec<ops::server::Finding>,
     /// Authentication backends that this node cannot reach.
     unreachable_backends: Vec<Finding>,
     /// Authentication backends whose last sync was incomplete. These come from the shared database, so they are not
@@ -117,7 +117,7 @@ impl HealthMonitor {
         let results = self.results.lock();
         findings.extend(results.peer_findings.iter().cloned());
 
-        let mut cluster_wide = results.senders.clone();
+        let mut cluster_wide = results.flooding_senders.clone();
         let stored = results.incomplete_syncs.iter().chain(&results.integrations);
         cluster_wide.extend(stored.cloned().map(ops::server::Finding::from));
         for host in results.self_test.iter().flat_map(|test| &test.hosts) {
@@ -141,7 +141,7 @@ impl HealthMonitor {
         let backup = results
             .backup_failure
             .as_ref()
-            .map(|failure| (failure.node.clone(), crate::failed_backup(failure)));
+            .map(|failure| (failure.node.clone(), crate::backup_failed_finding(failure)));
         results
             .checks
             .iter()
@@ -160,7 +160,7 @@ impl HealthMonitor {
         self.results.lock().key = match status {
             KeyStatus::Ready | KeyStatus::Pending => None,
             KeyStatus::Failed(reason) => Some(Finding::error(
-                KEY_TOPIC,
+                ENCRYPTION_KEY_TOPIC,
                 reason.clone(),
                 text!(
                     "the node is not ready until it has stored the encryption key: enable clustering so that it \
@@ -244,11 +244,11 @@ impl HealthMonitor {
     }
 
     /// Watches for flooding senders. Never returns.
-    pub async fn watch_senders(self, services: Arc<Services>) {
+    pub async fn watch_for_flooding(self, services: Arc<Services>) {
         loop {
             // Database errors are reported by other checks.
             if let Ok(findings) = services.sender_findings().await {
-                self.results.lock().senders = findings;
+                self.results.lock().flooding_senders = findings;
             }
             tokio::time::sleep(LIMITS_POLL_INTERVAL).await;
         }
@@ -409,11 +409,11 @@ impl StoredState {
     /// Checks for failing ACME orders, missing backups, unclustered nodes that share the database, and failover
     /// problems.
     async fn findings(&self) -> Vec<Finding> {
-        let mut findings = certificate_orders(&self.acme).await;
+        let mut findings = acme_order_findings(&self.acme).await;
         let backups_enabled = self.backup_settings.load().interval_days > 0;
         // Database errors are reported by other checks.
-        if !backups_enabled && self.is_in_use().await.unwrap_or_default() {
-            findings.push(crate::no_backups());
+        if !backups_enabled && self.exceeds_trial_size().await.unwrap_or_default() {
+            findings.push(crate::backups_disabled_finding());
         }
         if self.has_multiple_standalone_nodes().await.unwrap_or_default() {
             findings.push(crate::unclustered_nodes());
@@ -435,7 +435,7 @@ impl StoredState {
     }
 
     /// Returns whether the server has too many accounts to be a trial installation.
-    async fn is_in_use(&self) -> Result<bool, StorageError> {
+    async fn exceeds_trial_size(&self) -> Result<bool, StorageError> {
         let accounts = self.storage.accounts();
         let limit = MAX_TRIAL_ACCOUNTS + 1;
         let mut count = 0;
@@ -451,13 +451,13 @@ impl StoredState {
 }
 
 /// Returns one finding per host whose ACME order is failing.
-async fn certificate_orders(acme: &Acme) -> Vec<Finding> {
+async fn acme_order_findings(acme: &Acme) -> Vec<Finding> {
     // Database errors are reported by other checks.
     let failing = acme.failing_hosts().await.unwrap_or_default();
     let findings = failing.iter().map(|host| {
         let (severity, state) = host.describe(&ops::format_timestamp);
         let message = text!("ACME certificate for {host}: {state}", host = host.host);
-        crate::certificate_order(message, severity == Severity::Bad)
+        crate::acme_order_finding(message, severity == Severity::Bad)
     });
     findings.collect()
 }

@@ -24,7 +24,7 @@ pub struct Batch {
     pub is_incomplete: bool,
     /// Description of the old server. It is set only in an import's first batch, which also makes Hearth create the
     /// host and fill in [`BatchOutcome::previously_imported`].
-    pub old_server_description: Option<String>,
+    pub source_description: Option<String>,
     /// Records to store, in order.
     pub records: Vec<Record>,
     /// Archived messages.
@@ -36,7 +36,7 @@ pub struct Batch {
 impl Batch {
     /// Returns whether this is the first batch of an import.
     pub(crate) fn is_first(&self) -> bool {
-        self.old_server_description.is_some()
+        self.source_description.is_some()
     }
 }
 
@@ -51,10 +51,10 @@ pub struct BatchOutcome {
     pub archive_owners: Vec<(RecordKind, String, i64)>,
     /// Number of parts per category and disposition.
     pub counts: Vec<(Category, Disposition, u64)>,
-    /// Notes on skipped parts and anything else that needs the administrator's attention.
-    pub notes: Vec<Note>,
+    /// Warnings about skipped parts and anything else that needs the administrator's attention.
+    pub item_warnings: Vec<ItemWarning>,
     /// For each message in the batch, whether at least one of its copies had not been stored before.
-    pub is_message_new: Vec<bool>,
+    pub messages_inserted: Vec<bool>,
 }
 
 /// The action that an import took for a part.
@@ -68,14 +68,14 @@ pub enum Disposition {
     Removed,
 }
 
-/// A notice to the administrator about one part.
+/// A warning to the administrator about one part.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Note {
+pub struct ItemWarning {
     /// The kind of part.
     pub category: Category,
-    /// `true` if the part was skipped, `false` if the note is only informational.
+    /// `true` if the part was skipped, `false` if the warning is only informational.
     pub is_skipped: bool,
-    /// Explanation for the administrator. The report groups notes by this text.
+    /// Explanation for the administrator. The report groups warnings by this text.
     pub reason: Text,
     /// The account or room, followed by the part's key or its line in the dump.
     pub location: String,
@@ -462,7 +462,7 @@ impl Record {
         }
     }
 
-    /// Formats the location of the part with `key`, for use in a note.
+    /// Formats the location of the part with `key`, for use in a warning.
     #[must_use]
     pub fn location(&self, key: &str) -> String {
         let segments = [self.name.as_str(), &key.replace('\n', " ")].map(str::to_owned);

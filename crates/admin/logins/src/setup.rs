@@ -323,7 +323,7 @@ impl Setup {
             return if self.is_open().await? { Err(error) } else { Ok(None) };
         }
 
-        let account = account.ok_or(OpsError::NoAccount(jid))?;
+        let account = account.ok_or(OpsError::AccountNotFound(jid))?;
         let administrators = self.services.storage.administrators();
         if administrators.grant_first(account.id, &actor.to_string()).await? != RoleChange::Done {
             return Ok(None);
@@ -354,7 +354,7 @@ impl Setup {
         let (jid, _) = parse_account_jid(raw_jid)?;
         self.services.call(actor, add_owner_request(raw_jid, password)).await?;
         let account = find_account(&self.services.storage, &jid).await?;
-        let account = account.ok_or(OpsError::NoAccount(jid))?;
+        let account = account.ok_or(OpsError::AccountNotFound(jid))?;
         let change = self
             .services
             .storage

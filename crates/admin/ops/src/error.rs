@@ -25,7 +25,7 @@ pub enum OpsError {
     /// Not a valid account JID.
     InvalidAccountJid(String),
     /// Unknown host.
-    NoHost {
+    HostNotFound {
         /// Requested domain.
         domain: String,
         /// Comma-separated list of existing hosts.
@@ -38,36 +38,36 @@ pub enum OpsError {
     /// The host cannot be disabled or deleted, because every owner's account is on it.
     LastOwnerHost(String),
     /// Unknown account.
-    NoAccount(Jid),
+    AccountNotFound(Jid),
     /// The account already exists.
     AccountExists(Jid),
     /// The account already exists in an authentication backend.
     InAuthBackend(Jid),
     /// Unknown authentication backend.
-    NoAuthBackend(String),
+    AuthBackendNotFound(String),
     /// The name is reserved by an invitation.
     NameReserved(Jid),
     /// The requested account name is taken. The message does not reveal by whom.
     NameTaken,
     /// Unknown, used or expired invitation.
-    NoInvitation,
+    InvitationNotFound,
     /// Too many failed attempts from this IP address.
     TooManyAttempts,
     /// Unknown or expired file.
-    NoFile,
+    FileNotFound,
     /// The name is confusable with an existing one.
     LookalikeName {
         /// Existing account.
         other: Jid,
     },
     /// Unknown chat room.
-    NoRoom(Jid),
+    RoomNotFound(Jid),
     /// Not a valid room JID.
     InvalidRoomJid(String),
     /// The chat room already exists.
     RoomExists(Jid),
     /// Unknown group.
-    NoGroup(String),
+    GroupNotFound(String),
     /// The group already exists.
     GroupExists(String),
     /// Not a valid group name.
@@ -84,21 +84,21 @@ pub enum OpsError {
     /// The change was rejected for the given reason.
     Rejected(Text),
     /// Unknown offline or archived message.
-    NoMessage,
+    MessageNotFound,
     /// Unknown backup.
-    NoBackup(String),
+    BackupNotFound(String),
     /// Unknown report.
-    NoReport,
+    ReportNotFound,
     /// Unknown device.
-    NoDevice,
+    DeviceNotFound,
     /// Unknown PubSub node.
-    NoPubsubNode(String),
+    PubsubNodeNotFound(String),
     /// The account has no role.
     NotAdministrator(String),
     /// The last owner cannot be removed.
     LastOwner(String),
     /// Unknown token.
-    NoToken(String),
+    TokenNotFound(String),
     /// The token name is already in use.
     TokenExists(String),
     /// Not a valid token name.
@@ -163,7 +163,7 @@ pub enum OpsError {
     /// A record in an import is not valid.
     InvalidRecord(Text),
     /// Unknown property.
-    NoProperty {
+    PropertyNotFound {
         /// Requested name.
         name: String,
         /// Property with a similar name, if there is one.
@@ -190,7 +190,7 @@ pub enum OpsError {
     /// The database does not support this value. Holds the reason and the remedy.
     UnsupportedValue(Text),
     /// The property history has no change with this ID.
-    NoPropertyChange(i64),
+    PropertyChangeNotFound(i64),
     /// Only a property's most recent change can be undone.
     ChangeSuperseded(&'static str),
     /// The change would delete archived messages older than this many days, and was not confirmed.
@@ -204,7 +204,7 @@ pub enum OpsError {
     /// The operation needs a running server.
     NotRunning,
     /// Unknown node.
-    NoNode(String),
+    NodeNotFound(String),
     /// Several nodes have this name.
     AmbiguousNode {
         /// The shared name.
@@ -245,7 +245,7 @@ pub enum OpsError {
         reason: Text,
     },
     /// Unknown cache.
-    NoCache(String),
+    CacheNotFound(String),
     /// The cache cannot be cleared.
     CacheNotCleared {
         /// Name of the cache.
@@ -264,11 +264,11 @@ pub enum OpsError {
     /// Not a valid full JID.
     InvalidSessionJid(String),
     /// Unknown session.
-    NoSession(Jid),
+    SessionNotFound(Jid),
     /// Unknown webhook, feed, hook or rule.
-    NoIntegration(String),
+    IntegrationNotFound(String),
     /// The token lacks this scope.
-    NoScope(String),
+    MissingScope(String),
     /// Events in a feed expired before the client read them. Holds the cursor of the last expired event.
     EventsExpired(i64),
     /// The server or the recipient rejected the message.
@@ -305,7 +305,7 @@ impl OpsError {
 
     /// Creates the error for an unknown host. The message lists `hosts`, so pass only those visible to the actor.
     pub fn no_host(domain: &str, hosts: impl Iterator<Item = String>) -> Self {
-        Self::NoHost {
+        Self::HostNotFound {
             domain: domain.to_owned(),
             hosts: hosts.collect::<Vec<_>>().join(", "),
         }

@@ -15,7 +15,7 @@ impl Translatable for OpsError {
                 text!("nothing was set: {errors}", errors = errors.join("; "))
             }
             Self::InvalidAccountJid(address) => explain_invalid_jid(address),
-            Self::NoHost { domain, hosts } => text!("this server has no host {domain}; its hosts are {hosts}"),
+            Self::HostNotFound { domain, hosts } => text!("this server has no host {domain}; its hosts are {hosts}"),
             Self::HostExists(domain) => text!("{domain} is already a host on this server"),
             Self::LastHost(domain) => {
                 text!("{domain} is the only enabled host: add or enable another one first")
@@ -23,7 +23,7 @@ impl Translatable for OpsError {
             Self::LastOwnerHost(domain) => {
                 text!("all owners have their accounts on {domain}: first make an account on another host an owner")
             }
-            Self::NoAccount(account) => text!("account {account} not found"),
+            Self::AccountNotFound(account) => text!("account {account} not found"),
             Self::AccountExists(account) => text!("the account {account} already exists"),
             Self::InAuthBackend(account) => {
                 text!(
@@ -31,24 +31,24 @@ impl Translatable for OpsError {
                      there"
                 )
             }
-            Self::NoAuthBackend(name) => text!("this host has no authentication backend named {name}"),
+            Self::AuthBackendNotFound(name) => text!("this host has no authentication backend named {name}"),
             Self::NameReserved(account) => {
                 text!("{account} is reserved by an invitation: revoke the invitation first")
             }
             Self::NameTaken => text!("this name is taken: choose another one"),
-            Self::NoInvitation => text!("this invitation is not valid: it was used, has expired, or was revoked"),
+            Self::InvitationNotFound => text!("this invitation is not valid: it was used, has expired, or was revoked"),
             Self::TooManyAttempts => text!("too many attempts from your IP address; try again later"),
-            Self::NoFile => text!("file not found: it may have expired"),
+            Self::FileNotFound => text!("file not found: it may have expired"),
             Self::LookalikeName { other } => text!(
                 "this name looks like the existing account {other}: choose another name, or allow lookalike names"
             ),
-            Self::NoRoom(room) => text!("chat room {room} not found"),
+            Self::RoomNotFound(room) => text!("chat room {room} not found"),
             Self::InvalidRoomJid(address) => text!(
                 "{address} is not a valid room JID: it must look like name@conference.example.org",
                 address = quoted(address)
             ),
             Self::RoomExists(room) => text!("the chat room {room} already exists"),
-            Self::NoGroup(group) => text!("group {group} not found"),
+            Self::GroupNotFound(group) => text!("group {group} not found"),
             Self::GroupExists(group) => text!("the group {group} already exists"),
             Self::BadGroupName => text!(
                 "a group name must not be empty or only dots, begin or end with a space, or contain control characters"
@@ -60,15 +60,15 @@ impl Translatable for OpsError {
             | Self::InvalidRecord(reason)
             | Self::UnsupportedValue(reason)
             | Self::Encryption(reason) => reason.clone(),
-            Self::NoMessage => text!("message not found"),
-            Self::NoPubsubNode(name) => text!("PubSub node {name} not found"),
-            Self::NoBackup(name) => text!("backup {name} not found; it may have been deleted"),
-            Self::NoReport => text!("report not found; it may have been dismissed"),
-            Self::NoDevice => text!("device not found; it may already be logged out"),
+            Self::MessageNotFound => text!("message not found"),
+            Self::PubsubNodeNotFound(name) => text!("PubSub node {name} not found"),
+            Self::BackupNotFound(name) => text!("backup {name} not found; it may have been deleted"),
+            Self::ReportNotFound => text!("report not found; it may have been dismissed"),
+            Self::DeviceNotFound => text!("device not found; it may already be logged out"),
             Self::NotAdministrator(account) => text!("{account} is not an administrator"),
             Self::LastOwner(account) => text!("{account} is the only owner: make another account an owner first"),
-            Self::NoIntegration(name) => text!("integration {name} not found"),
-            Self::NoScope(scope) => text!("this requires a token with the scope {scope}"),
+            Self::IntegrationNotFound(name) => text!("integration {name} not found"),
+            Self::MissingScope(scope) => text!("this requires a token with the scope {scope}"),
             Self::EventsExpired(cursor) => {
                 text!(
                     "events expired before they were read: to continue without them, use after={cursor}",
@@ -80,7 +80,7 @@ impl Translatable for OpsError {
                 text!("the message may still be sent: retry the request with the same idempotency key")
             }
             Self::RateLimited => text!("too many requests: try again in a second"),
-            Self::NoToken(name) => text!("token {name} not found"),
+            Self::TokenNotFound(name) => text!("token {name} not found"),
             Self::TokenExists(name) => text!("the token {name} already exists"),
             Self::InvalidTokenName => {
                 text!("a token name must be 1 to 64 characters long: letters a to z, digits, and - _ .")
@@ -131,8 +131,8 @@ impl Translatable for OpsError {
             Self::HasSecondFactor => text!("two-factor authentication is already set up: remove it first"),
             Self::BadCursor => text!("invalid pagination cursor: start again from the first page"),
             Self::Password(error) => error.text(),
-            Self::NoProperty { name, nearest: None } => text!("unknown property {name}"),
-            Self::NoProperty {
+            Self::PropertyNotFound { name, nearest: None } => text!("unknown property {name}"),
+            Self::PropertyNotFound {
                 name,
                 nearest: Some(nearest),
             } => text!("unknown property {name}; did you mean {nearest}?"),
@@ -144,7 +144,7 @@ impl Translatable for OpsError {
             Self::ClusterWide(name) => {
                 text!("{name} applies to all nodes that share the database: it cannot be set per node")
             }
-            Self::NoPropertyChange(number) => {
+            Self::PropertyChangeNotFound(number) => {
                 text!("property change {number} not found: it may have been deleted")
             }
             Self::ChangeSuperseded(name) => {
@@ -162,7 +162,7 @@ impl Translatable for OpsError {
             }
             Self::TooManyProperties(max) => text!("a request can set at most {max} properties"),
             Self::NotRunning => text!("no server is running on this data directory"),
-            Self::NoNode(node) => text!("no node with the ID or name {node} is registered in this database"),
+            Self::NodeNotFound(node) => text!("no node with the ID or name {node} is registered in this database"),
             Self::AmbiguousNode { name, numbers } => {
                 text!("several nodes are named {name}: use one of their IDs instead ({numbers})")
             }
@@ -183,18 +183,18 @@ impl Translatable for OpsError {
             Self::NodeUnreachable { name, reason, .. } => text!("node {node} is not responding: {reason}", node = name),
             Self::DrainFailed { name, reason } => text!("{name} cannot be drained: {reason}"),
             Self::StillRunning { name, reason } => text!("{name} cannot be removed: {reason}"),
-            Self::NoCache(name) => text!("cache {name} not found"),
+            Self::CacheNotFound(name) => text!("cache {name} not found"),
             Self::CacheNotCleared { name, reason } => text!("{name} cannot be cleared: {reason}"),
             Self::Placeholder(name) => {
                 text!("this is the placeholder for the redacted value of {name}: enter the actual value")
             }
             Self::NothingToEncrypt(name) => text!("{name} is not set, so there is nothing to encrypt: set it first"),
-            Self::Certificate(rejection) => rejection.why.clone(),
+            Self::Certificate(rejection) => rejection.reason.clone(),
             Self::InvalidSessionJid(address) => text!(
                 "{address} is not a full JID: it must look like user@host/resource",
                 address = quoted(address)
             ),
-            Self::NoSession(session) => text!("session {session} not found"),
+            Self::SessionNotFound(session) => text!("session {session} not found"),
             Self::Storage(error) => error.text(),
         }
     }

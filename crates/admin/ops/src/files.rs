@@ -75,7 +75,7 @@ impl Operation for ListFiles {
                 let found = cx.storage.accounts().find(host, &local).await?;
                 match found {
                     Some(account) if jid.domain() == domain => Some(account.id),
-                    _ => return Err(OpsError::NoAccount(jid)),
+                    _ => return Err(OpsError::AccountNotFound(jid)),
                 }
             }
         };
@@ -143,7 +143,7 @@ impl Operation for DeleteFile {
             uploads::StoreError::Storage(error) => OpsError::Storage(error),
             error => OpsError::Rejected(Text::untranslated(error)),
         })?;
-        is_deleted.then_some(()).ok_or(OpsError::NoFile)
+        is_deleted.then_some(()).ok_or(OpsError::FileNotFound)
     }
 }
 
@@ -161,7 +161,7 @@ impl DeleteFile {
             .files()
             .get(resolved_id.as_deref().unwrap_or(&self.id))
             .await?;
-        file.ok_or(OpsError::NoFile)
+        file.ok_or(OpsError::FileNotFound)
     }
 }
 

@@ -42,7 +42,7 @@ use async_recursion::async_recursion as boxed;
 use protocol::xep::Xep;
 
 pub use actor::{Actor, Permission, Role};
-pub use auth::admission::{Denial, EntryPoint, Grant, on_behalf_of};
+pub use auth::admission::{Denial, EntryPoint, Grant, charge_to_ip};
 pub use base::aliases;
 pub use base::settings::{self, Effect};
 pub use error::OpsError;

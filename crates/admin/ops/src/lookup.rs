@@ -66,17 +66,17 @@ impl Call<'_> {
     }
 
     /// Looks up an account, checking that the actor can access its host.
-    pub async fn account(self, address: &str) -> Result<FoundAccount, OpsError> {
-        let (jid, local) = parse_account_jid(address)?;
+    pub async fn account(self, raw_jid: &str) -> Result<FoundAccount, OpsError> {
+        let (jid, local) = parse_account_jid(raw_jid)?;
         let host = self.host(jid.domain()).await?;
         let account = self.storage.accounts().find(host, &local).await?;
-        let account = account.ok_or_else(|| OpsError::NoAccount(jid.clone()))?;
+        let account = account.ok_or_else(|| OpsError::AccountNotFound(jid.clone()))?;
         Ok(FoundAccount { jid, account })
     }
 
     /// Looks up an account, checking that the actor can modify it.
-    pub async fn writable_account(self, address: &str) -> Result<FoundAccount, OpsError> {
-        let found = self.account(address).await?;
+    pub async fn writable_account(self, raw_jid: &str) -> Result<FoundAccount, OpsError> {
+        let found = self.account(raw_jid).await?;
         self.require_account_change(&found.jid).await?;
         Ok(found)
     }
@@ -103,8 +103,8 @@ impl Call<'_> {
     ///
     /// For an ordinary user's account, no effect applies. For an administrator's, every effect applies except
     /// `FullControl`, which requires the account to be an owner.
-    pub(crate) async fn account_access_has_effect(self, address: &str, effect: Effect) -> Result<bool, OpsError> {
-        let found = self.writable_account(address).await?;
+    pub(crate) async fn account_access_has_effect(self, raw_jid: &str, effect: Effect) -> Result<bool, OpsError> {
+        let found = self.writable_account(raw_jid).await?;
         let role = self.storage.administrators().role(found.account.id).await?;
         Ok(role.is_some_and(|role| effect != Effect::FullControl || role == storage::Role::Owner))
     }

@@ -418,7 +418,7 @@ async fn submit_change(cx: Call<'_>, owner: &str, name: &str, payload: Element) 
 
 async fn find_node(cx: Call<'_>, owner: &str, name: &str) -> Result<PubsubNode, OpsError> {
     let found = cx.storage.pubsub().node(&owner_key(cx, owner).await?, name, "").await?;
-    Ok(found.ok_or_else(|| OpsError::NoPubsubNode(name.to_owned()))?.0)
+    Ok(found.ok_or_else(|| OpsError::PubsubNodeNotFound(name.to_owned()))?.0)
 }
 
 /// Checks access to an account or host, and returns the key under which its PubSub nodes are stored.

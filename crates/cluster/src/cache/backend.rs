@@ -52,7 +52,7 @@ enum WriteRoute {
     /// The command must be proposed to the cluster.
     Cluster(Arc<Membership>),
     /// The command must wait until the backend is ready.
-    Later,
+    NotReady,
 }
 
 impl CacheBackend {
@@ -110,7 +110,7 @@ impl CacheBackend {
                         Ok(outcome)
                     };
                 }
-                WriteRoute::Later => {
+                WriteRoute::NotReady => {
                     let waiting = ready.wait_for(|is_ready| *is_ready);
                     if timeout_at(deadline, waiting).await.is_err() {
                         return Err(ProposeError::Undecided);
@@ -124,7 +124,7 @@ impl CacheBackend {
         match &mut *self.state.write() {
             BackendState::Standalone(machine) => WriteRoute::Done(machine.apply(build(STANDALONE), &mut Vec::new())),
             BackendState::Member(membership, None) => WriteRoute::Cluster(Arc::clone(membership)),
-            BackendState::Member(_, Some(_)) | BackendState::CutOff(..) => WriteRoute::Later,
+            BackendState::Member(_, Some(_)) | BackendState::CutOff(..) => WriteRoute::NotReady,
         }
     }
 
@@ -215,7 +215,7 @@ enum LockRetention {
 /// Returns an empty state whose only member is `STANDALONE`.
 fn empty_standalone() -> StateMachine {
     let mut machine = StateMachine::default();
-    let add_self = Command::Up(Member {
+    let add_self = Command::AddMember(Member {
         node: STANDALONE,
         server: ServerId(0),
         joined_at_micros: 0,
@@ -250,7 +250,10 @@ fn copy_retained_entries(
     to: &mut StateMachine,
 ) {
     for definition in definitions {
-        to.apply(Command::Bound(definition.table.id, definition.bound), &mut Vec::new());
+        to.apply(
+            Command::SetLimits(definition.table.id, definition.limits),
+            &mut Vec::new(),
+        );
         for put in owned_puts(from, me, definition.table.id, STANDALONE).chain(shared_puts(from, definition.table.id)) {
             to.apply(Command::Put(put), &mut Vec::new());
         }
@@ -277,7 +280,7 @@ pub(super) fn owned_puts(
             owner: Some(new_owner),
             ..entry.to_entry()
         },
-        expect: Expect::Anything,
+        expect: Expect::Any,
     })
 }
 
@@ -287,6 +290,6 @@ pub(super) fn shared_puts(machine: &StateMachine, cache: CacheId) -> impl Iterat
         cache,
         key: entry.to_key(),
         entry: entry.to_entry(),
-        expect: Expect::Anything,
+        expect: Expect::Any,
     })
 }

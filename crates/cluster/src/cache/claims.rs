@@ -35,7 +35,7 @@ use super::lock::{Lock, release};
 use super::registry::ClusteredCache;
 use super::tables::Table;
 use super::value::encode;
-use crate::state::{Bound, CacheId};
+use crate::state::{CacheId, SizeLimits};
 use crate::{NodeId, ProposeError};
 
 /// Timeout for acquiring a claim. Matches the proposal timeout.
@@ -83,7 +83,7 @@ impl<K: Serialize> Claims<K> {
         let definition = Definition {
             table,
             // No limit is needed: there is one entry per `Claim`, so the holders bound the size.
-            bound: Bound::default(),
+            limits: SizeLimits::default(),
             description: CacheDescription {
                 lifetime: StaticText("until released or the owning node leaves"),
                 protected_reason: Some(StaticText("its entries record which node owns each key")),

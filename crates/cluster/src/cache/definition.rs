@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 
 use super::tables::{Table, TableKind};
 use crate::clock;
-use crate::state::{Bound, CacheId, Size};
+use crate::state::{CacheId, Size, SizeLimits};
 
 /// Static configuration of a table.
 #[derive(Debug, Clone, Copy)]
@@ -17,7 +17,7 @@ pub struct Definition {
     /// ID, name and kind.
     pub table: Table,
     /// Size limits.
-    pub bound: Bound,
+    pub limits: SizeLimits,
     /// Presentation in the admin console.
     pub description: CacheDescription,
 }
@@ -54,7 +54,7 @@ pub struct TableInfo {
     /// Current size.
     pub size: Size,
     /// Size limits.
-    pub bound: Bound,
+    pub limits: SizeLimits,
     /// Presentation in the admin console.
     pub description: CacheDescription,
     /// Successful lookups on this node since the process started.

@@ -117,7 +117,7 @@ impl<V: DeserializeOwned> Directory<V> {
                 decode(key.clone(), entry.owner, entry.stamp, &entry.value).map(DirectoryChange::Removed)
             }
             Change::Reset => Some(DirectoryChange::Reset),
-            Change::Up(_) | Change::Down(_) | Change::Put(..) | Change::Removed(..) => None,
+            Change::MemberAdded(_) | Change::MemberRemoved(_) | Change::Put(..) | Change::Removed(..) => None,
         }
     }
 }
@@ -128,7 +128,7 @@ impl<V: Serialize + DeserializeOwned> DirectoryWriter<V> {
     /// # Errors
     /// Fails if the key is taken or the write is not confirmed.
     pub async fn insert(&self, entry: DirectoryEntry<V>) -> Result<(), InsertError<V>> {
-        self.propose(entry, Expect::Free).await
+        self.propose(entry, Expect::Vacant).await
     }
 
     /// Atomically replaces the entry identified by `node` and `generation`.
@@ -144,7 +144,7 @@ impl<V: Serialize + DeserializeOwned> DirectoryWriter<V> {
         let generation = entry.generation;
         let Some(first) = self
             .updates
-            .begin(generation, || self.put_command(entry, Expect::Earlier))
+            .begin(generation, || self.put_command(entry, Expect::OlderVersion))
         else {
             return;
         };

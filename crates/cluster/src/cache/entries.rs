@@ -79,17 +79,15 @@ where
         let value = encode(value);
         let expires_at = ttl.expires_at_micros();
         if self.definition.table.kind == TableKind::Shared {
-            return self
-                .write(&key, &value, expires_at, random_id(), Expect::Anything)
-                .await;
+            return self.write(&key, &value, expires_at, random_id(), Expect::Any).await;
         }
         let stamp = self.caches.inner.own_stamp;
-        let mut result = self.write(&key, &value, expires_at, stamp, Expect::Free).await?;
+        let mut result = self.write(&key, &value, expires_at, stamp, Expect::Vacant).await?;
         for _ in 0..MAX_TRIES {
             // Overwrite an entry that is ours under a different stamp, or that has expired but not yet been removed.
             let expect = match &result {
                 WriteResult::Taken(cached) if cached.is_mine || cached.is_expired() => Expect::Stamp(cached.stamp),
-                WriteResult::Stale => Expect::Free,
+                WriteResult::Stale => Expect::Vacant,
                 _ => break,
             };
             result = self.write(&key, &value, expires_at, stamp, expect).await?;
@@ -120,7 +118,7 @@ where
             let cached = cached.and_then(|(entry, me)| self.decode(entry, *me));
             let expect = found
                 .as_ref()
-                .map_or(Expect::Free, |(entry, _)| Expect::Stamp(entry.stamp));
+                .map_or(Expect::Vacant, |(entry, _)| Expect::Stamp(entry.stamp));
             let result = match (change(cached.as_ref()), &found) {
                 (Some((value, ttl)), _) => {
                     self.write(

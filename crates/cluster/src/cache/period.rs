@@ -40,7 +40,7 @@ impl ValidityPeriod {
 
     pub(super) async fn wait_until_active(&self) {
         if let Some(fence) = self.fence.load_full() {
-            fence.opened().await;
+            fence.wait_until_active().await;
         }
     }
 

@@ -68,13 +68,13 @@ fn build_commands(
     let me = membership.me();
     let mut commands = Vec::new();
     for definition in definitions {
-        if membership.with_state(|machine| machine.bound(definition.table.id)) != definition.bound {
-            commands.push(Command::Bound(definition.table.id, definition.bound));
+        if membership.with_state(|machine| machine.limits(definition.table.id)) != definition.limits {
+            commands.push(Command::SetLimits(definition.table.id, definition.limits));
         }
         let puts = table_puts(unpublished, membership, me, definition);
         commands.extend(puts.into_iter().map(|put| {
             Command::Put(Put {
-                expect: Expect::Free,
+                expect: Expect::Vacant,
                 ..put
             })
         }));

@@ -76,14 +76,14 @@ impl ClusteredCache {
         let counters = Arc::<Counters>::default();
         let stats = Arc::clone(&counters);
         self.register(table, definition.description, Some(definition), move || stats.read());
-        let bound = Command::Bound(table.id, definition.bound);
+        let set_limits = Command::SetLimits(table.id, definition.limits);
         match self.inner.backend.membership() {
-            None => self.inner.backend.apply_local(bound),
+            None => self.inner.backend.apply_local(set_limits),
             Some(membership) => {
                 let runtime = membership.runtime().clone();
                 runtime.spawn(async move {
-                    // If this fails, the bound is set on the next join.
-                    let _ = membership.propose(bound).await;
+                    // If this fails, the limits are set on the next join.
+                    let _ = membership.propose(set_limits).await;
                 });
             }
         }
@@ -164,16 +164,16 @@ impl ClusteredCache {
 
     fn table_info(&self, id: CacheId, registered: &RegisteredCache) -> TableInfo {
         let stats = self.inner.backend.read(|machine, _| {
-            let bound = machine.bound(id);
-            Some((machine.size(id), bound, machine.eviction_count(id)))
+            let limits = machine.limits(id);
+            Some((machine.size(id), limits, machine.eviction_count(id)))
         });
-        let (size, bound, evictions) = stats.unwrap_or_default();
+        let (size, limits, evictions) = stats.unwrap_or_default();
         let (hits, misses) = (registered.lookups)();
         TableInfo {
             name: registered.name,
             kind: registered.kind,
             size,
-            bound,
+            limits,
             description: registered.description,
             hits,
             misses,

@@ -11,12 +11,12 @@ use super::{
     CacheDescription, CacheQuery, ClearError, ClusteredCache, Definition, Entries, Table, TableKind, Ttl, WriteResult,
     tables,
 };
-use crate::state::{Bound, CacheId};
+use crate::state::{CacheId, SizeLimits};
 
 fn cache(caches: &ClusteredCache, kind: TableKind, max_entries: Option<u64>) -> Entries<String, u32> {
     caches.entries(Definition {
         table: Table::new(9, "words", kind),
-        bound: Bound {
+        limits: SizeLimits {
             entries: max_entries,
             bytes: None,
         },

@@ -38,7 +38,7 @@ pub(super) async fn run(registry: storage::Cluster, me: NodeId, publisher: Candi
 fn peer_hosts(servers: &[RegisteredNode], me: NodeId) -> Vec<HostPorts> {
     let others = servers
         .iter()
-        .filter(|server| server.id != me.0 && server.silent_millis <= HEARTBEAT_TIMEOUT_MILLIS);
+        .filter(|server| server.id != me.0 && server.heartbeat_age_millis <= HEARTBEAT_TIMEOUT_MILLIS);
     let addresses = others.flat_map(|server| &server.state.addresses);
     addresses.filter_map(|address| address.parse().ok()).collect()
 }
@@ -61,10 +61,10 @@ mod tests {
         }
     }
 
-    fn new_server(server_key: &str) -> NodeRegistration {
+    fn new_server(node_key: &str) -> NodeRegistration {
         NodeRegistration {
-            server_key: server_key.to_owned(),
-            name: server_key.to_owned(),
+            node_key: node_key.to_owned(),
+            name: node_key.to_owned(),
             version: "1".to_owned(),
             protocol_min: 1,
             protocol_max: 1,
@@ -73,24 +73,24 @@ mod tests {
         }
     }
 
-    fn server(id: u64, addresses: &[&str], silent_millis: i64) -> RegisteredNode {
+    fn server(id: u64, addresses: &[&str], heartbeat_age_millis: i64) -> RegisteredNode {
         let NodeRegistration {
-            server_key,
+            node_key,
             name,
             version,
             ..
         } = new_server("one");
         RegisteredNode {
             id,
-            server_key,
+            node_key,
             name,
             version,
             protocol_min: 1,
             protocol_max: 1,
             link_key: [0; 32],
             state: state(addresses),
-            age_millis: silent_millis,
-            silent_millis,
+            age_millis: heartbeat_age_millis,
+            heartbeat_age_millis,
             slowdown: None,
         }
     }

@@ -27,7 +27,7 @@ use crate::{NodeId, Settings};
 #[derive(Debug, Clone)]
 pub struct Options {
     /// Uniquely identifies this installation across restarts.
-    pub server_key: String,
+    pub node_key: String,
     /// Node name shown in the admin console.
     pub name: String,
     /// Hearth version reported to peers.
@@ -156,7 +156,7 @@ impl Cluster {
         };
         let process_key = ProcessKey::generate()?;
         let server = NodeRegistration {
-            server_key: options.server_key.clone(),
+            node_key: options.node_key.clone(),
             name: options.name.clone(),
             version: options.version.clone(),
             protocol_min: u32::from(PROTOCOL.lowest),

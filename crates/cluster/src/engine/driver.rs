@@ -119,7 +119,7 @@ impl Driver {
             registration,
             heartbeat,
         } = parts;
-        let server = server_id(&options.server_key);
+        let server = server_id(&options.node_key);
         let now = clock::now();
         let registration_age = Micros::try_from(registration_age.as_micros()).unwrap_or(Micros::MAX / 4);
         let current = settings.borrow().clone();
@@ -221,7 +221,7 @@ impl Driver {
         let me = self.incarnation.as_ref().map(|incarnation| incarnation.me);
         match input {
             Input::LeaseMessage(incarnation, from, message) if me == Some(incarnation) => {
-                self.exclusion.is_declared_dead |= matches!(message, Message::Gone { .. });
+                self.exclusion.is_declared_dead |= matches!(message, Message::DeclaredDead { .. });
                 self.lease.on_message(from, message, now);
             }
             Input::RaftRequest(incarnation, group) if me == Some(incarnation) => self.on_raft_request(group, now).await,
@@ -229,24 +229,24 @@ impl Driver {
             Input::PeersLocated(incarnation, located) if me == Some(incarnation) => {
                 self.registry_view.update_addresses(located);
             }
-            Input::RenewalFinished(incarnation, group, is_ours, sent) if me == Some(incarnation) => {
-                self.lease.on_renewed(group, is_ours, sent, now);
+            Input::RenewalFinished(incarnation, group, is_ours, sent_at) if me == Some(incarnation) => {
+                self.lease.on_renewed(group, is_ours, sent_at, now);
             }
             Input::ListMemberFinished(incarnation, group, node, server, is_listed) if me == Some(incarnation) => {
                 self.lease.on_listed(group, node, server, is_listed, now);
             }
             Input::EntriesPublished(incarnation) if me == Some(incarnation) => self.on_published(),
-            Input::RowRead(began, row, servers) => self.on_row_read(began, row, &servers, now),
+            Input::RowRead(started_at, row, servers) => self.on_row_read(started_at, row, &servers, now),
             Input::RowReadFailed => self.pending.is_reading = false,
-            Input::TakeoverSucceeded(node_id, group, sent) => {
+            Input::TakeoverSucceeded(node_id, group, sent_at) => {
                 self.pending.is_taking_over = false;
-                self.on_takeover(node_id, group, sent, now).await;
+                self.on_takeover(node_id, group, sent_at, now).await;
             }
             Input::TakeoverFailed => self.pending.is_taking_over = false,
-            Input::ProbeFinished(server, response, began) => {
+            Input::ProbeFinished(server, response, started_at) => {
                 self.pending.probing.remove(&server);
                 if let Some(response) = response {
-                    self.lease.on_probe_result(server, response, began, now);
+                    self.lease.on_probe_result(server, response, started_at, now);
                 }
             }
             Input::KeysLoaded(keys) => self.on_keys(keys, now),
@@ -277,14 +277,14 @@ impl Driver {
         }
     }
 
-    fn on_row_read(&mut self, began: Micros, stored_row: ClusterRow, servers: &[RegisteredNode], now: Micros) {
+    fn on_row_read(&mut self, started_at: Micros, stored_row: ClusterRow, servers: &[RegisteredNode], now: Micros) {
         self.pending.is_reading = false;
         self.registry_view.update(&stored_row, servers);
         if self.server_keys.update(servers) {
             self.send_keys(self.registry_view.nodes());
         }
         self.lease.on_servers(self.registry_view.registered_servers());
-        self.lease.on_row(&to_lease_row(&stored_row), began, now);
+        self.lease.on_row(&to_lease_row(&stored_row), started_at, now);
         self.row = Some(stored_row);
     }
 
@@ -305,13 +305,13 @@ impl Driver {
                 }
             }
             LinkEvent::RejectedAsDead { node } => {
-                // A peer that considers this node dead rejects its connections, so the `Gone` message that normally
-                // announces this cannot arrive. Synthesize it, unless this node is leaving and expects the rejection.
+                // A peer that considers this node dead rejects its connections, so the `DeclaredDead` message cannot
+                // arrive. Synthesize it, unless this node is leaving and expects the rejection.
                 if !self.pending.is_leaving
                     && let Some(group) = self.lease.group()
                 {
                     self.exclusion.is_declared_dead = true;
-                    self.lease.on_message(*node, Message::Gone { group }, now);
+                    self.lease.on_message(*node, Message::DeclaredDead { group }, now);
                 }
             }
         }

@@ -40,7 +40,7 @@ impl Driver {
                 Effect::AddMember(node, server) => self.admit(node, server),
                 Effect::DeclareDead(node) => {
                     tracing::debug!(target: "cluster", %node, "node declared dead");
-                    self.spawn_proposal(Command::Down(node));
+                    self.spawn_proposal(Command::RemoveMember(node));
                 }
                 Effect::TakeOver {
                     expected,
@@ -61,11 +61,11 @@ impl Driver {
         }
         let registry = self.registry.clone();
         let inbox = self.inbox.clone();
-        let began = clock::now();
+        let started_at = clock::now();
         tokio::spawn(async move {
             let read = async { Ok::<_, storage::StorageError>((registry.read().await?, registry.nodes().await?)) };
             let input = match read.await {
-                Ok((row, servers)) => Input::RowRead(began, row, servers),
+                Ok((row, servers)) => Input::RowRead(started_at, row, servers),
                 Err(error) => {
                     tracing::debug!(target: "cluster", %error, "failed to read cluster row");
                     Input::RowReadFailed
@@ -145,7 +145,7 @@ impl Driver {
         let unlist: Vec<u64> = unlist.into_iter().map(|node| node.0).collect();
         let registry = self.registry.clone();
         let inbox = self.inbox.clone();
-        let sent = clock::now();
+        let sent_at = clock::now();
         let lease_millis = lease_millis(self);
         tokio::spawn(async move {
             let renewed = if list.is_empty() && unlist.is_empty() {
@@ -156,7 +156,7 @@ impl Driver {
                     .await
             };
             match renewed {
-                Ok(is_ours) => _ = inbox.send(Input::RenewalFinished(me, group, is_ours, sent)).await,
+                Ok(is_ours) => _ = inbox.send(Input::RenewalFinished(me, group, is_ours, sent_at)).await,
                 Err(error) => tracing::debug!(target: "cluster", %error, "failed to renew group lease"),
             }
         });
@@ -266,11 +266,11 @@ impl Driver {
         }
         let links = Arc::clone(&incarnation.links);
         let inbox = self.inbox.clone();
-        let began = clock::now();
+        let started_at = clock::now();
         tokio::spawn(async move {
             let response = probe_addresses(&links, &addresses).await;
             // The driver may have stopped.
-            let _ = inbox.send(Input::ProbeFinished(server, response, began)).await;
+            let _ = inbox.send(Input::ProbeFinished(server, response, started_at)).await;
         });
     }
 }

@@ -40,7 +40,7 @@ impl Fence {
 
     /// Waits until the fence is open.
     #[crate::boxed]
-    pub async fn opened(&self) {
+    pub async fn wait_until_active(&self) {
         let mut updates = self.deadline_updates.subscribe();
         while !self.is_open() {
             // Cannot fail: the sender lives as long as `self`.
@@ -93,7 +93,7 @@ mod tests {
         assert!(!fence.is_open());
         let waiting = tokio::spawn({
             let fence = Arc::clone(&fence);
-            async move { fence.opened().await }
+            async move { fence.wait_until_active().await }
         });
         tokio::task::yield_now().await;
         assert!(!waiting.is_finished());

@@ -17,7 +17,7 @@ use super::input::Input;
 use super::keys::{SharedKeys, load_keys};
 use super::link_handler::LinkHandler;
 use super::membership::{ActiveMembership, Membership};
-use super::prober::spawn_finder;
+use super::prober::spawn_prober;
 use super::proposer::Proposer;
 use crate::discovery::{Discovery, LocalNode};
 use crate::lease::{Micros, SECOND};
@@ -40,7 +40,7 @@ pub(super) struct Incarnation {
     /// The Raft instance, shared with the link handler.
     shared_consensus: Arc<ArcSwapOption<Consensus>>,
     _discovery: Discovery,
-    _finder: AbortOnDropHandle<()>,
+    _prober: AbortOnDropHandle<()>,
 }
 
 impl Driver {
@@ -177,7 +177,7 @@ impl Driver {
             },
         );
         let discovery = discovery.map_err(|error| error.to_string())?;
-        let finder = spawn_finder(Arc::clone(&links), discovery.candidates(), self.inbox.clone());
+        let prober = spawn_prober(Arc::clone(&links), discovery.candidates(), self.inbox.clone());
         tracing::info!(target: "cluster", server = self.options.name, node = %me, addresses = ?links.addresses(), "listening for other nodes");
         Ok(Incarnation {
             me,
@@ -190,7 +190,7 @@ impl Driver {
             active_membership: Arc::default(),
             shared_consensus,
             _discovery: discovery,
-            _finder: finder,
+            _prober: prober,
         })
     }
 
@@ -219,8 +219,8 @@ impl Driver {
             return self.lease.on_group_seen(group, now);
         }
         let Some(incarnation) = &self.incarnation else { return };
-        let watcher = self.state_watcher(incarnation);
-        match Consensus::join(incarnation.links.clone(), group, watcher).await {
+        let listener = self.change_listener(incarnation);
+        match Consensus::join(incarnation.links.clone(), group, listener).await {
             Ok(consensus) => self.join_group(consensus),
             Err(problem) => self.on_start_failed(problem, now),
         }
@@ -242,8 +242,8 @@ impl Driver {
         self.node_id = Some(node_id);
         let result = match self.start_incarnation(node_id) {
             Ok(incarnation) => {
-                let watcher = self.state_watcher(&incarnation);
-                let result = Consensus::bootstrap(incarnation.links.clone(), group, watcher).await;
+                let listener = self.change_listener(&incarnation);
+                let result = Consensus::bootstrap(incarnation.links.clone(), group, listener).await;
                 self.incarnation = Some(incarnation);
                 result
             }
@@ -285,7 +285,7 @@ impl Driver {
 
     /// Proposes adding a member. Called on the leader.
     pub(super) fn admit(&self, node: NodeId, server: crate::lease::ServerId) {
-        self.spawn_proposal(Command::Up(Member {
+        self.spawn_proposal(Command::AddMember(Member {
             node,
             server,
             joined_at_micros: clock::unix_micros(),
@@ -309,7 +309,7 @@ impl Driver {
     }
 
     /// Builds the callback that passes state changes to the handler and drops links to dead members.
-    fn state_watcher(&self, incarnation: &Incarnation) -> ChangeListener {
+    fn change_listener(&self, incarnation: &Incarnation) -> ChangeListener {
         let active_membership = Arc::clone(&incarnation.active_membership);
         let handler = Arc::clone(&self.services.handler);
         let me = incarnation.me;
@@ -324,7 +324,7 @@ impl Driver {
                 }
             }
             for change in changes {
-                if let (Change::Down(node), Some(links)) = (change, links.upgrade())
+                if let (Change::MemberRemoved(node), Some(links)) = (change, links.upgrade())
                     && *node != me
                 {
                     let messages = links.remove_peer(*node);

@@ -96,7 +96,7 @@ async fn wait_for_member(consensus: &Consensus, node: NodeId) -> bool {
 async fn remove_member(consensus: Arc<Consensus>, node: NodeId) {
     tokio::time::sleep(RESPONSE_DELAY).await;
     consensus.remove_voter(node).await;
-    let commands = vec![Command::Down(node)];
+    let commands = vec![Command::RemoveMember(node)];
     if let Err(error) = consensus.propose(Batch { commands }).await {
         tracing::debug!(target: "cluster", %error, %node, "failed to remove departing member");
     }

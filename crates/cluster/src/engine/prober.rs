@@ -23,7 +23,7 @@ const MAX_PARALLEL: usize = 16;
 pub(super) type NodeAddresses = HashMap<NodeId, Vec<SocketAddr>>;
 
 /// Spawns the probing task, which runs until the handle is dropped.
-pub(super) fn spawn_finder(
+pub(super) fn spawn_prober(
     links: Arc<Links>,
     mut candidates: watch::Receiver<Candidates>,
     inbox: mpsc::Sender<Input>,

@@ -49,7 +49,7 @@ impl RegistryView {
         let members = servers.iter().filter(|server| is_live_member(server));
         self.members = members.map(|server| (NodeId(server.id), server.name.clone())).collect();
         for server in servers {
-            let id = server_id(&server.server_key);
+            let id = server_id(&server.node_key);
             let node = NodeId(server.id);
             self.servers.insert(node, id);
             self.newest_nodes.insert(id, node);
@@ -60,7 +60,7 @@ impl RegistryView {
         self.apply_addresses();
     }
 
-    /// Records the addresses at which the finder has located nodes.
+    /// Records the addresses at which the prober has located nodes.
     pub(super) fn update_addresses(&mut self, located: NodeAddresses) {
         self.node_addresses = located;
         self.apply_addresses();
@@ -106,7 +106,7 @@ impl RegistryView {
 
 /// Returns `true` if a server has recently reported itself as a member, which rules out dead and cut-off servers.
 fn is_live_member(server: &RegisteredNode) -> bool {
-    server.state.node_status == NodeStatus::Member && server.silent_millis < HEARTBEAT_TIMEOUT_MILLIS
+    server.state.node_status == NodeStatus::Member && server.heartbeat_age_millis < HEARTBEAT_TIMEOUT_MILLIS
 }
 
 /// Converts the stored cluster row to the form that the lease state machine uses.

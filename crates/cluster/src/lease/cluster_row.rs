@@ -47,20 +47,20 @@ impl Default for RowWatch {
 }
 
 impl RowWatch {
-    /// Records a read that started at `began` and completed at `now`. An interruption longer than `max_gap` restarts all
+    /// Records a read that ran from `started_at` to `now`. An interruption longer than `max_gap` restarts all
     /// observation periods.
-    fn record(&mut self, row: &Row, key: RowVersion, began: Micros, max_gap: Micros, now: Micros) {
+    fn record(&mut self, row: &Row, version: RowVersion, started_at: Micros, max_gap: Micros, now: Micros) {
         self.members.clone_from(&row.members);
         let last = self.group_streak.map_or(NEVER, |(_, _, last)| last);
         let has_gap = now - last > max_gap;
         if has_gap {
             self.gapless_since = now;
         }
-        if has_gap || self.observed_version.is_none_or(|(seen, _)| seen != key) {
-            self.observed_version = Some((key, now));
+        if has_gap || self.observed_version.is_none_or(|(seen, _)| seen != version) {
+            self.observed_version = Some((version, now));
         }
         // A read that completes out of order must not move this time backward and create a false gap.
-        let last = last.max(began);
+        let last = last.max(started_at);
         self.group_streak = match self.group_streak {
             Some((group, since, _)) if group == row.group && !has_gap => Some((group, since, last)),
             _ => Some((row.group, now, last)),
@@ -70,7 +70,7 @@ impl RowWatch {
     /// Returns `true` if the row has shown this group, unchanged, for at least `duration`.
     pub(super) fn is_unchanged_for(&self, group: Group, now: Micros, duration: Micros) -> bool {
         self.observed_version
-            .is_some_and(|(key, since)| key.group == Some(group) && now - since >= duration)
+            .is_some_and(|(version, since)| version.group == Some(group) && now - since >= duration)
     }
 
     /// Returns the time since which the current group has been observed without a gap.
@@ -92,17 +92,18 @@ impl RowWatch {
 }
 
 impl Lease {
-    /// Handles a read of the cluster row that began at `began`.
-    pub fn on_row(&mut self, row: &Row, began: Micros, now: Micros) {
+    /// Handles a read of the cluster row that began at `started_at`.
+    pub fn on_row(&mut self, row: &Row, started_at: Micros, now: Micros) {
         if self.has_left() {
             return;
         }
         self.refresh_deadline(now);
-        let key = RowVersion {
+        let version = RowVersion {
             group: row.group,
             lease_seq: row.lease_seq,
         };
-        self.row_watch.record(row, key, began, self.settings.max_read_gap, now);
+        self.row_watch
+            .record(row, version, started_at, self.settings.max_read_gap, now);
         if let Some(group) = row.group
             && self.group().is_some_and(|mine| mine.epoch < group.epoch)
         {
@@ -111,7 +112,7 @@ impl Lease {
         if let Some(reason) = self.takeover_reason(row, now) {
             self.member_state.takeover_tried_at = now;
             self.emit(Effect::TakeOver {
-                expected: key,
+                expected: version,
                 reason,
                 requested_at: now,
             });
@@ -125,17 +126,17 @@ impl Lease {
         }
     }
 
-    /// Handles the result of an [`Effect::RenewRow`] that began at `sent`. `is_ours` is `false` if the row now belongs
-    /// to another group.
-    pub fn on_renewed(&mut self, group: Group, is_ours: bool, sent: Micros, now: Micros) {
+    /// Handles the result of an [`Effect::RenewRow`] that began at `sent_at`. `is_ours` is `false` if the row now
+    /// belongs to another group.
+    pub fn on_renewed(&mut self, group: Group, is_ours: bool, sent_at: Micros, now: Micros) {
         if self.has_left() || self.group() != Some(group) {
             return;
         }
         self.refresh_deadline(now);
         match (is_ours, self.leadership.is_some()) {
             (false, _) => self.leave(),
-            (true, true) => self.apply_renewal(sent, now),
-            (true, false) => self.on_renewed_for_leader(sent),
+            (true, true) => self.apply_renewal(sent_at, now),
+            (true, false) => self.on_renewed_for_leader(sent_at),
         }
     }
 
@@ -147,13 +148,13 @@ impl Lease {
         }
     }
 
-    /// Extends the group lease after a renewal that began at `sent`.
+    /// Extends the group lease after a renewal that began at `sent_at`.
     ///
     /// An expired lease is revived only if an intervening takeover can be ruled out, because the group created by a
     /// lost takeover stays active until its own lease expires.
-    pub(super) fn apply_renewal(&mut self, sent: Micros, now: Micros) {
+    pub(super) fn apply_renewal(&mut self, sent_at: Micros, now: Micros) {
         let Some(group) = self.group() else { return };
-        let until = sent + self.usable_group_lease();
+        let until = sent_at + self.usable_group_lease();
         let is_steady =
             self.row_watch
                 .has_shown_group_for(group, now, self.settings.watch_time, self.settings.max_read_gap);
@@ -161,10 +162,10 @@ impl Lease {
         let watch_time = self.settings.watch_time;
         let gap = self.settings.max_renewal_gap;
         let Some(leadership) = &mut self.leadership else { return };
-        let is_continuous = leadership.record_renewal(sent, now, gap, watch_time);
+        let is_continuous = leadership.record_renewal(sent_at, now, gap, watch_time);
         if now < leadership.deadline || may_revive || is_continuous {
-            leadership.database_until = leadership.database_until.max(until);
-            self.row_watch.renewed_at = self.row_watch.renewed_at.max(sent);
+            leadership.database_lease_until = leadership.database_lease_until.max(until);
+            self.row_watch.renewed_at = self.row_watch.renewed_at.max(sent_at);
         }
     }
 
@@ -176,7 +177,7 @@ impl Lease {
             return;
         };
         if self.is_departed(from) {
-            self.send(from, Message::Gone { group });
+            self.send(from, Message::DeclaredDead { group });
         } else if self.may_admit(from, now) {
             // Add the node to the cluster row before it receives its first grant. Otherwise, a member that has not
             // heard of it could conclude that all other members are dead, and take over while the new node is active.
@@ -188,7 +189,7 @@ impl Lease {
         let holds_database_lease = self
             .leadership
             .as_ref()
-            .is_some_and(|leadership| now < leadership.database_until);
+            .is_some_and(|leadership| now < leadership.database_lease_until);
         let is_new = !self.members().contains_key(&node) && !self.is_departed(node);
         holds_database_lease && is_new && self.is_active(now) && self.members().len() < super::MAX_SERVERS
     }
@@ -272,7 +273,7 @@ impl Lease {
         // unless there has never been a group, no other server exists, or it is itself a member.
         let is_known_to_group = row.group.is_none()
             || self.other_servers().is_empty()
-            || now >= self.unknown_until
+            || now >= self.unknown_to_group_until
             || self.is_member_of(row);
         self.all_others_idle(now) || is_unchanged && has_grant_expired && is_quiet && is_known_to_group
     }

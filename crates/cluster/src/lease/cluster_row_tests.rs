@@ -29,7 +29,7 @@ fn check_immediate_takeover(reads: &[Micros], probed_at: Micros, probe_result: P
         leader: Some(NodeId(1)),
         members: members.clone(),
         voters: [NodeId(1)].into(),
-        quorum_round: NEVER,
+        quorum_acked_at: NEVER,
         departed: DepartedNodes::default(),
     };
     lease.on_raft(view, 0);

@@ -29,7 +29,7 @@ pub(super) struct Connectivity {
 impl Connectivity {
     fn record(&mut self, from: NodeId, request: &LeaseRequest, is_member: impl Fn(&NodeId) -> bool, now: Micros) {
         let unreachable = request
-            .links_down
+            .unreachable_peers
             .iter()
             .copied()
             .filter(|node| is_member(node) && *node != from);
@@ -74,7 +74,7 @@ impl Connectivity {
 impl Lease {
     /// Returns the members, other than the leader, that have been silent for [`UNREACHABLE_AFTER`]. A healthy link carries a
     /// message at least once a second.
-    pub(super) fn links_down(&self, now: Micros) -> BTreeSet<NodeId> {
+    pub(super) fn unreachable_peers(&self, now: Micros) -> BTreeSet<NodeId> {
         let silent_members = self
             .time_since_heard(now)
             .into_iter()
@@ -93,9 +93,9 @@ impl Lease {
         let (Some(view), Some(leadership)) = (&self.view, &mut self.leadership) else {
             return false;
         };
-        let proofs = &self.liveness;
+        let liveness = &self.liveness;
         let is_heard = |node: &NodeId| {
-            proofs
+            liveness
                 .last_heard(*node)
                 .is_some_and(|heard_at| now - heard_at <= LIVENESS_WINDOW)
         };

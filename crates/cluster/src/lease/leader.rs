@@ -26,7 +26,7 @@ pub(super) struct Leadership {
     /// Expiry of the group lease. Once it has passed, only a database renewal can revive the lease.
     pub(super) deadline: Micros,
     /// Expiry of the lease as last renewed in the database, excluding extensions during an outage.
-    pub(super) database_until: Micros,
+    pub(super) database_lease_until: Micros,
     /// Start time of the latest refused connection attempt to each server.
     pub(super) refused_at: BTreeMap<ServerId, Micros>,
     pub(super) connectivity: Connectivity,
@@ -38,15 +38,15 @@ pub(super) struct Leadership {
 }
 
 impl Leadership {
-    /// Records a renewal that began at `sent`, and returns whether renewals have succeeded for `duration`, with no
+    /// Records a renewal that began at `sent_at`, and returns whether renewals have succeeded for `duration`, with no
     /// interruption longer than `max_gap`.
     ///
     /// If so, no other group can be active. The interruptions were too short for another node to take over, and a group
     /// from before that period, whose takeover a database failover may have erased, has run out of lease.
-    pub(super) fn record_renewal(&mut self, sent: Micros, now: Micros, max_gap: Micros, duration: Micros) -> bool {
+    pub(super) fn record_renewal(&mut self, sent_at: Micros, now: Micros, max_gap: Micros, duration: Micros) -> bool {
         let (since, last) = match self.renewal_streak {
-            Some((since, last)) if now - last <= max_gap => (since, last.max(sent)),
-            _ => (now, sent),
+            Some((since, last)) if now - last <= max_gap => (since, last.max(sent_at)),
+            _ => (now, sent_at),
         };
         self.renewal_streak = Some((since, last));
         now - since >= duration
@@ -117,16 +117,16 @@ impl MemberGrants {
 impl Lease {
     pub(super) fn become_leader(&mut self, now: Micros) {
         let inherited = self.member_state.lease_until;
-        let database_until = std::mem::replace(&mut self.initial_lease_until, NEVER);
-        if database_until > NEVER {
-            self.row_watch.renewed_at = database_until - self.usable_group_lease();
+        let database_lease_until = std::mem::replace(&mut self.initial_lease_until, NEVER);
+        if database_lease_until > NEVER {
+            self.row_watch.renewed_at = database_lease_until - self.usable_group_lease();
         }
         self.leadership = Some(Leadership {
             term: self.term().unwrap_or_default(),
             started_at: now,
             // A grant from the previous leader remains valid.
-            deadline: inherited.max(database_until),
-            database_until,
+            deadline: inherited.max(database_lease_until),
+            database_lease_until,
             refused_at: BTreeMap::new(),
             connectivity: Connectivity::default(),
             member_grants: BTreeMap::new(),
@@ -176,14 +176,14 @@ impl Lease {
         };
         if !self.members().contains_key(&from) {
             if self.is_departed(from) {
-                self.send(from, Message::Gone { group });
+                self.send(from, Message::DeclaredDead { group });
             }
             return;
         }
 
         let is_connected = self.update_connectivity(from, request, now);
-        let renewed_after = self.confirm(from, request);
-        if let Some(at) = renewed_after {
+        let renewed_at = self.confirm(from, request);
+        if let Some(at) = renewed_at {
             self.apply_renewal(at, now);
         }
         if is_connected && self.may_grant(from, now) {
@@ -196,7 +196,7 @@ impl Lease {
     fn confirm(&mut self, from: NodeId, request: &LeaseRequest) -> Option<Micros> {
         let grants = self.leadership.as_mut()?.member_grants.get_mut(&from)?;
         grants.confirm(request.newest_grant);
-        grants.issue_time(request.renewed_after)
+        grants.issue_time(request.grant_before_renewal)
     }
 
     /// Returns whether a member is eligible for a grant. A member that keeps requesting grants but never confirms one
@@ -290,7 +290,7 @@ impl Lease {
             } else {
                 grants.confirmed_issue_time
             };
-            now - last.max(leadership.started_at) >= self.settings.dead_after && now < leadership.database_until
+            now - last.max(leadership.started_at) >= self.settings.dead_after && now < leadership.database_lease_until
         };
         let grants = leadership.member_grants.iter();
         let dead = grants.filter(|(node, grants)| {
@@ -303,7 +303,7 @@ impl Lease {
     pub(super) fn quorum_deadline(&self) -> Micros {
         self.view
             .as_ref()
-            .map_or(NEVER, |view| view.quorum_round + self.settings.member_lease)
+            .map_or(NEVER, |view| view.quorum_acked_at + self.settings.member_lease)
     }
 
     pub(super) fn store_deadline(&mut self, now: Micros) {
@@ -318,7 +318,7 @@ impl Lease {
 
     /// Returns the expiry of the group lease. Once it has passed, only a database renewal can revive the lease.
     pub(super) fn group_lease_deadline(&self, leadership: &Leadership, now: Micros) -> Micros {
-        let deadline = leadership.deadline.max(leadership.database_until);
+        let deadline = leadership.deadline.max(leadership.database_lease_until);
         if now < deadline || self.has_bug(Bug::ExtendExpired) {
             deadline.max(self.outage_deadline(leadership, now))
         } else {

@@ -36,7 +36,7 @@ pub struct Lease {
     pub(super) liveness: LivenessEvidence,
     /// Until this time, a group that lost access to the database before this server registered could still be running,
     /// unaware of it.
-    pub(super) unknown_until: Micros,
+    pub(super) unknown_to_group_until: Micros,
     /// Expiry of the initial group lease, if this node created the group through a takeover.
     pub(super) initial_lease_until: Micros,
     /// The group that this node created through a takeover, if any.
@@ -64,7 +64,7 @@ impl Lease {
             leadership: None,
             row_watch: RowWatch::default(),
             liveness: LivenessEvidence::default(),
-            unknown_until: if unknown_for > 0 { now + unknown_for } else { NEVER },
+            unknown_to_group_until: if unknown_for > 0 { now + unknown_for } else { NEVER },
             initial_lease_until: NEVER,
             founded_group: None,
             has_left: false,
@@ -79,7 +79,7 @@ impl Lease {
     #[must_use]
     pub fn next_incarnation(&self, me: NodeId, now: Micros) -> Self {
         let mut next = Self::new(me, self.server, 0, self.settings.clone(), now);
-        next.unknown_until = self.unknown_until;
+        next.unknown_to_group_until = self.unknown_to_group_until;
         next.servers.clone_from(&self.servers);
         next.member_state = self.member_state.next_incarnation();
         next.row_watch = self.row_watch.clone();
@@ -182,8 +182,8 @@ impl Lease {
                 self.member_state.lease_until = NEVER;
                 // A leader receives no heartbeats, so use the last heartbeat that a quorum acknowledged as its last
                 // contact with the group.
-                let quorum_round = previous.as_ref().map_or(NEVER, |previous| previous.quorum_round);
-                self.member_state.last_group_contact = self.member_state.last_group_contact.max(quorum_round);
+                let quorum_acked_at = previous.as_ref().map_or(NEVER, |previous| previous.quorum_acked_at);
+                self.member_state.last_group_contact = self.member_state.last_group_contact.max(quorum_acked_at);
             }
             (None, false) => {}
         }
@@ -210,7 +210,7 @@ impl Lease {
                     self.member_state.record_idle(server, from, pinged_at, now);
                 }
             }
-            Message::Gone { group } => {
+            Message::DeclaredDead { group } => {
                 if self.group().is_none_or(|mine| mine == group) {
                     self.leave();
                 }

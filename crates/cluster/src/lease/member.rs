@@ -53,7 +53,7 @@ pub(super) struct MemberState {
     grants: VecDeque<(u64, Micros)>,
     /// Number of the last grant received before this member renewed the group lease on the leader's behalf. The leader
     /// uses it to date that renewal on its own clock.
-    renewed_after: u64,
+    grant_before_renewal: u64,
     request_timer: IntervalTimer,
     join_timer: IntervalTimer,
     renewal_timer: IntervalTimer,
@@ -73,7 +73,7 @@ impl MemberState {
             last_request_number: 0,
             requests: VecDeque::new(),
             grants: VecDeque::new(),
-            renewed_after: 0,
+            grant_before_renewal: 0,
             request_timer: IntervalTimer::default(),
             join_timer: IntervalTimer::default(),
             ping_timer: IntervalTimer::default(),
@@ -162,20 +162,27 @@ impl Lease {
         else {
             return;
         };
-        let Some((number, sent)) = self.member_state.requests.remove(position) else {
+        let Some((number, sent_at)) = self.member_state.requests.remove(position) else {
             return;
         };
 
-        let counted_from = if self.has_bug(Bug::LeaseFromReceipt) { now } else { sent };
-        let membership = &mut self.member_state;
-        membership.newest_grant = membership.newest_grant.max(number);
-        membership.lease_until = membership
+        let counted_from = if self.has_bug(Bug::LeaseFromReceipt) {
+            now
+        } else {
+            sent_at
+        };
+        let state = &mut self.member_state;
+        state.newest_grant = state.newest_grant.max(number);
+        state.lease_until = state
             .lease_until
             .max(counted_from.saturating_add(grant.ttl.min(self.settings.member_lease)));
-        membership.last_grant_received = now;
-        membership.last_group_contact = now;
-        push_bounded(&mut membership.grants, (number, now));
-        self.row_watch.renewed_at = self.row_watch.renewed_at.max(sent.saturating_sub(grant.since_renewal));
+        state.last_grant_received = now;
+        state.last_group_contact = now;
+        push_bounded(&mut state.grants, (number, now));
+        self.row_watch.renewed_at = self
+            .row_watch
+            .renewed_at
+            .max(sent_at.saturating_sub(grant.since_renewal));
     }
 
     pub(super) fn on_ping(&mut self, from: NodeId, pinged_at: Micros, now: Micros) {
@@ -242,8 +249,8 @@ impl Lease {
             let request = LeaseRequest {
                 number: self.member_state.next_request(now),
                 newest_grant: self.member_state.newest_grant,
-                renewed_after: self.member_state.renewed_after,
-                links_down: self.links_down(now),
+                grant_before_renewal: self.member_state.grant_before_renewal,
+                unreachable_peers: self.unreachable_peers(now),
             };
             self.send(leader, Message::Request(request));
         }
@@ -273,10 +280,10 @@ impl Lease {
         }
     }
 
-    /// Records that a renewal on the leader's behalf, started at `sent`, has succeeded.
-    pub(super) fn on_renewed_for_leader(&mut self, sent: Micros) {
-        let membership = &mut self.member_state;
-        membership.renewed_after = membership.renewed_after.max(membership.newest_grant_at(sent));
+    /// Records that a renewal on the leader's behalf, started at `sent_at`, has succeeded.
+    pub(super) fn on_renewed_for_leader(&mut self, sent_at: Micros) {
+        let state = &mut self.member_state;
+        state.grant_before_renewal = state.grant_before_renewal.max(state.newest_grant_at(sent_at));
     }
 }
 
@@ -286,14 +293,14 @@ mod tests {
     use crate::{Group, NodeId};
 
     /// Returns a view of a two-node group with the given leader.
-    fn led_by(leader: u64, quorum_round: Micros) -> RaftView {
+    fn led_by(leader: u64, quorum_acked_at: Micros) -> RaftView {
         RaftView {
             group: Group { epoch: 1, id: 1 },
             term: leader,
             leader: Some(NodeId(leader)),
             members: [(NodeId(1), ServerId(0)), (NodeId(2), ServerId(1))].into(),
             voters: [NodeId(leader)].into(),
-            quorum_round,
+            quorum_acked_at,
             departed: DepartedNodes::default(),
         }
     }

@@ -46,7 +46,7 @@ pub enum Message {
         server: ServerId,
     },
     /// Informs the recipient that it has been declared dead and needs a new node ID.
-    Gone {
+    DeclaredDead {
         /// The group that removed the recipient.
         group: Group,
     },
@@ -70,9 +70,9 @@ pub struct LeaseRequest {
     pub newest_grant: u64,
     /// If the sender has renewed the group lease on the leader's behalf, the number of the last grant it received
     /// before doing so, and otherwise 0. The leader uses it to date the renewal on its own clock.
-    pub renewed_after: u64,
+    pub grant_before_renewal: u64,
     /// Members that the sender cannot reach. The leader reads at most [`super::MAX_SERVERS`] of them.
-    pub links_down: BTreeSet<NodeId>,
+    pub unreachable_peers: BTreeSet<NodeId>,
 }
 
 /// The leader's response to a [`LeaseRequest`].
@@ -182,7 +182,7 @@ pub struct RaftView {
     pub voters: BTreeSet<NodeId>,
     /// On the leader, the send time of the latest round of heartbeats that a quorum acknowledged. Joint consensus
     /// requires a quorum in both configurations.
-    pub quorum_round: Micros,
+    pub quorum_acked_at: Micros,
     /// Former members whose removal has been committed.
     pub departed: DepartedNodes,
 }

@@ -27,7 +27,7 @@ pub enum CallError {
     Unreachable,
     /// No response arrived before the deadline. The request may have been handled.
     #[error("timed out waiting for the node to respond")]
-    Deadline,
+    Timeout,
     /// Too many requests are in flight at either end. The request was not handled.
     #[error("node is too busy")]
     Busy,
@@ -89,7 +89,7 @@ impl Control {
         self.enqueue(Header::Call { id, kind, group }, body)?;
         let (outcome, body) = timeout_at(deadline, response)
             .await
-            .map_err(|_| CallError::Deadline)?
+            .map_err(|_| CallError::Timeout)?
             .map_err(|_| CallError::Unreachable)?;
         match outcome {
             Outcome::Done => Ok(body),

@@ -153,10 +153,10 @@ mod tests {
 
     use super::*;
 
-    async fn register(registry: &storage::Cluster, server_key: &str, link_key: KeyHash) {
+    async fn register(registry: &storage::Cluster, node_key: &str, link_key: KeyHash) {
         let registration = NodeRegistration {
-            server_key: server_key.to_owned(),
-            name: server_key.to_owned(),
+            node_key: node_key.to_owned(),
+            name: node_key.to_owned(),
             version: "1".to_owned(),
             protocol_min: 1,
             protocol_max: 1,

@@ -70,12 +70,12 @@ impl Consensus {
     pub(crate) async fn join(
         transport: Arc<dyn RaftTransport>,
         group: Group,
-        watcher: ChangeListener,
+        listener: ChangeListener,
     ) -> Result<Arc<Self>, String> {
         let me = transport.node();
         let rounds = Arc::new(Rounds::default());
         let log = Log::default();
-        let store = Store::new(log.clone(), watcher);
+        let store = Store::new(log.clone(), listener);
         let network = Network {
             transport,
             group,
@@ -103,9 +103,9 @@ impl Consensus {
     pub(crate) async fn bootstrap(
         transport: Arc<dyn RaftTransport>,
         group: Group,
-        watcher: ChangeListener,
+        listener: ChangeListener,
     ) -> Result<Arc<Self>, String> {
-        let consensus = Self::join(transport, group, watcher).await?;
+        let consensus = Self::join(transport, group, listener).await?;
         let me = BTreeSet::from([consensus.me.0]);
         consensus.raft.initialize(me).await.map_err(|error| error.to_string())?;
         Ok(consensus)
@@ -195,7 +195,7 @@ impl Consensus {
             leader: leader.map(NodeId),
             members,
             voters: voters.iter().flatten().copied().map(NodeId).collect(),
-            quorum_round: self.rounds.last_acked_by_quorum(self.me.0, term, &voters, now),
+            quorum_acked_at: self.rounds.last_acked_by_quorum(self.me.0, term, &voters, now),
             departed: machine.departed().clone(),
         }
     }

@@ -65,7 +65,7 @@ impl PeerNetwork {
     async fn send_request(&self, request: Request, action: RPCTypes, option: RPCOption) -> Result<Reply, RpcError> {
         let timeout = option.hard_ttl();
         self.call(request, timeout).await.map_err(|error| match error {
-            CallError::Deadline => RPCError::Timeout(Timeout {
+            CallError::Timeout => RPCError::Timeout(Timeout {
                 action,
                 id: self.network.transport.node().0,
                 target: self.to.0,

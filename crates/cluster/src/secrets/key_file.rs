@@ -80,7 +80,7 @@ impl KeyFile {
     }
 
     /// Marks the store as belonging to a node that is starting up. A missing key is then not reported until
-    /// [`crate::secrets::KeyWatch`] has requested it from the node's peers.
+    /// [`crate::secrets::KeyWatcher`] has requested it from the node's peers.
     #[must_use]
     pub fn for_server(self) -> Self {
         self.is_awaiting_key.store(true, Ordering::Relaxed);
@@ -208,7 +208,7 @@ impl KeyStore for KeyFile {
     }
 
     /// Switches to the key even if it cannot be saved, because this node may need it to run webhooks and backups for
-    /// the whole cluster. [`crate::secrets::KeyWatch`] retries the write and reports the error.
+    /// the whole cluster. [`crate::secrets::KeyWatcher`] retries the write and reports the error.
     fn adopt(&self, key: &SecretKey) -> Result<(), Text> {
         let mut current = self.current.lock();
         current.is_unsaved = self.save(key).is_err();

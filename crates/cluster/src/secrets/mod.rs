@@ -33,7 +33,7 @@ pub use key::{KeyId, SecretKey};
 
 pub use key_file::KeyFile;
 pub use token_pepper::KeyPepper;
-pub use watch::{KeyStatus, KeyWatch};
+pub use watch::{KeyStatus, KeyWatcher};
 
 /// Errors from encrypting or decrypting a secret.
 #[derive(Debug, thiserror::Error)]
@@ -199,7 +199,7 @@ impl SecretCipher {
         let nodes = self.storage.cluster().nodes().await?;
         let running = nodes
             .iter()
-            .filter(|node| node.silent_millis < HEARTBEAT_TIMEOUT_MILLIS);
+            .filter(|node| node.heartbeat_age_millis < HEARTBEAT_TIMEOUT_MILLIS);
         let running = running.map(|node| node.id).collect();
         Ok(self.key_store.is_lost(id, running).await.then_some(id))
     }

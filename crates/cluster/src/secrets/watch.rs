@@ -16,11 +16,11 @@ const JOIN_GRACE: Duration = Duration::from_secs(60);
 
 /// Fetches a missing key, picks up a key file copied in by an administrator, and replaces a lost key that no data
 /// depends on.
-pub struct KeyWatch {
+pub struct KeyWatcher {
     key_file: KeyFile,
     cipher: SecretCipher,
     pepper: KeyPepper,
-    changed: Arc<Notify>,
+    reload_properties: Arc<Notify>,
     started_at: Instant,
     last_id: Option<KeyId>,
     status: KeyStatus,
@@ -37,15 +37,15 @@ pub enum KeyStatus {
     Failed(Text),
 }
 
-impl KeyWatch {
-    /// Creates a watch that notifies `changed` whenever encrypted properties must be reloaded.
+impl KeyWatcher {
+    /// Creates a watcher that notifies `reload_properties` whenever encrypted properties must be reloaded.
     #[must_use]
-    pub fn new(key_file: KeyFile, cipher: SecretCipher, pepper: KeyPepper, changed: Arc<Notify>) -> Self {
+    pub fn new(key_file: KeyFile, cipher: SecretCipher, pepper: KeyPepper, reload_properties: Arc<Notify>) -> Self {
         Self {
             key_file,
             cipher,
             pepper,
-            changed,
+            reload_properties,
             started_at: Instant::now(),
             last_id: None,
             status: KeyStatus::Pending,
@@ -77,7 +77,7 @@ impl KeyWatch {
         // Decryption failures are not logged while the node waits for the key at startup. Reload the encrypted
         // properties when that wait ends, so that any remaining failures are reported.
         if !is_joining && self.key_file.stop_awaiting() {
-            self.changed.notify_one();
+            self.reload_properties.notify_one();
         }
         let status = match &lookup {
             Ok(_) => match self.key_file.save_adopted() {
@@ -96,7 +96,7 @@ impl KeyWatch {
         let id = lookup.ok().flatten().as_ref().map(SecretKey::id);
         if id != self.last_id {
             self.last_id = id;
-            self.changed.notify_one();
+            self.reload_properties.notify_one();
         }
         if status != self.status {
             match (&self.status, &status) {

@@ -43,9 +43,9 @@ pub struct Entry {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     /// Add a member. Any earlier member with the same `ServerId` is removed.
-    Up(Member),
+    AddMember(Member),
     /// Remove a member that has died or left, along with its entries.
-    Down(NodeId),
+    RemoveMember(NodeId),
     /// Write an entry.
     Put(Put),
     /// Remove an entry.
@@ -53,7 +53,7 @@ pub enum Command {
     /// Remove all entries that have expired by this Unix time, in microseconds.
     Expire(i64),
     /// Set the size limits of a cache.
-    Bound(CacheId, Bound),
+    SetLimits(CacheId, SizeLimits),
     /// Acquire a lock or extend its lease.
     Lock(LockRequest),
 }
@@ -61,7 +61,7 @@ pub enum Command {
 /// Size limits for a cache. Exceeding them evicts the oldest shared entries, and a write is rejected if eviction cannot
 /// make enough room.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Bound {
+pub struct SizeLimits {
     /// Maximum number of entries.
     pub entries: Option<u64>,
     /// Maximum total size of keys and values.
@@ -104,11 +104,11 @@ pub struct Put {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Expect {
     /// Write unconditionally.
-    Anything,
+    Any,
     /// The key is vacant, or holds an entry with the same owner and stamp.
-    Free,
+    Vacant,
     /// The key holds an earlier version of the entry, with the same owner and stamp but a lower `seq`.
-    Earlier,
+    OlderVersion,
     /// The key holds an entry with this stamp.
     Stamp(u64),
     /// The key holds an entry with this owner and stamp. Used to transfer ownership.
@@ -149,9 +149,9 @@ pub enum Outcome {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
     /// A member was added.
-    Up(Member),
+    MemberAdded(Member),
     /// A member was removed, along with its entries.
-    Down(NodeId),
+    MemberRemoved(NodeId),
     /// An entry was added or changed.
     Put(CacheId, Bytes, Entry),
     /// An entry was removed.
@@ -181,7 +181,7 @@ impl Command {
             Self::Put(put) => 2 * BYTES_OVERHEAD + put.key.len() + put.entry.value.len(),
             Self::Remove(remove) => BYTES_OVERHEAD + remove.key.len(),
             Self::Lock(request) => BYTES_OVERHEAD + request.key.len(),
-            Self::Up(_) | Self::Down(_) | Self::Expire(_) | Self::Bound(..) => 0,
+            Self::AddMember(_) | Self::RemoveMember(_) | Self::Expire(_) | Self::SetLimits(..) => 0,
         };
         size_of::<Self>() + heap
     }
@@ -194,7 +194,7 @@ impl Command {
                 Self::Put(put) => put.key.len() + put.entry.value.len(),
                 Self::Remove(remove) => remove.key.len(),
                 Self::Lock(request) => request.key.len(),
-                Self::Up(_) | Self::Down(_) | Self::Expire(_) | Self::Bound(..) => 0,
+                Self::AddMember(_) | Self::RemoveMember(_) | Self::Expire(_) | Self::SetLimits(..) => 0,
             }
     }
 }
@@ -203,7 +203,7 @@ impl Change {
     /// Returns `true` if the change affects the list of members.
     pub(crate) fn affects_members(&self) -> bool {
         match self {
-            Self::Up(_) | Self::Down(_) | Self::Reset => true,
+            Self::MemberAdded(_) | Self::MemberRemoved(_) | Self::Reset => true,
             Self::Put(..) | Self::Removed(..) => false,
         }
     }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::order::SortedIndex;
 use super::record::EntryRef;
 use super::shards::Shards;
-use super::{Bound, Entry};
+use super::{Entry, SizeLimits};
 use crate::NodeId;
 
 /// Aggregate size of a set of entries.
@@ -26,7 +26,7 @@ pub struct Size {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct CacheContents {
     pub(super) shards: Shards,
-    pub(super) bound: Bound,
+    pub(super) limits: SizeLimits,
     /// Total number of writes, which serves as a logical clock for ordering shared entries.
     pub(super) write_count: i64,
     /// Highest `Entry::stamp` ever stored. The fencing token of a new lock must exceed it.
@@ -52,7 +52,7 @@ impl Default for CacheContents {
     fn default() -> Self {
         Self {
             shards: Shards::default(),
-            bound: Bound::default(),
+            limits: SizeLimits::default(),
             write_count: 0,
             max_stamp: 0,
             eviction_count: 0,
@@ -141,12 +141,12 @@ impl CacheContents {
         if let Some(existing) = self.get(key).filter(|existing| existing.owner.is_some()) {
             owned -= Size::for_entry(&existing);
         }
-        (owned + Size::for_entry(&EntryRef::new(key, entry, 0))).fits(self.bound)
+        (owned + Size::for_entry(&EntryRef::new(key, entry, 0))).fits(self.limits)
     }
 
     /// Evicts the oldest shared entry if a limit is exceeded, sparing the given key.
     pub(super) fn evict(&mut self, except: Option<&Bytes>) -> Option<(Bytes, Entry)> {
-        if self.size().fits(self.bound) {
+        if self.size().fits(self.limits) {
             return None;
         }
         let key = self
@@ -195,8 +195,8 @@ impl Size {
         }
     }
 
-    fn fits(self, bound: Bound) -> bool {
-        bound.entries.is_none_or(|max| self.entries <= max) && bound.bytes.is_none_or(|max| self.bytes <= max)
+    fn fits(self, limits: SizeLimits) -> bool {
+        limits.entries.is_none_or(|max| self.entries <= max) && limits.bytes.is_none_or(|max| self.bytes <= max)
     }
 }
 

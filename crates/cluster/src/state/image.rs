@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::contents::CacheContents;
-use super::{Bound, CacheId, Entry, EntryRef, Member, StateMachine};
+use super::{CacheId, Entry, EntryRef, Member, SizeLimits, StateMachine};
 use crate::lease::DepartedNodes;
 
 /// A point-in-time copy of the state. It is cheap to create, and encoded only when sent.
@@ -18,7 +18,7 @@ const MAX_SNAPSHOT_BYTES: usize = 4 << 30;
 
 /// The decoded contents of one chunk.
 #[derive(Serialize, Deserialize)]
-enum Part {
+enum Chunk {
     /// The current members, and the former ones that may not rejoin.
     Members(Vec<Member>, DepartedNodes),
     /// Entries that are owned by nodes.
@@ -31,17 +31,17 @@ enum Part {
 /// A cache's limits and counters.
 #[derive(Serialize, Deserialize)]
 struct CacheHeader {
-    bound: Bound,
+    limits: SizeLimits,
     write_count: i64,
     max_stamp: u64,
-    evicted: u64,
+    eviction_count: u64,
 }
 
 impl StateSnapshot {
     /// Lazily encodes the snapshot as a sequence of chunks.
     pub(crate) fn chunks(&self) -> impl Iterator<Item = Vec<u8>> + Send + '_ {
         let members = self.0.members.values().cloned().collect();
-        let head = encode(&Part::Members(members, self.0.departed.clone()));
+        let head = encode(&Chunk::Members(members, self.0.departed.clone()));
         let caches = self.0.caches.iter().flat_map(|(cache, contents)| {
             let owned = contents.iter().filter(|entry| entry.owner.is_some());
             let owned = owned.map(|entry| (encoded_size(&entry), (entry.to_key(), entry.to_entry())));
@@ -52,10 +52,10 @@ impl StateSnapshot {
                     (entry.write_index, entry.to_key(), entry.to_entry()),
                 )
             });
-            let head = Part::Cache(*cache, CacheHeader::from_contents(contents));
+            let head = Chunk::Cache(*cache, CacheHeader::from_contents(contents));
             std::iter::once(encode(&head))
-                .chain(split_by_size(owned).map(|part| encode(&Part::Entries(*cache, part))))
-                .chain(split_by_size(shared).map(|part| encode(&Part::Shared(*cache, part))))
+                .chain(split_by_size(owned).map(|chunk| encode(&Chunk::Entries(*cache, chunk))))
+                .chain(split_by_size(shared).map(|chunk| encode(&Chunk::Shared(*cache, chunk))))
         });
         std::iter::once(head).chain(caches)
     }
@@ -70,23 +70,23 @@ fn encoded_size(entry: &EntryRef<'_>) -> usize {
 fn split_by_size<T>(items: impl Iterator<Item = (usize, T)>) -> impl Iterator<Item = Vec<T>> {
     let mut items = items.peekable();
     std::iter::from_fn(move || {
-        let mut part = Vec::new();
+        let mut chunk = Vec::new();
         let mut bytes = 0;
         while let Some((size, item)) = items.next_if(|_| bytes < CHUNK_BYTES) {
             bytes += size;
-            part.push(item);
+            chunk.push(item);
         }
-        (!part.is_empty()).then_some(part)
+        (!chunk.is_empty()).then_some(chunk)
     })
 }
 
 impl CacheHeader {
     fn from_contents(contents: &CacheContents) -> Self {
         Self {
-            bound: contents.bound,
+            limits: contents.limits,
             write_count: contents.write_count,
             max_stamp: contents.max_stamp,
-            evicted: contents.eviction_count,
+            eviction_count: contents.eviction_count,
         }
     }
 }
@@ -106,27 +106,27 @@ impl SnapshotReader {
             return false;
         }
         match postcard::from_bytes(chunk) {
-            Ok(Part::Members(members, departed)) => {
+            Ok(Chunk::Members(members, departed)) => {
                 self.machine.members = members.into_iter().map(|member| (member.node, member)).collect();
                 self.machine.departed = departed;
             }
-            Ok(Part::Entries(cache, entries)) => {
+            Ok(Chunk::Entries(cache, entries)) => {
                 let contents = self.machine.caches.entry(cache).or_default();
                 for (key, entry) in entries {
                     contents.insert_at(key, &entry, 0);
                 }
             }
-            Ok(Part::Shared(cache, entries)) => {
+            Ok(Chunk::Shared(cache, entries)) => {
                 let contents = self.machine.caches.entry(cache).or_default();
                 for (write_index, key, entry) in entries {
                     contents.insert_at(key, &entry, write_index);
                 }
             }
-            Ok(Part::Cache(cache, header)) => {
+            Ok(Chunk::Cache(cache, header)) => {
                 let contents = self.machine.caches.entry(cache).or_default();
-                (contents.bound, contents.write_count) = (header.bound, header.write_count);
+                (contents.limits, contents.write_count) = (header.limits, header.write_count);
                 (contents.max_stamp, contents.eviction_count) =
-                    (header.max_stamp.max(contents.max_stamp), header.evicted);
+                    (header.max_stamp.max(contents.max_stamp), header.eviction_count);
             }
             Err(_) => return false,
         }
@@ -138,8 +138,8 @@ impl SnapshotReader {
     }
 }
 
-fn encode(part: &Part) -> Vec<u8> {
-    postcard::to_allocvec(part).expect("serializing plain data cannot fail")
+fn encode(chunk: &Chunk) -> Vec<u8> {
+    postcard::to_allocvec(chunk).expect("serializing plain data cannot fail")
 }
 
 #[cfg(test)]
@@ -148,6 +148,6 @@ mod tests {
 
     #[test]
     fn parts_match_their_wire_snapshots() {
-        testkit::node_wire::check::<Part>("raft.image");
+        testkit::node_wire::check::<Chunk>("raft.image");
     }
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::contents::{CacheContents, Size};
-use super::{Bound, CacheId, Change, Command, Entry, EntryRef, Expect, LockRequest, Member, Outcome, Put, Remove};
+use super::{CacheId, Change, Command, Entry, EntryRef, Expect, LockRequest, Member, Outcome, Put, Remove, SizeLimits};
 use crate::NodeId;
 use crate::lease::DepartedNodes;
 
@@ -77,10 +77,10 @@ impl StateMachine {
 
     /// Returns the size limits of a cache.
     #[must_use]
-    pub fn bound(&self, cache: CacheId) -> Bound {
+    pub fn limits(&self, cache: CacheId) -> SizeLimits {
         self.caches
             .get(&cache)
-            .map_or(Bound::default(), |contents| contents.bound)
+            .map_or(SizeLimits::default(), |contents| contents.limits)
     }
 
     /// Returns the number of entries that were evicted from a cache.
@@ -99,8 +99,8 @@ impl StateMachine {
     /// Applies a command and appends the resulting changes to `changes`.
     pub fn apply(&mut self, command: Command, changes: &mut Vec<Change>) -> Outcome {
         match command {
-            Command::Up(member) => self.add_member(member, changes),
-            Command::Down(node) => {
+            Command::AddMember(member) => self.add_member(member, changes),
+            Command::RemoveMember(node) => {
                 self.remove_member(node, changes);
                 Outcome::Done
             }
@@ -110,8 +110,8 @@ impl StateMachine {
                 self.expire(now, changes);
                 Outcome::Done
             }
-            Command::Bound(cache, bound) => {
-                self.caches.entry(cache).or_default().bound = bound;
+            Command::SetLimits(cache, limits) => {
+                self.caches.entry(cache).or_default().limits = limits;
                 self.make_room(cache, None, changes);
                 Outcome::Done
             }
@@ -140,7 +140,7 @@ impl StateMachine {
             self.remove_member(node, changes);
         }
         self.members.insert(member.node, member.clone());
-        changes.push(Change::Up(member));
+        changes.push(Change::MemberAdded(member));
         Outcome::Done
     }
 
@@ -152,7 +152,7 @@ impl StateMachine {
         for contents in self.caches.values_mut() {
             contents.remove_owned_by(node);
         }
-        changes.push(Change::Down(node));
+        changes.push(Change::MemberRemoved(node));
     }
 
     fn put(&mut self, put: Put, changes: &mut Vec<Change>) -> Outcome {
@@ -163,12 +163,14 @@ impl StateMachine {
         let contents = self.caches.entry(put.cache).or_default();
         let existing = contents.get(&put.key);
         match (put.expect, existing) {
-            (Expect::Free | Expect::Earlier, Some(existing)) if !existing.is_same_entry(&put.entry) => {
+            (Expect::Vacant | Expect::OlderVersion, Some(existing)) if !existing.is_same_entry(&put.entry) => {
                 return Outcome::Taken(existing.to_entry());
             }
             // A duplicate, or a write that a later one has overtaken.
-            (Expect::Free | Expect::Earlier, Some(existing)) if existing.seq >= put.entry.seq => return Outcome::Done,
-            (Expect::Earlier | Expect::Stamp(_) | Expect::OwnedBy(..), None) => return Outcome::Stale,
+            (Expect::Vacant | Expect::OlderVersion, Some(existing)) if existing.seq >= put.entry.seq => {
+                return Outcome::Done;
+            }
+            (Expect::OlderVersion | Expect::Stamp(_) | Expect::OwnedBy(..), None) => return Outcome::Stale,
             (Expect::OwnedBy(owner, stamp), Some(existing))
                 if (existing.owner, existing.stamp) != (Some(owner), stamp) =>
             {

@@ -6,7 +6,7 @@ use crate::state::{SnapshotReader, StateSnapshot};
 const CACHE: CacheId = CacheId(1);
 
 fn up(node: u64, server: u64) -> Command {
-    Command::Up(Member {
+    Command::AddMember(Member {
         node: NodeId(node),
         server: ServerId(server),
         joined_at_micros: 0,
@@ -61,19 +61,19 @@ fn check(commands: &[Command], outcome: &Outcome, expected_changes: usize) -> St
 
 #[test]
 fn first_writer_wins_and_retries_are_idempotent() {
-    let first = put("a", entry(Some(1), 7, 0), Expect::Free);
+    let first = put("a", entry(Some(1), 7, 0), Expect::Vacant);
     check(std::slice::from_ref(&first), &Outcome::Done, 1);
     check(&[first.clone(), first.clone()], &Outcome::Done, 0);
-    let second = put("a", entry(Some(2), 7, 0), Expect::Free);
+    let second = put("a", entry(Some(2), 7, 0), Expect::Vacant);
     check(&[first.clone(), second], &Outcome::Taken(entry(Some(1), 7, 0)), 0);
-    let next = put("a", entry(Some(1), 8, 0), Expect::Free);
+    let next = put("a", entry(Some(1), 8, 0), Expect::Vacant);
     check(&[first, next], &Outcome::Taken(entry(Some(1), 7, 0)), 0);
 }
 
 #[test]
 fn older_version_never_overwrites_newer() {
-    let first = put("a", entry(Some(1), 7, 0), Expect::Free);
-    let put_version = |seq| put("a", entry(Some(1), 7, seq), Expect::Earlier);
+    let first = put("a", entry(Some(1), 7, 0), Expect::Vacant);
+    let put_version = |seq| put("a", entry(Some(1), 7, seq), Expect::OlderVersion);
     check(&[first.clone(), put_version(2)], &Outcome::Done, 1);
     let machine = check(&[first.clone(), put_version(2), put_version(1)], &Outcome::Done, 0);
     assert_eq!(machine.get(CACHE, b"a").unwrap().seq, 2);
@@ -85,7 +85,7 @@ fn older_version_never_overwrites_newer() {
 
 #[test]
 fn stale_remove_keeps_replacement_entry() {
-    let first = put("a", entry(Some(1), 7, 0), Expect::Free);
+    let first = put("a", entry(Some(1), 7, 0), Expect::Vacant);
     check(&[first.clone(), remove("a", Some(1), 7)], &Outcome::Done, 1);
     check(&[first.clone(), remove("a", Some(1), 6)], &Outcome::Stale, 0);
     check(&[first, remove("a", Some(2), 7)], &Outcome::Stale, 0);
@@ -94,7 +94,7 @@ fn stale_remove_keeps_replacement_entry() {
 
 #[test]
 fn compare_and_set_requires_current_stamp() {
-    let first = put("a", entry(None, 1, 0), Expect::Free);
+    let first = put("a", entry(None, 1, 0), Expect::Vacant);
     let second = put("a", entry(None, 2, 0), Expect::Stamp(1));
     check(&[first.clone(), second.clone()], &Outcome::Done, 1);
     check(&[first.clone(), second.clone(), second.clone()], &Outcome::Done, 0);
@@ -105,7 +105,7 @@ fn compare_and_set_requires_current_stamp() {
 
 #[test]
 fn ownership_transfer_is_atomic_and_checks_previous_owner() {
-    let first = put("a", entry(Some(1), 7, 0), Expect::Free);
+    let first = put("a", entry(Some(1), 7, 0), Expect::Vacant);
     let next = put("a", entry(Some(2), 7, 0), Expect::OwnedBy(NodeId(1), 7));
     check(&[first.clone(), next.clone()], &Outcome::Done, 1);
     check(&[first.clone(), next.clone(), next.clone()], &Outcome::Done, 0);
@@ -115,25 +115,25 @@ fn ownership_transfer_is_atomic_and_checks_previous_owner() {
         0,
     );
     check(&[first, remove("a", Some(1), 7), next.clone()], &Outcome::Stale, 0);
-    let other = put("a", entry(Some(2), 6, 0), Expect::Free);
+    let other = put("a", entry(Some(2), 6, 0), Expect::Vacant);
     check(&[other, next], &Outcome::Taken(entry(Some(2), 6, 0)), 0);
 }
 
 #[test]
 fn dead_node_loses_entries_and_cannot_return() {
-    let own = put("a", entry(Some(1), 7, 0), Expect::Free);
-    let down = Command::Down(NodeId(1));
+    let own = put("a", entry(Some(1), 7, 0), Expect::Vacant);
+    let down = Command::RemoveMember(NodeId(1));
     let machine = check(&[own.clone(), down.clone()], &Outcome::Done, 1);
     assert_eq!(machine.size(CACHE), Size::default());
     check(&[down.clone(), down.clone()], &Outcome::Done, 0);
     check(&[down.clone(), own], &Outcome::Rejected, 0);
     check(&[down, up(1, 1)], &Outcome::Rejected, 0);
-    check(&[Command::Down(NodeId(3)), up(3, 3)], &Outcome::Rejected, 0);
+    check(&[Command::RemoveMember(NodeId(3)), up(3, 3)], &Outcome::Rejected, 0);
 }
 
 #[test]
 fn new_incarnation_replaces_previous_member() {
-    let own = put("a", entry(Some(1), 7, 0), Expect::Free);
+    let own = put("a", entry(Some(1), 7, 0), Expect::Vacant);
     let machine = check(&[own, up(3, 1)], &Outcome::Done, 2);
     assert_eq!(
         machine.members().keys().copied().collect::<Vec<_>>(),
@@ -147,7 +147,7 @@ fn new_incarnation_replaces_previous_member() {
 fn entry_is_removed_at_expiry() {
     let mut lock = entry(Some(1), 7, 0);
     lock.expires_at_micros = Some(100);
-    let lock = put("a", lock, Expect::Free);
+    let lock = put("a", lock, Expect::Vacant);
     check(&[lock.clone(), Command::Expire(99)], &Outcome::Done, 0);
     check(&[lock, Command::Expire(100)], &Outcome::Done, 1);
 }
@@ -159,14 +159,14 @@ fn put_shared(number: u64) -> Command {
         cache: CACHE,
         key: Bytes::from(format!("shared {number}")),
         entry: shared,
-        expect: Expect::Anything,
+        expect: Expect::Any,
     })
 }
 
 #[test]
 fn snapshot_round_trips_through_chunks() {
     let mut machine = StateMachine::default();
-    for command in [up(1, 1), up(2, 2), Command::Down(NodeId(2))] {
+    for command in [up(1, 1), up(2, 2), Command::RemoveMember(NodeId(2))] {
         machine.apply(command, &mut Vec::new());
     }
     for number in 0..5_000_u64 {
@@ -178,17 +178,17 @@ fn snapshot_round_trips_through_chunks() {
             cache,
             key,
             entry: new,
-            expect: Expect::Free,
+            expect: Expect::Vacant,
         };
         machine.apply(Command::Put(put), &mut Vec::new());
         let shared = put_shared(number);
         machine.apply(shared, &mut Vec::new());
     }
-    machine.apply(bound(1_000), &mut Vec::new());
+    machine.apply(set_limits(1_000), &mut Vec::new());
     let image = StateSnapshot(machine.clone());
     // Later changes do not appear in the snapshot.
     let before = machine.clone();
-    machine.apply(Command::Down(NodeId(1)), &mut Vec::new());
+    machine.apply(Command::RemoveMember(NodeId(1)), &mut Vec::new());
     let mut reader = SnapshotReader::default();
     let mut chunks = 0;
     for chunk in image.chunks() {
@@ -202,12 +202,12 @@ fn snapshot_round_trips_through_chunks() {
     assert!(!SnapshotReader::default().push(b"garbage\xff\xff\xff"));
 }
 
-fn bound(entries: u64) -> Command {
-    let bound = Bound {
+fn set_limits(entries: u64) -> Command {
+    let limits = SizeLimits {
         entries: Some(entries),
         bytes: None,
     };
-    Command::Bound(CACHE, bound)
+    Command::SetLimits(CACHE, limits)
 }
 
 fn keys(machine: &StateMachine) -> Vec<&str> {
@@ -221,10 +221,10 @@ fn keys(machine: &StateMachine) -> Vec<&str> {
 
 #[test]
 fn eviction_removes_oldest_shared_entries_only() {
-    let shared = |key, stamp| put(key, entry(None, stamp, 0), Expect::Anything);
-    let own = |key, stamp| put(key, entry(Some(1), stamp, 0), Expect::Anything);
+    let shared = |key, stamp| put(key, entry(None, stamp, 0), Expect::Any);
+    let own = |key, stamp| put(key, entry(Some(1), stamp, 0), Expect::Any);
     // One entry is written and one is evicted.
-    let full = [bound(2), shared("a", 1), shared("b", 2)];
+    let full = [set_limits(2), shared("a", 1), shared("b", 2)];
     let machine = check(&[&full[..], &[shared("c", 3)]].concat(), &Outcome::Done, 2);
     assert_eq!((keys(&machine), machine.eviction_count(CACHE)), (vec!["b", "c"], 1));
     // An entry that is written again counts as new.
@@ -242,7 +242,7 @@ fn eviction_removes_oldest_shared_entries_only() {
     check(&[&owned[..], &[shared("e", 5)]].concat(), &Outcome::Full, 0);
     check(&[&owned[..], &[own("d", 5)]].concat(), &Outcome::Done, 1);
     // A limit that is set later also applies to existing entries.
-    let machine = check(&[shared("a", 1), shared("b", 2), bound(1)], &Outcome::Done, 1);
+    let machine = check(&[shared("a", 1), shared("b", 2), set_limits(1)], &Outcome::Done, 1);
     assert_eq!(keys(&machine), ["b"]);
 }
 
@@ -251,14 +251,14 @@ fn byte_limit_is_enforced_and_size_is_tracked() {
     let sized = |key, bytes: usize| {
         let mut entry = entry(None, 1, 0);
         entry.value = Bytes::from(vec![0; bytes]);
-        put(key, entry, Expect::Anything)
+        put(key, entry, Expect::Any)
     };
     let bytes = |max| {
-        let bound = Bound {
+        let limits = SizeLimits {
             entries: None,
             bytes: Some(max),
         };
-        Command::Bound(CACHE, bound)
+        Command::SetLimits(CACHE, limits)
     };
     let machine = check(
         &[bytes(20), sized("a", 9), sized("b", 9), sized("b", 8), sized("c", 9)],
@@ -294,7 +294,7 @@ fn lock_tokens_increase_and_survive_retries() {
     let existing = existing.get(CACHE, b"a").unwrap().to_entry();
     check(&[first.clone(), lock(1, 6, 200, 1_000)], &Outcome::Taken(existing), 0);
     for end in [
-        Command::Down(NodeId(1)),
+        Command::RemoveMember(NodeId(1)),
         Command::Expire(1_000),
         remove("a", Some(1), 100),
     ] {

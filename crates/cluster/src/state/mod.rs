@@ -20,7 +20,9 @@ mod shards;
 #[cfg(test)]
 mod random_tests;
 
-pub use command::{Batch, Bound, CacheId, Change, Command, Entry, Expect, LockRequest, Member, Outcome, Put, Remove};
+pub use command::{
+    Batch, CacheId, Change, Command, Entry, Expect, LockRequest, Member, Outcome, Put, Remove, SizeLimits,
+};
 pub(crate) use command::{MAX_BATCH_BYTES, MAX_BATCH_COMMANDS};
 pub use contents::Size;
 pub(crate) use image::{SnapshotReader, StateSnapshot};

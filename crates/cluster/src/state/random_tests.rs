@@ -7,8 +7,8 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::{
-    Bound, CacheId, Change, Command, Entry, Expect, LockRequest, Member, Outcome, Put, Remove, Size, SnapshotReader,
-    StateMachine, StateSnapshot,
+    CacheId, Change, Command, Entry, Expect, LockRequest, Member, Outcome, Put, Remove, Size, SizeLimits,
+    SnapshotReader, StateMachine, StateSnapshot,
 };
 use crate::NodeId;
 use crate::lease::ServerId;
@@ -36,24 +36,24 @@ fn cache() -> impl Strategy<Value = CacheId> {
 
 fn expect() -> impl Strategy<Value = Expect> {
     prop_oneof![
-        Just(Expect::Anything),
-        Just(Expect::Free),
-        Just(Expect::Earlier),
+        Just(Expect::Any),
+        Just(Expect::Vacant),
+        Just(Expect::OlderVersion),
         (0..4_u64).prop_map(Expect::Stamp),
     ]
 }
 
 fn command() -> impl Strategy<Value = Command> {
     prop_oneof![
-        1 => (1..5_u64, 1..4_u64).prop_map(|(node, server)| Command::Up(Member {
+        1 => (1..5_u64, 1..4_u64).prop_map(|(node, server)| Command::AddMember(Member {
             node: NodeId(node),
             server: ServerId(server),
             joined_at_micros: 0,
         })),
-        1 => (1..5_u64).prop_map(|node| Command::Down(NodeId(node))),
+        1 => (1..5_u64).prop_map(|node| Command::RemoveMember(NodeId(node))),
         1 => (0..50_i64).prop_map(Command::Expire),
         1 => (cache(), proptest::option::of(0..8_u64), proptest::option::of(0..40_u64))
-            .prop_map(|(cache, entries, bytes)| Command::Bound(cache, Bound { entries, bytes })),
+            .prop_map(|(cache, entries, bytes)| Command::SetLimits(cache, SizeLimits { entries, bytes })),
         12 => (cache(), key(), entry(), expect())
             .prop_map(|(cache, key, entry, expect)| Command::Put(Put { cache, key, entry, expect })),
         4 => (cache(), key(), proptest::option::of(1..5_u64), 0..4_u64).prop_map(|(cache, key, owner, stamp)| {
@@ -146,7 +146,7 @@ proptest! {
         commands in proptest::collection::vec(command(), 0..60),
         last in command().prop_filter("command is not idempotent", |command| match command {
             Command::Put(put) => match put.expect {
-                Expect::Anything => false,
+                Expect::Any => false,
                 // A real compare-and-set always uses a new stamp.
                 Expect::Stamp(stamp) => stamp != put.entry.stamp,
                 _ => true,

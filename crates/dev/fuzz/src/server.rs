@@ -229,7 +229,7 @@ impl Client {
             }
             match event {
                 InboxEvent::Stanzas => {}
-                InboxEvent::Rows => self.router.read_overflow(&self.session),
+                InboxEvent::NeedsRefill => self.router.read_overflow(&self.session),
                 InboxEvent::Close(_) => {
                     self.is_closed = true;
                     break;

@@ -64,7 +64,7 @@ impl<'a> TestGroup<'a> {
             .router
             .storage()
             .groups()
-            .add_members(self.group().await.number, &accounts);
+            .add_members(self.group().await.id, &accounts);
         assert_eq!(added.await.expect("database query failed"), members.len());
     }
 
@@ -78,7 +78,7 @@ impl<'a> TestGroup<'a> {
             .router
             .storage()
             .groups()
-            .remove_member(self.group().await.number, account);
+            .remove_member(self.group().await.id, account);
         assert!(removed.await.expect("database query failed"));
     }
 

@@ -169,7 +169,7 @@ impl Server {
         let server = assembly::Server::assemble(storage, hosts, authenticator, parts).await;
         let server = server.expect("failed to assemble the server");
         let clients = Arc::clone(server.clients());
-        tokio::spawn(server.router.clone().follow_sharing());
+        tokio::spawn(server.router.clone().watch_shared_groups());
 
         let limiter = ConnectionLimiter::new(setup.connections);
         let starttls = serve(&clients, &limiter, TlsMode::StartTls);

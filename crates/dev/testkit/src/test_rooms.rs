@@ -220,9 +220,9 @@ impl Feature for RoomFeature {
         }
     }
 
-    async fn session_recorded(&self, cx: &Context, session: &Arc<Session>) {
+    async fn session_persisted(&self, cx: &Context, session: &Arc<Session>) {
         if let Some(rooms) = self.0.get() {
-            rooms.session_recorded(cx, session).await;
+            rooms.session_persisted(cx, session).await;
         }
     }
 

@@ -1,6 +1,6 @@
 //! Quarantine for messages from strangers, that is, senders who are not the recipient's contacts.
 //!
-//! The `stranger_policy` module decides which messages to hold. This module stores them, notifies the recipient that messages
+//! The `strangers` module decides which messages to hold. This module stores them, notifies the recipient that messages
 //! are waiting, and delivers them once the recipient releases them or their sender becomes a contact.
 //!
 //! Quotas limit how much can be held for each recipient. Some limits apply per origin, which is the sender's account if
@@ -124,7 +124,7 @@ impl Quarantine {
     /// Charges a message to a nonexistent account's quotas, so that the sender sees the same errors as from
     /// [`Self::hold`].
     pub(crate) fn hold_for_missing_account(&self, to: &Jid, author: &Jid, message: &Stanza) -> Result<(), StanzaError> {
-        let from = self.held_from(author);
+        let from = self.message_source(author);
         let (_, cost) = serialize_with_cost(message);
         let parties = [
             from.peer,
@@ -157,7 +157,7 @@ impl Quarantine {
     ) -> Result<Result<(), StanzaError>, StorageError> {
         let held = self.storage.held_messages();
         let id = self.storage.log().next_id();
-        let from = self.held_from(author);
+        let from = self.message_source(author);
         let (stanza, cost) = serialize_with_cost(message);
         let usage = async {
             let permit = self.writes.acquire(from.origin.to_owned(), 1).await;
@@ -171,7 +171,7 @@ impl Quarantine {
         Ok(quota_result)
     }
 
-    fn held_from<'a>(&self, author: &'a Jid) -> HeldMessageSource<'a> {
+    fn message_source<'a>(&self, author: &'a Jid) -> HeldMessageSource<'a> {
         HeldMessageSource {
             peer: author.bare_str(),
             origin: self.trust_policy.origin(author),
@@ -244,7 +244,7 @@ impl Quarantine {
     /// Routing stage that releases a stranger's held messages once the user makes that stranger a contact, for example
     /// by writing to them.
     pub fn release_for_contacts<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
-        let (Some(sender), true) = (flow.sender, flow.may_add_contact) else {
+        let (Some(sender), true) = (flow.sender_session, flow.may_add_contact) else {
             return Verdict::Continue;
         };
         Verdict::wait(async move {

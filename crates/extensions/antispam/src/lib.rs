@@ -54,7 +54,7 @@ pub struct Antispam {
     /// Decides whether to deliver, hold or reject a message from a stranger.
     pub strangers: Arc<StrangerFilter>,
     /// Rate limits for remote strangers.
-    pub remote_rates: Arc<RemoteStrangerLimiter>,
+    pub remote_limiter: Arc<RemoteStrangerLimiter>,
     /// Quotas for new accounts and guests.
     pub new_accounts: Arc<NewAccountQuotas>,
 }
@@ -69,14 +69,14 @@ impl Antispam {
         let senders = Arc::new(SenderStats::new(core));
         let quarantine = Arc::new(Quarantine::new(core, &senders));
         let strangers = Arc::new(StrangerFilter::new(core, &senders, &quarantine));
-        let remote_rates = Arc::new(RemoteStrangerLimiter::new(core, &senders));
+        let remote_limiter = Arc::new(RemoteStrangerLimiter::new(core, &senders));
         let new_accounts = Arc::new(NewAccountQuotas::new(core, &senders));
         Arc::new(Self {
             blocklist,
             senders,
             quarantine,
             strangers,
-            remote_rates,
+            remote_limiter,
             new_accounts,
         })
     }

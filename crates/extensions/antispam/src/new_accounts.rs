@@ -76,7 +76,7 @@ impl NewAccountQuotas {
 
     /// Routing stage that limits how many new recipients a new account or guest may write to per hour.
     pub fn limit_recipients<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
-        let Some(sender) = flow.sender else {
+        let Some(sender) = flow.sender_session else {
             return Verdict::Continue;
         };
         let Some(limits) = self.accounts.new_account_limits(&sender.account) else {

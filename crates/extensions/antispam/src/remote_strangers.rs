@@ -151,7 +151,7 @@ impl RemoteStrangerLimiter {
     /// # Errors
     /// Returns `resource-constraint` if the sender has reached a limit.
     fn admit_remote_stranger(&self, flow: &Flow<'_>, account: Option<&Account>) -> Result<bool, StanzaError> {
-        let needs_charge = flow.sender.is_none() && flow.hops == 0 && !flow.is_quota_charged && !flow.is_bounce;
+        let needs_charge = flow.sender_session.is_none() && flow.hops == 0 && !flow.is_quota_charged && !flow.is_bounce;
         let is_remote = |sender: &&Jid| needs_charge && !self.services.is_local(sender.domain());
         let relayed_for = self.relayed_for(flow, account).filter(is_remote);
         let Some(sender) = relayed_for.or(flow.stanza.from.as_ref().filter(is_remote)) else {
@@ -186,7 +186,7 @@ impl RemoteStrangerLimiter {
                 return Ok(is_admitted);
             }
             _ if counts_as_message(&view, account) => {
-                let per_hour = self.trust_policy.settings().domain_messages;
+                let per_hour = self.trust_policy.settings().stranger_messages_per_hour;
                 (&MESSAGES, rates.admit_message(sender, per_hour, now))
             }
             _ => (&REQUESTS, admit(&rates.requests).then_some(()).ok_or(DOMAIN_AT_LIMIT)),

@@ -199,12 +199,12 @@ impl StrangerFilter {
 
         let message = Stanza::message(MessageType::Chat).from(from.clone()).to(to.to_bare());
         let message = message.child(&Element::new("body", ns::CLIENT).text(text));
-        let effects = &mut flow.follow_ups;
+        let follow_ups = &mut flow.follow_ups;
         Verdict::wait(async move {
             if let Err(error) = self.withhold(router, action, account, &from, message.clone()).await {
                 let reason = error.text.as_deref().unwrap_or_default();
                 let text = format!("your contact request was delivered without its text: {reason}");
-                effects.extend(message.bounce(&StanzaError::with_text(error.condition, text)));
+                follow_ups.extend(message.bounce(&StanzaError::with_text(error.condition, text)));
             }
             Ok(true)
         })
@@ -222,7 +222,7 @@ impl StrangerFilter {
     ///
     /// Must be called before the recipient is recorded as a contact.
     fn record_outgoing(&self, flow: &Flow<'_>) -> bool {
-        let Some(account) = flow.sender.map(|sender| &sender.account) else {
+        let Some(account) = flow.sender_session.map(|sender| &sender.account) else {
             return false;
         };
         let to = match (flow.stanza.kind, &flow.stanza.to) {
@@ -279,10 +279,10 @@ impl StrangerFilter {
 
 /// Returns how `policy` withholds a message from a sender with this trust level, or `None` if it is delivered.
 fn withhold_action(policy: StrangerPolicy, trust: Trust) -> Option<WithholdAction> {
-    use StrangerPolicy::{Hold, HoldRemote, Refuse, RefuseRemote};
+    use StrangerPolicy::{Hold, HoldRemote, Reject, RejectRemote};
     match (policy, trust) {
         (Hold | HoldRemote, Trust::RemoteStranger) | (Hold, Trust::LocalStranger) => Some(WithholdAction::Hold),
-        (Refuse | RefuseRemote, Trust::RemoteStranger) | (Refuse, Trust::LocalStranger) => Some(WithholdAction::Reject),
+        (Reject | RejectRemote, Trust::RemoteStranger) | (Reject, Trust::LocalStranger) => Some(WithholdAction::Reject),
         _ => None,
     }
 }

@@ -136,7 +136,7 @@ impl Feature for Blocking {
 
 /// Rejects stanzas that an account sends to a JID it has blocked (§3.7).
 fn filter_sent(flow: &Flow<'_>) -> FilterResult {
-    let (Some(sender), Some(to)) = (flow.sender, &flow.stanza.to) else {
+    let (Some(sender), Some(to)) = (flow.sender_session, &flow.stanza.to) else {
         return FilterResult::Continue;
     };
     if !is_blocked(&sender.account, to) {
@@ -182,9 +182,9 @@ async fn list(request: &Request) -> IqResult {
         return Err(errors::wrong_type());
     }
     if let Some(account) = &request.account {
-        request.hold_lock(account.push_lock().await);
+        request.hold_lock(account.roster_push_lock().await);
     }
-    if let Some(session) = &request.sender {
+    if let Some(session) = &request.sender_session {
         session.set_flag(INTERESTED_FLAG);
     }
     let mut list = Element::new("blocklist", ns::BLOCKING);
@@ -210,13 +210,13 @@ impl Blocking {
             items: max_items,
             bytes: max_bytes,
         };
-        let push_lock = account.push_lock().await;
+        let roster_push_lock = account.roster_push_lock().await;
         account
             .block(cx.storage(), jids, quota)
             .await
             .map_err(|error| errors::storage(cx, "blocking", &error, Condition::PolicyViolation))?;
         push_change(cx, account, &change_push(account, "block", jids));
-        drop(push_lock);
+        drop(roster_push_lock);
 
         for contact in watchers_before.difference(&cx.watchers(account)) {
             hide_presence(cx, account, contact).await;
@@ -239,13 +239,13 @@ impl Blocking {
     async fn unblock(&self, cx: &Context, account: &Account, jids: &[String]) -> IqResult {
         let watched_before = cx.watched_jids(account);
         let watchers_before = cx.watchers(account);
-        let push_lock = account.push_lock().await;
+        let roster_push_lock = account.roster_push_lock().await;
         account
             .unblock(cx.storage(), jids)
             .await
             .map_err(|error| errors::storage(cx, "unblocking", &error, Condition::PolicyViolation))?;
         push_change(cx, account, &change_push(account, "unblock", jids));
-        drop(push_lock);
+        drop(roster_push_lock);
 
         for contact in cx.watchers(account).difference(&watchers_before) {
             show_presence(cx, account, contact).await;
@@ -274,7 +274,7 @@ fn push_change(cx: &Context, account: &Account, push: &Stanza) {
 /// Pushes a change made on another node. Notifications from different nodes can arrive out of order, so this skips any
 /// JID for which the change has since been reversed.
 async fn push_peer_change(cx: &Context, account: &Account, notice: &Stanza) {
-    let _push_lock = account.push_lock().await;
+    let _push_lock = account.roster_push_lock().await;
     let (Some(change), Some(profile)) = (notice.children.first().map(Child::to_element), account.loaded_profile())
     else {
         return;
@@ -283,7 +283,7 @@ async fn push_peer_change(cx: &Context, account: &Account, notice: &Stanza) {
     let is_block = change.name == "block";
     let changed_jids = change.elements().filter_map(|item| item.get("jid"));
     let current: Vec<&str> = changed_jids
-        .filter(|address| blocked.contains(address) == is_block)
+        .filter(|raw_jid| blocked.contains(raw_jid) == is_block)
         .collect();
     let unblocks_all = !is_block && change.elements().next().is_none();
     if !current.is_empty() || unblocks_all {
@@ -297,14 +297,14 @@ async fn push_peer_change(cx: &Context, account: &Account, notice: &Stanza) {
 
 /// Pushes the JIDs that were blocked or unblocked since `before` to local sessions.
 async fn push_differences(cx: &Context, account: &Account, before: &Profile) {
-    let _push_lock = account.push_lock().await;
+    let _push_lock = account.roster_push_lock().await;
     let Some(profile) = account.loaded_profile() else {
         return;
     };
     let old = before.blocked();
     let new = profile.blocked();
     for (name, list, other) in [("block", &new, &old), ("unblock", &old, &new)] {
-        let jids: BTreeSet<&str> = list.addresses().filter(|address| !other.contains(address)).collect();
+        let jids: BTreeSet<&str> = list.addresses().filter(|raw_jid| !other.contains(raw_jid)).collect();
         if !jids.is_empty() {
             push_to_local(cx, account, &change_push(account, name, &jids));
         }
@@ -343,12 +343,12 @@ fn jids_to_block(request: &Request) -> Result<Vec<Jid>, StanzaError> {
 /// Parses the JIDs in an `<unblock/>` request. An invalid JID is accepted if it is on the blocklist, since it may
 /// predate the current validation rules.
 fn jids_to_unblock(request: &Request, account: &Account) -> Result<Vec<String>, StanzaError> {
-    let normalize = |address: &str| match address.parse::<Jid>() {
+    let normalize = |raw_jid: &str| match raw_jid.parse::<Jid>() {
         Ok(jid) => Some(jid.to_string()),
         Err(_) => {
             let profile = account.loaded_profile();
-            let is_listed = profile.is_some_and(|profile| profile.blocked().contains(address));
-            is_listed.then(|| address.to_owned())
+            let is_listed = profile.is_some_and(|profile| profile.blocked().contains(raw_jid));
+            is_listed.then(|| raw_jid.to_owned())
         }
     };
     let items = items(request)?;
@@ -369,6 +369,6 @@ fn malformed() -> StanzaError {
     StanzaError::with_text(Condition::JidMalformed, "item has a missing or invalid JID")
 }
 
-fn item(address: impl AsRef<str>) -> Element {
-    Element::new("item", ns::BLOCKING).attr("jid", address)
+fn item(raw_jid: impl AsRef<str>) -> Element {
+    Element::new("item", ns::BLOCKING).attr("jid", raw_jid)
 }

@@ -37,7 +37,7 @@ impl Feature for Carbons {
     }
 
     async fn handle_iq(&self, request: &Request) -> IqResult {
-        match &request.sender {
+        match &request.sender_session {
             Some(session) if request.is_set() => {
                 session.set_carbons(request.payload.name == "enable");
                 Ok(None)

@@ -178,7 +178,7 @@ fn client(device: Device, is_connected: bool) -> Client {
         first_seen: device.first_seen,
         last_seen: device.last_seen,
         knows_password: device.knows_password,
-        has_token: device.has_token || device.has_own_password,
+        has_token: device.has_token || device.has_device_password,
         software: device.software,
         device: device.name,
     }
@@ -208,7 +208,7 @@ async fn revoke(request: &Request, account: &Account) -> IqResult {
     devices.revoke(account.id, id).await.map_err(storage_error)?;
     // Keep the requesting session open so that it receives the response. If it revoked its own device, it is closed the
     // next time this node polls the database for revocations.
-    let requesting_session = request.sender.as_ref().map(|session| session.generation);
+    let requesting_session = request.sender_session.as_ref().map(|session| session.generation);
     cx.access_changed(account, requesting_session).await;
     Ok(None)
 }

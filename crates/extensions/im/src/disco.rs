@@ -63,7 +63,7 @@ async fn host_info_response(request: &Request) -> IqResult {
     // Do not advertise multicast (XEP-0033) to untrusted remote servers, since they are not allowed to use it. A caps
     // query must still get the full list in order to match the advertised hash.
     if info.node.is_none()
-        && request.sender.is_none()
+        && request.sender_session.is_none()
         && request.cx.trust_policy().trust_for_server(request.from()).is_stranger()
     {
         info.features.retain(|feature| feature != ns::ADDRESSES);

@@ -66,7 +66,7 @@ impl Feature for ExternalServices {
             return Err(errors::wrong_type());
         }
         // Relaying costs bandwidth, so it is restricted to local users.
-        let Some(sender) = &request.sender else {
+        let Some(sender) = &request.sender_session else {
             return Err(Condition::Forbidden.into());
         };
 
@@ -107,14 +107,14 @@ fn services(
     request: &Element,
     is_guest: bool,
 ) -> Element {
-    let wanted = request.get("type");
+    let requested = request.get("type");
     let servers = settings
         .servers
         .iter()
         .filter(|server| !(is_guest && server.is_relay()));
-    let found = servers.filter(|server| wanted.is_none_or(|wanted| wanted == server.kind.as_str()));
+    let found = servers.filter(|server| requested.is_none_or(|requested| requested == server.kind.as_str()));
     Element::new("services", &request.ns)
-        .maybe_attr("type", wanted)
+        .maybe_attr("type", requested)
         .children_from(found.map(|server| match credentials {
             Some(credentials) if server.is_relay() => credentials.add_to(server.to_element(&request.ns)),
             _ => server.to_element(&request.ns),
@@ -128,22 +128,22 @@ fn service_credentials(
     request: &Element,
 ) -> Result<Element, StanzaError> {
     let service = request.find("service", &request.ns);
-    let wanted = service.and_then(|service| Some((service.get("type")?, service.get("host")?, service.get("port"))));
-    let Some((kind, host, port)) = wanted else {
+    let requested = service.and_then(|service| Some((service.get("type")?, service.get("host")?, service.get("port"))));
+    let Some((kind, host, port)) = requested else {
         return Err(StanzaError::with_text(
             Condition::BadRequest,
             "the service must have type and host attributes",
         ));
     };
 
-    let is_wanted = |server: &&ExternalService| {
+    let is_requested = |server: &&ExternalService| {
         let port_matches = port.is_none_or(|port| port == server.port.to_string());
         server.is_relay() && server.kind.as_str() == kind && server.host.eq_ignore_ascii_case(host) && port_matches
     };
     let Some(credentials) = credentials else {
         return Err(Condition::ItemNotFound.into());
     };
-    let found = settings.servers.iter().filter(is_wanted);
+    let found = settings.servers.iter().filter(is_requested);
     let found: Vec<_> = found
         .map(|server| credentials.add_to(server.to_element(&request.ns)))
         .collect();

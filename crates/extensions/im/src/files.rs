@@ -94,7 +94,7 @@ impl UploadService {
 fn uploader<'a>(flow: &Flow<'a>) -> Result<&'a Arc<Session>, StanzaError> {
     let service = flow.stanza.to.as_ref().map(Jid::domain).unwrap_or_default();
     let host = service.strip_prefix(UploadService::PREFIX);
-    let sender = flow.sender.filter(|session| {
+    let sender = flow.sender_session.filter(|session| {
         let account = &session.account;
         !account.is_guest() && Some(account.jid.domain()) == host
     });

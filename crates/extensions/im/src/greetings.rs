@@ -24,7 +24,7 @@ const BATCH_DELAY: Duration = Duration::from_millis(10);
 pub(crate) struct Greetings {
     settings: LiveSettings,
     /// ID of the MOTD that online users last received.
-    current_motd: AtomicI64,
+    current_motd_id: AtomicI64,
 }
 
 impl Greetings {
@@ -32,7 +32,7 @@ impl Greetings {
         let id = motd_id(&settings.load().greetings.message_of_the_day);
         Arc::new(Self {
             settings: settings.clone(),
-            current_motd: AtomicI64::new(id),
+            current_motd_id: AtomicI64::new(id),
         })
     }
 }
@@ -60,7 +60,7 @@ impl Feature for Greetings {
         let settings = self.settings.load_full();
         let message = &settings.greetings.message_of_the_day;
         let id = motd_id(message);
-        if self.current_motd.swap(id, Ordering::Relaxed) == id || message.is_empty() {
+        if self.current_motd_id.swap(id, Ordering::Relaxed) == id || message.is_empty() {
             return;
         }
 

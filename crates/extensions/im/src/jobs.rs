@@ -49,7 +49,7 @@ pub fn jobs(router: &Arc<Router>, settings: &LiveSettings) -> Vec<Job> {
             StaticText("Fetch shared blocklists"),
             MINUTE / 2,
             Arc::clone(router),
-            fetch_lists,
+            fetch_blocklists,
         )
         .skip_startup_run()
         .woken_by(changes),
@@ -110,7 +110,7 @@ async fn trim_traces(router: Arc<Router>) -> Outcome {
     Ok(JobSuccess::without_summary())
 }
 
-async fn fetch_lists(router: Arc<Router>) -> Outcome {
+async fn fetch_blocklists(router: Arc<Router>) -> Outcome {
     fetch_shared_blocklists(&router.context()).await?;
     Ok(JobSuccess::without_summary())
 }

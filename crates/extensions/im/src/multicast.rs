@@ -78,7 +78,8 @@ fn can_multicast(kind: Kind) -> bool {
 fn authorize(cx: &Context, flow: &Flow<'_>, addresses: &Addresses) -> Result<(), StanzaError> {
     // Multicast would give spammers an amplifier, so allow only local and trusted senders.
     let mut senders = flow.stanza.from.iter();
-    if flow.sender.is_none() && !senders.any(|from| cx.trust_policy().trust_for_server(from) == Trust::Trusted) {
+    if flow.sender_session.is_none() && !senders.any(|from| cx.trust_policy().trust_for_server(from) == Trust::Trusted)
+    {
         return Err(StanzaError::with_text(
             Condition::Forbidden,
             "only users of this server may multicast; send a separate stanza to each recipient",
@@ -93,7 +94,7 @@ fn authorize(cx: &Context, flow: &Flow<'_>, addresses: &Addresses) -> Result<(),
             ));
         }
         // §2.2: do not act as an open relay.
-        if !is_local && flow.sender.is_none() {
+        if !is_local && flow.sender_session.is_none() {
             return Err(StanzaError::with_text(
                 Condition::Forbidden,
                 "only users of this server may multicast to remote servers",

@@ -97,10 +97,10 @@ impl OfflineRetrieval {
         }
     }
 
-    /// Locks any unclaimed messages for the requesting session, and returns the session with its list.
+    /// Locks any unlocked messages for the requesting session, and returns the session with its list.
     async fn lock_and_list<'a>(&self, request: &'a Request) -> Result<(&'a Arc<Session>, MessageList), StanzaError> {
         errors::require_account(request)?;
-        let session = request.sender.as_ref().ok_or(Condition::Forbidden)?;
+        let session = request.sender_session.as_ref().ok_or(Condition::Forbidden)?;
         let mut cursor = LogCursor::default();
         let mut list = self.add(&request.cx, session, Vec::new());
         while !cursor.is_at_end() && list.len() < MAX_LISTED_MESSAGES {
@@ -123,7 +123,7 @@ impl OfflineRetrieval {
             if cx.blocklist().rejects_stored_message(&row) {
                 cx.discard_message(session, row.id);
             } else if is_blocked(&session.account, sender.as_ref()) {
-                delete(cx, session, row.id);
+                dequeue(cx, session, row.id);
             } else {
                 list.insert(row.id, sender);
             }
@@ -133,7 +133,7 @@ impl OfflineRetrieval {
 
     fn remove(&self, cx: &Context, session: &Session, messages: &[LogId]) {
         for id in messages {
-            delete(cx, session, *id);
+            dequeue(cx, session, *id);
         }
         self.quota.invalidate(session.account.id);
         if let Some(list) = self.lists.lock().get_mut(&session.generation) {
@@ -149,7 +149,7 @@ async fn lock_next(cx: &Context, session: &Session, cursor: &mut LogCursor) -> R
     match cx.lock_messages(session, cursor).await {
         Ok(rows) => Ok(rows.into_iter().filter_map(|(_, row)| row).collect()),
         Err(LockError::Storage(error)) => Err(cx.unavailable("listing offline messages", &error)),
-        Err(LockError::Later(_)) => Err(StanzaError::with_text(
+        Err(LockError::RetryLater(_)) => Err(StanzaError::with_text(
             Condition::ResourceConstraint,
             "some messages may be held by another node; try again later",
         )),
@@ -157,7 +157,7 @@ async fn lock_next(cx: &Context, session: &Session, cursor: &mut LogCursor) -> R
 }
 
 /// Removes a locked message from the offline queue, but not from the archive.
-fn delete(cx: &Context, session: &Session, id: LogId) {
+fn dequeue(cx: &Context, session: &Session, id: LogId) {
     cx.storage().log().acknowledge(session.account.id, [id]);
     session.release_message(id);
 }
@@ -169,9 +169,9 @@ async fn requeue_on_session_end(lists: MessageLists, cx: Context, session: Arc<S
     if list.is_empty() {
         return;
     }
-    let rows: Vec<LogId> = list.into_keys().collect();
-    rows.iter().for_each(|row| session.account.mark_waiting(*row));
-    cx.unlock_messages(&session, &rows);
+    let ids: Vec<LogId> = list.into_keys().collect();
+    ids.iter().for_each(|id| session.account.mark_queued_offline(*id));
+    cx.unlock_messages(&session, &ids);
     cx.trigger_replay(&session.account).await;
 }
 
@@ -236,7 +236,7 @@ async fn view(cx: &Context, session: &Session, messages: &[LogId]) -> Result<(),
 
     for message in rows
         .iter()
-        .filter_map(|row| marked_message(&session.account, row, cx.storage().clock()))
+        .filter_map(|row| with_offline_marker(&session.account, row, cx.storage().clock()))
     {
         send_to_session(session, message);
     }
@@ -250,7 +250,7 @@ fn too_many_error() -> StanzaError {
     )
 }
 
-fn marked_message(account: &Account, row: &StoredMessage, clock: &ServerClock) -> Option<Stanza> {
+fn with_offline_marker(account: &Account, row: &StoredMessage, clock: &ServerClock) -> Option<Stanza> {
     let message = read_stored(account, row, clock)?;
     Some(message.child(&marker(&row.id.to_string())))
 }

@@ -57,7 +57,7 @@ impl Feature for Presence {
         handle_session_end(cx, session).await;
     }
 
-    async fn session_joined(&self, cx: &Context, session: &Arc<Session>) {
+    async fn session_joined_cluster(&self, cx: &Context, session: &Arc<Session>) {
         exchange_presence_with_peers(cx, session);
     }
 

@@ -48,7 +48,7 @@ impl Feature for PrivateStorage {
             ));
         }
         match (request.is_set(), elements.as_slice()) {
-            (false, [wanted]) => get(self, request, account, wanted).await,
+            (false, [requested]) => get(self, request, account, requested).await,
             (false, _) => Err(StanzaError::with_text(
                 Condition::BadRequest,
                 "only one element can be requested at a time",
@@ -66,20 +66,20 @@ impl Feature for PrivateStorage {
     }
 }
 
-async fn get(feature: &PrivateStorage, request: &Request, account: &Account, wanted: &Element) -> IqResult {
+async fn get(feature: &PrivateStorage, request: &Request, account: &Account, requested: &Element) -> IqResult {
     let cx = &request.cx;
-    if is_bookmarks(wanted) {
+    if is_bookmarks(requested) {
         feature.pubsub.record_bookmarks_read(request).await?;
     }
     let xml = cx
         .storage()
         .private_xml()
-        .get(account.id, &wanted.name, &wanted.ns)
+        .get(account.id, &requested.name, &requested.ns)
         .await;
     let xml = xml.map_err(|error| cx.unavailable("reading private XML", &error))?;
     let stored = xml
         .and_then(|xml| tree::parse(&xml, "").ok())
-        .unwrap_or_else(|| Element::new(&wanted.name, &wanted.ns));
+        .unwrap_or_else(|| Element::new(&requested.name, &requested.ns));
     Ok(Some(Element::new("query", ns::PRIVATE).child(stored)))
 }
 

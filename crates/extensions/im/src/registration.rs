@@ -77,7 +77,7 @@ impl Feature for Registration {
 
 /// Returns the sender's session if it belongs to a registered account on the addressed host.
 fn registrant(request: &Request) -> Result<&Arc<Session>, StanzaError> {
-    let Some(session) = &request.sender else {
+    let Some(session) = &request.sender_session else {
         return Err(errors::hidden_account(request));
     };
     let is_own_host = request

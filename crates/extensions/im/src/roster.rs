@@ -53,7 +53,7 @@ impl Feature for Roster {
 
     async fn handle_iq(&self, request: &Request) -> IqResult {
         if !request.is_set() {
-            let session = request.sender.as_ref();
+            let session = request.sender_session.as_ref();
             let session = session.ok_or_else(|| errors::hidden_account(request))?;
             return get(request, session).await;
         }
@@ -70,7 +70,7 @@ impl Feature for Roster {
                 )
                 .await
             }
-            Edit::Remove(address) => remove(&request.cx, account, &address).await,
+            Edit::Remove(raw_jid) => remove(&request.cx, account, &raw_jid).await,
         }
     }
 
@@ -93,7 +93,7 @@ impl Feature for Roster {
 async fn get(request: &Request, session: &Session) -> IqResult {
     let account = &session.account;
     // Holding the lock orders later pushes after this response.
-    let mut pushed_version = account.push_lock().await;
+    let mut pushed_version = account.roster_push_lock().await;
     let is_first_request = !session.is_interested();
     session.set_interested();
     if account.is_anonymous {
@@ -103,7 +103,7 @@ async fn get(request: &Request, session: &Session) -> IqResult {
     let client_version = request.payload.get("ver");
     let unavailable = |error| request.cx.unavailable("reading a roster", &error);
     let roster = request.cx.storage().roster();
-    let fingerprint = account.shared_fingerprint();
+    let fingerprint = account.shared_roster_fingerprint();
     let cached = cached_roster(&request.cx, session, is_first_request).await;
     let changes_since = async |version| match &cached {
         Some(contacts) if contacts.version() == version => Ok(RosterDelta::Changes(Vec::new())),
@@ -140,7 +140,7 @@ async fn get(request: &Request, session: &Session) -> IqResult {
     push_order::set_baseline(&request.cx, session, &mut pushed_version, version);
     request.hold_lock(pushed_version);
 
-    let mut view = account.shared_view();
+    let mut view = account.shared_roster();
     let version = push::format_version(version, view.fingerprint);
     let personal = items.iter().filter(|item| item.listed);
     let personal: Vec<Element> = personal
@@ -175,7 +175,7 @@ async fn cached_roster(cx: &Context, session: &Session, is_first_request: bool) 
 
 /// Returns the subscription state that an administrator's request sets. Clients cannot set one (§2.1.2.5).
 fn forced_subscription(request: &Request) -> Option<Subscription> {
-    if request.sender.is_some() {
+    if request.sender_session.is_some() {
         return None;
     }
     let item = request.payload.find("item", ns::ROSTER)?;
@@ -227,12 +227,12 @@ async fn put(
 ///
 /// Legacy items may hold a JID that is no longer valid, or the account's own JID. Removing those sends no
 /// cancellations.
-async fn remove(cx: &Context, account: &Account, address: &str) -> IqResult {
-    let contact = bare_jid(address);
-    let normalized = contact.as_ref().map_or(address, Jid::as_str);
+async fn remove(cx: &Context, account: &Account, raw_jid: &str) -> IqResult {
+    let contact = bare_jid(raw_jid);
+    let normalized = contact.as_ref().map_or(raw_jid, Jid::as_str);
     let mut edited = remove_item(cx, account, normalized).await?;
-    if edited.before.is_none() && normalized != address {
-        edited = remove_item(cx, account, address).await?;
+    if edited.before.is_none() && normalized != raw_jid {
+        edited = remove_item(cx, account, raw_jid).await?;
     }
     let (Some(before), None) = (&edited.before, &edited.after) else {
         return Err(not_removable(account, &contact?));
@@ -245,9 +245,9 @@ async fn remove(cx: &Context, account: &Account, address: &str) -> IqResult {
     Ok(None)
 }
 
-/// Removes the item stored under `address` and pushes the change.
-async fn remove_item(cx: &Context, account: &Account, address: &str) -> Result<RosterEditOutcome, StanzaError> {
-    let removed = push_order::remove(cx, account, address)
+/// Removes the item stored under `raw_jid` and pushes the change.
+async fn remove_item(cx: &Context, account: &Account, raw_jid: &str) -> Result<RosterEditOutcome, StanzaError> {
+    let removed = push_order::remove(cx, account, raw_jid)
         .await
         .map_err(|error| errors::storage(cx, "removing a contact", &error, Condition::NotAcceptable))?;
     Ok(removed.push(cx, account).await)
@@ -303,11 +303,11 @@ impl Edit {
         let (Some(item), None) = (items.next().filter(|item| item.is("item", ns::ROSTER)), items.next()) else {
             return Err(bad_request("a roster set must contain exactly one item"));
         };
-        let address = item.get("jid").ok_or_else(|| bad_request("the item has no jid"))?;
+        let raw_jid = item.get("jid").ok_or_else(|| bad_request("the item has no jid"))?;
         if item.get("subscription") == Some("remove") {
-            return Ok(Self::Remove(address.to_owned()));
+            return Ok(Self::Remove(raw_jid.to_owned()));
         }
-        let contact = parse_contact(address, account)?;
+        let contact = parse_contact(raw_jid, account)?;
         let name = item.get("name").unwrap_or_default().to_owned();
         if name.len() > settings.name_bytes {
             return Err(limit_exceeded("the name", settings.name_bytes, "bytes"));
@@ -318,15 +318,15 @@ impl Edit {
 }
 
 /// Parses a JID and drops its resource, since subscriptions are between bare JIDs.
-fn bare_jid(address: &str) -> Result<Jid, StanzaError> {
-    let jid = address.parse::<Jid>();
+fn bare_jid(raw_jid: &str) -> Result<Jid, StanzaError> {
+    let jid = raw_jid.parse::<Jid>();
     jid.map(|jid| jid.to_bare())
         .map_err(|error| StanzaError::with_text(Condition::JidMalformed, error.to_string()))
 }
 
 /// Parses the JID of a contact to add or update, rejecting the account's own.
-fn parse_contact(address: &str, account: &Account) -> Result<Jid, StanzaError> {
-    let contact = bare_jid(address)?;
+fn parse_contact(raw_jid: &str, account: &Account) -> Result<Jid, StanzaError> {
+    let contact = bare_jid(raw_jid)?;
     if contact == account.jid {
         return Err(StanzaError::with_text(
             Condition::NotAcceptable,

@@ -48,7 +48,7 @@ fn reject_forged_push(flow: &Flow<'_>) -> FilterResult {
             .children
             .iter()
             .any(|child| matches!(child.ns(), ns::ROSTER | ns::BLOCKING | ns::PRIVACY_LISTS));
-    let is_server = flow.sender.is_none()
+    let is_server = flow.sender_session.is_none()
         && flow
             .recipient
             .as_ref()
@@ -61,7 +61,7 @@ fn reject_forged_push(flow: &Flow<'_>) -> FilterResult {
 
 /// Strips elements that a local client may never send.
 fn strip_sent(flow: &mut Flow<'_>) {
-    if let Some(sender) = flow.sender {
+    if let Some(sender) = flow.sender_session {
         flow.stanza.children.retain(|child| may_client_send(child, &sender.jid));
     }
 }
@@ -70,7 +70,7 @@ fn strip_sent(flow: &mut Flow<'_>) {
 /// are left untouched.
 fn strip_received(flow: &mut Flow<'_>) {
     let Some(account) = &flow.recipient else { return };
-    if flow.sender.is_some() {
+    if flow.sender_session.is_some() {
         let is_copy = flow.is_multicast_copy();
         flow.stanza
             .children

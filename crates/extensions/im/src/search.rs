@@ -87,7 +87,7 @@ impl Feature for Search {
             return Err(Condition::ServiceUnavailable.into());
         }
         let host = request.stanza.to.as_ref().map_or("", Jid::domain);
-        let searcher = Searcher::authorize(&request.cx, request.from(), request.sender.as_deref(), host)?;
+        let searcher = Searcher::authorize(&request.cx, request.from(), request.sender_session.as_deref(), host)?;
         Ok(Some(match request.is_set() {
             true => self.directory.search(&searcher, &request.payload).await?,
             false => search_form(),
@@ -95,7 +95,7 @@ impl Feature for Search {
     }
 
     async fn settings_changed(&self, cx: &Context) {
-        let mut served = self.registrations.lock();
+        let mut registrations = self.registrations.lock();
         let domains: Vec<String> = if self.is_enabled() {
             let hosts = cx.hosts().list().into_iter();
             hosts.map(|host| format!("{PREFIX}{host}")).collect()
@@ -107,10 +107,10 @@ impl Feature for Search {
         // registrations, and register any domain that is free again.
         let services: HashMap<_, _> = cx.services().into_iter().collect();
         let is_ours = |domain: &String| services.get(domain).is_some_and(|service| service.is_fallback());
-        served.retain(|domain, _| domains.contains(domain) && is_ours(domain));
+        registrations.retain(|domain, _| domains.contains(domain) && is_ours(domain));
         for domain in domains.iter().filter(|domain| !services.contains_key(*domain)) {
             let registration = cx.register(domain, self.directory.clone()).ok();
-            served.extend(registration.map(|registration| (domain.clone(), registration)));
+            registrations.extend(registration.map(|registration| (domain.clone(), registration)));
         }
     }
 }
@@ -148,7 +148,7 @@ impl Service for UserDirectory {
             ("query", ns::DISCO_INFO) if is_get => info(),
             ("query", ns::DISCO_ITEMS) if is_get => Items::default().to_element(),
             ("query", ns::SEARCH) => {
-                let searcher = Searcher::authorize(cx, from, flow.sender.map(Arc::as_ref), host)?;
+                let searcher = Searcher::authorize(cx, from, flow.sender_session.map(Arc::as_ref), host)?;
                 match is_get {
                     true => short_search_form(),
                     false => self.search(&searcher, &payload.to_element()).await?,

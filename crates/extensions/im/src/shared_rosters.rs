@@ -78,7 +78,7 @@ async fn announce_change(cx: &Context, change: &SharingChange) {
     accounts.retain(|_, account| account.affected_contacts != AffectedContacts::None);
 
     for account in accounts.values() {
-        let pushed_version = account.account.push_lock().await;
+        let pushed_version = account.account.roster_push_lock().await;
         if let Err(error) = account.account.profile(cx.storage()).await {
             tracing::warn!(target: "roster", %error, "failed to update roster after a group change");
         }
@@ -134,8 +134,8 @@ impl AffectedAccount<'_> {
             })
             .collect();
 
-        let own_version = pushed_version.unwrap_or_else(|| contacts.version());
-        let version = push::format_version(own_version, change.after.fingerprint(&self.account.jid));
+        let personal_version = pushed_version.unwrap_or_else(|| contacts.version());
+        let version = push::format_version(personal_version, change.after.fingerprint(&self.account.jid));
         for session in self.sessions.iter().filter(|session| session.is_interested()) {
             if items.len() > MAX_LIVE_PUSHES {
                 session.close(StreamError::with_text(

@@ -160,14 +160,14 @@ impl Subscription {
             edit.push(cx, account).await;
         }
 
-        if change.ends_presence() {
+        if change.revokes_presence_access() {
             hide_presence(cx, account, &contact).await;
         }
         if change.outcome.is_routed {
             let stanza = stanza.from(account.jid.clone()).to(contact.clone());
             cx.send(stanza).await;
         }
-        if change.starts_presence() {
+        if change.grants_presence_access() {
             show_presence(cx, account, &contact).await;
             cx.watcher_added(account, &contact).await;
         }
@@ -205,8 +205,8 @@ impl Subscription {
         let stanza = stanza.from(contact.clone()).to(account.jid.clone());
         let request = serialize_request(&stanza, settings.request_bytes);
         let is_invited = kind == PresenceType::Subscribe && redeem_invitation(cx, account, &contact, &stanza).await;
-        let has_room = || kind != PresenceType::Subscribe || requests::has_capacity(cx, account, &contact, &settings);
-        if !is_invited && !has_room() {
+        let has_space = || kind != PresenceType::Subscribe || requests::has_capacity(cx, account, &contact, &settings);
+        if !is_invited && !has_space() {
             return Err(requests::reject());
         }
 
@@ -216,7 +216,7 @@ impl Subscription {
                 return state.apply_invited_request();
             }
             // Check again under the roster lock, since many requests may have been queued on it.
-            is_rejected = !has_room();
+            is_rejected = !has_space();
             match is_rejected {
                 true => Transition {
                     state,
@@ -234,18 +234,18 @@ impl Subscription {
         // §3.1.6: clients get the stanza before the push.
         if change.outcome.is_routed {
             deliver(cx, account, kind, &stanza);
-            wake_unavailable(cx, account, &stanza);
+            wake_offline_devices(cx, account, &stanza);
         }
         edit.push(cx, account).await;
         if change.outcome.is_auto_approved {
             let approval = Stanza::presence(PresenceType::Subscribed);
             cx.send(approval.from(account.jid.clone()).to(contact.clone())).await;
         }
-        if change.starts_presence() {
+        if change.grants_presence_access() {
             show_presence(cx, account, &contact).await;
             cx.watcher_added(account, &contact).await;
         }
-        if change.ends_presence() {
+        if change.revokes_presence_access() {
             hide_presence(cx, account, &contact).await;
         }
         if is_invited {
@@ -347,11 +347,11 @@ struct Change {
 }
 
 impl Change {
-    fn starts_presence(&self) -> bool {
+    fn grants_presence_access(&self) -> bool {
         !self.is_shared && !self.before.from && self.outcome.state.from
     }
 
-    fn ends_presence(&self) -> bool {
+    fn revokes_presence_access(&self) -> bool {
         !self.is_shared && self.before.from && !self.outcome.state.from
     }
 }
@@ -475,7 +475,7 @@ fn deliver(cx: &Context, account: &Account, kind: PresenceType, stanza: &Stanza)
 }
 
 /// Sends push notifications to the devices that would miss a request because they have no available session.
-fn wake_unavailable(cx: &Context, account: &Arc<Account>, stanza: &Stanza) {
+fn wake_offline_devices(cx: &Context, account: &Arc<Account>, stanza: &Stanza) {
     let mut online = cx.resources(&account.jid);
     online.retain(|entry| entry.priority.is_some());
     Devices::from_router(cx.router())
@@ -514,7 +514,7 @@ fn resend_requests(cx: &Context, session: &Session) {
         .collect();
     for request in requests {
         match Stanza::parse(&request) {
-            Ok(stanza) if cx.blocklist().rejects(&stanza) => {}
+            Ok(stanza) if cx.blocklist().rejects_stanza(&stanza) => {}
             Ok(stanza) => send_to_session(session, stanza),
             Err(error) => {
                 tracing::error!(target: "subscription", ?error, "failed to parse stored subscription request");

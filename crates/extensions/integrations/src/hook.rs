@@ -103,7 +103,9 @@ pub enum Decision {
     /// Allow the action.
     Allow,
     /// Reject the action with an error.
-    Refuse,
+    #[serde(rename = "refuse")]
+    #[value(name = "refuse")]
+    Reject,
 }
 
 /// An active policy hook.
@@ -185,7 +187,7 @@ impl Hook {
         self.counters.add_failure(Timestamp::now(), reason);
         match self.on_failure {
             Decision::Allow => Ok(None),
-            Decision::Refuse => Err(temporary_rejection(
+            Decision::Reject => Err(temporary_rejection(
                 "your request cannot be checked right now; try again later",
             )),
         }
@@ -238,7 +240,7 @@ mod tests {
             (
                 200,
                 r#"{"decision":"refuse","text":"no\u0000"}"#,
-                Some(Decision::Refuse),
+                Some(Decision::Reject),
             ),
             (200, "", None),
             (200, "{}", None),

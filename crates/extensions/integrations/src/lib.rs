@@ -53,7 +53,7 @@ pub use endpoint::{encryption_context, new_secret};
 pub use hook::{Decision, HookFile, HookRequest, HookResponse};
 use loaded::{CounterTable, Snapshot};
 pub use settings::*;
-pub use stream::{EventLine, EventPage, SequencerTable};
+pub use stream::{EventPage, SequencerTable, SerializedEvent};
 pub use warnings::Warning;
 
 /// How long idempotency keys are retained.
@@ -93,7 +93,7 @@ pub const LIMITS: &[&Limit] = &[&EVENT_STORAGE, &FEED_READERS, &hook::REQUESTS, 
 pub struct Integrations {
     storage: Storage,
     /// Decrypts the signing keys of webhooks and hooks.
-    sealing: SecretCipher,
+    cipher: SecretCipher,
     tls: TlsSource,
     settings: Live<Settings>,
     node_name: String,
@@ -116,14 +116,14 @@ impl Integrations {
     #[must_use]
     pub fn new(
         storage: Storage,
-        sealing: SecretCipher,
+        cipher: SecretCipher,
         tls: TlsSource,
         settings: Live<Settings>,
         node_name: &str,
     ) -> Arc<Self> {
         Arc::new(Self {
             storage,
-            sealing,
+            cipher,
             tls,
             settings,
             node_name: node_name.to_owned(),

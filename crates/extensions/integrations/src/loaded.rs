@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use transport::http_client::Client;
 
 use crate::{
-    Conditions, Configuration, HookSettings, Integrations, RuleSettings, Subscription, WebhookSettings,
+    Conditions, HookSettings, IntegrationSettings, Integrations, RuleSettings, Subscription, WebhookSettings,
     endpoint::{Endpoint, encryption_context},
     hook::Hook,
     policy::{Rule, Tables},
@@ -40,7 +40,7 @@ pub(crate) struct Snapshot {
     /// Members of the groups that the conditions of rules and hooks refer to.
     members: GroupMembers,
     /// Whether there is a signing key that this node cannot decrypt yet.
-    lacks_key: bool,
+    is_key_missing: bool,
     /// Number of webhooks and feeds.
     pub(crate) subscribers: usize,
     /// Webhooks that are not paused.
@@ -97,7 +97,7 @@ impl Integrations {
             .await?;
         let versions = stored.iter().map(|integration| integration.version).collect();
         let before = self.snapshot.load_full();
-        if versions == before.versions && members == before.members && !before.lacks_key {
+        if versions == before.versions && members == before.members && !before.is_key_missing {
             return Ok(());
         }
 
@@ -114,7 +114,7 @@ impl Integrations {
         self.storage.events().set_filters(filters);
         for (stored, settings) in webhooks.into_iter().filter(|(_, webhook)| !webhook.paused) {
             let endpoint = self.endpoint(stored, &settings.url).await;
-            snapshot.lacks_key |= endpoint.key.is_err() && !stored.is_disabled;
+            snapshot.is_key_missing |= endpoint.key.is_err() && !stored.is_disabled;
             snapshot
                 .webhooks
                 .push(Arc::new(Webhook::new(stored, &settings, endpoint)));
@@ -123,7 +123,7 @@ impl Integrations {
         let mut active_hooks = Vec::new();
         for (stored, settings) in hooks {
             let endpoint = self.endpoint(stored, &settings.url).await;
-            snapshot.lacks_key |= endpoint.key.is_err() && !stored.is_disabled;
+            snapshot.is_key_missing |= endpoint.key.is_err() && !stored.is_disabled;
             active_hooks.push((
                 stored,
                 Hook::new(stored, &settings, endpoint, self.counters_for(stored)),
@@ -133,9 +133,9 @@ impl Integrations {
         let has_policy = !active_hooks.is_empty() || !rules.is_empty();
         let rules = rules.into_iter().map(|(stored, settings)| {
             let rule = Rule {
-                effect: (!settings.only_count).then_some(settings.effect),
+                effect: (!settings.count_only).then_some(settings.effect),
                 text: settings.text,
-                counts: self.counters_for(stored),
+                counters: self.counters_for(stored),
             };
             (stored, rule, settings.conditions)
         });
@@ -169,7 +169,7 @@ impl Integrations {
     async fn endpoint(&self, stored: &Integration, url: &str) -> Endpoint {
         let context = encryption_context(stored.kind, &stored.name);
         let sealed = stored.secret.as_deref();
-        let key = self.sealing.open(&context, sealed.unwrap_or_default()).await;
+        let key = self.cipher.open(&context, sealed.unwrap_or_default()).await;
         let key = key.map(|key| hmac::Key::new(hmac::HMAC_SHA256, &key));
         Endpoint {
             url: url.to_owned(),
@@ -213,8 +213,8 @@ impl Integrations {
                         needs_reload |= std::mem::replace(&mut last_versions, versions) != versions;
                     }
                     _ = ticks.tick() => {
-                        self.store_counts().await;
-                        needs_reload |= self.snapshot.load().lacks_key;
+                        self.flush_counters().await;
+                        needs_reload |= self.snapshot.load().is_key_missing;
                     }
                 }
                 needs_reload = needs_reload && self.load().await.is_err();
@@ -222,13 +222,13 @@ impl Integrations {
         };
         stop.run_until_cancelled(watch_loop).await;
         self.shutdown.cancel();
-        let _ = timeout(TICK_INTERVAL, self.store_counts()).await;
+        let _ = timeout(TICK_INTERVAL, self.flush_counters()).await;
     }
 
     /// Adds this node's counters to the totals in the database. They are kept in memory while the database is
     /// unavailable.
     #[crate::boxed]
-    pub async fn store_counts(&self) {
+    pub async fn flush_counters(&self) {
         let counters: Vec<_> = {
             let mut counters = self.counters.lock();
             // Drop the counters of rules and hooks that are no longer loaded.
@@ -265,7 +265,7 @@ impl Integrations {
 }
 
 /// Returns the integrations of one kind with their parsed settings.
-fn parse<S: Configuration>(stored: &[Integration]) -> Vec<(&Integration, S)> {
+fn parse<S: IntegrationSettings>(stored: &[Integration]) -> Vec<(&Integration, S)> {
     let of_kind = stored.iter().filter(|integration| integration.kind == S::KIND);
     let parsed = of_kind.filter_map(|integration| match serde_json::from_str(&integration.settings) {
         Ok(settings) => Some((integration, settings)),

@@ -26,7 +26,7 @@ use crate::{
     Action, Effect, HookFile, HookRequest, Integrations,
     hook::Hook,
     loaded::Counters,
-    table::{Case, EntrySet, Party, Table},
+    table::{Attempt, EntrySet, Party, Table},
     words,
 };
 
@@ -44,7 +44,7 @@ pub(crate) struct Rule {
     pub(crate) effect: Option<Effect>,
     /// Explanation shown to a rejected user.
     pub(crate) text: String,
-    pub(crate) counts: Arc<Counters>,
+    pub(crate) counters: Arc<Counters>,
 }
 
 /// The matching rules that replace words or links with asterisks, grouped by table.
@@ -62,35 +62,35 @@ impl<T> Tables<T> {
         self.owners.has_action(action) || !self.by_host.is_empty()
     }
 
-    /// Returns the tables that apply to `case`, in evaluation order.
-    fn applicable_to(&self, case: &Case<'_>) -> impl Iterator<Item = &Table<T>> + use<'_, T> {
-        let other = case.to.map(|to| to.host).filter(|host| *host != case.from.host);
-        let host_tables = [Some(case.from.host), other].map(|host| self.by_host.get(host?));
+    /// Returns the tables that apply to `attempt`, in evaluation order.
+    fn applicable_to(&self, attempt: &Attempt<'_>) -> impl Iterator<Item = &Table<T>> + use<'_, T> {
+        let other = attempt.to.map(|to| to.host).filter(|host| *host != attempt.from.host);
+        let host_tables = [Some(attempt.from.host), other].map(|host| self.by_host.get(host?));
         std::iter::once(&self.owners).chain(host_tables.into_iter().flatten())
     }
 }
 
 impl Tables<Rule> {
-    /// Applies the rules to `case`, and returns the masking rules that matched or a rejection.
+    /// Applies the rules to `attempt`, and returns the masking rules that matched or a rejection.
     ///
     /// `texts` supplies the strings to search for words and links, and is only called if needed. `is_counted` returns
     /// `false` for automatic stanzas such as chat states, which do not count as hits.
     fn apply<'t>(
         &self,
-        case: &Case<'_>,
+        attempt: &Attempt<'_>,
         texts: impl Fn() -> Cow<'t, [String]>,
         is_counted: impl Fn() -> bool,
     ) -> Result<Masks<'_>, PolicyRejection> {
         let cached_texts = OnceCell::new();
         let mut masks = Vec::new();
-        for table in self.applicable_to(case) {
+        for table in self.applicable_to(attempt) {
             let mut masking = EntrySet::default();
-            for (entry, rule) in table.matching(case, || cached_texts.get_or_init(&texts)) {
+            for (entry, rule) in table.matching(attempt, || cached_texts.get_or_init(&texts)) {
                 if is_counted() {
-                    rule.counts.add_hit();
+                    rule.counters.add_hit();
                 }
                 match rule.effect {
-                    Some(Effect::Refuse) => return Err(policy_rejection(&rule.text)),
+                    Some(Effect::Reject) => return Err(policy_rejection(&rule.text)),
                     Some(Effect::Allow) => break,
                     Some(Effect::Mask) => masking.insert(entry),
                     None => {}
@@ -103,29 +103,29 @@ impl Tables<Rule> {
 }
 
 impl Tables<Hook> {
-    fn matching<'t>(&self, case: &Case<'_>, texts: impl Fn() -> Cow<'t, [String]>) -> Vec<&Hook> {
+    fn matching<'t>(&self, attempt: &Attempt<'_>, texts: impl Fn() -> Cow<'t, [String]>) -> Vec<&Hook> {
         let cached_texts = OnceCell::new();
         let hooks = self
-            .applicable_to(case)
-            .flat_map(|table| table.matching(case, || cached_texts.get_or_init(&texts)));
+            .applicable_to(attempt)
+            .flat_map(|table| table.matching(attempt, || cached_texts.get_or_init(&texts)));
         hooks.map(|(_, hook)| hook).collect()
     }
 
     /// Returns the hook calls to make for a stanza, in order.
     ///
     /// `addressed` describes the stanza as it was sent. If a room will pass it on, for example as an invitation,
-    /// `relayed` has one case per final recipient. A hook that matches a final recipient is called for that user
+    /// `relayed` has one attempt per final recipient. A hook that matches a final recipient is called for that user
     /// instead of the room, so it sees each delivery once.
     fn calls_for<'c>(
         &self,
-        addressed: Case<'c>,
-        relayed: &[Case<'c>],
+        addressed: Attempt<'c>,
+        relayed: &[Attempt<'c>],
         view: &StanzaView<'_>,
-    ) -> Vec<(&Hook, Case<'c>)> {
+    ) -> Vec<(&Hook, Attempt<'c>)> {
         let mut calls = Vec::new();
-        for case in relayed {
-            for hook in self.matching(case, || searchable_texts(case.action, view)) {
-                calls.push((hook, *case));
+        for attempt in relayed {
+            for hook in self.matching(attempt, || searchable_texts(attempt.action, view)) {
+                calls.push((hook, *attempt));
             }
         }
         for hook in self.matching(&addressed, || searchable_texts(addressed.action, view)) {
@@ -139,27 +139,27 @@ impl Tables<Hook> {
 
 impl Integrations {
     /// Describes the action that a stanza attempts, or returns `None` if no entry in `tables` can apply to it.
-    fn stanza_case<'a, T>(tables: &Tables<T>, router: &Router, view: &'a StanzaView<'_>) -> Option<Case<'a>> {
+    fn stanza_attempt<'a, T>(tables: &Tables<T>, router: &Router, view: &'a StanzaView<'_>) -> Option<Attempt<'a>> {
         let (from, to) = view.author().zip(view.recipient())?;
         let action = classify_action(router, view, to).filter(|action| tables.may_match(*action))?;
         // Notes to self are private, and multicast copies are evaluated individually.
         let is_to_other = from.bare_str() != to.bare_str() && !is_host(router, to);
-        is_to_other.then(|| case_between(router, action, from, to))
+        is_to_other.then(|| attempt_between(router, action, from, to))
     }
 
-    /// Evaluates a case that has no stanza. Word conditions are matched against `name`.
+    /// Evaluates an attempt that has no stanza. Word conditions are matched against `name`.
     async fn evaluate(
         &self,
-        case: Case<'_>,
+        attempt: Attempt<'_>,
         name: &str,
         request: impl FnOnce() -> HookRequest,
         origin: &str,
     ) -> Result<(), PolicyRejection> {
         let snapshot = self.snapshot.load_full();
         let texts = || Cow::from(vec![name.to_owned()]);
-        snapshot.rules.apply(&case, texts, || true)?;
+        snapshot.rules.apply(&attempt, texts, || true)?;
         let request = request();
-        for hook in snapshot.hooks.matching(&case, texts) {
+        for hook in snapshot.hooks.matching(&attempt, texts) {
             hook.call(&request, origin).await?;
         }
         Ok(())
@@ -177,12 +177,12 @@ impl Policy for Integrations {
             return Ok(None);
         }
         let snapshot = self.snapshot.load();
-        let Some(case) = Self::stanza_case(&snapshot.rules, router, view) else {
+        let Some(attempt) = Self::stanza_attempt(&snapshot.rules, router, view) else {
             return Ok(None);
         };
         let masks = snapshot.rules.apply(
-            &case,
-            || searchable_texts(case.action, view),
+            &attempt,
+            || searchable_texts(attempt.action, view),
             || is_user_initiated(view),
         );
         let mut rewritten = None;
@@ -199,17 +199,20 @@ impl Policy for Integrations {
         }
         let hooks = &self.snapshot.load().hooks;
         let stanza = view.stanza();
-        let Some(case) = Self::stanza_case(hooks, router, view) else {
+        let Some(attempt) = Self::stanza_attempt(hooks, router, view) else {
             // Hooks may match the individual copies of a multicast.
             return stanza.has("addresses", ns::ADDRESSES) && view.recipient().is_some_and(|to| is_host(router, to));
         };
         // If a room will relay this message, its final recipient is not known yet, so any hook for this sender may
         // match. Checking the owners' table is enough, because only owners can configure message hooks.
-        let may_match_later = case.action == Action::Message
+        let may_match_later = attempt.action == Action::Message
             && stanza.kind != Kind::Message(MessageType::Groupchat)
             && view.recipient().is_some_and(|to| router.trust_policy().is_relay(to))
-            && hooks.owners.matches_sender(&case);
-        (may_match_later || !hooks.matching(&case, || searchable_texts(case.action, view)).is_empty())
+            && hooks.owners.matches_sender(&attempt);
+        (may_match_later
+            || !hooks
+                .matching(&attempt, || searchable_texts(attempt.action, view))
+                .is_empty())
             && is_user_initiated(view)
     }
 
@@ -222,7 +225,7 @@ impl Policy for Integrations {
     ) -> Result<Option<Stanza>, StanzaError> {
         let snapshot = self.snapshot.load_full();
         let (Some(addressed), true) = (
-            Self::stanza_case(&snapshot.hooks, router, view),
+            Self::stanza_attempt(&snapshot.hooks, router, view),
             is_user_initiated(view),
         ) else {
             return Ok(None);
@@ -230,12 +233,12 @@ impl Policy for Integrations {
         let author = addressed.from.jid;
         let mut relayed = Vec::new();
         for to in relayed_to {
-            relayed.push(case_between(router, addressed.action, author, to));
+            relayed.push(attempt_between(router, addressed.action, author, to));
         }
 
         let origin = quota_key(router, author);
         let mut rewritten: Option<Stanza> = None;
-        for (hook, case) in snapshot.hooks.calls_for(addressed, &relayed, view) {
+        for (hook, attempt) in snapshot.hooks.calls_for(addressed, &relayed, view) {
             let stanza = rewritten.as_ref().unwrap_or(view.stanza());
             let request = HookRequest {
                 ip: client
@@ -245,11 +248,11 @@ impl Policy for Integrations {
                     .and_then(|session| session.client.software.as_deref())
                     .map(str::to_owned),
                 file: parse_upload(stanza),
-                content: (case.action == Action::Message).then(|| extract_content(stanza)),
-                ..hook_request(&case)
+                content: (attempt.action == Action::Message).then(|| extract_content(stanza)),
+                ..hook_request(&attempt)
             };
             let body = hook.call(&request, origin).await.map_err(stanza_error)?;
-            if let (Some(body), Action::Message) = (body, case.action) {
+            if let (Some(body), Action::Message) = (body, attempt.action) {
                 replace_body(rewritten.get_or_insert_with(|| view.stanza().clone()), &body);
             }
         }
@@ -264,10 +267,10 @@ impl Policy for Integrations {
             return Ok(());
         }
         let snapshot = self.snapshot.load();
-        let case = case_between(router, Action::Message, from, to);
+        let attempt = attempt_between(router, Action::Message, from, to);
         match snapshot.rules.apply(
-            &case,
-            || searchable_texts(case.action, view),
+            &attempt,
+            || searchable_texts(attempt.action, view),
             || is_user_initiated(view),
         ) {
             Ok(masks) if masks.is_empty() => Ok(()),
@@ -278,27 +281,27 @@ impl Policy for Integrations {
 
     fn check_occupant(&self, router: &Router, user: &Jid, occupant: &Jid) -> Result<(), StanzaError> {
         let snapshot = self.snapshot.load();
-        let case = case_between(router, Action::RoomEntry, user, occupant);
+        let attempt = attempt_between(router, Action::RoomJoin, user, occupant);
         let nickname = || Cow::from(Vec::from_iter(occupant.resource().map(str::to_owned)));
         snapshot
             .rules
-            .apply(&case, nickname, || true)
+            .apply(&attempt, nickname, || true)
             .map(drop)
             .map_err(stanza_error)
     }
 
     async fn check_new_room(&self, router: &Router, creator: &Jid, room: &Jid) -> Result<(), StanzaError> {
-        let case = case_between(router, Action::RoomCreation, creator, room);
+        let attempt = attempt_between(router, Action::RoomCreation, creator, room);
         let ip = router
             .directory()
             .find(creator)
             .map(|session| session.address().ip().to_canonical());
         let build_request = || HookRequest {
             ip,
-            ..hook_request(&case)
+            ..hook_request(&attempt)
         };
         let evaluation = self.evaluate(
-            case,
+            attempt,
             room.local().unwrap_or_default(),
             build_request,
             quota_key(router, creator),
@@ -309,23 +312,23 @@ impl Policy for Integrations {
 
 #[async_trait]
 impl Screening for Integrations {
-    async fn screen_login(&self, attempt: LoginAttempt<'_>) -> Result<(), PolicyRejection> {
+    async fn screen_login(&self, login: LoginAttempt<'_>) -> Result<(), PolicyRejection> {
         if !self.has_policy() {
             return Ok(());
         }
         let snapshot = self.snapshot.load_full();
-        let case = client_case(Action::Login, attempt.jid, attempt.address);
-        let hooks = login_hooks(&snapshot.rules, &snapshot.hooks, &case, &attempt)?;
+        let attempt = client_attempt(Action::Login, login.jid, login.address);
+        let hooks = login_hooks(&snapshot.rules, &snapshot.hooks, &attempt, &login)?;
         let request = HookRequest {
-            software: attempt.software.map(str::to_owned),
-            mechanism: attempt.mechanism,
-            entry_point: Some(attempt.entry_point),
-            ..hook_request(&case)
+            software: login.software.map(str::to_owned),
+            mechanism: login.mechanism,
+            entry_point: Some(login.entry_point),
+            ..hook_request(&attempt)
         };
         // Anyone can obtain a fresh guest JID, so guests are keyed by network instead.
-        let origin = match attempt.mechanism {
-            Some("ANONYMOUS") => transport::client_network(attempt.address).to_string(),
-            _ => attempt.jid.to_string(),
+        let origin = match login.mechanism {
+            Some("ANONYMOUS") => transport::client_network(login.address).to_string(),
+            _ => login.jid.to_string(),
         };
         for hook in hooks {
             hook.call(&request, &origin).await?;
@@ -337,10 +340,15 @@ impl Screening for Integrations {
         if !self.has_policy() {
             return Ok(());
         }
-        let case = client_case(Action::Registration, jid, address);
+        let attempt = client_attempt(Action::Registration, jid, address);
         let origin = transport::client_network(address).to_string();
-        self.evaluate(case, jid.local().unwrap_or_default(), || hook_request(&case), &origin)
-            .await
+        self.evaluate(
+            attempt,
+            jid.local().unwrap_or_default(),
+            || hook_request(&attempt),
+            &origin,
+        )
+        .await
     }
 }
 
@@ -348,20 +356,20 @@ impl Screening for Integrations {
 fn login_hooks<'a>(
     rules: &Tables<Rule>,
     hooks: &'a Tables<Hook>,
-    case: &Case<'_>,
-    attempt: &LoginAttempt<'_>,
+    attempt: &Attempt<'_>,
+    login: &LoginAttempt<'_>,
 ) -> Result<Vec<&'a Hook>, PolicyRejection> {
-    let name = [attempt.jid.local().unwrap_or_default().to_owned()];
+    let name = [login.jid.local().unwrap_or_default().to_owned()];
     // Administrative logins are subject only to the owners' table, which comes first.
-    let table_count = if attempt.is_admin_login { 1 } else { usize::MAX };
-    for table in rules.applicable_to(case).take(table_count) {
-        for (_, rule) in table.matching(case, || name.as_slice()) {
+    let table_count = if login.is_admin_login { 1 } else { usize::MAX };
+    for table in rules.applicable_to(attempt).take(table_count) {
+        for (_, rule) in table.matching(attempt, || name.as_slice()) {
             // Requests authenticated by cookie or token count as hits only when rejected.
-            if attempt.calls_hooks || matches!(rule.effect, Some(Effect::Refuse)) {
-                rule.counts.add_hit();
+            if login.calls_hooks || matches!(rule.effect, Some(Effect::Reject)) {
+                rule.counters.add_hit();
             }
             match rule.effect {
-                Some(Effect::Refuse) => return Err(policy_rejection(&rule.text)),
+                Some(Effect::Reject) => return Err(policy_rejection(&rule.text)),
                 Some(Effect::Allow) => break,
                 Some(Effect::Mask) | None => {}
             }
@@ -369,16 +377,16 @@ fn login_hooks<'a>(
     }
 
     let mut matching = Vec::new();
-    if attempt.calls_hooks {
-        for table in hooks.applicable_to(case).take(table_count) {
-            matching.extend(table.matching(case, || name.as_slice()).map(|(_, hook)| hook));
+    if login.calls_hooks {
+        for table in hooks.applicable_to(attempt).take(table_count) {
+            matching.extend(table.matching(attempt, || name.as_slice()).map(|(_, hook)| hook));
         }
     }
     Ok(matching)
 }
 
-fn client_case(action: Action, jid: &Jid, address: IpAddr) -> Case<'_> {
-    Case {
+fn client_attempt(action: Action, jid: &Jid, address: IpAddr) -> Attempt<'_> {
+    Attempt {
         action,
         from: Party {
             jid,
@@ -405,7 +413,7 @@ fn classify_action(router: &Router, view: &StanzaView<'_>, to: &Jid) -> Option<A
         Kind::Presence(PresenceType::Subscribed | PresenceType::Unsubscribe | PresenceType::Unsubscribed) => {
             stanza.has("status", ns::CLIENT).then_some(Action::Message)
         }
-        Kind::Presence(PresenceType::Available) if stanza.has("x", ns::MUC) => Some(Action::RoomEntry),
+        Kind::Presence(PresenceType::Available) if stanza.has("x", ns::MUC) => Some(Action::RoomJoin),
         Kind::Iq(IqType::Set) if stanza.children.iter().any(is_offer) => Some(Action::Message),
         Kind::Iq(IqType::Get) if stanza.has("request", ns::HTTP_UPLOAD) && router.services().is_local(to.domain()) => {
             Some(Action::Upload)
@@ -424,7 +432,7 @@ fn is_host(router: &Router, jid: &Jid) -> bool {
     jid.local().is_none() && router.hosts().contains(jid.domain())
 }
 
-fn case_between<'a>(router: &Router, action: Action, from: &'a Jid, to: &'a Jid) -> Case<'a> {
+fn attempt_between<'a>(router: &Router, action: Action, from: &'a Jid, to: &'a Jid) -> Attempt<'a> {
     let party = |jid: &'a Jid| {
         let host = router.message_events().owning_host(jid);
         let is_local = !host.is_empty() || router.services().is_local(jid.domain());
@@ -432,7 +440,7 @@ fn case_between<'a>(router: &Router, action: Action, from: &'a Jid, to: &'a Jid)
     };
     let from = party(from);
     let to = Some(party(to));
-    Case {
+    Attempt {
         action,
         from,
         to,
@@ -453,7 +461,7 @@ fn quota_key<'a>(router: &Router, sender: &'a Jid) -> &'a str {
 fn searchable_texts<'v>(action: Action, view: &'v StanzaView<'_>) -> Cow<'v, [String]> {
     match action {
         Action::Upload => Vec::from_iter(parse_upload(view.stanza()).map(|file| file.name)).into(),
-        Action::RoomEntry => Vec::from_iter(view.recipient().and_then(Jid::resource).map(str::to_owned)).into(),
+        Action::RoomJoin => Vec::from_iter(view.recipient().and_then(Jid::resource).map(str::to_owned)).into(),
         _ => view.texts().into(),
     }
 }
@@ -468,15 +476,15 @@ fn parse_upload(stanza: &Stanza) -> Option<HookFile> {
     })
 }
 
-fn hook_request(case: &Case<'_>) -> HookRequest {
+fn hook_request(attempt: &Attempt<'_>) -> HookRequest {
     HookRequest {
-        action: case.action,
-        from: case.from.jid.to_string(),
-        to: match case.to {
-            Some(to) if case.action != Action::Upload => Some(to.jid.to_string()),
+        action: attempt.action,
+        from: attempt.from.jid.to_string(),
+        to: match attempt.to {
+            Some(to) if attempt.action != Action::Upload => Some(to.jid.to_string()),
             _ => None,
         },
-        ip: case.ip,
+        ip: attempt.ip,
         software: None,
         mechanism: None,
         entry_point: None,

@@ -32,7 +32,7 @@ impl Feature for Integrations {
     }
 
     async fn sessions_lost(&self, cx: &Context, lost: &[Arc<SessionEntry>]) {
-        if !cx.is_first_node() || !self.storage.events().has_subscribers(EventType::SessionEnded) {
+        if !cx.has_lowest_node_id() || !self.storage.events().has_subscribers(EventType::SessionEnded) {
             return;
         }
         for entry in lost {
@@ -69,7 +69,7 @@ impl Integrations {
     pub fn watch_cluster(self: &Arc<Self>, router: &Arc<Router>, cluster: &Cluster) {
         let name = Some(self.node_name.clone());
         let cx = router.context();
-        self.publish("", &EventData::ServerStarted(ServerData { name, node: cx.node() }));
+        self.publish("", &EventData::NodeStarted(ServerData { name, node: cx.node() }));
         // Cache node names by ID, because a departed node may have re-registered under a new ID by the time we look it
         // up.
         let this = Arc::downgrade(self);

@@ -49,7 +49,7 @@ pub struct Settings {
 }
 
 /// The settings of one kind of integration.
-pub trait Configuration: Serialize + DeserializeOwned + Clone + Send + Sync {
+pub trait IntegrationSettings: Serialize + DeserializeOwned + Clone + Send + Sync {
     /// The kind of integration that these settings configure.
     const KIND: IntegrationKind;
     /// Maximum number of integrations of this kind, as `(for the server's owners, for each host's administrators)`.
@@ -112,9 +112,9 @@ pub struct Subscription {
     #[arg(long, value_delimiter = ',')]
     pub addresses: Vec<String>,
     /// Include message bodies in events. Only an owner can enable this.
-    #[serde(default)]
+    #[serde(default, rename = "texts")]
     #[arg(long = "include-bodies")]
-    pub texts: bool,
+    pub include_bodies: bool,
 }
 
 /// Webhook settings.
@@ -150,7 +150,9 @@ pub enum Action {
     /// A user creates a room.
     RoomCreation,
     /// A user joins a room.
-    RoomEntry,
+    #[serde(rename = "room_entry")]
+    #[value(name = "room_entry")]
+    RoomJoin,
     /// A user requests a subscription to another user's presence.
     ContactRequest,
     /// A user requests a file upload.
@@ -224,7 +226,9 @@ pub struct HookSettings {
 pub enum Effect {
     /// Reject the action with an error.
     #[default]
-    Refuse,
+    #[serde(rename = "refuse")]
+    #[value(name = "refuse")]
+    Reject,
     /// Skip the remaining rules.
     Allow,
     /// Replace matching words and links with asterisks.
@@ -251,9 +255,9 @@ pub struct RuleSettings {
     #[arg(long, default_value_t = default_order())]
     pub order: u32,
     /// Only count how often the rule matches, without applying its effect.
-    #[serde(default)]
+    #[serde(default, rename = "only_count")]
     #[arg(long = "count-only")]
-    pub only_count: bool,
+    pub count_only: bool,
 }
 
 /// Returns the default for [`WebhookSettings::batch`].
@@ -288,7 +292,7 @@ impl Subscription {
             },
             host: stored.host.clone(),
             addresses: self.addresses.iter().cloned().collect(),
-            include_content: self.texts,
+            include_content: self.include_bodies,
         }
     }
 }
@@ -299,7 +303,7 @@ impl Action {
         Self::Registration,
         Self::Login,
         Self::RoomCreation,
-        Self::RoomEntry,
+        Self::RoomJoin,
         Self::ContactRequest,
         Self::Upload,
         Self::Message,
@@ -320,6 +324,16 @@ impl Action {
 
     fn is_login_or_registration(self) -> bool {
         matches!(self, Self::Registration | Self::Login)
+    }
+}
+
+impl Effect {
+    /// Returns the name used in the API and CLI.
+    #[must_use]
+    pub fn name(self) -> String {
+        self.to_possible_value()
+            .map(|value| value.get_name().to_owned())
+            .unwrap_or_default()
     }
 }
 
@@ -399,7 +413,7 @@ impl Conditions {
     }
 }
 
-impl Configuration for Subscription {
+impl IntegrationSettings for Subscription {
     const KIND: IntegrationKind = IntegrationKind::Feed;
 
     fn normalize(&mut self, _: Author<'_>) -> Result<(), ValidationError> {
@@ -420,7 +434,7 @@ impl Configuration for Subscription {
     }
 
     fn reveals_bodies(&self) -> bool {
-        self.texts
+        self.include_bodies
     }
 
     fn reveals_metadata(&self, is_owner: bool) -> bool {
@@ -432,7 +446,7 @@ impl Configuration for Subscription {
     }
 }
 
-impl Configuration for WebhookSettings {
+impl IntegrationSettings for WebhookSettings {
     const KIND: IntegrationKind = IntegrationKind::Webhook;
 
     fn normalize(&mut self, author: Author<'_>) -> Result<(), ValidationError> {
@@ -448,7 +462,7 @@ impl Configuration for WebhookSettings {
     }
 
     fn reveals_bodies(&self) -> bool {
-        self.events.texts
+        self.events.include_bodies
     }
 
     fn reveals_metadata(&self, is_owner: bool) -> bool {
@@ -456,7 +470,7 @@ impl Configuration for WebhookSettings {
     }
 }
 
-impl Configuration for HookSettings {
+impl IntegrationSettings for HookSettings {
     const KIND: IntegrationKind = IntegrationKind::Hook;
 
     fn normalize(&mut self, author: Author<'_>) -> Result<(), ValidationError> {
@@ -480,7 +494,7 @@ impl Configuration for HookSettings {
     }
 }
 
-impl Configuration for RuleSettings {
+impl IntegrationSettings for RuleSettings {
     const KIND: IntegrationKind = IntegrationKind::Rule;
     const MAX: (usize, usize) = (500, 100);
 
@@ -574,7 +588,7 @@ mod tests {
 
     use super::*;
 
-    fn invalid_field<S: Configuration>(json: Value, author: Author<'_>) -> &'static str {
+    fn invalid_field<S: IntegrationSettings>(json: Value, author: Author<'_>) -> &'static str {
         let mut settings: S = serde_json::from_value(json).unwrap();
         settings.normalize(author).map_or_else(|invalid| invalid.field, |()| "")
     }

@@ -47,7 +47,7 @@ impl SequencerTable {
 #[derive(Debug, Default)]
 pub struct EventPage {
     /// The matching events, in stream order.
-    pub events: Vec<EventLine>,
+    pub events: Vec<SerializedEvent>,
     /// Position up to which the stream was read, including events that were filtered out.
     pub end: i64,
     /// Position of the last expired event, if the subscriber missed any.
@@ -56,7 +56,7 @@ pub struct EventPage {
 
 /// An event serialized for a subscriber.
 #[derive(Debug)]
-pub struct EventLine {
+pub struct SerializedEvent {
     /// Position in the stream, from which a reader can resume.
     pub position: i64,
     /// Unique event ID.
@@ -117,7 +117,8 @@ impl Integrations {
         {
             let id = record.id();
             let json = record.to_json(position, filter, self.storage.clock());
-            page.events.extend(json.map(|json| EventLine { position, id, json }));
+            page.events
+                .extend(json.map(|json| SerializedEvent { position, id, json }));
             page.end = position;
         }
         Ok(page)

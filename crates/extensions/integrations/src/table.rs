@@ -46,7 +46,7 @@ pub(crate) struct Table<T> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Pattern {
     /// A bare JID, or a domain and its subdomains.
-    Address(Jid),
+    Jid(Jid),
     Group {
         host: String,
         name: String,
@@ -79,7 +79,7 @@ pub(crate) struct Party<'a> {
 
 /// An attempted action to evaluate against rules and hooks.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Case<'a> {
+pub(crate) struct Attempt<'a> {
     pub(crate) action: Action,
     pub(crate) from: Party<'a>,
     pub(crate) to: Option<Party<'a>>,
@@ -141,26 +141,26 @@ impl<T> Table<T> {
     }
 
     /// Returns whether any entry matches the action and sender, regardless of recipient and text.
-    pub(crate) fn matches_sender(&self, case: &Case<'_>) -> bool {
-        !(self.by_action[case.action as usize] & self.from.matching(Some(&case.from))).is_empty()
+    pub(crate) fn matches_sender(&self, attempt: &Attempt<'_>) -> bool {
+        !(self.by_action[attempt.action as usize] & self.from.matching(Some(&attempt.from))).is_empty()
     }
 
     /// Returns the matching entries and their positions, in order. Calls `texts` only if a candidate has a word or link
     /// condition.
     pub(crate) fn matching<'t, F: FnOnce() -> &'t [String]>(
         &self,
-        case: &Case<'_>,
+        attempt: &Attempt<'_>,
         texts: F,
     ) -> impl Iterator<Item = (usize, &T)> + use<'_, T, F> {
-        let mut found = self.by_action[case.action as usize];
+        let mut found = self.by_action[attempt.action as usize];
         if !found.is_empty() {
             found = found
-                & self.matching_hosts(case)
-                & self.from.matching(Some(&case.from))
-                & self.to.matching(case.to.as_ref());
+                & self.matching_hosts(attempt)
+                & self.from.matching(Some(&attempt.from))
+                & self.to.matching(attempt.to.as_ref());
         }
-        for (entry, networks) in case.ip.map_or(&[][..], |_| &self.networks) {
-            if !case.ip.is_some_and(|ip| matches_networks(networks, ip)) {
+        for (entry, networks) in attempt.ip.map_or(&[][..], |_| &self.networks) {
+            if !attempt.ip.is_some_and(|ip| matches_networks(networks, ip)) {
                 found.remove(*entry);
             }
         }
@@ -197,9 +197,9 @@ impl<T> Table<T> {
         }
     }
 
-    fn matching_hosts(&self, case: &Case<'_>) -> EntrySet {
+    fn matching_hosts(&self, attempt: &Attempt<'_>) -> EntrySet {
         let mut found = self.any_host;
-        for party in [Some(&case.from), case.to.as_ref()].into_iter().flatten() {
+        for party in [Some(&attempt.from), attempt.to.as_ref()].into_iter().flatten() {
             found |= self.by_host.get(party.host).copied().unwrap_or_default();
         }
         found
@@ -228,7 +228,7 @@ impl JidIndex {
             let side = usize::from(is_negated);
             let mut add_jid = |address: &str| self.by_jid.entry(address.to_owned()).or_default()[side].insert(entry);
             match pattern {
-                Pattern::Address(jid) => add_jid(jid.as_str()),
+                Pattern::Jid(jid) => add_jid(jid.as_str()),
                 Pattern::Group { host, name: group } => {
                     members
                         .get(&(host, group))
@@ -282,7 +282,7 @@ impl Pattern {
                 Self::Group { host, name }
             }
             _ if text.contains('*') => return None,
-            _ => Self::Address(text.parse().ok().filter(Jid::is_bare)?),
+            _ => Self::Jid(text.parse().ok().filter(Jid::is_bare)?),
         };
         Some((pattern, is_negated))
     }
@@ -291,7 +291,7 @@ impl Pattern {
 impl fmt::Display for Pattern {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Address(jid) => jid.fmt(f),
+            Self::Jid(jid) => jid.fmt(f),
             Self::Group { host, name } => write!(f, "group:{name}@{host}"),
             Self::Local => f.write_str("local"),
             Self::Remote => f.write_str("remote"),
@@ -387,14 +387,14 @@ mod tests {
                 host,
                 is_local: !host.is_empty(),
             };
-            let case = Case {
+            let attempt = Attempt {
                 action: Action::Message,
                 from,
                 to: None,
                 ip: None,
             };
             let found: Vec<_> = Table::new(entries, &members)
-                .matching(&case, || &[])
+                .matching(&attempt, || &[])
                 .map(|(entry, ())| entry)
                 .collect();
             assert_eq!(

@@ -83,7 +83,7 @@ impl Integrations {
                 .since
                 .is_some_and(|since| since < earlier(self.storage.now(), time))
         };
-        let (is_serious, message, advice) = if backlog.last_expired.is_some() || integration.lost_at.is_some() {
+        let (is_serious, message, advice) = if backlog.last_expired.is_some() || integration.events_lost_at.is_some() {
             let advice = text!("fix the receiving application, then resume the integration on the Integrations page");
             (
                 true,

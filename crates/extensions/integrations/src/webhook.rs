@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use crate::{
-    EventLine, Integrations, WebhookSettings,
+    Integrations, SerializedEvent, WebhookSettings,
     endpoint::{Endpoint, retry_after, status_error},
 };
 
@@ -26,7 +26,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(60);
 const MAX_RETRY_AFTER: Duration = Duration::from_hours(1);
 /// How often the webhook's position in the event stream is checkpointed. If this node crashes, events since the last
 /// checkpoint are redelivered.
-const SAVE_INTERVAL: Duration = Duration::from_secs(1);
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(1);
 /// How much of a response body to drain so that the connection can be reused.
 const MAX_RESPONSE_BYTES: usize = 16 * 1024;
 
@@ -93,15 +93,15 @@ impl Webhook {
             new_events.mark_unchanged();
             match sender.send_page().await {
                 Ok(true) => {}
-                Ok(false) => _ = timeout(SAVE_INTERVAL, new_events.changed()).await,
+                Ok(false) => _ = timeout(CHECKPOINT_INTERVAL, new_events.changed()).await,
                 // Other tasks already log database errors.
                 Err(_) => sleep(crate::stream::RETRY_DELAY).await,
             }
-            sender.save_if_due().await;
+            sender.checkpoint_if_due().await;
         }
     }
 
-    async fn post(&self, events: &[EventLine]) -> Result<(), Failure> {
+    async fn post(&self, events: &[SerializedEvent]) -> Result<(), Failure> {
         let (id, body) = match events {
             [event] if self.batch_size == 1 => (event.id.to_string(), event.json.clone()),
             [first, ..] => {
@@ -151,7 +151,7 @@ impl Sender<'_> {
                 return Ok(true);
             };
             (self.position, rest) = (rest[sent - 1].position, &rest[sent..]);
-            self.save_if_due().await;
+            self.checkpoint_if_due().await;
         }
         self.position = page.end;
         Ok(page.end > start)
@@ -159,7 +159,7 @@ impl Sender<'_> {
 
     /// Delivers the first batch of `events`, retrying with backoff. Returns the number delivered, or `None` if they
     /// expired in the meantime.
-    async fn send_with_retries(&mut self, events: &[EventLine]) -> Option<usize> {
+    async fn send_with_retries(&mut self, events: &[SerializedEvent]) -> Option<usize> {
         let webhook = self.webhook;
         let mut delay = INITIAL_BACKOFF;
         loop {
@@ -190,11 +190,11 @@ impl Sender<'_> {
         }
     }
 
-    /// Records a failed delivery. Database errors are ignored here and in `save`, because delivery must continue and
-    /// the next call catches up.
+    /// Records a failed delivery. Database errors are ignored here and in `save_checkpoint`, because delivery must
+    /// continue and the next call catches up.
     async fn record_failure(&mut self, reason: Text) {
         base::metrics::WEBHOOK_FAILURES.increment();
-        self.save().await;
+        self.save_checkpoint().await;
         let storage = &self.integrations.storage;
         let stored = &self.webhook.stored;
         let failure = (storage.now(), self.integrations.encode_failure(reason));
@@ -204,13 +204,13 @@ impl Sender<'_> {
             .await;
     }
 
-    async fn save_if_due(&mut self) {
-        if self.checkpoint.1.elapsed() >= SAVE_INTERVAL {
-            self.save().await;
+    async fn checkpoint_if_due(&mut self) {
+        if self.checkpoint.1.elapsed() >= CHECKPOINT_INTERVAL {
+            self.save_checkpoint().await;
         }
     }
 
-    async fn save(&mut self) {
+    async fn save_checkpoint(&mut self) {
         let integrations = self.integrations.storage.integrations();
         if self.position != self.checkpoint.0 && integrations.advance(&self.webhook.stored, self.position).await.is_ok()
         {

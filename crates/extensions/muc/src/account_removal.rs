@@ -54,7 +54,7 @@ impl Feature for RoomsFeature {
         self.0.groups_changed(cx).await;
     }
 
-    async fn session_recorded(&self, cx: &Context, session: &Arc<Session>) {
+    async fn session_persisted(&self, cx: &Context, session: &Arc<Session>) {
         self.0.announce_persisted(cx, session).await;
     }
 

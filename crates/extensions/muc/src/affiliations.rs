@@ -321,7 +321,7 @@ impl Affiliations {
                 is_granted: row.is_granted.unwrap_or(!may_be_registered),
                 nick: row.nick.as_deref().map(Nickname::new),
                 reason: row.reason,
-                wants_offline_delivery: row.gets_messages,
+                wants_offline_delivery: row.wants_offline_delivery,
             };
             Some((row.jid.parse::<Jid>().ok()?, entry))
         };
@@ -345,7 +345,7 @@ impl Affiliations {
             nick: entry.nick.as_ref().map(|nick| nick.as_str().to_owned()),
             reason: entry.reason.clone(),
             is_granted: Some(entry.is_granted),
-            gets_messages: entry.wants_offline_delivery,
+            wants_offline_delivery: entry.wants_offline_delivery,
         });
         (changed.collect(), removed.map(|jid| jid.as_str().to_owned()).collect())
     }

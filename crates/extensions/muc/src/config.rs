@@ -50,7 +50,7 @@ pub(crate) struct Config {
     /// Roles that may send private messages.
     pub(crate) private_messages_from: Audience,
     /// Occupants who can receive private messages from visitors: `Anyone`, `Moderators` or `Nobody`.
-    pub(crate) visitors_may_write_to: Audience,
+    pub(crate) visitor_private_messages_to: Audience,
     /// Whether occupants may send IQs to each other.
     pub(crate) allows_queries: bool,
     /// Whether visitors' status messages are broadcast.
@@ -117,7 +117,7 @@ impl Config {
             voice_request_interval_secs: 1800,
             participants_may_change_subject: defaults.participants_may_change_subject,
             private_messages_from: Audience::Anyone,
-            visitors_may_write_to: Audience::Anyone,
+            visitor_private_messages_to: Audience::Anyone,
             allows_queries: true,
             shows_visitor_status: true,
             visitors_may_change_nickname: true,

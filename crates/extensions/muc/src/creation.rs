@@ -27,7 +27,7 @@ pub(crate) const ROOMS_PER_CREATOR: Limit = Limit {
 
 /// A room that has just been inserted into the database.
 pub(crate) struct NewRoom {
-    pub(crate) number: RoomId,
+    pub(crate) id: RoomId,
     pub(crate) state: RoomState,
 }
 
@@ -88,7 +88,7 @@ async fn roll_back(cx: &Context, new_room: &NewRoom) {
         .storage()
         .rooms()
         .with_events(event)
-        .destroy(new_room.number, false, None)
+        .destroy(new_room.id, false, None)
         .await
     {
         // The periodic cleanup deletes empty temporary rooms.
@@ -142,8 +142,8 @@ async fn insert(
         .create(service, name, owner.bare_str(), &persist::stored_config(&state))
         .await;
     let created = created.map_err(|error| cx.unavailable("creating a room", &error))?;
-    let number = created.ok_or_else(|| StanzaError::with_text(Condition::Conflict, "the room already exists"))?;
-    Ok(NewRoom { number, state })
+    let id = created.ok_or_else(|| StanzaError::with_text(Condition::Conflict, "the room already exists"))?;
+    Ok(NewRoom { id, state })
 }
 
 /// Returns whether `user` administers the whole server or `host`.

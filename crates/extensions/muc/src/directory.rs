@@ -62,7 +62,7 @@ pub(crate) async fn receive(cx: &Context, shared: &Arc<Shared>, flow: &mut Flow<
             Some(list_rooms(cx, shared, &service, &payload, max_list_bytes(cx, requester)).await?)
         }
         ("search", ns::CHANNEL_SEARCH, IqType::Get) => {
-            Some(channel_search::handle(cx, shared, &service, flow.sender, &payload).await?)
+            Some(channel_search::handle(cx, shared, &service, flow.sender_session, &payload).await?)
         }
         _ => return Err(Condition::ServiceUnavailable.into()),
     };

@@ -46,7 +46,7 @@ pub(crate) struct DurableOccupants {
     /// Sessions awaiting adoption, with the deadline after which they are removed.
     adoption_deadlines: BTreeMap<Jid, Instant>,
     /// The room that the rows belong to.
-    room_number: Option<RoomId>,
+    room_id: Option<RoomId>,
     /// Sessions that may have a database row, with a copy of that row. The copy is `None` if the contents are unknown,
     /// as after a failed write.
     rows: BTreeMap<Jid, Option<Row>>,
@@ -98,12 +98,12 @@ pub(crate) fn password_digest(state: &RoomState) -> Option<String> {
 
 impl DurableOccupants {
     /// Initializes the tracker from the rows left by the previous owner node.
-    pub(crate) fn resume(cx: &Context, room_number: Option<RoomId>, stored: &[StoredSession]) -> Self {
+    pub(crate) fn resume(cx: &Context, room_id: Option<RoomId>, stored: &[StoredSession]) -> Self {
         let durable = stored.iter().filter(|stored| stored.is_durable);
         let sessions = durable.map(|stored| stored.session.jid.clone());
         Self {
             local_sessions: sessions.filter(|jid| !is_remote(cx, jid)).collect(),
-            room_number,
+            room_id,
             rows: stored.iter().map(|stored| (stored.session.jid.clone(), None)).collect(),
             ..Self::default()
         }
@@ -146,7 +146,7 @@ impl DurableOccupants {
 
     /// Diffs the occupants against their rows and starts writing the changes, unless a write is already in flight.
     pub(crate) fn store(&mut self, cx: &Context, store: &OccupantStore, room: RoomId, state: &RoomState) {
-        if self.room_number.replace(room) != Some(room) {
+        if self.room_id.replace(room) != Some(room) {
             (self.rows, self.pending_write, self.snapshot) = (BTreeMap::new(), None, None);
         }
         let password = state.config.required_password();

@@ -227,7 +227,7 @@ mod tests {
     use router::MAX_SERVICE_MESSAGE;
 
     use super::*;
-    use crate::wire::{Content, Message, Packet};
+    use crate::wire::{Message, Packet, Payload};
 
     #[test]
     fn large_recipient_list_is_split_to_fit_message_limit() {
@@ -245,7 +245,7 @@ mod tests {
             recipients.extend(update.deliveries.iter().flat_map(|delivery| delivery.to.clone()));
             let message = Message::Room(Packet {
                 room: "coven@chat.shakespeare.lit".parse().unwrap(),
-                content: Content::Update(update),
+                payload: Payload::Update(update),
             });
             assert!(base::rpc::encode(&message).len() <= MAX_SERVICE_MESSAGE);
         }

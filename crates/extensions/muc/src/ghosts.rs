@@ -17,8 +17,8 @@ pub(crate) enum Liveness {
     Unknown,
 }
 
-/// Determines whether a bounce shows that a remote client is gone. `key` is the MUC service's secret.
-pub(crate) fn classify_bounce(key: &[u8], room: &Jid, client: &Jid, stanza: &Stanza) -> Liveness {
+/// Determines whether a bounce shows that a remote client is gone. `hmac_key` is the MUC service's secret.
+pub(crate) fn classify_bounce(hmac_key: &[u8], room: &Jid, client: &Jid, stanza: &Stanza) -> Liveness {
     // An "in doubt" error only means that the server-to-server stream broke, which says nothing about the client.
     let Some(error) = StanzaError::from_stanza(stanza).filter(|error| !router::is_in_doubt(error)) else {
         return Liveness::Present;
@@ -35,7 +35,7 @@ pub(crate) fn classify_bounce(key: &[u8], room: &Jid, client: &Jid, stanza: &Sta
         | Condition::ServiceUnavailable => match stanza.to.as_ref().and_then(Jid::resource) {
             // The bounce is addressed to a nickname, so the stanza came from another occupant.
             Some(_) => Liveness::Unknown,
-            None if stanza.id.as_deref() == Some(&probe_id(key, room, client)) => Liveness::Gone,
+            None if stanza.id.as_deref() == Some(&probe_id(hmac_key, room, client)) => Liveness::Gone,
             // The stanza came from the room but is not recognizable as a probe, and may have been an invitation.
             // Sending a probe now would loop forever if the remote server omits IDs from its bounces.
             None => Liveness::Present,
@@ -46,13 +46,13 @@ pub(crate) fn classify_bounce(key: &[u8], room: &Jid, client: &Jid, stanza: &Sta
 
 /// Builds an empty groupchat message, which clients do not display and servers bounce if the client is gone (RFC 6121
 /// §8.5.3.2.1).
-pub(crate) fn probe(key: &[u8], room: &Jid, client: &Jid) -> Stanza {
+pub(crate) fn probe(hmac_key: &[u8], room: &Jid, client: &Jid) -> Stanza {
     let message = Stanza::message(MessageType::Groupchat).from(room.clone());
-    message.id(&probe_id(key, room, client))
+    message.id(&probe_id(hmac_key, room, client))
 }
 
 /// Derives an ID that occupants cannot forge.
-fn probe_id(key: &[u8], room: &Jid, client: &Jid) -> String {
+fn probe_id(hmac_key: &[u8], room: &Jid, client: &Jid) -> String {
     let parts = [b"probe\0", room.as_str().as_bytes(), b"\0", client.as_str().as_bytes()];
-    data_encoding::HEXLOWER.encode(&Hash::Sha256.hmac(key, &parts)[..PROBE_ID_BYTES])
+    data_encoding::HEXLOWER.encode(&Hash::Sha256.hmac(hmac_key, &parts)[..PROBE_ID_BYTES])
 }

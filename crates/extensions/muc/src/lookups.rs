@@ -10,7 +10,7 @@ use crate::{
     handlers::StrangerSlots,
     message_log::LoggedMessage,
     nickname::Nickname,
-    permissions::Right,
+    permissions::Permission,
     request::{Invitation, IqRequest, MessageRequest, PresenceRequest, Request},
     room_request::{InviteeStatus, RequestInputs},
     service::Shared,
@@ -39,7 +39,7 @@ pub struct ArchivedRoom {
     pub jid: Jid,
     /// The room's database ID. Its messages are stored under [`LogOwner::Room`] and can be parsed with
     /// [`archived_message`](crate::archived_message).
-    pub number: RoomId,
+    pub id: RoomId,
     /// Whether the results may reveal the senders' real JIDs, which are stored alongside each message.
     pub shows_real_jids: bool,
 }
@@ -48,7 +48,7 @@ pub struct ArchivedRoom {
 pub(crate) async fn fetch_inputs(
     cx: &Context,
     shared: &Shared,
-    (state, number): (&RoomState, Option<RoomId>),
+    (state, room_id): (&RoomState, Option<RoomId>),
     (sender, stanza): (&Jid, &Stanza),
     request: &Request,
 ) -> Result<RequestInputs, StanzaError> {
@@ -75,13 +75,13 @@ pub(crate) async fn fetch_inputs(
         }
         Request::Message(MessageRequest::Retract(id)) => {
             if let Ok(message) = id.parse() {
-                inputs.message = load_uncached_message(cx, state, number, message).await?;
+                inputs.target_message = load_uncached_message(cx, state, room_id, message).await?;
             }
         }
         Request::Iq(IqRequest::Moderate { message, .. }) => {
-            inputs.message = load_uncached_message(cx, state, number, *message).await?;
+            inputs.target_message = load_uncached_message(cx, state, room_id, *message).await?;
         }
-        Request::Iq(IqRequest::ReadAvatar) => inputs.vcard = load_vcard(cx, number).await?,
+        Request::Iq(IqRequest::ReadAvatar) => inputs.vcard = load_vcard(cx, room_id).await?,
         _ => {}
     }
     Ok(inputs)
@@ -141,7 +141,7 @@ async fn look_up_invitees(
 ) -> Result<BTreeMap<Jid, InviteeStatus>, StanzaError> {
     let mut invitees = BTreeMap::new();
     // Do not reveal which accounts exist to a user who may not invite.
-    if !state.privileges(inviter).may(Right::Invite, &state.config) {
+    if !state.privileges(inviter).may(Permission::Invite, &state.config) {
         return Ok(invitees);
     }
     for invitation in invitations {
@@ -154,7 +154,7 @@ async fn look_up_invitees(
         let invitee = match account {
             // Reveal missing accounts to local users only.
             None if is_limited_by_domain(cx, inviter) => InviteeStatus::Reachable,
-            None => InviteeStatus::Unknown,
+            None => InviteeStatus::NotFound,
             Some(account) => {
                 let profile = account.profile(cx.storage()).await;
                 let profile = profile.map_err(|error| cx.unavailable("loading an account", &error))?;
@@ -190,21 +190,21 @@ async fn has_blocked(cx: &Context, user: &Jid, sender: &Jid) -> Result<bool, Sta
 async fn load_uncached_message(
     cx: &Context,
     state: &RoomState,
-    number: Option<RoomId>,
+    room_id: Option<RoomId>,
     id: LogId,
 ) -> Result<Option<Arc<LoggedMessage>>, StanzaError> {
-    let Some(number) = number else { return Ok(None) };
+    let Some(room_id) = room_id else { return Ok(None) };
     if state.messages.iter().any(|message| message.id == id) {
         return Ok(None);
     }
-    let row = cx.storage().log().get(LogOwner::Room(number.get()), id).await;
+    let row = cx.storage().log().get(LogOwner::Room(room_id.get()), id).await;
     let row = row.map_err(|error| cx.unavailable("reading a message", &error))?;
     Ok(row.as_ref().and_then(LoggedMessage::from_row).map(Arc::new))
 }
 
-async fn load_vcard(cx: &Context, number: Option<RoomId>) -> Result<Option<Element>, StanzaError> {
-    let Some(number) = number else { return Ok(None) };
-    let xml = cx.storage().rooms().avatar(number).await;
+async fn load_vcard(cx: &Context, room_id: Option<RoomId>) -> Result<Option<Element>, StanzaError> {
+    let Some(room_id) = room_id else { return Ok(None) };
+    let xml = cx.storage().rooms().avatar(room_id).await;
     let xml = xml.map_err(|error| cx.unavailable("reading a room avatar", &error))?;
     Ok(xml.and_then(|xml| tree::parse(&xml, ns::CLIENT).ok()))
 }
@@ -214,7 +214,7 @@ pub(crate) fn query_archive(
     cx: &Context,
     shared: &Shared,
     state: &RoomState,
-    number: RoomId,
+    room_id: RoomId,
     query: &Stanza,
 ) -> Result<BoxFuture<()>, StanzaError> {
     if !state.config.is_archived {
@@ -223,8 +223,8 @@ pub(crate) fn query_archive(
     let archive = shared.archive.get().ok_or(Condition::ServiceUnavailable)?;
     let sender = query.from.as_ref().ok_or(Condition::BadRequest)?;
     let privileges = state.privileges(sender);
-    let is_locked_out = state.is_locked && !privileges.may(Right::Configure, &state.config);
-    if is_locked_out || !privileges.may(Right::ReadArchive, &state.config) {
+    let is_locked_out = state.is_locked && !privileges.may(Permission::Configure, &state.config);
+    if is_locked_out || !privileges.may(Permission::ReadArchive, &state.config) {
         return Err(StanzaError::with_text(
             Condition::Forbidden,
             "only users who may join this room can read its messages",
@@ -233,8 +233,8 @@ pub(crate) fn query_archive(
 
     let room = ArchivedRoom {
         jid: state.jid.clone(),
-        number,
-        shows_real_jids: privileges.may(Right::SeeRealJids, &state.config),
+        id: room_id,
+        shows_real_jids: privileges.may(Permission::SeeRealJids, &state.config),
     };
     let cx = cx.clone();
     let archive = Arc::clone(archive);

@@ -22,23 +22,23 @@ use crate::{
     wire::SessionRecord,
 };
 
-/// Adds the occupants in a node's record, skipping any who are no longer admitted or whose nickname is taken. `key` is
-/// the secret for deriving occupant IDs.
-pub(crate) fn add_occupants(state: &mut RoomState, node: u64, record: &Record, key: &[u8]) {
+/// Adds the occupants in a node's record, skipping any who are no longer admitted or whose nickname is taken.
+/// `hmac_key` is the secret for deriving occupant IDs.
+pub(crate) fn add_occupants(state: &mut RoomState, node: u64, record: &Record, hmac_key: &[u8]) {
     for session in record.sessions.values() {
-        add_session(state, node, session, key);
+        add_session(state, node, session, hmac_key);
     }
 }
 
 /// Adds a single session, subject to the same checks as [`add_occupants`].
-pub(crate) fn add_session(state: &mut RoomState, node: u64, session: &SessionRecord, key: &[u8]) {
-    if let Some(occupant) = merged_occupant(state, node, session, key) {
+pub(crate) fn add_session(state: &mut RoomState, node: u64, session: &SessionRecord, hmac_key: &[u8]) {
+    if let Some(occupant) = merged_occupant(state, node, session, hmac_key) {
         Arc::make_mut(&mut state.occupants).upsert(occupant);
     }
 }
 
 /// Returns the occupant with `session` added, or `None` if the session cannot be restored.
-fn merged_occupant(state: &RoomState, node: u64, session: &SessionRecord, key: &[u8]) -> Option<Occupant> {
+fn merged_occupant(state: &RoomState, node: u64, session: &SessionRecord, hmac_key: &[u8]) -> Option<Occupant> {
     let affiliation = state.affiliations.effective(&session.jid);
     let may_stay = match state.config.is_members_only {
         true => affiliation >= Affiliation::Member,
@@ -57,7 +57,7 @@ fn merged_occupant(state: &RoomState, node: u64, session: &SessionRecord, key: &
             occupant_jid: state.jid.with_resource(&session.nick).ok()?,
             nick,
             user: session.jid.to_bare(),
-            id: occupant_id(key, &state.jid, &session.jid),
+            id: occupant_id(hmac_key, &state.jid, &session.jid),
             role,
             version,
             sessions: Vec::new(),
@@ -110,13 +110,13 @@ fn presence<'a>(occupant: &'a Occupant, cause: &'a Cause) -> PresenceAnnouncemen
     }
 }
 
-/// Returns the stanzas that bring a node's occupants from the view in `record` up to date. `older` holds missed
-/// messages that precede the history cache.
+/// Returns the stanzas that bring a node's occupants from the view in `record` up to date. `older_messages`
+/// holds missed messages that precede the history cache.
 pub(crate) fn catch_up_notifications(
     state: &RoomState,
     node: u64,
     record: &Record,
-    older: &[Arc<LoggedMessage>],
+    older_messages: &[Arc<LoggedMessage>],
 ) -> Vec<Notification> {
     let node_sessions = state.occupants.sessions().filter(|(_, session)| session.node == node);
     let node_sessions: BTreeSet<Jid> = node_sessions.map(|(_, session)| session.jid.clone()).collect();
@@ -162,7 +162,7 @@ pub(crate) fn catch_up_notifications(
     // Replay missed messages. If the record has no sequence number yet, its occupants have just joined and receive the
     // join history instead.
     let last_seen = LogId::from_raw(record.last_sequence);
-    let missed = older
+    let missed = older_messages
         .iter()
         .chain(state.messages.iter())
         .filter(|message| record.last_sequence > 0 && message.id > last_seen);

@@ -21,7 +21,7 @@ const INTERNAL_NS: &str = "urn:hearth:room";
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RequestId {
     /// Random ID of the process that the sender is connected to.
-    pub(crate) process: u64,
+    pub(crate) process_id: u64,
     /// Increases with each stanza from that process.
     pub(crate) number: i64,
 }
@@ -87,7 +87,7 @@ impl LoggedMessage {
             is_archived: true,
             is_delivered: true,
             expires_at,
-            stranger_quota_key: None,
+            stranger_origin: None,
         }
     }
 
@@ -141,7 +141,7 @@ impl LoggedMessage {
 impl RequestId {
     fn to_child(self) -> Child {
         let element = Element::new("origin", INTERNAL_NS)
-            .attr("process", self.process.to_string())
+            .attr("process", self.process_id.to_string())
             .attr("number", self.number.to_string());
         Child::from_element(&element)
     }
@@ -151,7 +151,7 @@ impl RequestId {
             return None;
         }
         Some(Self {
-            process: child.attr("process")?.parse().ok()?,
+            process_id: child.attr("process")?.parse().ok()?,
             number: child.attr("number")?.parse().ok()?,
         })
     }
@@ -205,7 +205,7 @@ mod tests {
             stanza: message("<body>hi</body>"),
             sender: "crone1@shakespeare.lit/desktop".parse().unwrap(),
             request_id: Some(RequestId {
-                process: u64::MAX,
+                process_id: u64::MAX,
                 number: 7,
             }),
         };

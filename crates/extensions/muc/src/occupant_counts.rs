@@ -123,7 +123,7 @@ impl Rooms {
 
     async fn query_cluster(&self, cx: &Context, request: CountRequest, max: usize) -> OccupantCounts {
         let mut rooms = self.count_table().find(&request);
-        let responses = cx.call_others(&request, RESPONSE_TIMEOUT).await;
+        let responses = cx.call_peers(&request, RESPONSE_TIMEOUT).await;
         let is_complete = responses.iter().all(Option::is_some);
         rooms.extend(responses.into_iter().flatten().flatten());
         OccupantCounts {

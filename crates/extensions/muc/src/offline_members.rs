@@ -15,7 +15,7 @@ use router::{Context, needs_attention};
 
 use crate::{
     notification::{Notification, Recipients},
-    permissions::Right,
+    permissions::Permission,
     state::RoomState,
 };
 
@@ -113,7 +113,7 @@ async fn send_batches(cx: Context, queue: Arc<Mutex<Option<Batch>>>) {
             let may_read = batch
                 .room
                 .privileges(member)
-                .may(Right::ReadWhileAbsent, &batch.room.config);
+                .may(Permission::ReadWhileAbsent, &batch.room.config);
             if may_read && !cx.blocklist().blocks(member) {
                 send_to_member(&cx, &batch, member).await;
                 tokio::task::yield_now().await;

@@ -10,7 +10,7 @@ use crate::config::Config;
 
 /// An action that requires permission.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Right {
+pub(crate) enum Permission {
     Speak,
     /// Send messages faster than slow mode allows.
     BypassSlowMode,
@@ -47,17 +47,22 @@ pub(crate) struct Privileges {
     pub(crate) affiliation: Affiliation,
 }
 
-/// Grants `right` to users with at least this role and affiliation, provided that `applies` returns true.
+/// Grants `permission` to users with at least this role and affiliation, provided that `applies` returns true.
 struct Rule {
-    right: Right,
+    permission: Permission,
     role: Role,
     affiliation: Affiliation,
     applies: fn(&Config, Role) -> bool,
 }
 
-const fn rule(right: Right, role: Role, affiliation: Affiliation, applies: fn(&Config, Role) -> bool) -> Rule {
+const fn rule(
+    permission: Permission,
+    role: Role,
+    affiliation: Affiliation,
+    applies: fn(&Config, Role) -> bool,
+) -> Rule {
     Rule {
-        right,
+        permission,
         role,
         affiliation,
         applies,
@@ -68,10 +73,10 @@ fn always(_: &Config, _: Role) -> bool {
     true
 }
 
-/// A right is granted if any rule matches. Banned users match none, because `Outcast` ranks below `None`.
+/// A permission is granted if any rule matches. Banned users match none, because `Outcast` ranks below `None`.
 const RULES: &[Rule] = {
     use Affiliation::{Admin, Member, Owner};
-    use Right::*;
+    use Permission::*;
     use Role::{Moderator, Participant, Visitor};
     // As a minimum affiliation, `None` matches all users who are not banned.
     const ANYONE: Affiliation = Affiliation::None;
@@ -135,10 +140,10 @@ const RULES: &[Rule] = {
 };
 
 impl Privileges {
-    /// Returns whether these privileges grant `right` under the given room configuration.
-    pub(crate) fn may(self, right: Right, config: &Config) -> bool {
+    /// Returns whether these privileges grant `permission` under the given room configuration.
+    pub(crate) fn may(self, permission: Permission, config: &Config) -> bool {
         RULES.iter().any(|rule| {
-            rule.right == right
+            rule.permission == permission
                 && self.role >= rule.role
                 && self.affiliation >= rule.affiliation
                 && (rule.applies)(config, self.role)

@@ -20,7 +20,7 @@ const USERS: [(&str, Role, Affiliation); 9] = [
 
 /// Asserts that exactly the `expected` entries of `USERS` have `right`.
 #[track_caller]
-fn check(right: Right, room: &Config, expected: &[&str]) {
+fn check(right: Permission, room: &Config, expected: &[&str]) {
     let has_right = |(_, role, affiliation): &&(&str, Role, Affiliation)| {
         let privileges = Privileges {
             role: *role,
@@ -48,25 +48,25 @@ fn default_configuration_grants_expected_rights() {
         "owner",
     ];
     for (right, expected) in [
-        (Right::Speak, &voice[..]),
-        (Right::BypassSlowMode, &["owner"]),
-        (Right::ChangeSubject, &["moderator", "owner"]),
-        (Right::SendPrivateMessages, &occupants),
-        (Right::Invite, &occupants),
-        (Right::ChangeNickname, &occupants),
-        (Right::ShowStatus, &occupants),
-        (Right::RequestVoice, &occupants),
-        (Right::QueryOccupants, &occupants),
-        (Right::ListOccupants, &occupants),
-        (Right::SeeRealJids, &["absent admin", "moderator", "owner"]),
-        (Right::ReadArchive, &not_banned),
-        (Right::ModerateMessages, &["moderator", "owner"]),
-        (Right::ReadRoles, &["absent admin", "moderator", "owner"]),
-        (Right::ReadMembers, &["absent admin", "moderator", "owner"]),
-        (Right::ReadBans, &["absent admin", "owner"]),
-        (Right::JoinFullRoom, &["absent admin", "owner"]),
-        (Right::Register, &not_banned),
-        (Right::Configure, &["owner"]),
+        (Permission::Speak, &voice[..]),
+        (Permission::BypassSlowMode, &["owner"]),
+        (Permission::ChangeSubject, &["moderator", "owner"]),
+        (Permission::SendPrivateMessages, &occupants),
+        (Permission::Invite, &occupants),
+        (Permission::ChangeNickname, &occupants),
+        (Permission::ShowStatus, &occupants),
+        (Permission::RequestVoice, &occupants),
+        (Permission::QueryOccupants, &occupants),
+        (Permission::ListOccupants, &occupants),
+        (Permission::SeeRealJids, &["absent admin", "moderator", "owner"]),
+        (Permission::ReadArchive, &not_banned),
+        (Permission::ModerateMessages, &["moderator", "owner"]),
+        (Permission::ReadRoles, &["absent admin", "moderator", "owner"]),
+        (Permission::ReadMembers, &["absent admin", "moderator", "owner"]),
+        (Permission::ReadBans, &["absent admin", "owner"]),
+        (Permission::JoinFullRoom, &["absent admin", "owner"]),
+        (Permission::Register, &not_banned),
+        (Permission::Configure, &["owner"]),
     ] {
         check(right, &room, expected);
     }
@@ -82,41 +82,49 @@ fn each_setting_changes_its_right() {
     let voice = ["participant", "member", "moderator", "owner"];
     for (right, change, expected) in [
         (
-            Right::ChangeSubject,
+            Permission::ChangeSubject,
             (|room| room.participants_may_change_subject = true) as fn(&mut Config),
             &voice[..],
         ),
         (
-            Right::SendPrivateMessages,
+            Permission::SendPrivateMessages,
             |room| room.private_messages_from = Audience::Moderators,
             &["moderator", "owner"],
         ),
-        (Right::Invite, |room| room.is_members_only = true, &["owner"]),
+        (Permission::Invite, |room| room.is_members_only = true, &["owner"]),
         (
-            Right::Invite,
+            Permission::Invite,
             |room| (room.is_members_only, room.members_may_invite) = (true, true),
             &["member", "owner"],
         ),
-        (Right::ChangeNickname, |room| room.allows_nickname_changes = false, &[]),
         (
-            Right::ChangeNickname,
+            Permission::ChangeNickname,
+            |room| room.allows_nickname_changes = false,
+            &[],
+        ),
+        (
+            Permission::ChangeNickname,
             |room| room.visitors_may_change_nickname = false,
             &voice,
         ),
-        (Right::ShowStatus, |room| room.shows_visitor_status = false, &voice),
-        (Right::RequestVoice, |room| room.visitors_may_request_voice = false, &[]),
+        (Permission::ShowStatus, |room| room.shows_visitor_status = false, &voice),
         (
-            Right::QueryOccupants,
+            Permission::RequestVoice,
+            |room| room.visitors_may_request_voice = false,
+            &[],
+        ),
+        (
+            Permission::QueryOccupants,
             |room| room.allows_queries = false,
             &["moderator", "owner"],
         ),
         (
-            Right::SeeRealJids,
+            Permission::SeeRealJids,
             |room| room.real_jids_visible_to = Audience::Anyone,
             &["absent admin", "visitor", "participant", "member", "moderator", "owner"],
         ),
         (
-            Right::ReadMembers,
+            Permission::ReadMembers,
             |room| room.real_jids_visible_to = Audience::Anyone,
             &[
                 "absent member",
@@ -129,7 +137,7 @@ fn each_setting_changes_its_right() {
             ],
         ),
         (
-            Right::ReadMembers,
+            Permission::ReadMembers,
             |room| {
                 room.real_jids_visible_to = Audience::Anyone;
                 room.member_list_roles = BTreeSet::from([Role::Participant]);
@@ -137,7 +145,7 @@ fn each_setting_changes_its_right() {
             &["absent member", "absent admin", "participant", "member", "owner"],
         ),
         (
-            Right::ReadArchive,
+            Permission::ReadArchive,
             |room| room.is_members_only = true,
             &[
                 "absent member",
@@ -149,7 +157,7 @@ fn each_setting_changes_its_right() {
                 "owner",
             ],
         ),
-        (Right::Register, |room| room.allows_registration = false, &[]),
+        (Permission::Register, |room| room.allows_registration = false, &[]),
     ] {
         check(right, &config_with(change), expected);
     }

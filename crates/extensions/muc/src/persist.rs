@@ -31,7 +31,7 @@ const PAGE_SIZE: u32 = 50;
 
 /// A room as read from the database.
 pub(crate) struct LoadedRoom {
-    pub(crate) number: RoomId,
+    pub(crate) id: RoomId,
     pub(crate) state: RoomState,
     /// Request IDs of the most recent messages, oldest first. Used to detect resent messages.
     pub(crate) recent_request_ids: VecDeque<RequestId>,
@@ -48,10 +48,10 @@ pub(crate) async fn load(
     let Some(mut room) = load_without_messages(storage, service, jid).await? else {
         return Ok(None);
     };
-    let hats = storage.rooms().hats(room.number).await?;
+    let hats = storage.rooms().hats(room.id).await?;
     Arc::make_mut(&mut room.state.config).hats = Hats::from_rows(hats);
     let subject = room.state.subject.take();
-    for message in load_history(storage, room.number).await? {
+    for message in load_history(storage, room.id).await? {
         room.recent_request_ids.extend(message.request_id);
         room.state.add_message(message);
     }
@@ -121,7 +121,7 @@ pub(crate) async fn load_without_messages(
     let vcard = room.avatar.and_then(|xml| tree::parse(&xml, ns::CLIENT).ok());
     state.avatar_hash = vcard.as_ref().and_then(avatar::hash).map(Into::into);
     Ok(Some(LoadedRoom {
-        number: room.id,
+        id: room.id,
         state,
         recent_request_ids: VecDeque::new(),
         destroyed: room.destroyed,
@@ -169,15 +169,15 @@ fn has_other_changes(before: &RoomState, after: &RoomState, output: &Output) -> 
 
 /// Persists a request's state changes and output. Most requests write nothing.
 ///
-/// `stranger_quota_key` is the domain whose archive quota the message counts against, as returned by
-/// [`stranger_quota_key`].
+/// `stranger_domain` is the domain whose archive quota the message counts against, as returned by
+/// [`stranger_origin`].
 pub(crate) async fn save(
     cx: &Context,
     room: RoomId,
     (before, after): (&RoomState, &RoomState),
     output: &Output,
     settings: &Settings,
-    stranger: Option<&str>,
+    stranger_domain: Option<&str>,
 ) -> Result<(), StorageError> {
     let storage = cx.storage();
     let rooms = cx.storage().rooms();
@@ -224,7 +224,7 @@ pub(crate) async fn save(
             .await?;
     }
 
-    let commit = append(cx, room, after, output, settings, stranger)?;
+    let commit = append(cx, room, after, output, settings, stranger_domain)?;
     let Some((commit, message)) = commit.zip(output.message.as_ref()) else {
         return Ok(());
     };
@@ -238,15 +238,15 @@ pub(crate) async fn save(
 /// Queues a request's message for the message log, along with its event for integrations. Returns a future that
 /// resolves on commit, or `None` if there is no message to store.
 ///
-/// `stranger_quota_key` is the domain whose archive quota the message counts against, as returned by
-/// [`stranger_quota_key`].
+/// `stranger_domain` is the domain whose archive quota the message counts against, as returned by
+/// [`stranger_origin`].
 pub(crate) fn append(
     cx: &Context,
     room: RoomId,
     state: &RoomState,
     output: &Output,
     settings: &Settings,
-    stranger: Option<&str>,
+    stranger_domain: Option<&str>,
 ) -> Result<Option<AppendFuture>, StorageError> {
     let log = cx.storage().log();
     if let Some(message) = &output.ephemeral_message {
@@ -256,7 +256,7 @@ pub(crate) fn append(
         return Ok(None);
     };
     let row = StoredMessage {
-        stranger_quota_key: stranger.map(str::to_owned),
+        stranger_origin: stranger_domain.map(str::to_owned),
         ..message.to_row(room, expiry(state, settings, log.clock().id_to_time(message.id)))
     };
     let event = room_events::message(cx, &state.jid, message, true);
@@ -275,7 +275,7 @@ fn affects_bookmarks(before: &RoomState, after: &RoomState) -> bool {
 
 /// Returns the sender's domain if the message counts against the archive quota for strangers, that is, if the sender is
 /// remote and unaffiliated.
-pub(crate) fn stranger_quota_key<'a>(cx: &Context, state: &RoomState, output: &'a Output) -> Option<&'a str> {
+pub(crate) fn stranger_origin<'a>(cx: &Context, state: &RoomState, output: &'a Output) -> Option<&'a str> {
     let sender = &output.message.as_ref()?.sender;
     let is_remote = cx.trust_policy().trust_for_server(sender) == Trust::RemoteStranger;
     (is_remote && state.affiliations.effective(sender) == Affiliation::None).then(|| cx.trust_policy().origin(sender))

@@ -203,7 +203,7 @@ pub(crate) enum TrafficClass {
     /// Handled or ignored by the room itself.
     Room,
     /// An occupant leaving, which is never rate limited.
-    Exit,
+    Leave,
 }
 
 /// The tokens that a stanza needs from each bucket. Either all are charged or none.
@@ -225,7 +225,7 @@ impl TrafficClass {
     pub(crate) fn classify(request: &Request, room: &RoomState, sender: &Jid) -> Self {
         let occupant = room.occupants.by_session(sender);
         match request {
-            Request::Presence(PresenceRequest::Leave) | Request::Bounce if occupant.is_some() => Self::Exit,
+            Request::Presence(PresenceRequest::Leave) | Request::Bounce if occupant.is_some() => Self::Leave,
             Request::Presence(PresenceRequest::Update(_)) if occupant.is_some() => Self::Broadcast,
             Request::Presence(PresenceRequest::Join(_))
             | Request::Message(
@@ -272,7 +272,7 @@ impl RateLimiters {
         let class = traffic.class;
         let settings = traffic.settings;
         let mut costs = Costs::default();
-        if !matches!(class, TrafficClass::Response | TrafficClass::Exit) && !traffic.is_exempt() {
+        if !matches!(class, TrafficClass::Response | TrafficClass::Leave) && !traffic.is_exempt() {
             let user = (room, class, traffic.sender.bare_str());
             let burst_secs = traffic.burst_secs();
             costs.add(
@@ -284,7 +284,7 @@ impl RateLimiters {
             let bytes = rate(settings.user_bytes, USER_BURST_SECS);
             costs.add(&self.user_bytes, user, bytes, traffic.bytes);
         }
-        if traffic.trust_level == TrustLevel::Stranger && class != TrafficClass::Exit {
+        if traffic.trust_level == TrustLevel::Stranger && class != TrafficClass::Leave {
             let domain = (room, class, traffic.origin());
             costs.add(
                 &self.domain_stanzas,
@@ -309,7 +309,7 @@ impl RateLimiters {
             costs.push(&self.forwarded_bytes, key, bytes, traffic.bytes, domain.is_some());
         };
         match (traffic.trust_level, traffic.class) {
-            (TrustLevel::Moderator, _) | (_, TrafficClass::Response | TrafficClass::Room | TrafficClass::Exit) => {}
+            (TrustLevel::Moderator, _) | (_, TrafficClass::Response | TrafficClass::Room | TrafficClass::Leave) => {}
             _ if traffic.is_exempt() => {}
             (TrustLevel::Member | TrustLevel::LocalUser, _) => add_shared(None, 1, ROOM_BURST_SECS),
             (TrustLevel::Stranger, _) => {

@@ -105,7 +105,7 @@ pub(crate) fn push_recent(request_ids: &mut VecDeque<RequestId>, request_id: Req
 pub(crate) fn keep_recent(request_ids: &mut VecDeque<RequestId>) {
     let mut sorted = Vec::from(std::mem::take(request_ids));
     // Request numbers are derived from the clock, so they are comparable across processes.
-    sorted.sort_unstable_by_key(|request_id| (request_id.number, request_id.process));
+    sorted.sort_unstable_by_key(|request_id| (request_id.number, request_id.process_id));
     sorted.dedup();
     request_ids.extend(&sorted[sorted.len().saturating_sub(MAX_RECENT_REQUESTS)..]);
 }
@@ -132,7 +132,7 @@ mod tests {
         record.apply(RecordDelta {
             sessions: (0..120).map(session).collect(),
             visible_occupants: (0..1200).map(|number| (format!("user{number}"), 1)).collect(),
-            request_ids: (0..3).map(|number| RequestId { process: 7, number }).collect(),
+            request_ids: (0..3).map(|number| RequestId { process_id: 7, number }).collect(),
             last_sequence: 5,
             ..RecordDelta::default()
         });

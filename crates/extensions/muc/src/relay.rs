@@ -33,7 +33,7 @@ use crate::{
     session_transfer::{ARRIVAL_TIMEOUT, ArrivalBuffers, departure},
     slow_readers::{self, SlowReaders},
     trust_level::is_limited_by_domain,
-    wire::{Content, Delivery, Request, SessionRecord, Update},
+    wire::{Delivery, Payload, Request, SessionRecord, Update},
 };
 
 /// Idle time after which an unused relay exits.
@@ -186,7 +186,7 @@ impl Relay {
     async fn handle(&mut self, event: RelayEvent) {
         match event {
             RelayEvent::Stanza(stanza) => _ = self.forward(stanza).await,
-            RelayEvent::Packet { node, content } => self.receive(node, content).await,
+            RelayEvent::Packet { node, payload } => self.receive(node, payload).await,
             RelayEvent::NodesChanged => self.on_nodes_changed(),
             RelayEvent::EnsureOwner if matches!(self.owner, Owner::Unknown) => self.find_owner().await,
             RelayEvent::EnsureOwner => {}
@@ -248,14 +248,14 @@ impl Relay {
         let number = self.cx.storage().log().next_id().raw();
         let request = Request {
             request_id: RequestId {
-                process: self.shared.process,
+                process_id: self.shared.process_id,
                 number,
             },
             stanza,
             is_node_closing: self.shared.is_draining() || !self.cx.is_active(),
             screened_recipients,
         };
-        let content = Content::Request(request.clone());
+        let payload = Payload::Request(request.clone());
         self.unacked.push_back(UnackedRequest {
             request,
             ack_guard,
@@ -266,16 +266,16 @@ impl Relay {
             // The request is sent when the scheduled lookup completes.
             Owner::Unknown if self.next_lookup.is_some() => {}
             Owner::Unknown => self.find_owner().await,
-            _ => self.send_to_owner(content),
+            _ => self.send_to_owner(payload),
         }
         number
     }
 
     /// Handles a packet from the peer `node`, or from the local room task if `node` is `None`.
-    async fn receive(&mut self, node: Option<u64>, content: Content) {
-        match (content, node) {
-            (Content::Update(update), _) if self.is_owner(node) => self.deliver(update).await,
-            (Content::Update(update), node) if matches!(self.owner, Owner::Unknown) => {
+    async fn receive(&mut self, node: Option<u64>, payload: Payload) {
+        match (payload, node) {
+            (Payload::Update(update), _) if self.is_owner(node) => self.deliver(update).await,
+            (Payload::Update(update), node) if matches!(self.owner, Owner::Unknown) => {
                 // Either a session has moved here from a peer, or a local room task has just exited.
                 if let Some(node) = node {
                     self.owner = Owner::Peer(node);
@@ -286,24 +286,24 @@ impl Relay {
                 }
             }
             // A stale update from a previous owner. The current owner has all the state that matters.
-            (Content::Update(_), _) => {}
-            (Content::NotOwner, _) if self.is_owner(node) => self.on_owner_released(),
+            (Payload::Update(_), _) => {}
+            (Payload::NotOwner, _) if self.is_owner(node) => self.on_owner_released(),
             // Stale: the relay has already switched to another owner, possibly this node.
-            (Content::NotOwner, _) => {}
-            (Content::Claimed { is_retry }, Some(node)) => self.on_claimed(node, is_retry),
-            (Content::Moved { session, from }, _) => self.begin_arrival(session, from),
-            (Content::Delivered(session), _) => {
+            (Payload::NotOwner, _) => {}
+            (Payload::Claimed { is_retry }, Some(node)) => self.on_claimed(node, is_retry),
+            (Payload::Moved { session, from }, _) => self.begin_arrival(session, from),
+            (Payload::Delivered(session), _) => {
                 let stanzas = self.arrivals.complete(&session);
                 self.send_all(&session, stanzas).await;
             }
-            (content, Some(node)) => {
-                let event = RoomEvent::Packet { node, content };
+            (payload, Some(node)) => {
+                let event = RoomEvent::Packet { node, payload };
                 let is_accepted = match &self.owner {
                     Owner::Local(room) => room.send(&self.cx, event),
                     Owner::Unknown | Owner::Peer(_) => false,
                 };
                 if !is_accepted {
-                    self.shared.send(&self.cx, node, &self.room, Content::NotOwner);
+                    self.shared.send(&self.cx, node, &self.room, Payload::NotOwner);
                 }
             }
             (_, None) => {}
@@ -429,29 +429,29 @@ impl Relay {
             true => self.record.to_report(),
             false => Vec::new(),
         };
-        let reports = reports.into_iter().map(Content::Report);
+        let reports = reports.into_iter().map(Payload::Report);
         let requests = self
             .unacked
             .iter()
-            .map(|pending| Content::Request(pending.request.clone()));
-        let contents: Vec<Content> = reports.chain(requests).collect();
-        for content in contents {
+            .map(|pending| Payload::Request(pending.request.clone()));
+        let payloads: Vec<Payload> = reports.chain(requests).collect();
+        for payload in payloads {
             if matches!(self.owner, Owner::Unknown) {
                 return;
             }
-            self.send_to_owner(content);
+            self.send_to_owner(payload);
         }
     }
 
-    /// Sends `content` to the owner, or schedules a new owner lookup if that fails.
-    fn send_to_owner(&mut self, content: Content) {
+    /// Sends `payload` to the owner, or schedules a new owner lookup if that fails.
+    fn send_to_owner(&mut self, payload: Payload) {
         let is_sent = match &self.owner {
             Owner::Unknown => false,
             Owner::Local(room) => {
                 let node = self.cx.node();
-                room.send(&self.cx, RoomEvent::Packet { node, content })
+                room.send(&self.cx, RoomEvent::Packet { node, payload })
             }
-            Owner::Peer(owner) => self.shared.send(&self.cx, *owner, &self.room, content),
+            Owner::Peer(owner) => self.shared.send(&self.cx, *owner, &self.room, payload),
         };
         if !is_sent {
             self.owner = Owner::Unknown;
@@ -604,8 +604,8 @@ impl Relay {
             false => Vec::from_iter(self.cx.session_node(session).filter(|node| *node != self.cx.node())),
         };
         for next in candidates {
-            let content = Content::Delivered(session.clone());
-            self.shared.send(&self.cx, next, &self.room, content);
+            let payload = Payload::Delivered(session.clone());
+            self.shared.send(&self.cx, next, &self.room, payload);
         }
     }
 }

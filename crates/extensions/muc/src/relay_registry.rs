@@ -15,7 +15,7 @@ use crate::{
     queues::{QueueBudget, Reservation},
     relay::Relay,
     service::Shared,
-    wire::{Content, Delivery},
+    wire::{Delivery, Payload},
 };
 
 /// An event in a task's queue.
@@ -42,7 +42,7 @@ pub(crate) enum RelayEvent {
     /// A stanza sent by a client, or by the server on its behalf.
     Stanza(ClientStanza),
     /// A message from a peer, or from the local room task if `node` is `None`.
-    Packet { node: Option<u64>, content: Content },
+    Packet { node: Option<u64>, payload: Payload },
     /// Peers have failed, or this node's ID has changed.
     NodesChanged,
     /// Stanzas from the local room task that never reached a failed peer.

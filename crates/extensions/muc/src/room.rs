@@ -52,7 +52,7 @@ use crate::{
     service::Shared,
     state::RoomState,
     visit_log::VisitTracker,
-    wire::{Content, Delivery},
+    wire::{Delivery, Payload},
 };
 use durable_occupants::MissedDeliveries;
 use pending::PendingMessages;
@@ -70,7 +70,7 @@ const UNLOCK_TIMEOUT: Duration = Duration::from_secs(300);
 #[allow(clippy::large_enum_variant, reason = "nearly all events are packets")]
 pub(crate) enum RoomEvent {
     /// A request or report from a relay, possibly the local one.
-    Packet { node: u64, content: Content },
+    Packet { node: u64, payload: Payload },
     /// Peers have failed, or this node's ID has changed.
     NodesChanged,
     /// Stanzas that never reached a failed peer.
@@ -97,13 +97,13 @@ pub(crate) struct Room {
     resyncs: resync::ResyncReceiver,
     state: RoomState,
     /// The room's database ID, or `None` if the room does not exist.
-    room_number: Option<RoomId>,
+    room_id: Option<RoomId>,
     /// The takeover in progress, or `None` during normal operation.
     takeover: Option<Takeover>,
     /// Partially received reports from outside a takeover, by node.
     late_reports: BTreeMap<u64, Record>,
     /// Last request number handled for each node that has reported or sent a request.
-    last_requests: BTreeMap<u64, i64>,
+    last_request_numbers: BTreeMap<u64, i64>,
     /// Nodes that have reported and been sent every update since. Another report from such a node can be ignored,
     /// because any updates that it lacks are already on their way.
     up_to_date_nodes: BTreeSet<u64>,
@@ -164,10 +164,10 @@ impl Room {
             events,
             resyncs: shared.resync.subscribe(),
             state: RoomState::new(jid.clone(), Config::default(), Affiliations::default()),
-            room_number: None,
+            room_id: None,
             takeover: None,
             late_reports: BTreeMap::new(),
-            last_requests: BTreeMap::new(),
+            last_request_numbers: BTreeMap::new(),
             up_to_date_nodes: BTreeSet::new(),
             lagging_nodes: Vec::new(),
             recent_request_ids: VecDeque::new(),
@@ -241,7 +241,7 @@ impl Room {
 
     /// Returns whether the room was stopped, or does not exist and has no queued events.
     fn should_exit(&self) -> bool {
-        let is_missing = self.room_number.is_none() && self.takeover.is_none();
+        let is_missing = self.room_id.is_none() && self.takeover.is_none();
         self.is_stopped || is_missing && self.events.is_empty()
     }
 
@@ -269,9 +269,9 @@ impl Room {
         let _permit = self.shared.load_budget.acquire(self.state.jid.to_string(), 1).await;
         let loaded = persist::load(self.cx.storage(), service, &self.state.jid).await?;
         if let Some(room) = loaded.filter(|room| room.destroyed.is_none()) {
-            let rows = self.cx.storage().rooms().occupants(room.number).await?;
+            let rows = self.cx.storage().rooms().occupants(room.id).await?;
             self.stored_sessions = rows.into_iter().filter_map(StoredSession::decode).collect();
-            self.room_number = Some(room.number);
+            self.room_id = Some(room.id);
             self.recent_request_ids = room.recent_request_ids;
             self.state = room.state;
         }
@@ -282,7 +282,7 @@ impl Room {
         if !matches!(
             event,
             RoomEvent::Packet {
-                content: Content::Request(_),
+                payload: Payload::Request(_),
                 ..
             }
         ) {
@@ -290,18 +290,18 @@ impl Room {
         }
 
         match event {
-            RoomEvent::Packet { node, content } => match content {
-                Content::Request(request) => match &mut self.takeover {
+            RoomEvent::Packet { node, payload } => match payload {
+                Payload::Request(request) => match &mut self.takeover {
                     Some(takeover) => takeover.requests.push((node, request)),
                     None => self.handle_request(node, request).await,
                 },
-                Content::Report(report) => self.on_report(node, report).await,
+                Payload::Report(report) => self.on_report(node, report).await,
                 // Handled by the relay.
-                Content::Claimed { .. }
-                | Content::Update(_)
-                | Content::NotOwner
-                | Content::Moved { .. }
-                | Content::Delivered(_) => {}
+                Payload::Claimed { .. }
+                | Payload::Update(_)
+                | Payload::NotOwner
+                | Payload::Moved { .. }
+                | Payload::Delivered(_) => {}
             },
             RoomEvent::NodesChanged => self.on_nodes_changed().await,
             RoomEvent::Undelivered { node, deliveries } => self.missed_deliveries.add_undelivered(node, deliveries),
@@ -339,9 +339,9 @@ impl Room {
         }
         self.occupant_count.set(self.state.occupants.len());
         let is_visit_log_enabled = self.shared.settings.load().visit_days > 0;
-        match self.room_number {
-            Some(number) if is_visit_log_enabled && self.takeover.is_none() => {
-                self.visits.update(&self.cx, number, &self.state.occupants);
+        match self.room_id {
+            Some(room_id) if is_visit_log_enabled && self.takeover.is_none() => {
+                self.visits.update(&self.cx, room_id, &self.state.occupants);
             }
             _ => self.visits.pause(),
         }
@@ -355,7 +355,7 @@ impl Room {
         self.refresh_groups().await;
         self.trim_history();
         self.record_occupants();
-        if self.state.is_locked && self.room_number.is_some() && Instant::now() >= self.unlock_at {
+        if self.state.is_locked && self.room_id.is_some() && Instant::now() >= self.unlock_at {
             self.unlock().await;
         }
 
@@ -396,11 +396,11 @@ impl Room {
         drop(events);
         claim.release().await;
         for node in cx.nodes() {
-            shared.send(&cx, node, &state.jid, Content::NotOwner);
+            shared.send(&cx, node, &state.jid, Payload::NotOwner);
         }
         let event = RelayEvent::Packet {
             node: None,
-            content: Content::NotOwner,
+            payload: Payload::NotOwner,
         };
         shared.relays.notify(&cx, &state.jid, event);
     }

@@ -80,7 +80,7 @@ pub(crate) fn affiliation_changes<'a>(
 pub(crate) fn joins_and_leaves(cx: &Context, before: &RoomState, after: &RoomState) -> Vec<NewEvent> {
     let events = cx.storage().events();
     let mut visits = Vec::new();
-    if !events.has_subscribers(EventType::RoomEntered) && !events.has_subscribers(EventType::RoomLeft) {
+    if !events.has_subscribers(EventType::RoomJoined) && !events.has_subscribers(EventType::RoomLeft) {
         return visits;
     }
     let changes = after.occupants.changes_since(&before.occupants);
@@ -88,7 +88,7 @@ pub(crate) fn joins_and_leaves(cx: &Context, before: &RoomState, after: &RoomSta
     let nicknames: BTreeMap<_, _> = changed.map(|occupant| (&occupant.user, &occupant.nick)).collect();
     for (user, nickname) in nicknames {
         let event = match [before, after].map(|state| state.occupants.by_user(user).is_empty()) {
-            [true, false] => EventData::RoomEntered,
+            [true, false] => EventData::RoomJoined,
             [false, true] => EventData::RoomLeft,
             _ => continue,
         };

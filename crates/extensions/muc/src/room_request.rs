@@ -20,7 +20,7 @@ use crate::{
     message_log::{LoggedMessage, RequestId},
     notification::{Cause, Notification, PresenceAnnouncement},
     occupants::Occupant,
-    permissions::{Privileges, Right},
+    permissions::{Permission, Privileges},
     request::{DestroyRequest, Request},
     service::Shared,
     settings::Settings,
@@ -39,7 +39,7 @@ pub(crate) struct RequestInputs {
     /// Converts message IDs to timestamps.
     pub(crate) clock: Arc<ServerClock>,
     /// Deployment-wide secret for deriving occupant IDs.
-    pub(crate) key: Arc<[u8]>,
+    pub(crate) hmac_key: Arc<[u8]>,
     /// Disco features advertised by rooms that have an archive.
     pub(crate) archive_features: &'static [&'static str],
     /// Node that the sender is connected to.
@@ -63,7 +63,7 @@ pub(crate) struct RequestInputs {
     /// Whether the recipient of a private message or decline has blocked the sender.
     pub(crate) is_blocked: bool,
     /// The message that the request refers to, if it had to be loaded from the database.
-    pub(crate) message: Option<Arc<LoggedMessage>>,
+    pub(crate) target_message: Option<Arc<LoggedMessage>>,
     /// The room's vCard, if requested.
     pub(crate) vcard: Option<Element>,
 }
@@ -73,7 +73,7 @@ pub(crate) struct RequestInputs {
 pub(crate) enum InviteeStatus {
     Reachable,
     /// There is no such account.
-    Unknown,
+    NotFound,
     /// The user has blocked the inviter or the room.
     Blocking,
 }
@@ -124,7 +124,7 @@ impl RequestInputs {
     pub(crate) fn new(shared: &Shared, cx: &Context) -> Self {
         Self {
             settings: shared.settings.load_full(),
-            key: Arc::clone(&shared.key),
+            hmac_key: Arc::clone(&shared.hmac_key),
             archive_features: shared
                 .archive
                 .get()
@@ -140,7 +140,7 @@ impl RequestInputs {
             exceeded_limit: OnceLock::new(),
             invitees: BTreeMap::new(),
             is_blocked: false,
-            message: None,
+            target_message: None,
             vcard: None,
         }
     }
@@ -192,13 +192,13 @@ impl<'a> RoomRequest<'a> {
         self.room.privileges(self.sender)
     }
 
-    pub(crate) fn may(&self, right: Right) -> bool {
-        self.privileges().may(right, &self.room.config)
+    pub(crate) fn may(&self, permission: Permission) -> bool {
+        self.privileges().may(permission, &self.room.config)
     }
 
-    /// Returns `forbidden` if the sender does not have the right.
-    pub(crate) fn require(&self, right: Right) -> Result<(), StanzaError> {
-        if self.may(right) {
+    /// Returns `forbidden` if the sender does not have the permission.
+    pub(crate) fn require(&self, permission: Permission) -> Result<(), StanzaError> {
+        if self.may(permission) {
             return Ok(());
         }
         Err(Condition::Forbidden.into())
@@ -320,13 +320,13 @@ impl<'a> RoomRequest<'a> {
 
     /// Returns the user's occupant ID (XEP-0421), which differs between rooms and does not reveal the real JID.
     pub(crate) fn occupant_id(&self, user: &Jid) -> Arc<str> {
-        occupant_id(&self.inputs.key, &self.room.jid, user)
+        occupant_id(&self.inputs.hmac_key, &self.room.jid, user)
     }
 }
 
 /// Derives an occupant ID; see [`RoomRequest::occupant_id`].
-pub(crate) fn occupant_id(key: &[u8], room: &Jid, user: &Jid) -> Arc<str> {
+pub(crate) fn occupant_id(hmac_key: &[u8], room: &Jid, user: &Jid) -> Arc<str> {
     let parts = [room.as_str().as_bytes(), b"\0", user.bare_str().as_bytes()];
-    let hash = Hash::Sha256.hmac(key, &parts);
+    let hash = Hash::Sha256.hmac(hmac_key, &parts);
     data_encoding::HEXLOWER.encode(&hash[..OCCUPANT_ID_BYTES]).into()
 }

@@ -47,7 +47,7 @@ use crate::{
     trust_level::is_limited_by_domain,
     unloaded,
     visit_log::VisitLog,
-    wire::{Content, MAX_STANZA_BYTES, Message, Packet, Report, Update},
+    wire::{MAX_STANZA_BYTES, Message, Packet, Payload, Report, Update},
 };
 
 /// Service name used to route messages between nodes.
@@ -98,15 +98,15 @@ pub(crate) struct Shared {
     pub(crate) settings: LiveSettings,
     pub(crate) ownership: Arc<dyn Ownership>,
     /// Deployment-wide secret for deriving occupant IDs.
-    pub(crate) key: Arc<[u8]>,
+    pub(crate) hmac_key: Arc<[u8]>,
     /// Random ID of this process.
-    pub(crate) process: u64,
+    pub(crate) process_id: u64,
     pub(crate) archive: OnceLock<Arc<dyn RoomArchive>>,
     pub(crate) relays: Relays,
     pub(crate) resync: Arc<RoomResync>,
     /// Node-wide budget for queued stanzas.
     queue: QueueBudget,
-    pub(crate) rates: RateLimiters,
+    pub(crate) rate_limiters: RateLimiters,
     /// Limits concurrent room loads. Keyed by the sender's account or remote domain, or by room JID when a room task
     /// loads its own state.
     pub(crate) load_budget: Budget<String>,
@@ -142,20 +142,20 @@ impl Rooms {
         settings: LiveSettings,
         ownership: Arc<dyn Ownership>,
     ) -> Result<Self, StorageError> {
-        let key = storage
+        let hmac_key = storage
             .secrets()
             .get_or_create(SECRET_NAME, || base::random::bytes::<32>().to_vec())
             .await?;
         let shared = Arc::new(Shared {
             settings,
             ownership,
-            key: key.into(),
-            process: u64::from_be_bytes(base::random::bytes()),
+            hmac_key: hmac_key.into(),
+            process_id: u64::from_be_bytes(base::random::bytes()),
             archive: OnceLock::new(),
             relays: Relays::default(),
             resync: Arc::default(),
             queue: QueueBudget::for_node(),
-            rates: RateLimiters::default(),
+            rate_limiters: RateLimiters::default(),
             load_budget: Budget::new(&CONCURRENT_LOADS, MAX_LOADS, MAX_LOADS_PER_SENDER),
             counts: CountTable::default(),
             history_budget: HistoryBudget::default(),
@@ -393,9 +393,9 @@ impl Shared {
     }
 
     /// Sends a room packet to a peer. Returns `false` if the peer has failed or is too far behind.
-    pub(crate) fn send(&self, cx: &Context, node: u64, room: &Jid, content: Content) -> bool {
+    pub(crate) fn send(&self, cx: &Context, node: u64, room: &Jid, payload: Payload) -> bool {
         let room = room.clone();
-        let message = Message::Room(Packet { room, content });
+        let message = Message::Room(Packet { room, payload });
         cx.send_to_service(node, &message)
     }
 
@@ -405,26 +405,26 @@ impl Shared {
     }
 
     /// Passes a peer's packet to the room's relay, or replies directly if this node has none.
-    fn receive_packet(self: &Arc<Self>, cx: &Context, node: u64, Packet { room, content }: Packet) {
-        let response = match &content {
+    fn receive_packet(self: &Arc<Self>, cx: &Context, node: u64, Packet { room, payload }: Packet) {
+        let response = match &payload {
             // An update may be for a session that has just moved here, so start a relay if necessary.
-            Content::Update(_) => {
+            Payload::Update(_) => {
                 let event = RelayEvent::Packet {
                     node: Some(node),
-                    content,
+                    payload,
                 };
                 return self.relays.send(cx, self, &room, event);
             }
-            Content::Claimed { .. } => Some(Content::Report(Report {
+            Payload::Claimed { .. } => Some(Payload::Report(Report {
                 is_last_part: true,
                 ..Report::default()
             })),
-            Content::Request(_) | Content::Report(_) => Some(Content::NotOwner),
-            Content::NotOwner | Content::Moved { .. } | Content::Delivered(_) => None,
+            Payload::Request(_) | Payload::Report(_) => Some(Payload::NotOwner),
+            Payload::NotOwner | Payload::Moved { .. } | Payload::Delivered(_) => None,
         };
         let event = RelayEvent::Packet {
             node: Some(node),
-            content,
+            payload,
         };
         if !self.relays.notify(cx, &room, event)
             && let Some(response) = response
@@ -465,7 +465,7 @@ impl Service for Rooms {
         // The server uses presence probes internally to announce that a session has moved (see `session_transfer`).
         // Rooms trust these, so drop any probe from a client or remote server.
         let is_from_outside =
-            || flow.sender.is_some() || flow.stanza.from.as_ref().is_some_and(|jid| is_remote(cx, jid));
+            || flow.sender_session.is_some() || flow.stanza.from.as_ref().is_some_and(|jid| is_remote(cx, jid));
         if is_arrival(&flow.stanza) && is_from_outside() {
             return Ok(());
         }
@@ -488,7 +488,7 @@ impl Service for Rooms {
         }
         if !is_running && is_limited_by_domain(cx, from) {
             shared
-                .rates
+                .rate_limiters
                 .start_costs(cx.trust_policy().origin(from))
                 .charge(cx, from)?;
         }
@@ -548,8 +548,8 @@ impl Service for Rooms {
 
     async fn messages_undelivered(&self, cx: &Context, node: u64, messages: Vec<Bytes>) {
         for message in messages {
-            if let Some(Message::Room(Packet { room, content })) = base::rpc::decode(node, &message)
-                && let Content::Update(Update { deliveries, .. }) = content
+            if let Some(Message::Room(Packet { room, payload })) = base::rpc::decode(node, &message)
+                && let Payload::Update(Update { deliveries, .. }) = payload
             {
                 let event = RelayEvent::Undelivered { node, deliveries };
                 self.0.shared.relays.notify(cx, &room, event);

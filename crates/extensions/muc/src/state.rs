@@ -16,7 +16,7 @@ use crate::{
     handlers::Cooldowns,
     message_log::{LoggedMessage, is_subject_change},
     occupants::{Occupant, Occupants},
-    permissions::{Privileges, Right},
+    permissions::{Permission, Privileges},
 };
 
 /// Maximum number of messages cached for the join history and for catching up lagging nodes.
@@ -117,7 +117,8 @@ impl RoomState {
 
     /// Returns whether `viewer` can see other occupants' real JIDs.
     pub(crate) fn sees_real_jids(&self, viewer: &Occupant) -> bool {
-        self.occupant_privileges(viewer).may(Right::SeeRealJids, &self.config)
+        self.occupant_privileges(viewer)
+            .may(Permission::SeeRealJids, &self.config)
     }
 
     /// Returns whether the presence of occupants with this role is broadcast.

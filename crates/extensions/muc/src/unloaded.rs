@@ -76,17 +76,17 @@ async fn try_handle(
     // An unloaded room that is still locked (awaiting initial configuration) is left over from a crash, so treat it as
     // nonexistent. An unloaded temporary room does count as existing, because its occupants may be about to rejoin.
     let loaded = loaded.filter(|room| room.destroyed.is_none() && !room.state.is_locked);
-    let (mut state, number) = match loaded {
-        Some(room) => (room.state, Some(room.number)),
+    let (mut state, room_id) = match loaded {
+        Some(room) => (room.state, Some(room.id)),
         None => (
             RoomState::new(room.clone(), Config::default(), Affiliations::default()),
             None,
         ),
     };
-    match (&parsed, number) {
-        (Request::Iq(IqRequest::QueryArchive), Some(number)) => {
+    match (&parsed, room_id) {
+        (Request::Iq(IqRequest::QueryArchive), Some(room_id)) => {
             // Await the query inline. This blocks the client's next stanza and so bounds its concurrent queries.
-            let query = lookups::query_archive(cx, shared, &state, number, stanza)?;
+            let query = lookups::query_archive(cx, shared, &state, room_id, stanza)?;
             drop((state, permit));
             query.await;
             return Ok(Some(Vec::new()));
@@ -98,7 +98,7 @@ async fn try_handle(
         _ => {}
     }
 
-    let inputs = lookups::fetch_inputs(cx, shared, (&state, number), (sender, stanza), &parsed).await?;
+    let inputs = lookups::fetch_inputs(cx, shared, (&state, room_id), (sender, stanza), &parsed).await?;
     let before = state.clone();
     let request = RoomRequest {
         room: &mut state,

@@ -81,7 +81,7 @@ impl VisitTracker {
         // `add` returns the batches only if no writer task is running.
         let mut writer = None;
         for event in changes {
-            let bytes = CHANGE_BYTES + size(&event);
+            let bytes = CHANGE_BYTES + event_size(&event);
             writer = writer.or(self.log.0.add(
                 (OccupancyChange { room, at, event }, self.pending_writes.subscribe()),
                 bytes,
@@ -156,9 +156,9 @@ fn visitor(occupant: &Occupant) -> RoomVisitor {
 }
 
 /// Returns the total length of the JIDs and nicknames in a change.
-fn size(users: &OccupancyEvent) -> usize {
+fn event_size(event: &OccupancyEvent) -> usize {
     let size = |visitor: &RoomVisitor| visitor.jid.len() + visitor.nick.len();
-    match users {
+    match event {
         OccupancyEvent::Joined(visitor) | OccupancyEvent::Left(visitor) => size(visitor),
         OccupancyEvent::Present(visitors) => visitors.iter().map(size).sum(),
     }

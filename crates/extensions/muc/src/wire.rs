@@ -3,13 +3,13 @@
 //!
 //! | Message | Sender | Purpose |
 //! |---|---|---|
-//! | [`Content::Request`] | any node | Forwards a client's stanza. |
-//! | [`Content::Report`] | any node | Sends the node's record to a new owner. |
-//! | [`Content::Claimed`] | owner | Announces ownership and requests a report. |
-//! | [`Content::Update`] | owner | Carries stanzas to deliver, record changes and acks. |
-//! | [`Content::NotOwner`] | any node | States that the sender does not, or no longer does, own the room. |
-//! | [`Content::Moved`] | owner | Assigns a session to the receiving node. |
-//! | [`Content::Delivered`] | the session's previous node | Confirms that all earlier stanzas were delivered. |
+//! | [`Payload::Request`] | any node | Forwards a client's stanza. |
+//! | [`Payload::Report`] | any node | Sends the node's record to a new owner. |
+//! | [`Payload::Claimed`] | owner | Announces ownership and requests a report. |
+//! | [`Payload::Update`] | owner | Carries stanzas to deliver, record changes and acks. |
+//! | [`Payload::NotOwner`] | any node | States that the sender does not, or no longer does, own the room. |
+//! | [`Payload::Moved`] | owner | Assigns a session to the receiving node. |
+//! | [`Payload::Delivered`] | the session's previous node | Confirms that all earlier stanzas were delivered. |
 
 use protocol::{Jid, Stanza};
 use router::MAX_SERVICE_MESSAGE;
@@ -42,17 +42,17 @@ pub(crate) enum Message {
 
 base::rpc::message!(NAME, Message);
 
-/// Addresses content to a room. A room task and relay on the same node exchange the content directly.
+/// Addresses a payload to a room. A room task and relay on the same node exchange payloads directly.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Packet {
     #[serde(with = "jid")]
     pub(crate) room: Jid,
-    pub(crate) content: Content,
+    pub(crate) payload: Payload,
 }
 
 /// A packet's payload. The module documentation describes each variant.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) enum Content {
+pub(crate) enum Payload {
     Request(Request),
     Report(Report),
     Claimed {
@@ -258,7 +258,7 @@ mod tests {
             presence: stanza("<presence><show>xa</show></presence>"),
         };
         let request_id = RequestId {
-            process: u64::MAX,
+            process_id: u64::MAX,
             number: 1,
         };
         let update = Update {
@@ -279,19 +279,19 @@ mod tests {
             }],
             acked_up_to: Some(9),
         };
-        for content in [
-            Content::Update(update),
-            Content::Claimed { is_retry: true },
-            Content::NotOwner,
-            Content::Moved {
+        for payload in [
+            Payload::Update(update),
+            Payload::Claimed { is_retry: true },
+            Payload::NotOwner,
+            Payload::Moved {
                 session: room.clone(),
                 from: 7,
             },
-            Content::Delivered(room.clone()),
+            Payload::Delivered(room.clone()),
         ] {
             let message = Message::Room(Packet {
                 room: room.clone(),
-                content,
+                payload,
             });
             let decoded = base::rpc::decode::<Message>(1, &base::rpc::encode(&message)).unwrap();
             assert_eq!(format!("{decoded:?}"), format!("{message:?}"));

@@ -24,7 +24,7 @@ pub(crate) struct Actor {
     /// The full or bare JID that the request came from.
     pub(crate) jid: Jid,
     /// Whether the sender has a local account.
-    pub(crate) is_account: bool,
+    pub(crate) is_local_account: bool,
     /// Whether the sender is a guest with a temporary JID.
     pub(crate) is_guest: bool,
     /// Whether the sender bypasses access checks: an account on its own PEP nodes, or a host on its service.
@@ -42,7 +42,7 @@ pub(crate) struct RequestContext<'a> {
     pub(crate) roster: RosterOwner,
     /// Held while loading a node's full subscription or affiliation list, which can take 10 MB of memory.
     pub(crate) list_lock: Arc<Mutex<()>>,
-    pub(crate) rates: Arc<StrangerRateLimiters>,
+    pub(crate) rate_limiters: Arc<StrangerRateLimiters>,
 }
 
 /// Node lookup.

@@ -27,7 +27,7 @@ use crate::{
 const MAX_ITEMS: usize = 10_000;
 
 /// The deferred items of each session, keyed by `Session::generation`. An item is identified by its node and its
-/// position in publication order. One task per session sends the items.
+/// ordinal (position in publication order). One task per session sends the items.
 #[derive(Default)]
 pub(crate) struct DeferredItems(Mutex<HashMap<u64, BTreeMap<DeferredNode, i64>>>);
 
@@ -38,8 +38,8 @@ pub(crate) struct DeferredNode {
     /// account's own items are sent first.
     pub(crate) is_foreign: bool,
     /// The node's database ID.
-    pub(crate) number: i64,
-    pub(crate) cause: DeliveryReason,
+    pub(crate) node_id: i64,
+    pub(crate) reason: DeliveryReason,
 }
 
 impl DeferredItems {
@@ -76,7 +76,7 @@ pub(crate) fn send_later(
     session: &Arc<Session>,
     items: impl Iterator<Item = (DeferredNode, i64)>,
 ) {
-    if !engine.waiting_items.add(session.generation, items) {
+    if !engine.deferred_items.add(session.generation, items) {
         return;
     }
     let engine = engine.clone();
@@ -86,10 +86,10 @@ pub(crate) fn send_later(
     tokio::spawn(async move {
         loop {
             session.inbox.until_half_empty().await;
-            let Some((node, position)) = engine.waiting_items.next(session.generation) else {
+            let Some((node, ordinal)) = engine.deferred_items.next(session.generation) else {
                 return;
             };
-            if let Err(error) = send(&engine, &cx, &session, node, position).await {
+            if let Err(error) = send(&engine, &cx, &session, node, ordinal).await {
                 tracing::warn!(target: "pubsub", %error, "failed to load last item");
             }
         }
@@ -103,22 +103,22 @@ async fn send(
     cx: &Context,
     session: &Session,
     deferred: DeferredNode,
-    position: i64,
+    ordinal: i64,
 ) -> Result<(), StorageError> {
     let pubsub = cx.storage().pubsub();
-    let bare = session.jid.bare_str();
-    let Some((stored, relation)) = pubsub.node_by_id(deferred.number, bare).await? else {
+    let bare_jid = session.jid.bare_str();
+    let Some((stored, relation)) = pubsub.node_by_id(deferred.node_id, bare_jid).await? else {
         return Ok(());
     };
-    let node = Node::from_stored(bare, stored, &relation);
+    let node = Node::from_stored(bare_jid, stored, &relation);
     let found = pubsub.items(&node.stored, ItemStart::Before(i64::MAX), 1).await?;
-    let item = found.into_iter().next().filter(|item| item.ordinal <= position);
+    let item = found.into_iter().next().filter(|item| item.ordinal <= ordinal);
     let from = last_items::sender(engine, &node.stored.owner);
     if let Some((item, from)) = item.zip(from)
         && (!deferred.is_foreign || may_read(cx, &session.jid, &from, &node).await?)
         && !last_items::is_publisher_blocked(cx, &session.jid, &from, &item).await
     {
-        last_items::send_item(cx, &from, &node, item, deferred.cause, &session.jid).await;
+        last_items::send_item(cx, &from, &node, item, deferred.reason, &session.jid).await;
     }
     Ok(())
 }
@@ -138,14 +138,14 @@ async fn may_read(cx: &Context, client: &Jid, from: &Jid, node: &Node) -> Result
 mod tests {
     use super::*;
 
-    fn items(numbers: std::ops::Range<i64>) -> impl Iterator<Item = (DeferredNode, i64)> {
-        numbers.map(|number| {
-            let is_foreign = number % 2 == 0;
+    fn items(node_ids: std::ops::Range<i64>) -> impl Iterator<Item = (DeferredNode, i64)> {
+        node_ids.map(|node_id| {
+            let is_foreign = node_id % 2 == 0;
             (
                 DeferredNode {
                     is_foreign,
-                    number,
-                    cause: DeliveryReason::Interest,
+                    node_id,
+                    reason: DeliveryReason::Interest,
                 },
                 1,
             )
@@ -159,7 +159,7 @@ mod tests {
         assert!(!deferred.add(7, items(0..5)), "a task is already running");
         assert!(deferred.add(8, items(0..1)), "another session");
         let taken: Vec<i64> = std::iter::from_fn(|| deferred.next(7))
-            .map(|(node, _)| node.number)
+            .map(|(node, _)| node.node_id)
             .collect();
         assert_eq!(taken, [1, 3, 0, 2, 4]);
         assert!(deferred.add(7, items(0..1)), "the first task has ended");

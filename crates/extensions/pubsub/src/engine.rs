@@ -73,13 +73,13 @@ pub(crate) struct Engine {
     hasher: RandomState,
     pub(crate) clients: ClientInterests,
     pub(crate) remote_clients: RemoteClients,
-    rates: Arc<StrangerRateLimiters>,
+    rate_limiters: Arc<StrangerRateLimiters>,
     deferred_notifications: Budget<String>,
     waiting_remote_clients: Budget<String>,
     pub(crate) interest_changes: InterestChanges,
     pub(crate) avatars: AvatarHashCache,
     pub(crate) group_bookmarks: GroupBookmarks,
-    pub(crate) waiting_items: DeferredItems,
+    pub(crate) deferred_items: DeferredItems,
 }
 
 impl Engine {
@@ -91,7 +91,7 @@ impl Engine {
             hasher: RandomState::new(),
             clients: ClientInterests::default(),
             remote_clients: RemoteClients::default(),
-            rates: Arc::default(),
+            rate_limiters: Arc::default(),
             deferred_notifications: Budget::new(
                 &DEFERRED_NOTIFICATIONS,
                 MAX_NOTIFICATION_BYTES,
@@ -105,7 +105,7 @@ impl Engine {
             interest_changes: InterestChanges::default(),
             avatars: AvatarHashCache::default(),
             group_bookmarks: GroupBookmarks::default(),
-            waiting_items: DeferredItems::default(),
+            deferred_items: DeferredItems::default(),
         })
     }
 
@@ -198,7 +198,7 @@ impl Engine {
             settings: self.settings(),
             roster: roster.map_err(|error| storage_error(cx, &error))?,
             list_lock: Arc::clone(&self.list_lock),
-            rates: Arc::clone(&self.rates),
+            rate_limiters: Arc::clone(&self.rate_limiters),
         })
     }
 }

@@ -263,7 +263,7 @@ fn collection_header(collection: &str) -> Element {
 /// Returns whether `jid` still has read access to the node.
 fn may_receive(notification: &Notification, roster: &RosterOwner, jid: &Jid, subscription: SubscriptionState) -> bool {
     let entity = Entity {
-        bare: jid.bare_str(),
+        bare_jid: jid.bare_str(),
         affiliation: notification.audience.affiliation(jid.bare_str()),
         subscription,
     };
@@ -300,8 +300,8 @@ fn covers_event(event: &Event, options: SubscriptionOptions, depth: usize) -> bo
 
 /// Returns `false` if `message` would be dropped anyway, because it is a headline for an offline local account.
 fn is_deliverable(cx: &Context, message: &Stanza, to: &Jid) -> bool {
-    let is_account = to.local().is_some() && cx.hosts().contains(to.domain());
-    message.kind != Kind::Message(MessageType::Headline) || !is_account || cx.has_sessions(to)
+    let is_local_account = to.local().is_some() && cx.hosts().contains(to.domain());
+    message.kind != Kind::Message(MessageType::Headline) || !is_local_account || cx.has_sessions(to)
 }
 
 /// Sends a message triggered by `author`, unless the recipient has blocked the author. Returns whether the message was
@@ -328,8 +328,8 @@ pub(crate) async fn send(cx: &Context, author: &Jid, message: Stanza) -> bool {
 /// Returns whether the local `user` has blocked `other`. Database errors count as not blocked, since delivery to that
 /// user would fail as well.
 pub(crate) async fn has_blocked(cx: &Context, user: &Jid, other: &Jid) -> bool {
-    let is_account = user.local().is_some() && cx.hosts().contains(user.domain());
-    is_account && cx.has_blocked(&user.to_bare(), other).await.unwrap_or(false)
+    let is_local_account = user.local().is_some() && cx.hosts().contains(user.domain());
+    is_local_account && cx.has_blocked(&user.to_bare(), other).await.unwrap_or(false)
 }
 
 /// Unsubscribes and notifies `subscribers`, who have lost read access (XEP-0163 §6.1). The users in `blockers` have

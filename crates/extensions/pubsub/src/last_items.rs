@@ -30,7 +30,7 @@ use crate::{
 
 /// Bytes charged against a client's rate limit for each capabilities change, which triggers a disco request or database
 /// queries.
-const CHANGE_COST: usize = 2048;
+const CAPS_CHANGE_COST: usize = 2048;
 
 /// Builds a last-item notification with no recipient.
 pub(crate) fn message(owner: &Jid, node: &Node, item: PubsubItem) -> Stanza {
@@ -62,7 +62,7 @@ pub(crate) async fn send_to_session(engine: &Arc<Engine>, cx: &Context, session:
     if let Some(interests) = engine.clients.interests(&session.jid, &capabilities) {
         return send_visible(engine, cx, session, interests.names(), true).await;
     }
-    session.add_cost(CHANGE_COST);
+    session.add_cost(CAPS_CHANGE_COST);
     // Query the client in the background, since its response can only be processed after this presence.
     let change = CapsChange {
         capabilities,
@@ -82,7 +82,7 @@ pub(crate) fn send_after_change(engine: &Arc<Engine>, cx: &Context, session: &Ar
     if session.account.is_anonymous {
         return;
     }
-    session.add_cost(CHANGE_COST);
+    session.add_cost(CAPS_CHANGE_COST);
     let before = before.and_then(|before| engine.clients.interests(&session.jid, &before));
     let change = CapsChange {
         capabilities,
@@ -250,7 +250,7 @@ async fn deliver(engine: &Arc<Engine>, cx: &Context, client: &Jid, outgoing: Vec
             && timeout(Duration::ZERO, session.inbox.until_half_empty()).await.is_err()
         {
             let rest = std::iter::once(item).chain(outgoing);
-            let rest = rest.map(|outgoing| (outgoing.waiting_node(client), outgoing.item.ordinal));
+            let rest = rest.map(|outgoing| (outgoing.deferred_node(client), outgoing.item.ordinal));
             deferred_items::send_later(engine, cx, session, rest);
             return;
         }
@@ -266,7 +266,7 @@ struct OutgoingItem {
     item: PubsubItem,
     /// Whether the payload still has to be loaded separately.
     has_large_payload: bool,
-    cause: DeliveryReason,
+    reason: DeliveryReason,
 }
 
 /// The reason a client receives a last item.
@@ -280,16 +280,16 @@ pub(crate) enum DeliveryReason {
     OwnerSubscription,
 }
 
-/// Sends a last item, subject to the same checks as a live notification with this `cause`.
+/// Sends a last item, subject to the same checks as a live notification with this `reason`.
 pub(crate) async fn send_item(
     cx: &Context,
     from: &Jid,
     node: &Node,
     item: PubsubItem,
-    cause: DeliveryReason,
+    reason: DeliveryReason,
     to: &Jid,
 ) {
-    let cx = match cause {
+    let cx = match reason {
         DeliveryReason::Interest => return cx.send(message(from, node, item).to(to.clone())).await,
         DeliveryReason::Subscription => cx.without_initiator(),
         DeliveryReason::OwnerSubscription => {
@@ -302,11 +302,11 @@ pub(crate) async fn send_item(
 }
 
 impl OutgoingItem {
-    fn waiting_node(&self, client: &Jid) -> DeferredNode {
+    fn deferred_node(&self, client: &Jid) -> DeferredNode {
         DeferredNode {
             is_foreign: self.node.stored.owner != client.bare_str(),
-            number: self.node.stored.id(),
-            cause: self.cause,
+            node_id: self.node.stored.id(),
+            reason: self.reason,
         }
     }
 
@@ -325,7 +325,7 @@ impl OutgoingItem {
                 }
             }
         }
-        send_item(cx, &self.from, &self.node, self.item, self.cause, client).await;
+        send_item(cx, &self.from, &self.node, self.item, self.reason, client).await;
     }
 }
 
@@ -336,9 +336,9 @@ fn select_item(
     last: storage::LastItem,
     client: &Client<'_>,
 ) -> Option<OutgoingItem> {
-    let bare = client.jid.bare_str();
+    let bare_jid = client.jid.bare_str();
     let owner: Jid = last.node.owner.parse().ok()?;
-    let node = Node::from_stored(bare, last.node, &last.relation);
+    let node = Node::from_stored(bare_jid, last.node, &last.relation);
     let roster = StoredRoster {
         owner: owner.as_str(),
         contact: last.contact.as_ref(),
@@ -353,10 +353,10 @@ fn select_item(
     let should_send = node.config.delivers_notifications
         && node.config.last_item == LastItem::OnSubscriptionAndPresence
         && (has_subscribed || is_interested)
-        && node.entity(bare).check(Action::Read, &node.config, &roster).is_ok();
+        && node.entity(bare_jid).check(Action::Read, &node.config, &roster).is_ok();
 
     let from = sender(engine, owner.as_str())?;
-    let cause = match options {
+    let reason = match options {
         // This takes precedence over interest, which skips the policy checks. Otherwise a stranger could bypass them by
         // subscribing the user to a node whose name every client is interested in.
         Some(options) if options.is_unrequested => DeliveryReason::OwnerSubscription,
@@ -364,7 +364,7 @@ fn select_item(
         _ => DeliveryReason::Subscription,
     };
     should_send.then_some(OutgoingItem {
-        cause,
+        reason,
         from,
         node,
         item: last.item,
@@ -390,14 +390,14 @@ struct StoredRoster<'a> {
 }
 
 impl Roster for StoredRoster<'_> {
-    fn shares_presence_with(&self, bare: &str) -> bool {
+    fn shares_presence_with(&self, bare_jid: &str) -> bool {
         let is_subscribed = |item: &RosterItem| matches!(item.subscription, Subscription::From | Subscription::Both);
-        self.contact.is_some_and(is_subscribed) || self.sharing.sees(bare, self.owner)
+        self.contact.is_some_and(is_subscribed) || self.sharing.sees(bare_jid, self.owner)
     }
 
-    fn is_in_any_group(&self, bare: &str, groups: &[String]) -> bool {
+    fn is_in_any_group(&self, bare_jid: &str, groups: &[String]) -> bool {
         let roster_groups = self.contact.into_iter().flat_map(|contact| &contact.groups);
-        let shared = self.sharing.subscription(self.owner, bare).groups;
+        let shared = self.sharing.subscription(self.owner, bare_jid).groups;
         roster_groups.chain(&shared).any(|group| groups.contains(group))
     }
 }

@@ -50,9 +50,9 @@ impl Node {
     }
 
     /// Returns the entity that the node was loaded for.
-    pub(crate) fn entity<'a>(&self, bare: &'a str) -> Entity<'a> {
+    pub(crate) fn entity<'a>(&self, bare_jid: &'a str) -> Entity<'a> {
         Entity {
-            bare,
+            bare_jid,
             affiliation: self.affiliation,
             subscription: self.subscription,
         }

@@ -115,9 +115,9 @@ impl RosterOwner {
         }
     }
 
-    /// Returns whether `bare` is this account's JID.
-    pub(crate) fn has_jid(&self, bare: &str) -> bool {
-        self.0.as_ref().is_some_and(|account| account.jid.as_str() == bare)
+    /// Returns whether `bare_jid` is this account's JID.
+    pub(crate) fn has_jid(&self, bare_jid: &str) -> bool {
+        self.0.as_ref().is_some_and(|account| account.jid.as_str() == bare_jid)
     }
 
     /// Returns whether `jid` is on the account's blocklist.
@@ -128,21 +128,21 @@ impl RosterOwner {
 }
 
 impl Roster for RosterOwner {
-    fn shares_presence_with(&self, bare: &str) -> bool {
-        self.has_jid(bare)
+    fn shares_presence_with(&self, bare_jid: &str) -> bool {
+        self.has_jid(bare_jid)
             || self
                 .0
                 .as_ref()
-                .is_some_and(|account| account.shares_presence_with(bare))
+                .is_some_and(|account| account.shares_presence_with(bare_jid))
     }
 
-    fn is_in_any_group(&self, bare: &str, groups: &[String]) -> bool {
+    fn is_in_any_group(&self, bare_jid: &str, groups: &[String]) -> bool {
         let Some(account) = &self.0 else { return false };
         let contact = account
             .loaded_profile()
-            .and_then(|profile| profile.contacts().get(bare).cloned());
+            .and_then(|profile| profile.contacts().get(bare_jid).cloned());
         let roster_groups = contact.iter().flat_map(|contact| &contact.groups);
-        let shared = account.shared_subscription(bare).groups;
+        let shared = account.shared_subscription(bare_jid).groups;
         roster_groups.chain(&shared).any(|group| groups.contains(group))
     }
 }

@@ -115,7 +115,7 @@ impl Pubsub {
     /// Sends a request's notifications and returns its response payload.
     async fn finish(&self, request: &Request, ctx: &RequestContext<'_>, outcome: Outcome) -> Option<Element> {
         let fan_out = self.engine.send_notifications(ctx, &outcome.notifications).await;
-        if let Some(sender) = &request.sender {
+        if let Some(sender) = &request.sender_session {
             sender.add_cost(fan_out.recipients * RECIPIENT_COST);
         }
         if let Some(owner_notices) = outcome.owner_notices {
@@ -172,7 +172,7 @@ impl Pubsub {
     /// # Errors
     /// Fails if the database is unavailable.
     pub async fn record_bookmarks_read(&self, request: &Request) -> Result<(), StanzaError> {
-        match &request.sender {
+        match &request.sender_session {
             Some(session) => self.engine.group_bookmarks.record_read(&request.cx, session).await,
             None => Ok(()),
         }
@@ -188,7 +188,7 @@ impl Pubsub {
         account: &Arc<Account>,
         list: &Element,
     ) -> Result<Element, StanzaError> {
-        let Some(session) = &request.sender else {
+        let Some(session) = &request.sender_session else {
             return Ok(list.clone());
         };
         let owner = Owner::account(account);
@@ -205,12 +205,12 @@ impl Pubsub {
         &self,
         request: &Request,
         account: &Arc<Account>,
-        storage: &Element,
+        legacy_list: &Element,
     ) -> Result<(), StanzaError> {
         let owner = Owner::account(account);
         let actor = legacy::owner_actor(account);
         let ctx = self.engine.request_context(&request.cx, &owner, actor, None).await?;
-        let outcome = legacy::set_bookmarks(&ctx, storage).await?;
+        let outcome = legacy::set_bookmarks(&ctx, legacy_list).await?;
         self.finish(request, &ctx, outcome).await;
         Ok(())
     }
@@ -247,7 +247,7 @@ impl Pubsub {
         let owner = Owner::account(account);
         let actor = Actor {
             jid: reader.clone(),
-            is_account: reader.local().is_some() && cx.hosts().contains(reader.domain()),
+            is_local_account: reader.local().is_some() && cx.hosts().contains(reader.domain()),
             is_guest: false,
             is_owner: false,
         };
@@ -262,7 +262,7 @@ async fn forward_to_writer(request: &Request, account: &Account) -> Result<bool,
     if request.to != To::OwnAccount {
         return Ok(false);
     }
-    let Some(sender) = &request.sender else {
+    let Some(sender) = &request.sender_session else {
         return Ok(false);
     };
 
@@ -325,14 +325,15 @@ pub(crate) async fn handle_forwarded(
 /// Identifies the sender of a request. Requests that the server makes on an account's behalf come from its bare JID.
 fn actor(request: &Request) -> Actor {
     let from = request.from();
-    let is_internal = request.sender.is_none() && request.account.as_ref().is_some_and(|account| account.jid == *from);
+    let is_internal =
+        request.sender_session.is_none() && request.account.as_ref().is_some_and(|account| account.jid == *from);
     let is_guest = request
-        .sender
+        .sender_session
         .as_ref()
         .is_some_and(|sender| sender.account.is_anonymous);
     Actor {
         jid: from.clone(),
-        is_account: !is_guest && from.local().is_some() && request.cx.hosts().contains(from.domain()),
+        is_local_account: !is_guest && from.local().is_some() && request.cx.hosts().contains(from.domain()),
         is_guest,
         is_owner: request.to == To::OwnAccount || is_internal,
     }
@@ -425,7 +426,7 @@ impl Feature for Pubsub {
     /// Adds the avatar hash to outgoing presence, and turns submitted subscription approval forms into PubSub requests.
     /// These forms come from the account's own JID, so clients submit them to that JID.
     fn filter(&self, _side: Side, phase: Phase, flow: &mut Flow<'_>) -> FilterResult {
-        let Some(account) = flow.sender.map(|sender| &sender.account.jid) else {
+        let Some(account) = flow.sender_session.map(|sender| &sender.account.jid) else {
             return FilterResult::Continue;
         };
         if phase == Phase::Change {
@@ -471,7 +472,7 @@ impl Feature for Pubsub {
 
     async fn session_ended(&self, cx: &Context, session: &Arc<Session>) {
         self.engine.clients.remove(&session.jid);
-        self.engine.waiting_items.remove(session.generation);
+        self.engine.deferred_items.remove(session.generation);
         if cx
             .local_sessions(&session.account.jid)
             .iter()
@@ -486,11 +487,11 @@ impl Feature for Pubsub {
         // This may be a bare JID, since gateways have no resource.
         let Some(client) = &presence.from else { return };
         let clients = &self.engine.remote_clients;
-        let bare = client.bare_str();
-        let is_watcher = account.shares_presence_with(bare);
+        let bare_jid = client.bare_str();
+        let is_watcher = account.shares_presence_with(bare_jid);
         match (presence.kind, Capabilities::from_presence(presence)) {
             (Kind::Presence(PresenceType::Available), Some(capabilities))
-                if is_watcher || account.can_see_presence(bare) =>
+                if is_watcher || account.can_see_presence(bare_jid) =>
             {
                 let is_new = clients.add(&account.jid, client, capabilities.clone());
                 // Query only contacts who can see the account's presence. Querying anyone else, such as a room

@@ -7,11 +7,11 @@ use protocol::{
 
 /// The roster of the account that a node belongs to.
 pub(crate) trait Roster {
-    /// Returns whether `bare` may see the account's presence.
-    fn shares_presence_with(&self, bare: &str) -> bool;
+    /// Returns whether `bare_jid` may see the account's presence.
+    fn shares_presence_with(&self, bare_jid: &str) -> bool;
 
-    /// Returns whether `bare` is a contact in any of `groups`.
-    fn is_in_any_group(&self, bare: &str, groups: &[String]) -> bool;
+    /// Returns whether `bare_jid` is a contact in any of `groups`.
+    fn is_in_any_group(&self, bare_jid: &str, groups: &[String]) -> bool;
 }
 
 /// An operation on a node that requires authorization.
@@ -36,8 +36,8 @@ enum Permission {
     No,
 }
 
-/// Rights per affiliation, in the order subscribe, read, publish, manage.
-const RIGHTS: [(Affiliation, [Permission; 4]); 6] = {
+/// Permissions per affiliation, in the order subscribe, read, publish, manage.
+const PERMISSIONS: [(Affiliation, [Permission; 4]); 6] = {
     use Permission::{ByModel, No, Yes};
     [
         (Affiliation::Owner, [Yes, Yes, Yes, Yes]),
@@ -53,7 +53,7 @@ const RIGHTS: [(Affiliation, [Permission; 4]); 6] = {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Entity<'a> {
     /// Bare JID.
-    pub(crate) bare: &'a str,
+    pub(crate) bare_jid: &'a str,
     pub(crate) affiliation: Affiliation,
     pub(crate) subscription: SubscriptionState,
 }
@@ -64,8 +64,10 @@ impl Entity<'_> {
     /// # Errors
     /// Returns the error that XEP-0060 specifies for the denial.
     pub(crate) fn check(self, action: Action, config: &NodeConfig, roster: &impl Roster) -> Result<(), StanzaError> {
-        let row = RIGHTS.iter().find(|(affiliation, _)| *affiliation == self.affiliation);
-        match row.map_or(Permission::No, |(_, rights)| rights[action as usize]) {
+        let row = PERMISSIONS
+            .iter()
+            .find(|(affiliation, _)| *affiliation == self.affiliation);
+        match row.map_or(Permission::No, |(_, permissions)| permissions[action as usize]) {
             Permission::Yes => Ok(()),
             Permission::No => Err(Condition::Forbidden.into()),
             Permission::ByModel if action == Action::Publish => self.check_publish_model(config),
@@ -92,11 +94,12 @@ impl Entity<'_> {
         let (is_allowed, problem) = match config.access {
             AccessModel::Open => return Ok(()),
             AccessModel::Presence => (
-                roster.shares_presence_with(self.bare),
+                roster.shares_presence_with(self.bare_jid),
                 Problem::PresenceSubscriptionRequired,
             ),
             AccessModel::Roster => (
-                roster.shares_presence_with(self.bare) && roster.is_in_any_group(self.bare, &config.roster_groups),
+                roster.shares_presence_with(self.bare_jid)
+                    && roster.is_in_any_group(self.bare_jid, &config.roster_groups),
                 Problem::NotInRosterGroup,
             ),
             // Anyone may request a subscription.
@@ -163,7 +166,7 @@ mod tests {
             (Affiliation::Outcast, ["forbidden"; 4], ["forbidden"; 4]),
         ] {
             let entity = Entity {
-                bare: "romeo@montague.example",
+                bare_jid: "romeo@montague.example",
                 affiliation,
                 subscription: SubscriptionState::None,
             };
@@ -211,7 +214,7 @@ mod tests {
                 ..NodeConfig::pep_default()
             };
             let entity = Entity {
-                bare: "romeo@montague.example",
+                bare_jid: "romeo@montague.example",
                 affiliation: Affiliation::None,
                 subscription,
             };

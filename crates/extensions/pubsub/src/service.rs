@@ -77,7 +77,7 @@ impl Service for HostService {
     async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
         let request = ServiceRequest {
             stanza: &flow.stanza,
-            is_guest: flow.sender.is_some_and(|sender| sender.account.is_anonymous),
+            is_guest: flow.sender_session.is_some_and(|sender| sender.account.is_anonymous),
             start_deadline: None,
         };
         // In a cluster, one node executes all of a service's writes so that they have a single order.
@@ -89,7 +89,7 @@ impl Service for HostService {
             Some(cost) => cost?,
             None => self.handle(cx, &request).await?,
         };
-        if let Some(sender) = flow.sender {
+        if let Some(sender) = flow.sender_session {
             sender.add_cost(cost);
         }
         Ok(())
@@ -262,7 +262,7 @@ impl HostService {
         let from = request.stanza.from.clone().ok_or(Condition::BadRequest)?;
         let is_guest = request.is_guest;
         let actor = Actor {
-            is_account: !is_guest && from.local().is_some() && cx.hosts().contains(from.domain()),
+            is_local_account: !is_guest && from.local().is_some() && cx.hosts().contains(from.domain()),
             is_guest,
             // Administrative requests come from the host JID.
             is_owner: from.as_str() == self.host,

@@ -159,7 +159,7 @@ impl RequestContext<'_> {
             return true;
         }
         let now = Instant::now().into_std();
-        let spend = |key: &str, rate| self.rates.owner_messages.try_spend(key, rate, now, 1).is_ok();
+        let spend = |key: &str, rate| self.rate_limiters.owner_messages.try_spend(key, rate, now, 1).is_ok();
         if !spend(
             &format!("{} {}", node.stored.id(), self.origin()),
             OWNER_MESSAGES_PER_ORIGIN,
@@ -222,7 +222,7 @@ impl RequestContext<'_> {
 
     /// Charges a remote stranger for `bytes` of notifications. Local clients are throttled instead.
     pub(crate) fn charge_notifications(&self, node: &Node, bytes: usize) -> Result<(), StanzaError> {
-        let rate = &self.rates.notifications;
+        let rate = &self.rate_limiters.notifications;
         let spend = || rate.try_spend(self.origin(), NOTIFICATION_BYTES, Instant::now().into_std(), bytes);
         if self.trust(node) != Trust::RemoteStranger || spend().is_ok() {
             return Ok(());

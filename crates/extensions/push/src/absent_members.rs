@@ -87,7 +87,7 @@ impl AbsentMembers {
 
     /// Tracks a client's request to opt in to or out of a room's messages, or to fetch its registration form.
     async fn on_registration_request(&self, flow: &Flow<'_>) -> Result<(), StanzaError> {
-        let (Some(sender), Some(room)) = (flow.sender, &flow.stanza.to) else {
+        let (Some(sender), Some(room)) = (flow.sender_session, &flow.stanza.to) else {
             return Ok(());
         };
         let pending_forms = &sender.account.registered_rooms.pending_forms;

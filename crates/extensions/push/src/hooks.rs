@@ -7,8 +7,8 @@ use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 use protocol::{Jid, Stanza};
 use router::{
-    Account, Delivery, DeviceHooks, EnqueueError, Flow, HibernatedSession, HibernatedStream, Hibernation, JoinedRoom,
-    LostStream, Router, Session, SessionEntry, TransferredSession,
+    Account, Delivery, DeviceHooks, DisconnectedStream, EnqueueError, Flow, HibernatedSession, HibernatedStream,
+    Hibernation, JoinedRoom, Router, Session, SessionEntry, TransferredSession,
 };
 use storage::StorageError;
 
@@ -26,8 +26,8 @@ impl DeviceHooks for Devices {
         self.waker.enqueue_and_track(router, session, delivery, enqueue)
     }
 
-    fn is_wanted(&self, session: &Session, stanza: &Stanza) -> bool {
-        self.rooms.is_wanted(session, stanza)
+    fn should_deliver(&self, session: &Session, stanza: &Stanza) -> bool {
+        self.rooms.should_deliver(session, stanza)
     }
 
     fn inspect_forwarded<'a>(&'a self, session: &'a Session, stanza: &'a Stanza) -> Option<BoxFuture<'a, ()>> {
@@ -83,7 +83,7 @@ impl DeviceHooks for Devices {
     }
 
     fn moved_away(&self, router: &Arc<Router>, session: &Session) {
-        self.waker.give_up_on_acks(router, session);
+        self.waker.mark_acks_overdue(router, session);
     }
 
     fn moved_here(&self, session: &Session, rooms: Vec<JoinedRoom>) {
@@ -125,7 +125,7 @@ impl Hibernation for Devices {
         &self,
         router: &Arc<Router>,
         session: &Arc<Session>,
-        stream: LostStream<'_>,
+        stream: DisconnectedStream<'_>,
     ) -> Box<dyn HibernatedSession> {
         Box::new(self.hibernator.hibernate(router, session, stream).await)
     }
@@ -140,7 +140,7 @@ impl Hibernation for Devices {
         self.records.find_hibernated(router, account, id, h).await
     }
 
-    async fn assign_push(
+    async fn assign_push_registrations(
         &self,
         router: &Arc<Router>,
         session: &Session,

@@ -39,7 +39,7 @@ impl Registrations {
         account: &Account,
         change: impl Future<Output = Result<(), StorageError>> + Send,
     ) -> Result<(), StorageError> {
-        if account.change_push(&self.storage, change).await? {
+        if account.change_push_registrations(&self.storage, change).await? {
             self.notify_sessions(router, account);
         }
         Ok(())
@@ -64,7 +64,7 @@ impl Registrations {
             !client.is_empty() && device.client == client || former_resource == Some(device.resource.as_str())
         });
         for device in devices {
-            let services = self.storage.push_services();
+            let services = self.storage.push_registrations();
             let change = services.set_resource(device.id, session.resource());
             self.apply_change(router, account, change).await?;
         }

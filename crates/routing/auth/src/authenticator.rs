@@ -12,7 +12,7 @@ use protocol::sasl::{ChannelBinding, Failure, FailureCondition, Mechanism};
 use storage::{AccountId, Clock, FailedLogin, Host, HostId, Storage, StorageError};
 use tokio::sync::Notify;
 
-use crate::admission::{self, AllowedNetworks, EntryPoint, on_behalf_of};
+use crate::admission::{self, AllowedNetworks, EntryPoint, charge_to_ip};
 use crate::exchange::Exchange;
 use crate::failure_report;
 use crate::fake_credentials::FakeCredentials;
@@ -257,14 +257,15 @@ impl Authenticator {
             .ok_or(Failure::not_authorized())
     }
 
-    /// Verifies a password by running a PLAIN exchange internally. `page` is recorded as the client's software name.
+    /// Verifies a password by running a PLAIN exchange internally. `client_name` is recorded as the client's software
+    /// name.
     async fn check_form_password(
         &self,
         host: &str,
         username: &str,
         password: &str,
         address: IpAddr,
-        (kind, page): (LoginKind, &str),
+        (kind, client_name): (LoginKind, &str),
     ) -> Result<AuthenticatedClient, Failure> {
         let connection = ConnectionInfo {
             host: host.to_owned(),
@@ -276,11 +277,11 @@ impl Authenticator {
             kind,
             address,
             port: 0,
-            software: Some(page.to_owned()),
+            software: Some(client_name.to_owned()),
         };
         let exchange = Exchange::new(Arc::clone(&self.inner), connection, Mechanism::Plain, Vec::new(), None);
         let message = format!("\0{username}\0{password}");
-        on_behalf_of(address, exchange.authenticate_plain(message.as_bytes())).await
+        charge_to_ip(address, exchange.authenticate_plain(message.as_bytes())).await
     }
 
     /// Records a wrong 2FA code. It counts against the IP address like a wrong password, except that a later correct
@@ -331,7 +332,7 @@ impl Authenticator {
         let Some(mechanism) = mechanism.parse().ok().filter(|mechanism| offered.contains(mechanism)) else {
             count_failure(FailureCondition::InvalidMechanism);
             let report = self.inner.report_unoffered_mechanism(connection, mechanism, initial);
-            on_behalf_of(connection.address, Box::pin(report)).await;
+            charge_to_ip(connection.address, Box::pin(report)).await;
             return Failure::new(FailureCondition::InvalidMechanism, "this mechanism was not offered").into();
         };
         let exchange = Exchange::new(Arc::clone(&self.inner), connection.clone(), mechanism, offered, token);
@@ -368,10 +369,10 @@ impl Authenticator {
         };
         let now = inner.clock.now();
         let settings = inner.settings.load();
-        let alarm = inner
+        let crossed = inner
             .lockout
             .record_failure(attempt, None, Guess::Secret(name), now, &settings);
-        if alarm.is_address_blocked {
+        if crossed.is_address_blocked {
             tracing::warn!(target: "auth", %address, ?kind, "too many invalid secrets; IP address blocked temporarily");
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use protocol::sasl::{Failure, FailureCondition, Mechanism};
 
-use crate::admission::on_behalf_of;
+use crate::admission::charge_to_ip;
 use crate::authenticator::{Inner, count_failure, count_success};
 use crate::token::{OwnedTokenUse, TokenUse};
 use crate::{AuthenticatedClient, ConnectionInfo, Step, scram};
@@ -61,7 +61,7 @@ impl Exchange {
     /// Handles the client's next message.
     #[crate::boxed]
     pub async fn respond(mut self: Box<Self>, message: &[u8]) -> Step {
-        let progress = on_behalf_of(self.connection.address, self.handle(message)).await;
+        let progress = charge_to_ip(self.connection.address, self.handle(message)).await;
         match progress {
             Ok(Progress::Challenge(challenge, scram_state)) => {
                 self.state = State::Scram(scram_state);

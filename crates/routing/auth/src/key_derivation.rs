@@ -141,7 +141,7 @@ mod tests {
         for client in 0..5_u8 {
             let pool = Arc::clone(&pool);
             let work = async move { pool.derive("pencil", params(1), QUEUE).await.is_ok() };
-            tasks.spawn(crate::admission::on_behalf_of([192, 0, 2, client].into(), work));
+            tasks.spawn(crate::admission::charge_to_ip([192, 0, 2, client].into(), work));
         }
         tokio::task::yield_now().await;
         drop(busy);

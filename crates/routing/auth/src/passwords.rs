@@ -5,7 +5,7 @@ use protocol::sasl::scram::Hash;
 use storage::{AccountId, Credentials, PushDevice};
 
 use crate::account_lookup::FoundAccount;
-use crate::admission::{Grant, on_behalf_of};
+use crate::admission::{Grant, charge_to_ip};
 use crate::authenticator::{Authenticator, Inner};
 use crate::exchange::Exchange;
 use crate::fake_credentials::SALT_BYTES;
@@ -73,7 +73,7 @@ impl Authenticator {
     ) -> Result<bool, PasswordError> {
         let account = **grant;
         self.require_local_password(account).await?;
-        let credentials = on_behalf_of(grant.address(), self.derive_credentials(password)).await?;
+        let credentials = charge_to_ip(grant.address(), self.derive_credentials(password)).await?;
         let accounts = self.inner.storage.accounts();
         let changed = accounts.change_credentials_with_link(account, token_hash, &credentials);
         Ok(changed.await?)
@@ -162,7 +162,7 @@ impl Exchange {
         let address = self.connection.address;
         tokio::spawn(async move {
             let password = saslprep(&password).unwrap_or(password.as_str().into());
-            let Ok(credentials) = on_behalf_of(address, inner.derive_credentials(&password, None)).await else {
+            let Ok(credentials) = charge_to_ip(address, inner.derive_credentials(&password, None)).await else {
                 return;
             };
             if inner.storage.is_unavailable() {

@@ -22,7 +22,7 @@ use storage::{
 
 use crate::{
     Authenticator, PasswordError, PolicyRejection,
-    admission::{Denial, EntryPoint, Grant, Subject, on_behalf_of},
+    admission::{Denial, EntryPoint, Grant, Subject, charge_to_ip},
 };
 
 pub(crate) const REGISTRATIONS: Limit = Limit {
@@ -158,8 +158,8 @@ impl Authenticator {
     /// # Errors
     /// Fails if the client's IP address is blocked or not allowlisted, or the host is disabled.
     pub async fn admit_applicant<'a>(&self, applicant: Applicant<'a>) -> Result<Grant<Applicant<'a>>, Denial> {
-        let arrival = self.begin_admission(EntryPoint::XmppRegistration, applicant.address)?;
-        arrival.admit(Subject::host(applicant.jid.domain()), applicant).await
+        let pending = self.begin_admission(EntryPoint::XmppRegistration, applicant.address)?;
+        pending.admit(Subject::host(applicant.jid.domain()), applicant).await
     }
 
     /// Validates a registration and then derives its keys, which is thousands of times more expensive than the checks.
@@ -175,7 +175,7 @@ impl Authenticator {
         let settings = self.settings();
         let now = self.inner.clock.now();
         let rules = &settings.registration;
-        let origin = with_login_timeout(on_behalf_of(applicant.address, self.classify_origin(applicant))).await?;
+        let origin = with_login_timeout(charge_to_ip(applicant.address, self.classify_origin(applicant))).await?;
         let is_unvetted = origin != OriginKind::Invitation;
         let is_limited = is_unvetted && !settings.is_trusted(applicant.address);
         let mut prepared = PreparedRegistration {
@@ -195,13 +195,13 @@ impl Authenticator {
             credentials: Credentials::default(),
         };
 
-        on_behalf_of(applicant.address, Box::pin(prepared.check())).await?;
+        charge_to_ip(applicant.address, Box::pin(prepared.check())).await?;
         self.check_new_password(applicant.name(), applicant.password, false)?;
         if let Some(screening) = self.inner.screening.get() {
             let screened = screening.screen_registration(applicant.jid, applicant.address).await;
             screened.map_err(RegistrationError::Rejected)?;
         }
-        prepared.credentials = on_behalf_of(applicant.address, self.derive_credentials(applicant.password)).await?;
+        prepared.credentials = charge_to_ip(applicant.address, self.derive_credentials(applicant.password)).await?;
         Ok(prepared)
     }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use i18n::{Text, text};
-use storage::{AccountId, Group, GroupConfig, GroupNumber, Groups, HostId, ShownTo, StorageError};
+use storage::{AccountGroupId, AccountId, Group, GroupConfig, Groups, HostId, ShownTo, StorageError};
 
 use crate::{BackendError, BackendRegistry, backend::Backend, vcard::sanitize};
 
@@ -38,7 +38,7 @@ impl BackendRegistry {
             if is_gone(group) && memberships.is_complete {
                 self.storage.groups().delete(host, &group.name).await?;
             } else if is_gone(group) {
-                self.update_members(group.number, &BTreeSet::new(), &memberships.synced_accounts)
+                self.update_members(group.id, &BTreeSet::new(), &memberships.synced_accounts)
                     .await?;
             }
         }
@@ -76,7 +76,7 @@ impl BackendRegistry {
         let stored = groups.list(host).await?;
         for group in &stored {
             if is_managed_by(group, backend) && stale.iter().any(|it| it.group == group.name) {
-                groups.remove_member(group.number, account).await?;
+                groups.remove_member(group.id, account).await?;
             }
         }
         for name in &wanted {
@@ -122,13 +122,13 @@ impl BackendRegistry {
         name: &str,
         description: &str,
         member_count: usize,
-    ) -> Result<GroupNumber, BackendError> {
+    ) -> Result<AccountGroupId, BackendError> {
         let groups = self.storage.groups();
         if let Some(group) = stored.iter().find(|group| group.name == name) {
             if !is_managed_by(group, backend) {
-                groups.set_backend(group.number, backend.name()).await?;
+                groups.set_backend(group.id, backend.name()).await?;
             }
-            return Ok(group.number);
+            return Ok(group.id);
         }
         let config = GroupConfig {
             display_name: name.to_owned(),
@@ -148,13 +148,13 @@ impl BackendRegistry {
             .get(host, name)
             .await?
             .filter(|group| is_managed_by(group, backend));
-        Ok(created.ok_or_else(foreign_group_error)?.number)
+        Ok(created.ok_or_else(foreign_group_error)?.id)
     }
 
     /// Adds and removes members so that the group matches `wanted`. Only the accounts in `synced_accounts` are affected.
     async fn update_members(
         &self,
-        group: GroupNumber,
+        group: AccountGroupId,
         wanted: &BTreeSet<String>,
         synced_accounts: &HashMap<String, AccountId>,
     ) -> Result<(), StorageError> {
@@ -191,7 +191,7 @@ impl BackendRegistry {
     /// Refreshes shared rosters on this node immediately. Peers pick up the change from the database.
     async fn refresh_rosters(&self) -> Result<(), BackendError> {
         if let Some(router) = self.router() {
-            router.refresh_sharing().await?;
+            router.refresh_shared_groups().await?;
         }
         Ok(())
     }

@@ -91,7 +91,7 @@ impl BackendRegistry {
                 storage.accounts().delete_old_sso_codes().await?;
                 storage.devices().delete_expired().await?;
                 Ok(JobSuccess::deleted(
-                    storage.accounts().delete_expired_user_sessions().await?,
+                    storage.accounts().delete_expired_portal_sessions().await?,
                 ))
             },
         );

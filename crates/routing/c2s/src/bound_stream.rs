@@ -18,7 +18,7 @@ pub(crate) struct BoundStream {
     /// Used by `Drop` to recover the stream. `None` once the session has ended or moved to another node.
     server: Option<Arc<Server>>,
     pub(crate) session: Arc<Session>,
-    pub(crate) management: Option<StreamManagement>,
+    pub(crate) stream_management: Option<StreamManagement>,
     pub(crate) client_state: ClientState,
     /// Stanzas taken from the session's inbox that are to be written next. The event loop drains this queue before it
     /// handles another event.
@@ -33,7 +33,7 @@ impl BoundStream {
         Self {
             server: Some(server.clone()),
             session,
-            management: None,
+            stream_management: None,
             client_state: ClientState::default(),
             outgoing: VecDeque::new(),
             unflushed: VecDeque::new(),
@@ -41,15 +41,17 @@ impl BoundStream {
     }
 
     pub(crate) fn is_resumable(&self) -> bool {
-        self.management.as_ref().is_some_and(StreamManagement::is_resumable)
+        self.stream_management
+            .as_ref()
+            .is_some_and(StreamManagement::is_resumable)
     }
 
     /// Copies the stream management mode and client state to the session's statistics.
-    pub(crate) fn record_state(&self) {
+    pub(crate) fn update_session_stats(&self) {
         let stats = &self.session.stats;
-        stats.set_acks(match &self.management {
+        stats.set_acks(match &self.stream_management {
             None => AckMode::Off,
-            Some(management) if management.is_resumable() => AckMode::Resumable,
+            Some(stream_management) if stream_management.is_resumable() => AckMode::Resumable,
             Some(_) => AckMode::On,
         });
         stats.set_inactive(self.client_state.is_inactive());
@@ -58,14 +60,14 @@ impl BoundStream {
     /// Updates the session's statistics after a write.
     pub(crate) fn record_written(&self, bytes: usize) {
         self.session.stats.record_bytes_out(bytes);
-        if let Some(management) = &self.management {
-            self.session.stats.set_unacked(management.outbox.unacked().len());
+        if let Some(stream_management) = &self.stream_management {
+            self.session.stats.set_unacked(stream_management.outbox.unacked().len());
         }
     }
 
     /// If the client is inactive (XEP-0352), removes the outgoing stanzas that it does not need yet. Up to `max_held`
     /// presence updates are kept for later.
-    pub(crate) fn hold_back(&mut self, max_held: usize) {
+    pub(crate) fn hold_if_inactive(&mut self, max_held: usize) {
         if self.client_state.is_inactive() {
             let due = mem::take(&mut self.outgoing).into_iter();
             self.outgoing = due
@@ -79,8 +81,8 @@ impl BoundStream {
         let Some(delivery) = self.outgoing.pop_front() else {
             return;
         };
-        match &mut self.management {
-            Some(management) => management.outbox.push(delivery),
+        match &mut self.stream_management {
+            Some(stream_management) => stream_management.outbox.push(delivery),
             None => self.unflushed.push_back(delivery),
         }
     }
@@ -88,7 +90,7 @@ impl BoundStream {
     /// Buffers the outgoing stanzas for the next connection. Inactive clients still receive only the latest presence
     /// from each sender.
     pub(crate) fn buffer_outgoing(&mut self, max_held: usize) {
-        self.hold_back(max_held);
+        self.hold_if_inactive(max_held);
         self.buffer_all(VecDeque::new());
     }
 
@@ -104,8 +106,8 @@ impl BoundStream {
     /// Returns the stanzas that the client may not have received, excluding deferred presence.
     pub(crate) fn undelivered_mut(&mut self) -> Vec<&mut Delivery> {
         let mut undelivered: Vec<_> = self.unflushed.iter_mut().collect();
-        if let Some(management) = &mut self.management {
-            undelivered.extend(management.outbox.unacked_mut());
+        if let Some(stream_management) = &mut self.stream_management {
+            undelivered.extend(stream_management.outbox.unacked_mut());
         }
         undelivered.extend(&mut self.outgoing);
         undelivered
@@ -115,8 +117,8 @@ impl BoundStream {
     pub(crate) fn into_parts(mut self) -> (Arc<Session>, VecDeque<Delivery>) {
         self.server = None;
         let mut undelivered = mem::take(&mut self.unflushed);
-        if let Some(management) = &mut self.management {
-            undelivered.extend(management.outbox.take());
+        if let Some(stream_management) = &mut self.stream_management {
+            undelivered.extend(stream_management.outbox.take());
         }
         undelivered.extend(self.client_state.take_held());
         undelivered.append(&mut self.outgoing);
@@ -132,7 +134,7 @@ impl Drop for BoundStream {
         let mut bound = Self {
             server: None,
             session: self.session.clone(),
-            management: self.management.take(),
+            stream_management: self.stream_management.take(),
             client_state: mem::take(&mut self.client_state),
             outgoing: mem::take(&mut self.outgoing),
             unflushed: mem::take(&mut self.unflushed),
@@ -158,8 +160,8 @@ impl Drop for BoundStream {
 ///
 /// This function is not cancel-safe.
 pub(crate) async fn end_session(server: &Server, bound: BoundStream) {
-    if let Some(management) = &bound.management {
-        server.resumptions.mark_ended(management);
+    if let Some(stream_management) = &bound.stream_management {
+        server.resumptions.mark_ended(stream_management);
     }
     let (session, undelivered) = bound.into_parts();
     server.router.end(&session, undelivered).await;

@@ -6,7 +6,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use router::{HibernatedSession, HibernationEvent, LostStream};
+use router::{DisconnectedStream, HibernatedSession, HibernationEvent};
 
 use crate::{
     Server,
@@ -24,10 +24,12 @@ pub(crate) async fn park(server: Arc<Server>, mut bound: BoundStream) {
         return Box::pin(end_session(&server, bound)).await;
     };
     let mut resume_request = None;
-    let management = &mut bound.management;
+    let stream_management = &mut bound.stream_management;
     let request_slot = &mut resume_request;
     let mut wants_resume = move || {
-        *request_slot = management.as_ref().and_then(StreamManagement::take_resume_request);
+        *request_slot = stream_management
+            .as_ref()
+            .and_then(StreamManagement::take_resume_request);
         request_slot.is_some()
     };
     let event = hibernated.hibernate_until(&mut wants_resume).await;
@@ -41,10 +43,10 @@ pub(crate) async fn park(server: Arc<Server>, mut bound: BoundStream) {
     }
 
     // The stream can no longer be resumed, but the session keeps hibernating without it.
-    if let Some(management) = &bound.management {
-        server.resumptions.mark_ended(management);
+    if let Some(stream_management) = &bound.stream_management {
+        server.resumptions.mark_ended(stream_management);
         // Fail any pending resume request, so that its client starts a new session.
-        drop(management.take_resume_request());
+        drop(stream_management.take_resume_request());
     }
     let (_, unacked) = bound.into_parts();
     tokio::spawn(hibernated.run(unacked));
@@ -67,10 +69,10 @@ async fn hibernate(server: &Server, bound: &mut BoundStream) -> Option<Box<dyn H
     let held = bound.client_state.take_held();
     bound.buffer_all(held);
     let session = &bound.session;
-    let outbox = &mut bound.management.as_mut()?.outbox;
+    let outbox = &mut bound.stream_management.as_mut()?.outbox;
     outbox.shrink();
     let _ = tokio::time::timeout(COMMIT_TIMEOUT, session.pending_acks.all_settled()).await;
-    let stream = LostStream {
+    let stream = DisconnectedStream {
         handled: session.pending_acks.final_count(outbox.received()),
         acked: outbox.acked(),
         unacked: outbox.unacked().collect(),

@@ -166,7 +166,7 @@ impl Server {
         tls_mode: TlsMode,
         permit: Option<Arc<ConnectionPermit>>,
     ) -> PendingLogin {
-        let limit = self.settings.load().pending_logins;
+        let limit = self.settings.load().max_pending_logins;
         let login = self.pending_logins.add(peer.address.ip(), limit);
         let stream = self
             .clone()
@@ -211,7 +211,7 @@ impl Server {
 
     /// Discards a queued stanza if its sender has since been blocked. Returns `true` if it was discarded.
     fn discard_if_blocked(&self, session: &Session, delivery: &router::Delivery) -> bool {
-        let is_blocked = !delivery.holds_ack() && self.router.blocklist().rejects(&delivery.stanza);
+        let is_blocked = !delivery.blocks_ack() && self.router.blocklist().rejects_stanza(&delivery.stanza);
         if is_blocked {
             self.router
                 .tracer()

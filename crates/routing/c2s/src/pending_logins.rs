@@ -47,7 +47,7 @@ pub(crate) struct PendingLogins(Mutex<Streams>);
 #[derive(Default)]
 struct Streams {
     /// Streams by client network and sequence number, oldest first.
-    by_client: HashMap<IpAddr, BTreeMap<u64, Stream>>,
+    by_network: HashMap<IpAddr, BTreeMap<u64, Stream>>,
     /// Streams queued for their first admission permit.
     awaiting_admission: BTreeSet<(IpAddr, u64)>,
     count: usize,
@@ -67,7 +67,7 @@ pub struct PendingLogin(Arc<Slot>);
 
 struct Slot {
     logins: Arc<PendingLogins>,
-    client: IpAddr,
+    network: IpAddr,
     seq: u64,
     evicted: CancellationToken,
     is_bound: AtomicBool,
@@ -78,12 +78,12 @@ impl PendingLogins {
     ///
     /// If all existing streams are protected by their grace period, the new stream is evicted immediately instead.
     pub(crate) fn add(self: &Arc<Self>, address: IpAddr, limit: usize) -> PendingLogin {
-        let client = client_network(address);
+        let network = client_network(address);
         let evicted = CancellationToken::new();
-        let seq = self.0.lock().add(client, evicted.clone(), limit, Instant::now());
+        let seq = self.0.lock().add(network, evicted.clone(), limit, Instant::now());
         PendingLogin(Arc::new(Slot {
             logins: Arc::clone(self),
-            client,
+            network,
             seq,
             evicted,
             is_bound: AtomicBool::new(false),
@@ -92,7 +92,7 @@ impl PendingLogins {
 }
 
 impl Streams {
-    fn add(&mut self, client: IpAddr, evicted: CancellationToken, limit: usize, now: Instant) -> u64 {
+    fn add(&mut self, network: IpAddr, evicted: CancellationToken, limit: usize, now: Instant) -> u64 {
         self.last_seq += 1;
         if self.count >= limit && !self.evict_one(limit, now) {
             evicted.cancel();
@@ -103,7 +103,10 @@ impl Streams {
             was_admitted: false,
             evicted,
         };
-        self.by_client.entry(client).or_default().insert(self.last_seq, stream);
+        self.by_network
+            .entry(network)
+            .or_default()
+            .insert(self.last_seq, stream);
         self.count += 1;
         self.last_seq
     }
@@ -114,33 +117,33 @@ impl Streams {
     /// still waiting for its first permit or, if there is none, its oldest stream overall.
     fn evict_one(&mut self, limit: usize, now: Instant) -> bool {
         PENDING_LOGINS.count_rejection();
-        let evictable = self.by_client.iter().filter_map(|(client, streams)| {
+        let evictable = self.by_network.iter().filter_map(|(network, streams)| {
             let (seq, oldest) = streams.first_key_value()?;
             let is_protected = streams.len() <= limit / IP_QUOTA_DIVISOR && now < oldest.protected_until;
-            (!is_protected).then_some((streams.len(), Reverse(*seq), *client))
+            (!is_protected).then_some((streams.len(), Reverse(*seq), *network))
         });
-        let Some((_, Reverse(oldest), client)) = evictable.max() else {
+        let Some((_, Reverse(oldest), network)) = evictable.max() else {
             return false;
         };
-        let first_queued = self.awaiting_admission.range((client, 0)..=(client, u64::MAX)).next();
+        let first_queued = self.awaiting_admission.range((network, 0)..=(network, u64::MAX)).next();
         let seq = first_queued.map_or(oldest, |(_, seq)| *seq);
-        if let Some(stream) = self.remove(client, seq) {
+        if let Some(stream) = self.remove(network, seq) {
             stream.evicted.cancel();
         }
         true
     }
 
-    fn get_mut(&mut self, client: IpAddr, seq: u64) -> Option<&mut Stream> {
-        self.by_client.get_mut(&client)?.get_mut(&seq)
+    fn get_mut(&mut self, network: IpAddr, seq: u64) -> Option<&mut Stream> {
+        self.by_network.get_mut(&network)?.get_mut(&seq)
     }
 
-    fn remove(&mut self, client: IpAddr, seq: u64) -> Option<Stream> {
-        let streams = self.by_client.get_mut(&client)?;
+    fn remove(&mut self, network: IpAddr, seq: u64) -> Option<Stream> {
+        let streams = self.by_network.get_mut(&network)?;
         let removed = streams.remove(&seq)?;
         if streams.is_empty() {
-            self.by_client.remove(&client);
+            self.by_network.remove(&network);
         }
-        self.awaiting_admission.remove(&(client, seq));
+        self.awaiting_admission.remove(&(network, seq));
         self.count -= 1;
         Some(removed)
     }
@@ -155,26 +158,26 @@ impl PendingLogin {
     /// Returns whether the stream is unauthenticated and still holds its slot.
     #[must_use]
     pub fn is_pending(&self) -> bool {
-        self.0.logins.0.lock().get_mut(self.0.client, self.0.seq).is_some()
+        self.0.logins.0.lock().get_mut(self.0.network, self.0.seq).is_some()
     }
 
     /// Records that the stream is queued for an admission permit.
     pub(crate) fn begin_wait(&self) {
         let mut streams = self.0.logins.0.lock();
-        let client = self.0.client;
+        let network = self.0.network;
         let seq = self.0.seq;
-        if streams.get_mut(client, seq).is_some_and(|stream| !stream.was_admitted) {
-            streams.awaiting_admission.insert((client, seq));
+        if streams.get_mut(network, seq).is_some_and(|stream| !stream.was_admitted) {
+            streams.awaiting_admission.insert((network, seq));
         }
     }
 
     /// Records that the stream was admitted, and extends its grace period by the time it spent queued.
     pub(crate) fn end_wait(&self, waited: Duration) {
         let mut streams = self.0.logins.0.lock();
-        let client = self.0.client;
+        let network = self.0.network;
         let seq = self.0.seq;
-        streams.awaiting_admission.remove(&(client, seq));
-        if let Some(stream) = streams.get_mut(client, seq) {
+        streams.awaiting_admission.remove(&(network, seq));
+        if let Some(stream) = streams.get_mut(network, seq) {
             stream.was_admitted = true;
             stream.protected_until += waited;
         }
@@ -199,7 +202,7 @@ impl PendingLogin {
 
 impl Slot {
     fn release(&self) {
-        self.logins.0.lock().remove(self.client, self.seq);
+        self.logins.0.lock().remove(self.network, self.seq);
     }
 }
 
@@ -242,7 +245,7 @@ mod tests {
         );
         drop((streams, next));
         assert_eq!(logins.0.lock().count, 0);
-        assert!(logins.0.lock().by_client.is_empty());
+        assert!(logins.0.lock().by_network.is_empty());
     }
 
     #[tokio::test(start_paused = true)]

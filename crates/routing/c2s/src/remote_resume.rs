@@ -53,7 +53,7 @@ enum Rejection {
 
 /// The counters of a transferred stream. Its session and undelivered stanzas are sent separately.
 #[derive(Serialize, Deserialize)]
-struct State {
+struct StreamCounters {
     /// Number of stanzas that the client has acked.
     acked: u32,
     /// Number of stanzas from the client that have been handled.
@@ -114,13 +114,13 @@ async fn restore_stream(
     id: &str,
 ) -> Result<ResumedStream, ResumeError> {
     let mut bound = BoundStream::new(server, session);
-    let Ok(state) = postcard::from_bytes::<State>(state) else {
+    let Ok(state) = postcard::from_bytes::<StreamCounters>(state) else {
         tracing::warn!(target: "c2s", "failed to decode stream state from peer");
         end_session(server, bound).await;
         return Err(ResumeError::Failed(not_found(None)));
     };
     base::metrics::C2S_STREAMS_MOVED.increment();
-    bound.management = Some(StreamManagement {
+    bound.stream_management = Some(StreamManagement {
         outbox: Outbox::with_counters(state.acked, state.received),
         resumption: Some(server.resumptions.insert(id.to_owned(), &bound.session)),
     });
@@ -178,7 +178,7 @@ fn into_detached(bound: BoundStream, acked: u32, received: u32) -> DetachedStrea
     DetachedStream {
         session,
         undelivered,
-        state: encode(&State { acked, received }),
+        state: encode(&StreamCounters { acked, received }),
     }
 }
 
@@ -194,6 +194,6 @@ mod tests {
     fn resumption_payloads_match_wire_snapshots() {
         testkit::node_wire::check::<ResumeRequest<'_>>("c2s.resume-request");
         testkit::node_wire::check::<Rejection>("c2s.resume-refusal");
-        testkit::node_wire::check::<State>("c2s.stream-state");
+        testkit::node_wire::check::<StreamCounters>("c2s.stream-state");
     }
 }

@@ -101,13 +101,13 @@ impl Resumptions {
     }
 
     /// Unregisters an ended stream and records its final handled count, if known.
-    pub(crate) fn mark_ended(&self, management: &StreamManagement) {
-        let Some(resumption) = &management.resumption else {
+    pub(crate) fn mark_ended(&self, stream_management: &StreamManagement) {
+        let Some(resumption) = &stream_management.resumption else {
             return;
         };
         self.remove(resumption);
         let session = &resumption.session;
-        let Some(handled) = session.pending_acks.final_count(management.outbox.received()) else {
+        let Some(handled) = session.pending_acks.final_count(stream_management.outbox.received()) else {
             return;
         };
         let stream = EndedStream {
@@ -190,21 +190,21 @@ async fn wait_for_resume(server: &Server, bound: &mut BoundStream) -> Option<Res
     let next_request = async {
         loop {
             if let Some(resume_request) = bound
-                .management
+                .stream_management
                 .as_ref()
                 .and_then(StreamManagement::take_resume_request)
             {
                 return Some(resume_request);
             }
-            let outbox = &bound.management.as_ref()?.outbox;
-            let is_full = outbox.is_full(settings.unacked_stanzas, settings.unacked_bytes);
+            let outbox = &bound.stream_management.as_ref()?.outbox;
+            let is_full = outbox.is_full(settings.max_unacked_stanzas, settings.max_unacked_bytes);
             let event = poll_fn(|cx| match is_full {
                 true => session.inbox.poll_signals(cx),
                 false => session.inbox.poll(cx, &mut bound.outgoing),
             });
             match event.await {
                 InboxEvent::Stanzas => {}
-                InboxEvent::Rows => server.router.read_overflow(&session),
+                InboxEvent::NeedsRefill => server.router.read_overflow(&session),
                 InboxEvent::Close(_) => return None,
             }
             bound.buffer_outgoing(settings.max_held_presences);
@@ -377,12 +377,12 @@ pub(crate) async fn reconcile_counters(
 ) -> Result<u32, HandledCountTooHigh> {
     let BoundStream {
         session,
-        management,
+        stream_management,
         client_state,
         unflushed,
         ..
     } = bound;
-    let Some(StreamManagement { outbox, .. }) = management else {
+    let Some(StreamManagement { outbox, .. }) = stream_management else {
         return Ok(0);
     };
     session.set_connected();
@@ -418,7 +418,7 @@ pub(crate) async fn reconcile_counters(
 /// Returns the stanzas to resend after `<resumed/>`.
 pub(crate) fn unacked_stanzas(bound: &BoundStream) -> impl Iterator<Item = &Delivery> {
     bound
-        .management
+        .stream_management
         .iter()
-        .flat_map(|management| management.outbox.unacked())
+        .flat_map(|stream_management| stream_management.outbox.unacked())
 }

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | Stanzas queued for the client | [`router::MAX_INBOX_BYTES`] |
 //! | Responses to the client's own stanzas | the `responses` module |
-//! | Unacked stanzas | `Settings::unacked_bytes`, or twice that while they are being resent after resumption |
+//! | Unacked stanzas | `Settings::max_unacked_bytes`, or twice that while they are being resent after resumption |
 //! | Presence held for an inactive client | the `client_state` module |
 //! | Unprocessed stanzas from the client | the `postponed` module |
 //! | Stanzas waiting for the database | the router's `slow_stanzas` module |
@@ -26,7 +26,7 @@ use std::{
 use base::limits::{Bound, Limit, Unit};
 use jiff::Timestamp;
 use protocol::{Element, IqType, Stanza, StreamCondition, StreamError, ns, stream::Frame};
-use router::{Delivery, InboxEvent, slow_reader};
+use router::{Delivery, InboxEvent, slow_reader_error};
 use stream::{Connection, ConnectionError, Outbox, StreamTimers, TimerEvent, random_id};
 
 use crate::{
@@ -111,7 +111,7 @@ async fn disconnect(mut stream: Box<ConnectedStream>, reason: Disconnect) {
             );
         }
         Disconnect::Closed(error) => {
-            // Poll `end` first, so that the stream is no longer resumable by the time the client sees it close.
+            // Poll `end_session` first, so that the stream is no longer resumable by the time the client sees it close.
             tokio::join!(end_session(&server, bound), close(connection, error.as_ref()));
         }
         Disconnect::LimitExceeded(error) => {
@@ -154,7 +154,7 @@ impl ConnectedStream {
         let settings = server.settings();
         let rate = server.account_rates.bucket(&bound.session.account.id, settings.rate);
         let timers = StreamTimers::new(settings.timeouts(), rate);
-        bound.record_state();
+        bound.update_session_stats();
         bound.session.set_connected();
         let connected_at = server.router.storage().now();
         Self {
@@ -171,7 +171,7 @@ impl ConnectedStream {
 
     async fn serve(&mut self) -> Disconnect {
         // Stanzas resent on resumption will trigger a push notification unless they are acked promptly.
-        if self.bound.session.has_unconfirmed() {
+        if self.bound.session.has_pending_push() {
             self.request_ack();
         }
         // If shutdown began before this session was registered with the router, the session missed the notification.
@@ -191,7 +191,7 @@ impl ConnectedStream {
                     outcome
                 }
                 Event::Inbox(InboxEvent::Stanzas) => self.deliver(),
-                Event::Inbox(InboxEvent::Rows) => {
+                Event::Inbox(InboxEvent::NeedsRefill) => {
                     self.server.router.read_overflow(&self.bound.session);
                     Ok(None)
                 }
@@ -232,8 +232,8 @@ impl ConnectedStream {
             // Stop processing input, even if it is already buffered, while the client is not reading or is rate
             // limited.
             let may_read = !was_congested && self.timers.may_read();
-            let is_backlogged = self.responses.is_full() || self.bound.session.has_too_many_stanzas();
-            let must_wait = is_backlogged && !self.postponed.has_end();
+            let is_backlogged = self.responses.is_full() || self.bound.session.has_too_many_pending_stanzas();
+            let must_wait = is_backlogged && !self.postponed.contains_stream_end();
             if may_read
                 && !must_wait
                 && let Some(event) = self.next_frame()
@@ -269,7 +269,7 @@ impl ConnectedStream {
                 Poll::Ready(Ok(())) => self.on_flushed(),
                 Poll::Ready(Err(error)) => return Poll::Ready(Event::ConnectionFailed(error.into())),
                 Poll::Pending => {
-                    if self.connection.take_progress() {
+                    if self.connection.take_write_progress() {
                         self.timers.record_flushed();
                     }
                     self.timers.record_write_blocked();
@@ -306,7 +306,7 @@ impl ConnectedStream {
                 }
                 frame => self.postponed.push(frame),
             }
-            if self.postponed.has_end() {
+            if self.postponed.contains_stream_end() {
                 return self.next_frame();
             }
         }
@@ -315,15 +315,15 @@ impl ConnectedStream {
 
     /// Returns whether to keep reading ahead in search of an ack.
     fn may_postpone(&self) -> bool {
-        self.bound.management.is_some() && !self.postponed.is_full()
+        self.bound.stream_management.is_some() && !self.postponed.is_full()
     }
 
     /// Polls the inbox. While the client is behind on reading or acking, only signals such as a close request are
     /// returned.
     fn poll_inbox(&mut self, cx: &mut Context<'_>, is_congested: bool) -> Poll<InboxEvent> {
         let is_blocked = is_congested || self.is_outbox_full();
-        // If a device with push notifications has stopped acking, start the overflow timer now. It is then disconnected
-        // and its session hibernates, instead of being closed when the inbox fills up.
+        // If a device with push notifications has stopped acking, start the overflow timer now. When it fires, the
+        // device is disconnected and its session hibernates, instead of being closed when the inbox fills up.
         let should_hibernate = is_blocked && self.is_outbox_full() && self.bound.session.can_hibernate();
         let inbox = &self.bound.session.inbox;
         self.timers
@@ -345,7 +345,7 @@ impl ConnectedStream {
             TimerEvent::OverflowTimeout if self.bound.session.can_hibernate() => return Ok(Some(Disconnect::Lost)),
             TimerEvent::PingTimeout => return Err(timed_out("ping timed out")),
             TimerEvent::WriteTimeout => return Err(timed_out("write timed out; the client is not reading")),
-            TimerEvent::OverflowTimeout => return Err(slow_reader()),
+            TimerEvent::OverflowTimeout => return Err(slow_reader_error()),
             TimerEvent::ElementTimeout => {
                 let error = timed_out("timed out waiting for the rest of a stanza");
                 return Ok(Some(Disconnect::LimitExceeded(error)));
@@ -356,7 +356,7 @@ impl ConnectedStream {
 
     /// Pings an idle client, using `<r/>` if stream management is enabled and XEP-0199 otherwise.
     fn ping(&mut self) {
-        if self.bound.management.is_some() {
+        if self.bound.stream_management.is_some() {
             return self.request_ack();
         }
         let session = &self.bound.session;
@@ -367,20 +367,23 @@ impl ConnectedStream {
     }
 
     fn request_ack(&mut self) {
-        if let Some(management) = &mut self.bound.management {
-            management.outbox.request_ack(&mut *self.connection);
+        if let Some(stream_management) = &mut self.bound.stream_management {
+            stream_management.outbox.request_ack(&mut *self.connection);
         }
     }
 
     fn outbox(&self) -> Option<&Outbox<Delivery>> {
-        self.bound.management.as_ref().map(|management| &management.outbox)
+        self.bound
+            .stream_management
+            .as_ref()
+            .map(|stream_management| &stream_management.outbox)
     }
 
     /// Returns whether the client must ack some stanzas before more are sent.
     fn is_outbox_full(&self) -> bool {
         let settings = &self.settings;
         self.outbox()
-            .is_some_and(|outbox| outbox.is_full(settings.unacked_stanzas, settings.unacked_bytes))
+            .is_some_and(|outbox| outbox.is_full(settings.max_unacked_stanzas, settings.max_unacked_bytes))
     }
 }
 

@@ -58,7 +58,7 @@ pub struct Settings {
     /// limit, each new connection closes one from the IP address with the most unauthenticated clients.
     #[property("c2s.max_pending_logins", "Maximum unauthenticated clients", range = 100..=1_000_000)]
     #[default(5_000)]
-    pub pending_logins: usize,
+    pub max_pending_logins: usize,
     /// Inbound rate limit per client. Excess data is left unread, and reconnecting does not reset the burst allowance.
     #[property(
         "c2s.bytes_per_second", "Maximum data rate per client", part = amount, range = 0..=1_000_000_000,
@@ -95,11 +95,11 @@ pub struct Settings {
     /// How many sent stanzas the server buffers per client while waiting for an acknowledgment.
     #[property("sm.max_unacked", "Maximum number of unacknowledged stanzas", range = 10..=100_000)]
     #[default(1000)]
-    pub unacked_stanzas: usize,
+    pub max_unacked_stanzas: usize,
     /// How many bytes of sent stanzas the server buffers per client while waiting for an acknowledgment.
     #[property("sm.max_unacked_bytes", "Maximum size of unacknowledged stanzas", range = 65_536..=1_073_741_824)]
     #[default(1 << 20)]
-    pub unacked_bytes: usize,
+    pub max_unacked_bytes: usize,
     /// A client is disconnected if it reads nothing for this long while its queue is full and further messages are
     /// waiting for it in the database.
     #[property("sm.slow_client_timeout_secs", "Slow client timeout", range = 1..=600)]
@@ -151,7 +151,7 @@ mod tests {
     /// See the `session` module for the list of per-client buffers.
     #[test]
     fn session_buffers_stay_below_60_mb_per_account() {
-        let unacked = Settings::default().unacked_bytes;
+        let unacked = Settings::default().max_unacked_bytes;
         let session = router::GUARANTEED_INBOX_BYTES + 2 * unacked + MAX_HELD_BYTES + MAX_POSTPONED_BYTES;
         let sessions = router::Settings::default().sessions_per_account;
         assert!(

@@ -77,8 +77,11 @@ impl Feature for PrivilegedPresence {
     async fn sessions_lost(&self, cx: &Context, lost: &[Arc<SessionEntry>]) {
         // Every node is notified of the lost sessions, but only one should report them. A session has a priority only
         // if it was available.
-        let is_first_node = cx.is_first_node();
-        for entry in lost.iter().filter(|entry| is_first_node && entry.priority.is_some()) {
+        let has_lowest_node_id = cx.has_lowest_node_id();
+        for entry in lost
+            .iter()
+            .filter(|entry| has_lowest_node_id && entry.priority.is_some())
+        {
             self.send_unavailable(cx, &entry.jid).await;
         }
     }

@@ -15,7 +15,7 @@ use axum::{
 };
 use serde_json::{Value, json};
 
-use crate::MonitoringPages;
+use crate::MonitoringEndpoints;
 
 /// Tracks the reasons this node should not receive new clients.
 ///
@@ -75,7 +75,7 @@ pub(crate) async fn healthz() -> Response {
     json_response(StatusCode::OK, &json!({ "status": "ok" }))
 }
 
-pub(crate) async fn readyz(State(pages): State<MonitoringPages>) -> Response {
+pub(crate) async fn readyz(State(pages): State<MonitoringEndpoints>) -> Response {
     let reasons = pages.readiness.reasons();
     if reasons.is_empty() {
         return json_response(StatusCode::OK, &json!({ "status": "ready" }));

@@ -59,14 +59,14 @@ pub const XEPS: &[Xep] = &[
 
 /// Shared state for the monitoring endpoints.
 #[derive(Clone)]
-pub struct MonitoringPages {
+pub struct MonitoringEndpoints {
     /// The status reported by `/readyz`.
     pub readiness: Arc<Readiness>,
     /// Renders the metrics in the Prometheus text format.
     pub metrics: Arc<dyn Fn() -> String + Send + Sync>,
 }
 
-impl MonitoringPages {
+impl MonitoringEndpoints {
     /// Builds the monitoring router. It returns 405 for methods other than GET and HEAD, and 404 for unknown paths.
     pub fn into_router(self) -> Router {
         Router::new()
@@ -77,7 +77,7 @@ impl MonitoringPages {
     }
 }
 
-async fn metrics(State(pages): State<MonitoringPages>) -> impl IntoResponse {
+async fn metrics(State(pages): State<MonitoringEndpoints>) -> impl IntoResponse {
     const TEXT_FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
     ([(CONTENT_TYPE, TEXT_FORMAT)], (pages.metrics)())
 }

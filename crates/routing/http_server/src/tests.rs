@@ -22,7 +22,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::{HttpLimits, HttpListener, HttpSettings, MonitoringPages, Readiness, serve};
+use crate::{HttpLimits, HttpListener, HttpSettings, MonitoringEndpoints, Readiness, serve};
 
 struct Server {
     address: SocketAddr,
@@ -41,7 +41,7 @@ async fn start_with(limits: HttpLimits) -> Server {
 
 async fn start_with_tls(limits: HttpLimits, tls: Option<Arc<rustls::ServerConfig>>) -> Server {
     let readiness = Arc::new(Readiness::default());
-    let pages = MonitoringPages {
+    let pages = MonitoringEndpoints {
         readiness: Arc::clone(&readiness),
         metrics: Arc::new(String::new),
     }

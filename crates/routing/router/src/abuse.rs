@@ -45,9 +45,10 @@ pub trait Blocklist: Send + Sync {
     /// Returns whether a queued stanza must be discarded because its sender has since been blocked. Errors and
     /// unavailable presence always pass, because this server sends them on behalf of blocked JIDs.
     #[must_use]
-    fn rejects(&self, stanza: &Stanza) -> bool;
+    fn rejects_stanza(&self, stanza: &Stanza) -> bool;
 
-    /// Like [`Self::rejects`], but for a stored message. Messages that were already delivered are never rejected.
+    /// Like [`Self::rejects_stanza`], but for a stored message. Messages that were already delivered are never
+    /// rejected.
     #[must_use]
     fn rejects_stored_message(&self, message: &StoredMessage) -> bool;
 

@@ -4,7 +4,7 @@
 //! database first, then applied in memory, and then announced to peers, which reload their copies.
 //!
 //! An account also tracks its undelivered messages, each of which is stored as a row in the message log. A message is
-//! *in flight* if it was sent to a session but has not been acked, and *waiting* if no session has it. Waiting messages
+//! *in flight* if it was sent to a session but has not been acked, and *offline* if no session has it. Offline messages
 //! are *replayed*, that is, delivered from the log, when a session can receive them.
 
 mod new_account_limits;
@@ -69,11 +69,11 @@ pub struct Account {
     invalidations_at_load: AtomicU64,
     /// Message log rows that were sent to live sessions and are not yet acknowledged.
     in_flight: Arc<InFlight>,
-    /// The log ID of the latest waiting message that this node stored, or 0 if there is none.
-    last_waiting: AtomicI64,
-    /// Whether the log may contain waiting messages.
-    has_waiting: AtomicBool,
-    /// Incremented whenever any node may have added a waiting message to the log.
+    /// The log ID of the latest offline message that this node stored, or 0 if there is none.
+    last_offline_id: AtomicI64,
+    /// Whether the log may contain offline messages.
+    has_offline_messages: AtomicBool,
+    /// Incremented whenever any node may have added an offline message to the log.
     offline_generation: AtomicU32,
     /// Whether a replay retry is scheduled because a peer did not respond in time.
     replay_scheduled: AtomicBool,
@@ -82,7 +82,7 @@ pub struct Account {
     /// Shared groups. `None` for guests, who cannot be group members.
     sharing: Option<Arc<Sharing>>,
     delivery_lock: tokio::sync::Mutex<()>,
-    /// The roster version guarded by `push_lock`.
+    /// The roster version guarded by `roster_push_lock`.
     pushed_version: Arc<tokio::sync::Mutex<Option<i64>>>,
     /// The [shared bytes](crate::SHARED_INBOX_BYTES) currently used by the account's inboxes.
     pub(crate) inbox_bytes: Arc<AtomicUsize>,
@@ -95,8 +95,8 @@ pub struct Account {
     min_credentials_version: AtomicI64,
 }
 
-/// Guard that orders an account's roster and blocklist pushes. See [`Account::push_lock`].
-pub type PushLock = tokio::sync::OwnedMutexGuard<Option<i64>>;
+/// Guard that orders an account's roster and blocklist pushes. See [`Account::roster_push_lock`].
+pub type RosterPushLock = tokio::sync::OwnedMutexGuard<Option<i64>>;
 
 impl Account {
     /// Creates an account whose profile is not loaded yet.
@@ -116,8 +116,8 @@ impl Account {
             invalidations: AtomicU64::new(0),
             invalidations_at_load: AtomicU64::new(0),
             in_flight: Arc::default(),
-            last_waiting: AtomicI64::new(0),
-            has_waiting: AtomicBool::new(true),
+            last_offline_id: AtomicI64::new(0),
+            has_offline_messages: AtomicBool::new(true),
             offline_generation: AtomicU32::new(0),
             replay_scheduled: AtomicBool::new(false),
             cluster_state: None,
@@ -264,55 +264,58 @@ impl Account {
         self.profile.get()
     }
 
-    /// Returns whether the account may see the presence of the JID `bare`, through its own roster or a shared group.
-    /// All such checks must go through this method.
+    /// Returns whether the account may see the presence of the JID `bare_jid`, through its own roster or a shared
+    /// group. All such checks must go through this method.
     #[must_use]
-    pub fn can_see_presence(&self, bare: &str) -> bool {
+    pub fn can_see_presence(&self, bare_jid: &str) -> bool {
         self.loaded_profile()
-            .is_some_and(|profile| profile.contacts().has_subscription_to(bare))
-            || self.check_shared_groups(|sharing| sharing.current().sees(self.jid.as_str(), bare))
+            .is_some_and(|profile| profile.contacts().has_subscription_to(bare_jid))
+            || self.check_shared_groups(|sharing| sharing.current().sees(self.jid.as_str(), bare_jid))
     }
 
-    /// Returns whether the JID `bare` may see the account's presence, through the account's roster or a shared group.
-    /// All such checks must go through this method.
+    /// Returns whether the JID `bare_jid` may see the account's presence, through the account's roster or a shared
+    /// group. All such checks must go through this method.
     #[must_use]
-    pub fn shares_presence_with(&self, bare: &str) -> bool {
+    pub fn shares_presence_with(&self, bare_jid: &str) -> bool {
         self.loaded_profile()
-            .is_some_and(|profile| profile.contacts().has_subscription_from(bare))
-            || self.check_shared_groups(|sharing| sharing.sees(bare, self.jid.as_str()))
+            .is_some_and(|profile| profile.contacts().has_subscription_from(bare_jid))
+            || self.check_shared_groups(|sharing| sharing.sees(bare_jid, self.jid.as_str()))
     }
 
-    /// Returns whether `bare` is a [contact](crate::Trust::Contact) of the account. Lock-free for JIDs in the roster.
+    /// Returns whether `bare_jid` is a [contact](crate::Trust::Contact) of the account. Lock-free for JIDs in the
+    /// roster.
     #[must_use]
-    pub fn has_contact(&self, bare: &str) -> bool {
-        let is_listed = |profile: &Profile| profile.contacts().get(bare).is_some_and(|item| item.listed);
+    pub fn has_contact(&self, bare_jid: &str) -> bool {
+        let is_listed = |profile: &Profile| profile.contacts().get(bare_jid).is_some_and(|item| item.listed);
         let own_jid = self.jid.as_str();
         self.loaded_profile().is_some_and(is_listed)
-            || self.correspondents.contains(bare)
-            || self.registered_rooms.contains(bare)
-            || self.check_shared_groups(|sharing| sharing.current().sees(own_jid, bare) || sharing.sees(bare, own_jid))
+            || self.correspondents.contains(bare_jid)
+            || self.registered_rooms.contains(bare_jid)
+            || self.check_shared_groups(|sharing| {
+                sharing.current().sees(own_jid, bare_jid) || sharing.sees(bare_jid, own_jid)
+            })
     }
 
-    /// Returns the subscriptions that shared groups create between the account and `bare`.
+    /// Returns the subscriptions that shared groups create between the account and `bare_jid`.
     #[must_use]
-    pub fn shared_subscription(&self, bare: &str) -> SharedSubscription {
+    pub fn shared_subscription(&self, bare_jid: &str) -> SharedSubscription {
         let sharing = self.sharing.as_ref();
         sharing.map_or_else(SharedSubscription::default, |sharing| {
-            sharing.current().subscription(self.jid.as_str(), bare)
+            sharing.current().subscription(self.jid.as_str(), bare_jid)
         })
     }
 
     /// Returns the contacts that shared groups add to the account's roster.
     #[must_use]
-    pub fn shared_view(&self) -> SharedRoster {
+    pub fn shared_roster(&self) -> SharedRoster {
         let sharing = self.sharing.as_ref();
         sharing.map_or_else(SharedRoster::default, |sharing| sharing.current().view(&self.jid))
     }
 
-    /// Returns a hash of the contacts that shared groups add to the roster (the account's [`SharedRoster`]), for detecting
-    /// changes.
+    /// Returns a hash of the contacts that shared groups add to the roster (the account's [`SharedRoster`]), for
+    /// detecting changes.
     #[must_use]
-    pub fn shared_fingerprint(&self) -> u64 {
+    pub fn shared_roster_fingerprint(&self) -> u64 {
         let sharing = self.sharing.as_ref();
         sharing.map_or(0, |sharing| sharing.current().fingerprint(&self.jid))
     }
@@ -434,7 +437,7 @@ impl Account {
     }
 
     /// Runs `change`, which updates the stored push registrations, then reloads them. Returns whether they changed.
-    pub async fn change_push(
+    pub async fn change_push_registrations(
         &self,
         storage: &Storage,
         change: impl Future<Output = Result<(), StorageError>>,
@@ -442,7 +445,7 @@ impl Account {
         let profile = self.profile(storage).await?;
         let _guard = self.change_lock.lock().await;
         change.await?;
-        let stored = storage.push_services().list(self.id).await.inspect_err(|_| {
+        let stored = storage.push_registrations().list(self.id).await.inspect_err(|_| {
             self.invalidate_profile();
             self.notify_peers();
         })?;
@@ -471,37 +474,37 @@ impl Account {
         self.in_flight.usage()
     }
 
-    /// Records that message `id` is waiting: it is stored, but no session has it.
-    pub fn mark_waiting(&self, id: LogId) {
-        self.last_waiting.fetch_max(id.raw(), Ordering::AcqRel);
-        self.set_has_waiting(true);
+    /// Records that message `id` is in the offline queue: it is stored, but no session has it.
+    pub fn mark_queued_offline(&self, id: LogId) {
+        self.last_offline_id.fetch_max(id.raw(), Ordering::AcqRel);
+        self.set_has_offline_messages(true);
     }
 
     /// Returns whether there may be stored messages beyond those counted by [`Self::in_flight_usage`].
     #[must_use]
-    pub fn may_have_waiting(&self) -> bool {
-        self.has_waiting.load(Ordering::Acquire) || self.in_flight.has_copies()
+    pub fn may_have_offline_messages(&self) -> bool {
+        self.has_offline_messages.load(Ordering::Acquire) || self.in_flight.has_copies()
     }
 
-    pub(crate) fn set_has_waiting(&self, has_waiting: bool) {
-        if has_waiting {
+    pub(crate) fn set_has_offline_messages(&self, has_offline_messages: bool) {
+        if has_offline_messages {
             self.bump_offline_generation();
         }
-        self.has_waiting.store(has_waiting, Ordering::Release);
+        self.has_offline_messages.store(has_offline_messages, Ordering::Release);
     }
 
     pub(crate) fn bump_offline_generation(&self) {
         self.offline_generation.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Returns a counter that changes whenever the log may have gained a waiting message.
+    /// Returns a counter that changes whenever the log may have gained an offline message.
     pub(crate) fn offline_generation(&self) -> u32 {
         self.offline_generation.load(Ordering::Acquire)
     }
 
-    /// Returns the latest row passed to [`Self::mark_waiting`], even if it has since been delivered.
-    pub(crate) fn last_waiting(&self) -> Option<LogId> {
-        match self.last_waiting.load(Ordering::Acquire) {
+    /// Returns the latest row passed to [`Self::mark_queued_offline`], even if it has since been delivered.
+    pub(crate) fn last_offline_id(&self) -> Option<LogId> {
+        match self.last_offline_id.load(Ordering::Acquire) {
             0 => None,
             raw => Some(LogId::from_raw(raw)),
         }
@@ -523,7 +526,7 @@ impl Account {
     ///
     /// The guarded value is the roster version up to which this node has pushed all changes, or `None` if no local
     /// session receives pushes.
-    pub async fn push_lock(&self) -> PushLock {
+    pub async fn roster_push_lock(&self) -> RosterPushLock {
         self.pushed_version.clone().lock_owned().await
     }
 
@@ -545,7 +548,7 @@ impl Account {
     }
 
     /// Acquires the lock on the account's stored messages. It must be held to store a message, to return an undelivered
-    /// one to the waiting state, or to replay messages. Otherwise, messages could be missed or reordered.
+    /// one to the offline queue, or to replay messages. Otherwise, messages could be missed or reordered.
     pub async fn delivery_lock(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.delivery_lock.lock().await
     }
@@ -553,7 +556,7 @@ impl Account {
     /// Returns the log IDs of the messages that were forwarded to `node` and are still in flight there, in ascending
     /// order.
     #[must_use]
-    pub fn rows_sent_to(&self, node: u64) -> Vec<LogId> {
+    pub fn messages_in_flight_to(&self, node: u64) -> Vec<LogId> {
         self.in_flight.sent_to(node)
     }
 }

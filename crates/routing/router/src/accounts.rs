@@ -70,8 +70,8 @@ impl Cache {
         }
     }
 
-    fn get(&mut self, bare: &str) -> Option<Arc<Account>> {
-        let entry = self.accounts.get_mut(bare)?;
+    fn get(&mut self, bare_jid: &str) -> Option<Arc<Account>> {
+        let entry = self.accounts.get_mut(bare_jid)?;
         self.access_count += 1;
         entry.last_use = self.access_count;
         Some(entry.account.clone())
@@ -206,8 +206,8 @@ impl Accounts {
     }
 
     /// Returns the account with this bare JID if it is cached.
-    pub fn get_cached(&self, bare: &str) -> Option<Arc<Account>> {
-        self.cache.lock().get(bare)
+    pub fn get_cached(&self, bare_jid: &str) -> Option<Arc<Account>> {
+        self.cache.lock().get(bare_jid)
     }
 
     /// Returns all cached accounts.
@@ -268,7 +268,7 @@ impl Accounts {
     pub fn invalidate_account(&self, account: &Jid) {
         self.invalidate_local(account);
         let account = account.bare_str();
-        self.cluster_state.send_all(&Frame::ForgetAccount { account });
+        self.cluster_state.send_all(&Frame::EvictAccount { account });
     }
 }
 

@@ -81,7 +81,7 @@ impl Admission {
             Some(_) if sender.trust.is_stranger() && session.is_solicited_response(stanza) => RESPONSES,
             Some(limit) => limit,
         };
-        let Err(full) = session.inbox.admit(limit, self.quota_key(&sender, stanza), size) else {
+        let Err(exceeded) = session.inbox.admit(limit, self.quota_key(&sender, stanza), size) else {
             return FilterResult::Continue;
         };
 
@@ -91,7 +91,7 @@ impl Admission {
         // exempt because the client may have requested them. Contacts are exempt because they are only rejected when
         // the client is far behind, which need not be their fault.
         let is_response = matches!(stanza.kind, Kind::Iq(kind) if !kind.is_request());
-        if sender.trust.is_stranger() && full == BudgetExceeded::Quota && !is_response {
+        if sender.trust.is_stranger() && exceeded == BudgetExceeded::Quota && !is_response {
             self.abuse_control.record_limit_hit(&sender.jid, &INBOX);
         }
         rejection_error(sender.trust, stanza).map_or(FilterResult::Drop, FilterResult::Reject)
@@ -102,7 +102,7 @@ impl Admission {
     /// Otherwise, the client would never learn that it has missed a message. The removal notice lets it rejoin and
     /// catch up from the room's archive.
     pub(crate) fn admit_or_leave_room(&self, router: &Arc<Router>, session: &Session, stanza: &Stanza) -> FilterResult {
-        if !self.device_hooks.is_wanted(session, stanza) {
+        if !self.device_hooks.should_deliver(session, stanza) {
             return FilterResult::Drop;
         }
         let decision = self.admit(session, stanza);

@@ -146,10 +146,10 @@ impl Replayer {
             match session.inbox.remaining() {
                 // The session repeats the request when its client reconnects.
                 remaining if !session.stats.is_connected() => return session.inbox.set_remaining(remaining),
-                RemainingMessages::Rows(after) if session.accepts_messages() => {
+                RemainingMessages::After(after) if session.accepts_messages() => {
                     return self.replay_page(router, session, after).await;
                 }
-                RemainingMessages::Rows(_) => session.inbox.set_remaining(RemainingMessages::Nothing),
+                RemainingMessages::After(_) => session.inbox.set_remaining(RemainingMessages::Nothing),
                 RemainingMessages::Nothing | RemainingMessages::Unknown => return,
             }
         }
@@ -175,10 +175,10 @@ impl Replayer {
             .is_log_readable
             .load(Ordering::Relaxed)
             .then(|| HoldGuard::new(session));
-        session.account.set_has_waiting(false);
+        session.account.set_has_offline_messages(false);
         let outcome = feature.replay_messages(&router.context(), session, after).await;
         if outcome != ReplayOutcome::Complete || session.inbox.is_closed() {
-            session.account.set_has_waiting(true);
+            session.account.set_has_offline_messages(true);
         }
         self.is_log_readable
             .store(outcome != ReplayOutcome::Failed, Ordering::Relaxed);
@@ -187,7 +187,7 @@ impl Replayer {
         let is_new_wait = session.inbox.remaining() != RemainingMessages::Unknown;
         session.inbox.set_remaining(match outcome {
             ReplayOutcome::Complete | ReplayOutcome::Failed => RemainingMessages::Nothing,
-            ReplayOutcome::Partial(last) => RemainingMessages::Rows(Some(last)),
+            ReplayOutcome::Partial(last) => RemainingMessages::After(Some(last)),
             ReplayOutcome::AwaitingPeer => RemainingMessages::Unknown,
         });
         if outcome == ReplayOutcome::AwaitingPeer && is_new_wait {
@@ -201,7 +201,7 @@ impl Replayer {
         let mut others = sessions
             .iter()
             .filter(|other| other.generation != session.generation && other.accepts_messages());
-        others.any(|other| other.stats.is_connected() && matches!(other.inbox.remaining(), RemainingMessages::Rows(_)))
+        others.any(|other| other.stats.is_connected() && matches!(other.inbox.remaining(), RemainingMessages::After(_)))
     }
 
     /// Offers the stored messages to each of the account's sessions in order of priority, with disconnected sessions
@@ -228,7 +228,9 @@ impl Replayer {
     /// Requeues stored messages that were in flight to `session` but never reached its client. They are replayed to the
     /// account's other sessions, or remain stored if there are none.
     pub(crate) async fn requeue_messages(&self, router: &Arc<Router>, session: &Session, log_ids: &[LogId]) {
-        log_ids.iter().for_each(|log_id| session.account.mark_waiting(*log_id));
+        log_ids
+            .iter()
+            .for_each(|log_id| session.account.mark_queued_offline(*log_id));
         self.forwarder.unlock_messages(session, log_ids);
         self.trigger_replay(router, &session.account).await;
     }

@@ -50,8 +50,8 @@ pub(crate) const DISPLACE_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_ATTEMPTS: usize = 8;
 
 impl Router {
-    /// Binds a new session of `account` to the JID `full`. If the account is at its session limit, the session that has
-    /// been disconnected the longest is closed.
+    /// Binds a new session of `account` to the JID `full_jid`. If the account is at its session limit, the session that
+    /// has been disconnected the longest is closed.
     ///
     /// # Errors
     /// - `conflict` if the resource is in use and `policy` keeps the existing session.
@@ -61,11 +61,11 @@ impl Router {
     pub async fn bind(
         self: &Arc<Self>,
         account: &Arc<Account>,
-        full: Jid,
+        full_jid: Jid,
         client: ClientInfo,
         policy: ConflictPolicy,
     ) -> Result<Arc<Session>, StanzaError> {
-        let session = self.session_table.new_session(full, account, client);
+        let session = self.session_table.new_session(full_jid, account, client);
         let mut binding = Binding::new(self, session);
         for attempts_left in (0..MAX_ATTEMPTS).rev() {
             let (blocker, policy) = match binding.attempt().await {
@@ -246,15 +246,15 @@ impl Drop for Binding<'_> {
         let peers = router.cluster_state().peers();
         let withdrawal = is_published.then(|| peers.withdraw(session.jid.clone(), session.generation));
         // Stanzas for the full JID may have arrived already.
-        let waiting = session.inbox.close_and_take();
-        if withdrawal.is_none() && waiting.is_empty() {
+        let queued = session.inbox.close_and_take();
+        if withdrawal.is_none() && queued.is_empty() {
             return;
         }
         self.router.cluster_state().spawn(async move {
             if let Some(withdrawal) = withdrawal {
                 withdrawal.await;
             }
-            router.reroute_queued(&session, waiting, 0).await;
+            router.reroute_queued(&session, queued, 0).await;
         });
     }
 }

@@ -16,13 +16,13 @@ pub use crate::{
 /// Dispatches stanzas from the server's end-to-end self-test (`hearth self-test`) directly, so that they skip the
 /// remaining sender-side stages.
 pub fn isolate_self_test<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
-    let Some(sender) = flow.sender.filter(|sender| sender.account.is_self_test) else {
+    let Some(sender) = flow.sender_session.filter(|sender| sender.account.is_self_test) else {
         return Verdict::Continue;
     };
     if let Err(error) = check_self_test(router, sender, &flow.stanza) {
         return Verdict::Reject(error);
     }
-    note_recipient(flow);
+    record_recipient(flow);
     Verdict::wait(async move { router.dispatch(flow).await.map(|()| false) })
 }
 
@@ -33,13 +33,13 @@ pub fn sender_filters<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Ve
 
 /// Records the recipient if the stanza reveals the client's full JID to it.
 pub fn remember_recipient<'a>(_router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
-    note_recipient(flow);
+    record_recipient(flow);
     Verdict::Continue
 }
 
 /// Records that the user has written to a JID outside the roster, so that replies count as coming from a contact.
 pub fn remember_correspondent<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
-    router.correspondents.note_correspondent(flow);
+    router.correspondents.record_correspondent(flow);
     Verdict::Continue
 }
 
@@ -50,7 +50,7 @@ pub fn archive_and_copy<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> 
 
 /// Consumes the response to a request that this server has sent.
 pub fn take_response<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
-    if router.own_requests.take_response(&flow.stanza) {
+    if router.request_tracker.take_response(&flow.stanza) {
         Verdict::Stop
     } else {
         Verdict::Continue
@@ -101,8 +101,8 @@ fn check_self_test(router: &Router, sender: &Session, stanza: &Stanza) -> Result
 ///
 /// Subscription stanzas do not, since they are sent from the bare JID. Nor do IQs to another user's bare JID, which the
 /// server handles. The client's own host is never recorded.
-fn note_recipient(flow: &Flow<'_>) {
-    let (Some(sender), Some(to)) = (flow.sender, &flow.stanza.to) else {
+fn record_recipient(flow: &Flow<'_>) {
+    let (Some(sender), Some(to)) = (flow.sender_session, &flow.stanza.to) else {
         return;
     };
     if to.as_str() == sender.jid.domain() {
@@ -122,7 +122,7 @@ fn note_recipient(flow: &Flow<'_>) {
 /// Archives a message for its sender and sends carbons to the sender's other clients. Messages to the sender's own
 /// account are skipped, because they are archived and copied on receipt.
 fn record_sent_message(router: &Arc<Router>, flow: &Flow<'_>) -> Result<(), StanzaError> {
-    let (Kind::Message(_), Some(sender), Some(to)) = (flow.stanza.kind, flow.sender, &flow.stanza.to) else {
+    let (Kind::Message(_), Some(sender), Some(to)) = (flow.stanza.kind, flow.sender_session, &flow.stanza.to) else {
         return Ok(());
     };
     let account = &sender.account;

@@ -111,7 +111,7 @@ pub(crate) fn should_copy_received(stanza: &Stanza, session: Option<&Session>) -
 }
 
 /// Returns the row ID of the offline message wrapped in a `<received/>` carbon, taken from the message's stanza ID.
-pub(crate) fn original_row(copy: &Stanza) -> Option<LogId> {
+pub(crate) fn original_log_id(copy: &Stanza) -> Option<LogId> {
     if !copy.has("received", ns::CARBONS) {
         return None;
     }
@@ -188,12 +188,15 @@ impl Carbons {
         }
         // Exclude clients that have become available in the meantime, because they received the original.
         let _lock = account.delivery_lock().await;
-        let sender = flow.sender.map(|sender| &sender.jid);
+        let sender = flow.sender_session.map(|sender| &sender.jid);
         let carbons = self.copy_to_devices(router, account, Carbon::Received, &flow.stanza, row, |jid, priority| {
             sender == Some(jid) || priority.is_some_and(|priority| priority >= 0)
         });
-        carbons.local.iter().for_each(|session| flow.note_reached(&session.jid));
-        carbons.remote.iter().for_each(|entry| flow.note_reached(&entry.jid));
+        carbons
+            .local
+            .iter()
+            .for_each(|session| flow.record_reached(&session.jid));
+        carbons.remote.iter().for_each(|entry| flow.record_reached(&entry.jid));
     }
 
     /// Sends carbons to the account's other clients, and returns whether there were any recipients.

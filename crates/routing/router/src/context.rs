@@ -117,16 +117,16 @@ impl Context {
     ///
     /// # Errors
     /// Fails if the database is unavailable.
-    pub async fn find_account(&self, bare: &Jid) -> Result<Option<Arc<Account>>, StorageError> {
-        self.router.accounts().find(bare).await
+    pub async fn find_account(&self, bare_jid: &Jid) -> Result<Option<Arc<Account>>, StorageError> {
+        self.router.accounts().find(bare_jid).await
     }
 
-    /// Returns whether the local account `bare` has blocked `other`, or `false` if the account does not exist.
+    /// Returns whether the local account `bare_jid` has blocked `other`, or `false` if the account does not exist.
     ///
     /// # Errors
     /// Fails if the database is unavailable.
-    pub async fn has_blocked(&self, bare: &Jid, other: &Jid) -> Result<bool, StorageError> {
-        let Some(account) = self.find_account(bare).await? else {
+    pub async fn has_blocked(&self, bare_jid: &Jid, other: &Jid) -> Result<bool, StorageError> {
+        let Some(account) = self.find_account(bare_jid).await? else {
             return Ok(false);
         };
         let profile = account.profile(self.storage()).await?;
@@ -275,8 +275,8 @@ impl Context {
 
     /// Returns whether this full JID is bound on any node.
     #[must_use]
-    pub fn is_bound(&self, full: &Jid) -> bool {
-        self.router.session_table.is_bound(full)
+    pub fn is_bound(&self, full_jid: &Jid) -> bool {
+        self.router.session_table.is_bound(full_jid)
     }
 
     /// Makes a session available, delivering its stored messages ahead of new ones.
@@ -285,11 +285,11 @@ impl Context {
     }
 
     /// Immediately closes the sessions whose access a committed change has revoked, except for the local session whose
-    /// generation is `spared`. See [`AccessControl::access_changed`](crate::AccessControl::access_changed).
-    pub async fn access_changed(&self, account: &Account, spared: Option<u64>) {
+    /// generation is `exempt_session`. See [`AccessControl::access_changed`](crate::AccessControl::access_changed).
+    pub async fn access_changed(&self, account: &Account, exempt_session: Option<u64>) {
         self.router
             .access
-            .access_changed(&account.jid, account.id, spared)
+            .access_changed(&account.jid, account.id, exempt_session)
             .await;
     }
 
@@ -321,7 +321,7 @@ impl Context {
     /// Returns whether this node is clustered and has the lowest ID of all live nodes. Used to pick a single node to
     /// act on an event that every node observes.
     #[must_use]
-    pub fn is_first_node(&self) -> bool {
+    pub fn has_lowest_node_id(&self) -> bool {
         !self.is_standalone() && self.nodes().iter().all(|node| *node > self.node())
     }
 
@@ -340,11 +340,11 @@ impl Context {
 
     /// Returns the node that owns the session with this full JID.
     #[must_use]
-    pub fn session_node(&self, full: &Jid) -> Option<u64> {
+    pub fn session_node(&self, full_jid: &Jid) -> Option<u64> {
         let cluster_state = self.router.cluster_state();
-        let find = || match self.router.directory().find(full) {
+        let find = || match self.router.directory().find(full_jid) {
             Some(_) => Some(cluster_state.me()),
-            None => cluster_state.remote_sessions.find(full).map(|entry| entry.node),
+            None => cluster_state.remote_sessions.find(full_jid).map(|entry| entry.node),
         };
         // Retry once, because a session that is moving between nodes can briefly be missing from both the local and the
         // remote session table.
@@ -418,7 +418,7 @@ impl Context {
     /// Returns whether the stanza's sender or [initiator](crate::Flow::initiator) is a guest, even one that has since
     /// left.
     pub async fn is_caused_by_guest(&self, flow: &crate::Flow<'_>) -> bool {
-        if let Some(sender) = flow.sender {
+        if let Some(sender) = flow.sender_session {
             return sender.account.is_anonymous;
         }
         let may_be_guest =
@@ -451,7 +451,7 @@ impl Context {
     /// Fails if the recipient returns an error or the request times out.
     pub async fn request(&self, iq: Stanza, timeout: Duration) -> Result<Stanza, RequestError> {
         self.router
-            .own_requests
+            .request_tracker
             .request_for(&self.router, iq, timeout, self.initiator.clone())
             .await
     }

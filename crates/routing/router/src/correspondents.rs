@@ -134,8 +134,8 @@ impl CorrespondentLog {
     }
 
     /// Records the recipient of a client's stanza as a correspondent if the user deliberately contacted a stranger.
-    pub(crate) fn note_correspondent(&self, flow: &Flow<'_>) {
-        let (Some(session), Some(to)) = (flow.sender, &flow.stanza.to) else {
+    pub(crate) fn record_correspondent(&self, flow: &Flow<'_>) {
+        let (Some(session), Some(to)) = (flow.sender_session, &flow.stanza.to) else {
             return;
         };
         let account = &session.account;

@@ -19,7 +19,7 @@ use crate::{
     MessageEvents, MessageLog, Point, Replayer, Router, SessionTable, Step, Tracer, UndeliveredMessage,
     carbons::Carbons, expects_response, message_rules::should_store,
 };
-use deduplication::RepeatTracker;
+use deduplication::DuplicateTracker;
 use live::DeliveryOutcome;
 use recipients::Route;
 
@@ -38,7 +38,7 @@ pub(crate) struct MessageDelivery {
     message_log: Arc<MessageLog>,
     carbons: Arc<Carbons>,
     replayer: Arc<Replayer>,
-    repeats: RepeatTracker,
+    duplicates: DuplicateTracker,
 }
 
 impl MessageDelivery {
@@ -65,13 +65,13 @@ impl MessageDelivery {
             message_log: message_log.clone(),
             carbons: carbons.clone(),
             replayer: replayer.clone(),
-            repeats: RepeatTracker::default(),
+            duplicates: DuplicateTracker::default(),
         }
     }
 
     /// Delivers a message. One without a `to` attribute goes to the sender's own account (RFC 6120 §10.3.1).
     pub(crate) async fn deliver_message(&self, router: &Arc<Router>, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
-        let to = match (&flow.stanza.to, flow.sender) {
+        let to = match (&flow.stanza.to, flow.sender_session) {
             (Some(to), _) => to.clone(),
             (None, Some(sender)) => sender.account.jid.clone(),
             (None, None) => return Ok(()),
@@ -113,9 +113,9 @@ impl MessageDelivery {
             return Ok(());
         }
 
-        flow.fingerprint = self.repeats.fingerprint(flow, to);
+        flow.fingerprint = self.duplicates.fingerprint(flow, to);
         if let Some(account) = &account
-            && self.deliver_repeat(router, flow, account, to)
+            && self.deliver_duplicate(router, flow, account, to)
         {
             return Ok(());
         }
@@ -143,7 +143,7 @@ impl MessageDelivery {
                     .log()
                     .publish(self.message_events.offline_event(&flow.stanza, row));
                 account.in_flight().abandon(row);
-                account.mark_waiting(row);
+                account.mark_queued_offline(row);
                 flow.finish_delivery(router, &account);
                 self.replayer.trigger_replay(router, &account).await;
                 Ok(())
@@ -173,7 +173,7 @@ impl MessageDelivery {
         }
 
         match feature
-            .check_quota(&router.context(), account, &flow.stanza, flow.sender)
+            .check_quota(&router.context(), account, &flow.stanza, flow.sender_session)
             .await
         {
             FilterResult::Continue => {
@@ -233,7 +233,7 @@ impl MessageDelivery {
 
         let row = stored?;
         if let Some(row) = row {
-            self.repeats.add_first(flow, row, std::iter::empty());
+            self.duplicates.add_first(flow, row, std::iter::empty());
         }
         if let Some(account) = account {
             self.carbons.copy_undelivered(router, flow, &account, row).await;

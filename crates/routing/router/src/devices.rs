@@ -20,17 +20,17 @@ use crate::{
 /// block.
 #[async_trait]
 pub trait DeviceHooks: Any + Send + Sync {
-    /// Queues a new stanza for the session. Implementations must call `put` exactly once and return its result.
+    /// Queues a new stanza for the session. Implementations must call `enqueue` exactly once and return its result.
     fn queue(
         &self,
         router: &Arc<Router>,
         session: &Arc<Session>,
         delivery: Delivery,
-        put: &dyn Fn(Delivery) -> Result<(), EnqueueError>,
+        enqueue: &dyn Fn(Delivery) -> Result<(), EnqueueError>,
     ) -> Result<(), EnqueueError>;
 
     /// Returns whether the session should receive a stanza that is not stored in the message log.
-    fn is_wanted(&self, session: &Session, stanza: &Stanza) -> bool;
+    fn should_deliver(&self, session: &Session, stanza: &Stanza) -> bool;
 
     /// Called when a peer forwards a stanza for the session. The stanza is queued once the returned future completes.
     fn inspect_forwarded<'a>(&'a self, session: &'a Session, stanza: &'a Stanza) -> Option<BoxFuture<'a, ()>>;
@@ -114,8 +114,8 @@ pub trait DeviceState: Any + std::fmt::Debug + Send + Sync {
     /// See [`Session::confirm`].
     fn confirm(&self, delivery: &Delivery);
 
-    /// See [`Session::has_unconfirmed`].
-    fn has_unconfirmed(&self) -> bool;
+    /// See [`Session::has_pending_push`].
+    fn has_pending_push(&self) -> bool;
 
     /// Called when the client reconnects.
     fn reconnected(&self);
@@ -130,7 +130,7 @@ pub trait DeviceState: Any + std::fmt::Debug + Send + Sync {
     fn joined_rooms(&self) -> Vec<JoinedRoom>;
 
     /// Returns whether a joined room has revealed the session's full JID to the stranger `sender`.
-    fn is_shown_to(&self, sender: &Jid) -> bool;
+    fn is_jid_revealed_to(&self, sender: &Jid) -> bool;
 
     /// Returns the bare JIDs of all strangers to whom a room has revealed the session's full JID.
     fn room_viewers(&self) -> Vec<String>;
@@ -160,8 +160,8 @@ impl Session {
 
     /// Returns whether an unacknowledged stanza will wake the device unless the client acks it soon.
     #[must_use]
-    pub fn has_unconfirmed(&self) -> bool {
-        self.device.get().is_some_and(|device| device.has_unconfirmed())
+    pub fn has_pending_push(&self) -> bool {
+        self.device.get().is_some_and(|device| device.has_pending_push())
     }
 
     /// Returns whether the session will hibernate if it loses its connection.
@@ -185,8 +185,10 @@ impl Session {
     }
 
     /// Returns whether a room has revealed the session's full JID to the stranger `sender`.
-    pub(crate) fn is_shown_to(&self, sender: &Jid) -> bool {
-        self.device.get().is_some_and(|device| device.is_shown_to(sender))
+    pub(crate) fn is_jid_revealed_to(&self, sender: &Jid) -> bool {
+        self.device
+            .get()
+            .is_some_and(|device| device.is_jid_revealed_to(sender))
     }
 
     /// Returns the bare JIDs of all strangers to whom a room has revealed the session's full JID.
@@ -205,14 +207,14 @@ impl Router {
         &*self.device_hooks
     }
 
-    /// Queues a new stanza with `put`, passing it through [`DeviceHooks::queue`].
+    /// Queues a new stanza with `enqueue`, passing it through [`DeviceHooks::queue`].
     pub(crate) fn enqueue_with_hooks(
         self: &Arc<Self>,
         session: &Arc<Session>,
         delivery: Delivery,
-        put: impl Fn(Delivery) -> Result<(), EnqueueError>,
+        enqueue: impl Fn(Delivery) -> Result<(), EnqueueError>,
     ) -> Result<(), EnqueueError> {
-        self.device_hooks.queue(self, session, delivery, &put)
+        self.device_hooks.queue(self, session, delivery, &enqueue)
     }
 }
 

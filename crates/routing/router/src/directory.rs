@@ -54,32 +54,32 @@ impl Default for Directory {
 }
 
 impl Directory {
-    fn shard(&self, bare: &str) -> &RwLock<HashMap<Jid, Sessions, RandomState>> {
+    fn shard(&self, bare_jid: &str) -> &RwLock<HashMap<Jid, Sessions, RandomState>> {
         use std::hash::BuildHasher;
-        let hash = self.hasher.hash_one(bare);
+        let hash = self.hasher.hash_one(bare_jid);
         &self.shards[usize::try_from(hash % SHARDS as u64).expect("index is less than SHARDS")]
     }
 
     /// Returns the sessions for a bare JID.
     #[must_use]
-    pub fn sessions(&self, bare: &str) -> Sessions {
-        self.shard(bare).read().get(bare).cloned().unwrap_or_default()
+    pub fn sessions(&self, bare_jid: &str) -> Sessions {
+        self.shard(bare_jid).read().get(bare_jid).cloned().unwrap_or_default()
     }
 
     /// Returns whether a bare JID has any session.
     #[must_use]
-    pub fn contains(&self, bare: &str) -> bool {
-        self.shard(bare).read().contains_key(bare)
+    pub fn contains(&self, bare_jid: &str) -> bool {
+        self.shard(bare_jid).read().contains_key(bare_jid)
     }
 
     /// Returns the session bound to a full JID.
     #[must_use]
-    pub fn find(&self, full: &Jid) -> Option<Arc<Session>> {
-        let shard = self.shard(full.bare_str()).read();
+    pub fn find(&self, full_jid: &Jid) -> Option<Arc<Session>> {
+        let shard = self.shard(full_jid.bare_str()).read();
         shard
-            .get(full.bare_str())?
+            .get(full_jid.bare_str())?
             .iter()
-            .find(|session| session.jid == *full)
+            .find(|session| session.jid == *full_jid)
             .cloned()
     }
 
@@ -107,9 +107,9 @@ impl Directory {
 
     /// Removes exactly this session, leaving any successor with the same full JID in place.
     pub fn remove(&self, session: &Session) {
-        let bare = session.jid.bare_str();
-        let mut shard = self.shard(bare).write();
-        if let Some(sessions) = shard.get_mut(bare) {
+        let bare_jid = session.jid.bare_str();
+        let mut shard = self.shard(bare_jid).write();
+        if let Some(sessions) = shard.get_mut(bare_jid) {
             let before = sessions.len();
             sessions.retain(|other| other.generation != session.generation);
             if sessions.len() < before {
@@ -118,7 +118,7 @@ impl Directory {
                     .fetch_sub(usize::from(!session.account.is_self_test), Ordering::Relaxed);
             }
             if sessions.is_empty() {
-                shard.remove(bare);
+                shard.remove(bare_jid);
             }
         }
     }

@@ -103,14 +103,14 @@ pub trait Feature: Any + Send + Sync {
     async fn session_ended(&self, _cx: &Context, _session: &Arc<Session>) {}
 
     /// Called after this node has joined a cluster and published the session to its peers.
-    async fn session_joined(&self, _cx: &Context, _session: &Arc<Session>) {}
+    async fn session_joined_cluster(&self, _cx: &Context, _session: &Arc<Session>) {}
 
     /// Called when a session moves to this node through stream resumption. Some peers may not have seen the move yet.
     async fn session_moved(&self, _cx: &Context, _session: &Arc<Session>) {}
 
     /// Called after the session's state is saved to the database, which allows a peer to restore the session if this
     /// node goes down.
-    async fn session_recorded(&self, _cx: &Context, _session: &Arc<Session>) {}
+    async fn session_persisted(&self, _cx: &Context, _session: &Arc<Session>) {}
 
     /// Called when remote sessions were lost with their node. Every surviving node is notified once per session.
     async fn sessions_lost(&self, _cx: &Context, _lost: &[Arc<SessionEntry>]) {}

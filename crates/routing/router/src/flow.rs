@@ -15,10 +15,10 @@ pub struct Flow<'a> {
     /// The stanza. Filters may modify it in the `Change` phase.
     pub stanza: Stanza,
     /// The local session that sent the stanza, if any.
-    pub sender: Option<&'a Arc<Session>>,
+    pub sender_session: Option<&'a Arc<Session>>,
     /// The recipient, if it is a local account. Only set on the receiving side.
     pub recipient: Option<Arc<Account>>,
-    /// See [`Flow::initiator`]. Only used if there is no `sender`.
+    /// See [`Flow::initiator`]. Only used if there is no `sender_session`.
     pub initiator: Option<Jid>,
     /// If the stanza is a notification from a local PubSub service, the user who published the item.
     pub publisher: Option<Jid>,
@@ -48,7 +48,7 @@ pub struct Flow<'a> {
     /// Set if the message was withheld because it came from an unknown sender, and is now being released to its
     /// recipient. This is the ID under which it was stored.
     pub held_id: Option<storage::LogId>,
-    /// Hash identifying a message that may arrive once per device. See `deliver::repeats`.
+    /// Hash identifying a message that may arrive once per device. See `deliver::deduplication`.
     pub(crate) fingerprint: Option<u64>,
     /// Notified of the sessions that receive the message. A stage at [`Point::Deliver`](crate::Point::Deliver) may set
     /// it.
@@ -65,12 +65,12 @@ pub struct Flow<'a> {
 type Locks = Vec<Box<dyn Send + Sync>>;
 
 impl<'a> Flow<'a> {
-    /// Creates a flow for `stanza`. `sender` is the local session that sent it, if any.
+    /// Creates a flow for `stanza`. `sender_session` is the local session that sent it, if any.
     #[must_use]
-    pub fn new(stanza: Stanza, sender: Option<&'a Arc<Session>>) -> Self {
+    pub fn new(stanza: Stanza, sender_session: Option<&'a Arc<Session>>) -> Self {
         Self {
             stanza,
-            sender,
+            sender_session,
             recipient: None,
             initiator: None,
             publisher: None,
@@ -101,7 +101,7 @@ impl<'a> Flow<'a> {
     /// notifications for subscribers.
     #[must_use]
     pub fn initiator(&self) -> Option<&Jid> {
-        self.sender
+        self.sender_session
             .map(|sender| &sender.account.jid)
             .or(self.initiator.as_ref())
     }
@@ -109,7 +109,10 @@ impl<'a> Flow<'a> {
     /// Returns the stanza's `to`, defaulting to the sender's own account (RFC 6120 §10.3).
     #[must_use]
     pub fn addressee(&self) -> Option<&Jid> {
-        self.stanza.to.as_ref().or_else(|| Some(&self.sender?.account.jid))
+        self.stanza
+            .to
+            .as_ref()
+            .or_else(|| Some(&self.sender_session?.account.jid))
     }
 
     /// Returns the [final recipients](crate::Service::final_recipients) of a stanza that a room will relay, as they
@@ -152,7 +155,7 @@ impl<'a> Flow<'a> {
     /// expect an ack.
     #[must_use]
     pub fn ack_guard(&self) -> Option<AckGuard> {
-        let guard = AckGuard::for_stanza(self.sender?, self.seq?);
+        let guard = AckGuard::for_stanza(self.sender_session?, self.seq?);
         self.pending_commits.fetch_add(1, Ordering::Relaxed);
         Some(guard)
     }
@@ -169,7 +172,7 @@ impl<'a> Flow<'a> {
 
     /// Lets a bounced stanza be acknowledged without waiting for its commits.
     pub(crate) fn release_ack(&self) {
-        if let (Some(sender), Some(number)) = (self.sender, self.seq)
+        if let (Some(sender), Some(number)) = (self.sender_session, self.seq)
             && sender
                 .pending_acks
                 .release(number, self.pending_commits.load(Ordering::Relaxed))
@@ -179,7 +182,7 @@ impl<'a> Flow<'a> {
     }
 
     /// Notifies the observer that the session with this full JID receives the message.
-    pub(crate) fn note_reached(&mut self, session: &Jid) {
+    pub(crate) fn record_reached(&mut self, session: &Jid) {
         if let Some(observer) = &mut self.observer {
             observer.reached(session);
         }
@@ -213,7 +216,7 @@ pub struct Request {
     /// Handle for accessing storage and sessions, and for sending stanzas.
     pub cx: Context,
     /// The local session that sent the request, or `None` for a remote sender.
-    pub sender: Option<Arc<Session>>,
+    pub sender_session: Option<Arc<Session>>,
     /// Kind of recipient.
     pub to: To,
     /// The target account, or `None` if the request is addressed to a host or the account does not exist.
@@ -267,7 +270,7 @@ impl Request {
     /// Returns whether the sender is one of the target account's own clients.
     #[must_use]
     pub fn is_own(&self) -> bool {
-        match (&self.sender, &self.account) {
+        match (&self.sender_session, &self.account) {
             (Some(sender), Some(account)) => sender.account.jid == account.jid,
             _ => false,
         }

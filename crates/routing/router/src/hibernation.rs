@@ -23,7 +23,7 @@ pub trait Hibernation: Send + Sync {
         &self,
         router: &Arc<Router>,
         session: &Arc<Session>,
-        stream: LostStream<'_>,
+        stream: DisconnectedStream<'_>,
     ) -> Box<dyn HibernatedSession>;
 
     /// Finds the hibernating session for a stream that could not be resumed. `h` is the number of stanzas that the
@@ -37,7 +37,7 @@ pub trait Hibernation: Send + Sync {
     ) -> Option<HibernatedStream>;
 
     /// Assigns a device's push registrations to its session, including those made under `former_resource`.
-    async fn assign_push(
+    async fn assign_push_registrations(
         &self,
         router: &Arc<Router>,
         session: &Session,
@@ -76,7 +76,7 @@ pub trait HibernatedSession: Send {
 }
 
 /// A stream that has just lost its connection.
-pub struct LostStream<'a> {
+pub struct DisconnectedStream<'a> {
     /// Number of stanzas handled from the client, if known.
     pub handled: Option<u32>,
     /// Number of stanzas that the client has acknowledged, modulo 2³².

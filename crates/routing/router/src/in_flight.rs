@@ -110,7 +110,7 @@ impl State {
         Some(entry)
     }
 
-    fn note_returned(&mut self, row: LogId, origins: &Origins) {
+    fn record_returned(&mut self, row: LogId, origins: &Origins) {
         if !origins.is_empty() {
             self.returned_rows.insert(row);
         }
@@ -261,7 +261,7 @@ impl InFlight {
         }
         for (row, origins) in &freed {
             state.remove(*row);
-            state.note_returned(*row, origins);
+            state.record_returned(*row, origins);
         }
         state.copies.entry(session).or_default().append(&mut copies);
         freed
@@ -318,7 +318,7 @@ impl InFlight {
         }
         let origins = state.remove(row).map(|entry| entry.origins).unwrap_or_default();
         if !is_acknowledged {
-            state.note_returned(row, &origins);
+            state.record_returned(row, &origins);
         } else if !origins.is_empty() {
             self.block(row);
         }

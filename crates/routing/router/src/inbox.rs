@@ -7,7 +7,7 @@
 //!
 //! - `queue` has the stanzas that the session reads next.
 //! - `overflow` has those that did not fit. Stored messages *spill* to the log: only their row IDs are kept, and the
-//!   rows are read back once `queue` is empty ([`InboxEvent::Rows`]).
+//!   rows are read back once `queue` is empty ([`InboxEvent::NeedsRefill`]).
 //! - `held` has new messages that must wait until the stored ones are replayed.
 //! - `deferred_remote` has messages from peers that must wait until older rows are replayed (`peers::backlog`).
 //! - `deferred_direct` has stanzas for a session that just moved to this node, until its old node has forwarded
@@ -36,7 +36,7 @@ use tokio::sync::{Notify, Semaphore};
 pub(crate) use class_limits::ClassLimit;
 use deferred::DeferredQueue;
 pub use deferred::InboxEntry;
-pub(crate) use deferred::split_rows;
+pub(crate) use deferred::partition_stored;
 pub use delivery::{Delivery, EnqueueError};
 use held::HeldMessages;
 pub(crate) use held::RemainingMessages;
@@ -97,7 +97,7 @@ struct State {
     /// `class_limits`.
     sender_usage: BTreeMap<(ClassLimit, u64), u64>,
     /// Rows received from strangers (senders who are not contacts) since the inbox was last empty.
-    stranger_rows: BTreeSet<LogId>,
+    stranger_message_ids: BTreeSet<LogId>,
 }
 
 /// An event returned by polling an inbox.
@@ -105,8 +105,8 @@ struct State {
 pub enum InboxEvent {
     /// The next stanzas were moved to the given buffer, in order. The buffer stays empty after [`Inbox::notify`].
     Stanzas,
-    /// Only message log rows remain. Read them with [`crate::Router::read_overflow`].
-    Rows,
+    /// The remaining messages are in the message log. Read them with [`crate::Router::read_overflow`].
+    NeedsRefill,
     /// The session must close.
     Close(StreamError),
 }
@@ -152,7 +152,7 @@ impl Inbox {
     #[must_use]
     pub fn is_overflowing(&self) -> bool {
         let state = self.state.lock();
-        !state.overflow.is_empty() || state.held.has_rows()
+        !state.overflow.is_empty() || state.held.has_more_pages()
     }
 
     /// Queues a stanza. If the queue is nearly full, a stored message spills to the message log.
@@ -166,10 +166,10 @@ impl Inbox {
             return Err(EnqueueError::Closed(delivery));
         }
 
-        let space = state.stanza_limit(self.capacity);
+        let stanza_limit = state.stanza_limit(self.capacity);
         let max_bytes = state.max_bytes();
         let should_spill = state.should_spill(&delivery, self.capacity);
-        state.note_stranger(&delivery);
+        state.track_if_from_stranger(&delivery);
         let State {
             queue,
             overflow,
@@ -178,10 +178,10 @@ impl Inbox {
             ..
         } = &mut *state;
         let result = match deferred_direct {
-            Some(deferred_direct) => deferred_direct.try_push(delivery, space),
-            None if held.must_wait(&delivery) => held.put(delivery, space, max_bytes),
-            None if should_spill || !overflow.is_empty() || queue.len() >= space => {
-                overflow.try_push_as_row(delivery, space.saturating_sub(queue.len()))
+            Some(deferred_direct) => deferred_direct.try_push(delivery, stanza_limit),
+            None if held.must_wait(&delivery) => held.try_push(delivery, stanza_limit, max_bytes),
+            None if should_spill || !overflow.is_empty() || queue.len() >= stanza_limit => {
+                overflow.try_push_spilling(delivery, stanza_limit.saturating_sub(queue.len()))
             }
             None => {
                 state.enqueue(delivery);
@@ -204,39 +204,40 @@ impl Inbox {
     fn close_slow(&self) {
         let mut state = self.state.lock();
         state.is_slow = true;
-        let waker = state.begin_close(slow_reader());
+        let waker = state.begin_close(slow_reader_error());
         drop(state);
         wake(waker);
     }
 
     /// Returns the rows to read next, taken from the first `limit` overflow entries.
-    pub(crate) fn next_rows(&self, limit: usize) -> Vec<LogId> {
+    pub(crate) fn next_spilled_ids(&self, limit: usize) -> Vec<LogId> {
         let state = self.state.lock();
         let rows = state.overflow.iter().take(limit).filter_map(|entry| match entry {
             InboxEntry::Stanza(_) => None,
-            InboxEntry::Row(row) => Some(*row),
+            InboxEntry::Spilled(row) => Some(*row),
         });
         rows.collect()
     }
 
-    /// Moves overflowed stanzas to the queue, stopping at the byte limit or at the first row missing from `loaded_rows`.
-    pub(crate) fn refill(&self, loaded_rows: HashMap<LogId, Stanza>) {
-        self.refill_skipping(loaded_rows, &[]);
+    /// Moves overflowed stanzas to the queue, stopping at the byte limit or at the first row missing from
+    /// `loaded_messages`.
+    pub(crate) fn refill(&self, loaded_messages: HashMap<LogId, Stanza>) {
+        self.refill_skipping(loaded_messages, &[]);
     }
 
     /// Like [`Self::refill`], but skips the rows in `removed`, which were deleted from the log.
-    pub(crate) fn refill_skipping(&self, mut loaded_rows: HashMap<LogId, Stanza>, removed: &[LogId]) {
+    pub(crate) fn refill_skipping(&self, mut loaded_messages: HashMap<LogId, Stanza>, removed: &[LogId]) {
         let mut state = self.state.lock();
         state.is_reading = false;
         let max_bytes = state.max_bytes();
         while state.queue_bytes < max_bytes
             && let Some(next) = state
                 .overflow
-                .pop_if(|row| loaded_rows.contains_key(&row) || removed.contains(&row))
+                .pop_if(|row| loaded_messages.contains_key(&row) || removed.contains(&row))
         {
             let delivery = match next {
                 InboxEntry::Stanza(delivery) => Some(delivery),
-                InboxEntry::Row(row) => loaded_rows.remove(&row).map(|stanza| Delivery::stored(stanza, row)),
+                InboxEntry::Spilled(row) => loaded_messages.remove(&row).map(|stanza| Delivery::stored(stanza, row)),
             };
             if let Some(delivery) = delivery {
                 state.enqueue(delivery);
@@ -283,11 +284,11 @@ impl Inbox {
             return Poll::Ready(InboxEvent::Close(reason));
         }
         if state.queue.is_empty() && !state.is_notified {
-            if state.needs_rows() {
-                return Poll::Ready(InboxEvent::Rows);
+            if state.try_begin_log_read() {
+                return Poll::Ready(InboxEvent::NeedsRefill);
             }
-            if state.overflow.is_empty() && !state.held.has_rows() {
-                state.stranger_rows.clear();
+            if state.overflow.is_empty() && !state.held.has_more_pages() {
+                state.stranger_message_ids.clear();
             }
             state.register_waker(cx);
             return Poll::Pending;
@@ -314,17 +315,17 @@ impl Inbox {
 
     /// Drains the inbox of a session whose task has stopped, returning the queued stanzas and the held messages
     /// separately. Both are taken under one lock, so that a concurrent replay cannot leave older messages behind.
-    pub(crate) fn take_parts(&self) -> (VecDeque<InboxEntry>, VecDeque<InboxEntry>) {
+    pub(crate) fn take_queued_and_held(&self) -> (VecDeque<InboxEntry>, VecDeque<InboxEntry>) {
         let mut state = self.state.lock();
-        let waiting = state.drain();
-        (waiting, state.take_held())
+        let queued = state.drain();
+        (queued, state.take_held())
     }
 
     /// Closes the inbox and returns all stanzas in it. The session's task calls this when it ends.
     pub fn close_and_take(&self) -> VecDeque<InboxEntry> {
-        let (mut waiting, held) = self.close_and_take_parts();
-        waiting.extend(held);
-        waiting
+        let (mut queued, held) = self.close_and_take_parts();
+        queued.extend(held);
+        queued
     }
 
     /// Closes the inbox, returning the queued stanzas and the held messages separately.
@@ -333,9 +334,9 @@ impl Inbox {
         let mut state = self.state.lock();
         state.is_closed = true;
         state.waker = None;
-        let mut waiting = state.drain();
-        waiting.extend(state.deferred_direct.take().into_iter().flatten());
-        (waiting, state.take_held())
+        let mut queued = state.drain();
+        queued.extend(state.deferred_direct.take().into_iter().flatten());
+        (queued, state.take_held())
     }
 }
 
@@ -416,7 +417,7 @@ fn wake(waker: Option<Waker>) {
 
 /// Returns the stream error for a client that reads too slowly.
 #[must_use]
-pub fn slow_reader() -> StreamError {
+pub fn slow_reader_error() -> StreamError {
     StreamError::with_text(
         protocol::StreamCondition::ResourceConstraint,
         "too many queued stanzas; the client is not reading fast enough",

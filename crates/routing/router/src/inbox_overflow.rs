@@ -21,7 +21,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl Router {
     /// Refills a session's inbox from its overflow rows, or replays the next page of stored messages if there are none.
-    /// Called on [`crate::InboxEvent::Rows`].
+    /// Called on [`crate::InboxEvent::NeedsRefill`].
     pub fn read_overflow(self: &Arc<Self>, session: &Arc<Session>) {
         let router = self.clone();
         let session = session.clone();
@@ -30,7 +30,7 @@ impl Router {
                 return router.replayer.replay_next(&router, &session).await;
             }
 
-            let mut row_ids = session.inbox.next_rows(OVERFLOW_BATCH);
+            let mut row_ids = session.inbox.next_spilled_ids(OVERFLOW_BATCH);
             let mut seen = HashSet::new();
             row_ids.retain(|row| seen.insert(*row));
             let rows = router.replayer.read_rows(&session.account, &row_ids).await;

@@ -18,7 +18,7 @@ pub const UNGUESSABLE_RESOURCE: &str = "unguessable resource";
 /// Routes an IQ. One without a `to` attribute is addressed to the sender's own account (RFC 6120 §10.3.3).
 pub(crate) async fn route(router: &Arc<Router>, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
     let Some(to) = flow.stanza.to.clone() else {
-        let own = flow.sender.map(|sender| sender.account.clone());
+        let own = flow.sender_session.map(|sender| sender.account.clone());
         return dispatch_to_feature(router, flow, &Addressee::Account(own)).await;
     };
     match to.local() {
@@ -46,10 +46,14 @@ enum Addressee {
     Account(Option<Arc<Account>>),
 }
 
-async fn find_account(router: &Arc<Router>, flow: &Flow<'_>, bare: &Jid) -> Result<Option<Arc<Account>>, StanzaError> {
-    match flow.sender {
-        Some(sender) if sender.account.jid == *bare => Ok(Some(sender.account.clone())),
-        _ => router.accounts.find_recipient(flow, bare).await,
+async fn find_account(
+    router: &Arc<Router>,
+    flow: &Flow<'_>,
+    bare_jid: &Jid,
+) -> Result<Option<Arc<Account>>, StanzaError> {
+    match flow.sender_session {
+        Some(sender) if sender.account.jid == *bare_jid => Ok(Some(sender.account.clone())),
+        _ => router.accounts.find_recipient(flow, bare_jid).await,
     }
 }
 
@@ -112,13 +116,13 @@ fn is_stranger_request(router: &Router, flow: &Flow<'_>, account: Option<&Accoun
     }
     match settings.iq_senders {
         IqSenders::Contacts => true,
-        IqSenders::Usual => is_foreign_stranger(trust, from, to),
-        IqSenders::Everybody => false,
+        IqSenders::Known => is_stranger_from_other_domain(trust, from, to),
+        IqSenders::Everyone => false,
     }
 }
 
 /// Returns whether a sender is neither trusted, nor a contact, nor a user on the recipient's host.
-pub fn is_foreign_stranger(trust: Trust, from: &Jid, to: &Jid) -> bool {
+pub fn is_stranger_from_other_domain(trust: Trust, from: &Jid, to: &Jid) -> bool {
     trust == Trust::RemoteStranger || trust == Trust::LocalStranger && from.domain() != to.domain()
 }
 
@@ -127,8 +131,8 @@ impl Session {
     /// the resource is unguessable, or was revealed by a message, directed presence or a non-anonymous room.
     pub(crate) fn is_known_to_sender(&self, request: &Stanza) -> bool {
         self.has_flag(UNGUESSABLE_RESOURCE)
-            || self.has_written_to_sender(request)
-            || request.from.as_ref().is_some_and(|from| self.is_shown_to(from))
+            || self.has_revealed_jid_to_sender(request)
+            || request.from.as_ref().is_some_and(|from| self.is_jid_revealed_to(from))
     }
 }
 
@@ -207,12 +211,12 @@ async fn dispatch_to_feature(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Add
         Addressee::Host => None,
         Addressee::Account(account) => account.clone(),
     };
-    let is_own = match (&account, flow.sender) {
+    let is_own_account = match (&account, flow.sender_session) {
         // Compare JIDs, because all guests share one account ID.
         (Some(account), Some(sender)) => account.jid == sender.account.jid,
         _ => false,
     };
-    let candidates: &[To] = match (to, is_own) {
+    let candidates: &[To] = match (to, is_own_account) {
         (Addressee::Host, _) => &[To::Host],
         (Addressee::Account(_), true) => &[To::OwnAccount, To::AnyAccount],
         (Addressee::Account(_), false) => &[To::AnyAccount],
@@ -228,7 +232,7 @@ async fn dispatch_to_feature(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Add
 
     let request = Request {
         cx: router.context_for(flow.initiator().cloned()),
-        sender: flow.sender.cloned(),
+        sender_session: flow.sender_session.cloned(),
         to,
         account,
         payload: child.to_element(),
@@ -245,7 +249,7 @@ async fn dispatch_to_feature(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Add
     }
 
     let response = flow.stanza.result(payload.as_ref());
-    match flow.sender {
+    match flow.sender_session {
         Some(session) => router.forwarder.send_to_session(session, response),
         None => flow.send(response),
     }
@@ -272,7 +276,7 @@ impl Router {
             .to(account.jid.clone());
         let request = Request {
             cx: self.context(),
-            sender: None,
+            sender_session: None,
             to: To::OwnAccount,
             account: Some(account.clone()),
             stanza: stanza.id("operator").child(&payload),

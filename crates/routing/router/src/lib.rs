@@ -102,7 +102,7 @@ use storage::Storage;
 
 pub use abuse::{AbuseControl, Blocklist};
 pub use access::AccessControl;
-pub use account::{Account, BlockedJids, Contacts, NewAccountLimits, Profile, PushLock, RegisteredRooms};
+pub use account::{Account, BlockedJids, Contacts, NewAccountLimits, Profile, RegisteredRooms, RosterPushLock};
 pub use accounts::Accounts;
 pub use admission::{Admission, removed_from_room};
 pub use async_trait::async_trait;
@@ -120,13 +120,13 @@ pub use feature::{Disco, Feature, IqPayload, IqResult, To};
 pub use features::Features;
 pub use filter::{FilterResult, Phase, Side};
 pub use flow::{Flow, Request, UndeliveredMessage};
-pub use hibernation::{HibernatedSession, HibernatedStream, Hibernation, HibernationEvent, LostStream};
+pub use hibernation::{DisconnectedStream, HibernatedSession, HibernatedStream, Hibernation, HibernationEvent};
 pub use hosts::Hosts;
 pub use inbox::{
     Delivery, EnqueueError, GUARANTEED_INBOX_BYTES, Inbox, InboxEntry, InboxEvent, InboxPermit, MAX_INBOX_BYTES,
-    SHARED_INBOX_BYTES, slow_reader,
+    SHARED_INBOX_BYTES, slow_reader_error,
 };
-pub use iq::{UNGUESSABLE_RESOURCE, is_foreign_stranger};
+pub use iq::{UNGUESSABLE_RESOURCE, is_stranger_from_other_domain};
 pub use message_events::{MessageEvents, extract_content, warrants_event};
 pub use message_rules::{
     has_readable_content, is_archive_result, is_transient, should_archive, should_copy, should_store,
@@ -222,7 +222,7 @@ pub struct Router {
     delivery: Arc<MessageDelivery>,
     transfers: Arc<Transfers>,
     inbound: Arc<Inbound>,
-    own_requests: Arc<RequestTracker>,
+    request_tracker: Arc<RequestTracker>,
     membership: Arc<Membership>,
     trace_search: Arc<TraceSearch>,
     features: Arc<Features>,
@@ -274,7 +274,7 @@ impl Router {
             &extensions.device_hooks,
             &transfers,
         ));
-        let own_requests = Arc::new(RequestTracker::new(&core));
+        let request_tracker = Arc::new(RequestTracker::new(&core));
         let membership = Arc::new(Membership::new(&core, &extensions.device_hooks));
 
         let router = Arc::new(Self {
@@ -301,7 +301,7 @@ impl Router {
             delivery,
             transfers,
             inbound,
-            own_requests,
+            request_tracker,
             membership,
             trace_search,
             blocklist: extensions.blocklist,

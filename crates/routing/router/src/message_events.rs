@@ -83,7 +83,7 @@ impl MessageEvents {
     /// Returns whether a message to a local account needs a `message.sent` event. Rooms emit their own events.
     pub(crate) fn needs_sent_event(&self, flow: &Flow<'_>) -> bool {
         self.storage.events().has_subscribers(EventType::MessageSent)
-            && flow.sender.is_none_or(|sender| !sender.account.is_self_test)
+            && flow.sender_session.is_none_or(|sender| !sender.account.is_self_test)
             && !flow.is_rerouted
             && flow.hops == 0
             && !flow.local_only

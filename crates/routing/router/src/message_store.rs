@@ -54,7 +54,7 @@ impl MessageLog {
         let stranger = sender.filter(|sender| sender.trust.is_stranger());
         let row = StoredMessage {
             is_archived,
-            stranger_quota_key: stranger
+            stranger_origin: stranger
                 .as_ref()
                 .map(|sender| self.trust_policy.origin(&sender.jid).to_owned()),
             ..StoredMessage::received(account.id, id, peer, stored_bytes(stanza))
@@ -90,7 +90,7 @@ impl MessageLog {
 
     /// Applies backpressure to the sender's stream while the write queue is backlogged.
     pub fn throttle_sender(&self, flow: &Flow<'_>) {
-        if let Some(sender) = flow.sender {
+        if let Some(sender) = flow.sender_session {
             sender.throttle(self.storage.log().backpressure_delay(flow.stanza.size()));
         }
     }

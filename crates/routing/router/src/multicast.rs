@@ -34,12 +34,12 @@ fn is_for_server(router: &Router, stanza: &Stanza) -> bool {
 
 /// Sends one copy, subject to the same filters, rate limit costs and errors as a stanza sent directly.
 async fn send_one(router: &Arc<Router>, copy: Stanza, original: &Flow<'_>) {
-    let mut flow = Flow::new(copy, original.sender);
+    let mut flow = Flow::new(copy, original.sender_session);
     flow.seq = original.seq;
     flow.initiator.clone_from(&original.initiator);
     flow.is_multicast_copy = true;
     router.tracer.begin_trace(&mut flow);
-    let outcome = match original.sender {
+    let outcome = match original.sender_session {
         Some(sender) => {
             sender.add_cost(flow.stanza.size());
             router.route_from_client(&mut flow).await

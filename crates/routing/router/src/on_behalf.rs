@@ -54,7 +54,7 @@ impl Router {
         }
         let key = request_id.clone();
         let key = key.unwrap_or_else(|| message_key(&account.jid, stanza.id.as_deref().unwrap_or_default()));
-        let pending = self.own_requests.pending.add(key, &stanza);
+        let pending = self.request_tracker.pending.add(key, &stanza);
         let pending = pending.map_err(|_| busy("too many pending requests"))?;
 
         let session = self.temporary_session(account);

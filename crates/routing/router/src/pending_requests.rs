@@ -97,7 +97,7 @@ impl Router {
     /// Fails if the recipient returns an error, no response arrives within `limit`, or too many requests are
     /// outstanding.
     pub async fn request(self: &Arc<Self>, request: Stanza, limit: Duration) -> Result<Stanza, RequestError> {
-        self.own_requests.request_for(self, request, limit, None).await
+        self.request_tracker.request_for(self, request, limit, None).await
     }
 }
 
@@ -167,7 +167,7 @@ impl RequestTracker {
             return false;
         }
         let stanza = frame::encode_stanza(stanza);
-        self.cluster_state.send(node, &Frame::Answer { stanza: &stanza });
+        self.cluster_state.send(node, &Frame::IqResponse { stanza: &stanza });
         true
     }
 

@@ -72,14 +72,14 @@ pub fn apply_policy<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verd
         return resolve_outcome(router, flow, outcome).into();
     }
 
-    if let Some(client) = flow.sender {
+    if let Some(client) = flow.sender_session {
         client.continue_in_background();
     }
     Verdict::wait(async move {
         let verdict = consult_hooks(router, policy, flow).await;
         let outcome = enforce(verdict, &mut flow.stanza);
         // If the client resumed its stream in the meantime, it will retransmit the stanza.
-        if let (Some(client), Some(number)) = (flow.sender, flow.seq)
+        if let (Some(client), Some(number)) = (flow.sender_session, flow.seq)
             && !client.pending_acks.is_current(number)
         {
             return Ok(false);
@@ -90,7 +90,7 @@ pub fn apply_policy<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verd
 
 /// Like [`apply_policy`], but skips stanzas that the blocklist is going to reject.
 pub fn apply_policy_unless_blocked<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
-    if router.blocklist().rejects(&flow.stanza) {
+    if router.blocklist().rejects_stanza(&flow.stanza) {
         return Verdict::Continue;
     }
     apply_policy(router, flow)
@@ -110,7 +110,7 @@ async fn consult_hooks(
         flow.screened_recipients = service.final_recipients(&router.context(), &flow.stanza).await?;
     }
     let view = StanzaView::new(&flow.stanza);
-    let client: Option<&Session> = flow.sender.map(AsRef::as_ref);
+    let client: Option<&Session> = flow.sender_session.map(AsRef::as_ref);
     policy
         .call_hooks(router, &view, &flow.screened_recipients, client)
         .await
@@ -138,13 +138,13 @@ fn is_rejected_silently(router: &Router, flow: &Flow<'_>) -> bool {
             .is_some_and(|to| router.trust_policy.is_relay(to))
     };
     match flow.stanza.kind {
-        Kind::Message(MessageType::Groupchat) if flow.sender.is_none() && !is_for_room() => true,
+        Kind::Message(MessageType::Groupchat) if flow.sender_session.is_none() && !is_for_room() => true,
         Kind::Message(_) => {
             let view = StanzaView::new(&flow.stanza);
             match view.content() {
                 Content::Empty | Content::Receipt => true,
                 Content::Metadata | Content::Data => !is_for_room(),
-                Content::Visible => flow.sender.is_none() && view.is_notification(),
+                Content::Visible => flow.sender_session.is_none() && view.is_notification(),
             }
         }
         _ => false,

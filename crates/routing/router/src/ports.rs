@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use protocol::{Jid, PresenceType, Stanza, StanzaError};
-use storage::{HostId, LogDirection, LogId, PushService};
+use storage::{HostId, LogDirection, LogId, PushRegistration};
 
 use crate::{Account, Context, FilterResult, Flow, Policy, ReplayOutcome, Session, Trust, UndeliveredMessage};
 
@@ -119,7 +119,7 @@ pub type MulticastCopies = Box<dyn Iterator<Item = Stanza> + Send>;
 /// Push notifications (XEP-0357).
 pub trait Push: Send + Sync {
     /// Wakes devices that did not receive, or did not acknowledge in time, a stanza that needs the user's attention.
-    fn wake_devices(&self, cx: &Context, account: &Arc<Account>, devices: &[Arc<PushService>], alert: &Alert);
+    fn wake_devices(&self, cx: &Context, account: &Arc<Account>, devices: &[Arc<PushRegistration>], alert: &Alert);
 }
 
 /// A summary of the stanzas that trigger a push notification.

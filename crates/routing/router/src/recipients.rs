@@ -42,7 +42,7 @@ impl Accounts {
             return Ok(None);
         }
 
-        let is_user = flow.sender.is_some_and(|sender| !sender.account.is_anonymous);
+        let is_user = flow.sender_session.is_some_and(|sender| !sender.account.is_anonymous);
         let payer = if is_user { from.bare_str() } else { from.domain() };
         match backends.create(&to.to_bare(), payer).await {
             Some(true) => self.find(to).await.map_err(lookup_error),

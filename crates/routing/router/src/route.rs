@@ -54,7 +54,7 @@ impl Router {
             PresenceType::Probe => None,
             _ => self.features().ports().presence_handler(kind),
         };
-        match (handler, flow.sender) {
+        match (handler, flow.sender_session) {
             (Some(feature), Some(sender)) => {
                 let cx = self.context_for(flow.initiator().cloned());
                 self.device_hooks.presence_sending(sender, &flow.stanza);
@@ -119,7 +119,7 @@ impl Router {
     pub(crate) async fn finish(self: &Arc<Self>, mut flow: Flow<'_>, outcome: Result<(), StanzaError>) {
         if let Err(error) = outcome {
             self.tracer.trace_rejection(&flow.stanza, &error);
-            self.bounce(&flow.stanza, flow.sender, flow.seq, &error).await;
+            self.bounce(&flow.stanza, flow.sender_session, flow.seq, &error).await;
             flow.release_ack();
         }
         for follow_up in std::mem::take(&mut flow.follow_ups) {
@@ -167,14 +167,14 @@ impl Router {
     pub(crate) async fn reroute_queued(
         self: &Arc<Self>,
         session: &Session,
-        waiting: impl IntoIterator<Item = InboxEntry>,
+        queued: impl IntoIterator<Item = InboxEntry>,
         hops: u8,
     ) {
-        let (rows, others) = inbox::split_rows(waiting);
+        let (rows, unstored) = inbox::partition_stored(queued);
         if !rows.is_empty() {
             self.replayer.requeue_messages(self, session, &rows).await;
         }
-        for stanza in others {
+        for stanza in unstored {
             self.reroute(stanza, hops).await;
         }
     }

@@ -106,7 +106,7 @@ struct HostService;
 impl Service for HostService {
     async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
         // A local client's multicast stanza was already expanded by an earlier stage.
-        if flow.sender.is_none() && !expand_multicast(&cx.router, flow).resolve().await? {
+        if flow.sender_session.is_none() && !expand_multicast(&cx.router, flow).resolve().await? {
             return Ok(());
         }
         match flow.stanza.kind {
@@ -282,7 +282,7 @@ impl Router {
         if !self.run_stages(Point::Dispatch, flow).await? {
             return Ok(());
         }
-        let service = match (&flow.stanza.to, flow.sender) {
+        let service = match (&flow.stanza.to, flow.sender_session) {
             (Some(to), _) => self.services().find(to.domain()),
             (None, Some(_)) => Some(self.services().host_service.clone()),
             (None, None) => return Ok(()),

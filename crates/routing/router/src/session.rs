@@ -386,7 +386,7 @@ impl Session {
     /// The session is notified when this clears. It must keep draining its inbox in the meantime, because the pending
     /// stanzas may be waiting for space there.
     #[must_use]
-    pub fn has_too_many_stanzas(&self) -> bool {
+    pub fn has_too_many_pending_stanzas(&self) -> bool {
         self.slow_stanzas.is_full()
     }
 

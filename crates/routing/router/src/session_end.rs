@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Number of undelivered stanzas to reroute before yielding to other tasks.
-const REDIRECT_BATCH: usize = 32;
+const REROUTE_BATCH_SIZE: usize = 32;
 /// Maximum time that session teardown waits for this node to rejoin its cluster.
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -33,7 +33,7 @@ impl Router {
             self.forwarder
                 .notify_released(account, &origins, row, MessageOutcome::Disconnected);
         }
-        if matches!(session.inbox.remaining(), RemainingMessages::Rows(_)) {
+        if matches!(session.inbox.remaining(), RemainingMessages::After(_)) {
             self.replayer.spawn_replay(self, account.clone());
         }
     }
@@ -54,7 +54,7 @@ impl Router {
 
         let account = &session.account;
         let undelivered = undelivered.into_iter().map(InboxEntry::Stanza);
-        let mut waiting: VecDeque<_> = undelivered.chain(session.inbox.close_and_take()).collect();
+        let mut queued: VecDeque<_> = undelivered.chain(session.inbox.close_and_take()).collect();
         if !self.is_active() {
             // A fenced node only cleans up locally. Its peers have already announced the session's end and are
             // responsible for its undelivered messages.
@@ -66,8 +66,8 @@ impl Router {
 
         // Make sure that other sessions receive the undelivered messages before newer ones.
         let is_replay_due = session.inbox.remaining() != RemainingMessages::Nothing;
-        let hold_guard = (is_replay_due || !waiting.is_empty()).then(|| self.replayer.hold_for_other_sessions(session));
-        for entry in &mut waiting {
+        let hold_guard = (is_replay_due || !queued.is_empty()).then(|| self.replayer.hold_for_other_sessions(session));
+        for entry in &mut queued {
             if let InboxEntry::Stanza(delivery) = entry {
                 self.tracer
                     .trace_delivery(session, delivery, crate::Step::NotAcknowledged);
@@ -80,20 +80,20 @@ impl Router {
         let cx = self.context_for(Some(session.account.jid.clone()));
         let continues_elsewhere = self.device_hooks.session_ending(self, session);
         if !continues_elsewhere {
-            self.message_events.publish_undelivered(session, &waiting);
+            self.message_events.publish_undelivered(session, &queued);
             for feature in self.features().iter() {
                 feature.session_ended(&cx, session).await;
             }
         }
 
-        let (rows, others) = inbox::split_rows(waiting);
+        let (rows, unstored) = inbox::partition_stored(queued);
         self.directory().remove(session);
         if !self.cluster_state().is_standalone() {
             let peers = self.cluster_state().peers();
             peers.withdraw(session.jid.clone(), session.generation).await;
         }
         for (row, origins) in account.in_flight().end_session(session.generation) {
-            account.mark_waiting(row);
+            account.mark_queued_offline(row);
             self.forwarder
                 .notify_released(account, &origins, row, MessageOutcome::GivenBack);
         }
@@ -104,14 +104,14 @@ impl Router {
             self.replayer.trigger_replay(self, account).await;
         }
         drop(hold_guard);
-        self.redirect_all(session, others).await;
+        self.reroute_or_bounce_all(session, unstored).await;
     }
 
     /// Reroutes or bounces stanzas that a session will never deliver and that are not in the message log.
-    pub async fn redirect_all(self: &Arc<Self>, ended: &Session, stanzas: Vec<Stanza>) {
+    pub async fn reroute_or_bounce_all(self: &Arc<Self>, ended: &Session, stanzas: Vec<Stanza>) {
         for (count, stanza) in stanzas.into_iter().enumerate() {
-            self.redirect(ended, stanza).await;
-            if count % REDIRECT_BATCH == REDIRECT_BATCH - 1 {
+            self.reroute_or_bounce(ended, stanza).await;
+            if count % REROUTE_BATCH_SIZE == REROUTE_BATCH_SIZE - 1 {
                 // Give the new recipients' tasks a chance to drain their inboxes.
                 tokio::task::yield_now().await;
             }
@@ -120,7 +120,7 @@ impl Router {
 
     /// Handles an undelivered, unstored stanza as if its resource did not exist (XEP-0198 §4). A storable message only
     /// gets here if the account is over quota.
-    async fn redirect(self: &Arc<Self>, ended: &Session, mut stanza: Stanza) {
+    async fn reroute_or_bounce(self: &Arc<Self>, ended: &Session, mut stanza: Stanza) {
         match stanza.kind {
             Kind::Message(_) if should_store(&stanza) => {
                 stanza.to = Some(ended.account.jid.clone());

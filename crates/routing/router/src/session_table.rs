@@ -45,8 +45,8 @@ impl SessionTable {
 
     /// Returns whether this full JID is bound on any node.
     #[must_use]
-    pub fn is_bound(&self, full: &Jid) -> bool {
-        self.directory.find(full).is_some() || self.cluster_state.remote_sessions.find(full).is_some()
+    pub fn is_bound(&self, full_jid: &Jid) -> bool {
+        self.directory.find(full_jid).is_some() || self.cluster_state.remote_sessions.find(full_jid).is_some()
     }
 
     pub(crate) fn next_generation(&self) -> u64 {
@@ -169,7 +169,7 @@ impl SessionTable {
     /// Removes and returns the remote sessions that ended without this node being notified. Call this after rejoining
     /// the cluster, and pass the result to [`Router::on_sessions_lost`](crate::Router::on_sessions_lost).
     #[must_use]
-    pub fn take_sessions(&self, has_ended: impl Fn(&SessionEntry) -> bool) -> Vec<Arc<SessionEntry>> {
+    pub fn take_ended_remote_sessions(&self, has_ended: impl Fn(&SessionEntry) -> bool) -> Vec<Arc<SessionEntry>> {
         self.cluster_state.remote_sessions.take(has_ended)
     }
 
@@ -193,8 +193,8 @@ impl SessionTable {
 
     /// Returns the remote session bound to a full JID.
     #[must_use]
-    pub fn find_remote(&self, full: &Jid) -> Option<Arc<SessionEntry>> {
-        self.cluster_state.remote_sessions.find(full)
+    pub fn find_remote(&self, full_jid: &Jid) -> Option<Arc<SessionEntry>> {
+        self.cluster_state.remote_sessions.find(full_jid)
     }
 
     /// Returns the account's sessions on peers, or nothing if the stanza has reached its hop limit.

@@ -68,7 +68,7 @@ pub struct TrustSettings {
     #[property("s2s.stranger_messages", "Hourly limit on stranger messages per domain", range = 0..=10_000_000)]
     #[effects(none)]
     #[default(5_000)]
-    pub domain_messages: u32,
+    pub stranger_messages_per_hour: u32,
 }
 
 /// Senders whose IQ requests to a full JID are delivered (RFC 6121 §8.5.3.1).
@@ -78,20 +78,20 @@ pub enum IqSenders {
     Contacts,
     /// Contacts, trusted senders, users on the same host, and other senders who cannot have guessed the full JID.
     #[default]
-    Usual,
+    Known,
     /// Any sender. This lets strangers find out who is online.
-    Everybody,
+    Everyone,
 }
 
 impl Choice for IqSenders {
     const ALL: &[(Self, &str, StaticText)] = &[
         (Self::Contacts, "contacts", StaticText("Contacts only")),
         (
-            Self::Usual,
+            Self::Known,
             "usual",
             StaticText("Contacts, users on the same host, and others who know the full JID"),
         ),
-        (Self::Everybody, "everybody", StaticText("Everyone")),
+        (Self::Everyone, "everybody", StaticText("Everyone")),
     ];
 }
 

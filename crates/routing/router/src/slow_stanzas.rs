@@ -197,7 +197,7 @@ impl Drop for BackgroundGuard {
 impl Router {
     /// Accepts a stanza from a local client. Its `from` must already be set.
     ///
-    /// Once the future completes, the next stanza may be accepted, unless [`Session::has_too_many_stanzas`] is true.
+    /// Once the future completes, the next stanza may be accepted, unless [`Session::has_too_many_pending_stanzas`].
     /// This one may still be running in the background, which [`Session::stanzas_handled`] waits for.
     ///
     /// `number` is the stanza's sequence number if the stream uses acks (XEP-0198). The stanza counts as handled once

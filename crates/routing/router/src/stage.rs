@@ -22,8 +22,8 @@ pub struct Stage {
 /// The points in the routing pipeline, in the order in which a stanza reaches them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Point {
-    /// A local client has sent the stanza. [`Flow::sender`] is set, and the account's profile (its roster, blocklist
-    /// and preferences) is loaded.
+    /// A local client has sent the stanza. [`Flow::sender_session`] is set, and the account's profile (its roster,
+    /// blocklist and preferences) is loaded.
     FromClient,
     /// A remote server or a component has sent the stanza.
     FromServer,

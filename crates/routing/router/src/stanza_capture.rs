@@ -64,7 +64,7 @@ pub struct CaptureBatch {
 struct Recording {
     expires_at: Instant,
     shows_bodies: bool,
-    count: u64,
+    captured_count: u64,
     bytes: usize,
     stanzas: VecDeque<CapturedStanza>,
 }
@@ -81,7 +81,7 @@ impl StanzaCapture {
         *self.recording.lock() = Some(Recording {
             expires_at: Instant::now() + duration,
             shows_bodies,
-            count: 0,
+            captured_count: 0,
             bytes: 0,
             stanzas: VecDeque::new(),
         });
@@ -134,10 +134,10 @@ impl Recording {
     }
 
     fn push(&mut self, direction: Direction, stanza: &Stanza) {
-        self.count += 1;
+        self.captured_count += 1;
         self.bytes += stanza.size();
         self.stanzas.push_back(CapturedStanza {
-            number: self.count,
+            number: self.captured_count,
             at: SystemClock.now(),
             direction,
             stanza: stanza.clone(),

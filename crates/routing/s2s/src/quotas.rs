@@ -140,7 +140,7 @@ impl Default for Quotas {
 
 impl Quotas {
     /// Charges one link to `party`. The error contains the limit only if the party's own quota is exhausted.
-    pub(crate) fn take_link(
+    pub(crate) fn acquire_link(
         &self,
         party: Party<'_>,
         settings: &Settings,
@@ -171,7 +171,7 @@ impl Quotas {
     }
 
     /// Charges `bytes` to `party`. The error contains the limit only if the party's own quota is exhausted.
-    pub(crate) fn take_bytes(
+    pub(crate) fn acquire_bytes(
         &self,
         party: Party<'_>,
         bytes: usize,
@@ -209,7 +209,7 @@ mod tests {
     fn fill(quotas: &Quotas, origin: &str, is_remote: bool, bytes: usize) -> Vec<Permit<String>> {
         let party = Party { origin, is_remote };
         let settings = Settings::default();
-        std::iter::from_fn(|| quotas.take_bytes(party, bytes, &settings).ok()).collect()
+        std::iter::from_fn(|| quotas.acquire_bytes(party, bytes, &settings).ok()).collect()
     }
 
     #[test]

@@ -124,7 +124,7 @@ impl Server {
     /// Closes all connections with a domain and its subdomains across the cluster, and returns how many were closed.
     pub async fn close_connections(self: &Arc<Self>, domain: &DomainName) -> usize {
         let request = CloseConnections(domain.to_string());
-        let responses = self.router.context().call_others(&request, RPC_TIMEOUT).await;
+        let responses = self.router.context().call_peers(&request, RPC_TIMEOUT).await;
         self.close_local(domain) + responses.into_iter().flatten().sum::<usize>()
     }
 

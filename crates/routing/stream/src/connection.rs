@@ -134,7 +134,7 @@ pub trait Connection: Send + 'static {
     ///
     /// This matters only if [`Connection::poll_flush`] waits for the peer, as with BOSH, where a steady supply of
     /// output can keep the flush from ever completing.
-    fn take_progress(&mut self) -> bool {
+    fn take_write_progress(&mut self) -> bool {
         false
     }
 

@@ -194,7 +194,7 @@ impl MessageTransport for MemoryTransport {
         Poll::Ready(Ok(()))
     }
 
-    fn take_progress(&mut self) -> bool {
+    fn take_write_progress(&mut self) -> bool {
         mem::take(&mut self.outgoing.state.lock().has_progress)
     }
 

@@ -241,8 +241,8 @@ impl<T: MessageTransport> Connection for MessageConnection<T> {
         self.transport.poll_flush(cx)
     }
 
-    fn take_progress(&mut self) -> bool {
-        self.transport.take_progress()
+    fn take_write_progress(&mut self) -> bool {
+        self.transport.take_write_progress()
     }
 
     /// Returns `false`, since TLS is handled by the transport (RFC 7395 §3.9).

@@ -31,7 +31,7 @@ pub trait MessageTransport: Send + 'static {
 
     /// Returns whether the peer has received any output since the last call. Needed only if
     /// [`MessageTransport::poll_flush`] waits for the peer.
-    fn take_progress(&mut self) -> bool {
+    fn take_write_progress(&mut self) -> bool {
         false
     }
 

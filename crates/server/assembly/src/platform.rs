@@ -181,7 +181,7 @@ mod tests {
             .await
             .unwrap();
         let options = cluster::Options {
-            server_key: "key".to_owned(),
+            node_key: "key".to_owned(),
             name: "node".to_owned(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             links: LinkSettings::default(),

@@ -110,7 +110,7 @@ impl Server {
         }
 
         let router = im::build_router(storage, hosts, features, parts.router);
-        router.refresh_sharing().await.context("failed to load groups")?;
+        router.refresh_shared_groups().await.context("failed to load groups")?;
         if let Some(properties) = &parts.properties {
             let router = Arc::clone(&router);
             properties.subscribe(move |values| router.configure(values.read()));

@@ -14,7 +14,10 @@ use transport::{Certificates, TlsSettings, tls_server_config};
 use crate::listeners::Addresses;
 
 /// Builds the TLS configuration for HTTPS, using the same certificates as c2s.
-pub(crate) fn tls(certificates: &Arc<Certificates>, settings: &TlsSettings) -> anyhow::Result<Arc<ServerConfig>> {
+pub(crate) fn https_config(
+    certificates: &Arc<Certificates>,
+    settings: &TlsSettings,
+) -> anyhow::Result<Arc<ServerConfig>> {
     let settings = TlsSettings {
         alpn: vec![b"http/1.1".to_vec()],
         ..settings.clone()

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use router::{Registration, Router, Service};
 
 /// A service and its router registrations, one per host.
-pub(crate) struct HostServices {
+pub(crate) struct SubdomainService {
     /// Subdomain prefix, including the trailing dot.
     prefix: &'static str,
     service: Arc<dyn Service>,
@@ -14,7 +14,7 @@ pub(crate) struct HostServices {
     registrations: Mutex<HashMap<String, Registration>>,
 }
 
-impl HostServices {
+impl SubdomainService {
     pub(crate) fn new(prefix: &'static str, service: Arc<dyn Service>, router: &Arc<Router>) -> Self {
         Self {
             prefix,

@@ -9,7 +9,7 @@ use crate::{
     reload,
     server::Server,
     signals::{Command, Signals},
-    startup_message::StartupMessage,
+    startup_message::StartupBanner,
     systemd,
 };
 
@@ -25,7 +25,7 @@ impl Server {
             tracing::info!("looking for the cluster");
         }
         tokio::select! {
-            () = fence.opened() => true,
+            () = fence.wait_until_active() => true,
             () = signals.wait_for_stop() => false,
         }
     }
@@ -41,7 +41,7 @@ impl Server {
         }
         let setup_token = self.setup.is_open().await?.then(|| self.setup.token());
         let has_web_client = self.web_client.find_package().await.is_some();
-        StartupMessage {
+        StartupBanner {
             configuration,
             setup_token,
             domains: &self.reloader.domains.load(),

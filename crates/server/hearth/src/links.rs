@@ -1,12 +1,7 @@
 //! Wires up the services that give URLs to users: file uploads, the web client, invitations, and the mailer that sends
 //! them. Commands also use these services while the server is stopped.
 
-use std::{
-    env,
-    net::SocketAddr,
-    path::{Path, PathBuf},
-    sync::Arc,
-};
+use std::{net::SocketAddr, path::PathBuf, sync::Arc};
 
 use cluster::secrets::SecretCipher;
 use ops::web_client::{WebClient, WebClientParts};
@@ -17,12 +12,12 @@ use uploads::{Files, KeyFuture, SigningKey};
 use base::settings::CurrentProperties;
 use certificates::CertificateManager;
 
-use crate::config::Config;
+use crate::{config::Config, process::share_directory};
 
 /// The services that generate or send public URLs.
 #[derive(Clone)]
 pub(crate) struct UrlServices {
-    pub(crate) files: Files,
+    pub(crate) uploads: Files,
     pub(crate) public_url: Arc<PublicUrl>,
     pub(crate) web_client: WebClient,
     pub(crate) mailer: Mailer,
@@ -31,16 +26,16 @@ pub(crate) struct UrlServices {
 /// Socket addresses of the public HTTP listeners.
 pub(crate) struct WebAddresses<'a> {
     /// Plain HTTP listeners.
-    pub(crate) plain: &'a [SocketAddr],
+    pub(crate) http: &'a [SocketAddr],
     /// HTTPS listeners.
-    pub(crate) encrypted: &'a [SocketAddr],
+    pub(crate) https: &'a [SocketAddr],
 }
 
 /// Signing key for upload URLs. It is derived from the encryption key, so it is the same on every node.
 struct UploadKey(SecretCipher);
 
 /// Key derivation label. Changing it invalidates all upload URLs.
-const PURPOSE: &str = "uploads";
+const KEY_DERIVATION_LABEL: &str = "uploads";
 
 impl UrlServices {
     /// Creates the services and subscribes them to property changes.
@@ -69,7 +64,7 @@ impl UrlServices {
                 settings: settings.live(),
                 public_url: Arc::clone(&public_url),
             }),
-            files: Files::new(uploads::Parts {
+            uploads: Files::new(uploads::Parts {
                 storage: storage.clone(),
                 settings: settings.live(),
                 signing_key: Arc::new(UploadKey(cipher.clone())),
@@ -86,11 +81,11 @@ impl UrlServices {
 impl WebAddresses<'_> {
     /// Derives the default base URL from the listeners.
     fn public_url(&self) -> PublicUrl {
-        let local = self.plain.iter().find(|address| address.ip().is_loopback());
-        let encrypted = self.encrypted;
-        PublicUrl::new(encrypted.first().map(SocketAddr::port))
-            .with_local_port(local.map(SocketAddr::port))
-            .with_loopback(!encrypted.is_empty() && encrypted.iter().all(|address| address.ip().is_loopback()))
+        let loopback = self.http.iter().find(|address| address.ip().is_loopback());
+        let https = self.https;
+        PublicUrl::new(https.first().map(SocketAddr::port))
+            .with_local_port(loopback.map(SocketAddr::port))
+            .with_loopback(!https.is_empty() && https.iter().all(|address| address.ip().is_loopback()))
     }
 }
 
@@ -106,19 +101,11 @@ fn web_client_directories(config: &Config) -> Vec<PathBuf> {
     vec![config.data_dir.join(NAME), share_directory().join(NAME)]
 }
 
-/// Returns the directory of files shipped with the binary: `/usr/share/hearth` for `/usr/bin/hearth`, or
-/// `target/share/hearth` for `target/debug/hearth`.
-pub(crate) fn share_directory() -> PathBuf {
-    let executable = env::current_exe().unwrap_or_default();
-    let prefix = executable.ancestors().nth(2).unwrap_or(Path::new("/usr"));
-    prefix.join("share/hearth")
-}
-
 impl SigningKey for UploadKey {
     fn get(&self) -> KeyFuture<'_> {
         Box::pin(async move {
             match self.0.find_or_create_key().await {
-                Ok(key) => Some(key.derive(PURPOSE)),
+                Ok(key) => Some(key.derive(KEY_DERIVATION_LABEL)),
                 Err(error) => {
                     tracing::warn!(target: "files", %error, "file uploads are unavailable: the encryption key is missing");
                     None

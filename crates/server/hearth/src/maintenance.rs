@@ -10,7 +10,7 @@ use tokio::{sync::watch, time::timeout};
 use tokio_util::sync::CancellationToken;
 
 /// Periodically probes the database for `/readyz` and runs the metrics exporter's upkeep.
-pub(crate) async fn check_database(
+pub(crate) async fn watch_database(
     storage: Storage,
     metrics: Exporter,
     readiness: Arc<Readiness>,
@@ -42,7 +42,7 @@ pub(crate) async fn check_database(
             // Report only a degraded state while users can still log in, either from the database or from the login
             // cache. All nodes share the database, so if they all reported "not ready", a load balancer would lock
             // every user out.
-            Some(reason) if can_read || storage.accounts().is_cache_best_source().await => {
+            Some(reason) if can_read || storage.accounts().is_serving_cached_logins().await => {
                 readiness.set_degraded("database", reason);
             }
             Some(reason) => readiness.set_not_ready("database", reason),
@@ -52,7 +52,7 @@ pub(crate) async fn check_database(
 }
 
 /// Keeps `/readyz` in sync with this node's cluster membership.
-pub(crate) async fn watch_cluster(
+pub(crate) async fn watch_membership(
     mut cluster_status: watch::Receiver<::cluster::ClusterStatus>,
     readiness: Arc<Readiness>,
     stop: CancellationToken,

@@ -71,13 +71,13 @@ impl MetricsCollector {
     /// Creates the collector, recording the current time as the start time.
     pub(crate) fn new(
         router: &Arc<Router>,
-        host: &Arc<ClusterEventHandler>,
+        cluster_handler: &Arc<ClusterEventHandler>,
         limiter: &Arc<ConnectionLimiter>,
         latency: &Arc<LatencyMonitor>,
     ) -> Arc<Self> {
         Arc::new(Self {
             router: Arc::downgrade(router),
-            cluster_handler: Arc::clone(host),
+            cluster_handler: Arc::clone(cluster_handler),
             limiter: Arc::clone(limiter),
             latency: Arc::clone(latency),
             started_at: Timestamp::now(),
@@ -160,7 +160,7 @@ impl MetricsCollector {
             sessions: sessions as u64,
             stanzas_in: now.traffic.stanzas_in.saturating_sub(before.traffic.stanzas_in),
             stanzas_out: now.traffic.stanzas_out.saturating_sub(before.traffic.stanzas_out),
-            processor_wait_micros: now.latency.cpu.average_micros_since(before.latency.cpu),
+            cpu_wait_micros: now.latency.cpu.average_micros_since(before.latency.cpu),
             database_wait_micros: now.latency.database.average_micros_since(before.latency.database),
         }
     }
@@ -217,7 +217,7 @@ impl Samples {
             is_up: link.control_is_up && link.data_is_up,
             round_trip_micros: link.round_trip.map(micros),
             silent_millis: link.last_heard.map(|heard| micros(heard.elapsed()) / 1000),
-            per_sec: self.links.get(&link.node).and_then(|rate| rate.bytes_per_sec),
+            bytes_per_sec: self.links.get(&link.node).and_then(|rate| rate.bytes_per_sec),
             bytes_in: link.bytes_in,
             bytes_out: link.bytes_out,
             unhandled: link.unacked_messages as u64,

@@ -1,6 +1,12 @@
-//! Process-wide setup (TLS provider, umask, huge pages, open file limit and panic hook) and in-place restart.
+//! Process-wide setup (TLS provider, umask, huge pages, open file limit and panic hook), installation paths and
+//! in-place restart.
 
-use std::{os::unix::process::CommandExt as _, panic, process::Command};
+use std::{
+    os::unix::process::CommandExt as _,
+    panic,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 use nix::sys::{
     resource::{Resource, getrlimit, setrlimit},
@@ -11,6 +17,14 @@ use nix::sys::{
 pub(crate) fn install_tls_provider() {
     // Fails only if a provider is already installed, in which case it is this same one.
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
+}
+
+/// Returns the directory of files shipped with the binary: `/usr/share/hearth` for `/usr/bin/hearth`, or
+/// `target/share/hearth` for `target/debug/hearth`.
+pub(crate) fn share_directory() -> PathBuf {
+    let executable = std::env::current_exe().unwrap_or_default();
+    let prefix = executable.ancestors().nth(2).unwrap_or(Path::new("/usr"));
+    prefix.join("share/hearth")
 }
 
 /// Makes new files, such as databases, keys and sockets, accessible only to their owner.

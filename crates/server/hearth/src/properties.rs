@@ -60,9 +60,9 @@ pub(crate) struct PropertyWatcher {
     pub(crate) settings: CurrentProperties,
     /// The property version that `settings` currently reflects.
     pub(crate) version: i64,
-    /// Signals a change to the properties pinned in the configuration file. Such a change does not bump the version in
-    /// the database.
-    pub(crate) pins_changed: Arc<Notify>,
+    /// Forces a reload after a change that does not bump the version in the database, such as a change to the
+    /// properties pinned in the configuration file.
+    pub(crate) reload_properties: Arc<Notify>,
     /// Domains of the enabled hosts.
     pub(crate) domains: Live<Vec<String>>,
     pub(crate) authenticator: Authenticator,
@@ -73,15 +73,15 @@ impl PropertyWatcher {
     /// Applies changes until `stop` is cancelled.
     pub(crate) async fn run(mut self, tasks: TaskTracker, stop: CancellationToken) {
         let mut latest_version = self.version;
-        let mut have_pins_changed = false;
+        let mut is_reload_requested = false;
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = self.pins_changed.notified() => have_pins_changed = true,
+                () = self.reload_properties.notified() => is_reload_requested = true,
                 Some(versions) = self.changes.changed() => latest_version = versions.properties,
-                () = tokio::time::sleep(RETRY_DELAY), if latest_version != self.version || have_pins_changed => {}
+                () = tokio::time::sleep(RETRY_DELAY), if latest_version != self.version || is_reload_requested => {}
             }
-            if latest_version == self.version && !have_pins_changed {
+            if latest_version == self.version && !is_reload_requested {
                 continue;
             }
 
@@ -92,7 +92,7 @@ impl PropertyWatcher {
                 continue;
             };
             // The values may be newer than this version, in which case the next notification simply rereads them.
-            (self.version, have_pins_changed) = (latest_version, false);
+            (self.version, is_reload_requested) = (latest_version, false);
 
             // A new host gets its certificate the next time the certificate files are polled.
             self.domains.store(Arc::new(wiring::enabled_domains(&hosts)));

@@ -37,13 +37,13 @@ pub(crate) struct Reloader {
     /// The files and directories that certificates are loaded from.
     pub(crate) certificate_sources: Arc<ArcSwap<CertificateSources>>,
     /// TLS configuration for c2s connections.
-    pub(crate) tls: TlsServer,
+    pub(crate) c2s_tls: TlsServer,
     /// TLS configuration for s2s connections.
-    pub(crate) remote_tls: s2s::Tls,
+    pub(crate) s2s_tls: s2s::Tls,
     pub(crate) logs: Arc<Logs>,
     pub(crate) pinned_properties: Arc<ArcSwap<PinnedValues>>,
     /// Wakes the property watcher after the pinned properties have been replaced.
-    pub(crate) pins_changed: Arc<Notify>,
+    pub(crate) reload_properties: Arc<Notify>,
 }
 
 /// A path with its modification time, size and inode, used to detect that the file was written or replaced.
@@ -83,7 +83,7 @@ impl Reloader {
         }
         self.logs.set_level(&new.config.log.level);
         self.pinned_properties.store(Arc::new(new.pins_by_name()));
-        self.pins_changed.notify_one();
+        self.reload_properties.notify_one();
         self.certificate_sources.store(Arc::new(new.certificate_sources()));
         self.apply_certificates(&new.config);
         if settings_needing_restart(&self.configuration.config) != settings_needing_restart(&new.config) {
@@ -100,8 +100,8 @@ impl Reloader {
         }
         match TrustedCas::read(&config.tls) {
             Ok(cas) => {
-                self.tls.set_trust_anchors(cas.for_clients);
-                self.remote_tls.set_trust_anchors(&cas.for_servers);
+                self.c2s_tls.set_trust_anchors(cas.for_clients);
+                self.s2s_tls.set_trust_anchors(&cas.for_servers);
             }
             Err(error) => {
                 tracing::error!(%error, "failed to reload the trusted CAs; the previous ones stay active");

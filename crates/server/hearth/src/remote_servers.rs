@@ -86,7 +86,7 @@ fn to_api_connection(connection: s2s::RemoteConnection) -> RemoteConnection {
         // Filled in by the calling operation.
         stanzas_to_strangers: 0,
         limits_hit: 0,
-        waiting: connection.queued,
+        queued_stanzas: connection.queued,
         failure: connection.last_error,
     }
 }

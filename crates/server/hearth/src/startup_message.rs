@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The information shown in the startup banner.
-pub(crate) struct StartupMessage<'a> {
+pub(crate) struct StartupBanner<'a> {
     pub(crate) configuration: &'a Configuration,
     pub(crate) domains: &'a [String],
     pub(crate) addresses: &'a Addresses,
@@ -27,7 +27,7 @@ pub(crate) struct StartupMessage<'a> {
     pub(crate) setup_token: Option<&'a str>,
 }
 
-impl StartupMessage<'_> {
+impl StartupBanner<'_> {
     /// Prints the banner, ignoring errors because standard output may be closed.
     pub(crate) fn print(&self) {
         let _ = io::stdout().write_all(self.text().as_bytes());
@@ -60,11 +60,11 @@ impl StartupMessage<'_> {
 
     /// Explains how to open the setup wizard from another machine, over HTTPS or through an SSH tunnel.
     fn remote_access_hint(&self, token: &str) -> String {
-        let machine = &self.configuration.config.node_name;
-        let mut encrypted = self.addresses.admin_tls.iter();
-        if let Some(address) = encrypted.find(|address| !address.ip().is_loopback()) {
+        let hostname = &self.configuration.config.node_name;
+        let mut https = self.addresses.admin_tls.iter();
+        if let Some(address) = https.find(|address| !address.ip().is_loopback()) {
             let port = address.port();
-            return format!("From another machine:\n  https://{machine}:{port}/setup?token={token}\n");
+            return format!("From another machine:\n  https://{hostname}:{port}/setup?token={token}\n");
         }
 
         let plain = self.addresses.admin.iter().filter(|address| address.ip().is_loopback());
@@ -77,7 +77,7 @@ impl StartupMessage<'_> {
         let tunnels = tunnels.join(" ");
         format!(
             "If your browser is on another machine, first open a tunnel from that machine:\n  ssh -N {tunnels} \
-             {machine}\n"
+             {hostname}\n"
         )
     }
 
@@ -86,14 +86,14 @@ impl StartupMessage<'_> {
         let plain = self.addresses.admin.iter().filter(|address| address.ip().is_loopback());
         let plain = plain.map(|address| format!("http://{address}"));
         // Browsers do not connect to 0.0.0.0.
-        let encrypted = self.addresses.admin_tls.iter().map(|address| {
+        let https = self.addresses.admin_tls.iter().map(|address| {
             if address.ip().is_unspecified() {
                 format!("https://localhost:{}", address.port())
             } else {
                 format!("https://{address}")
             }
         });
-        let mut all: Vec<String> = plain.chain(encrypted).collect();
+        let mut all: Vec<String> = plain.chain(https).collect();
         all.dedup();
         all
     }
@@ -104,13 +104,13 @@ impl StartupMessage<'_> {
             format_addresses(&self.addresses.c2s, "", " (STARTTLS)"),
             format_addresses(&self.addresses.c2s_tls, "", " (direct TLS)"),
         ];
-        let web_clients = [
+        let http_urls = [
             format_addresses(&self.addresses.http, "http://", ""),
             format_addresses(&self.addresses.http_tls, "https://", ""),
         ];
         [
             ("clients", join_or_off(&clients.concat())),
-            ("HTTP", join_or_off(&web_clients.concat())),
+            ("HTTP", join_or_off(&http_urls.concat())),
             ("web client", self.web_client_status()),
             (
                 "monitoring",
@@ -129,7 +129,7 @@ impl StartupMessage<'_> {
                     .tls
                     .certificate
                     .as_ref()
-                    .map_or_else(|| self.stored_certificates(), |path| path.display().to_string()),
+                    .map_or_else(|| self.certificate_status(), |path| path.display().to_string()),
             ),
         ]
     }
@@ -148,7 +148,7 @@ impl StartupMessage<'_> {
     }
 
     /// Describes the certificates in the data directory, which are used when `tls.certificate` is unset.
-    fn stored_certificates(&self) -> String {
+    fn certificate_status(&self) -> String {
         let sources = self.configuration.certificate_sources();
         let directory = sources.directory();
         let path = sources.directory.display();
@@ -198,8 +198,8 @@ fn executable() -> String {
     let Ok(path) = env::current_exe() else {
         return "hearth".to_owned();
     };
-    let is_in = |directory: PathBuf| path.file_name().is_some_and(|name| directory.join(name) == path);
-    if env::var_os("PATH").is_some_and(|paths| env::split_paths(&paths).any(is_in)) {
+    let contains_binary = |directory: PathBuf| path.file_name().is_some_and(|name| directory.join(name) == path);
+    if env::var_os("PATH").is_some_and(|paths| env::split_paths(&paths).any(contains_binary)) {
         return "hearth".to_owned();
     }
     shell_quote(&path.display().to_string())

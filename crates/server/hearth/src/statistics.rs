@@ -74,7 +74,7 @@ impl Feature for MessageCounts {
 
     /// Counts only messages with a body, which excludes typing notifications and the like.
     fn filter(&self, _side: Side, _phase: Phase, flow: &mut Flow<'_>) -> FilterResult {
-        if let Some(sender) = flow.sender
+        if let Some(sender) = flow.sender_session
             && matches!(flow.stanza.kind, Kind::Message(_))
             && flow.stanza.has("body", ns::CLIENT)
         {
@@ -107,7 +107,7 @@ impl Statistics {
     }
 
     /// Waits for shutdown, then flushes the remaining statistics.
-    pub(crate) async fn finish(self: Arc<Self>, stop: CancellationToken) {
+    pub(crate) async fn flush_on_shutdown(self: Arc<Self>, stop: CancellationToken) {
         stop.cancelled().await;
         if let Err(error) = self.sample(true).await {
             tracing::warn!(%error, "failed to flush host statistics at shutdown");

@@ -101,7 +101,7 @@ fn client_tls(
 }
 
 /// Dependencies of [`Services`].
-pub(crate) struct ServiceParts<'a> {
+pub(crate) struct AdminServiceDeps<'a> {
     pub(crate) storage: &'a Storage,
     pub(crate) properties: &'a Properties,
     pub(crate) authenticator: &'a Authenticator,
@@ -119,7 +119,7 @@ pub(crate) struct ServiceParts<'a> {
     /// Whether this node listens for ACME challenges.
     pub(crate) has_acme_listener: bool,
     pub(crate) cipher: &'a SecretCipher,
-    pub(crate) links: &'a UrlServices,
+    pub(crate) url_services: &'a UrlServices,
     /// Node-local files to include in backups.
     pub(crate) server_files: Arc<dyn ServerFiles>,
     pub(crate) settings: &'a CurrentProperties,
@@ -127,15 +127,15 @@ pub(crate) struct ServiceParts<'a> {
 }
 
 /// Builds the services behind all administrative operations.
-pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
-    let ServiceParts {
+pub(crate) fn admin_services(parts: AdminServiceDeps<'_>) -> Services {
+    let AdminServiceDeps {
         storage,
         properties,
         authenticator,
         auth_backends,
         integrations,
         router,
-        sessions: live,
+        sessions,
         cluster,
         components,
         remote_servers,
@@ -144,7 +144,7 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
         certificates,
         has_acme_listener,
         cipher,
-        links,
+        url_services,
         server_files,
         settings,
         config,
@@ -167,7 +167,7 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
             .with::<dyn ServerFiles>(server_files)
             .with(Arc::new(BackupManager::new(BackupManagerDeps {
                 storage: storage.clone(),
-                files: links.files.clone(),
+                files: url_services.uploads.clone(),
                 settings: settings.live(),
                 data_dir: config.data_dir.clone(),
                 node_name: config.node_name.clone(),
@@ -175,28 +175,28 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
             .with::<dyn LocalCertificates>(Arc::new(certificates.clone()))
             .with(Arc::new(Acme::new(storage.clone(), properties.clone(), Arc::new(acme)))),
         authenticator: authenticator.clone(),
-        web_client: links.web_client.clone(),
+        web_client: url_services.web_client.clone(),
         clustering: Clustering::new(storage.clone(), properties.clone(), cluster),
         components,
         database_url: mask_url(&config.database.url),
         federation: remote_servers,
-        files: links.files.clone(),
+        files: url_services.uploads.clone(),
         integrations: Arc::clone(integrations),
         invitations: Invitations {
             storage: storage.clone(),
-            sessions: Arc::clone(&live),
+            sessions: Arc::clone(&sessions),
             authenticator: authenticator.clone(),
             settings: settings.live(),
-            public_url: Arc::clone(&links.public_url),
-            mailer: links.mailer.clone(),
+            public_url: Arc::clone(&url_services.public_url),
+            mailer: url_services.mailer.clone(),
         },
-        mailer: links.mailer.clone(),
+        mailer: url_services.mailer.clone(),
         properties: properties.clone(),
         rooms,
         router,
         sealing: cipher.clone(),
         server: LocalNodeHandle::new(storage.clone(), server, settings.live()),
-        sessions: live,
+        sessions,
         backends: Arc::clone(auth_backends),
         storage: storage.clone(),
         audit,
@@ -205,7 +205,7 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
 
 /// Warns about configured domains that are not in the database, since the `domains` key only takes effect on first
 /// start.
-pub(crate) fn warn_of_missing_hosts(configuration: &Configuration, hosts: &[Host]) {
+pub(crate) fn warn_about_missing_hosts(configuration: &Configuration, hosts: &[Host]) {
     let stored_domains: Vec<String> = hosts.iter().map(|host| host.domain.clone()).collect();
     for domain in configuration.missing_hosts(&stored_domains) {
         tracing::warn!(

@@ -31,7 +31,7 @@ pub struct AccountAccess {
     /// Whether the account is currently locked.
     pub is_locked: bool,
     /// Whether the authentication backend has removed or disabled the user.
-    pub has_left: bool,
+    pub is_deprovisioned: bool,
     /// See [`Login::credentials_version`](crate::Login::credentials_version).
     pub credentials_version: i64,
     revocations: Vec<DeviceRevocation>,
@@ -93,7 +93,7 @@ impl Accounts {
                 let access = found.entry(row.account(0)?).or_insert(AccountAccess {
                     localpart: row.text(1)?,
                     is_locked: row.flag(3)? && lock.is_active(self.clock.now()),
-                    has_left: row.maybe_int(8)?.is_some(),
+                    is_deprovisioned: row.maybe_int(8)?.is_some(),
                     credentials_version: row.int(2)?,
                     revocations: Vec::new(),
                 });

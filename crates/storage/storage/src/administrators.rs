@@ -218,12 +218,12 @@ impl Administrators {
         const ADD: &str =
             "INSERT INTO administrators (account_id, role, host_id, granted_at, granted_by) VALUES (?, ?, ?, ?, ?)";
         let is_change = tx.read_role(account).await?.is_some_and(|before| before != role);
-        let (event, extent) = match role {
+        let (event, scope) = match role {
             Role::Host(host) if is_change => (RevocationEvent::RoleReduced, RevocationScope::ExceptWithinHost(host)),
             Role::ReadOnly if is_change => (RevocationEvent::RoleReduced, RevocationScope::All),
             Role::Owner | Role::Host(_) | Role::ReadOnly => (RevocationEvent::RoleGranted, RevocationScope::All),
         };
-        tx.revoke_within(GrantHolders::Account(account), event, extent).await?;
+        tx.revoke_within(GrantHolders::Account(account), event, scope).await?;
 
         tx.execute("DELETE FROM administrators WHERE account_id = ?", args![account])
             .await?;

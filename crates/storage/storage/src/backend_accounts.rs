@@ -78,7 +78,7 @@ impl Accounts {
 
     /// Replaces an account's link if it still equals `from`. Otherwise changes nothing and returns `false`.
     ///
-    /// Deprovisioning triggers [`RevocationEvent::DroppedByBackend`], and switching backends triggers
+    /// Deprovisioning triggers [`RevocationEvent::Deprovisioned`], and switching backends triggers
     /// [`RevocationEvent::BackendChanged`]. Pass any event that only the caller can detect, such as a password change,
     /// as `extra_event`.
     #[crate::boxed]
@@ -144,7 +144,7 @@ impl Accounts {
             if from.deprovisioned_at.is_none() && to.deprovisioned_at.is_some() {
                 tx.revoke_within(
                     GrantHolders::Account(account),
-                    RevocationEvent::DroppedByBackend,
+                    RevocationEvent::Deprovisioned,
                     revocation_scope,
                 )
                 .await?;

@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use crate::db::{MAX_JID_BYTES, Row, Sql, args, checked_key};
 use crate::{AccountId, HostId, Hosts, LogDirection, LogId, LogOwner, RoomService, StorageError, StoredMessage};
 
-/// Number of log rows scanned per call to [`Hosts::messages_to_copy`].
+/// Number of log rows scanned per call to [`Hosts::next_backfill_batch`].
 const BACKFILL_BATCH_SIZE: i64 = 500;
 
 /// A host's compliance archive settings.
@@ -21,7 +21,7 @@ pub struct ComplianceSettings {
     /// When the archive was enabled, or `None` while it is disabled.
     pub since: Option<Timestamp>,
     /// Retention period in days, or 0 to keep messages forever.
-    pub keep_days: u32,
+    pub retention_days: u32,
     /// Notice that informs users about the archive. If empty, the default text is used.
     pub notice: String,
     /// Whether a backfill from other archives is still in progress.
@@ -43,7 +43,7 @@ pub struct LegalHold {
 
 /// A message to backfill from another archive into the compliance archive.
 #[derive(Debug)]
-pub struct ComplianceCopy {
+pub struct BackfillMessage {
     /// The row, with the host as its owner.
     pub row: StoredMessage,
     /// The room's subdomain ([`RoomService::subdomain`]) and localpart, or `None` if the message is from an account's
@@ -56,7 +56,7 @@ impl ComplianceSettings {
     pub(crate) fn read(row: &Row, first: usize) -> Result<Self, StorageError> {
         Ok(Self {
             since: row.maybe_time(first)?,
-            keep_days: u32::try_from(row.maybe_int(first + 1)?.unwrap_or(0)).unwrap_or(0),
+            retention_days: u32::try_from(row.maybe_int(first + 1)?.unwrap_or(0)).unwrap_or(0),
             notice: row.maybe_text(first + 2)?.unwrap_or_default(),
             is_backfilling: row.maybe_int(first + 3)? < row.maybe_int(first + 4)?,
         })
@@ -69,10 +69,10 @@ impl Hosts {
     /// If `backfill` is set, the messages from the period when the archive was disabled are scheduled to be copied from
     /// the account and room archives.
     #[crate::boxed]
-    pub async fn start_compliance(
+    pub async fn enable_compliance_archive(
         &self,
         host: HostId,
-        keep_days: u32,
+        retention_days: u32,
         notice: &str,
         backfill: bool,
     ) -> Result<(), StorageError> {
@@ -95,13 +95,19 @@ impl Hosts {
                            since = COALESCE(since, ?) WHERE host_id = ?";
         self.db.execute(ADD, args![host.get(), LogId::MIN, LogId::MIN]).await?;
         let copy_before = if backfill { self.log.next_id() } else { LogId::MIN };
-        let values = args![i64::from(keep_days), notice, copy_before, self.clock.now(), host.get()];
+        let values = args![
+            i64::from(retention_days),
+            notice,
+            copy_before,
+            self.clock.now(),
+            host.get()
+        ];
         self.db.execute_config_change(SET.into(), values).await.map(drop)
     }
 
     /// Disables a host's compliance archive and notifies all nodes. Existing messages and legal holds are kept.
     #[crate::boxed]
-    pub async fn stop_compliance(&self, host: HostId) -> Result<(), StorageError> {
+    pub async fn disable_compliance_archive(&self, host: HostId) -> Result<(), StorageError> {
         const STOP: &str = "UPDATE compliance_archives SET since = NULL, \
                             copy_after = CASE WHEN copy_after < copy_before THEN copy_after ELSE ? END \
                             WHERE host_id = ? AND since IS NOT NULL";
@@ -112,13 +118,14 @@ impl Hosts {
     /// Reads the next batch to backfill. The backfill covers the messages that the host's users sent, those that they
     /// received from other domains, and those in the host's rooms.
     ///
-    /// Returns the batch and the position to pass to [`Hosts::mark_copied`], or `None` if the backfill is complete.
+    /// Returns the batch and the position to pass to [`Hosts::advance_backfill`], or `None` if the backfill is
+    /// complete.
     #[crate::boxed]
-    pub async fn messages_to_copy(
+    pub async fn next_backfill_batch(
         &self,
         host: HostId,
         domain: &str,
-    ) -> Result<Option<(Vec<ComplianceCopy>, LogId)>, StorageError> {
+    ) -> Result<Option<(Vec<BackfillMessage>, LogId)>, StorageError> {
         const RANGE: &str = "SELECT copy_after, copy_before FROM compliance_archives \
                              WHERE host_id = ? AND copy_after < copy_before";
         // `owner_kind` is 0 for an account's archive and 1 for a room's.
@@ -137,7 +144,7 @@ impl Hosts {
             BACKFILL_BATCH_SIZE
         ];
         let rows = self.db.rows(NEXT, values).await?;
-        let mut copies = Vec::new();
+        let mut messages = Vec::new();
         for row in &rows {
             let peer = row.text(1)?;
             let resource = row.text(2)?;
@@ -152,18 +159,18 @@ impl Hosts {
                 _ => format!("{peer}/{resource}"),
             };
             let room = room.as_deref().map(RoomService::split_key);
-            copies.push(ComplianceCopy {
+            messages.push(BackfillMessage {
                 row: StoredMessage::archived(LogOwner::Host(host), row.log_id(0)?, &sender, row.bytes(4)?),
                 room: room.map(|(subdomain, name)| (subdomain.to_owned(), name.to_owned())),
             });
         }
         let position = rows.last().map_or(range.log_id(1), |row| row.log_id(0))?;
-        Ok(Some((copies, position)))
+        Ok(Some((messages, position)))
     }
 
-    /// Advances the backfill to a position returned by [`Hosts::messages_to_copy`].
+    /// Advances the backfill to a position returned by [`Hosts::next_backfill_batch`].
     #[crate::boxed]
-    pub async fn mark_copied(&self, host: HostId, position: LogId) -> Result<(), StorageError> {
+    pub async fn advance_backfill(&self, host: HostId, position: LogId) -> Result<(), StorageError> {
         const ADVANCE: &str = "UPDATE compliance_archives SET copy_after = ? WHERE host_id = ? AND copy_after < ?";
         let values = args![position, host.get(), position];
         self.db.execute(ADVANCE, values).await.map(drop)

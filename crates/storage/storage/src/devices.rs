@@ -49,7 +49,7 @@ pub struct Device {
     /// Whether the device holds a valid login token (XEP-0484).
     pub has_token: bool,
     /// Whether the device has a [device password](crate::DevicePassword).
-    pub has_own_password: bool,
+    pub has_device_password: bool,
     /// Time of the first login.
     pub first_seen: Timestamp,
     /// Time of the most recent login or logout.
@@ -301,7 +301,7 @@ impl Device {
     /// Returns whether the device can log in without prompting for the password.
     #[must_use]
     pub fn has_access(&self) -> bool {
-        self.knows_password || self.has_token || self.has_own_password
+        self.knows_password || self.has_token || self.has_device_password
     }
 
     fn read(row: &Row) -> Result<Self, StorageError> {
@@ -313,7 +313,7 @@ impl Device {
             name: row.maybe_text(4)?,
             knows_password: row.maybe_int(5)? == Some(row.int(6)?),
             has_token: row.int(7)? > 0,
-            has_own_password: row.maybe_text(10)?.is_some(),
+            has_device_password: row.maybe_text(10)?.is_some(),
             first_seen: row.time(8)?,
             last_seen: row.time(9)?,
         })

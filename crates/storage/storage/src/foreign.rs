@@ -176,7 +176,7 @@ fn may_reach_other_files(sql: &str) -> bool {
 /// Opens an SQLite file read-only, unless it is a Hearth database. Those are recognized by their tables rather than
 /// their path, which also catches links and copies.
 async fn open_sqlite(path: &Path) -> Result<Connection, Text> {
-    const OWN_TABLES: &str = "SELECT 1 FROM sqlite_master WHERE name IN ('message_log', 'console_pending_logins')";
+    const HEARTH_TABLES: &str = "SELECT 1 FROM sqlite_master WHERE name IN ('message_log', 'console_pending_logins')";
     let unreadable = |error: sqlx::Error| text!("failed to read {file}: {error}", file = path.display());
     let options = SqliteConnectOptions::new().filename(path).read_only(true);
     let mut connection = options
@@ -184,8 +184,8 @@ async fn open_sqlite(path: &Path) -> Result<Connection, Text> {
         .connect()
         .await
         .map_err(unreadable)?;
-    let own_tables = connection.fetch_all(OWN_TABLES).await.map_err(unreadable)?;
-    if own_tables.len() == 2 {
+    let hearth_tables = connection.fetch_all(HEARTH_TABLES).await.map_err(unreadable)?;
+    if hearth_tables.len() == 2 {
         return Err(text!("{file} is a Hearth database", file = path.display()));
     }
     Ok(Connection::Sqlite(connection))

@@ -3,6 +3,8 @@
 //! When a device with push notifications disconnects, its session *hibernates*: it stays in its rooms, and the device
 //! is woken by a push notification when a message arrives. This module stores a record of each such session, so that
 //! another node can adopt it if its own node fails, as well as the room messages buffered for the device.
+//!
+//! The tables for this data are named `sleeping_*`, and their `server_key` column holds the owning node's key.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -51,7 +53,8 @@ pub struct WakeProgress {
 
 /// Storage handle for session records and buffered messages.
 ///
-/// Each record is owned by one node. The `node` parameters take that node's key, which stays the same across restarts.
+/// Each record is owned by one node. The `node_key` parameters take that node's key, which stays the same across
+/// restarts.
 #[derive(Clone)]
 pub struct HibernationStore {
     db: Db,
@@ -68,7 +71,7 @@ impl HibernationStore {
 
     /// Applies a node's changes in order, in a single transaction. Changes for deleted accounts are skipped.
     #[crate::boxed]
-    pub async fn apply(&self, node: &str, changes: &[HibernationChange]) -> Result<(), StorageError> {
+    pub async fn apply(&self, node_key: &str, changes: &[HibernationChange]) -> Result<(), StorageError> {
         const LOCK: Sql = Sql::for_update("SELECT id FROM accounts WHERE id = ?");
         let mut tx = self.db.begin().await?;
         let mut existing = BTreeSet::new();
@@ -84,7 +87,7 @@ impl HibernationStore {
         }
         for change in changes {
             if change.account().is_none_or(|account| existing.contains(&account)) {
-                change.apply(&mut tx, node).await?;
+                change.apply(&mut tx, node_key).await?;
             }
         }
         tx.commit().await
@@ -100,9 +103,9 @@ impl HibernationStore {
 
     /// Returns the sessions whose records a node owns.
     #[crate::boxed]
-    pub async fn sessions(&self, node: &str) -> Result<Vec<PersistedSession>, StorageError> {
+    pub async fn sessions(&self, node_key: &str) -> Result<Vec<PersistedSession>, StorageError> {
         const LIST: &str = "SELECT account_id, resource, jid, stream_id FROM sleeping_sessions WHERE server_key = ?";
-        let rows = self.db.rows(LIST, args![node]).await?;
+        let rows = self.db.rows(LIST, args![node_key]).await?;
         let sessions = rows.iter().map(|row| {
             Ok(PersistedSession {
                 account: row.account(0)?,
@@ -116,9 +119,9 @@ impl HibernationStore {
 
     /// Returns a node's last stored progress, or the default if there is none.
     #[crate::boxed]
-    pub async fn progress(&self, node: &str) -> Result<WakeProgress, StorageError> {
+    pub async fn progress(&self, node_key: &str) -> Result<WakeProgress, StorageError> {
         const READ: &str = "SELECT woken_until, recent FROM sleeping_progress WHERE server_key = ?";
-        let Some(row) = self.db.row(READ, args![node]).await? else {
+        let Some(row) = self.db.row(READ, args![node_key]).await? else {
             return Ok(WakeProgress::default());
         };
         let recent = row.bytes(1)?;
@@ -147,9 +150,9 @@ impl HibernationStore {
 
     /// Deletes a session record, provided that the given node still owns it.
     #[crate::boxed]
-    pub async fn delete(&self, session: &PersistedSession, node: &str) -> Result<(), StorageError> {
+    pub async fn delete(&self, session: &PersistedSession, node_key: &str) -> Result<(), StorageError> {
         const DELETE: &str = "DELETE FROM sleeping_sessions WHERE account_id = ? AND stream_id = ? AND server_key = ?";
-        let values = args![session.account, session.stream_id.as_str(), node];
+        let values = args![session.account, session.stream_id.as_str(), node_key];
         self.db.execute(DELETE, values).await.map(|_| ())
     }
 
@@ -209,7 +212,7 @@ impl HibernationChange {
     }
 
     /// Applies the change. Must be idempotent, because a commit that reported an error may still have succeeded.
-    async fn apply(&self, tx: &mut Transaction, node: &str) -> Result<(), StorageError> {
+    async fn apply(&self, tx: &mut Transaction, node_key: &str) -> Result<(), StorageError> {
         const SAVE: Sql = Sql::with_mysql(
             "INSERT INTO sleeping_sessions (account_id, resource, jid, stream_id, server_key, record) \
              VALUES (?, ?, ?, ?, ?, ?) ON CONFLICT (account_id, resource) DO UPDATE \
@@ -237,7 +240,7 @@ impl HibernationChange {
                 let resource = &*session.resource;
                 let jid = &*session.jid;
                 let stream = &*session.stream_id;
-                let values = args![session.account, resource, jid, stream, node, record.as_slice()];
+                let values = args![session.account, resource, jid, stream, node_key, record.as_slice()];
                 tx.execute(SAVE, values).await?;
             }
             Self::Delete(session) => _ = tx.execute(DELETE, args![session.account, &*session.stream_id]).await?,
@@ -252,7 +255,7 @@ impl HibernationChange {
             }
             Self::Progress(progress) => {
                 let recent: Vec<u8> = progress.recent.iter().flat_map(|hash| hash.to_be_bytes()).collect();
-                tx.execute(PROGRESS, args![node, progress.until, recent.as_slice()])
+                tx.execute(PROGRESS, args![node_key, progress.until, recent.as_slice()])
                     .await?;
             }
         }

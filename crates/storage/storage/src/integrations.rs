@@ -68,7 +68,7 @@ pub struct Integration {
     /// Time and error message of the last failure. Decode the message with [`decode_text`](crate::decode_text).
     pub last_failure: Option<(Timestamp, String)>,
     /// When a webhook last detected that events had expired before delivery.
-    pub lost_at: Option<Timestamp>,
+    pub events_lost_at: Option<Timestamp>,
     /// Whether the integration is [disabled](crate::GrantOutcome::Disable) because its creator's access was revoked.
     pub is_disabled: bool,
 }
@@ -140,7 +140,7 @@ impl Integrations {
         const CHANGE: &str = "UPDATE integrations SET host_id = ?, is_of_owner = ?, settings = ?, secret = ?, \
                               version = (SELECT value FROM counters WHERE name = 'properties') \
                               WHERE kind = ? AND name = ? AND version = ?";
-        const ADD_COUNTS: &str = "UPDATE counters SET value = value + 1 WHERE name = 'properties'";
+        const BUMP_VERSION: &str = "UPDATE counters SET value = value + 1 WHERE name = 'properties'";
         const SET_PARENT: &str =
             "UPDATE integrations SET parent_account = ?, parent_token = ?, is_disabled = 0 WHERE kind = ? AND name = ?";
         let host = new.host.map(HostId::get);
@@ -153,7 +153,7 @@ impl Integrations {
         if let Some(parent) = new.parent {
             tx.lock_parent(parent, self.clock.now()).await?;
         }
-        tx.execute(ADD_COUNTS, args![]).await?;
+        tx.execute(BUMP_VERSION, args![]).await?;
         let sql = if expected_version.is_some() { CHANGE } else { ADD };
         match tx.execute(sql, &values).await {
             Ok(0) | Err(StorageError::Conflict(_)) => return Ok(false),
@@ -183,8 +183,8 @@ impl Integrations {
         Ok(self.db.execute_config_change(REMOVE.into(), values).await? > 0)
     }
 
-    /// Makes a webhook resume immediately after `position`, clears `lost_at` and notifies all nodes. Returns `false` if
-    /// the webhook has changed since it was read.
+    /// Makes a webhook resume immediately after `position`, clears `events_lost_at` and notifies all nodes. Returns
+    /// `false` if the webhook has changed since it was read.
     #[crate::boxed]
     pub async fn restart(&self, integration: &Integration, position: i64) -> Result<bool, StorageError> {
         const RESTART: &str = "UPDATE integrations SET done_position = ?, lost_at = NULL, \
@@ -273,7 +273,7 @@ impl Integration {
             hits: row.int(9)?.unsigned_abs(),
             failures: row.int(10)?.unsigned_abs(),
             last_failure: row.maybe_time(11)?.zip(row.maybe_text(12)?),
-            lost_at: row.maybe_time(13)?,
+            events_lost_at: row.maybe_time(13)?,
             is_disabled: row.flag(14)?,
         }))
     }

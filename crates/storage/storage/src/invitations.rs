@@ -10,7 +10,7 @@ use i18n::StaticText;
 use jiff::Timestamp;
 
 use crate::db::{Db, MAX_PART_BYTES, Row, Sql, Transaction, args, checked_key, repeat_rows};
-use crate::{AccountId, GrantParent, GroupNumber, HostId, NewAccount, ServerClock, StorageError, VcardNames};
+use crate::{AccountGroupId, AccountId, GrantParent, HostId, NewAccount, ServerClock, StorageError, VcardNames};
 
 /// The action that an invitation authorizes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,7 +42,7 @@ pub struct NewInvitation {
     /// The account to add as a contact, or whose password is reset.
     pub account: Option<AccountId>,
     /// Groups that the new accounts join.
-    pub groups: Vec<GroupNumber>,
+    pub groups: Vec<AccountGroupId>,
     /// Number of times that the invitation can be used.
     pub uses: u32,
     /// Expiry time.
@@ -176,9 +176,9 @@ impl Invitations {
             i64::from(new.uses),
             now,
             new.expires_at,
-            new.vcard.as_ref().map(|card| card.xml.as_slice()),
-            new.vcard.as_ref().map(|card| card.full_name.as_str()),
-            new.vcard.as_ref().map(|card| card.email.as_str()),
+            new.vcard.as_ref().map(|vcard| vcard.xml.as_slice()),
+            new.vcard.as_ref().map(|vcard| vcard.full_name.as_str()),
+            new.vcard.as_ref().map(|vcard| vcard.email.as_str()),
             new.parent.account_column(),
             new.parent.token.as_deref(),
         ];
@@ -318,7 +318,7 @@ impl Transaction {
 /// Result of checking a new account against the invitations.
 pub(crate) enum InvitationCheck {
     /// The account may be created, with these initial groups and vCard.
-    Allowed(Vec<GroupNumber>, Option<InitialVcard>),
+    Allowed(Vec<AccountGroupId>, Option<InitialVcard>),
     /// Another invitation reserves the name.
     NameReserved,
     /// The presented invitation no longer exists or is for a different account.
@@ -355,11 +355,11 @@ pub(crate) async fn check_and_redeem(
     let id = row.int(0)?;
     tx.execute(USE, args![id]).await?;
     let groups = tx.rows(GROUPS, args![id]).await?;
-    let groups = groups.iter().map(|row| row.int(0).map(GroupNumber::new));
+    let groups = groups.iter().map(|row| row.int(0).map(AccountGroupId::new));
     let full_name = row.maybe_text(3)?.unwrap_or_default();
     let email = row.maybe_text(4)?.unwrap_or_default();
-    let card = row.maybe_bytes(2)?.map(|xml| InitialVcard { xml, full_name, email });
-    Ok(InvitationCheck::Allowed(groups.collect::<Result<_, _>>()?, card))
+    let vcard = row.maybe_bytes(2)?.map(|xml| InitialVcard { xml, full_name, email });
+    Ok(InvitationCheck::Allowed(groups.collect::<Result<_, _>>()?, vcard))
 }
 
 macro_rules! select {

@@ -144,7 +144,7 @@ pub use cluster::{
     ChangeSubscription, Cluster, ClusterRow, GroupId, HeartbeatState, ListedMember, NodeRegistration, NodeStatus,
     RegisteredNode, Slowdown, SlowdownCause, Takeover, TakeoverReason, Versions, node_name,
 };
-pub use compliance::{ComplianceCopy, ComplianceSettings, LegalHold};
+pub use compliance::{BackfillMessage, ComplianceSettings, LegalHold};
 pub use console_sessions::{ConsoleLogin, ConsoleSession, ConsoleSessions, PendingConsoleLogin, SessionLimits};
 pub use correspondents::{Correspondent, Correspondents};
 pub use credentials::{Credentials, ScramKeys};
@@ -161,7 +161,7 @@ pub use files::{
 };
 pub use foreign::{ForeignDatabase, ForeignRow, TableReader};
 pub use grants::{ChildGrant, GrantKind, GrantOutcome, GrantParent, RevocationEvent};
-pub use groups::{Group, GroupConfig, GroupNumber, Groups, Member, Membership, SharedGroup, SharedGroups, ShownTo};
+pub use groups::{AccountGroupId, Group, GroupConfig, Groups, Member, Membership, SharedGroup, SharedGroups, ShownTo};
 pub use health::{DatabaseServerStatus, Diagnostics, Health, MAX_COUNTED_ROWS, PoolUsage, ProbeResult, TableUsage};
 pub use held::{HELD_RETENTION_DAYS, HeldMessage, HeldMessageSource, HeldMessages, HeldSender};
 pub use hibernation::{HibernationChange, HibernationStore, PersistedSession, WakeProgress};
@@ -195,7 +195,7 @@ pub use pubsub::{
     ItemStart, LastItem, LastItemOwners, LastItemsQuery, NewPubsubItem, NodeOwner, NodeOwnerId, NodeRelation, Pubsub,
     PubsubAffiliation, PubsubItem, PubsubNode, PubsubSubscription, PubsubTransaction, PubsubUsage,
 };
-pub use push_services::{PushDevice, PushService, PushServiceId, PushServices, PushState};
+pub use push_services::{PushDevice, PushRegistration, PushRegistrationId, PushRegistrations, PushState};
 pub use recovery_addresses::{RecoveryAddress, RecoveryChange, RecoveryConfirmation, RecoveryOutcome};
 pub use registrations::{NewRegistration, Registration, RegistrationFilter, RegistrationLimit, RegistrationQuota};
 pub use reported_warnings::ReportedWarnings;
@@ -220,7 +220,7 @@ pub use stranger_policies::{StrangerPolicies, StrangerPolicy};
 pub use text_column::{decode_text, encode_text};
 pub use tokens::{NewToken, Token, TokenId, Tokens};
 pub use traces::{TraceBlock, TraceNote, TraceNoteKind, Traces, trace_hash};
-pub use user_sessions::UserSession;
+pub use user_sessions::PortalSession;
 pub use vcard_search::{UserSearchQuery, UserSearchResult, VcardNames, WithoutVcard};
 pub use vcards::Vcards;
 

@@ -140,7 +140,7 @@ impl Accounts {
     /// Returns whether logins are being served from the cache during a database outage. This requires that the cache is
     /// current, and that every peer confirms that it cannot reach the database either.
     #[crate::boxed]
-    pub async fn is_cache_best_source(&self) -> bool {
+    pub async fn is_serving_cached_logins(&self) -> bool {
         let probe = LoginQuery {
             host: 0,
             localpart: String::new(),

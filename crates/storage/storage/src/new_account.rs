@@ -164,8 +164,8 @@ impl Accounts {
         if new.registration.is_some() {
             registrations::lock_registrations(&mut tx).await?;
         }
-        let (groups, card) = match Box::pin(check_and_redeem(&mut tx, new, now)).await? {
-            InvitationCheck::Allowed(groups, card) => (groups, card),
+        let (groups, vcard) = match Box::pin(check_and_redeem(&mut tx, new, now)).await? {
+            InvitationCheck::Allowed(groups, vcard) => (groups, vcard),
             InvitationCheck::NameReserved => return Ok(CreateAccountOutcome::NameReserved),
             InvitationCheck::NotInvited => return Ok(CreateAccountOutcome::NotInvited),
         };
@@ -217,8 +217,8 @@ impl Accounts {
         if let Some(version) = groups_version {
             tx.join_groups(&groups, id, version).await?;
         }
-        if let Some(card) = new.vcard.or(card.as_ref()) {
-            Box::pin(tx.add_vcard(id, &card.xml, Some(&card.names()))).await?;
+        if let Some(vcard) = new.vcard.or(vcard.as_ref()) {
+            Box::pin(tx.add_vcard(id, &vcard.xml, Some(&vcard.names()))).await?;
         }
         if let Some(data) = new.data {
             Box::pin(tx.add_initial_data(&[(id, data)])).await?;

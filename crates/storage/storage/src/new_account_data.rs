@@ -46,8 +46,8 @@ impl Transaction {
         }
         self.insert_rows(INSERT_BLOCKED, &blocked).await?;
         for (account, data) in accounts {
-            if let Some(card) = data.vcard {
-                self.add_vcard(*account, card, data.names).await?;
+            if let Some(vcard) = data.vcard {
+                self.add_vcard(*account, vcard, data.names).await?;
             }
         }
         Ok(())

@@ -72,7 +72,7 @@ impl NodeHistory {
 
     /// Stores a sample, unless the node already has one with the same timestamp.
     #[crate::boxed]
-    pub async fn add(&self, server_key: &str, sample: &NodeSample) -> Result<(), StorageError> {
+    pub async fn add(&self, node_key: &str, sample: &NodeSample) -> Result<(), StorageError> {
         const ADD: Sql = Sql::with_mysql(
             "INSERT INTO node_history (server_key, at, memory_bytes, cpu_permille, tasks, threads, descriptors, \
              connections, sessions, stanzas_in, stanzas_out, processor_wait_micros, database_wait_micros) \
@@ -83,7 +83,7 @@ impl NodeHistory {
              VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
         );
         let values = args![
-            server_key,
+            node_key,
             sample.at,
             sample.memory_bytes,
             sample.cpu_permille,
@@ -102,11 +102,11 @@ impl NodeHistory {
 
     /// Returns a node's samples since `from`, oldest first. If there are too many, only the most recent are returned.
     #[crate::boxed]
-    pub async fn samples_since(&self, server_key: &str, from: Timestamp) -> Result<Vec<NodeSample>, StorageError> {
+    pub async fn samples_since(&self, node_key: &str, from: Timestamp) -> Result<Vec<NodeSample>, StorageError> {
         const SINCE: &str = "SELECT at, memory_bytes, cpu_permille, tasks, threads, descriptors, connections, sessions, \
                              stanzas_in, stanzas_out, processor_wait_micros, database_wait_micros \
                              FROM node_history WHERE server_key = ? AND at >= ? ORDER BY at DESC LIMIT ?";
-        let rows = self.db.rows(SINCE, args![server_key, from, MAX_SAMPLES]).await?;
+        let rows = self.db.rows(SINCE, args![node_key, from, MAX_SAMPLES]).await?;
         rows.iter().rev().map(NodeSample::read).collect()
     }
 

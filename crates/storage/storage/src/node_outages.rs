@@ -13,7 +13,7 @@ use crate::{NodeHistory, StorageError};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeOutage {
     /// The node's key, which is stable across restarts.
-    pub server_key: String,
+    pub node_key: String,
     /// The node's name at the time.
     pub name: String,
     /// Whether the node stopped, failed or was partitioned.
@@ -78,24 +78,24 @@ pub(crate) async fn begin(tx: &mut Transaction, id: i64, cause: OutageCause) -> 
     let Some(row) = tx.row(FIND, args![id]).await? else {
         return Ok(());
     };
-    let server_key = row.text(0)?;
+    let node_key = row.text(0)?;
     let began_at = row.int(1)?;
     let name = row.text(2)?;
-    let values = args![server_key.as_str(), began_at, name.as_str(), cause as i64];
+    let values = args![node_key.as_str(), began_at, name.as_str(), cause as i64];
     tx.execute(ADD, values).await.map(|_| ())
 }
 
 /// Closes the node's open outage, if any.
-pub(crate) async fn end(tx: &mut Transaction, server_key: &str) -> Result<(), StorageError> {
+pub(crate) async fn end(tx: &mut Transaction, node_key: &str) -> Result<(), StorageError> {
     const END: Sql = timed!("UPDATE cluster_outages SET ended_at = " now " WHERE server_key = ? AND ended_at IS NULL");
-    tx.execute(END, args![server_key]).await.map(|_| ())
+    tx.execute(END, args![node_key]).await.map(|_| ())
 }
 
 impl NodeOutage {
     fn read(row: &Row) -> Result<Self, StorageError> {
         let time = |millis: i64| crate::time(millis.saturating_mul(1000));
         Ok(Self {
-            server_key: row.text(0)?,
+            node_key: row.text(0)?,
             name: row.text(1)?,
             cause: match row.int(2)? {
                 0 => OutageCause::Stopped,

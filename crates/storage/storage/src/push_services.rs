@@ -13,13 +13,13 @@ use crate::{AccountId, Invalidation, LoginVersions, ServerClock, StorageError};
 
 /// ID of a push registration. Re-registering assigns a new ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct PushServiceId(i64);
+pub struct PushRegistrationId(i64);
 
 /// A client's registration with a push service.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PushService {
+pub struct PushRegistration {
     /// Identifies this registration.
-    pub id: PushServiceId,
+    pub id: PushRegistrationId,
     /// JID of the push service.
     pub service: String,
     /// The client's PubSub node on the push service.
@@ -58,10 +58,10 @@ pub struct PushDevice<'a> {
     pub client: &'a str,
 }
 
-impl fmt::Debug for PushService {
+impl fmt::Debug for PushRegistration {
     /// Omits the options, to keep secrets out of logs.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PushService")
+        f.debug_struct("PushRegistration")
             .field("id", &self.id)
             .field("service", &self.service)
             .field("resource", &self.resource)
@@ -71,17 +71,17 @@ impl fmt::Debug for PushService {
 
 /// Store for push registrations.
 #[derive(Clone)]
-pub struct PushServices {
+pub struct PushRegistrations {
     db: Db,
     clock: Arc<ServerClock>,
 }
 
-impl PushServices {
+impl PushRegistrations {
     /// Maximum number of registrations per account. Beyond this, the oldest are deleted.
     pub const MAX_PER_ACCOUNT: i64 = 16;
     /// Maximum size of the options in bytes.
     pub const OPTIONS_MAX_BYTES: usize = 4096;
-    /// Number of consecutive failures after which a registration is deleted; see [`PushServices::record_failure`].
+    /// Number of consecutive failures after which a registration is deleted; see [`PushRegistrations::record_failure`].
     pub const MAX_FAILURES: i64 = 16;
     /// How long a service may be down before its registrations are deleted.
     pub const MAX_OUTAGE: Duration = Duration::from_hours(7 * 24);
@@ -208,11 +208,11 @@ impl PushServices {
 
     /// Returns the account's registrations, oldest first.
     #[crate::boxed]
-    pub async fn list(&self, account: AccountId) -> Result<Vec<PushService>, StorageError> {
+    pub async fn list(&self, account: AccountId) -> Result<Vec<PushRegistration>, StorageError> {
         const LIST: &str = "SELECT id, service, node, resource, options, failing_since, client FROM push_services \
                             WHERE account_id = ? ORDER BY id";
         let rows = self.db.rows(LIST, args![account]).await?;
-        rows.iter().map(PushService::read).collect()
+        rows.iter().map(PushRegistration::read).collect()
     }
 
     /// Returns the delivery status of the account's registrations, newest first.
@@ -238,14 +238,14 @@ impl PushServices {
 
     /// Updates a registration after its client has bound a new resource.
     #[crate::boxed]
-    pub async fn set_resource(&self, id: PushServiceId, resource: &str) -> Result<(), StorageError> {
+    pub async fn set_resource(&self, id: PushRegistrationId, resource: &str) -> Result<(), StorageError> {
         let update = "UPDATE push_services SET resource = ? WHERE id = ?";
         self.db.execute(update, args![resource, id.0]).await.map(|_| ())
     }
 
     /// Records that the service accepted a notification, resetting the failure counters.
     #[crate::boxed]
-    pub async fn record_success(&self, id: PushServiceId) -> Result<(), StorageError> {
+    pub async fn record_success(&self, id: PushRegistrationId) -> Result<(), StorageError> {
         let update = "UPDATE push_services SET failing_since = NULL, failures = 0, refusals = 0, \
                       notified_at = ?, last_error = NULL WHERE id = ?";
         self.db.execute(update, args![self.clock.now(), id.0]).await.map(|_| ())
@@ -253,10 +253,15 @@ impl PushServices {
 
     /// Records a failed notification. `is_rejection` distinguishes an explicit rejection from a possible outage.
     ///
-    /// Deletes the registration after [`PushServices::MAX_FAILURES`] rejections, or after that many failures of any
-    /// kind if they began at least [`PushServices::MAX_OUTAGE`] ago.
+    /// Deletes the registration after [`PushRegistrations::MAX_FAILURES`] rejections, or after that many failures of
+    /// any kind if they began at least [`PushRegistrations::MAX_OUTAGE`] ago.
     #[crate::boxed]
-    pub async fn record_failure(&self, id: PushServiceId, is_rejection: bool, error: &str) -> Result<(), StorageError> {
+    pub async fn record_failure(
+        &self,
+        id: PushRegistrationId,
+        is_rejection: bool,
+        error: &str,
+    ) -> Result<(), StorageError> {
         const COUNT: &str = "UPDATE push_services SET failing_since = COALESCE(failing_since, ?), \
                              failures = failures + 1, refusals = refusals + ?, notified_at = ?, last_error = ? \
                              WHERE id = ?";
@@ -274,7 +279,7 @@ impl PushServices {
 
 const DISABLE_NODE: &str = "DELETE FROM push_services WHERE account_id = ? AND service = ? AND node = ?";
 
-impl PushService {
+impl PushRegistration {
     fn read(row: &Row) -> Result<Self, StorageError> {
         Self::read_columns(row, [0, 1, 2, 3, 4, 5, 6])
     }
@@ -283,7 +288,7 @@ impl PushService {
     pub(crate) fn read_columns(row: &Row, columns: [usize; 7]) -> Result<Self, StorageError> {
         let [id, service, node, resource, options, failing_since, client] = columns;
         Ok(Self {
-            id: PushServiceId(row.int(id)?),
+            id: PushRegistrationId(row.int(id)?),
             service: row.text(service)?,
             node: row.text(node)?,
             resource: row.text(resource)?,

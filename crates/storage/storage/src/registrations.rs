@@ -31,19 +31,19 @@ const ADDRESS_PREFIXES: (u32, u32) = (32, 64);
 const NETWORK_PREFIXES: (u32, u32) = (24, 48);
 
 /// The stored lock reason that marks an account as pending approval.
-macro_rules! reason {
+macro_rules! pending_lock_reason {
     () => {
         "waits for approval"
     };
 }
 
 /// Restricts a query to accounts pending approval. An administrator unlocking an account counts as approval.
-macro_rules! waiting {
+macro_rules! where_pending {
     ($select:expr, $rest:expr) => {
         concat!(
             $select,
             " WHERE r.waiting > 0 AND a.locked <> 0 AND a.lock_reason = '",
-            reason!(),
+            pending_lock_reason!(),
             "' ",
             $rest
         )
@@ -132,7 +132,7 @@ impl Lock {
     #[must_use]
     pub fn pending_approval() -> Self {
         Self {
-            reason: Some(reason!().to_owned()),
+            reason: Some(pending_lock_reason!().to_owned()),
             until: None,
         }
     }
@@ -140,7 +140,7 @@ impl Lock {
     /// Returns whether this lock marks the account as pending approval.
     #[must_use]
     pub fn is_pending_approval(&self) -> bool {
-        self.reason.as_deref() == Some(reason!())
+        self.reason.as_deref() == Some(pending_lock_reason!())
     }
 }
 
@@ -172,7 +172,7 @@ impl Accounts {
             };
         }
         const ALL: &str = concat!(select!(), " WHERE ", page!());
-        const PENDING: &str = waiting!(select!(), concat!("AND ", page!()));
+        const PENDING: &str = where_pending!(select!(), concat!("AND ", page!()));
         let hosts = filter.host.map_or([0, i64::MAX], |host| [host.get(); 2]);
         let addresses = filter.addresses.as_ref();
         let [first, last] = addresses.map_or([[0; 16], [u8::MAX; 16]], |range| {
@@ -210,7 +210,7 @@ impl Accounts {
         const MARK_APPROVED: &str = "UPDATE registrations SET waiting = 0 WHERE account_id = ?";
         let approval = async {
             let mut tx = self.db.begin().await?;
-            if tx.execute(UNLOCK, args![account, reason!()]).await? == 0 {
+            if tx.execute(UNLOCK, args![account, pending_lock_reason!()]).await? == 0 {
                 return Ok(false);
             }
             tx.execute(SET_NEW_UNTIL, args![new_account_limits_until, account])
@@ -228,7 +228,7 @@ impl Accounts {
     /// Returns the accounts that have become pending since this method was last called on any node.
     #[crate::boxed]
     pub async fn take_newly_pending(&self) -> Result<Vec<Registration>, StorageError> {
-        const NEW: &str = waiting!(select!(), "AND r.waiting = 1 ORDER BY r.account_id");
+        const NEW: &str = where_pending!(select!(), "AND r.waiting = 1 ORDER BY r.account_id");
         const MARK_TAKEN: &str = "UPDATE registrations SET waiting = 2 WHERE waiting = 1 AND account_id <= ?";
         let rows = self.db.rows(NEW, args![]).await?;
         if let Some(last) = rows.last() {
@@ -239,8 +239,8 @@ impl Accounts {
 
     /// Lists pending accounts that registered before the cutoff and have never logged in.
     #[crate::boxed]
-    pub async fn pending_since(&self, before: Cutoff) -> Result<Vec<Registration>, StorageError> {
-        const OLD: &str = waiting!(select!(), "AND r.registered_at < ? AND a.last_login IS NULL");
+    pub async fn pending_registrations_before(&self, before: Cutoff) -> Result<Vec<Registration>, StorageError> {
+        const OLD: &str = where_pending!(select!(), "AND r.registered_at < ? AND a.last_login IS NULL");
         let rows = self.db.rows(OLD, args![before]).await?;
         rows.iter().map(Registration::read).collect()
     }
@@ -254,7 +254,7 @@ impl Accounts {
         const DELETED: &str = "DELETE FROM registrations WHERE registered_at < ? AND NOT EXISTS \
                                (SELECT 1 FROM accounts a WHERE a.id = registrations.account_id)";
         let counted_since = self.clock.cutoff(QUOTA_WINDOW);
-        let old = self.db.execute(OLD, args![before, reason!()]).await?;
+        let old = self.db.execute(OLD, args![before, pending_lock_reason!()]).await?;
         Ok(old + self.db.execute(DELETED, args![counted_since]).await?)
     }
 }
@@ -275,7 +275,7 @@ pub(crate) async fn check(
 ) -> Result<Option<CreateAccountOutcome>, StorageError> {
     const RECENT: &str =
         "SELECT COUNT(*) FROM registrations WHERE counted = 1 AND registered_at > ? AND address BETWEEN ? AND ?";
-    const PENDING: &str = waiting!(
+    const PENDING: &str = where_pending!(
         "SELECT COUNT(*) FROM registrations r JOIN accounts a ON a.id = r.account_id",
         "AND r.registered_at > ? AND r.address BETWEEN ? AND ?"
     );
@@ -345,7 +345,7 @@ impl Registration {
             jid: format!("{}@{}", row.text(1)?, row.text(2)?),
             address: Ipv6Addr::from(address).to_canonical(),
             registered_at: row.time(4)?,
-            is_pending: row.flag(5)? && row.maybe_text(6)?.as_deref() == Some(reason!()),
+            is_pending: row.flag(5)? && row.maybe_text(6)?.as_deref() == Some(pending_lock_reason!()),
             origin: origin.ok_or_else(|| StorageError::corrupt("unknown account origin"))?,
         })
     }

@@ -11,7 +11,7 @@ use crate::db::{Row, Sql, args};
 use crate::log::end_columns;
 use crate::roster::first_version;
 use crate::{
-    AccountId, Accounts, ArchiveEnds, ArchivePreferences, HostId, Lock, PushService, RosterItem, StorageError,
+    AccountId, Accounts, ArchiveEnds, ArchivePreferences, HostId, Lock, PushRegistration, RosterItem, StorageError,
     StrangerPolicy, roster_row,
 };
 
@@ -82,7 +82,7 @@ pub struct StoredProfile {
     /// The user's policy for messages from strangers, if set.
     pub strangers: Option<StrangerPolicy>,
     /// Push registrations, oldest first.
-    pub push: Vec<PushService>,
+    pub push: Vec<PushRegistration>,
 }
 
 /// Selects the [`SessionData`] columns, optionally followed by extra ones.
@@ -222,7 +222,9 @@ impl StoredProfile {
     fn add(&mut self, row: &Row) -> Result<(), StorageError> {
         match row.text(9)?.as_str() {
             "contact" => self.contacts.push(RosterItem::read(row, 0)?),
-            "push" => self.push.push(PushService::read_columns(row, [2, 0, 1, 6, 4, 3, 8])?),
+            "push" => self
+                .push
+                .push(PushRegistration::read_columns(row, [2, 0, 1, 6, 4, 3, 8])?),
             "version" => self.roster_version = row.int(2)?,
             "blocked" => self.blocked.push(row.text(0)?),
             "correspondent" => self.correspondents.push(row.text(0)?),

@@ -198,13 +198,13 @@ impl Blocklist {
 
         let before = row.int(0)?;
         let mut entries = before;
-        let mut has_room = true;
+        let mut has_capacity = true;
         for hash in removed {
             entries -= i64::from(tx.execute(REMOVE, args![id, hash.as_slice()]).await? > 0);
         }
         for hash in added {
-            has_room = entries < i64::from(max);
-            if !has_room {
+            has_capacity = entries < i64::from(max);
+            if !has_capacity {
                 break;
             }
             entries += i64::from(tx.execute(ADD, args![id, hash.as_slice()]).await? > 0);
@@ -214,7 +214,7 @@ impl Blocklist {
             tx.execute(UPDATE_LIST, args![entries, version, id]).await?;
             self.commit_change(tx).await?;
         }
-        Ok(has_room)
+        Ok(has_capacity)
     }
 
     /// Records a list's state and next fetch time. A `fetched_at` of `None` leaves the stored value unchanged.

@@ -9,8 +9,9 @@ use crate::{
     Accounts, Acme, Administrators, ApiTokens, Archives, AuditLog, Backups, Blocking, Blocklist, ClockChecks, Cluster,
     ConsoleSessions, Cutoff, DatabaseKind, Devices, Diagnostics, DismissedWarnings, FailedLogins, Files, Groups,
     HeldMessages, Hosts, Invitations, Log, LogClock, NodeHistory, Options, PendingDeliveries, PrivateXml, Properties,
-    Pubsub, PushServices, ReportedWarnings, Reports, Rooms, Roster, SecondFactors, Secrets, ServerClock, Statistics,
-    StorageError, StoredCertificates, StrangerPolicies, Tokens, Vcards, log, login_cache::LoginCache, migrate,
+    Pubsub, PushRegistrations, ReportedWarnings, Reports, Rooms, Roster, SecondFactors, Secrets, ServerClock,
+    Statistics, StorageError, StoredCertificates, StrangerPolicies, Tokens, Vcards, log, login_cache::LoginCache,
+    migrate,
 };
 
 /// Cloneable handle to an open database.
@@ -55,7 +56,7 @@ struct Inner {
     hibernation: crate::HibernationStore,
     blocklist: Blocklist,
     pending_deliveries: PendingDeliveries,
-    push_services: PushServices,
+    push_registrations: PushRegistrations,
     reports: Reports,
     held: HeldMessages,
     stranger_policies: StrangerPolicies,
@@ -156,7 +157,7 @@ impl Storage {
             hibernation: crate::HibernationStore::new(db.clone(), clock.clone()),
             blocklist: Blocklist::new(db.clone(), clock.clone()),
             pending_deliveries: PendingDeliveries::new(db.clone(), log.clone()),
-            push_services: PushServices::new(db.clone(), clock.clone()),
+            push_registrations: PushRegistrations::new(db.clone(), clock.clone()),
             reports: Reports::new(db.clone(), log.events.clone()),
             held: HeldMessages::new(db.clone(), clock.clone()),
             stranger_policies: StrangerPolicies::new(db.clone()),
@@ -450,8 +451,8 @@ impl Storage {
 
     /// Returns the store for push registrations (XEP-0357).
     #[must_use]
-    pub fn push_services(&self) -> &PushServices {
-        &self.inner.push_services
+    pub fn push_registrations(&self) -> &PushRegistrations {
+        &self.inner.push_registrations
     }
 
     /// Returns the store for spam and abuse reports (XEP-0377).

@@ -20,9 +20,11 @@ pub enum StrangerPolicy {
     /// Hold all messages.
     Hold,
     /// Reject messages from remote servers.
-    RefuseRemote,
+    #[serde(rename = "refuse-remote")]
+    RejectRemote,
     /// Reject all messages.
-    Refuse,
+    #[serde(rename = "refuse")]
+    Reject,
 }
 
 /// Store for stranger policies. A host's policy is loaded as part of the [host](crate::Host::strangers).
@@ -37,8 +39,8 @@ impl StrangerPolicy {
         Self::Deliver,
         Self::HoldRemote,
         Self::Hold,
-        Self::RefuseRemote,
-        Self::Refuse,
+        Self::RejectRemote,
+        Self::Reject,
     ];
 
     /// Returns the name used in the database, in forms and on the command line.
@@ -48,8 +50,8 @@ impl StrangerPolicy {
             Self::Deliver => "deliver",
             Self::HoldRemote => "hold-remote",
             Self::Hold => "hold",
-            Self::RefuseRemote => "refuse-remote",
-            Self::Refuse => "refuse",
+            Self::RejectRemote => "refuse-remote",
+            Self::Reject => "refuse",
         }
     }
 

@@ -11,7 +11,7 @@ const MAX_PER_ACCOUNT: i64 = 16;
 
 /// An account portal session.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct UserSession {
+pub struct PortalSession {
     /// The logged-in account.
     pub account: Account,
     /// Domain of the account's host.
@@ -27,7 +27,7 @@ impl Accounts {
     /// Stores a session that was authenticated under `credentials_version`. Returns `false` if the credentials have
     /// since changed.
     #[crate::boxed]
-    pub async fn add_user_session(
+    pub async fn add_portal_session(
         &self,
         token_hash: &[u8],
         (account, credentials_version): (AccountId, i64),
@@ -52,7 +52,7 @@ impl Accounts {
 
     /// Looks up a session. Returns `None` if it has expired, its account is locked or its host is disabled.
     #[crate::boxed]
-    pub async fn user_session(&self, token_hash: &[u8]) -> Result<Option<UserSession>, StorageError> {
+    pub async fn portal_session(&self, token_hash: &[u8]) -> Result<Option<PortalSession>, StorageError> {
         const FIND: &str = select!(
             ", (SELECT domain FROM hosts WHERE hosts.id = host_id AND disabled_at IS NULL), provider, expires_at",
             "JOIN (SELECT account_id, source_name AS provider, expires_at FROM user_sessions WHERE token_hash = ?) s \
@@ -69,7 +69,7 @@ impl Accounts {
         if account.is_locked(now) {
             return Ok(None);
         }
-        Ok(domain.map(|domain| UserSession {
+        Ok(domain.map(|domain| PortalSession {
             account,
             domain,
             provider,
@@ -79,13 +79,13 @@ impl Accounts {
 
     /// Deletes a session and returns whether it existed. If several calls race, only one returns `true`.
     #[crate::boxed]
-    pub async fn remove_user_session(&self, token_hash: &[u8]) -> Result<bool, StorageError> {
+    pub async fn remove_portal_session(&self, token_hash: &[u8]) -> Result<bool, StorageError> {
         Ok(self.db.execute(REMOVE, args![token_hash]).await? > 0)
     }
 
     /// Deletes expired sessions and returns the number deleted.
     #[crate::boxed]
-    pub async fn delete_expired_user_sessions(&self) -> Result<u64, StorageError> {
+    pub async fn delete_expired_portal_sessions(&self) -> Result<u64, StorageError> {
         const EXPIRED: &str = "DELETE FROM user_sessions WHERE expires_at <= ?";
         self.db.execute(EXPIRED, args![self.clock.expiry_cutoff()]).await
     }

@@ -30,7 +30,7 @@ fn german(template: &str) -> Option<Cow<'static, str>> {
         "there is no account {account}" => "es gibt kein Konto {account}",
         "{name} is not removed: {why}" => "{why}, also wird {name} nicht entfernt",
         "it is empty" => "es ist leer",
-        "it cannot be used: {why}" => "nicht brauchbar: {why}",
+        "it cannot be used: {reason}" => "nicht brauchbar: {reason}",
         "a fixed text" => "ein fester Text",
         _ => return None,
     };

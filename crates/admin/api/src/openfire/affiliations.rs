@@ -1,6 +1,6 @@
 //! Endpoints for a room's owner, admin, member and outcast lists.
 
-use ops::rooms::{Affiliated, Affiliation, ListAffiliations, ListRoomGroups, SetAffiliation, SetRoomGroup};
+use ops::rooms::{Affiliation, AffiliationEntry, ListAffiliations, ListRoomGroups, SetAffiliation, SetRoomGroup};
 use serde_json::Value;
 
 use super::{
@@ -63,7 +63,7 @@ pub(super) async fn handle(call: &Call, method: &str, room: &str, name: &str, pa
     Ok(success_reply(method))
 }
 
-pub(super) async fn fetch_all(call: &Call, room: &str) -> Result<Vec<Affiliated>, ApiError> {
+pub(super) async fn fetch_all(call: &Call, room: &str) -> Result<Vec<AffiliationEntry>, ApiError> {
     let request = |page| ListAffiliations {
         room: room.to_owned(),
         affiliation: None,

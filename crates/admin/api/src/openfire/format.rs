@@ -94,13 +94,13 @@ impl ApiError {
 impl From<OpsError> for ApiError {
     fn from(error: OpsError) -> Self {
         let (exception, resource) = match &error {
-            OpsError::NoAccount(jid) => ("UserNotFoundException", jid.local().unwrap_or_default()),
+            OpsError::AccountNotFound(jid) => ("UserNotFoundException", jid.local().unwrap_or_default()),
             OpsError::AccountExists(jid) | OpsError::InAuthBackend(jid) | OpsError::NameReserved(jid) => {
                 ("UserAlreadyExistsException", jid.local().unwrap_or_default())
             }
-            OpsError::NoGroup(name) => ("GroupNotFoundException", name.as_str()),
+            OpsError::GroupNotFound(name) => ("GroupNotFoundException", name.as_str()),
             OpsError::GroupExists(name) => ("GroupAlreadyExistsException", name.as_str()),
-            OpsError::NoRoom(jid) => ("RoomNotFoundException", jid.local().unwrap_or_default()),
+            OpsError::RoomNotFound(jid) => ("RoomNotFoundException", jid.local().unwrap_or_default()),
             OpsError::PermissionDenied { .. } => ("NotAllowedException", ""),
             _ => ("IllegalArgumentException", ""),
         };

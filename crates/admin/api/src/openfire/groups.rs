@@ -4,7 +4,7 @@ use ops::{
     accounts::ShowAccount,
     groups::{
         AddMembers, ChangeGroup, CreateGroup, DeleteGroup, GrantGroupAdmin, Group, ListAccountGroups, ListGroups,
-        ListMembers, Member, RemoveMember, RevokeGroupAdmin, ShowGroup, Shown,
+        ListMembers, Member, RemoveMember, RevokeGroupAdmin, RosterVisibility, ShowGroup,
     },
 };
 use serde_json::{Value, json};
@@ -117,7 +117,7 @@ pub(super) async fn members(call: &Call, group: &str) -> Result<Vec<Member>, Api
 }
 
 fn group_to_json(group: &Group) -> Value {
-    json!({ "name": group.name, "description": group.description, "shared": group.sharing.shown_to != Shown::Nobody })
+    json!({ "name": group.name, "description": group.description, "shared": group.sharing.shown_to != RosterVisibility::Nobody })
 }
 
 /// Returns the `(jid, is_admin)` pairs in the request body. Verifies that each account exists, so that callers can fail
@@ -181,7 +181,7 @@ async fn add_members(call: &Call, group: &str, members: Vec<String>) -> Result<(
         members,
         ..AddMembers::default()
     };
-    match call.run(request).await?.refused.first() {
+    match call.run(request).await?.rejected.first() {
         Some(rejected) => Err(ApiError::invalid(&format!("{}: {}", rejected.jid, rejected.reason))),
         None => Ok(()),
     }

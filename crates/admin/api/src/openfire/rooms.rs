@@ -7,8 +7,8 @@ use ops::{
     access::ListAdministrators,
     openfire_api::{InviteToRoom, ReadHistory, ReadRoom, SetSubject, localpart},
     rooms::{
-        Affiliated, Affiliation, ConfigureRoom, CreateRoom, DestroyRoom, ListOccupants, ListRoomServices, ListRooms,
-        SetRoomService,
+        Affiliation, AffiliationEntry, ConfigureRoom, CreateRoom, DestroyRoom, ListOccupants, ListRoomServices,
+        ListRooms, SetRoomService,
     },
 };
 use serde_json::{Value, json};
@@ -313,7 +313,7 @@ pub(super) async fn invite(call: &Call, room: &str, name: &str) -> Result<(), Ap
 
     for to in invitees {
         match users.iter().find(|user| user.jid.eq_ignore_ascii_case(&to)) {
-            Some(Affiliated {
+            Some(AffiliationEntry {
                 affiliation: Affiliation::Outcast,
                 ..
             }) => continue,

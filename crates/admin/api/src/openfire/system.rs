@@ -1,7 +1,7 @@
 //! Endpoints for sessions, messages, properties, health checks, clustering and the audit log.
 
 use axum::http::StatusCode;
-use import::openfire::Counterpart;
+use import::openfire::PropertyMapping;
 use ops::{
     Actor, Operation as _, Services,
     accounts::{ListOfflineMessages, ShowAccount},
@@ -170,7 +170,7 @@ async fn list_sessions(call: &Call, user: Option<&str>) -> ApiResult {
             "hostAddress": address,
             "hostName": address,
             "creationDate": info.bound_at.as_millisecond(),
-            "lastActionDate": info.heard_at.as_millisecond(),
+            "lastActionDate": info.last_activity_at.as_millisecond(),
             "secure": info.encrypted,
         })
     });
@@ -205,8 +205,8 @@ fn current_name(name: &str) -> &str {
 
 /// Reads a property by its Hearth or Openfire name. For an Openfire name, the value is converted to Openfire's format.
 async fn get_property(call: &Call, key: &str) -> Result<String, ApiError> {
-    let counterpart = Counterpart::find(key);
-    let name = counterpart.map_or_else(|| current_name(key), |mapping| mapping.name);
+    let mapping = PropertyMapping::find(key);
+    let name = mapping.map_or_else(|| current_name(key), |mapping| mapping.name);
     let found = properties(call)
         .await?
         .into_iter()
@@ -220,13 +220,13 @@ async fn get_property(call: &Call, key: &str) -> Result<String, ApiError> {
         )
     };
     let (_, value) = found.ok_or_else(missing)?;
-    Ok(counterpart.map(|mapping| mapping.to_openfire(&value)).unwrap_or(value))
+    Ok(mapping.map(|mapping| mapping.to_openfire(&value)).unwrap_or(value))
 }
 
 /// Sets or unsets a property by its Hearth or Openfire name. Unknown names are stored as custom values with no effect.
 async fn set_property(call: &Call, key: &str, value: Option<String>) -> Result<(), ApiError> {
-    let counterpart = Counterpart::find(key);
-    let name = counterpart
+    let mapping = PropertyMapping::find(key);
+    let name = mapping
         .map_or_else(|| current_name(key), |mapping| mapping.name)
         .to_owned();
     if key == "xmpp.domain" {
@@ -256,7 +256,7 @@ async fn set_property(call: &Call, key: &str, value: Option<String>) -> Result<(
             .await
             .map(drop);
     };
-    let value = counterpart.map_or(Some(value.clone()), |mapping| mapping.to_hearth(&value));
+    let value = mapping.map_or(Some(value.clone()), |mapping| mapping.to_hearth(&value));
     let value = value.ok_or_else(|| ApiError::invalid("This value has no equivalent in Hearth."))?;
     call.run(SetProperty::new(&name, &value)).await.map(drop)
 }
@@ -270,11 +270,11 @@ async fn cluster(call: &Call, path: &[&str]) -> ApiResult {
     };
     let describe = |node: &Node| {
         let joined = node.joined_at.unwrap_or_default().as_millisecond();
-        json!({ "hostName": node.name, "nodeID": node.id.to_string(), "joinedTime": joined, "seniorMember": node.senior })
+        json!({ "hostName": node.name, "nodeID": node.id.to_string(), "joinedTime": joined, "seniorMember": node.is_leader })
     };
     match path {
         ["status"] => {
-            let status = match (cluster.enabled, cluster.senior) {
+            let status = match (cluster.enabled, cluster.leader) {
                 (false, _) => "Disabled",
                 (_, None) => "Starting up",
                 (_, leader) if leader != cluster.node => "Junior member",

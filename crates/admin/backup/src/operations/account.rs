@@ -224,7 +224,7 @@ impl AccountRestore<'_> {
             match group.filter(|group| old.is_some_and(|old| old.created_at == group.created_at)) {
                 // Membership is managed by the group's authentication backend.
                 Some(group) if group.backend.is_some() => {}
-                Some(group) => _ = cx.storage.groups().add_members(group.number, &[self.id]).await?,
+                Some(group) => _ = cx.storage.groups().add_members(group.id, &[self.id]).await?,
                 None => self
                     .notes
                     .push(text!("The group {group} no longer exists.", group = membership.group)),

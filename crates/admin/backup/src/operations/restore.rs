@@ -13,7 +13,8 @@ use crate::{BackupList, BackupManager, ExtractedData, State, lease_expiry, with_
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct PlanRestore {
     /// JID of the account or room.
-    pub address: String,
+    #[serde(rename = "address")]
+    pub jid: String,
     /// Backup name. Default: the newest good backup.
     pub backup: Option<String>,
 }
@@ -22,7 +23,8 @@ pub struct PlanRestore {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RestorePlan {
     /// JID of the account or room.
-    pub address: String,
+    #[serde(rename = "address")]
+    pub jid: String,
     /// The backup to restore from.
     pub backup: Backup,
     /// Whether the account or room already exists, in which case the restore requires `merge`.
@@ -44,13 +46,13 @@ impl Operation for PlanRestore {
 
     async fn run(self, cx: Call<'_>) -> Result<RestorePlan, OpsError> {
         let backup = select_backup(cx, self.backup).await?;
-        let target = Target::find(cx, &self.address).await?;
+        let target = Target::find(cx, &self.jid).await?;
         let is_newer = target
             .created_at
             .is_some_and(|created_at| created_at > backup.started_at);
         let exists = target.created_at.is_some();
         Ok(RestorePlan {
-            address: target.jid.to_string(),
+            jid: target.jid.to_string(),
             backup: Backup::from_record(&backup, cx.now()),
             exists,
             warning: is_newer.then(|| {
@@ -72,7 +74,8 @@ impl Operation for PlanRestore {
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct StartRestore {
     /// JID of the account or room.
-    pub address: String,
+    #[serde(rename = "address")]
+    pub jid: String,
     /// Backup name. Default: the newest good backup.
     pub backup: Option<String>,
     /// Merge into the account or room if it already exists, instead of rejecting the restore.
@@ -86,7 +89,8 @@ pub struct Restore {
     /// Start time, which also identifies the restore.
     pub started_at: Timestamp,
     /// JID of the account or room.
-    pub address: String,
+    #[serde(rename = "address")]
+    pub jid: String,
     /// Backup name.
     pub backup: String,
     /// Summary of the restored data. None while the restore is running, or if it failed.
@@ -108,12 +112,12 @@ impl Operation for StartRestore {
     type Output = Restore;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::new(&self.address).after(self.backup.clone()))
+        Some(Entry::new(&self.jid).after(self.backup.clone()))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Restore, OpsError> {
         let backup = select_backup(cx, self.backup).await?;
-        let target = Target::find(cx, &self.address).await?;
+        let target = Target::find(cx, &self.jid).await?;
         target.check_conflict(self.merge)?;
         if cx.call(ListRestores {}).await?.restores.iter().any(Restore::is_running) {
             return Err(OpsError::Rejected(text!(
@@ -126,7 +130,7 @@ impl Operation for StartRestore {
             backup: backup.name.clone(),
             address: target.jid.to_string(),
             outcome: None,
-            busy_until: lease_expiry(&cx.storage),
+            lease_expires_at: lease_expiry(&cx.storage),
         };
         cx.storage.backups().add_restore(&record).await?;
 
@@ -187,7 +191,7 @@ impl Restore {
         let (summary, notes, failure) = match record.outcome {
             Some(Ok(report)) => (Some(report.summary), report.notes, None),
             Some(Err(error)) => (None, Vec::new(), Some(error)),
-            None if now < record.busy_until => (None, Vec::new(), None),
+            None if now < record.lease_expires_at => (None, Vec::new(), None),
             None => (
                 None,
                 Vec::new(),
@@ -196,7 +200,7 @@ impl Restore {
         };
         Self {
             started_at: record.started_at,
-            address: record.address,
+            jid: record.address,
             backup: record.backup,
             summary,
             notes,
@@ -251,7 +255,7 @@ impl Target {
         }
 
         let service = match locate_room(cx, address).await {
-            Err(OpsError::NoRoom(_)) => return Err(unknown()),
+            Err(OpsError::RoomNotFound(_)) => return Err(unknown()),
             located => located?.1,
         };
         let host = hosts
@@ -296,7 +300,7 @@ async fn restore(
             .subsystem::<BackupManager>()
             .extract(chunks, target.subject)
             .await?,
-        address: target.jid.to_string(),
+        jid: target.jid.to_string(),
         backup: backup.name.clone(),
         may_merge,
     };
@@ -306,7 +310,7 @@ async fn restore(
 /// Internal operation that writes an extracted account or room to the live database.
 struct ApplyRestore {
     extracted: ExtractedData,
-    address: String,
+    jid: String,
     backup: String,
     may_merge: bool,
 }
@@ -318,7 +322,7 @@ impl Operation for ApplyRestore {
     type Output = RestoreReport;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        let entry = Entry::new(&self.address).after(self.backup.clone());
+        let entry = Entry::new(&self.jid).after(self.backup.clone());
         Some(entry.with_log(|actor, _, address| tracing::info!(%actor, address, "restored from a backup")))
     }
 
@@ -332,7 +336,7 @@ impl Operation for ApplyRestore {
 impl ApplyRestore {
     async fn store(&self, cx: Call<'_>) -> Result<RestoreReport, OpsError> {
         // The JID may have been registered while the backup was being read.
-        let target = Target::find(cx, &self.address).await?;
+        let target = Target::find(cx, &self.jid).await?;
         target.check_conflict(self.may_merge)?;
 
         let (ExtractSubject::Account { host, .. } | ExtractSubject::Room { host, .. }) = &target.subject;

@@ -192,7 +192,7 @@ async fn restore_group_affiliations(
             Some(group) => {
                 cx.storage
                     .rooms()
-                    .set_group(room, group.number, Some(&entry.affiliation))
+                    .set_group(room, group.id, Some(&entry.affiliation))
                     .await?;
             }
             None => notes.push(text!("The group {group} no longer exists.", group = entry.name)),

@@ -27,9 +27,11 @@ pub struct Backup {
     /// Size in bytes. None if there is no file.
     pub bytes: Option<u64>,
     /// Name of the node that created the backup.
-    pub server: String,
+    #[serde(rename = "server")]
+    pub node: String,
     /// Location: a directory, or s3:// followed by a bucket name.
-    pub place: String,
+    #[serde(rename = "place")]
+    pub location: String,
     /// Whether the backup was scheduled rather than started by an administrator.
     pub is_scheduled: bool,
     /// Whether uploaded files are included. For a backup discovered on disk, false until it is verified.
@@ -117,13 +119,16 @@ pub struct ListBackups {}
 
 /// Stored backups on all nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct KeptBackups {
+#[schema(as = KeptBackups)]
+pub struct StoredBackups {
     /// Status of the last and next backups.
     pub last: LastBackup,
     /// Destination for new backups: a directory, or s3:// followed by a bucket name.
-    pub place: String,
+    #[serde(rename = "place")]
+    pub location: String,
     /// True if the cluster nodes do not share the destination, so that losing a node also loses its backups.
-    pub is_on_single_servers: bool,
+    #[serde(rename = "is_on_single_servers")]
+    pub is_node_local: bool,
     /// Backups, newest first. The backup.keep property controls retention.
     pub backups: Vec<Backup>,
 }
@@ -133,23 +138,23 @@ impl Operation for ListBackups {
     const ROUTE: Route = Route::get("/backups");
     const PERMISSION: Permission = Permission::ReadServer;
     const EFFECTS: &[Effect] = &[];
-    type Output = KeptBackups;
+    type Output = StoredBackups;
 
-    async fn run(self, cx: Call<'_>) -> Result<KeptBackups, OpsError> {
+    async fn run(self, cx: Call<'_>) -> Result<StoredBackups, OpsError> {
         let list = BackupList::read(&cx.storage).await?;
         let settings = cx.subsystem::<BackupManager>().settings();
-        let place = cx.subsystem::<BackupManager>().destination();
+        let location = cx.subsystem::<BackupManager>().destination();
         let is_cluster = cx.clustering.live.local_state().members.len() > 1;
-        let is_on_single_servers = match (&settings.directory, list.newest(&State::Good)) {
+        let is_node_local = match (&settings.directory, list.newest(&State::Good)) {
             _ if !is_cluster || !settings.bucket.name.is_empty() => false,
             (None, _) => true,
-            (Some(_), Some(good)) if good.location == place => content::is_missing_on_any_node(&cx, good).await,
+            (Some(_), Some(good)) if good.location == location => content::is_missing_on_any_node(&cx, good).await,
             (Some(_), _) => false,
         };
-        Ok(KeptBackups {
+        Ok(StoredBackups {
             last: LastBackup::from_list(&list, &settings),
-            place,
-            is_on_single_servers,
+            location,
+            is_node_local,
             backups: list
                 .records
                 .iter()
@@ -160,18 +165,18 @@ impl Operation for ListBackups {
 }
 
 impl Command for ListBackups {
-    fn print(&self, stored: &KeptBackups) -> Printout {
+    fn print(&self, stored: &StoredBackups) -> Printout {
         let table = Printout::table(
             &stored.backups,
             ["BACKUP", "BYTES", "NODE", "LOCATION", "STATE"],
             |backup| {
                 let name = backup.name.clone();
-                let server = backup.server.clone();
-                let place = backup.place.clone();
-                [name, or_dash(backup.bytes), server, place, backup.state_text()]
+                let node = backup.node.clone();
+                let location = backup.location.clone();
+                [name, or_dash(backup.bytes), node, location, backup.state_text()]
             },
         );
-        table.with_note(stored.is_on_single_servers.then_some(
+        table.with_note(stored.is_node_local.then_some(
             "each backup exists only on the node that created it: set backup.directory to a shared directory, or \
              set backup.s3_bucket",
         ))
@@ -322,12 +327,12 @@ impl Backup {
             },
             failure: state.failure(),
             bytes: record.bytes,
-            server: record.node.clone(),
-            place: record.location.clone(),
+            node: record.node.clone(),
+            location: record.location.clone(),
             is_scheduled: record.is_scheduled,
             has_files: record.has_files,
-            checked_at: record.checked_at,
-            is_busy: record.busy_until.is_some_and(|until| now < until),
+            checked_at: record.verified_at,
+            is_busy: record.lease_expires_at.is_some_and(|until| now < until),
         }
     }
 
@@ -337,9 +342,9 @@ impl Backup {
         let size = self.bytes.map(|bytes| format!(", {bytes} bytes")).unwrap_or_default();
         format!(
             "{}/{} by {}{size}: {}",
-            self.place,
+            self.location,
             self.name,
-            self.server,
+            self.node,
             self.state_text()
         )
     }
@@ -367,7 +372,7 @@ fn on_finished(services: &Services, result: Result<BackupRecord, StorageError>) 
 async fn find(cx: Call<'_>, name: &str) -> Result<BackupRecord, OpsError> {
     match cx.storage.backups().get(name).await {
         Ok(Some(record)) => Ok(record),
-        Ok(None) | Err(StorageError::Nul) => Err(OpsError::NoBackup(name.to_owned())),
+        Ok(None) | Err(StorageError::Nul) => Err(OpsError::BackupNotFound(name.to_owned())),
         Err(error) => Err(error.into()),
     }
 }

@@ -27,9 +27,10 @@ pub struct AcmeOverview {
     /// Record of who accepted the CA's terms of service.
     pub consent: Option<Consent>,
     /// Whether the node handling this request serves ACME challenges.
-    pub answers_challenges: bool,
+    #[serde(rename = "answers_challenges")]
+    pub serves_challenges: bool,
     /// Status of each enabled host.
-    pub hosts: Vec<OrderedHost>,
+    pub hosts: Vec<AcmeHostStatus>,
 }
 
 /// Acceptance of a CA's terms of service.
@@ -45,7 +46,8 @@ pub struct Consent {
 
 /// ACME status of one host's certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct OrderedHost {
+#[schema(as = OrderedHost)]
+pub struct AcmeHostStatus {
     /// The host's domain.
     pub host: String,
     /// `off`, `configured` (the certificate is set in the configuration), `no-consent`, `ordering`, `waiting`, `failed`
@@ -60,14 +62,16 @@ pub struct OrderedHost {
     /// When the host's cluster-wide certificate expires.
     pub valid_until: Option<Timestamp>,
     /// Whether the certificate was obtained through ACME rather than imported by an administrator.
-    pub is_ordered: bool,
+    #[serde(rename = "is_ordered")]
+    pub is_acme_issued: bool,
     /// Earliest time of the next order.
     pub next_at: Option<Timestamp>,
     /// Time of the last failure.
     pub failed_at: Option<Timestamp>,
     /// Error from the last failed order, quoting the CA if it gave a reason.
     #[schema(value_type = Option<String>)]
-    pub why: Option<Text>,
+    #[serde(rename = "why")]
+    pub reason: Option<Text>,
     /// Number of consecutive failures.
     pub failures: u32,
 }
@@ -92,7 +96,7 @@ pub enum AcmeState {
     Valid,
 }
 
-impl OrderedHost {
+impl AcmeHostStatus {
     /// Returns the severity and a description of the state, formatting timestamps with `time`.
     #[must_use]
     pub fn describe(&self, time: &dyn Fn(Timestamp) -> String) -> (Severity, Text) {
@@ -112,11 +116,11 @@ impl OrderedHost {
                 let severity = if until.is_some() { Severity::Warn } else { Severity::Bad };
                 (
                     severity,
-                    describe_failure(&at, &self.why.clone().unwrap_or_default(), next, until),
+                    describe_failure(&at, &self.reason.clone().unwrap_or_default(), next, until),
                 )
             }
             (AcmeState::Valid, _, Some(until)) => {
-                let text = match (self.is_ordered, next) {
+                let text = match (self.is_acme_issued, next) {
                     (true, Some(next)) => text!("valid until {until}, issued via ACME; renewal due {next}"),
                     (true, None) => text!("valid until {until}, issued via ACME"),
                     (false, Some(next)) => {
@@ -159,7 +163,7 @@ impl AcmeOverview {
                 terms => format!("{by} agreed to {terms} {when}"),
             });
         }
-        if self.enabled && !self.answers_challenges {
+        if self.enabled && !self.serves_challenges {
             lines.push(
                 "warning: acme.listen is empty, so this node cannot serve ACME challenges; another cluster node must \
              serve them"

@@ -34,7 +34,7 @@ pub struct AcmeJob {
     /// Closed while this node is cut off from its cluster. No order is started during that time.
     pub fence: Arc<Fence>,
     /// Whether `acme.agree_to_terms` is set in the configuration.
-    pub agrees_to_terms: bool,
+    pub agree_to_terms: bool,
     /// Cancels the order in progress on shutdown.
     pub stop: CancellationToken,
 }
@@ -65,7 +65,7 @@ impl AcmeJob {
         if !self.fence.is_open() {
             return Ok(JobSuccess::skipped());
         }
-        if self.agrees_to_terms
+        if self.agree_to_terms
             && let Err(error) = agree_as_configured(&self.services).await
         {
             tracing::warn!(target: "acme", %error, "failed to accept the CA's terms of service; will retry");

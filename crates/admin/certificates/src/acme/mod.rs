@@ -90,7 +90,7 @@ impl Acme {
     /// # Errors
     /// Fails on a database error.
     #[crate::boxed]
-    pub async fn failing_hosts(&self) -> Result<Vec<OrderedHost>, OpsError> {
+    pub async fn failing_hosts(&self) -> Result<Vec<AcmeHostStatus>, OpsError> {
         if !self.settings().await?.is_enabled {
             return Ok(Vec::new());
         }
@@ -103,7 +103,7 @@ impl Acme {
     }
 
     /// Derives a host's ACME status as of `now`.
-    fn host_status(&self, snapshot: &Snapshot, host: &Host, now: Timestamp) -> OrderedHost {
+    fn host_status(&self, snapshot: &Snapshot, host: &Host, now: Timestamp) -> AcmeHostStatus {
         let stored = snapshot.certificate(host);
         let order = snapshot.order(host);
         let current = stored.and_then(parse_validity).filter(|current| current.until > now);
@@ -123,16 +123,16 @@ impl Acme {
             (None, None) => AcmeState::Waiting,
         };
 
-        let mut host = OrderedHost {
+        let mut host = AcmeHostStatus {
             host: host.domain.clone(),
             state,
             severity: Severity::Good,
             description: Text::default(),
             valid_until: current.map(|current| current.until),
-            is_ordered: stored.is_some_and(|stored| stored.origin == CertificateOrigin::Acme),
+            is_acme_issued: stored.is_some_and(|stored| stored.origin == CertificateOrigin::Acme),
             next_at: matches!(state, AcmeState::Failed | AcmeState::Valid).then(|| next_at),
             failed_at,
-            why: failed.map(|order| storage::decode_text(order.error.as_deref().unwrap_or_default())),
+            reason: failed.map(|order| storage::decode_text(order.error.as_deref().unwrap_or_default())),
             failures: failed.map_or(0, |order| order.failures),
         };
         (host.severity, host.description) = host.describe(&format_timestamp);

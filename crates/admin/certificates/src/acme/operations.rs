@@ -35,7 +35,7 @@ impl Operation for ShowAcme {
             wanted_hosts: snapshot.settings.hosts,
             eab_key_id: snapshot.settings.binding_id,
             consent: snapshot.consent,
-            answers_challenges: cx.subsystem::<Acme>().local.is_listening(),
+            serves_challenges: cx.subsystem::<Acme>().local.is_listening(),
         })
     }
 }

@@ -58,7 +58,8 @@ pub struct FailedInstallation {
     pub name: String,
     /// Error message.
     #[schema(value_type = String)]
-    pub why: Text,
+    #[serde(rename = "why")]
+    pub reason: Text,
 }
 
 impl Operation for ImportCertificate {
@@ -144,7 +145,7 @@ async fn send_to_peers(cx: Call<'_>, mut request: ImportRequest) -> Vec<FailedIn
             failed.push(FailedInstallation {
                 node,
                 name: NodeNames::read(&cx, cx.actor).await.display_name(node),
-                why: error.text(),
+                reason: error.text(),
             });
         }
     }
@@ -202,8 +203,8 @@ impl InstalledCertificate {
     /// Formats the outcome for the audit log. It contains only details that any TLS handshake would reveal.
     fn outcome(&self) -> String {
         let mut text = format!("done: {} for {}", self.fingerprint, self.hosts.join(", "));
-        for FailedInstallation { name, why, .. } in &self.failed {
-            text += &format!("; failed on node {name}: {why}");
+        for FailedInstallation { name, reason, .. } in &self.failed {
+            text += &format!("; failed on node {name}: {reason}");
         }
         text
     }
@@ -214,7 +215,7 @@ impl InstalledCertificate {
         let failed = self
             .failed
             .iter()
-            .map(|node| format!("import failed on node {}: {}", node.name, node.why));
+            .map(|node| format!("import failed on node {}: {}", node.name, node.reason));
         let failed = failed.collect::<Vec<_>>().join("\n");
         let text = format!("in use for {}: {}", self.hosts.join(", "), self.fingerprint);
         Printout::from(text).with_failure(Some(failed).filter(|failed| !failed.is_empty()))
@@ -330,16 +331,17 @@ impl Command for RequestCertificate {
 ///
 /// If only this node lacks the key, this deletes data that the other nodes are still using.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
-pub struct ForgetUnreadableCertificates {}
+pub struct DeleteUnreadableCertificates {}
 
 /// Result of deleting unreadable certificates.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeletedCertificates {
     /// Number of deleted certificates and ACME accounts.
-    pub forgotten: usize,
+    #[serde(rename = "forgotten")]
+    pub count: usize,
 }
 
-impl Operation for ForgetUnreadableCertificates {
+impl Operation for DeleteUnreadableCertificates {
     const NAME: &str = "certificate.forget-unreadable";
     const ROUTE: Route = Route::delete("/certificates/unreadable").local();
     const PERMISSION: Permission = Permission::Owner;
@@ -352,20 +354,20 @@ impl Operation for ForgetUnreadableCertificates {
 
     async fn run(self, cx: Call<'_>) -> Result<DeletedCertificates, OpsError> {
         Ok(DeletedCertificates {
-            forgotten: Vault::from_services(&cx).delete_unreadable().await?,
+            count: Vault::from_services(&cx).delete_unreadable().await?,
         })
     }
 
     fn outcome(deleted: &DeletedCertificates) -> String {
-        format!("done: {} forgotten", deleted.forgotten)
+        format!("done: {} forgotten", deleted.count)
     }
 }
 
-impl Command for ForgetUnreadableCertificates {
+impl Command for DeleteUnreadableCertificates {
     const COMMAND: &str = "certificate.delete-unreadable";
 
     fn print(&self, deleted: &DeletedCertificates) -> Printout {
-        format!("deleted: {}", deleted.forgotten).into()
+        format!("deleted: {}", deleted.count).into()
     }
 }
 

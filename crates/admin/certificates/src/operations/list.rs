@@ -183,7 +183,7 @@ impl CertificateReport {
             state: advice.first().map_or(Severity::Good, |(severity, _)| *severity),
             advice: advice.into_iter().map(|(_, text)| text.to_string()).collect(),
             chain: host.chain,
-            pending_request_at: host.request.as_ref().map(|request| request.made_at),
+            pending_request_at: host.request.as_ref().map(|request| request.created_at),
             pending_request: host.request.map(|request| request.pem),
             host: host.host,
         }

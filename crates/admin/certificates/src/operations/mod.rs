@@ -22,7 +22,7 @@ pub fn declare(table: &mut impl OperationTable) {
     table.add_with_command::<ListCertificates>();
     table.add::<ImportCertificate>();
     table.add_with_command::<RequestCertificate>();
-    table.add_with_command::<ForgetUnreadableCertificates>();
+    table.add_with_command::<DeleteUnreadableCertificates>();
     table.add_with_command::<CreateSelfSigned>();
     table.add_with_command::<ShowAcme>();
     table.add::<ChangeAcme>();

@@ -62,7 +62,7 @@ pub(crate) const METRICS: &[Metric<NodeMetrics>] = &[
         label: Label("CPU wait time"),
         unit: Unit::Microseconds,
         is_summed: false,
-        value: |sample| sample.processor_wait_micros,
+        value: |sample| sample.cpu_wait_micros,
     },
     Metric {
         label: Label("Database wait time"),

@@ -27,16 +27,16 @@ pub(crate) struct Charts {
     ticks: Vec<Tick>,
     marks: Vec<OutageMark>,
     /// The error to show if the metrics could not be loaded.
-    problem: Option<String>,
+    error: Option<String>,
 }
 
 /// A chart of one metric.
 struct Chart {
     label: Label,
     /// The latest value, aggregated across series as either a sum or a maximum.
-    now: String,
-    /// Names the aggregation used for `now`. `None` for a single series.
-    now_is: Option<Label>,
+    current_value: String,
+    /// Names the aggregation used for `current_value`. `None` for a single series.
+    aggregation: Option<Label>,
     /// Text alternative for screen readers.
     description: String,
     /// Y-axis labels, top to bottom.
@@ -44,7 +44,7 @@ struct Chart {
     /// SVG path data for each series.
     lines: Vec<String>,
     /// Tab-separated data for the hover tooltip.
-    values: String,
+    tooltip_data: String,
 }
 
 /// A label on the time axis.
@@ -124,7 +124,7 @@ impl Charts {
     /// Builds charts with one series per node and marks outages. `only` restricts them to the named node.
     pub(crate) fn for_nodes(metrics: &[Metric<NodeMetrics>], history: &ClusterHistory, only: Option<&str>) -> Self {
         let is_shown = |name: &str| only.is_none_or(|only| only == name);
-        let nodes = history.servers.iter().filter(|(name, _)| is_shown(name));
+        let nodes = history.nodes.iter().filter(|(name, _)| is_shown(name));
         let series: Vec<_> = nodes
             .map(|(name, samples)| (name.as_str(), samples.as_slice()))
             .collect();
@@ -157,9 +157,9 @@ impl Charts {
     }
 
     /// Creates a placeholder that shows an error instead of charts.
-    pub(crate) fn unavailable(problem: String) -> Self {
+    pub(crate) fn unavailable(error: String) -> Self {
         Self {
-            problem: Some(problem),
+            error: Some(error),
             ..Self::default()
         }
     }
@@ -209,25 +209,31 @@ impl Chart {
         let latest = latest
             .filter(|(at, _)| axis.connects(*at, axis.until))
             .map(|(_, value)| *value);
-        let now = if metric.is_summed {
+        let current_value = if metric.is_summed {
             latest.reduce(u64::saturating_add)
         } else {
             latest.max()
         };
-        let now = now.map_or_else(|| "–".to_owned(), |now| metric.unit.format(now));
+        let current_value =
+            current_value.map_or_else(|| "–".to_owned(), |current_value| metric.unit.format(current_value));
 
         let top = half.saturating_mul(2);
         Self {
             label: metric.label,
-            description: t3("{0}: now {1}, peak {2}", metric.label, &now, metric.unit.format(peak)),
-            now,
-            now_is: (lines.len() > 1).then_some(match metric.is_summed {
+            description: t3(
+                "{0}: now {1}, peak {2}",
+                metric.label,
+                &current_value,
+                metric.unit.format(peak),
+            ),
+            current_value,
+            aggregation: (lines.len() > 1).then_some(match metric.is_summed {
                 true => Label("total##of all nodes"),
                 false => Label("highest##of all nodes"),
             }),
             scale: [top, half, 0].map(|value| metric.unit.format(value)),
             lines: lines.iter().map(|line| path(line, top, axis)).collect(),
-            values: tooltip_data(series.iter().map(|(name, _)| *name), &lines, metric, axis),
+            tooltip_data: tooltip_data(series.iter().map(|(name, _)| *name), &lines, metric, axis),
         }
     }
 }
@@ -281,7 +287,7 @@ fn tooltip_data<'a, T>(
 
 #[cfg(test)]
 mod tests {
-    use ops::cluster::OutageTime;
+    use ops::cluster::OutagePeriod;
 
     use super::*;
 
@@ -302,7 +308,7 @@ mod tests {
             from: minute(0),
             until: minute(100),
             step: Duration::from_mins(1),
-            servers: servers.iter().map(server).collect(),
+            nodes: servers.iter().map(server).collect(),
             outages: Vec::new(),
         }
     }
@@ -322,7 +328,7 @@ mod tests {
             sessions.description, "Sessions: now 5, peak 37",
             "node a has no recent sample"
         );
-        let rows: Vec<&str> = sessions.values.lines().collect();
+        let rows: Vec<&str> = sessions.tooltip_data.lines().collect();
         assert_eq!((rows[0], rows[2]), ("a\tb\tc", "1.0\t1970-01-01 00:01\t20\t10\t"));
         assert_eq!(Charts::for_nodes(MAIN_METRICS, &history, Some("b")).names, ["b"]);
         assert!(Charts::for_nodes(MAIN_METRICS, &history, Some("d")).charts.is_empty());
@@ -330,7 +336,7 @@ mod tests {
 
     #[test]
     fn outage_mark_spans_start_to_end() {
-        let outage = |cause, began, ended: Option<i64>| OutageTime {
+        let outage = |cause, began, ended: Option<i64>| OutagePeriod {
             server: "a".to_owned(),
             cause,
             began_at: minute(began),

@@ -27,7 +27,7 @@ use logins::self_service::SelfService;
 use ops::{OpsError, web_client::WebClient};
 
 use crate::{
-    Channel, assets,
+    Scheme, assets,
     brand::Brand,
     cookies::Cookie,
     error_page::{self, render_html},
@@ -43,7 +43,7 @@ use files::InstalledClient;
 struct ChatPages {
     web_client: WebClient,
     self_service: Arc<SelfService>,
-    channel: Channel,
+    scheme: Scheme,
 }
 
 #[derive(Template)]
@@ -87,22 +87,22 @@ const CSP: &str = "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; sty
                       connect-src 'self' {uploads} {sockets}; form-action 'self'; frame-ancestors 'none'; \
                       base-uri 'none'";
 
-/// Builds the web client's router for the public HTTP listeners. It relies on [`invite_pages`] serving the shared
+/// Builds the web client's router for the public HTTP listeners. It relies on [`invite_router`] serving the shared
 /// assets on the same origin.
 ///
-/// [`invite_pages`]: crate::invite_pages
-pub fn chat_pages(self_service: Arc<SelfService>, channel: Channel) -> Router {
+/// [`invite_router`]: crate::invite_router
+pub fn web_client_router(self_service: Arc<SelfService>, scheme: Scheme) -> Router {
     let state = ChatPages {
         web_client: self_service.services().web_client.clone(),
         self_service,
-        channel,
+        scheme,
     };
     Router::new()
         .route(PATH, get(show))
         .route(&format!("{PATH}/"), get(show))
         .route(&format!("{PATH}/{{version}}/{{*path}}"), get(files::serve))
-        .route_layer(from_fn_with_state(channel, self_service::check))
-        .route_layer(from_fn_with_state(channel, language::set_language))
+        .route_layer(from_fn_with_state(scheme, self_service::validate_request))
+        .route_layer(from_fn_with_state(scheme, language::set_language))
         .with_state(state)
 }
 
@@ -115,7 +115,7 @@ async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
     let ChatPages {
         web_client,
         self_service,
-        channel,
+        scheme,
     } = &pages;
     let client_ip = request_checks::client_ip(&request);
     let (Parts { headers, uri, .. }, _) = request.into_parts();
@@ -170,7 +170,7 @@ async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
         domain: &domain,
         files_prefix: &format!("{PATH}/{}", client.version),
         uploads_prefix: &uploads,
-        language: Cookie::Language.read(&headers, *channel).unwrap_or_default(),
+        language: Cookie::Language.read(&headers, *scheme).unwrap_or_default(),
         has_account_portal,
         users_may_invite: self_service.services().invitations.settings.load().users_may_invite,
         providers,
@@ -189,7 +189,7 @@ impl ChatPages {
         requested_jid: &str,
         client: IpAddr,
     ) -> Result<Option<AutoLogin>, OpsError> {
-        let user = self_service::user(&self.self_service, self.channel, headers, client).await?;
+        let user = self_service::user(&self.self_service, self.scheme, headers, client).await?;
         let Some(user) = user.filter(|user| ["", user.jid.as_str()].contains(&requested_jid)) else {
             return Ok(None);
         };

@@ -25,7 +25,7 @@ use ops::{
 use tokio_util::task::TaskTracker;
 
 use crate::{
-    Channel, assets,
+    Scheme, assets,
     brand::{self, Brand},
     chat,
     chat_apps::Platform,
@@ -42,9 +42,9 @@ use crate::{
 #[derive(Clone)]
 struct InvitePages {
     self_service: Arc<SelfService>,
-    channel: Channel,
+    scheme: Scheme,
     /// Tracks in-flight form submissions.
-    changes: TaskTracker,
+    form_tasks: TaskTracker,
 }
 
 #[derive(Template)]
@@ -58,11 +58,11 @@ struct InvitePage<'a> {
     can_register: bool,
     /// The `xmpp:` URI that opens the invitation in a chat app.
     uri: &'a str,
-    device: Platform,
+    platform: Platform,
     /// QR code for this page's URL.
-    picture: Option<QrImage>,
+    qr_image: Option<QrImage>,
     /// Whether the web client is available.
-    has_chat: bool,
+    has_web_client: bool,
     name: String,
     full_name: String,
     name_error: Option<String>,
@@ -85,12 +85,12 @@ struct DonePage {
     brand: Brand,
     heading: &'static str,
     /// The account's JID.
-    address: String,
+    jid: String,
     /// Whether an administrator must approve the account first.
-    is_waiting: bool,
+    is_pending_approval: bool,
     /// Link to the web client, if it is available.
-    chat: Option<String>,
-    device: Platform,
+    web_client_url: Option<String>,
+    platform: Platform,
 }
 
 #[derive(Template)]
@@ -101,7 +101,7 @@ struct NoticePage {
 
 /// Information about the visitor, taken from the request headers.
 struct Visitor {
-    device: Platform,
+    platform: Platform,
     /// The hostname that the browser requested.
     host: String,
 }
@@ -117,22 +117,22 @@ struct FormErrors {
 /// Maximum body size for forms on end-user pages.
 pub(crate) const MAX_FORM_BYTES: usize = 16 * 1024;
 
-impl FromRef<InvitePages> for Channel {
+impl FromRef<InvitePages> for Scheme {
     fn from_ref(pages: &InvitePages) -> Self {
-        pages.channel
+        pages.scheme
     }
 }
 
 /// Builds the invitation router for a public listener. The listener must attach the client's IP address to each
 /// request, as the console listener does.
 ///
-/// Form submissions are spawned on `changes` so that they complete even if the browser disconnects. Wait for those
+/// Form submissions are spawned on `form_tasks` so that they complete even if the browser disconnects. Wait for those
 /// tasks before closing the database.
-pub fn invite_pages(self_service: Arc<SelfService>, channel: Channel, changes: &TaskTracker) -> Router {
+pub fn invite_router(self_service: Arc<SelfService>, scheme: Scheme, form_tasks: &TaskTracker) -> Router {
     let state = InvitePages {
         self_service,
-        channel,
-        changes: changes.clone(),
+        scheme,
+        form_tasks: form_tasks.clone(),
     };
     Router::new()
         .route("/invite/{token}", get(page).post(submit))
@@ -140,8 +140,8 @@ pub fn invite_pages(self_service: Arc<SelfService>, channel: Channel, changes: &
         .route("/assets/{version}/{name}", get(assets::serve))
         .route("/brand/accent/{colour}", get(brand::accent))
         .route("/brand/logo/{domain}", get(logo))
-        .route_layer(from_fn_with_state(channel, self_service::check))
-        .route_layer(from_fn_with_state(channel, language::set_language_for_postback))
+        .route_layer(from_fn_with_state(scheme, self_service::validate_request))
+        .route_layer(from_fn_with_state(scheme, language::set_language_for_postback))
         .with_state(state)
 }
 
@@ -150,11 +150,17 @@ async fn logo(State(pages): State<InvitePages>, Path(domain): Path<String>) -> R
 }
 
 async fn page(State(pages): State<InvitePages>, Path(token): Path<String>, request: Request) -> Response {
-    let Some(client) = request_checks::client_ip(&request) else {
+    let Some(client_ip) = request_checks::client_ip(&request) else {
         return error_page::without_layout(StatusCode::FORBIDDEN, t("Could not determine your IP address."));
     };
     let visitor = Visitor::from_request(&request);
-    match pages.self_service.services().invitations.look_up(&token, client).await {
+    match pages
+        .self_service
+        .services()
+        .invitations
+        .look_up(&token, client_ip)
+        .await
+    {
         Ok(invitation) => {
             pages
                 .show(&invitation, &visitor, &Fields::default(), FormErrors::default())
@@ -165,7 +171,7 @@ async fn page(State(pages): State<InvitePages>, Path(token): Path<String>, reque
 }
 
 async fn submit(State(pages): State<InvitePages>, Path(token): Path<String>, request: Request) -> Response {
-    let Some(client) = request_checks::client_ip(&request) else {
+    let Some(client_ip) = request_checks::client_ip(&request) else {
         return error_page::without_layout(StatusCode::FORBIDDEN, t("Could not determine your IP address."));
     };
     let visitor = Visitor::from_request(&request);
@@ -173,11 +179,11 @@ async fn submit(State(pages): State<InvitePages>, Path(token): Path<String>, req
     let bytes = to_bytes(request.into_body(), MAX_FORM_BYTES).await;
     let form = Fields::parse(&bytes.unwrap_or_default());
 
-    let changes = pages.changes.clone();
-    let change = async move { pages.accept(&token, &form, client, &visitor).await };
+    let form_tasks = pages.form_tasks.clone();
+    let change = async move { pages.accept(&token, &form, client_ip, &visitor).await };
     let change = language::Locale::current().scope(change);
-    changes
-        .spawn(ops::on_behalf_of(client, change))
+    form_tasks
+        .spawn(ops::charge_to_ip(client_ip, change))
         .await
         .unwrap_or_else(|_| {
             error_page::without_layout(StatusCode::INTERNAL_SERVER_ERROR, t("The request failed. Try again."))
@@ -190,9 +196,9 @@ impl InvitePages {
     }
 
     /// Redeems the invitation by creating the account or setting the password.
-    async fn accept(&self, token: &str, form: &Fields, client: IpAddr, visitor: &Visitor) -> Response {
+    async fn accept(&self, token: &str, form: &Fields, client_ip: IpAddr, visitor: &Visitor) -> Response {
         let invitations = &self.self_service.services().invitations;
-        let invitation = match invitations.look_up(token, client).await {
+        let invitation = match invitations.look_up(token, client_ip).await {
             Ok(invitation) => invitation,
             Err(error) => return self.error_response(visitor, &error),
         };
@@ -200,9 +206,9 @@ impl InvitePages {
         let password = Password::new(form.raw("password").to_owned());
         let (result, heading, contact) = match invitation.info.purpose {
             InvitationFor::Password => {
-                let result = invitations.set_password(token, &password, client).await;
+                let result = invitations.set_password(token, &password, client_ip).await;
                 (
-                    result.map(|address| (address, false)),
+                    result.map(|jid| (jid, false)),
                     t("Your password has been changed"),
                     None,
                 )
@@ -210,13 +216,15 @@ impl InvitePages {
             InvitationFor::Account | InvitationFor::Contact => {
                 let name = form.get("name");
                 let full_name = form.get("full_name");
-                let result = invitations.register(token, &name, &full_name, &password, client).await;
+                let result = invitations
+                    .register(token, &name, &full_name, &password, client_ip)
+                    .await;
                 (result, t("Your account is ready"), invitation.info.account.as_deref())
             }
         };
-        let (address, is_waiting) = match result {
+        let (jid, is_pending_approval) = match result {
             Ok(result) => result,
-            Err(error @ OpsError::NoInvitation) => return self.error_response(visitor, &error),
+            Err(error @ OpsError::InvitationNotFound) => return self.error_response(visitor, &error),
             Err(error) => {
                 return self
                     .show(&invitation, visitor, form, FormErrors::from_error(&error))
@@ -224,29 +232,29 @@ impl InvitePages {
             }
         };
 
-        let has_chat = !is_waiting && self.web_client().find_package().await.is_some();
+        let has_web_client = !is_pending_approval && self.web_client().find_package().await.is_some();
         let page = DonePage {
             brand: Brand::for_host(self.web_client(), &invitation.info.host),
-            heading: if is_waiting {
+            heading: if is_pending_approval {
                 t("Your account is waiting for approval")
             } else {
                 heading
             },
-            is_waiting,
-            chat: has_chat.then(|| chat::path(&address, contact)),
-            address,
-            device: visitor.device,
+            is_pending_approval,
+            web_client_url: has_web_client.then(|| chat::path(&jid, contact)),
+            jid,
+            platform: visitor.platform,
         };
-        let Some(chat) = &page.chat else {
+        let Some(chat) = &page.web_client_url else {
             return render_html(&page);
         };
         // Log the user in, so that the web client does not prompt for the password again.
         let login = self
             .self_service
-            .start_web_client_login(&page.address, &password, client)
+            .start_web_client_login(&page.jid, &password, client_ip)
             .await;
         let login = login.ok().flatten();
-        let cookie = login.and_then(|token| Cookie::User.set(&token.reveal(), self.channel));
+        let cookie = login.and_then(|token| Cookie::User.set(&token.reveal(), self.scheme));
         if form.is_set("chat") {
             cookies::with_cookie(cookie, Redirect::to(chat))
         } else {
@@ -264,7 +272,7 @@ impl InvitePages {
     ) -> Response {
         let info = &invitation.info;
         let status = errors.status();
-        let has_chat = self.web_client().find_package().await.is_some();
+        let has_web_client = self.web_client().find_package().await.is_some();
         let brand = Brand::for_host(self.web_client(), &info.host);
         let heading = heading(info, &brand);
         let page = match &invitation.uri {
@@ -275,9 +283,9 @@ impl InvitePages {
                 fixed_name: info.name.as_deref(),
                 can_register: info.can_register(),
                 uri,
-                device: visitor.device,
-                picture: qr_code::encode(&invitation.page),
-                has_chat,
+                platform: visitor.platform,
+                qr_image: qr_code::encode(&invitation.page),
+                has_web_client,
                 name: form.get("name"),
                 full_name: form.get("full_name"),
                 name_error: errors.name,
@@ -297,7 +305,7 @@ impl InvitePages {
     /// Renders the error page for a link that is invalid or cannot be looked up. The wording is generic because the
     /// link's purpose is unknown.
     fn error_response(&self, visitor: &Visitor, error: &OpsError) -> Response {
-        if !matches!(error, OpsError::NoInvitation) {
+        if !matches!(error, OpsError::InvitationNotFound) {
             let message = t("The server is temporarily unavailable. Try again later.");
             return error_page::without_layout(error_page::status(error), message);
         }
@@ -309,7 +317,7 @@ impl InvitePages {
 impl Visitor {
     fn from_request(request: &Request) -> Self {
         Self {
-            device: Platform::from_headers(request.headers()),
+            platform: Platform::from_headers(request.headers()),
             host: request_checks::hostname(request).unwrap_or_default(),
         }
     }

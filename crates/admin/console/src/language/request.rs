@@ -11,7 +11,7 @@ use axum::{
 use jiff::tz::TimeZone;
 
 use super::{LANGUAGES, Language};
-use crate::{Channel, cookies::Cookie};
+use crate::{Scheme, cookies::Cookie};
 
 /// A request's language, time zone and path, stored in a task-local.
 #[derive(Clone)]
@@ -31,7 +31,7 @@ tokio::task_local! {
 const COOKIE_MAX_AGE_SECS: u32 = 31_536_000;
 
 /// Middleware that selects the language from the cookie, falling back to `Accept-Language`.
-pub(crate) async fn set_language(State(channel): State<Channel>, request: Request, next: Next) -> Response {
+pub(crate) async fn set_language(State(scheme): State<Scheme>, request: Request, next: Next) -> Response {
     // After switching languages, the browser is redirected back with a GET request, which cannot reproduce the response
     // to a POST. Return to the home page in that case.
     let return_path = if request.method() == Method::GET {
@@ -39,16 +39,12 @@ pub(crate) async fn set_language(State(channel): State<Channel>, request: Reques
     } else {
         "/".to_owned()
     };
-    run_with_locale(channel, return_path, request, next).await
+    run_with_locale(scheme, return_path, request, next).await
 }
 
 /// Like [`set_language`], for pages whose forms post back to the page's own URL.
-pub(crate) async fn set_language_for_postback(
-    State(channel): State<Channel>,
-    request: Request,
-    next: Next,
-) -> Response {
-    run_with_locale(channel, path_and_query(&request), request, next).await
+pub(crate) async fn set_language_for_postback(State(scheme): State<Scheme>, request: Request, next: Next) -> Response {
+    run_with_locale(scheme, path_and_query(&request), request, next).await
 }
 
 fn path_and_query(request: &Request) -> String {
@@ -56,11 +52,11 @@ fn path_and_query(request: &Request) -> String {
     path.map_or("/", |path| path.as_str()).to_owned()
 }
 
-async fn run_with_locale(channel: Channel, return_path: String, request: Request, next: Next) -> Response {
+async fn run_with_locale(scheme: Scheme, return_path: String, request: Request, next: Next) -> Response {
     let context = Locale {
-        language: preferred(request.headers(), channel),
+        language: preferred(request.headers(), scheme),
         time_zone: Cookie::TimeZone
-            .read(request.headers(), channel)
+            .read(request.headers(), scheme)
             .and_then(time_zone_named),
         return_path,
     };
@@ -118,13 +114,13 @@ impl Locale {
 }
 
 /// Builds the `Set-Cookie` value that selects a language. Returns `None` if `tag` is not supported.
-pub(crate) fn selection_cookie(tag: &str, channel: Channel) -> Option<HeaderValue> {
+pub(crate) fn selection_cookie(tag: &str, scheme: Scheme) -> Option<HeaderValue> {
     let value = format!("{}; Max-Age={COOKIE_MAX_AGE_SECS}", Language::from_tag(tag)?.tag);
-    Cookie::Language.set(&value, channel)
+    Cookie::Language.set(&value, scheme)
 }
 
-fn preferred(headers: &HeaderMap, channel: Channel) -> &'static Language {
-    let chosen = Cookie::Language.read(headers, channel).and_then(Language::from_tag);
+fn preferred(headers: &HeaderMap, scheme: Scheme) -> &'static Language {
+    let chosen = Cookie::Language.read(headers, scheme).and_then(Language::from_tag);
     let accepted = || {
         let ranges = headers.get(ACCEPT_LANGUAGE)?.to_str().ok()?;
         // Browsers list the preferred language first (RFC 9110 §12.5.4).
@@ -152,7 +148,7 @@ mod tests {
         let mut headers = HeaderMap::new();
         headers.insert("cookie", HeaderValue::from_static(cookie));
         headers.insert(ACCEPT_LANGUAGE, HeaderValue::from_static(accept));
-        assert_eq!(preferred(&headers, Channel::Plain).tag, expected, "{cookie} {accept}");
+        assert_eq!(preferred(&headers, Scheme::Http).tag, expected, "{cookie} {accept}");
     }
 
     #[test]

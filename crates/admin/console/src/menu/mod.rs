@@ -160,7 +160,7 @@ pub(crate) struct MenuItem {
     /// The section's first page that the user may open.
     pub(crate) path: &'static str,
     /// Whether the current page belongs to this section.
-    pub(crate) is_here: bool,
+    pub(crate) is_current: bool,
 }
 
 /// A link to a page in the current section.
@@ -168,7 +168,7 @@ pub(crate) struct Tab {
     pub(crate) label: Label,
     pub(crate) path: &'static str,
     /// Whether this tab is the current page.
-    pub(crate) is_here: bool,
+    pub(crate) is_current: bool,
 }
 
 /// Builds the menu and tabs that `role` sees at `path`. Single-page sections have no tabs.
@@ -180,17 +180,17 @@ pub(crate) fn menu(role: &Role, path: &str) -> (Vec<MenuGroup>, Vec<Tab>) {
         let tab = |&(path, label): &Page| Tab {
             label,
             path,
-            is_here: Some(path) == current_page,
+            is_current: Some(path) == current_page,
         };
         pages.map(tab).collect()
     };
-    let is_current = |section: &Section| section.pages.iter().any(|(path, _)| Some(*path) == current_page);
+    let is_current_section = |section: &Section| section.pages.iter().any(|(path, _)| Some(*path) == current_page);
     let item = |section: &Section| {
         Some(MenuItem {
             label: section.label,
             icon: section.icon,
             path: section_tabs(section).first()?.path,
-            is_here: is_current(section),
+            is_current: is_current_section(section),
         })
     };
     let group = |(heading, sections): (Option<Label>, &[Section])| MenuGroup {
@@ -199,7 +199,7 @@ pub(crate) fn menu(role: &Role, path: &str) -> (Vec<MenuGroup>, Vec<Tab>) {
     };
 
     let groups = GROUPS.into_iter().map(group).filter(|group| !group.items.is_empty());
-    let tabs = sections().find(|section| is_current(section)).map(section_tabs);
+    let tabs = sections().find(|section| is_current_section(section)).map(section_tabs);
     (groups.collect(), tabs.filter(|tabs| tabs.len() > 1).unwrap_or_default())
 }
 
@@ -225,7 +225,7 @@ fn closest_page(path: &str) -> Option<&'static str> {
 /// Returns the paths of all pages that `role` may open.
 fn allowed_paths(role: &Role) -> Vec<&'static str> {
     let routes = routes::table().into_iter();
-    let allowed = routes.filter(|route| route.method == "GET" && route.needs.allows(role));
+    let allowed = routes.filter(|route| route.method == "GET" && route.permission.allows(role));
     allowed.map(|route| route.path).collect()
 }
 
@@ -245,13 +245,20 @@ mod tests {
             ("/backups/restore", "/backups", None),
         ] {
             let (groups, tabs) = menu(&Role::Owner, path);
-            let highlighted = groups.iter().flat_map(|group| &group.items).filter(|item| item.is_here);
+            let highlighted = groups
+                .iter()
+                .flat_map(|group| &group.items)
+                .filter(|item| item.is_current);
             assert_eq!(
                 highlighted.map(|item| item.path).collect::<Vec<_>>(),
                 [section],
                 "{path}"
             );
-            assert_eq!(tabs.iter().find(|tab| tab.is_here).map(|tab| tab.path), tab, "{path}");
+            assert_eq!(
+                tabs.iter().find(|tab| tab.is_current).map(|tab| tab.path),
+                tab,
+                "{path}"
+            );
         }
     }
 }

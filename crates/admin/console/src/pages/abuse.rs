@@ -24,7 +24,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "abuse.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     list: SenderList,
     /// Warning shown when some nodes did not respond.
     incomplete: Option<Text>,
@@ -32,10 +32,10 @@ struct Page {
 
 async fn page(request: PageRequest) -> PageResult {
     let list = request.call(ListSenders {}).await?;
-    let frame = request.frame(t("Spam and abuse")).await;
+    let layout = request.layout(t("Spam and abuse")).await;
     let incomplete = list.node_names.incomplete_note(&list.unreachable_nodes);
     Ok(render_html(&Page {
-        frame,
+        layout,
         list,
         incomplete,
     }))

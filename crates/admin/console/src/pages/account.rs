@@ -46,7 +46,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "account.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     account: Account,
     nav: AccountNav,
     /// URL path of this page.
@@ -69,7 +69,7 @@ struct Page {
 #[derive(Template)]
 #[template(path = "account_delete.html")]
 struct DeletePage {
-    frame: PageLayout,
+    layout: PageLayout,
     account: Account,
     path: String,
     error: Option<String>,
@@ -85,7 +85,7 @@ const LOCK_DURATIONS: [(&str, Option<i64>); 4] = [
 /// Maximum number of sessions listed.
 const MAX_SESSIONS: u32 = 50;
 /// Lock reasons are truncated to this many bytes.
-const MAX_REASON: usize = 500;
+const MAX_REASON_BYTES: usize = 500;
 
 /// Returns the path of an account's page.
 pub(crate) fn path(jid: &str) -> String {
@@ -132,12 +132,12 @@ async fn lock(request: PageRequest) -> PageResult {
         .find(|(name, _)| *name == duration)
         .and_then(|(_, hours)| *hours);
     let mut reason = request.form.get("reason");
-    reason.truncate(reason.floor_char_boundary(MAX_REASON));
+    reason.truncate(reason.floor_char_boundary(MAX_REASON_BYTES));
     let lock = LockAccount {
         jid: jid(&request).to_owned(),
         reason: Some(reason).filter(|reason| !reason.is_empty()),
         until: hours.map(|hours| Timestamp::now() + SignedDuration::from_hours(hours)),
-        remove_waiting: request.form.raw("remove_waiting") == "yes",
+        delete_pending: request.form.raw("remove_waiting") == "yes",
     };
 
     let locked = request.call(lock).await;
@@ -187,7 +187,7 @@ async fn revoke_device(request: PageRequest) -> PageResult {
             })
             .await
             .map(|revocation| revocation.knows_password),
-        Err(_) => Err(OpsError::NoDevice),
+        Err(_) => Err(OpsError::DeviceNotFound),
     };
     let notice = match revoked {
         Ok(true) => Label(
@@ -286,7 +286,7 @@ async fn show(request: &PageRequest, failure: Option<FormError>) -> PageResult {
         .retain(|session| session.info.jid.starts_with(&filter.text));
 
     let page = Page {
-        frame: request.frame(&account.jid).await,
+        layout: request.layout(&account.jid).await,
         nav: AccountNav::new(&account, ""),
         path: path(&account.jid),
         last_activity: account.last_login.max(account.last_logout),
@@ -336,7 +336,7 @@ async fn show_delete(request: &PageRequest, error: Option<String>, status: Statu
         })
         .await?;
     let page = DeletePage {
-        frame: request.frame(t("Delete an account")).await,
+        layout: request.layout(t("Delete an account")).await,
         path: path(&account.jid),
         account,
         error,

@@ -48,7 +48,7 @@ const MAX_JID_LIST_BYTES: usize = MAX_FORM_BYTES - 16 * 1024;
 #[derive(Template)]
 #[template(path = "account_bulk.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     /// The account list filters to return to.
     params: ListQuery,
     /// The selected action's label.
@@ -56,7 +56,7 @@ struct Page {
     /// The pending change. After a partial run, it holds only the remaining accounts.
     change: ChangeAccounts,
     /// The first few accounts, shown as a preview.
-    named: Vec<Account>,
+    preview: Vec<Account>,
     groups: Vec<String>,
     /// The result of the previous run, if it skipped accounts or did not finish.
     result: Option<ChangedAccounts>,
@@ -129,7 +129,7 @@ async fn all_matching(request: &PageRequest) -> Result<Vec<String>, Rejection> {
             .await?;
         jids.extend(results.accounts.into_iter().map(|account| account.jid));
         let bytes = with_query("", &[("accounts", &jids.join(" "))]).len();
-        if results.is_cut || results.total.max(jids.len()) > MAX_BULK_ACCOUNTS || bytes > MAX_JID_LIST_BYTES {
+        if results.is_truncated || results.total.max(jids.len()) > MAX_BULK_ACCOUNTS || bytes > MAX_JID_LIST_BYTES {
             let message = t("Too many accounts for the console. Narrow the filter, or run hearth account bulk.");
             return Err(Rejection::new(StatusCode::UNPROCESSABLE_ENTITY, message));
         }
@@ -169,9 +169,9 @@ async fn show(
     let host = Some(request.form.get("host")).filter(|host| !host.is_empty());
 
     let page = Page {
-        frame: request.frame(label.translate()).await,
+        layout: request.layout(label.translate()).await,
         params: ListQuery::from_fields(&request.form),
-        named: jids.iter().filter_map(|jid| users.remove(jid)).collect(),
+        preview: jids.iter().filter_map(|jid| users.remove(jid)).collect(),
         groups: request.call(ListGroupNames { host }).await?,
         error: failure.as_ref().map(translate_message),
         label,

@@ -27,7 +27,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "account_new.html")]
 struct NewPage {
-    frame: PageLayout,
+    layout: PageLayout,
     hosts: Vec<String>,
     host: String,
     name: String,
@@ -36,9 +36,9 @@ struct NewPage {
     name_error: Option<String>,
     /// Whether the username can be confused with an existing one. If so, the form shows a checkbox for allowing it
     /// anyway.
-    looks_like_another: bool,
+    is_lookalike: bool,
     /// Whether the user has checked the box that allows a lookalike username.
-    is_allowed: bool,
+    allow_lookalike: bool,
     password_error: Option<String>,
     error: Option<String>,
 }
@@ -101,7 +101,7 @@ impl FormErrors {
                 | OpsError::NameReserved(_)
                 | OpsError::LookalikeName { .. }
                 | OpsError::InvalidAccountJid(_)
-                | OpsError::NoHost { .. } => by_field.name = Some(error),
+                | OpsError::HostNotFound { .. } => by_field.name = Some(error),
                 _ => by_field.other = Some(error),
             }
         }
@@ -120,16 +120,16 @@ impl FormErrors {
 async fn show_new(request: &PageRequest, errors: FormErrors) -> PageResult {
     let hosts = request.call(ListDomains).await?;
     let status = errors.status();
-    let is_allowed = !request.form.raw("lookalike").is_empty();
+    let allow_lookalike = !request.form.raw("lookalike").is_empty();
     let page = NewPage {
-        frame: request.frame(t("New account")).await,
+        layout: request.layout(t("New account")).await,
         hosts,
         host: request.form.get("host"),
         name: request.form.get("name"),
         full_name: request.form.get("full_name"),
         email: request.form.get("email"),
-        looks_like_another: is_allowed || matches!(errors.name, Some(OpsError::LookalikeName { .. })),
-        is_allowed,
+        is_lookalike: allow_lookalike || matches!(errors.name, Some(OpsError::LookalikeName { .. })),
+        allow_lookalike,
         name_error: errors.name.map(translate_message),
         password_error: errors.password,
         error: errors.other.map(translate_message),

@@ -28,18 +28,18 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "accounts.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     hosts: Vec<String>,
     groups: Vec<String>,
     /// Names of the authentication backends that the list can be filtered by.
-    sources: Vec<String>,
+    backends: Vec<String>,
     params: ListQuery,
     /// `(URL, label, is_current)` for each predefined filter, such as "Online" or "Locked".
     views: Vec<(String, Label, bool)>,
     columns: Vec<Column>,
     list: FoundAccounts,
     /// Whether any account is awaiting approval.
-    has_waiting: bool,
+    has_pending_approvals: bool,
     paging: Paging,
 }
 
@@ -50,7 +50,7 @@ pub(super) struct ListQuery(Vec<(&'static str, String)>);
 pub(super) struct Column {
     pub(super) label: Label,
     /// The URL that sorts by this column, or reverses the order if it already does.
-    pub(super) address: String,
+    pub(super) sort_url: String,
     /// Value of `aria-sort`.
     pub(super) sort: &'static str,
 }
@@ -120,7 +120,7 @@ async fn page(request: PageRequest) -> PageResult {
     let list = request.call(search).await?;
 
     let pending_registrations = ListRegistrations {
-        waiting: true,
+        pending_only: true,
         page: ops::Page::first(1),
         ..ListRegistrations::default()
     };
@@ -129,7 +129,7 @@ async fn page(request: PageRequest) -> PageResult {
     let backends = request.call(ListBackends { host: host.clone() }).await;
     let mut backends: Vec<String> = backends
         .into_iter()
-        .flat_map(|list| list.sources)
+        .flat_map(|list| list.backends)
         .map(|backend| backend.name)
         .collect();
     backends.sort();
@@ -150,14 +150,14 @@ async fn page(request: PageRequest) -> PageResult {
     });
 
     Ok(render_html(&Page {
-        frame: request.frame(t("Accounts")).await,
-        has_waiting: pending_registrations.is_ok_and(|found| !found.registrations.is_empty()),
+        layout: request.layout(t("Accounts")).await,
+        has_pending_approvals: pending_registrations.is_ok_and(|found| !found.registrations.is_empty()),
         groups: request.call(ListGroupNames { host }).await?,
         views: views.map(view).collect(),
         columns: ORDERS.into_iter().map(|column| params.column(column)).collect(),
-        paging: paging.with_total(list.accounts.len(), list.total as u64, list.is_cut),
+        paging: paging.with_total(list.accounts.len(), list.total as u64, list.is_truncated),
         hosts,
-        sources: backends,
+        backends,
         params,
         list,
     }))
@@ -188,7 +188,7 @@ impl ListQuery {
         FindAccounts {
             text: self.get("text").to_owned(),
             host: self.value("host"),
-            is_quick: self.get("anywhere").is_empty(),
+            allow_prefix_search: self.get("anywhere").is_empty(),
             order: self.order().1,
             descending: self.get("direction") == "down",
             selection: self.selection(),
@@ -205,7 +205,7 @@ impl ListQuery {
 
     /// Returns the URL that repeats the search as a substring search. By default, large hosts are only searched by
     /// prefix.
-    fn anywhere_url(&self) -> String {
+    fn substring_search_url(&self) -> String {
         self.url(&[("anywhere", "yes")])
     }
 
@@ -225,7 +225,7 @@ impl ListQuery {
             never_logged_in: only == "never",
             inactive_days: (only == "inactive").then(|| self.days()),
             group: self.value("group"),
-            source: self.value("source"),
+            backend: self.value("source"),
         }
     }
 
@@ -246,7 +246,7 @@ impl ListQuery {
         let direction = if is_sorted && !is_descending { "down" } else { "" };
         Column {
             label,
-            address: self.url(&[("order", name), ("direction", direction)]),
+            sort_url: self.url(&[("order", name), ("direction", direction)]),
             sort: aria_sort(is_sorted, is_descending),
         }
     }

@@ -2,8 +2,8 @@
 
 use askama::Template;
 use certificates::{
-    AcmeOverview, AcmeState, ChangeAcme, FetchCaRequirements, LETS_ENCRYPT, LETS_ENCRYPT_STAGING, OrderCertificate,
-    OrderedHost, ShowAcme,
+    AcmeHostStatus, AcmeOverview, AcmeState, ChangeAcme, FetchCaRequirements, LETS_ENCRYPT, LETS_ENCRYPT_STAGING,
+    OrderCertificate, ShowAcme,
 };
 use ops::{Operation as _, OpsError, accounts::Password};
 
@@ -29,7 +29,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "acme.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     status: AcmeOverview,
     rows: Vec<Row>,
     fields: Vec<Field>,
@@ -38,9 +38,9 @@ struct Page {
     terms_error: Option<String>,
     error: Option<String>,
     /// Let's Encrypt's production directory URL.
-    production: &'static str,
+    production_url: &'static str,
     /// Let's Encrypt's staging directory URL.
-    staging: &'static str,
+    staging_url: &'static str,
 }
 
 /// The status of one host's certificate order.
@@ -122,7 +122,9 @@ async fn order(request: PageRequest) -> PageResult {
 async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let status = request.call(ShowAcme {}).await?;
     let field_error = |field: &str| match &failure {
-        Some(OpsError::Certificate(rejection)) if rejection.field == field => Some(translate_message(&rejection.why)),
+        Some(OpsError::Certificate(rejection)) if rejection.field == field => {
+            Some(translate_message(&rejection.reason))
+        }
         _ => None,
     };
     let mut fields = fields(request, &status, field_error);
@@ -147,7 +149,7 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
 
     let has_field_error = terms_error.is_some() || fields.iter().any(|field| field.error.is_some());
     let page = Page {
-        frame: request.frame(t("Automatic certificates (ACME)")).await,
+        layout: request.layout(t("Automatic certificates (ACME)")).await,
         rows: rows(&status),
         fields,
         // Do not report missing consent until the user has seen the terms.
@@ -163,14 +165,14 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
             failure.as_ref().map(translate_message)
         },
         status,
-        production: LETS_ENCRYPT,
-        staging: LETS_ENCRYPT_STAGING,
+        production_url: LETS_ENCRYPT,
+        staging_url: LETS_ENCRYPT_STAGING,
     };
     Ok(render_with_status(&page, failure.as_ref()))
 }
 
 fn rows(status: &AcmeOverview) -> Vec<Row> {
-    let row = |host: &OrderedHost| {
+    let row = |host: &AcmeHostStatus| {
         let (severity, text) = host.describe(&|at| format::time(&at));
         Row {
             host: host.host.clone(),
@@ -243,6 +245,6 @@ fn fields(request: &PageRequest, status: &AcmeOverview, error: impl Fn(&str) -> 
 
 /// Returns whether a URL is HTTP(S) and therefore safe to link to. The CA supplies the terms URL, so it could use any
 /// scheme.
-fn is_web(url: &str) -> bool {
+fn is_http_url(url: &str) -> bool {
     url.starts_with("https://") || url.starts_with("http://")
 }

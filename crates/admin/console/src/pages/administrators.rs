@@ -40,12 +40,12 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "administrators.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     rows: Vec<Administrator>,
     roles: Vec<Choice>,
     /// The JID entered in the form that grants a role.
-    address: String,
-    address_error: Option<String>,
+    jid: String,
+    jid_error: Option<String>,
     error: Option<String>,
 }
 
@@ -54,9 +54,9 @@ struct Page {
 #[derive(Template)]
 #[template(path = "administrator_removal.html")]
 struct RemovalPage {
-    frame: PageLayout,
+    layout: PageLayout,
     /// The JID of the administrator to remove.
-    address: String,
+    jid: String,
     grants: Vec<GrantInfo>,
     /// The owners that the grants can be transferred to. Empty if no grant is transferable.
     successors: Vec<Administrator>,
@@ -114,15 +114,15 @@ async fn revoke(request: PageRequest) -> PageResult {
     }
 }
 
-async fn confirm_removal(request: &PageRequest, address: String, grants: Vec<GrantInfo>) -> PageResult {
+async fn confirm_removal(request: &PageRequest, jid: String, grants: Vec<GrantInfo>) -> PageResult {
     let mut successors = Vec::new();
     if grants.iter().any(|grant| grant.is_transferable) {
         successors = request.call(ListAdministrators {}).await?.administrators;
-        successors.retain(|other| other.role == RoleName::Owner && other.jid != address);
+        successors.retain(|other| other.role == RoleName::Owner && other.jid != jid);
     }
     Ok(render_html(&RemovalPage {
-        frame: request.frame(t("Administrators")).await,
-        address,
+        layout: request.layout(t("Administrators")).await,
+        jid,
         grants,
         successors,
         is_from_account: request.form.is_set("from-account"),
@@ -152,21 +152,23 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let rows = request.call(ListAdministrators {}).await?.administrators;
     let hosts = request.call(ListDomains).await?;
     let status = failure.as_ref().map_or(StatusCode::OK, error_page::status);
-    let mut address_error = None;
+    let mut jid_error = None;
     let mut error = None;
     match failure {
-        Some(failure @ (OpsError::InvalidAccountJid(_) | OpsError::NoAccount(_) | OpsError::NoHost { .. })) => {
-            address_error = Some(translate_message(&failure));
+        Some(
+            failure @ (OpsError::InvalidAccountJid(_) | OpsError::AccountNotFound(_) | OpsError::HostNotFound { .. }),
+        ) => {
+            jid_error = Some(translate_message(&failure));
         }
         failure => error = failure.map(|failure| translate_message(&failure)),
     }
 
     let page = Page {
-        frame: request.frame(t("Administrators")).await,
+        layout: request.layout(t("Administrators")).await,
         rows,
         roles: roles::choices(&hosts, roles::read(&request.form).as_ref()),
-        address: request.form.get("address"),
-        address_error,
+        jid: request.form.get("address"),
+        jid_error,
         error,
     };
     Ok((status, render_html(&page)).into_response())

@@ -31,7 +31,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "announce.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     choices: Vec<Choice>,
     /// The recipients' JIDs, as entered in the form.
     accounts: String,
@@ -40,9 +40,9 @@ struct Page {
     /// Whether to send a message of type `normal` rather than `headline`.
     is_normal: bool,
     /// Maximum length of the announcement, in characters.
-    chars_max: usize,
+    max_chars: usize,
     /// The outcome of the announcement that was just sent.
-    reached: Option<DeliverySummary>,
+    delivery: Option<DeliverySummary>,
     error: Option<String>,
 }
 
@@ -50,16 +50,16 @@ struct Page {
 struct Choice {
     value: String,
     label: String,
-    is_chosen: bool,
+    is_selected: bool,
 }
 
 struct DeliverySummary {
     /// Number of sessions that received the announcement.
     sessions: u64,
     /// Number of nodes that did not respond.
-    silent: u64,
+    unreachable_count: u64,
     /// Comma-separated names of those nodes.
-    unreachable: String,
+    unreachable_names: String,
 }
 
 async fn page(request: PageRequest) -> PageResult {
@@ -81,13 +81,17 @@ async fn announce(request: PageRequest) -> PageResult {
     match request.call(announcement).await {
         Ok(delivery) => {
             let sessions = delivery.sessions.to_string();
-            let unreachable_count = delivery.silent.len().to_string();
+            let unreachable_count = delivery.unreachable_nodes.len().to_string();
             let mut url = with_query(
                 "/sessions/announce",
                 &[("reached", &sessions), ("silent", &unreachable_count)],
             );
-            if !delivery.silent.is_empty() {
-                let ids: Vec<String> = delivery.silent.iter().map(|peer| peer.node.to_string()).collect();
+            if !delivery.unreachable_nodes.is_empty() {
+                let ids: Vec<String> = delivery
+                    .unreachable_nodes
+                    .iter()
+                    .map(|peer| peer.node.to_string())
+                    .collect();
                 url = format!("{url}&nodes={}", ids.join(","));
             }
             Ok(Redirect::to(&url).into_response())
@@ -130,17 +134,17 @@ async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> P
 
     let (status, error) = failure.map_or((StatusCode::OK, None), |(status, message)| (status, Some(message)));
     let page = Page {
-        frame: request.frame(t("Announcement")).await,
+        layout: request.layout(t("Announcement")).await,
         choices: choices(request, &hosts, &nodes),
         accounts: request.form.raw("accounts").to_owned(),
         subject: request.form.get("subject"),
         body: request.form.raw("body").to_owned(),
         is_normal: request.form.raw("kind") == "normal",
-        chars_max: MAX_ANNOUNCEMENT_CHARS,
-        reached: number("reached").map(|sessions| DeliverySummary {
+        max_chars: MAX_ANNOUNCEMENT_CHARS,
+        delivery: number("reached").map(|sessions| DeliverySummary {
             sessions,
-            silent: number("silent").unwrap_or(0),
-            unreachable: unreachable.join(", "),
+            unreachable_count: number("silent").unwrap_or(0),
+            unreachable_names: unreachable.join(", "),
         }),
         error,
     };
@@ -150,7 +154,7 @@ async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> P
 fn choices(request: &PageRequest, hosts: &[String], nodes: &[Node]) -> Vec<Choice> {
     let chosen = request.form.raw("to");
     let choice = |value: String, label: String| Choice {
-        is_chosen: value == chosen,
+        is_selected: value == chosen,
         value,
         label,
     };

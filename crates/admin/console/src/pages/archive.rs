@@ -35,7 +35,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "archive.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     nav: AccountNav,
     archive: Archive,
     /// Search filter: the other party's JID.
@@ -47,7 +47,7 @@ struct Page {
     /// Search filter: the last day to include.
     until: String,
     /// The search results, if a search was submitted.
-    found: Option<ArchivePage>,
+    results: Option<ArchivePage>,
     limits: LimitFields,
     error: Option<String>,
 }
@@ -167,7 +167,7 @@ async fn show(request: &PageRequest, results: Option<ArchivePage>, failure: Opti
     let nav = AccountNav::find(request, SUBPAGE).await?;
     let archive = request.call(ShowArchive { jid: nav.jid.clone() }).await?;
     let page = Page {
-        frame: request.frame(&nav.jid).await,
+        layout: request.layout(&nav.jid).await,
         with: request.form.get("with"),
         text: request.form.get("text"),
         since: request.form.get("since"),
@@ -175,7 +175,7 @@ async fn show(request: &PageRequest, results: Option<ArchivePage>, failure: Opti
         limits: LimitFields::new(archive.limits),
         error: failure.as_ref().map(translate_message),
         archive,
-        found: results,
+        results,
         nav,
     };
     Ok(render_with_status(&page, failure.as_ref()))

@@ -25,7 +25,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "audit.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     search: ListAuditLog,
     since: String,
     until: String,
@@ -84,7 +84,7 @@ async fn page(request: PageRequest) -> PageResult {
     };
 
     let page = Page {
-        frame: request.frame(t("Audit")).await,
+        layout: request.layout(t("Audit")).await,
         paging: request.paging("before", PAGE_SIZE, next, |before| url("/audit", "before", before)),
         is_filtered: fields.iter().any(|(_, value)| !value.is_empty()),
         csv: url("/audit/export", "form", "csv"),

@@ -32,21 +32,21 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "source.html")]
 struct Page {
-    frame: PageLayout,
-    source: BackendInfo,
+    layout: PageLayout,
+    backend: BackendInfo,
     is_new: bool,
     /// The choices for the backend's position in the host's priority order.
     positions: Vec<Choice>,
     /// The main settings.
     fields: Vec<SettingField>,
     /// The advanced settings.
-    more_fields: Vec<SettingField>,
-    /// Whether any of `more_fields` differs from its default.
-    has_more: bool,
+    advanced_fields: Vec<SettingField>,
+    /// Whether any of `advanced_fields` differs from its default.
+    has_advanced_changes: bool,
     /// Redirect URIs to register with the identity provider.
-    callbacks: Vec<String>,
+    redirect_uris: Vec<String>,
     /// The username to test with.
-    person: String,
+    test_username: String,
     /// The result of the test that was just run.
     report: Option<SyncReport>,
     error: Option<String>,
@@ -94,7 +94,7 @@ async fn test(request: PageRequest) -> PageResult {
                     host,
                     name,
                     change,
-                    person: form.get("test-person"),
+                    username: form.get("test-person"),
                     password,
                 })
                 .await
@@ -115,12 +115,12 @@ impl EditTarget {
                 host: Some(host.clone()),
             })
             .await?
-            .sources;
+            .backends;
         if kind.is_empty() {
             let index = backends
                 .iter()
                 .position(|backend| backend.name == name && !backend.is_local());
-            let backend = backends.remove(index.ok_or(OpsError::NoAuthBackend(name))?);
+            let backend = backends.remove(index.ok_or(OpsError::AuthBackendNotFound(name))?);
             return Ok(Self {
                 backend,
                 is_new: false,
@@ -196,9 +196,9 @@ async fn show(request: &PageRequest, target: EditTarget, result: Option<Result<S
     };
     let mut fields: Vec<SettingField> = backend.fields().into_iter().map(field).collect();
     let main_count = Kind::from_name(&backend.kind).map_or(0, |kind| kind.main_setting_count);
-    let more_fields = fields.split_off(main_count.min(fields.len()));
+    let advanced_fields = fields.split_off(main_count.min(fields.len()));
     let is_changed = |field: &SettingField| {
-        submitted_value(form, &field.id, &field.info).unwrap_or_else(|| field.was.clone())
+        submitted_value(form, &field.id, &field.info).unwrap_or_else(|| field.original.clone())
             != field.info.default.to_string()
     };
 
@@ -208,26 +208,26 @@ async fn show(request: &PageRequest, target: EditTarget, result: Option<Result<S
     ];
     let (report, error) = result.map_or((None, None), |result| (result.clone().ok(), result.err()));
     let page = Page {
-        frame: request
-            .frame(&t2(
+        layout: request
+            .layout(&t2(
                 "{0} for {1}",
                 auth_backends::kind_label(&backend.kind),
                 &backend.host,
             ))
             .await,
         positions: target.position_choices(form.raw("position").parse().unwrap_or(backend.position)),
-        has_more: more_fields.iter().any(is_changed),
-        callbacks: if backend.kind == "oidc" {
+        has_advanced_changes: advanced_fields.iter().any(is_changed),
+        redirect_uris: if backend.kind == "oidc" {
             origins.into_iter().map(|origin| origin + sso::CALLBACK).collect()
         } else {
             Vec::new()
         },
-        person: form.get("test-person"),
+        test_username: form.get("test-person"),
         error: error.as_ref().map(translate_message),
         is_new: target.is_new,
-        source: target.backend,
+        backend: target.backend,
         fields,
-        more_fields,
+        advanced_fields,
         report,
     };
     Ok(render_with_status(&page, error.as_ref()))

@@ -30,7 +30,7 @@ const SYNC_WAIT_SECS: u64 = 10;
 #[derive(Template)]
 #[template(path = "sources.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     hosts: Vec<String>,
     host: String,
     sources: Vec<BackendInfo>,
@@ -44,9 +44,9 @@ async fn page(request: PageRequest) -> PageResult {
             host: Some(host.clone()),
         })
         .await?
-        .sources;
+        .backends;
     Ok(render_html(&Page {
-        frame: request.frame(t("Authentication backends")).await,
+        layout: request.layout(t("Authentication backends")).await,
         hosts,
         host,
         sources: backends,

@@ -44,7 +44,7 @@ async fn avatar(request: PageRequest) -> PageResult {
 
 /// Returns the URL of the account's avatar, if it has one.
 pub(super) fn picture_url(account: &Account) -> Option<String> {
-    let version = account.picture?;
+    let version = account.avatar_version?;
     Some(format!("{}/picture?v={version}", account::path(&account.jid)))
 }
 

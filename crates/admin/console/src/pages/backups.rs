@@ -9,8 +9,8 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use backup::operations::{
-    Backup, BackupState, CheckBackup, CreateBackup, DownloadBackup, KeptBackups, ListBackups, ListRestores,
-    PlanRestore, Restore, RestorePlan, StartBackup, StartRestore,
+    Backup, BackupState, CheckBackup, CreateBackup, DownloadBackup, ListBackups, ListRestores, PlanRestore, Restore,
+    RestorePlan, StartBackup, StartRestore, StoredBackups,
 };
 use jiff::Timestamp;
 use ops::{Download, Operation as _, OpsError};
@@ -42,7 +42,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "backups.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     list: List,
     error: Option<String>,
 }
@@ -52,24 +52,24 @@ struct Page {
 #[template(path = "backup_list.html")]
 struct List {
     /// The stored backups, and the outcome of the most recent attempts.
-    kept: KeptBackups,
+    stored: StoredBackups,
     restores: Vec<Restore>,
     now: Timestamp,
     /// Whether the user is allowed to start backups.
-    may_change: bool,
+    may_start: bool,
     csrf: String,
 }
 
 #[derive(Template)]
 #[template(path = "backup_restore.html")]
 struct RestorePage {
-    frame: PageLayout,
+    layout: PageLayout,
     /// The backups that can be restored from.
     backups: Vec<Backup>,
     /// Name of the selected backup.
     backup: String,
     /// JID of the account or room to restore.
-    address: String,
+    jid: String,
     /// A preview of the restore, shown for confirmation once a JID has been entered.
     plan: Option<RestorePlan>,
     error: Option<String>,
@@ -137,7 +137,7 @@ fn attachment(name: &str, content: Download) -> Response {
 async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let page = Page {
         list: List::load(request).await?,
-        frame: request.frame(t("Backups")).await,
+        layout: request.layout(t("Backups")).await,
         error: failure.as_ref().map(translate_message),
     };
     Ok(render_with_status(&page, failure.as_ref()))
@@ -146,15 +146,15 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
 /// Prompts for a JID or, once one is given, shows the restore plan for confirmation.
 async fn restore_page(request: PageRequest) -> PageResult {
     let query = &request.query;
-    let address = request.query.get("address");
-    if address.is_empty() {
+    let jid = request.query.get("address");
+    if jid.is_empty() {
         return show_restore(&request, query, Ok(None)).await;
     }
     let backup = selected_backup(query);
     show_restore(
         &request,
         query,
-        request.call(PlanRestore { address, backup }).await.map(Some),
+        request.call(PlanRestore { jid, backup }).await.map(Some),
     )
     .await
 }
@@ -162,7 +162,7 @@ async fn restore_page(request: PageRequest) -> PageResult {
 async fn restore(request: PageRequest) -> PageResult {
     let form = &request.form;
     let start = StartRestore {
-        address: form.get("address"),
+        jid: form.get("address"),
         backup: selected_backup(form),
         merge: form.is_set("merge"),
     };
@@ -181,16 +181,16 @@ async fn show_restore(
     fields: &Fields,
     plan: Result<Option<RestorePlan>, OpsError>,
 ) -> PageResult {
-    let KeptBackups { mut backups, last, .. } = request.call(ListBackups {}).await?;
+    let StoredBackups { mut backups, last, .. } = request.call(ListBackups {}).await?;
     backups.retain(|backup| matches!(backup.state, BackupState::Good | BackupState::Unchecked));
     let (plan, failure) = plan.map_or_else(|error| (None, Some(error)), |plan| (plan, None));
     let page = RestorePage {
-        frame: request.frame(t("Restore an account or room")).await,
+        layout: request.layout(t("Restore an account or room")).await,
         backups,
         backup: selected_backup(fields)
             .or(last.good.map(|good| good.name))
             .unwrap_or_default(),
-        address: fields.get("address"),
+        jid: fields.get("address"),
         plan,
         error: failure.as_ref().map(translate_message),
     };
@@ -219,21 +219,21 @@ impl Source for BackupPoller {
 impl List {
     async fn load(request: &PageRequest) -> Result<Self, OpsError> {
         Ok(Self {
-            kept: request.call(ListBackups {}).await?,
+            stored: request.call(ListBackups {}).await?,
             restores: request.call(ListRestores {}).await?.restores,
             now: Timestamp::now(),
-            may_change: request.can_call::<StartBackup>(),
+            may_start: request.can_call::<StartBackup>(),
             csrf: request.user.token.csrf(),
         })
     }
 
     fn is_busy(&self) -> bool {
-        self.kept.backups.iter().any(|backup| backup.is_busy) || self.restores.iter().any(Restore::is_running)
+        self.stored.backups.iter().any(|backup| backup.is_busy) || self.restores.iter().any(Restore::is_running)
     }
 
     /// Summarizes the health of the backups as a CSS class and a headline.
     fn verdict(&self) -> (&'static str, &'static str) {
-        let last = &self.kept.last;
+        let last = &self.stored.last;
         match (&last.failed, &last.good) {
             (Some(failed), _) if failed.state == BackupState::Damaged => ("bad", t("The last backup is unusable")),
             (Some(_), _) => ("bad", t("The last backup failed")),
@@ -246,6 +246,6 @@ impl List {
 
     /// Returns the time of the next scheduled backup, if it is still in the future.
     fn upcoming(&self) -> Option<Timestamp> {
-        self.kept.last.next_at.filter(|next| *next > self.now)
+        self.stored.last.next_at.filter(|next| *next > self.now)
     }
 }

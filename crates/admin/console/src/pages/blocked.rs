@@ -32,14 +32,14 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "blocked.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     nav: AccountNav,
     blocked: Vec<String>,
     /// The search filter.
-    text: String,
+    filter: String,
     paging: Paging,
     /// The submitted JID, redisplayed after an error.
-    typed: String,
+    submitted_jid: String,
     error: Option<String>,
 }
 
@@ -93,12 +93,12 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let path = nav.url();
     let url = |after: &str| with_query(&path, &[("text", filter.as_str()), ("after", after)]);
     let page = Page {
-        frame: request.frame(&nav.jid).await,
+        layout: request.layout(&nav.jid).await,
         paging: request.paging("after", PAGE_SIZE, next, url),
-        typed: request.form.get("jid"),
+        submitted_jid: request.form.get("jid"),
         error: failure.as_ref().map(translate_message),
         blocked,
-        text: filter.clone(),
+        filter: filter.clone(),
         nav,
     };
     Ok(render_with_status(&page, failure.as_ref()))

@@ -35,15 +35,15 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "blocklist.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     entries: Vec<BlocklistEntry>,
     paging: Paging,
     lists: Vec<SharedBlocklist>,
     /// Enabled hosts that can act as the subscriber to a shared list.
     hosts: Vec<String>,
-    typed: FormValues,
+    submitted: FormValues,
     /// An explanation of whether and why a JID is blocked, if the user has looked one up.
-    checked: Option<String>,
+    explanation: Option<String>,
     error: Option<String>,
 }
 
@@ -160,19 +160,19 @@ async fn show(request: &PageRequest, mut failure: Option<OpsError>) -> PageResul
     }
 
     let page = Page {
-        frame: request.frame(t("Blocklist")).await,
+        layout: request.layout(t("Blocklist")).await,
         entries,
         paging: request.paging("after", PAGE_SIZE, next, |after| with_query(PATH, &[("after", after)])),
         lists,
         hosts,
-        typed: FormValues {
+        submitted: FormValues {
             jid: request.form.get("jid"),
             reason: request.form.get("reason"),
             check,
             service: request.form.get("service"),
             node: request.form.raw_opt("node").unwrap_or(DEFAULT_LIST_NODE).to_owned(),
         },
-        checked: explanation,
+        explanation,
         error: failure.as_ref().map(translate_message),
     };
     Ok(render_with_status(&page, failure.as_ref()))
@@ -189,7 +189,7 @@ fn summary(result: &BlockResult) -> String {
         result.occupants,
     ];
     sentences.extend(describe_removals(counts, result.is_finished));
-    if !result.is_everywhere {
+    if !result.all_nodes_confirmed {
         sentences.push(t("A cluster node has not confirmed the block.").to_owned());
     }
     sentences.join(" ")

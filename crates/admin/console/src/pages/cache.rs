@@ -38,14 +38,14 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "cache.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     node_name: String,
     /// URL path of the node's page.
     node_path: String,
     /// The cache's statistics, as shown in the table on the node's page.
     row: CacheRow,
     /// The search filter.
-    text: String,
+    filter: String,
     total: u64,
     entries: Vec<Entry>,
     paging: Paging,
@@ -108,7 +108,7 @@ async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> P
     let row = caches.map(|list| list.caches.into_iter().find(|info| info.name == cache));
     let (info, entry_page) = match (row, entry_page) {
         (Ok(Some(info)), Ok(entry_page)) => (info, entry_page),
-        (Ok(None), _) => return Err(OpsError::NoCache(cache.to_owned()).into()),
+        (Ok(None), _) => return Err(OpsError::CacheNotFound(cache.to_owned()).into()),
         (Err(error), _) | (_, Err(error)) => {
             let message = server_state::describe_error(&node, &error);
             return Err(Rejection::new(error_page::status(&error), &message));
@@ -128,13 +128,13 @@ async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> P
 
     let (status, error) = failure.map_or((StatusCode::OK, None), |(status, message)| (status, Some(message)));
     let page = Page {
-        frame: request.frame(&t1("Cache: {0}", cache)).await,
+        layout: request.layout(&t1("Cache: {0}", cache)).await,
         node_path: server_state::path(&node),
         node_name: node.name,
         entries: entries.collect(),
         total: entry_page.total,
         paging,
-        text: filter,
+        filter,
         row,
         error,
     };

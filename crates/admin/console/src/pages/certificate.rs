@@ -39,17 +39,17 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "certificate.html")]
 struct Page {
-    frame: PageLayout,
-    server: SelectedNode,
+    layout: PageLayout,
+    selected_node: SelectedNode,
     row: Row,
     /// The configuration key that specifies the certificate file, if any.
-    configured: Option<String>,
+    configured_by: Option<String>,
     /// Additional names, as entered in the certificate signing request (CSR) form.
     names: String,
     /// The key algorithm selected in the CSR form.
     key: String,
     /// The CSR form's subject fields.
-    parts: Vec<SubjectField>,
+    subject_fields: Vec<SubjectField>,
     names_error: Option<String>,
     error: Option<String>,
 }
@@ -142,7 +142,7 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let name = request.param("host");
     let host_names: Vec<String> = hosts.iter().map(|info| info.host.clone()).collect();
     let Some(info) = hosts.into_iter().find(|info| info.host == name) else {
-        let error = OpsError::NoHost {
+        let error = OpsError::HostNotFound {
             domain: name.to_owned(),
             hosts: host_names.join(", "),
         };
@@ -150,7 +150,9 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     };
 
     let field_error = |field: &str| match &failure {
-        Some(OpsError::Certificate(rejection)) if rejection.field == field => Some(translate_message(&rejection.why)),
+        Some(OpsError::Certificate(rejection)) if rejection.field == field => {
+            Some(translate_message(&rejection.reason))
+        }
         _ => None,
     };
     let subject_fields: Vec<SubjectField> = SUBJECT_FIELDS
@@ -166,22 +168,22 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let has_field_error = names_error.is_some() || subject_fields.iter().any(|part| part.error.is_some());
 
     let page = Page {
-        frame: request.frame(&info.host).await,
-        configured: match &info.source {
+        layout: request.layout(&info.host).await,
+        configured_by: match &info.source {
             CertificateSource::Configuration(config_key) if !info.chain.is_empty() => Some(config_key.clone()),
             _ => None,
         },
         row: Row::new(info, &selected_node, Timestamp::now()).with_acme_status(&acme),
         names: request.form.raw("names").to_owned(),
         key: request.form.get("key"),
-        parts: subject_fields,
+        subject_fields,
         names_error,
         error: if has_field_error {
             None
         } else {
             failure.as_ref().map(translate_message)
         },
-        server: selected_node,
+        selected_node,
     };
     Ok(render_with_status(&page, failure.as_ref()))
 }

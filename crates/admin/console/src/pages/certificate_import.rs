@@ -24,22 +24,22 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "certificate_import.html")]
 struct Page {
-    frame: PageLayout,
-    server: SelectedNode,
+    layout: PageLayout,
+    selected_node: SelectedNode,
     hosts: Vec<String>,
     host: String,
     /// The submitted certificate chain, redisplayed after an error.
     chain: String,
     /// Whether to install the certificate on all nodes.
-    is_everywhere: bool,
+    is_for_all_nodes: bool,
     /// Whether ACME is enabled.
-    is_ordered: bool,
+    is_acme_enabled: bool,
     host_error: Option<String>,
     chain_error: Option<String>,
     key_error: Option<String>,
     error: Option<String>,
     /// The import result, if installation failed on some nodes.
-    partly: Option<InstalledCertificate>,
+    partial_result: Option<InstalledCertificate>,
 }
 
 enum Outcome {
@@ -93,10 +93,10 @@ async fn show(request: &PageRequest, outcome: Outcome) -> PageResult {
         request.query.get("host")
     };
     let mut page = Page {
-        frame: request.frame(t("Import a certificate")).await,
-        is_everywhere: !is_submitted || request.form.is_set("everywhere"),
-        is_ordered: is_acme_enabled,
-        server: selected_node,
+        layout: request.layout(t("Import a certificate")).await,
+        is_for_all_nodes: !is_submitted || request.form.is_set("everywhere"),
+        is_acme_enabled,
+        selected_node,
         hosts,
         host,
         chain: chain_for_redisplay(text_or_file(request, "chain")).to_owned(),
@@ -104,7 +104,7 @@ async fn show(request: &PageRequest, outcome: Outcome) -> PageResult {
         chain_error: None,
         key_error: None,
         error: None,
-        partly: None,
+        partial_result: None,
     };
 
     let mut status = StatusCode::OK;
@@ -112,12 +112,12 @@ async fn show(request: &PageRequest, outcome: Outcome) -> PageResult {
         Outcome::NotSubmitted => {}
         Outcome::Partial(installed) => {
             status = StatusCode::BAD_GATEWAY;
-            page.partly = Some(installed);
+            page.partial_result = Some(installed);
         }
         Outcome::Failed(error) => {
             status = error_page::status(&error);
             let (field, message) = match &error {
-                OpsError::Certificate(rejection) => (rejection.field.as_str(), translate_message(&rejection.why)),
+                OpsError::Certificate(rejection) => (rejection.field.as_str(), translate_message(&rejection.reason)),
                 error => ("", translate_message(error)),
             };
             let slot = match field {

@@ -26,11 +26,11 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "certificates.html")]
 struct Page {
-    frame: PageLayout,
-    server: SelectedNode,
+    layout: PageLayout,
+    selected_node: SelectedNode,
     rows: Vec<Row>,
     /// The ACME directory URL, if ACME is enabled.
-    ordered_at: Option<String>,
+    acme_directory_url: Option<String>,
     /// The console's hostnames, each paired with whether a certificate covers it.
     console_names: Vec<(String, bool)>,
     /// `(is_outdated, list)` for each certificate revocation list (CRL).
@@ -48,7 +48,7 @@ pub(super) struct Row {
     pub(super) advice: Vec<(&'static str, String)>,
     pub(super) link: String,
     /// CSS class and description of the ACME order status, if ACME is enabled for the host.
-    pub(super) ordered: Option<(&'static str, String)>,
+    pub(super) acme_status: Option<(&'static str, String)>,
 }
 
 /// The node whose certificates are shown. Each node has its own certificate files.
@@ -85,13 +85,13 @@ async fn page(request: PageRequest) -> PageResult {
     };
     let row = |info: HostCertificate| Row::new(info, &selected_node, now).with_acme_status(&acme);
     Ok(render_html(&Page {
-        frame: request.frame(t("Certificates")).await,
+        layout: request.layout(t("Certificates")).await,
         rows: hosts.into_iter().map(row).collect(),
-        ordered_at: acme.enabled.then(|| acme.directory_url.clone()),
+        acme_directory_url: acme.enabled.then(|| acme.directory_url.clone()),
         console_names,
         revocations,
         revocations_error,
-        server: selected_node,
+        selected_node,
     }))
 }
 
@@ -122,7 +122,7 @@ impl Row {
                 .collect(),
             link: selected_node.link(&format!("/certificates/host/{}", encode_segment(&info.host))),
             info,
-            ordered: None,
+            acme_status: None,
         }
     }
 
@@ -132,7 +132,7 @@ impl Row {
         let acme_host = host.filter(|host| host.state != AcmeState::Off);
         let state = acme_host.map(|host| host.describe(&|at| format::time(&at)));
         Self {
-            ordered: state.map(|(severity, text)| (css_class(severity), translate_message(text))),
+            acme_status: state.map(|(severity, text)| (css_class(severity), translate_message(text))),
             ..self
         }
     }

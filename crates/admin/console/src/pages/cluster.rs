@@ -33,7 +33,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "cluster.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     view: View,
     error: Option<String>,
 }
@@ -47,19 +47,19 @@ pub(crate) struct View {
     /// Describes this node's place in the cluster, such as "one of 3 members".
     node_status: String,
     /// The leader's name.
-    senior: Option<String>,
+    leader: Option<String>,
     /// Nodes that are not cluster members and have stopped reporting their status.
-    silent: Vec<Row>,
+    unresponsive: Vec<Row>,
     members: Vec<Row>,
     /// The remaining nodes, which share the database but are not cluster members.
     others: Vec<Row>,
-    drawing: Option<Diagram>,
+    diagram: Option<Diagram>,
     /// The error to show if the node list could not be loaded.
-    unknown: Option<String>,
+    load_error: Option<String>,
     /// Node names, grouped by software version.
     versions: BTreeMap<String, Vec<String>>,
     /// Whether the user is allowed to enable and disable clustering.
-    may_switch: bool,
+    may_toggle: bool,
     csrf: String,
 }
 
@@ -68,25 +68,25 @@ struct Row {
     info: Node,
     path: String,
     /// Whether this is the node that serves the page.
-    is_here: bool,
+    is_local: bool,
     state: String,
     /// CSS class for the status dot: `good`, `warn`, `bad` or `calm` (neutral).
     severity: &'static str,
     /// This node's percentage of all sessions.
-    share: Option<u64>,
+    session_percent: Option<u64>,
     /// The node's metrics, or the reason they are unavailable.
     report: Result<NodeReport, String>,
     /// Process uptime, rounded to minutes so that the page does not change every second.
-    up: Option<String>,
+    uptime: Option<String>,
     /// Whether the node has failed and can be removed.
-    is_dead: bool,
+    is_removable: bool,
 }
 
 /// Confirmation page for disabling clustering.
 #[derive(Template)]
 #[template(path = "cluster_off.html")]
 struct DisablePage {
-    frame: PageLayout,
+    layout: PageLayout,
     is_enabled: bool,
     members: usize,
 }
@@ -127,7 +127,7 @@ async fn set_clustering(request: PageRequest) -> PageResult {
 async fn confirm_disable(request: PageRequest) -> PageResult {
     let status = request.call(ShowCluster {}).await?;
     Ok(render_html(&DisablePage {
-        frame: request.frame(t("Disable clustering?")).await,
+        layout: request.layout(t("Disable clustering?")).await,
         is_enabled: status.enabled,
         members: status.members,
     }))
@@ -137,7 +137,7 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let snapshot = request.call(TakeSnapshot).await?;
     let status = failure.as_ref().map_or(StatusCode::OK, error_page::status);
     let page = Page {
-        frame: request.frame(t("Clustering")).await,
+        layout: request.layout(t("Clustering")).await,
         view: View::new(&snapshot, request),
         error: failure.map(|error| translate_message(&error)),
     };
@@ -163,15 +163,19 @@ impl View {
                 .or_default()
                 .push(node.name.clone());
         }
-        let leader = nodes.iter().find(|node| node.senior).map(|node| node.name.clone());
+        let leader = nodes.iter().find(|node| node.is_leader).map(|node| node.name.clone());
 
         let now = Timestamp::now();
         let rows = nodes
             .into_iter()
             .map(|node| Row::new(node, snapshot, total_sessions, now));
         let (members, others): (Vec<_>, Vec<_>) = rows.partition(|row| row.info.voter.is_some());
-        let (silent, others): (Vec<_>, Vec<_>) = others.into_iter().partition(|row| is_unresponsive(&row.info));
-        let failed = if members.is_empty() { &[] } else { silent.as_slice() };
+        let (unresponsive, others): (Vec<_>, Vec<_>) = others.into_iter().partition(|row| is_unresponsive(&row.info));
+        let failed = if members.is_empty() {
+            &[]
+        } else {
+            unresponsive.as_slice()
+        };
         let mut diagram_members: Vec<Member<'_>> = members.iter().chain(failed).map(Row::diagram_member).collect();
         // Sort by name so that a node keeps its position in the diagram when it fails.
         diagram_members.sort_by_key(|member| (member.name, member.node));
@@ -179,14 +183,14 @@ impl View {
         Self {
             database: format::database(&status.database),
             node_status: node_status(&status),
-            senior: leader.or_else(|| status.senior.map(|id| t1("node {0}", id))),
-            drawing: Diagram::new(&diagram_members),
-            silent,
+            leader: leader.or_else(|| status.leader.map(|id| t1("node {0}", id))),
+            diagram: Diagram::new(&diagram_members),
+            unresponsive,
             members,
             others,
-            unknown: load_error,
+            load_error,
             versions,
-            may_switch: request.can_call::<SetClustering>(),
+            may_toggle: request.can_call::<SetClustering>(),
             csrf: request.user.token.csrf(),
             status,
         }
@@ -211,17 +215,17 @@ impl Row {
         };
         Self {
             path: server_state::path(&info),
-            is_here: status.node == Some(info.id),
+            is_local: status.node == Some(info.id),
             state,
             severity,
-            up: report
+            uptime: report
                 .as_ref()
                 .ok()
                 .map(|report| format::minutes(format::secs_between(report.started_at, now))),
-            share: info
+            session_percent: info
                 .sessions
                 .and_then(|sessions| format::percentage(sessions, total_sessions)),
-            is_dead: info.is_removable(),
+            is_removable: info.is_removable(),
             report,
             info,
         }
@@ -233,9 +237,9 @@ impl Row {
             name: &self.info.name,
             severity: self.severity,
             state: &self.state,
-            is_silent: is_unresponsive(&self.info),
-            is_leader: self.info.senior,
-            is_local: self.is_here,
+            is_unresponsive: is_unresponsive(&self.info),
+            is_leader: self.info.is_leader,
+            is_local: self.is_local,
             report: self.report.as_ref().ok(),
         }
     }
@@ -247,8 +251,8 @@ fn traffic(report: &NodeReport) -> String {
     format::per_sec(report.now.tenths_per_sec(stanzas))
 }
 
-fn processor_wait(report: &NodeReport) -> String {
-    t1("CPU: {0}", format::micros(report.now.processor_wait_micros))
+fn cpu_wait(report: &NodeReport) -> String {
+    t1("CPU: {0}", format::micros(report.now.cpu_wait_micros))
 }
 
 fn database_wait(report: &NodeReport) -> String {
@@ -259,7 +263,7 @@ fn node_status(status: &Cluster) -> String {
     match (status.state, status.enabled) {
         (Some(NodeState::Member), _) if status.members == 1 => t("the only member: no failover").to_owned(),
         (Some(NodeState::Member), _) => t1("one of {0} members", status.members),
-        (Some(NodeState::Alone), true) => t("not in the cluster yet").to_owned(),
+        (Some(NodeState::Standalone), true) => t("not in the cluster yet").to_owned(),
         (Some(state), _) => translate_message(state),
         (None, _) => t("unknown (not running)").to_owned(),
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use askama::Template;
 use ops::{
     Operation as _,
-    cluster::{ListOutages, NodeMetrics, Outage, OutageCause, OutageTime, ReadHistory},
+    cluster::{ListOutages, NodeMetrics, Outage, OutageCause, OutagePeriod, ReadHistory},
 };
 
 use crate::{
@@ -30,7 +30,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "cluster_charts.html")]
 struct ChartsPage {
-    frame: PageLayout,
+    layout: PageLayout,
     ranges: &'static [Range],
     range: Range,
     charts: Charts,
@@ -39,7 +39,7 @@ struct ChartsPage {
 #[derive(Template)]
 #[template(path = "cluster_outages.html")]
 struct OutagesPage {
-    frame: PageLayout,
+    layout: PageLayout,
     outages: Vec<Outage>,
 }
 
@@ -50,7 +50,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_mins(1);
 
 async fn charts_page(request: PageRequest) -> PageResult {
     Ok(render_html(&ChartsPage {
-        frame: request.frame(t("Charts")).await,
+        layout: request.layout(t("Charts")).await,
         ranges: RANGES,
         range: range(&request),
         charts: charts(&request, METRICS, range(&request), None).await,
@@ -60,7 +60,7 @@ async fn charts_page(request: PageRequest) -> PageResult {
 async fn outages_page(request: PageRequest) -> PageResult {
     Ok(render_html(&OutagesPage {
         outages: request.call(ListOutages::default()).await?.outages,
-        frame: request.frame(t("Outages")).await,
+        layout: request.layout(t("Outages")).await,
     }))
 }
 
@@ -83,26 +83,26 @@ pub(super) async fn charts(
 }
 
 /// Returns the CSS class for an outage's status dot.
-pub(super) fn severity(outage: &OutageTime) -> &'static str {
+pub(super) fn severity(outage: &OutagePeriod) -> &'static str {
     match outage.cause {
         OutageCause::Stopped => "calm",
-        OutageCause::Failed | OutageCause::CutOff => "bad",
+        OutageCause::Failed | OutageCause::Fenced => "bad",
     }
 }
 
 /// Describes what happened to the node, without a trailing period.
-pub(super) fn headline(outage: &OutageTime) -> String {
+pub(super) fn headline(outage: &OutagePeriod) -> String {
     let is_brief = |end| format::secs_between(outage.began_at, end) <= MAX_RESTART_SECS;
     match outage.cause {
         OutageCause::Stopped if outage.ended_at.is_some_and(is_brief) => t1("{0} was restarted", &outage.server),
         OutageCause::Stopped => t1("{0} was stopped", &outage.server),
         OutageCause::Failed => t1("{0} failed", &outage.server),
-        OutageCause::CutOff => t1("{0} was fenced", &outage.server),
+        OutageCause::Fenced => t1("{0} was fenced", &outage.server),
     }
 }
 
 /// Describes how long the outage lasted, or that it is ongoing.
-pub(super) fn ending(outage: &OutageTime) -> String {
+pub(super) fn describe_recovery(outage: &OutagePeriod) -> String {
     match outage.ended_at {
         Some(end) => t1(
             "recovered after {0}",

@@ -38,7 +38,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "compliance.html")]
 struct Page<'a> {
-    frame: PageLayout,
+    layout: PageLayout,
     hosts: Vec<String>,
     host: String,
     archive: ComplianceArchive,
@@ -127,7 +127,7 @@ async fn show(request: &PageRequest, results: Result<Option<RecordedMessages>, O
     let failure = results.as_ref().err().cloned();
     let page = Page {
         archive: request.call(ShowCompliance { host: host.clone() }).await?,
-        frame: request.frame(t("Compliance archive")).await,
+        layout: request.layout(t("Compliance archive")).await,
         hosts,
         host,
         form: &request.form,

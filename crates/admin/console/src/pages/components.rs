@@ -27,7 +27,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "components.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     rows: Vec<Row>,
     /// The domain and secret of a newly added component. The secret is shown only once.
     created: Option<(String, String)>,
@@ -90,7 +90,7 @@ async fn show(request: &PageRequest, created: Option<(String, String)>, failure:
         node: node.map(|node| node_display_name(&nodes, node)),
     };
     let page = Page {
-        frame: request.frame(t("Components")).await,
+        layout: request.layout(t("Components")).await,
         rows: components.into_iter().map(row).collect(),
         typed: failure
             .as_ref()

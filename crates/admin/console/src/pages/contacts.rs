@@ -28,11 +28,11 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "contacts.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     nav: AccountNav,
     contacts: Vec<Contact>,
     /// The search filter.
-    text: String,
+    filter: String,
     paging: Paging,
     /// The submitted JID. It is redisplayed after an error, as are `name` and `groups`.
     contact: String,
@@ -107,14 +107,14 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let path = nav.url();
     let url = |after: &str| with_query(&path, &[("text", filter.as_str()), ("after", after)]);
     let page = Page {
-        frame: request.frame(&nav.jid).await,
+        layout: request.layout(&nav.jid).await,
         paging: request.paging("after", PAGE_SIZE, next, url),
         contact: request.form.get("contact"),
         name: request.form.get("name"),
         groups: request.form.raw("groups").to_owned(),
         error: failure.as_ref().map(translate_message),
         contacts,
-        text: filter.clone(),
+        filter: filter.clone(),
         nav,
     };
     Ok(render_with_status(&page, failure.as_ref()))

@@ -23,14 +23,14 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "database.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     info: DatabaseInfo,
     /// The database product's name.
     kind: &'static str,
     tables: ProbeResult<Vec<TableRow>>,
     slow: Vec<SlowStatement>,
     /// The clustering prerequisites, or `None` if the database cannot be shared between nodes.
-    needs: Option<Vec<Prerequisite>>,
+    prerequisites: Option<Vec<Prerequisite>>,
 }
 
 struct TableRow {
@@ -44,14 +44,14 @@ struct SlowStatement {
     statement: &'static str,
     count: u64,
     /// The longest execution time, formatted for display.
-    worst: String,
+    max_duration: String,
     last_at: Timestamp,
 }
 
 /// A clustering prerequisite and whether the database meets it.
 struct Prerequisite {
     /// The prerequisite's name.
-    what: &'static str,
+    name: &'static str,
     /// CSS class for the result: `good`, `warn` or `bad`.
     severity: &'static str,
     text: String,
@@ -77,23 +77,23 @@ async fn page(request: PageRequest) -> PageResult {
     let slow = health.slow_statements.iter().map(|query| SlowStatement {
         statement: query.statement,
         count: query.count,
-        worst: format::micros(query.worst_micros),
+        max_duration: format::micros(query.worst_micros),
         last_at: query.last_at,
     });
     Ok(render_html(&Page {
-        frame: request.frame(t("Database")).await,
+        layout: request.layout(t("Database")).await,
         kind: format::database(&info.kind),
         tables: health.tables.clone().map(|tables| tables.iter().map(row).collect()),
         slow: slow.collect(),
-        needs: health.shared.as_ref().map(check_prerequisites),
+        prerequisites: health.shared.as_ref().map(check_prerequisites),
         info,
     }))
 }
 
 fn check_prerequisites(status: &ops::DatabaseServerStatus) -> Vec<Prerequisite> {
-    let prerequisite = |what, result: ProbeResult<(&'static str, String)>| {
+    let prerequisite = |name, result: ProbeResult<(&'static str, String)>| {
         let (severity, text) = result.unwrap_or_else(|error| ("warn", t1("unknown: {0}", error)));
-        Prerequisite { what, severity, text }
+        Prerequisite { name, severity, text }
     };
 
     let writable = status.is_read_only.clone().map(|is_read_only| {
@@ -172,7 +172,7 @@ mod tests {
             assert!(
                 prerequisite.severity == severity && prerequisite.text.contains(substring),
                 "{}: {} {}",
-                prerequisite.what,
+                prerequisite.name,
                 prerequisite.severity,
                 prerequisite.text
             );

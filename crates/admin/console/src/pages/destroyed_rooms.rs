@@ -26,7 +26,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "destroyed_rooms.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     hosts: Vec<String>,
     host: String,
     rooms: Vec<DestroyedRoom>,
@@ -82,7 +82,7 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     }
     let url = |after: &str| with_query(PATH, &[("host", host.as_str()), ("after", after)]);
     let page = Page {
-        frame: request.frame(t("Destroyed rooms")).await,
+        layout: request.layout(t("Destroyed rooms")).await,
         rooms,
         past,
         paging: request.paging("after", PAGE, next, url),

@@ -28,16 +28,16 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "other_domains.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     rows: Vec<Row>,
     /// Number of connections omitted from `rows`.
-    more: u64,
+    omitted: u64,
     /// Warning shown when some nodes did not report their connections.
     incomplete: Option<Text>,
     /// Whether there is more than one node.
-    has_several_servers: bool,
+    has_multiple_nodes: bool,
     /// The domain entered in the connection test form.
-    tested: String,
+    test_domain: String,
     error: Option<String>,
 }
 
@@ -47,7 +47,7 @@ struct Row {
     node: String,
     /// Spam indicators for the remote domain: the number of stanzas it sent to users who do not have the sender as a
     /// contact, and the number of times it hit a limit.
-    counts: (u64, u64),
+    spam_counts: (u64, u64),
 }
 
 /// Maximum number of connections listed.
@@ -89,16 +89,16 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let omitted = list.connections.len().saturating_sub(MAX_ROWS) as u64;
     let rows = list.connections.into_iter().take(MAX_ROWS).map(|connection| Row {
         node: node_display_name(&nodes, connection.node),
-        counts: senders.domain_totals(&connection.remote),
+        spam_counts: senders.domain_totals(&connection.remote),
         connection,
     });
     let page = Page {
-        frame: request.frame(t("Federation")).await,
+        layout: request.layout(t("Federation")).await,
         rows: rows.collect(),
-        more: omitted,
+        omitted,
         incomplete: list.node_names.incomplete_note(&list.unreachable_nodes),
-        has_several_servers: nodes.len() > 1,
-        tested: request.form.get("tested"),
+        has_multiple_nodes: nodes.len() > 1,
+        test_domain: request.form.get("tested"),
         error: failure.as_ref().map(translate_message),
     };
     Ok(render_with_status(&page, failure.as_ref()))

@@ -28,7 +28,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "files.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     hosts: Vec<String>,
     host: String,
     owner: String,
@@ -76,7 +76,7 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     };
     let status = failure.as_ref().map_or(StatusCode::OK, error_page::status);
     let page = Page {
-        frame: request.frame(t("Files")).await,
+        layout: request.layout(t("Files")).await,
         paging: request.paging("after", PAGE_SIZE, list.next.as_deref(), url),
         error: failure.map(|error| translate_message(&error)),
         owner,

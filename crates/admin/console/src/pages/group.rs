@@ -8,14 +8,14 @@ use ops::{
     Operation as _, OpsError,
     accounts::{Account, LookUpAccounts},
     groups::{
-        AddMembers, ChangeGroup, DeleteGroup, GrantGroupAdmin, Group, ListMembers, Member, RefusedMember, RemoveMember,
-        RevokeGroupAdmin, ShowGroup,
+        AddMembers, ChangeGroup, DeleteGroup, GrantGroupAdmin, Group, ListMembers, Member, RejectedMember,
+        RemoveMember, RevokeGroupAdmin, ShowGroup,
     },
 };
 
 use super::{
     avatar,
-    groups::{GroupForm, SHOWN, parse_form, path, shown},
+    groups::{GroupForm, VISIBILITY_CHOICES, describe_visibility, parse_form, path},
 };
 use crate::{
     error_page::{self, render_html},
@@ -47,27 +47,27 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "group.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     group: Group,
     path: String,
     /// Describes which users see the group in their rosters.
-    shown: String,
+    visibility: String,
     form: GroupForm,
     /// The groups that this group is shared with, one per line.
     viewers: String,
     viewers_error: Option<String>,
     members: Vec<Member>,
     /// The members' accounts, by JID.
-    people: HashMap<String, Account>,
+    accounts: HashMap<String, Account>,
     /// The prefix that the member list is filtered by.
     prefix: String,
     /// The contents of the text area for adding members, one account per line.
-    lines: String,
-    lines_error: Option<String>,
+    new_members: String,
+    new_members_error: Option<String>,
     /// The submitted accounts that could not be added.
-    refused: Vec<RefusedMember>,
+    rejected: Vec<RejectedMember>,
     /// A summary of how many members were added, shown if some were rejected.
-    added: Option<String>,
+    added_summary: Option<String>,
     error: Option<String>,
     paging: Paging,
 }
@@ -75,7 +75,7 @@ struct Page {
 #[derive(Template)]
 #[template(path = "group_delete.html")]
 struct DeletePage {
-    frame: PageLayout,
+    layout: PageLayout,
     group: Group,
     path: String,
     error: Option<String>,
@@ -88,7 +88,7 @@ enum FormError {
     Settings(OpsError),
     AddMembers(OpsError),
     /// Only some of the accounts were added. Holds a summary message and the rejected accounts.
-    PartiallyAdded(String, Vec<RefusedMember>),
+    PartiallyAdded(String, Vec<RejectedMember>),
     Other(OpsError),
 }
 
@@ -131,12 +131,12 @@ async fn add_members(request: PageRequest) -> PageResult {
         .call(AddMembers::from_lines(host(&request), name(&request), lines))
         .await;
     match added {
-        Ok(added) if added.refused.is_empty() => {
+        Ok(added) if added.rejected.is_empty() => {
             Ok(request.redirect_with_notice(&path(host(&request), name(&request)), Label("The members were added.")))
         }
         Ok(added) => {
-            let summary = t2("Added: {0}. Already members: {1}.", added.added, added.already);
-            show(&request, Some(FormError::PartiallyAdded(summary, added.refused))).await
+            let summary = t2("Added: {0}. Already members: {1}.", added.added, added.already_members);
+            show(&request, Some(FormError::PartiallyAdded(summary, added.rejected))).await
         }
         Err(error) => show(&request, Some(FormError::AddMembers(error))).await,
     }
@@ -225,9 +225,9 @@ async fn show(request: &PageRequest, failure: Option<FormError>) -> PageResult {
 
     let jids = members.iter().map(|member| member.jid.clone()).collect();
     let mut page = Page {
-        people: request.call(LookUpAccounts { jids }).await?,
-        frame: request.frame(&group.name).await,
-        shown: shown(&group.sharing),
+        accounts: request.call(LookUpAccounts { jids }).await?,
+        layout: request.layout(&group.name).await,
+        visibility: describe_visibility(&group.sharing),
         form: GroupForm {
             display_name: group.display_name.clone(),
             description: group.description.clone(),
@@ -236,10 +236,10 @@ async fn show(request: &PageRequest, failure: Option<FormError>) -> PageResult {
         viewers: group.sharing.viewers.join("\n"),
         viewers_error: None,
         members,
-        lines: String::new(),
-        lines_error: None,
-        refused: Vec::new(),
-        added: None,
+        new_members: String::new(),
+        new_members_error: None,
+        rejected: Vec::new(),
+        added_summary: None,
         error: None,
         paging,
         prefix: prefix.clone(),
@@ -268,15 +268,15 @@ impl Page {
                 status
             }
             FormError::AddMembers(error) => {
-                self.lines = request.form.raw("lines").to_owned();
-                self.lines_error = Some(translate_message(&error));
+                self.new_members = request.form.raw("lines").to_owned();
+                self.new_members_error = Some(translate_message(&error));
                 error_page::status(&error)
             }
             FormError::PartiallyAdded(added, rejected) => {
                 let lines: Vec<&str> = rejected.iter().map(|line| line.jid.as_str()).collect();
-                self.lines = lines.join("\n");
-                self.added = Some(added);
-                self.refused = rejected;
+                self.new_members = lines.join("\n");
+                self.added_summary = Some(added);
+                self.rejected = rejected;
                 StatusCode::UNPROCESSABLE_ENTITY
             }
             FormError::Other(error) => {
@@ -295,7 +295,7 @@ async fn show_delete(request: &PageRequest, error: Option<String>, status: Statu
         })
         .await?;
     let page = DeletePage {
-        frame: request.frame(t("Delete a group")).await,
+        layout: request.layout(t("Delete a group")).await,
         path: path(host(request), name(request)),
         group,
         error,

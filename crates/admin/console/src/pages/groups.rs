@@ -4,7 +4,7 @@ use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
 use ops::{
     MAX_PAGE_SIZE, Operation as _, OpsError,
-    groups::{CreateGroup, Group, GroupPage, ListGroups, Sharing, Shown},
+    groups::{CreateGroup, Group, GroupPage, ListGroups, RosterVisibility, Sharing},
     hosts::ListDomains,
 };
 
@@ -29,11 +29,11 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "groups.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     hosts: Vec<String>,
     host: String,
     /// The search filter.
-    text: String,
+    filter: String,
     groups: Vec<Group>,
     paging: Paging,
 }
@@ -41,7 +41,7 @@ struct Page {
 #[derive(Template)]
 #[template(path = "group_new.html")]
 struct NewPage {
-    frame: PageLayout,
+    layout: PageLayout,
     hosts: Vec<String>,
     host: String,
     name: String,
@@ -63,12 +63,20 @@ pub(crate) struct GroupForm {
 const PAGE_SIZE: u32 = 50;
 
 /// The choices for which users see a group in their rosters, as `(form value, setting, label)`.
-pub(crate) const SHOWN: [(&str, Shown, Label); 5] = [
-    ("nobody", Shown::Nobody, Label("no one")),
-    ("members", Shown::Members, Label("its members")),
-    ("host", Shown::Host, Label("all users on the host")),
-    ("groups", Shown::Groups, Label("its members and selected groups")),
-    ("other-groups", Shown::OtherGroups, Label("selected groups only")),
+pub(crate) const VISIBILITY_CHOICES: [(&str, RosterVisibility, Label); 5] = [
+    ("nobody", RosterVisibility::Nobody, Label("no one")),
+    ("members", RosterVisibility::Members, Label("its members")),
+    ("host", RosterVisibility::Host, Label("all users on the host")),
+    (
+        "groups",
+        RosterVisibility::Groups,
+        Label("its members and selected groups"),
+    ),
+    (
+        "other-groups",
+        RosterVisibility::OtherGroups,
+        Label("selected groups only"),
+    ),
 ];
 
 /// Returns the path of a group's page.
@@ -77,12 +85,12 @@ pub(crate) fn path(host: &str, name: &str) -> String {
 }
 
 /// Describes which users see a group in their rosters.
-pub(crate) fn shown(sharing: &Sharing) -> String {
+pub(crate) fn describe_visibility(sharing: &Sharing) -> String {
     match sharing.shown_to {
-        Shown::Groups if sharing.viewers.is_empty() => t("its members").to_owned(),
-        Shown::Groups => t1("its members and {0}", sharing.viewers.join(", ")),
-        Shown::OtherGroups if !sharing.viewers.is_empty() => sharing.viewers.join(", "),
-        other => SHOWN
+        RosterVisibility::Groups if sharing.viewers.is_empty() => t("its members").to_owned(),
+        RosterVisibility::Groups => t1("its members and {0}", sharing.viewers.join(", ")),
+        RosterVisibility::OtherGroups if !sharing.viewers.is_empty() => sharing.viewers.join(", "),
+        other => VISIBILITY_CHOICES
             .iter()
             .find(|(_, shown, _)| *shown == other)
             .map_or("", |(.., label)| label.translate())
@@ -93,7 +101,7 @@ pub(crate) fn shown(sharing: &Sharing) -> String {
 /// Parses a group's settings from a submitted form.
 pub(crate) fn parse_form(fields: &Fields) -> GroupForm {
     let value = fields.raw("shown_to");
-    let shown = SHOWN.iter().find(|(name, ..)| *name == value);
+    let shown = VISIBILITY_CHOICES.iter().find(|(name, ..)| *name == value);
     let shown_to = shown.map(|(_, shown, _)| *shown).unwrap_or_default();
     // The form hides the list of viewer groups when it does not apply, but the browser still submits it.
     let viewers = if shown_to.has_viewers() {
@@ -145,11 +153,11 @@ async fn page(request: PageRequest) -> PageResult {
         with_query("/groups", &fields)
     };
     Ok(render_html(&Page {
-        frame: request.frame(t("Groups")).await,
+        layout: request.layout(t("Groups")).await,
         paging: request.paging("after", PAGE_SIZE, next, url),
         groups,
         hosts,
-        text: filter,
+        filter,
         host: host.clone(),
     }))
 }
@@ -193,7 +201,7 @@ async fn show_new(request: &PageRequest, failure: Option<OpsError>) -> PageResul
     };
     match failure {
         None => {}
-        Some(cause @ (OpsError::GroupExists(_) | OpsError::BadGroupName | OpsError::NoHost { .. })) => {
+        Some(cause @ (OpsError::GroupExists(_) | OpsError::BadGroupName | OpsError::HostNotFound { .. })) => {
             name_error = Some(translate_message(&cause));
         }
         Some(
@@ -206,7 +214,7 @@ async fn show_new(request: &PageRequest, failure: Option<OpsError>) -> PageResul
     }
 
     let page = NewPage {
-        frame: request.frame(t("New group")).await,
+        layout: request.layout(t("New group")).await,
         hosts,
         host: request.form.get("host"),
         name: request.form.get("name"),

@@ -51,14 +51,14 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "held.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     nav: AccountNav,
     choices: Vec<Choice>,
     /// The label of the host's policy, which applies unless the account has its own.
     host_policy: &'static str,
     senders: Vec<HeldSender>,
     /// The held messages from `sender`, if the user has asked to read them. This requires the owner role.
-    read: Vec<HeldMessage>,
+    opened_messages: Vec<HeldMessage>,
     sender: String,
     error: Option<String>,
 }
@@ -105,7 +105,7 @@ async fn release(request: PageRequest) -> PageResult {
             messages: HeldSelection::new(address, sender(&request)),
         })
         .await;
-    let released = released.and_then(|released| match released.kept {
+    let released = released.and_then(|released| match released.still_held {
         0 => Ok(()),
         _ => Err(OpsError::Rejected(text!(
             "some messages cannot be delivered right now and remain held"
@@ -141,11 +141,11 @@ async fn show(request: &PageRequest, messages: Vec<HeldMessage>, failure: Option
     let nav = AccountNav::find(request, SUBPAGE).await?;
     let info = request.call(ShowStrangers { jid: nav.jid.clone() }).await?;
     let page = Page {
-        frame: request.frame(&nav.jid).await,
+        layout: request.layout(&nav.jid).await,
         choices: choices(info.policy),
         host_policy: label(info.host_policy),
         senders: info.senders,
-        read: messages,
+        opened_messages: messages,
         sender: request.form.get("sender"),
         error: failure.as_ref().map(translate_message),
         nav,

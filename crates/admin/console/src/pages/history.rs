@@ -29,7 +29,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "history.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     /// The property that the list is filtered by, or empty to show all changes.
     name: String,
     rows: Vec<PropertyChange>,
@@ -48,7 +48,7 @@ async fn page(request: PageRequest) -> PageResult {
     let ChangePage { changes: rows, next } = request.call(list).await?;
     let url = |before: &str| with_query("/history", &[("name", name.as_str()), ("before", before)]);
     Ok(render_html(&Page {
-        frame: request.frame(t("Change history")).await,
+        layout: request.layout(t("Change history")).await,
         paging: request.paging("before", PAGE_SIZE, next, url),
         rows,
         name,

@@ -34,7 +34,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "host_remove.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     host: Host,
     path: String,
     limits: LimitFields,
@@ -164,7 +164,7 @@ async fn show(request: &PageRequest, failure: Option<FormError>) -> PageResult {
     let domain = request.param("host");
     let names = hosts.iter().map(|host| host.domain.clone()).collect::<Vec<_>>();
     let Some(host) = hosts.into_iter().find(|host| host.domain == domain) else {
-        let error = OpsError::NoHost {
+        let error = OpsError::HostNotFound {
             domain: domain.to_owned(),
             hosts: names.join(", "),
         };
@@ -183,7 +183,7 @@ async fn show(request: &PageRequest, failure: Option<FormError>) -> PageResult {
         Some(FormError::Delete(status, message)) => (status, None, None, Some(message)),
     };
     let page = Page {
-        frame: request.frame(&host.domain).await,
+        layout: request.layout(&host.domain).await,
         path: path(&host.domain),
         host,
         limits: LimitFields::new(limits),

@@ -29,7 +29,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "hosts.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     rows: Vec<Row>,
     /// The submitted domain, redisplayed after an error.
     domain: String,
@@ -70,7 +70,7 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let now = Timestamp::now();
     let status = failure.as_ref().map_or(StatusCode::OK, error_page::status);
     let page = Page {
-        frame: request.frame(t("Virtual hosts")).await,
+        layout: request.layout(t("Virtual hosts")).await,
         rows: hosts
             .into_iter()
             .map(|info| Row::new(info, &server.certificates, now))

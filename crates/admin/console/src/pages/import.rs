@@ -26,7 +26,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "import.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     /// The running or most recent import.
     last: Option<ImportState>,
     /// The previous import's options, used to prefill the form.
@@ -82,7 +82,7 @@ async fn start(request: PageRequest) -> PageResult {
 async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let last = request.call(ShowImport).await?;
     let page = Page {
-        frame: request.frame(t("Migrate from Openfire")).await,
+        layout: request.layout(t("Migrate from Openfire")).await,
         options: last
             .as_ref()
             .map(|last| last.request.options.clone())

@@ -49,20 +49,20 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "integrations.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     kind: Kind,
     rows: Vec<Row>,
     /// The name and newly generated signing key of a webhook or hook. The key is shown only once.
     created: Option<(String, String)>,
     /// Whether the form edits an existing integration.
-    is_change: bool,
+    is_editing: bool,
     name: String,
     hosts: Vec<String>,
     host: String,
     fields: Vec<FieldView>,
     error: Option<String>,
     /// Name of the field that failed validation, or empty.
-    wrong_field: &'static str,
+    invalid_field: &'static str,
 }
 
 struct Row {
@@ -70,7 +70,7 @@ struct Row {
     host: Option<String>,
     may_change: bool,
     /// A summary of the settings, one line per entry.
-    about: Vec<String>,
+    summary: Vec<String>,
     /// CSS class for the status dot: `good`, `warn` or `bad`.
     severity: &'static str,
     /// The status, one line per entry.
@@ -260,10 +260,10 @@ async fn show(request: &PageRequest, created: Option<(String, String)>, failure:
 
     let text = |name: &str| values[name].as_str().unwrap_or_default().to_owned();
     let page = Page {
-        frame: request.frame(kind.texts()[0].translate()).await,
+        layout: request.layout(kind.texts()[0].translate()).await,
         kind,
         created,
-        is_change: if save_failed {
+        is_editing: if save_failed {
             request.form.is_set("is_change")
         } else {
             edited_row.is_some()
@@ -273,7 +273,7 @@ async fn show(request: &PageRequest, created: Option<(String, String)>, failure:
         host: text("host"),
         fields: kind.fields().map(|field| field.to_view(&values)).collect(),
         error: failure.as_ref().map(translate_message),
-        wrong_field: match failure {
+        invalid_field: match failure {
             Some(OpsError::InvalidField { field, .. }) => field,
             _ => "",
         },
@@ -289,12 +289,12 @@ async fn rows(request: &PageRequest, kind: Kind) -> Result<Vec<Row>, OpsError> {
         ($list:expr, |$item:ident| $describe:expr) => {{
             let rows = $list.into_iter().map(|$item| {
                 let values = json!($item);
-                let (about, (severity, state)) = $describe;
+                let (summary, (severity, state)) = $describe;
                 Row {
                     name: $item.name,
                     host: $item.host,
                     may_change: $item.may_change,
-                    about,
+                    summary,
                     severity,
                     state,
                     values,
@@ -330,7 +330,7 @@ async fn rows(request: &PageRequest, kind: Kind) -> Result<Vec<Row>, OpsError> {
             rows!(rules, |rule| {
                 let effect =
                     forms::option_label(forms::EFFECTS, json!(rule.settings.effect).as_str().unwrap_or_default());
-                let (severity, mode) = if rule.settings.only_count {
+                let (severity, mode) = if rule.settings.count_only {
                     ("warn", t("count only"))
                 } else {
                     ("good", t("enforced"))
@@ -357,7 +357,9 @@ fn abbreviate(list: &[String]) -> Option<String> {
 
 fn describe_subscription(subscription: &Subscription) -> Vec<String> {
     let about = abbreviate(&subscription.addresses).map(|list| t1("About: {0}", list));
-    let bodies = subscription.texts.then(|| t("Includes message bodies").to_owned());
+    let bodies = subscription
+        .include_bodies
+        .then(|| t("Includes message bodies").to_owned());
     [Some(t1("Events: {0}", subscription.types.join(", "))), about, bodies]
         .into_iter()
         .flatten()
@@ -390,14 +392,14 @@ fn describe_conditions(conditions: &Conditions) -> Vec<String> {
 /// up to two seconds is therefore ignored unless deliveries are failing.
 fn delivery_status(state: &IntegrationState, is_paused: bool) -> (&'static str, Vec<String>) {
     let delay = state
-        .waiting_since
+        .backlog_since
         .map(|since| format::secs_between(since, Timestamp::now()));
     let delay = delay.filter(|secs| *secs > 2 || state.failures > 0);
     let lag_line = match delay {
         Some(secs) => t2(
             "{0} behind ({1})",
             format::span(secs),
-            format::bytes(&state.waiting_bytes),
+            format::bytes(&state.backlog_bytes),
         ),
         None => t("up to date").to_owned(),
     };

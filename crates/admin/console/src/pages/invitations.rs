@@ -39,26 +39,26 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "invitations.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     hosts: Vec<String>,
     host: String,
     rows: Vec<Row>,
     /// The invitation link that was just created, if any.
-    made: Option<NewLink>,
+    new_link: Option<NewLink>,
     form: InvitationForm,
     paging: Paging,
     /// Whether the web client is available.
-    has_chat: bool,
+    has_web_client: bool,
     error: Option<String>,
 }
 
 #[derive(Template)]
 #[template(path = "password_link.html")]
 struct PasswordLinkPage {
-    frame: PageLayout,
+    layout: PageLayout,
     jid: String,
     /// The reset link that was just created.
-    made: Option<NewLink>,
+    new_link: Option<NewLink>,
 }
 
 struct Row {
@@ -69,7 +69,7 @@ struct Row {
 /// A newly created link and its QR code, which are shown only once.
 pub(super) struct NewLink {
     pub(super) links: CreatedInvitation,
-    pub(super) picture: Option<QrImage>,
+    pub(super) qr_image: Option<QrImage>,
 }
 
 /// Submitted or default values for the invitation form.
@@ -122,7 +122,7 @@ async fn create(request: PageRequest) -> PageResult {
 async fn revoke(request: PageRequest) -> PageResult {
     let revoked = match request.form.raw("id").parse::<i64>() {
         Ok(id) => request.call(RevokeInvitation { id: id.to_string() }).await,
-        Err(_) => Err(OpsError::NoInvitation),
+        Err(_) => Err(OpsError::InvitationNotFound),
     };
     match revoked {
         Ok(()) => {
@@ -144,9 +144,9 @@ async fn create_password_link(request: PageRequest) -> PageResult {
         })
         .await?;
     Ok(render_html(&PasswordLinkPage {
-        frame: request.frame(t("Password reset link")).await,
+        layout: request.layout(t("Password reset link")).await,
         jid: jid.to_owned(),
-        made: Some(links.into()),
+        new_link: Some(links.into()),
     }))
 }
 
@@ -181,15 +181,15 @@ async fn show(request: &PageRequest, outcome: Outcome) -> PageResult {
     }
 
     let page = Page {
-        frame: request.frame(t("Invitations")).await,
+        layout: request.layout(t("Invitations")).await,
         hosts,
         rows: rows.into_iter().map(Row::from).collect(),
-        made: new_link,
+        new_link,
         form,
         paging: request.paging("before", PAGE_SIZE, next, |before| {
             with_query("/invitations", &[("host", &host), ("before", before)])
         }),
-        has_chat: request.services().web_client.find_package().await.is_some(),
+        has_web_client: request.services().web_client.find_package().await.is_some(),
         error,
         host,
     };
@@ -221,7 +221,7 @@ impl InvitationForm {
 impl From<CreatedInvitation> for NewLink {
     fn from(links: CreatedInvitation) -> Self {
         Self {
-            picture: qr_code::encode(&links.page),
+            qr_image: qr_code::encode(&links.page),
             links,
         }
     }

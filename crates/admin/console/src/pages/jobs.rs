@@ -27,7 +27,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "jobs.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     jobs: Vec<JobInfo>,
     node_names: NodeNames,
     /// Warning shown when some nodes did not respond.
@@ -49,7 +49,7 @@ async fn page(request: PageRequest) -> PageResult {
     jobs.sort_by_key(|job| !job.last.as_ref().is_some_and(|last| last.has_failed));
     let clock = request.call(ShowClock {}).await?;
     Ok(render_html(&Page {
-        frame: request.frame(t("Scheduled jobs")).await,
+        layout: request.layout(t("Scheduled jobs")).await,
         jobs,
         incomplete: list.node_names.incomplete_note(&list.unreachable_nodes),
         node_names: list.node_names,

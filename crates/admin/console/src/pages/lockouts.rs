@@ -25,7 +25,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "lockouts.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     rows: Vec<Lockout>,
     /// Number of lockouts omitted from `rows`.
     more: u64,
@@ -56,7 +56,7 @@ async fn show(request: &PageRequest, error: Option<OpsError>) -> PageResult {
     let list = request.call(ListLockouts {}).await?;
     let status = error.as_ref().map_or(StatusCode::OK, error_page::status);
     let page = Page {
-        frame: request.frame(t("Blocked logins")).await,
+        layout: request.layout(t("Blocked logins")).await,
         more: list.total.saturating_sub(list.lockouts.len()) as u64,
         rows: list.lockouts,
         error: error.map(|error| translate_message(&error)),

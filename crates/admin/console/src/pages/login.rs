@@ -78,7 +78,7 @@ pub(crate) async fn log_in(State(console): State<Console>, request: Request) -> 
         Err(response) => return response,
     };
     let headers = &parts.headers;
-    if !cookies::csrf_token_matches(headers, console.channel, form.raw("csrf")) {
+    if !cookies::csrf_token_matches(headers, console.scheme, form.raw("csrf")) {
         let message = t("This form has expired, or your browser does not accept cookies. Try again.").to_owned();
         return show(&console, headers, &form, StatusCode::FORBIDDEN, Some(message));
     }
@@ -106,15 +106,15 @@ pub(crate) async fn sso_callback(State(console): State<Console>, parts: Parts) -
         Ok(callback) => callback,
         Err(response) => return response,
     };
-    let current_login = cookies::login_token(&parts.headers, console.channel);
+    let current_login = cookies::login_token(&parts.headers, console.scheme);
     let step = console
         .services
         .subsystem::<Logins>()
-        .sso_login(&callback.identity, current_login, callback.client)
+        .sso_login(&callback.identity, current_login, callback.client_ip)
         .await;
     let form = Fields::from(vec![("next".to_owned(), callback.next)]);
     cookies::with_cookie(
-        Cookie::Sso.unset(console.channel),
+        Cookie::Sso.unset(console.scheme),
         continue_login(&console, &parts.headers, step, &form).await,
     )
 }
@@ -122,8 +122,8 @@ pub(crate) async fn sso_callback(State(console): State<Console>, parts: Parts) -
 fn sso_site<'a>(console: &'a Console, parts: &Parts) -> Site<'a> {
     Site {
         services: &console.services,
-        channel: console.channel,
-        origin: Some(request_checks::origin(console.channel, parts)),
+        scheme: console.scheme,
+        origin: Some(request_checks::origin(console.scheme, parts)),
     }
 }
 
@@ -148,7 +148,7 @@ async fn continue_login(
                     Redirect::to(&url).into_response()
                 }
             };
-            cookies::with_cookie(Cookie::PendingLogin.set(&token.reveal(), console.channel), response)
+            cookies::with_cookie(Cookie::PendingLogin.set(&token.reveal(), console.scheme), response)
         }
         Err(error) => {
             let status = match error {
@@ -162,8 +162,8 @@ async fn continue_login(
 
 /// Sets the session cookie, invalidates the previous session, and resumes the page or form that required logging in.
 pub(super) async fn finish_login(console: &Console, headers: &HeaderMap, token: &Token, form: &Fields) -> Response {
-    let channel = console.channel;
-    if let Some(previous) = cookies::login_token(headers, channel).filter(|previous| previous != token)
+    let scheme = console.scheme;
+    if let Some(previous) = cookies::login_token(headers, scheme).filter(|previous| previous != token)
         && let Err(error) = console.services.subsystem::<Logins>().discard(&previous).await
     {
         tracing::warn!(%error, "failed to invalidate the previous session; it remains valid until it expires");
@@ -173,7 +173,7 @@ pub(super) async fn finish_login(console: &Console, headers: &HeaderMap, token: 
         Some(pending_form) => pending_form.prompt(StatusCode::OK, token),
         None => Redirect::to(safe_path(form.raw("next"))).into_response(),
     };
-    let cookies = [Cookie::Login.set(&token.reveal(), channel), Cookie::Csrf.unset(channel)];
+    let cookies = [Cookie::Login.set(&token.reveal(), scheme), Cookie::Csrf.unset(scheme)];
     for cookie in cookies.into_iter().flatten() {
         response.headers_mut().append(SET_COOKIE, cookie);
     }
@@ -194,7 +194,7 @@ async fn log_out(request: PageRequest) -> PageResult {
         ));
     }
     let mut response = Redirect::to("/login").into_response();
-    if let Some(cookie) = Cookie::Login.unset(request.console.channel) {
+    if let Some(cookie) = Cookie::Login.unset(request.console.scheme) {
         response.headers_mut().append(SET_COOKIE, cookie);
     }
     Ok(response)
@@ -207,7 +207,7 @@ fn show(
     status: StatusCode,
     error: Option<String>,
 ) -> Response {
-    let csrf_token = cookies::csrf_token(headers, console.channel);
+    let csrf_token = cookies::csrf_token(headers, console.scheme);
     let page = Page {
         style: assets::style(),
         icon: assets::icon(),
@@ -219,7 +219,7 @@ fn show(
         error,
     };
     let mut response = (status, render_html(&page)).into_response();
-    if let Some(cookie) = Cookie::Csrf.set(&csrf_token, console.channel) {
+    if let Some(cookie) = Cookie::Csrf.set(&csrf_token, console.scheme) {
         response.headers_mut().append(SET_COOKIE, cookie);
     }
     response

@@ -37,33 +37,33 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "logs.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     /// The nodes offered in the selector.
-    servers: Vec<NodeLog>,
+    nodes: Vec<NodeLog>,
     /// The selected node's `link_name` (its identifier in URLs), or empty for all nodes.
     selected: String,
     /// The `link_name` of the node that is preselected in the log level form.
-    switched: String,
+    level_form_node: String,
     search: LogFilter,
     /// Whether the page is tailing the latest lines.
     is_live: bool,
     levels: [LogLevel; 5],
     targets: &'static [&'static str],
     lines: Lines,
-    missing: UnreachableNodes,
+    unreachable: UnreachableNodes,
     levels_view: Levels,
     /// Maximum number of lines shown.
-    shown: u32,
+    max_lines: u32,
     /// Number of lines that a node buffers in memory.
-    remembers: u64,
+    buffer_capacity: u64,
     /// Combined size of the log files, or `None` if no node logs to a file.
     file_bytes: Option<u64>,
     links: Links,
     /// Maximum duration of a log level override.
-    minutes_max: u32,
+    max_minutes: u32,
     filter_error: Option<String>,
     /// The module entered in the log level form.
-    part: String,
+    level_form_target: String,
     /// The duration entered in the log level form.
     minutes: String,
     error: Option<String>,
@@ -88,7 +88,7 @@ struct Lines {
     /// Whether timestamps include the date.
     has_dates: bool,
     /// Whether to label each line with its node, which is needed when there are several.
-    has_servers: bool,
+    has_multiple_nodes: bool,
     /// Number of lines skipped before these.
     missed: u64,
 }
@@ -97,7 +97,7 @@ struct Lines {
 #[derive(Template)]
 #[template(path = "log_missing.html")]
 struct UnreachableNodes {
-    servers: Vec<MissingLog>,
+    nodes: Vec<MissingLog>,
 }
 
 /// The nodes' configured and temporary log levels.
@@ -107,21 +107,21 @@ struct Levels {
     /// Each distinct configured filter, with the names of the nodes that use it.
     configured: Vec<(String, Vec<String>)>,
     /// Temporary overrides.
-    switched: Vec<LevelRow>,
+    overrides: Vec<LevelRow>,
     /// Whether there is more than one node.
-    has_servers: bool,
+    has_multiple_nodes: bool,
     /// Whether the user is allowed to change log levels.
-    may_switch: bool,
+    may_set_level: bool,
     csrf: String,
 }
 
 /// A temporary log level override on one node.
 struct LevelRow {
-    server: String,
+    node_name: String,
     link_name: String,
     info: LevelOverride,
     /// Time remaining until the override expires.
-    left: String,
+    time_left: String,
 }
 
 const REFRESH_INTERVAL: Duration = Duration::from_millis(700);
@@ -208,31 +208,31 @@ async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> P
     let level_form_node = link_name(requested.or(local));
 
     let page = Page {
-        frame: request.frame(t("Logs")).await,
+        layout: request.layout(t("Logs")).await,
         levels_view: Levels::new(request, &log),
-        remembers: log.responses().map(|(_, page)| page.buffer_capacity).max().unwrap_or(0),
+        buffer_capacity: log.responses().map(|(_, page)| page.buffer_capacity).max().unwrap_or(0),
         file_bytes: log
             .responses()
             .filter_map(|(_, page)| page.file_bytes)
             .reduce(u64::saturating_add),
         links: Links::new(&selected, &request.query, &search.filter, &log),
-        missing: UnreachableNodes {
-            servers: log.failed_nodes(),
+        unreachable: UnreachableNodes {
+            nodes: log.failed_nodes(),
         },
-        servers: log.nodes.clone(),
+        nodes: log.nodes.clone(),
         lines: Lines::new(log, !is_live),
         is_live,
         levels: LogLevel::ALL,
         targets: &LOG_TARGETS,
-        shown: MAX_LOG_PAGE,
-        minutes_max: MAX_LEVEL_MINUTES,
-        part: request.form.raw("target").to_owned(),
+        max_lines: MAX_LOG_PAGE,
+        max_minutes: MAX_LEVEL_MINUTES,
+        level_form_target: request.form.raw("target").to_owned(),
         minutes: match request.form.raw("minutes") {
             "" => "15".to_owned(),
             minutes => minutes.to_owned(),
         },
         selected,
-        switched: level_form_node,
+        level_form_node,
         search: search.filter,
         filter_error,
         error: failure.map(|(_, message)| message),
@@ -317,12 +317,8 @@ impl Source for LogTail {
             Ok(log) => log,
             // The selected node has stopped. Keep polling, because it will reappear under the same name if it restarts.
             Err(error) => {
-                let servers = vec![MissingLog::new(&self.search.node, &error)];
-                return updates.replace(
-                    "missing",
-                    &UnreachableNodes { servers },
-                    &mut self.last_unreachable_html,
-                );
+                let nodes = vec![MissingLog::new(&self.search.node, &error)];
+                return updates.replace("missing", &UnreachableNodes { nodes }, &mut self.last_unreachable_html);
             }
         };
 
@@ -330,7 +326,7 @@ impl Source for LogTail {
         updates.replace(
             "missing",
             &UnreachableNodes {
-                servers: log.failed_nodes(),
+                nodes: log.failed_nodes(),
             },
             &mut self.last_unreachable_html,
         );
@@ -346,7 +342,7 @@ impl Lines {
     fn new(log: MergedLog, has_dates: bool) -> Self {
         Self {
             has_dates,
-            has_servers: log.nodes.len() > 1,
+            has_multiple_nodes: log.nodes.len() > 1,
             missed: log.responses().map(|(_, page)| page.missed).sum(),
             lines: log.lines,
         }
@@ -356,24 +352,24 @@ impl Lines {
 impl Levels {
     fn new(request: &PageRequest, log: &MergedLog) -> Self {
         let mut configured = Vec::<(String, Vec<String>)>::new();
-        let mut switched = Vec::new();
+        let mut overrides = Vec::new();
         for (node, page) in log.responses() {
             match configured.iter_mut().find(|(filter, _)| *filter == page.configured) {
                 Some((_, names)) => names.push(node.name.clone()),
                 None => configured.push((page.configured.clone(), vec![node.name.clone()])),
             }
-            switched.extend(page.overrides.iter().map(|info| LevelRow {
-                server: node.name.clone(),
+            overrides.extend(page.overrides.iter().map(|info| LevelRow {
+                node_name: node.name.clone(),
                 link_name: node.link_name.clone(),
-                left: format::minutes(info.left_secs),
+                time_left: format::minutes(info.left_secs),
                 info: info.clone(),
             }));
         }
         Self {
             configured,
-            switched,
-            has_servers: log.nodes.len() > 1,
-            may_switch: request.can_call::<SetLogLevel>(),
+            overrides,
+            has_multiple_nodes: log.nodes.len() > 1,
+            may_set_level: request.can_call::<SetLogLevel>(),
             csrf: request.user.token.csrf(),
         }
     }

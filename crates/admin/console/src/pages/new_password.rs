@@ -16,7 +16,7 @@ use crate::{
 #[derive(Template)]
 #[template(path = "generated_password.html")]
 struct Page<'a> {
-    frame: PageLayout,
+    layout: PageLayout,
     jid: &'a str,
     password: &'a str,
 }
@@ -47,10 +47,10 @@ pub(super) async fn success_response(
     if !is_generated(&request.form) {
         return Ok(request.redirect_with_message(&path(jid), notice));
     }
-    let mut frame = request.frame(jid).await;
-    frame.notice = Some(notice.to_owned());
+    let mut layout = request.layout(jid).await;
+    layout.notice = Some(notice.to_owned());
     Ok(render_html(&Page {
-        frame,
+        layout,
         jid,
         password: password.reveal(),
     }))

@@ -42,16 +42,16 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "node.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     path: String,
-    facts: Summary,
+    summary: Summary,
     actions: Actions,
     ranges: Vec<Range>,
     range: Range,
     charts: Charts,
     caches: Vec<CacheRow>,
     /// The error to show if the caches could not be loaded.
-    unknown: Option<String>,
+    caches_error: Option<String>,
     error: Option<String>,
 }
 
@@ -61,14 +61,14 @@ struct Page {
 struct Summary {
     node: Node,
     /// Whether this is the node that serves the page.
-    is_here: bool,
+    is_local: bool,
     state: String,
     /// CSS class for the status dot: `good`, `warn`, `bad` or `calm` (neutral).
     severity: &'static str,
     /// Formatted uptime.
-    up: String,
+    uptime: String,
     /// Link to the node's log.
-    log: String,
+    log_url: String,
     /// `None` if the node did not respond.
     report: Option<NodeReport>,
 }
@@ -81,7 +81,7 @@ struct Actions {
     path: String,
     may_drain: bool,
     /// Whether the node has stopped reporting its status.
-    is_silent: bool,
+    is_unresponsive: bool,
     is_removable: bool,
     csrf: String,
 }
@@ -91,7 +91,7 @@ pub(super) struct CacheRow {
     /// Link to the cache's entries.
     pub(super) path: String,
     /// Formatted entry and size limits.
-    pub(super) bound: String,
+    pub(super) limits: String,
     /// Percentage of lookups that found an entry.
     pub(super) hit_rate: Option<u64>,
 }
@@ -213,15 +213,15 @@ async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> P
 
     let (status, error) = failure.map_or((StatusCode::OK, None), |(status, message)| (status, Some(message)));
     let page = Page {
-        frame: request.frame(&t1("Node {0}", &node.name)).await,
+        layout: request.layout(&t1("Node {0}", &node.name)).await,
         path: server_state::path(&node),
-        facts: summary,
+        summary,
         actions,
         ranges: [&[LIVE], RANGES].concat(),
         range,
         charts,
         caches: caches.into_iter().map(|info| CacheRow::new(info, &node)).collect(),
-        unknown: caches_error,
+        caches_error,
         error,
     };
     Ok((status, render_html(&page)).into_response())
@@ -252,19 +252,19 @@ impl Snapshot {
                 name: node.name.clone(),
                 path: server_state::path(&node),
                 may_drain: request.can_call::<DrainNode>(),
-                is_silent: server_state::is_unresponsive(&node),
+                is_unresponsive: server_state::is_unresponsive(&node),
                 is_removable: node.is_removable(),
                 csrf: request.user.token.csrf(),
             },
             summary: Summary {
-                is_here: status.node == Some(node.id),
+                is_local: status.node == Some(node.id),
                 state,
                 severity,
-                up: match &report {
+                uptime: match &report {
                     Some(report) => format::minutes(format::secs_between(report.started_at, now)),
                     None => t("unknown").to_owned(),
                 },
-                log: with_query("/logs", &[("node", &node.link_name)]),
+                log_url: with_query("/logs", &[("node", &node.link_name)]),
                 node,
                 report,
             },
@@ -298,13 +298,13 @@ impl CacheRow {
         let bytes = info
             .max_bytes
             .map(|max| format!("{}{}", format::bytes(&max), used(max)));
-        let bounds: Vec<String> = entries.into_iter().chain(bytes).collect();
+        let limits: Vec<String> = entries.into_iter().chain(bytes).collect();
         Self {
             path: format!("{}/caches/{}", server_state::path(node), encode_segment(&info.name)),
-            bound: if bounds.is_empty() {
+            limits: if limits.is_empty() {
                 t("none (entries are never evicted)").to_owned()
             } else {
-                bounds.join(", ")
+                limits.join(", ")
             },
             hit_rate: format::percentage(info.hits, info.hits.saturating_add(info.misses)),
             info,

@@ -36,12 +36,12 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "offline.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     nav: AccountNav,
     /// The current page of queued messages.
-    waiting: OfflineMessagePage,
+    queue: OfflineMessagePage,
     /// The message that the user has opened, if any.
-    read: Option<OfflineMessageContent>,
+    opened_message: Option<OfflineMessageContent>,
     paging: Paging,
     error: Option<String>,
 }
@@ -102,13 +102,13 @@ async fn show(
         })
         .await?;
     let page = Page {
-        frame: request.frame(&nav.jid).await,
+        layout: request.layout(&nav.jid).await,
         paging: request.paging("after", PAGE_SIZE, queue.next.as_ref(), |after| {
             with_query(&nav.url(), &[("after", after)])
         }),
         error: failure.as_ref().map(translate_message),
-        waiting: queue,
-        read: opened_message,
+        queue,
+        opened_message,
         nav,
     };
     Ok(render_with_status(&page, failure.as_ref()))

@@ -36,11 +36,11 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "overview.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     server: Server,
     /// Whether the web client is available.
-    has_chat: bool,
-    now: Status,
+    has_web_client: bool,
+    status: Status,
     ranges: &'static [Range],
     range: Range,
     /// `None` if the user lacks server-wide read access.
@@ -49,10 +49,10 @@ struct Page {
 
 /// The parts of the page that refresh every few seconds.
 struct Status {
-    figures: Tiles,
+    tiles: Tiles,
     /// `None` if the user lacks server-wide read access.
     warnings: Option<WarningsView>,
-    servers: Option<Nodes>,
+    nodes: Option<Nodes>,
 }
 
 /// The tiles at the top of the page.
@@ -107,10 +107,10 @@ async fn page(request: PageRequest) -> PageResult {
     let server = request.call(ShowServer {}).await?;
     let (status, charts) = tokio::join!(Status::load(&request, &server), charts(&request));
     Ok(render_html(&Page {
-        frame: request.frame(t("Overview")).await,
+        layout: request.layout(t("Overview")).await,
         server,
-        has_chat: request.services().web_client.find_package().await.is_some(),
-        now: status,
+        has_web_client: request.services().web_client.find_package().await.is_some(),
+        status,
         ranges: RANGES,
         range: cluster_history::range(&request),
         charts,
@@ -145,12 +145,12 @@ impl Status {
             certificate_tile(&server.certificates),
         ];
         Self {
-            figures: Tiles {
+            tiles: Tiles {
                 not_ready: server.not_ready.clone(),
                 rows: [health.into_iter().flatten().collect(), usage],
             },
             warnings,
-            servers: snapshot.map(|snapshot| Nodes {
+            nodes: snapshot.map(|snapshot| Nodes {
                 rows: node_rows(&snapshot),
                 outages: outages.map(|list| list.outages).unwrap_or_default(),
             }),
@@ -164,7 +164,7 @@ fn nodes_tile(snapshot: &ClusterSnapshot, not_ready: usize) -> Tile {
     // A standalone node is not a cluster member, but still counts as working.
     let working = summary.members.max(1);
     let in_cluster = working + summary.failed.len();
-    let total = snapshot.status.servers.unwrap_or(0).max(in_cluster);
+    let total = snapshot.status.node_count.unwrap_or(0).max(in_cluster);
     let (severity, detail) = if not_ready > 0 && summary.failed.is_empty() {
         (
             "bad",
@@ -275,7 +275,7 @@ async fn usage_tiles(request: &PageRequest, server: &Server) -> Vec<Tile> {
         detail: detail.to_owned(),
         severity: None,
     };
-    let sessions_detail = if sessions.silent.is_empty() {
+    let sessions_detail = if sessions.unreachable_nodes.is_empty() {
         t("connected now")
     } else {
         t("on the nodes that responded")
@@ -369,11 +369,11 @@ impl Source for OverviewPoller {
             return;
         };
         let status = Status::load(request, &server).await;
-        updates.replace("figures", &status.figures, &mut self.last_tiles_html);
+        updates.replace("figures", &status.tiles, &mut self.last_tiles_html);
         if let Some(warnings) = status.warnings {
             updates.replace("warnings", &warnings, &mut self.last_warnings_html);
         }
-        if let Some(nodes) = status.servers {
+        if let Some(nodes) = status.nodes {
             updates.replace("servers", &nodes, &mut self.last_nodes_html);
         }
         if self.refreshes.is_multiple_of(REFRESHES_PER_CHART)

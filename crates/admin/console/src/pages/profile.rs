@@ -31,7 +31,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "profile.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     /// URL path of the administrator's account page.
     account: String,
     factor: SecondFactorStatus,
@@ -47,10 +47,10 @@ async fn page(request: PageRequest) -> PageResult {
     let factor = request.call(ShowSecondFactor).await?;
     let logins = services.subsystem::<Logins>().list(&request.user.token).await?;
     Ok(render_html(&Page {
-        frame: request.frame(t("Your account")).await,
+        layout: request.layout(t("Your account")).await,
         account: super::account::path(&actor.to_string()),
         factor,
-        is_required: request.user.is_factor_required,
+        is_required: request.user.is_second_factor_required,
         uses_sso: logins::uses_sso(services, actor).await?,
         logins,
     }))
@@ -60,7 +60,7 @@ async fn page(request: PageRequest) -> PageResult {
 async fn log_out_everywhere(request: PageRequest) -> PageResult {
     logins::log_out_everywhere(request.services(), request.actor(), &request.user.token).await?;
     let mut response = Redirect::to("/login").into_response();
-    if let Some(cookie) = Cookie::Login.unset(request.console.channel) {
+    if let Some(cookie) = Cookie::Login.unset(request.console.scheme) {
         response.headers_mut().append(SET_COOKIE, cookie);
     }
     Ok(response)

@@ -39,17 +39,17 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "property.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     topic: &'static Topic,
     field: SettingField,
     path: String,
     /// The value formatted for display, or `None` if that would only repeat the raw value.
-    in_words: Option<String>,
+    formatted_value: Option<String>,
     /// Describes where the current value comes from.
     source: String,
     /// Where the property is pinned, if it is. A pinned value is fixed in the node's configuration and overrides the
     /// database.
-    pinned: Option<String>,
+    pinned_by: Option<String>,
     /// Whether the current value comes from the database.
     is_set: bool,
     /// Whether the form sets the value for this node only, rather than for the whole cluster.
@@ -182,12 +182,12 @@ async fn show(request: &PageRequest, failure: Option<SaveError>) -> PageResult {
     let field = field(info, request, failure.as_ref());
     let info = &field.info;
     let page = Page {
-        frame: request.frame(&field.label).await,
+        layout: request.layout(&field.label).await,
         topic: Topic::for_property(&info.name),
         path: path(&info.name),
-        in_words: if is_same { None } else { Some(formatted) },
+        formatted_value: if is_same { None } else { Some(formatted) },
         source: describe_source(info),
-        pinned: info.pinned_by.clone(),
+        pinned_by: info.pinned_by.clone(),
         is_set: matches!(info.source, PropertySource::Cluster | PropertySource::Node),
         is_for_node: match failure {
             Some(_) => scope(request) == ValueScope::Node,
@@ -202,7 +202,7 @@ async fn show(request: &PageRequest, failure: Option<SaveError>) -> PageResult {
 
 fn field(info: Property, request: &PageRequest, failure: Option<&SaveError>) -> SettingField {
     let mut field = SettingField::new(info, VALUE_FIELD);
-    let current = field.was.clone();
+    let current = field.original.clone();
     if failure.is_some() {
         field = field.with_submitted(&request.form);
     }
@@ -213,7 +213,7 @@ fn field(info: Property, request: &PageRequest, failure: Option<&SaveError>) -> 
         Some(SaveError::Conflict(warning)) => {
             field.error = Some(warning.clone());
             // The user has now seen the conflicting value, so let the next submission overwrite it.
-            field.was = current;
+            field.original = current;
         }
     }
     if field.info.is_secret {

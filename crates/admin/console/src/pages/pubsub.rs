@@ -43,14 +43,14 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "published.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     /// `None` when listing a host's PubSub nodes.
     nav: Option<AccountNav>,
     /// Path of this page.
     path: String,
     rows: Vec<Row>,
     /// The search filter.
-    text: String,
+    filter: String,
     paging: Paging,
     error: Option<String>,
 }
@@ -140,11 +140,11 @@ async fn show(request: &PageRequest, owner: Owner, failure: Option<OpsError>) ->
         None => t1("PubSub nodes of {0}", &owner.name),
     };
     let page = Page {
-        frame: request.frame(&title).await,
+        layout: request.layout(&title).await,
         paging: request.paging("after", PAGE_SIZE, next, url),
         error: failure.as_ref().map(translate_message),
         rows: nodes.into_iter().map(Row::from).collect(),
-        text: filter,
+        filter,
         nav: owner.nav,
         path: owner.path,
     };

@@ -46,11 +46,11 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "published_node.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     /// The account's JID or the host's domain.
     owner: String,
     /// Path of the owner's PubSub node list.
-    list: String,
+    list_path: String,
     node: String,
     subscribers: Subscribers,
     items: Vec<PubsubItemInfo>,
@@ -61,12 +61,12 @@ struct Page {
 const PAGE_SIZE: u32 = 100;
 
 /// Returns the URL of a PubSub node's page, given the path of its owner's node list.
-pub(super) fn path(list: &str, node: &str) -> String {
-    with_query(&format!("{list}/node"), &[("node", node)])
+pub(super) fn path(list_path: &str, node: &str) -> String {
+    with_query(&format!("{list_path}/node"), &[("node", node)])
 }
 
 /// Returns the label for a subscription state or affiliation.
-fn in_words(name: &str) -> &str {
+fn label(name: &str) -> &str {
     match name {
         "subscribed" => t("subscribed"),
         "pending" => t("awaiting approval"),
@@ -132,9 +132,9 @@ async fn show(request: &PageRequest, owner: &Owner, failure: Option<OpsError>) -
 
     let url = |before: &str| with_query(&path(&owner.path, node), &[("before", before)]);
     let page = Page {
-        frame: request.frame(node).await,
+        layout: request.layout(node).await,
         owner: owner.name.clone(),
-        list: owner.path.clone(),
+        list_path: owner.path.clone(),
         node: node.to_owned(),
         subscribers,
         items,

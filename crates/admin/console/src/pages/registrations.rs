@@ -35,11 +35,11 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "registrations.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     /// The IP address or network that the list is filtered by.
     network: String,
     /// Whether to list only accounts that are awaiting approval.
-    is_waiting: bool,
+    is_pending_only: bool,
     registrations: Vec<Registration>,
     paging: Paging,
     error: Option<String>,
@@ -48,7 +48,7 @@ struct Page {
 #[derive(Template)]
 #[template(path = "deleted_accounts.html")]
 struct DeletedPage {
-    frame: PageLayout,
+    layout: PageLayout,
     hosts: Vec<String>,
     host: String,
     accounts: Vec<DeletedAccount>,
@@ -106,7 +106,7 @@ async fn show(request: &PageRequest, mut failure: Option<OpsError>) -> PageResul
     let list = ListRegistrations {
         host: None,
         network: Some(network.clone()).filter(|network| !network.is_empty()),
-        waiting: !waiting.is_empty(),
+        pending_only: !waiting.is_empty(),
         page: request.page("before", PAGE_SIZE),
     };
     let (registrations, next) = match request.call(list).await {
@@ -119,8 +119,8 @@ async fn show(request: &PageRequest, mut failure: Option<OpsError>) -> PageResul
     };
     let url = |before: &str| with_query(PATH, &[("network", &network), ("waiting", waiting), ("before", before)]);
     let page = Page {
-        frame: request.frame(t("Registrations")).await,
-        is_waiting: !waiting.is_empty(),
+        layout: request.layout(t("Registrations")).await,
+        is_pending_only: !waiting.is_empty(),
         registrations,
         paging: request.paging("before", PAGE_SIZE, next, url),
         error: failure.as_ref().map(translate_message),
@@ -157,7 +157,7 @@ async fn show_deleted(request: &PageRequest, failure: Option<OpsError>) -> PageR
         .await?;
     let url = |after: &str| with_query(DELETED_PATH, &[("host", host.as_str()), ("after", after)]);
     let page = DeletedPage {
-        frame: request.frame(t("Deleted accounts")).await,
+        layout: request.layout(t("Deleted accounts")).await,
         accounts,
         paging: request.paging("after", PAGE_SIZE, next, url),
         error: failure.as_ref().map(translate_message),

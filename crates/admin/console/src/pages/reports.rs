@@ -29,7 +29,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "reports.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     rows: Vec<Row>,
     paging: Paging,
     error: Option<String>,
@@ -39,13 +39,13 @@ struct Row {
     info: Report,
     reason: String,
     /// The bare form of the reported JID.
-    bare: String,
+    bare_jid: String,
     domain: String,
     /// Whether the domain is one of this server's hosts. If so, the page offers to lock the account instead of blocking
     /// the JID.
     is_local: bool,
     /// Whether the JID is already blocked, or its account is locked or deleted.
-    is_stopped: bool,
+    is_blocked_or_locked: bool,
     is_domain_blocked: bool,
 }
 
@@ -58,7 +58,7 @@ async fn page(request: PageRequest) -> PageResult {
 async fn dismiss(request: PageRequest) -> PageResult {
     let dismissed = match request.form.raw("id").parse::<i64>() {
         Ok(id) => request.call(DismissReport { report: id.to_string() }).await,
-        Err(_) => Err(OpsError::NoReport),
+        Err(_) => Err(OpsError::ReportNotFound),
     };
     match dismissed {
         Ok(()) => Ok(request.redirect_with_notice("/reports", Label("The report was dismissed."))),
@@ -76,7 +76,7 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
         rows.push(Row::new(request, info, &hosts).await);
     }
     let page = Page {
-        frame: request.frame(t("Reports")).await,
+        layout: request.layout(t("Reports")).await,
         paging: request.paging("before", PAGE_SIZE, next, |before| {
             with_query("/reports", &[("before", before)])
         }),
@@ -88,8 +88,11 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
 
 impl Row {
     async fn new(request: &PageRequest, info: Report, hosts: &[String]) -> Self {
-        let bare = info.jid.split_once('/').map_or(info.jid.as_str(), |(bare, _)| bare);
-        let domain = bare.split_once('@').map_or(bare, |(_, domain)| domain);
+        let bare_jid = info
+            .jid
+            .split_once('/')
+            .map_or(info.jid.as_str(), |(bare_jid, _)| bare_jid);
+        let domain = bare_jid.split_once('@').map_or(bare_jid, |(_, domain)| domain);
         let reason = match info.reason.as_str() {
             "spam" => t("spam"),
             "abuse" => t("other abuse"),
@@ -99,14 +102,18 @@ impl Row {
 
         let is_local = hosts.iter().any(|host| host == domain);
         // These flags only determine which buttons appear. If a lookup fails, show the button.
-        let (is_stopped, is_domain_blocked) = if is_local {
-            let account = request.call(ShowAccount { jid: bare.to_owned() }).await;
-            let is_deleted = matches!(account, Err(OpsError::NoAccount(_)));
+        let (is_blocked_or_locked, is_domain_blocked) = if is_local {
+            let account = request
+                .call(ShowAccount {
+                    jid: bare_jid.to_owned(),
+                })
+                .await;
+            let is_deleted = matches!(account, Err(OpsError::AccountNotFound(_)));
             (is_deleted || account.is_ok_and(|account| account.lock.is_some()), false)
         } else {
             let jid_check = request
                 .call(CheckBlocklist {
-                    address: bare.to_owned(),
+                    address: bare_jid.to_owned(),
                 })
                 .await;
             let domain_check = request
@@ -120,10 +127,10 @@ impl Row {
 
         Self {
             reason: reason.to_owned(),
-            bare: bare.to_owned(),
+            bare_jid: bare_jid.to_owned(),
             domain: domain.to_owned(),
             is_local,
-            is_stopped,
+            is_blocked_or_locked,
             is_domain_blocked,
             info,
         }

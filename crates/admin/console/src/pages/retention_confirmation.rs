@@ -19,7 +19,7 @@ use crate::{
 #[derive(Template)]
 #[template(path = "setting_loss.html")]
 struct Page<'a> {
-    frame: PageLayout,
+    layout: PageLayout,
     path: &'a str,
     fields: Vec<(&'a str, &'a str)>,
     /// The warning to display.
@@ -57,7 +57,7 @@ pub(super) async fn require_confirmation(request: &PageRequest, edit: PropertyEd
 
     let fields = request.form.iter().filter(|(name, _)| *name != "csrf");
     let page = Page {
-        frame: request.frame(t("Delete archived messages?")).await,
+        layout: request.layout(t("Delete archived messages?")).await,
         path: request.path(),
         fields: fields.collect(),
         text: n(

@@ -7,7 +7,7 @@ use ops::{
     Operation as _, OpsError,
     hosts::ListDomains,
     rooms::{
-        Affiliated, Affiliation, AffiliationPage, DestroyRoom, KickOccupant, ListAffiliations, ListOccupants,
+        Affiliation, AffiliationEntry, AffiliationPage, DestroyRoom, KickOccupant, ListAffiliations, ListOccupants,
         ListRoomGroups, Occupant, RoomGroup, SetAffiliation, SetRoomGroup,
     },
 };
@@ -42,26 +42,26 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "room.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     nav: RoomNav,
     occupants: Vec<Occupant>,
     /// The error to show if the occupant list could not be loaded.
-    silence: Option<String>,
-    affiliations: Vec<Affiliated>,
+    occupants_error: Option<String>,
+    affiliations: Vec<AffiliationEntry>,
     /// JID substring that filters the affiliations.
-    text: String,
+    filter: String,
     paging: Paging,
     /// The JID entered in the affiliation form.
-    person: String,
+    submitted_jid: String,
     /// The affiliation selected in the form.
-    chosen: Affiliation,
+    selected_affiliation: Affiliation,
     /// The reason entered in the form.
-    why: String,
+    reason: String,
     groups: Vec<RoomGroup>,
     /// The host that the room belongs to.
     host: String,
     /// The host's groups, offered in the group selector.
-    offered: Vec<String>,
+    available_groups: Vec<String>,
     /// The selected group.
     group: String,
     error: Option<String>,
@@ -70,10 +70,10 @@ struct Page {
 #[derive(Template)]
 #[template(path = "room_delete.html")]
 struct DeletePage {
-    frame: PageLayout,
+    layout: PageLayout,
     nav: RoomNav,
     /// The reason given to the room's occupants.
-    why: String,
+    reason: String,
     /// The JID of a room that occupants should join instead.
     alternate: String,
     error: Option<String>,
@@ -81,14 +81,14 @@ struct DeletePage {
 
 const PAGE_SIZE: u32 = 100;
 /// Affiliations that can be assigned to a user.
-const GIVEN: [Affiliation; 4] = [
+const USER_AFFILIATIONS: [Affiliation; 4] = [
     Affiliation::Member,
     Affiliation::Admin,
     Affiliation::Owner,
     Affiliation::Outcast,
 ];
 /// Affiliations that can be assigned to a group.
-const GIVEN_TO_GROUPS: [Affiliation; 3] = [Affiliation::Member, Affiliation::Admin, Affiliation::Owner];
+const GROUP_AFFILIATIONS: [Affiliation; 3] = [Affiliation::Member, Affiliation::Admin, Affiliation::Owner];
 
 /// Returns the path of a room's page.
 pub(crate) fn path(jid: &str) -> String {
@@ -216,21 +216,21 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
 
     let url = |after: &str| with_query(&nav.path, &[("text", filter.as_str()), ("after", after)]);
     let page = Page {
-        frame: request.frame(&nav.room.jid).await,
+        layout: request.layout(&nav.room.jid).await,
         occupants,
-        silence: occupants_error,
+        occupants_error,
         affiliations,
         paging: request.paging("after", PAGE_SIZE, next, url),
-        person: request.form.get("person"),
-        chosen: Affiliation::parse(request.form.raw("affiliation")).unwrap_or(Affiliation::Member),
-        why: request.form.get("why"),
+        submitted_jid: request.form.get("person"),
+        selected_affiliation: Affiliation::parse(request.form.raw("affiliation")).unwrap_or(Affiliation::Member),
+        reason: request.form.get("why"),
         groups,
         host,
-        offered: available_groups,
+        available_groups,
         group: request.form.get("group"),
         error: failure.as_ref().map(translate_message),
         nav,
-        text: filter,
+        filter,
     };
     Ok(render_with_status(&page, failure.as_ref()))
 }
@@ -276,9 +276,9 @@ async fn delete(request: PageRequest) -> PageResult {
 async fn show_delete(request: &PageRequest, error: Option<String>, status: StatusCode) -> PageResult {
     let nav = RoomNav::find(request, "/delete").await?;
     let page = DeletePage {
-        frame: request.frame(t("Delete a chat room")).await,
+        layout: request.layout(t("Delete a chat room")).await,
         nav,
-        why: request.form.get("why"),
+        reason: request.form.get("why"),
         alternate: request.form.get("alternate"),
         error,
     };

@@ -26,13 +26,13 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "room_administrators.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     hosts: Vec<String>,
     host: String,
     /// The groups that currently administer the host's rooms.
     groups: Vec<String>,
     /// Groups that can still be added.
-    offered: Vec<String>,
+    available_groups: Vec<String>,
     /// The selected group.
     group: String,
     error: Option<String>,
@@ -65,11 +65,11 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let (hosts, host) = request.hosts().await?;
     let (groups, available_groups) = partition_groups(request, &host).await?;
     let page = Page {
-        frame: request.frame(t("Room administrators")).await,
+        layout: request.layout(t("Room administrators")).await,
         hosts,
         host,
         groups,
-        offered: available_groups,
+        available_groups,
         group: request.form.get("group"),
         error: failure.as_ref().map(translate_message),
     };

@@ -31,7 +31,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "room_archive.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     nav: RoomNav,
     archive: RoomArchive,
     /// Search filter: the sender.
@@ -43,7 +43,7 @@ struct Page {
     /// Search filter: the last day to include.
     until: String,
     /// The search results, if a search was submitted.
-    found: Option<ArchivePage>,
+    results: Option<ArchivePage>,
     error: Option<String>,
 }
 
@@ -84,7 +84,7 @@ async fn retract(request: PageRequest) -> PageResult {
                 })
                 .await
         }
-        Err(_) => Err(OpsError::NoMessage),
+        Err(_) => Err(OpsError::MessageNotFound),
     };
     redirect_or_show(&request, retracted, Label("The message was deleted.")).await
 }
@@ -121,14 +121,14 @@ async fn show(request: &PageRequest, results: Option<ArchivePage>, failure: Opti
         })
         .await?;
     let page = Page {
-        frame: request.frame(&nav.room.jid).await,
+        layout: request.layout(&nav.room.jid).await,
         nav,
         archive,
         with: request.form.get("with"),
         text: request.form.get("text"),
         since: request.form.get("since"),
         until: request.form.get("until"),
-        found: results,
+        results,
         error: failure.as_ref().map(translate_message),
     };
     let status = failure.as_ref().map_or(StatusCode::OK, error_page::status);

@@ -27,7 +27,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "room_services.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     hosts: Vec<String>,
     host: String,
     services: Vec<RoomServiceInfo>,
@@ -83,7 +83,7 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
         None => read_form(request, host.clone()),
     };
     let page = Page {
-        frame: request.frame(t("Chat room services")).await,
+        layout: request.layout(t("Chat room services")).await,
         error: failure.as_ref().map(translate_message),
         hosts,
         host,

@@ -27,7 +27,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "room_settings.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     nav: RoomNav,
     fields: Vec<SettingField>,
     error: Option<String>,
@@ -39,14 +39,14 @@ struct SettingField {
     name: String,
     label: String,
     /// Whether the setting is a boolean.
-    is_switch: bool,
+    is_checkbox: bool,
     is_password: bool,
     /// Whether multiple choices can be selected.
     is_list: bool,
     choices: Vec<Choice>,
     value: String,
     /// The value when the form was loaded, used to detect edits.
-    was: String,
+    original: String,
 }
 
 const SUBPAGE: &str = "/settings";
@@ -117,7 +117,7 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
         .await?
         .settings;
     let page = Page {
-        frame: request.frame(&nav.room.jid).await,
+        layout: request.layout(&nav.room.jid).await,
         nav,
         fields: settings
             .into_iter()
@@ -157,7 +157,7 @@ impl SettingField {
 
         Self {
             label: translate_label(&setting.label),
-            is_switch: setting.kind == RoomSettingKind::Flag,
+            is_checkbox: setting.kind == RoomSettingKind::Flag,
             is_password: setting.kind == RoomSettingKind::Password,
             is_list: setting.kind == RoomSettingKind::Choices,
             choices,
@@ -165,7 +165,7 @@ impl SettingField {
                 RoomSettingKind::Password => String::new(),
                 _ => values.join(" "),
             },
-            was: original,
+            original,
             name: setting.name,
         }
     }

@@ -27,7 +27,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "room_visits.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     /// `None` if the room no longer exists.
     nav: Option<RoomNav>,
     path: String,
@@ -82,11 +82,11 @@ async fn search(request: PageRequest) -> PageResult {
 async fn show(request: &PageRequest, visits: Option<VisitPage>, failure: Option<OpsError>) -> PageResult {
     let room = request.param("room");
     let nav = match RoomNav::find(request, "/visits").await {
-        Err(OpsError::NoRoom(_)) => None,
+        Err(OpsError::RoomNotFound(_)) => None,
         result => Some(result?),
     };
     let page = Page {
-        frame: request.frame(room).await,
+        layout: request.layout(room).await,
         path: path(room),
         nav,
         with: request.form.get("with"),

@@ -25,7 +25,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "room_webhooks.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     nav: RoomNav,
     webhooks: Vec<RoomWebhook>,
     /// A newly created webhook's URL, which is shown only once.
@@ -59,7 +59,7 @@ async fn show(request: &PageRequest, created: Option<String>, failure: Option<Op
     let nav = RoomNav::find(request, "/webhooks").await?;
     let room = nav.room.jid.clone();
     let page = Page {
-        frame: request.frame(&room).await,
+        layout: request.layout(&room).await,
         webhooks: request.call(ListRoomWebhooks { room }).await?.webhooks,
         nav,
         created,

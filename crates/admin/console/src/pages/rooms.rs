@@ -33,13 +33,13 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "rooms.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     hosts: Vec<String>,
     params: ListQuery,
     columns: Vec<Column>,
     rooms: Vec<Room>,
     /// Whether MUC is disabled on this server.
-    is_off: bool,
+    is_muc_disabled: bool,
     paging: Paging,
 }
 
@@ -60,7 +60,7 @@ struct ListQuery {
 #[derive(Template)]
 #[template(path = "room_new.html")]
 struct NewPage {
-    frame: PageLayout,
+    layout: PageLayout,
     domains: Vec<String>,
     domain: String,
     name: String,
@@ -90,11 +90,11 @@ async fn page(request: PageRequest) -> PageResult {
         .call(params.to_operation(request.page("after", PAGE_SIZE)))
         .await?;
     Ok(render_html(&Page {
-        frame: request.frame(t("Chat rooms")).await,
+        layout: request.layout(t("Chat rooms")).await,
         hosts: request.call(ListDomains).await?,
         columns: ORDERS.into_iter().map(|column| params.column(column)).collect(),
         rooms,
-        is_off: request.call(ListRoomDomains { host: None }).await?.is_empty(),
+        is_muc_disabled: request.call(ListRoomDomains { host: None }).await?.is_empty(),
         paging: request.paging("after", PAGE_SIZE, next, |after| {
             params.url(params.order, params.is_descending, after)
         }),
@@ -150,7 +150,7 @@ impl ListQuery {
         let always_descending = sort_by == RoomOrder::Occupants;
         Column {
             label,
-            address: self.url(name, is_sorted && !self.is_descending && !always_descending, ""),
+            sort_url: self.url(name, is_sorted && !self.is_descending && !always_descending, ""),
             sort: aria_sort(is_sorted, self.is_descending || always_descending),
         }
     }
@@ -185,8 +185,8 @@ async fn show_new(request: &PageRequest, failure: Option<OpsError>) -> PageResul
         let message = Some(translate_message(&failure));
         status = StatusCode::UNPROCESSABLE_ENTITY;
         match failure {
-            OpsError::RoomExists(_) | OpsError::NoRoom(_) | OpsError::InvalidRoomJid(_) => name_error = message,
-            OpsError::NoAccount(_) | OpsError::InvalidAccountJid(_) => owner_error = message,
+            OpsError::RoomExists(_) | OpsError::RoomNotFound(_) | OpsError::InvalidRoomJid(_) => name_error = message,
+            OpsError::AccountNotFound(_) | OpsError::InvalidAccountJid(_) => owner_error = message,
             failure => {
                 status = error_page::status(&failure);
                 error = message;
@@ -196,7 +196,7 @@ async fn show_new(request: &PageRequest, failure: Option<OpsError>) -> PageResul
 
     let owner = request.form.raw_opt("owner").map(str::to_owned);
     let page = NewPage {
-        frame: request.frame(t("New room")).await,
+        layout: request.layout(t("New room")).await,
         domains,
         domain: request.form.get("domain"),
         name: request.form.get("name"),

@@ -28,7 +28,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "search.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     /// The search query.
     text: String,
     sections: Vec<Section>,
@@ -45,7 +45,7 @@ struct Section {
 struct Hit {
     label: String,
     /// Secondary text shown with the label, such as a room's title.
-    about: String,
+    detail: String,
     /// Link target, if the result has a page.
     path: Option<String>,
 }
@@ -55,13 +55,13 @@ const MAX_HITS: u32 = 10;
 
 async fn page(request: PageRequest) -> PageResult {
     let text = request.query.get("text");
-    let frame = request.frame(t("Search")).await;
+    let layout = request.layout(t("Search")).await;
     let mut sections = Vec::new();
     if !text.is_empty() {
         sections = search_all(&request, &text).await?;
         sections.retain(|section| !section.hits.is_empty());
     }
-    Ok(render_html(&Page { frame, text, sections }))
+    Ok(render_html(&Page { layout, text, sections }))
 }
 
 async fn search_all(request: &PageRequest, text: &str) -> Result<Vec<Section>, OpsError> {
@@ -85,9 +85,9 @@ fn search_pages(request: &PageRequest, text: &str) -> Section {
     let pages = results.map(|(path, label)| (path.to_owned(), label, ""));
     let views = super::accounts::matching_views(text).into_iter();
     let results = pages.chain(views.map(|(path, label)| (path, label, t("Accounts"))));
-    let hits = results.map(|(path, label, about)| Hit {
+    let hits = results.map(|(path, label, detail)| Hit {
         label: label.to_string(),
-        about: about.to_owned(),
+        detail: detail.to_owned(),
         path: Some(path),
     });
     Section {
@@ -100,17 +100,17 @@ fn search_pages(request: &PageRequest, text: &str) -> Section {
 async fn search_accounts(request: &PageRequest, text: &str) -> Result<Section, OpsError> {
     let search = FindAccounts {
         text: text.to_owned(),
-        is_quick: true,
+        allow_prefix_search: true,
         page: ops::Page::first(MAX_HITS),
         ..FindAccounts::default()
     };
     let results = request.call(search).await?;
     let hits = results.accounts.iter().map(|account| {
         let state = account.is_online.then(|| t("online now").to_owned());
-        let about: Vec<String> = account.name_and_email().into_iter().chain(state).collect();
+        let detail: Vec<String> = account.name_and_email().into_iter().chain(state).collect();
         Hit {
             label: account.jid.clone(),
-            about: about.join(", "),
+            detail: detail.join(", "),
             path: Some(account::path(&account.jid)),
         }
     });
@@ -131,14 +131,14 @@ async fn search_rooms(request: &PageRequest, text: &str) -> Result<Section, OpsE
     let hits = rooms.into_iter().map(|info| Hit {
         path: Some(room::path(&info.jid)),
         label: info.jid,
-        about: info.title,
+        detail: info.title,
     });
     Ok(Section {
         title: Label("Chat rooms"),
         hits: hits.collect(),
         more: next.map(|_| Hit {
             label: t("Show all").to_owned(),
-            about: String::new(),
+            detail: String::new(),
             path: Some(with_query("/rooms", &[("text", text)])),
         }),
     })
@@ -152,7 +152,7 @@ async fn search_past_rooms(request: &PageRequest, text: &str) -> Result<Section,
     };
     let hits = request.call(search).await?.into_iter().map(|room| Hit {
         path: Some(room_visits::path(&room.jid)),
-        about: t1("last visit on {0}", format::day(&room.left_at)),
+        detail: t1("last visit on {0}", format::day(&room.left_at)),
         label: room.jid,
     });
     Ok(Section {
@@ -172,7 +172,7 @@ async fn search_sessions(request: &PageRequest, text: &str) -> Result<Section, O
     let total = usize::try_from(results.total).unwrap_or(usize::MAX);
     let hits = results.sessions.into_iter().map(|entry| Hit {
         path: Some(session::path(&entry.info.jid)),
-        about: t1("from {0}", entry.info.address),
+        detail: t1("from {0}", entry.info.address),
         label: entry.info.jid,
     });
     Ok(Section {
@@ -188,7 +188,7 @@ async fn search_properties(request: &PageRequest, text: &str) -> Result<Section,
     let total = results.len();
     let hits = results.into_iter().take(MAX_HITS as usize).map(|row| Hit {
         path: Some(property::path(&row.info.name)),
-        about: row.topic.title.to_string(),
+        detail: row.topic.title.to_string(),
         label: row.label,
     });
     Ok(Section {
@@ -203,7 +203,7 @@ fn more_results_link(total: usize, path: String) -> Option<Hit> {
     let rest = total.checked_sub(MAX_HITS as usize).filter(|rest| *rest > 0)?;
     Some(Hit {
         label: t1("{0} more", rest),
-        about: String::new(),
+        detail: String::new(),
         path: Some(path),
     })
 }

@@ -34,10 +34,10 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "second_factor.html")]
 struct Page {
-    frame: PageLayout,
-    enrolment: Option<Enrollment>,
+    layout: PageLayout,
+    enrollment: Option<Enrollment>,
     /// The QR code to scan with an authenticator app.
-    picture: Option<QrImage>,
+    qr_image: Option<QrImage>,
     /// Whether the administrator is required to use two-factor authentication.
     is_required: bool,
     error: Option<String>,
@@ -46,7 +46,7 @@ struct Page {
 #[derive(Template)]
 #[template(path = "recovery_codes.html")]
 struct CodesPage {
-    frame: PageLayout,
+    layout: PageLayout,
     codes: Vec<String>,
     /// Whether the codes come from enrollment rather than regeneration.
     is_first: bool,
@@ -89,12 +89,12 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let enrollment = request.call(ShowEnrollment).await?;
     let status = failure.as_ref().map_or(StatusCode::OK, error_page::status);
     let page = Page {
-        frame: request.frame(t("Set up two-factor authentication")).await,
-        picture: enrollment
+        layout: request.layout(t("Set up two-factor authentication")).await,
+        qr_image: enrollment
             .as_ref()
             .and_then(|enrollment| qr_code::encode(&enrollment.uri)),
-        enrolment: enrollment,
-        is_required: request.user.is_factor_required,
+        enrollment,
+        is_required: request.user.is_second_factor_required,
         error: failure.map(|error| translate_message(&error)),
     };
     Ok((status, render_html(&page)).into_response())
@@ -102,7 +102,7 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
 
 async fn show_codes(request: &PageRequest, codes: Vec<String>, is_first: bool) -> PageResult {
     Ok(render_html(&CodesPage {
-        frame: request.frame(t("Recovery codes")).await,
+        layout: request.layout(t("Recovery codes")).await,
         codes,
         is_first,
     }))

@@ -25,14 +25,14 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "self_test.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     test: SelfTest,
 }
 
 async fn page(request: PageRequest) -> PageResult {
     Ok(render_html(&Page {
         test: request.call(ReadSelfTest {}).await?,
-        frame: request.frame(t("Self-test")).await,
+        layout: request.layout(t("Self-test")).await,
     }))
 }
 

@@ -28,8 +28,8 @@ pub(super) fn is_unresponsive(info: &Node) -> bool {
 /// is enabled.
 pub(super) fn describe(info: &Node, is_clustered: bool, now: Timestamp) -> (&'static str, String) {
     let (severity, state) = describe_membership(info, is_clustered, now);
-    match (severity, info.slow.map(|slow| slow.waits_for)) {
-        ("good" | "calm", Some(SlowCause::Processor)) => ("warn", t("slow: waiting for CPU").to_owned()),
+    match (severity, info.slow.map(|slow| slow.bottleneck)) {
+        ("good" | "calm", Some(SlowCause::Cpu)) => ("warn", t("slow: waiting for CPU").to_owned()),
         ("good" | "calm", Some(SlowCause::Database)) => ("warn", t("slow: waiting for the database").to_owned()),
         _ => (severity, state),
     }
@@ -39,8 +39,8 @@ fn describe_membership(info: &Node, is_clustered: bool, now: Timestamp) -> (&'st
     match info.state {
         NodeState::Member if info.voter.is_some() => ("good", t("live").to_owned()),
         NodeState::Member => ("warn", t("not in any cluster known to this node").to_owned()),
-        NodeState::Alone if is_clustered => ("warn", t("not in the cluster").to_owned()),
-        NodeState::Alone => ("calm", t("standalone").to_owned()),
+        NodeState::Standalone if is_clustered => ("warn", t("not in the cluster").to_owned()),
+        NodeState::Standalone => ("calm", t("standalone").to_owned()),
         NodeState::Joining => ("warn", t("joining").to_owned()),
         NodeState::Fenced => ("bad", t("fenced: not serving clients until it rejoins").to_owned()),
         NodeState::Draining => ("warn", t("draining").to_owned()),
@@ -73,7 +73,7 @@ mod tests {
             addresses: Vec::new(),
             version: String::new(),
             state,
-            senior: false,
+            is_leader: false,
             sessions: None,
             joined_at: None,
             voter,
@@ -100,8 +100,8 @@ mod tests {
                 "bad",
                 "unresponsive for 18\u{a0}s",
             ),
-            (info(NodeState::Alone, None, 0), true, "warn", "not in the cluster"),
-            (info(NodeState::Alone, None, 0), false, "calm", "standalone"),
+            (info(NodeState::Standalone, None, 0), true, "warn", "not in the cluster"),
+            (info(NodeState::Standalone, None, 0), false, "calm", "standalone"),
         ] {
             let (actual, text) = describe(&info, is_clustered, Timestamp::now());
             assert!(
@@ -114,15 +114,9 @@ mod tests {
     #[test]
     fn slow_state_yields_to_worse_problems() {
         for (state, is_clustered, cause, severity, prefix) in [
+            (NodeState::Member, true, SlowCause::Cpu, "warn", "slow: waiting for CPU"),
             (
-                NodeState::Member,
-                true,
-                SlowCause::Processor,
-                "warn",
-                "slow: waiting for CPU",
-            ),
-            (
-                NodeState::Alone,
+                NodeState::Standalone,
                 false,
                 SlowCause::Database,
                 "warn",
@@ -132,7 +126,7 @@ mod tests {
         ] {
             let info = Node {
                 slow: Some(Slow {
-                    waits_for: cause,
+                    bottleneck: cause,
                     since: Timestamp::UNIX_EPOCH,
                 }),
                 ..info(state, Some(true), 0)

@@ -41,12 +41,12 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "session.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     jid: String,
     /// URL path of the account's page.
-    account: String,
+    account_path: String,
     /// URL of the event stream that keeps the page up to date.
-    events: String,
+    events_url: String,
     view: View,
     /// `None` if the user may not use the inspector.
     inspection: Option<InspectionView>,
@@ -64,7 +64,7 @@ struct View {
     /// Time since the client's last activity.
     idle: String,
     /// The error to show if the session is no longer available.
-    gone: Option<String>,
+    unavailable_reason: Option<String>,
 }
 
 /// The stanza inspector's status and controls.
@@ -74,10 +74,10 @@ struct InspectionView {
     jid: String,
     csrf: String,
     /// Formatted time remaining, or `None` if the inspector is not running.
-    left: Option<String>,
+    time_left: Option<String>,
     /// Whether the captured stanzas include message bodies.
     shows_text: bool,
-    minutes_max: u32,
+    max_minutes: u32,
 }
 
 /// Captured stanzas.
@@ -135,9 +135,9 @@ async fn show(request: &PageRequest, jid: &str, failure: Option<OpsError>) -> Pa
     let view = View::new(session?, |node| super::sessions::node_display_name(&nodes, node));
     let status = failure.as_ref().map_or(StatusCode::OK, error_page::status);
     let page = Page {
-        frame: request.frame(t("Session")).await,
-        account: super::account::path(jid.split('/').next().unwrap_or_default()),
-        events: with_query("/sessions/one/events", &[("jid", jid)]),
+        layout: request.layout(t("Session")).await,
+        account_path: super::account::path(jid.split('/').next().unwrap_or_default()),
+        events_url: with_query("/sessions/one/events", &[("jid", jid)]),
         inspection: inspection.map(|capture| InspectionView::new(request, jid, &capture)),
         jid: jid.to_owned(),
         view,
@@ -203,7 +203,7 @@ impl Source for SessionPoller {
                 updates.replace("session", &view, &mut self.last_view_html);
             }
             Err(error) => {
-                self.is_finished = matches!(error, OpsError::NoSession(_) | OpsError::PermissionDenied { .. });
+                self.is_finished = matches!(error, OpsError::SessionNotFound(_) | OpsError::PermissionDenied { .. });
                 updates.replace(
                     "session",
                     &View::unavailable(&self.jid, translate_message(&error)),
@@ -222,7 +222,7 @@ impl Source for SessionPoller {
                 updates.append("stanzas", &Stanzas { stanzas });
             }
             // The inspector has stopped. Reset the cursor, because sequence numbers start over if it is started again.
-            None if capture.left_secs.is_none() => self.last_seq = 0,
+            None if capture.remaining_secs.is_none() => self.last_seq = 0,
             None => {}
         }
     }
@@ -238,9 +238,9 @@ impl View {
                 AckMode::On => t("enabled: stanzas are acknowledged"),
                 AckMode::Resumable => t("enabled: stanzas are acknowledged, and the client can resume the session"),
             },
-            idle: format::span(format::secs_between(session.heard_at, Timestamp::now())),
+            idle: format::span(format::secs_between(session.last_activity_at, Timestamp::now())),
             session,
-            gone: None,
+            unavailable_reason: None,
         }
     }
 
@@ -250,7 +250,7 @@ impl View {
             ..SessionInfo::default()
         };
         let mut view = Self::new(Session { node: 0, info: session }, |_| String::new());
-        view.gone = Some(reason);
+        view.unavailable_reason = Some(reason);
         view
     }
 }
@@ -260,12 +260,12 @@ impl InspectionView {
         Self {
             jid: jid.to_owned(),
             csrf: request.user.token.csrf(),
-            left: capture.left_secs.map(|secs| match secs / 60 {
+            time_left: capture.remaining_secs.map(|secs| match secs / 60 {
                 0 => t("less than a minute").to_owned(),
                 minutes => t1("{0} minutes", minutes + 1),
             }),
             shows_text: capture.shows_text,
-            minutes_max: MAX_INSPECTION_MINUTES,
+            max_minutes: MAX_INSPECTION_MINUTES,
         }
     }
 }

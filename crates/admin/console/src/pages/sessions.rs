@@ -8,7 +8,7 @@ use ops::{
     accounts::LookUpAccounts,
     cluster::{ListNodes, Node},
     hosts::ListDomains,
-    sessions::{CloseSessions, FilterSessions, SessionFilter, SessionInfo, SessionOrder, Silent, StateFilter},
+    sessions::{CloseSessions, FilterSessions, SessionFilter, SessionInfo, SessionOrder, StateFilter, UnreachableNode},
 };
 
 use crate::{
@@ -32,17 +32,17 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "sessions.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     hosts: Vec<String>,
     nodes: Vec<Node>,
     params: SessionQuery,
     /// The choices for the state filter, as `(value, label, is_selected)`.
-    kinds: Vec<(&'static str, Label, bool)>,
+    state_choices: Vec<(&'static str, Label, bool)>,
     columns: Vec<Column>,
     rows: Vec<Row>,
     total: u64,
     /// One error message for each node that did not respond.
-    silent: Vec<String>,
+    node_errors: Vec<String>,
     paging: Paging,
     error: Option<String>,
 }
@@ -50,7 +50,7 @@ struct Page {
 struct Row {
     session: SessionInfo,
     /// The user's full name.
-    person: Option<String>,
+    full_name: Option<String>,
     path: String,
     node: String,
     /// Time since the client's last activity.
@@ -61,7 +61,7 @@ struct Row {
 struct Column {
     label: Label,
     /// The URL that sorts by this column, or `None` if it is not sortable.
-    address: Option<String>,
+    sort_url: Option<String>,
     /// Value of `aria-sort`.
     sort: &'static str,
 }
@@ -89,8 +89,8 @@ const STATE_FILTERS: [(&str, StateFilter, Label); 6] = [
     ("available", StateFilter::Available, Label("available clients")),
     ("unavailable", StateFilter::Unavailable, Label("unavailable clients")),
     ("inactive", StateFilter::Inactive, Label("inactive clients")),
-    ("away", StateFilter::Away, Label("disconnected clients")),
-    ("plain", StateFilter::Plain, Label("unencrypted connections")),
+    ("away", StateFilter::Disconnected, Label("disconnected clients")),
+    ("plain", StateFilter::Unencrypted, Label("unencrypted connections")),
 ];
 /// The table's columns, as `(header, query parameter value, sort order)`. The first is the default sort column.
 const COLUMNS: [(Label, &str, Option<SessionOrder>); 6] = [
@@ -98,8 +98,8 @@ const COLUMNS: [(Label, &str, Option<SessionOrder>); 6] = [
     (Label("Node"), "server", None),
     (Label("Presence"), "priority", Some(SessionOrder::Priority)),
     (Label("Stanzas"), "stanzas", Some(SessionOrder::Stanzas)),
-    (Label("Last activity"), "heard", Some(SessionOrder::Heard)),
-    (Label("Since"), "since", Some(SessionOrder::Since)),
+    (Label("Last activity"), "heard", Some(SessionOrder::LastActivity)),
+    (Label("Since"), "since", Some(SessionOrder::BoundAt)),
 ];
 
 async fn page(request: PageRequest) -> PageResult {
@@ -167,7 +167,7 @@ async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> P
     // Ignore errors so that the list stays usable during a database outage.
     let users = request.call(LookUpAccounts { jids }).await.unwrap_or_default();
     let rows = list.sessions.into_iter().map(|session| Row {
-        person: session
+        full_name: session
             .info
             .jid
             .split('/')
@@ -175,29 +175,29 @@ async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> P
             .and_then(|bare| users.get(bare)?.name.clone()),
         path: super::session::path(&session.info.jid),
         node: node_display_name(&nodes, session.node),
-        idle: format::span(format::secs_between(session.info.heard_at, now)),
+        idle: format::span(format::secs_between(session.info.last_activity_at, now)),
         session: session.info,
     });
 
     let (status, error) = failure.map_or((StatusCode::OK, None), |(status, message)| (status, Some(message)));
     let page = Page {
-        frame: request.frame(t("Sessions")).await,
+        layout: request.layout(t("Sessions")).await,
         hosts,
         nodes: nodes
             .iter()
             .filter(|node| node.voter.is_some() || Some(node.id) == params.node_id)
             .cloned()
             .collect(),
-        kinds: STATE_FILTERS
+        state_choices: STATE_FILTERS
             .map(|(name, _, label)| (name, label, name == params.only))
             .into(),
         columns: COLUMNS.into_iter().map(|column| params.column(column)).collect(),
         rows: rows.collect(),
         total: list.total,
-        silent: list
-            .silent
+        node_errors: list
+            .unreachable_nodes
             .iter()
-            .map(|Silent { node, reason }| {
+            .map(|UnreachableNode { node, reason }| {
                 format!("{}: {}", node_display_name(&nodes, *node), translate_message(reason))
             })
             .collect(),
@@ -222,7 +222,7 @@ impl SessionQuery {
             .into_iter()
             .find(|(_, name, order)| *name == requested_order && order.is_some());
         let (_, order, sort_by) = sort_column.unwrap_or(COLUMNS[0]);
-        let is_down = query.raw("direction") == "down";
+        let is_descending = query.raw("direction") == "down";
         let text = query.get("text");
         let host = query.get("host");
         // The cursor is the sort key and JID of the last session on the previous page.
@@ -232,12 +232,12 @@ impl SessionQuery {
                 host: Some(host.clone()).filter(|host| !host.is_empty()),
                 text: text.clone(),
                 after: after.to_owned(),
-                after_place: sort_key.parse().unwrap_or(0),
+                after_sort_key: sort_key.parse().unwrap_or(0),
                 limit: paging::size(query, PAGE_SIZE),
                 order: sort_by.unwrap_or_default(),
-                is_down,
-                only: state_filter,
-                exact: String::new(),
+                is_descending,
+                state: state_filter,
+                exact_jid: String::new(),
             },
             text,
             host,
@@ -245,7 +245,7 @@ impl SessionQuery {
             node_id,
             only,
             order,
-            direction: if is_down { "down" } else { "" },
+            direction: if is_descending { "down" } else { "" },
         }
     }
 
@@ -263,14 +263,14 @@ impl SessionQuery {
 
     fn column(&self, (label, name, order): (Label, &'static str, Option<SessionOrder>)) -> Column {
         let is_sorted = order.is_some() && name == self.order;
-        let (sort, next_direction) = match (is_sorted, self.filter.is_down) {
+        let (sort, next_direction) = match (is_sorted, self.filter.is_descending) {
             (true, false) => ("ascending", "down"),
             (true, true) => ("descending", ""),
             (false, _) => ("none", ""),
         };
         Column {
             label,
-            address: order.map(|_| self.url(name, next_direction, &[])),
+            sort_url: order.map(|_| self.url(name, next_direction, &[])),
             sort,
         }
     }

@@ -25,7 +25,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "settings.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     /// The search query.
     text: String,
     topics: Vec<TopicRow>,
@@ -68,7 +68,7 @@ async fn page(request: PageRequest) -> PageResult {
         search(properties, &text)
     };
     Ok(render_html(&Page {
-        frame: request.frame(t("Properties")).await,
+        layout: request.layout(t("Properties")).await,
         text,
         topics,
         rows,

@@ -30,11 +30,11 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "settings_topic.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     topic: &'static Topic,
     fields: Vec<SettingField>,
     /// The submitted recipient of the test email.
-    receiver: String,
+    test_recipient: String,
     error: Option<String>,
 }
 
@@ -151,10 +151,10 @@ async fn show(request: &PageRequest, slug: &str, failure: Option<FormError>) -> 
         .into_iter()
         .map(|info| field(info, request, failure.as_ref()));
     let page = Page {
-        frame: request.frame(topic.title.translate()).await,
+        layout: request.layout(topic.title.translate()).await,
         topic,
         fields: fields.collect(),
-        receiver: request.form.get("address"),
+        test_recipient: request.form.get("address"),
         error,
     };
     Ok((status, render_html(&page)).into_response())
@@ -164,7 +164,7 @@ fn field(info: Property, request: &PageRequest, failure: Option<&FormError>) -> 
     let name = info.name.clone();
     let mut field = SettingField::new(info, &name);
     field.has_link = true;
-    field.locked = match field.info.source {
+    field.read_only_reason = match field.info.source {
         PropertySource::Pinned => field
             .info
             .pinned_by
@@ -177,7 +177,7 @@ fn field(info: Property, request: &PageRequest, failure: Option<&FormError>) -> 
     let Some(failure) = failure else {
         return field;
     };
-    let current = field.was.clone();
+    let current = field.original.clone();
     field = field.with_submitted(&request.form);
     match failure {
         FormError::Invalid(errors) => field.error = errors.get(&name).map(|error| field.error_text(error)),
@@ -185,7 +185,7 @@ fn field(info: Property, request: &PageRequest, failure: Option<&FormError>) -> 
             if let Some(warning) = conflicts.get(&name) {
                 field.error = Some(warning.clone());
                 // The user has now seen the conflicting value, so let the next submission overwrite it.
-                field.was = current;
+                field.original = current;
             }
         }
         FormError::Unconfirmed(warnings) => {

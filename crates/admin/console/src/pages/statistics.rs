@@ -34,13 +34,13 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "statistics.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     hosts: Vec<String>,
     host: String,
     days: u32,
     charts: Charts,
     /// URL of the CSV export for the same range.
-    file: String,
+    export_url: String,
 }
 
 /// Selectable time ranges, in days.
@@ -69,9 +69,9 @@ async fn page(request: PageRequest) -> PageResult {
     };
     let days = selection.days.to_string();
     let page = Page {
-        frame: request.frame(t("Statistics")).await,
+        layout: request.layout(t("Statistics")).await,
         charts: Charts::new(DAILY_METRICS, &[(&selection.host, &selection.statistics)], &axis),
-        file: with_query("/statistics/export", &[("host", &selection.host), ("days", &days)]),
+        export_url: with_query("/statistics/export", &[("host", &selection.host), ("days", &days)]),
         hosts: selection.hosts,
         host: selection.host,
         days: selection.days,

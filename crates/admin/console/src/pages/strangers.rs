@@ -26,7 +26,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "strangers.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     rows: Vec<Row>,
 }
 
@@ -49,7 +49,7 @@ async fn page(request: PageRequest) -> PageResult {
         choices: choices(Some(host.strangers)),
     };
     Ok(render_html(&Page {
-        frame: request.frame(t("Messages from strangers")).await,
+        layout: request.layout(t("Messages from strangers")).await,
         rows: hosts.into_iter().map(row).collect(),
     }))
 }
@@ -81,7 +81,7 @@ pub(super) fn label(policy: StrangerPolicy) -> &'static str {
         StrangerPolicy::Deliver => t("Deliver all"),
         StrangerPolicy::HoldRemote => t("Hold if from a remote server"),
         StrangerPolicy::Hold => t("Hold all"),
-        StrangerPolicy::RefuseRemote => t("Reject if from a remote server"),
-        StrangerPolicy::Refuse => t("Reject all"),
+        StrangerPolicy::RejectRemote => t("Reject if from a remote server"),
+        StrangerPolicy::Reject => t("Reject all"),
     }
 }

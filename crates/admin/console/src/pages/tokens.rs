@@ -30,7 +30,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "tokens.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     rows: Vec<TokenInfo>,
     roles: Vec<Choice>,
     /// A newly created token, which is shown only once.
@@ -116,7 +116,7 @@ async fn show(request: &PageRequest, outcome: Outcome) -> PageResult {
     let rows = request.call(ListTokens {}).await?.tokens;
     let hosts = request.call(ListDomains).await?;
     let mut page = Page {
-        frame: request.frame(t("API tokens")).await,
+        layout: request.layout(t("API tokens")).await,
         rows,
         roles: roles::choices(&hosts, roles::read(&request.form).as_ref()),
         created: None,

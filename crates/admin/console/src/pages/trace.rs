@@ -30,7 +30,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "trace.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     /// The sender's JID. Like `to`, `day` and `time`, it is the current value of the search form.
     from: String,
     to: String,
@@ -83,7 +83,7 @@ async fn show(request: &PageRequest, fields: &Fields, result: Option<Result<Mess
         .map_or_else(|error| (None, Some(error)), |traces| (traces, None));
     let now = Timestamp::now();
     let page = Page {
-        frame: request.frame(t("Delivery trace")).await,
+        layout: request.layout(t("Delivery trace")).await,
         from: fields.get("from"),
         to: fields.get("to"),
         day: Some(fields.get("day"))
@@ -102,7 +102,7 @@ fn has_failed_push(message: &MessageTrace) -> bool {
 }
 
 /// Returns the CSS class for an outcome's status dot.
-fn dot(outcome: &TraceOutcome) -> &'static str {
+fn severity_class(outcome: &TraceOutcome) -> &'static str {
     match outcome.severity() {
         Severity::Good => "good",
         Severity::Warn => "warn",

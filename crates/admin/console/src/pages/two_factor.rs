@@ -34,7 +34,7 @@ struct Page<'a> {
 
 /// Shows the 2FA form, or redirects to `/login` if the password step has not been completed.
 pub(crate) async fn page(State(console): State<Console>, request: Request) -> Response {
-    let token = cookies::pending_login_token(request.headers(), console.channel);
+    let token = cookies::pending_login_token(request.headers(), console.scheme);
     let is_pending = match token {
         Some(token) => console
             .services
@@ -61,12 +61,12 @@ pub(crate) async fn verify(State(console): State<Console>, request: Request) -> 
         Err(response) => return response,
     };
     let headers = &parts.headers;
-    let channel = console.channel;
-    if !cookies::csrf_token_matches(headers, channel, form.raw("csrf")) {
+    let scheme = console.scheme;
+    if !cookies::csrf_token_matches(headers, scheme, form.raw("csrf")) {
         let message = t("This form has expired, or your browser does not accept cookies. Try again.").to_owned();
         return show(&console, headers, &form, StatusCode::FORBIDDEN, Some(message));
     }
-    let Some(pending_login) = cookies::pending_login_token(headers, channel) else {
+    let Some(pending_login) = cookies::pending_login_token(headers, scheme) else {
         return Redirect::to("/login").into_response();
     };
 
@@ -79,7 +79,7 @@ pub(crate) async fn verify(State(console): State<Console>, request: Request) -> 
         Ok((token, actor)) => {
             tracing::info!(%actor, address = %client_ip, "administrator logged in");
             let mut response = login::finish_login(&console, headers, &token, &form).await;
-            if let Some(cookie) = Cookie::PendingLogin.unset(channel) {
+            if let Some(cookie) = Cookie::PendingLogin.unset(scheme) {
                 response.headers_mut().append(SET_COOKIE, cookie);
             }
             response
@@ -102,7 +102,7 @@ pub(super) fn show(
     status: StatusCode,
     error: Option<String>,
 ) -> Response {
-    let csrf_token = cookies::csrf_token(headers, console.channel);
+    let csrf_token = cookies::csrf_token(headers, console.scheme);
     let page = Page {
         style: assets::style(),
         icon: assets::icon(),
@@ -112,7 +112,7 @@ pub(super) fn show(
         error,
     };
     let mut response = (status, render_html(&page)).into_response();
-    if let Some(cookie) = Cookie::Csrf.set(&csrf_token, console.channel) {
+    if let Some(cookie) = Cookie::Csrf.set(&csrf_token, console.scheme) {
         response.headers_mut().append(SET_COOKIE, cookie);
     }
     response

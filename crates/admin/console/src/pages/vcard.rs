@@ -27,7 +27,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "vcard.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     nav: AccountNav,
     info: Vcard,
     fields: Vec<Field>,
@@ -106,7 +106,7 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
         None => info.fields.clone(),
     };
     let page = Page {
-        frame: request.frame(&nav.jid).await,
+        layout: request.layout(&nav.jid).await,
         fields: fields(&values),
         error: failure.as_ref().map(translate_message),
         info,

@@ -4,7 +4,7 @@ use askama::Template;
 use jiff::Timestamp;
 use ops::{
     Operation as _, OpsError,
-    server::{DismissWarning, KEY_TOPIC, ReadWarnings, RerunChecks, RestoreWarning, Warning},
+    server::{DismissWarning, ENCRYPTION_KEY_TOPIC, ReadWarnings, RerunChecks, RestoreWarning, Warning},
 };
 
 use crate::{
@@ -28,10 +28,10 @@ pub(crate) fn routes() -> Vec<Route> {
 #[template(path = "warnings.html")]
 pub(super) struct WarningsView {
     /// The warnings that this administrator has not dismissed.
-    shown: Vec<Row>,
+    active: Vec<Row>,
     dismissed: Vec<Row>,
     /// When the checks last ran, or `None` if they have not yet.
-    checked: Option<Timestamp>,
+    checked_at: Option<Timestamp>,
     is_checking: bool,
     /// Number of nodes that are not ready because of an encryption key problem.
     pub(super) nodes_without_key: usize,
@@ -45,7 +45,7 @@ struct Row {
     message: String,
     advice: Option<String>,
     /// URL and label of the button that helps resolve the warning.
-    cure: (String, Label),
+    remedy: (String, Label),
 }
 
 const AUTH_BACKEND_TOPIC: &str = "authentication backend";
@@ -60,7 +60,11 @@ const REMEDIES: &[(&str, &str, Label)] = &[
     ("connections", "/settings/connections", Label("Adjust limits")),
     ("database", "/database", Label("Go to the database")),
     ("dns", "/manual/domain.html", Label("View DNS records")),
-    (KEY_TOPIC.0, "/manual/configuration.html", Label("Read the manual")),
+    (
+        ENCRYPTION_KEY_TOPIC.0,
+        "/manual/configuration.html",
+        Label("Read the manual"),
+    ),
     ("failover", "/manual/failover.html", Label("Read about failover")),
     ("integration", "/integrations", Label("Go to integrations")),
     ("logins", "/lockouts", Label("View blocked logins")),
@@ -73,12 +77,15 @@ impl WarningsView {
     pub(super) async fn load(request: &PageRequest) -> Option<Self> {
         let list = request.call(ReadWarnings).await.ok()?;
         let (dismissed, active): (Vec<_>, Vec<_>) = list.warnings.iter().partition(|warning| warning.is_dismissed);
-        let key_warnings = list.warnings.iter().filter(|warning| warning.topic() == KEY_TOPIC.0);
+        let key_warnings = list
+            .warnings
+            .iter()
+            .filter(|warning| warning.topic() == ENCRYPTION_KEY_TOPIC.0);
         Some(Self {
             nodes_without_key: key_warnings.map(|warning| warning.nodes.len()).sum(),
-            shown: active.into_iter().map(Row::new).collect(),
+            active: active.into_iter().map(Row::new).collect(),
             dismissed: dismissed.into_iter().map(Row::new).collect(),
-            checked: list.checked_at,
+            checked_at: list.checked_at,
             is_checking: list.is_checking,
             csrf: request.user.token.csrf(),
         })
@@ -94,7 +101,7 @@ impl Row {
             subject: translate_message(finding.subject),
             message: translate_message(finding.message),
             advice: finding.advice.map(translate_message),
-            cure: remedy(warning),
+            remedy: remedy(warning),
         }
     }
 }

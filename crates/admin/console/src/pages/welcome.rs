@@ -32,15 +32,15 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "welcome.html")]
 struct Page {
-    frame: PageLayout,
+    layout: PageLayout,
     /// The current user's domain.
     host: String,
     /// The invitation created during setup, if it is still valid.
-    made: Option<NewLink>,
+    new_link: Option<NewLink>,
     /// Whether the web client is available.
-    has_chat: bool,
+    has_web_client: bool,
     /// Whether the web client is enabled but not installed.
-    is_chat_missing: bool,
+    is_web_client_missing: bool,
     /// The listeners that clients connect to.
     listeners: Vec<Listener>,
     /// Whether only clients on this machine can connect.
@@ -56,21 +56,21 @@ async fn page(request: PageRequest) -> PageResult {
         address.is_ok_and(|address| address.ip().is_loopback())
     };
 
-    let frame = request.frame(t("Welcome! Your server is ready.")).await;
-    let host = frame.who.rsplit('@').next().unwrap_or_default().to_owned();
+    let layout = request.layout(t("Welcome! Your server is ready.")).await;
+    let host = layout.user_jid.rsplit('@').next().unwrap_or_default().to_owned();
     let web_client = &request.services().web_client;
-    let has_chat = web_client.find_package().await.is_some();
+    let has_web_client = web_client.find_package().await.is_some();
     let links = match &request.first_invitation {
         Some(token) => request.services().invitations.links(token).await.ok(),
         None => None,
     };
 
     Ok(render_html(&Page {
-        made: links.map(NewLink::from),
-        has_chat,
-        is_chat_missing: web_client.is_enabled() && !has_chat,
+        new_link: links.map(NewLink::from),
+        has_web_client,
+        is_web_client_missing: web_client.is_enabled() && !has_web_client,
         host,
-        frame,
+        layout,
         is_local: server.listeners.iter().all(is_loopback),
         is_self_signed: server.certificates.iter().any(|certificate| certificate.is_self_signed),
         listeners: server.listeners,

@@ -30,7 +30,7 @@ struct Page<'a> {
     csrf: String,
     account: AccountOverview,
     /// Link to the web client, if it is available.
-    chat: Option<String>,
+    web_client_url: Option<String>,
     /// The identity providers that the user must log in with before they can create a device password. Empty if that is
     /// not necessary.
     providers: Vec<Link>,
@@ -46,8 +46,8 @@ struct DevicePage<'a> {
     jid: &'a str,
     name: &'a str,
     password: &'a str,
-    picture: Option<QrImage>,
-    device: Platform,
+    qr_image: Option<QrImage>,
+    platform: Platform,
 }
 
 /// Flash messages, keyed by the `done` query parameter.
@@ -93,8 +93,8 @@ pub(super) async fn add_device(request: PortalRequest, user: User) -> PortalResu
         jid,
         name: &name,
         password: &password,
-        picture: qr_code::encode(&payload.to_string()),
-        device: Platform::from_headers(&request.parts.headers),
+        qr_image: qr_code::encode(&payload.to_string()),
+        platform: Platform::from_headers(&request.parts.headers),
     }))
 }
 
@@ -112,7 +112,7 @@ pub(super) async fn change_password(request: PortalRequest, user: User) -> Porta
     let new = request.password("password");
     match request
         .ops()
-        .change_password(&user, &current, &new, request.client)
+        .change_password(&user, &current, &new, request.client_ip)
         .await
     {
         Ok(token) => Ok(request.redirect_with_login(&token, &notice_url("password"))),
@@ -125,7 +125,7 @@ pub(super) async fn set_recovery_address(request: PortalRequest, user: User) -> 
     let email = request.fields.get("mail");
     match request
         .ops()
-        .set_recovery_address(&user, &password, &email, request.client)
+        .set_recovery_address(&user, &password, &email, request.client_ip)
         .await
     {
         Ok(AddressUpdate::Active) => Ok(Redirect::to(&notice_url("mail")).into_response()),
@@ -156,7 +156,7 @@ async fn show(request: &PortalRequest, user: &User, error: Option<OpsError>) -> 
         brand: request.brand_for(user),
         jid: user.jid.as_str(),
         csrf: user.token.csrf(),
-        chat: services
+        web_client_url: services
             .web_client
             .find_package()
             .await

@@ -24,7 +24,7 @@ use crate::{
 struct LoginPage<'a> {
     brand: Brand,
     host: &'a str,
-    address: String,
+    jid: String,
     providers: Vec<Link>,
     error: Option<String>,
 }
@@ -35,7 +35,7 @@ struct ForgotPage<'a> {
     brand: Brand,
     host: &'a str,
     /// Whether this server offers password reset by email.
-    is_offered: bool,
+    is_reset_available: bool,
     is_sent: bool,
 }
 
@@ -44,7 +44,7 @@ pub(super) fn show(request: &PortalRequest, status: StatusCode, error: Option<St
     let page = LoginPage {
         brand: request.brand(),
         host: &request.host,
-        address: request.fields.get("address"),
+        jid: request.fields.get("address"),
         providers: sso::user_links(request.ops().services(), &request.host, PATH),
         error,
     };
@@ -52,12 +52,12 @@ pub(super) fn show(request: &PortalRequest, status: StatusCode, error: Option<St
 }
 
 pub(super) async fn log_in(request: PortalRequest) -> PortalResult {
-    let address = request.fields.get("address");
+    let jid = request.fields.get("address");
     let password = request.password("password");
     Ok(
         match request
             .ops()
-            .log_in(&request.host, &address, &password, request.client)
+            .log_in(&request.host, &jid, &password, request.client_ip)
             .await
         {
             Ok(token) => request.redirect_with_login(&token, PATH),
@@ -76,19 +76,19 @@ pub(super) async fn redeem_ticket(request: PortalRequest) -> PortalResult {
         Some(ticket) => {
             request
                 .ops()
-                .redeem_ticket(&ticket, request.user().await?.as_ref(), request.client)
+                .redeem_ticket(&ticket, request.user().await?.as_ref(), request.client_ip)
                 .await?
         }
         None => None,
     };
-    let cookie = token.and_then(|token| Cookie::User.set(&token.reveal(), request.portal.channel));
+    let cookie = token.and_then(|token| Cookie::User.set(&token.reveal(), request.portal.scheme));
     Ok(cookies::with_cookie(cookie, StatusCode::NO_CONTENT))
 }
 
 pub(super) async fn log_out(request: PortalRequest, user: User) -> PortalResult {
     request.ops().log_out(&user).await?;
     Ok(cookies::with_cookie(
-        Cookie::User.unset(request.portal.channel),
+        Cookie::User.unset(request.portal.scheme),
         Redirect::to(PATH),
     ))
 }
@@ -109,10 +109,10 @@ pub(super) async fn sso_callback(request: PortalRequest) -> PortalResult {
     }
     let token = request
         .ops()
-        .sso_login(&callback.backend, &callback.identity, request.client)
+        .sso_login(&callback.backend, &callback.identity, request.client_ip)
         .await?;
     Ok(cookies::with_cookie(
-        Cookie::Sso.unset(request.portal.channel),
+        Cookie::Sso.unset(request.portal.scheme),
         request.redirect_with_login(&token, &callback.next),
     ))
 }
@@ -120,7 +120,7 @@ pub(super) async fn sso_callback(request: PortalRequest) -> PortalResult {
 fn site(request: &PortalRequest) -> Site<'_> {
     Site {
         services: request.ops().services(),
-        channel: request.portal.channel,
+        scheme: request.portal.scheme,
         origin: None,
     }
 }
@@ -133,13 +133,13 @@ pub(super) async fn forgot_page(request: PortalRequest) -> PortalResult {
 ///
 /// The account is looked up in the background, so that the response time does not reveal whether it exists.
 pub(super) async fn request_reset(request: PortalRequest) -> PortalResult {
-    request.ops().check_reset_rate_limit(request.client)?;
+    request.ops().check_reset_rate_limit(request.client_ip)?;
     let ops = Arc::clone(&request.portal.ops);
     let host = request.host.clone();
-    let address = request.fields.get("address");
-    let client = request.client;
-    let send = async move { ops.send_reset_link(&host, &address, client).await };
-    request.portal.tasks.spawn(ops::on_behalf_of(client, send));
+    let jid = request.fields.get("address");
+    let client_ip = request.client_ip;
+    let send = async move { ops.send_reset_link(&host, &jid, client_ip).await };
+    request.portal.tasks.spawn(ops::charge_to_ip(client_ip, send));
     Ok(show_forgot(&request, true))
 }
 
@@ -147,7 +147,7 @@ fn show_forgot(request: &PortalRequest, is_sent: bool) -> Response {
     render_html(&ForgotPage {
         brand: request.brand(),
         host: &request.host,
-        is_offered: request.ops().is_reset_available(),
+        is_reset_available: request.ops().is_reset_available(),
         is_sent,
     })
 }

@@ -27,7 +27,7 @@ use ops::{OpsError, access::Token, accounts::Password};
 use tokio_util::task::TaskTracker;
 
 use crate::{
-    Channel,
+    Scheme,
     brand::Brand,
     cookies::{self, Cookie},
     error_page,
@@ -43,7 +43,7 @@ pub(crate) const PATH: &str = "/account";
 #[derive(Clone)]
 struct Portal {
     ops: Arc<SelfService>,
-    channel: Channel,
+    scheme: Scheme,
     /// Tracks in-flight requests.
     tasks: TaskTracker,
 }
@@ -52,7 +52,7 @@ struct Portal {
 struct PortalRequest {
     portal: Portal,
     parts: Parts,
-    client: IpAddr,
+    client_ip: IpAddr,
     /// The virtual host that corresponds to the requested hostname.
     host: String,
     /// The form fields or, for a GET request, the query parameters.
@@ -61,54 +61,54 @@ struct PortalRequest {
 
 type PortalResult = Result<Response, OpsError>;
 
-/// Builds the account portal's router for the public HTTP listeners. It relies on [`invite_pages`] serving the shared
+/// Builds the account portal's router for the public HTTP listeners. It relies on [`invite_router`] serving the shared
 /// assets on the same origin.
 ///
 /// Each request runs in a task that is spawned on `tasks`. Wait for these to finish before closing the database.
 ///
-/// [`invite_pages`]: crate::invite_pages
-pub fn account_pages(ops: Arc<SelfService>, channel: Channel, tasks: &TaskTracker) -> Router {
+/// [`invite_router`]: crate::invite_router
+pub fn portal_router(ops: Arc<SelfService>, scheme: Scheme, tasks: &TaskTracker) -> Router {
     Router::new()
         .route(PATH, page(account::page))
         .route("/account/", page(account::page))
         .route("/account/login", form(login::log_in))
         .route("/account/ticket", form(login::redeem_ticket))
-        .route("/account/logout", user_form(login::log_out))
+        .route("/account/logout", authenticated_form(login::log_out))
         .route(
             "/account/forgot",
             page(login::forgot_page).merge(form(login::request_reset)),
         )
-        .route("/account/devices", user_form(account::add_device))
-        .route("/account/devices/end", user_form(account::revoke_device))
-        .route("/account/password", user_form(account::change_password))
-        .route("/account/mail", user_form(account::set_recovery_address))
+        .route("/account/devices", authenticated_form(account::add_device))
+        .route("/account/devices/end", authenticated_form(account::revoke_device))
+        .route("/account/password", authenticated_form(account::change_password))
+        .route("/account/mail", authenticated_form(account::set_recovery_address))
         .route(CONFIRMATION_PATH, page(recovery::page).merge(form(recovery::confirm)))
-        .route("/account/export", user_form(account::export))
+        .route("/account/export", authenticated_form(account::export))
         .route(sso::PATH, page(login::start_sso))
         .route(sso::CALLBACK, page(login::sso_callback))
-        .route_layer(from_fn_with_state(channel, check))
-        .route_layer(from_fn_with_state(channel, language::set_language))
+        .route_layer(from_fn_with_state(scheme, validate_request))
+        .route_layer(from_fn_with_state(scheme, language::set_language))
         .with_state(Portal {
             ops,
-            channel,
+            scheme,
             tasks: tasks.clone(),
         })
 }
 
 /// Middleware that validates a request and adds security headers to the response.
-pub(crate) async fn check(State(channel): State<Channel>, request: Request, next: Next) -> Response {
-    request_checks::serve_public(channel, error_page::without_layout, request, next).await
+pub(crate) async fn validate_request(State(scheme): State<Scheme>, request: Request, next: Next) -> Response {
+    request_checks::serve_public(scheme, error_page::without_layout, request, next).await
 }
 
 /// Returns the logged-in user, or `None` if there is no valid login cookie or the portal is disabled.
 pub(crate) async fn user(
     ops: &SelfService,
-    channel: Channel,
+    scheme: Scheme,
     headers: &HeaderMap,
-    client: IpAddr,
+    client_ip: IpAddr,
 ) -> Result<Option<User>, OpsError> {
-    match Cookie::User.read(headers, channel).and_then(Token::parse) {
-        Some(token) if ops.is_enabled() => ops.find(token, client).await,
+    match Cookie::User.read(headers, scheme).and_then(Token::parse) {
+        Some(token) if ops.is_enabled() => ops.find(token, client_ip).await,
         _ => Ok(None),
     }
 }
@@ -124,7 +124,7 @@ fn form<F: Future<Output = PortalResult> + Send + 'static>(handler: fn(PortalReq
 }
 
 /// Builds a POST route that requires a login and a matching CSRF token.
-fn user_form<F: Future<Output = PortalResult> + Send + 'static>(
+fn authenticated_form<F: Future<Output = PortalResult> + Send + 'static>(
     handler: fn(PortalRequest, User) -> F,
 ) -> MethodRouter<Portal> {
     let checked_handler = move |request: PortalRequest| async move {
@@ -154,7 +154,9 @@ impl Portal {
         if !self.ops.is_enabled() {
             return error_page::without_layout(StatusCode::NOT_FOUND, t("Page not found."));
         }
-        let Some(client) = request_checks::client_ip(&request).filter(|client| self.ops.is_ip_allowed(*client)) else {
+        let Some(client_ip) =
+            request_checks::client_ip(&request).filter(|client_ip| self.ops.is_ip_allowed(*client_ip))
+        else {
             return error_page::without_layout(
                 StatusCode::FORBIDDEN,
                 t("Logging in from your network is not allowed."),
@@ -177,11 +179,11 @@ impl Portal {
         let work = handler(PortalRequest {
             portal: self,
             parts,
-            client,
+            client_ip,
             host,
             fields,
         });
-        let work = ops::on_behalf_of(client, language::Locale::current().scope(work));
+        let work = ops::charge_to_ip(client_ip, language::Locale::current().scope(work));
         match tasks.spawn(work).await {
             Ok(Ok(response)) => response,
             Ok(Err(error)) => error_page::without_layout(error_page::status(&error), &error_text(&error)),
@@ -198,7 +200,7 @@ impl PortalRequest {
     }
 
     async fn user(&self) -> Result<Option<User>, OpsError> {
-        user(self.ops(), self.portal.channel, &self.parts.headers, self.client).await
+        user(self.ops(), self.portal.scheme, &self.parts.headers, self.client_ip).await
     }
 
     /// Returns the branding for the requested host.
@@ -218,7 +220,7 @@ impl PortalRequest {
     /// Sets the login cookie and redirects to `path`.
     fn redirect_with_login(&self, token: &Token, path: &str) -> Response {
         cookies::with_cookie(
-            Cookie::User.set(&token.reveal(), self.portal.channel),
+            Cookie::User.set(&token.reveal(), self.portal.scheme),
             Redirect::to(path).into_response(),
         )
     }

@@ -27,13 +27,13 @@ pub(super) async fn confirm(request: PortalRequest) -> PortalResult {
 
 async fn respond(request: &PortalRequest, is_submitted: bool) -> PortalResult {
     let token = request.fields.raw("token");
-    let pending = request.ops().pending_recovery_address(token, request.client).await?;
+    let pending = request.ops().pending_recovery_address(token, request.client_ip).await?;
     let mut error: Option<OpsError> = None;
     if is_submitted {
         let password = request.password("present");
         error = request
             .ops()
-            .confirm_recovery_address(token, &password, request.client)
+            .confirm_recovery_address(token, &password, request.client_ip)
             .await
             .err();
     }

@@ -123,16 +123,19 @@ pub struct ImportResult {
     /// Number of accounts that already existed and were left unchanged.
     pub existing: u64,
     /// JIDs of the first 20 accounts that already existed.
-    pub existing_named: Vec<String>,
+    #[serde(rename = "existing_named")]
+    pub existing_jids: Vec<String>,
     /// JIDs of accounts created without a password. Their users cannot log in until one is set.
     pub without_password: Vec<String>,
     /// Number of accounts created with only SCRAM-SHA-1 keys. Many clients cannot log in to these accounts until the
     /// host is added to the property `sasl.scram_sha_1_hosts`.
     pub sha_1_only: u64,
     /// Accounts that were rejected.
-    pub refused: Vec<RefusedAccount>,
+    #[serde(rename = "refused")]
+    pub rejected: Vec<RejectedAccount>,
     /// Data omitted from the created accounts.
-    pub left_out: Vec<OmittedData>,
+    #[serde(rename = "left_out")]
+    pub omitted: Vec<OmittedData>,
 }
 
 /// Data omitted from an imported account.
@@ -147,7 +150,8 @@ pub struct OmittedData {
 
 /// An account that the import rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct RefusedAccount {
+#[schema(as = RefusedAccount)]
+pub struct RejectedAccount {
     /// The account's JID, as given in the input.
     pub jid: String,
     /// Reason for the rejection.
@@ -189,8 +193,8 @@ impl ImportResult {
     /// Counts a pre-existing account, and lists its JID unless the list is full.
     fn add_existing(&mut self, jid: &str) {
         self.existing += 1;
-        if self.existing_named.len() < MAX_LISTED_EXISTING_ACCOUNTS {
-            self.existing_named.push(jid.to_owned());
+        if self.existing_jids.len() < MAX_LISTED_EXISTING_ACCOUNTS {
+            self.existing_jids.push(jid.to_owned());
         }
     }
 }
@@ -272,7 +276,7 @@ impl Importer<'_> {
                 }
                 Ok(None) => summary.add_existing(&record.jid),
                 Err(OpsError::Storage(error)) => return Err(OpsError::Storage(error)),
-                Err(error) => summary.refused.push(RefusedAccount {
+                Err(error) => summary.rejected.push(RejectedAccount {
                     jid: record.jid.clone(),
                     reason: error.text(),
                 }),

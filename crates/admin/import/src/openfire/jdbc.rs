@@ -54,12 +54,12 @@ pub(crate) fn to_url(jdbc: &str, user: &str, password: &str) -> Result<(String, 
     match scheme {
         "postgres" => url
             .query_pairs_mut()
-            .append_pair("sslmode", postgres_mode(parameter))
+            .append_pair("sslmode", postgres_ssl_mode(parameter))
             .extend_pairs(parameter("sslrootcert").map(|file| ("sslrootcert", file)))
             .finish(),
         _ => url
             .query_pairs_mut()
-            .append_pair("ssl-mode", &mysql_mode(parameter))
+            .append_pair("ssl-mode", &mysql_ssl_mode(parameter))
             .finish(),
     };
     url.set_username(parameter("user").unwrap_or(user))
@@ -68,7 +68,7 @@ pub(crate) fn to_url(jdbc: &str, user: &str, password: &str) -> Result<(String, 
 }
 
 /// Derives the PostgreSQL `sslmode` from the JDBC parameters. As in the JDBC driver, TLS is optional by default.
-fn postgres_mode<'a>(parameter: impl Fn(&str) -> Option<&'a str>) -> &'a str {
+fn postgres_ssl_mode<'a>(parameter: impl Fn(&str) -> Option<&'a str>) -> &'a str {
     let skips_verification = parameter("sslfactory").is_some_and(|class| class.ends_with("NonValidatingFactory"));
     match (parameter("sslmode"), is_true(parameter("ssl"))) {
         (Some(mode), _) => mode,
@@ -80,7 +80,7 @@ fn postgres_mode<'a>(parameter: impl Fn(&str) -> Option<&'a str>) -> &'a str {
 
 /// Derives the MySQL `ssl-mode` from the JDBC parameters. The MySQL and MariaDB drivers use different names for the
 /// modes.
-fn mysql_mode<'a>(parameter: impl Fn(&str) -> Option<&'a str>) -> String {
+fn mysql_ssl_mode<'a>(parameter: impl Fn(&str) -> Option<&'a str>) -> String {
     let mode = parameter("sslmode").map(str::to_lowercase);
     let mode = match mode.as_deref() {
         Some("disable") => "disabled",

@@ -17,9 +17,9 @@ pub(crate) struct JidMapper {
     /// Openfire's domains, excluding any that equals `host`.
     old_domains: Vec<String>,
     /// Subdomains of Openfire's services. Any other subdomain may belong to a remote server and is not rewritten.
-    services: Vec<String>,
-    /// The subset of `services` that are MUC services.
-    room_services: Vec<String>,
+    service_subdomains: Vec<String>,
+    /// The subset of `service_subdomains` that are MUC services.
+    muc_subdomains: Vec<String>,
 }
 
 impl JidMapper {
@@ -48,10 +48,10 @@ impl JidMapper {
                     .collect(),
             )
         };
-        let room_services = subdomains("ofmucservice")?;
+        let muc_subdomains = subdomains("ofmucservice")?;
         let pubsub = properties.get("xmpp.pubsub.service").unwrap_or("pubsub");
-        let services = [
-            room_services.clone(),
+        let service_subdomains = [
+            muc_subdomains.clone(),
             subdomains("ofextcomponentconf")?,
             vec![pubsub.to_owned()],
         ]
@@ -59,8 +59,8 @@ impl JidMapper {
         Ok(Self {
             host,
             old_domains,
-            services,
-            room_services,
+            service_subdomains,
+            muc_subdomains,
         })
     }
 
@@ -83,7 +83,7 @@ impl JidMapper {
                 .find_map(|old| match domain.to_lowercase().strip_suffix(old.as_str())? {
                     "" => Some(self.host.clone()),
                     sub => self
-                        .services
+                        .service_subdomains
                         .iter()
                         .any(|service| sub.strip_suffix('.') == Some(service))
                         .then(|| format!("{sub}{}", self.host)),
@@ -112,7 +112,7 @@ impl JidMapper {
     /// Returns the subdomain if `jid` belongs to one of Openfire's services.
     pub(crate) fn service_subdomain<'a>(&self, jid: &'a Jid) -> Option<&'a str> {
         let subdomain = jid.domain().strip_suffix(&self.host)?.strip_suffix('.')?;
-        self.services
+        self.service_subdomains
             .iter()
             .any(|service| service == subdomain)
             .then_some(subdomain)
@@ -123,7 +123,7 @@ impl JidMapper {
         jid.local().is_some()
             && self
                 .service_subdomain(jid)
-                .is_some_and(|subdomain| self.room_services.iter().any(|muc| muc == subdomain))
+                .is_some_and(|subdomain| self.muc_subdomains.iter().any(|muc| muc == subdomain))
     }
 
     /// Rewrites the JIDs in `element` to the new domain, leaving user-written text untouched.
@@ -171,8 +171,8 @@ mod tests {
         let jids = JidMapper {
             host: "new.example".to_owned(),
             old_domains: vec!["127.0.0.1".to_owned(), "chat_1".to_owned()],
-            services: vec!["conference".to_owned()],
-            room_services: Vec::new(),
+            service_subdomains: vec!["conference".to_owned()],
+            muc_subdomains: Vec::new(),
         };
         for (old, new) in [
             ("Ann@127.0.0.1/a@b", "ann@new.example/a@b"),

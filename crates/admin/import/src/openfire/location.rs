@@ -12,12 +12,13 @@ use storage::ForeignDatabase;
 
 use crate::{
     openfire::{
-        Options, Progress, blocking,
+        Options, Progress,
         dump::{self, Lobs, read_error},
         jdbc,
         properties::XmlProperties,
-        security::Security,
-        tables::{Collector, Tables},
+        run_blocking,
+        security::SecurityConfig,
+        tables::{TableCollector, Tables},
     },
     xep0227::{LenientXml, parse_leniently},
 };
@@ -32,10 +33,10 @@ const EMBEDDED_DB_DIRS: [&str; 3] = ["embedded-db", ".", "../embedded-db"];
 const AUDIT_SEQUENCE: i64 = 25;
 
 /// Openfire's database and files.
-pub(crate) struct Location {
+pub(crate) struct SourceLocation {
     database: Database,
     /// Path to `security.xml`, if found.
-    pub(crate) security: Option<PathBuf>,
+    pub(crate) security_path: Option<PathBuf>,
     /// The values in `openfire.xml`.
     pub(crate) xml_properties: XmlProperties,
     /// Names of the installed plugins. Empty if the plugin directory is unknown.
@@ -50,7 +51,7 @@ enum Database {
     Configured,
 }
 
-impl Location {
+impl SourceLocation {
     pub(crate) fn find(options: &Options) -> Result<Self, Text> {
         let source = options.source.trim();
         let path = Path::new(options.source.trim());
@@ -111,7 +112,7 @@ impl Location {
         });
         Ok(Self {
             database,
-            security: explicit_security.or_else(|| find(CONFIG_DIRS, "security.xml")),
+            security_path: explicit_security.or_else(|| find(CONFIG_DIRS, "security.xml")),
             xml_properties,
             plugins: plugins
                 .filter_map(|path| Some(path.file_stem()?.to_string_lossy().to_lowercase()))
@@ -121,12 +122,16 @@ impl Location {
 
     /// Copies Openfire's tables to temporary files. If Openfire appears to be still running, also returns a message
     /// that describes the evidence.
-    pub(crate) async fn read(&self, security: &Security, progress: &Progress) -> Result<(Tables, Option<Text>), Text> {
+    pub(crate) async fn read(
+        &self,
+        security: &SecurityConfig,
+        progress: &Progress,
+    ) -> Result<(Tables, Option<Text>), Text> {
         let (url, password) = match &self.database {
             Database::File(path) => {
                 let path = path.clone();
                 let progress = progress.clone();
-                return blocking(move || read_file(&path, &progress)).await;
+                return run_blocking(move || read_file(&path, &progress)).await;
             }
             Database::Url(url) if url.starts_with("jdbc:") => jdbc::to_url(url, "", "")?,
             Database::Url(url) => (url.clone(), String::new()),
@@ -140,25 +145,30 @@ impl Location {
         };
 
         progress.begin(StaticText("reading Openfire's database"), 0);
-        let mut tables = Collector::default();
+        let mut tables = TableCollector::default();
         let address = jdbc::redact(&url);
         // `read_tables` returns the number of other connections to the database.
-        let others = async { ForeignDatabase::new(&url, &password)?.read_tables(&mut tables).await };
-        let others = others.await.map_err(|reason| {
+        let read = async { ForeignDatabase::new(&url, &password)?.read_tables(&mut tables).await };
+        let other_connections = read.await.map_err(|reason| {
             text!(
                 "failed to read Openfire's database {address}: {reason}. Start it, or specify another URL, a dump, or \
                  the file embedded-db/openfire.script"
             )
         })?;
-        let evidence = (others > 0).then(|| text!("its database has other connections ({others})"));
+        let evidence = (other_connections > 0).then(|| {
+            text!(
+                "its database has other connections ({others})",
+                others = other_connections
+            )
+        });
         Ok((tables.finish()?, evidence))
     }
 }
 
 /// Reads a dump, or an embedded (HSQLDB) database together with its transaction log and large objects. Returns the same
-/// pair as `Location::read`.
+/// pair as `SourceLocation::read`.
 fn read_file(path: &Path, progress: &Progress) -> Result<(Tables, Option<Text>), Text> {
-    let mut tables = Collector::default();
+    let mut tables = TableCollector::default();
     let sibling = |extension| path.with_extension(extension);
     // `dump::read` returns whether the file is in HSQLDB format. Any other dump is self-contained.
     if !dump::read(path, &mut tables, progress)? {

@@ -13,7 +13,7 @@
 //! - `convert`: building records, with one module per kind of data
 //! - `rest`: XML bodies of the Openfire REST API
 //! - `transfer`: sending batches to the target
-//! - `report`, `plugins`: counts and notes for the operator
+//! - `report`, `plugins`: counts and warnings for the operator
 
 mod convert;
 mod dump;
@@ -35,13 +35,13 @@ use parking_lot::Mutex;
 
 use crate::records::{Batch, BatchOutcome};
 use jid_mapper::JidMapper;
-use location::Location;
+use location::SourceLocation;
 use properties::Properties;
-use security::Security;
+use security::SecurityConfig;
 use tables::Tables;
 
-pub use convert::Counterpart;
-pub use report::{Count, NoteGroup, Report};
+pub use convert::PropertyMapping;
+pub use report::{Count, Report, WarningGroup};
 pub use rest::{ReplaceVcard, parse_xml};
 
 /// Supported Openfire schema versions, covering releases 3.6 to 5.2.
@@ -100,10 +100,10 @@ pub struct Openfire(Arc<Snapshot>);
 pub(crate) struct Snapshot {
     options: Options,
     progress: Progress,
-    location: Location,
-    schema: i64,
+    location: SourceLocation,
+    schema_version: i64,
     tables: Tables,
-    security: Security,
+    security: SecurityConfig,
     properties: Properties,
     jids: JidMapper,
     /// Evidence that Openfire is still running, if any.
@@ -117,26 +117,26 @@ impl Openfire {
     /// Fails if the database is unreadable or corrupt, has an unsupported schema, or cannot be decrypted with the keys
     /// in `security.xml`. The message suggests a fix.
     pub async fn open(options: Options, progress: Progress) -> Result<Self, Text> {
-        let location = Location::find(&options)?;
-        let security = Security::read(location.security.as_deref())?;
+        let location = SourceLocation::find(&options)?;
+        let security = SecurityConfig::read(location.security_path.as_deref())?;
         let (tables, running_evidence) = location.read(&security, &progress).await?;
-        blocking(move || {
-            let schema = schema_version(&tables)?;
+        run_blocking(move || {
+            let schema_version = read_schema_version(&tables)?;
             let properties = Properties::read(&tables, &location.xml_properties, &security)?;
             let jids = JidMapper::new(&options, &properties, &tables)?;
-            let data = Snapshot {
+            let snapshot = Snapshot {
                 options,
                 progress,
                 location,
-                schema,
+                schema_version,
                 tables,
                 security,
                 properties,
                 jids,
                 running_evidence,
             };
-            convert::check_keys(&data)?;
-            Ok(Self(Arc::new(data)))
+            convert::check_decryption_keys(&snapshot)?;
+            Ok(Self(Arc::new(snapshot)))
         })
         .await
     }
@@ -158,10 +158,10 @@ impl Openfire {
         }
         match &self.0.running_evidence {
             None => Ok(()),
-            Some(sign) => Err(text!(
+            Some(evidence) => Err(text!(
                 "Openfire seems to be running: {sign}. It writes some data only at shutdown, so stop it and import \
                  again. If it has crashed, or to make an initial copy, add --while-running",
-                sign = sign.clone()
+                sign = evidence.clone()
             )),
         }
     }
@@ -202,7 +202,7 @@ impl Progress {
     }
 }
 
-fn schema_version(tables: &Tables) -> Result<i64, Text> {
+fn read_schema_version(tables: &Tables) -> Result<i64, Text> {
     let mut versions = tables.load_rows("ofversion")?.into_iter();
     match versions
         .find(|row| row.text("name") == "openfire")
@@ -224,7 +224,7 @@ fn schema_version(tables: &Tables) -> Result<i64, Text> {
 }
 
 /// Runs file I/O on the blocking thread pool. The work starts immediately, before the future is polled.
-fn blocking<T: Send + 'static>(
+fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Text> + Send + 'static,
 ) -> impl Future<Output = Result<T, Text>> {
     let task = tokio::task::spawn_blocking(work);

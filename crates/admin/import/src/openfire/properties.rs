@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use i18n::{Text, text};
 use protocol::Element;
 
-use crate::openfire::{security::Security, tables::Tables};
+use crate::openfire::{security::SecurityConfig, tables::Tables};
 
 /// The contents of `openfire.xml`, as a map from dotted element path to `(value, IV)`. The IV is `Some`, though
 /// possibly empty, exactly when the value is encrypted.
@@ -44,7 +44,7 @@ impl XmlProperties {
     }
 
     /// Returns a decrypted value, or an empty string if the property is missing.
-    pub(crate) fn get(&self, name: &str, security: &Security) -> Result<String, Text> {
+    pub(crate) fn get(&self, name: &str, security: &SecurityConfig) -> Result<String, Text> {
         match self.0.get(name) {
             Some((value, Some(iv))) => security
                 .decrypt(value, Some(iv))
@@ -55,7 +55,7 @@ impl XmlProperties {
 }
 
 impl Properties {
-    pub(crate) fn read(tables: &Tables, xml: &XmlProperties, security: &Security) -> Result<Self, Text> {
+    pub(crate) fn read(tables: &Tables, xml: &XmlProperties, security: &SecurityConfig) -> Result<Self, Text> {
         let is_system = |name: &&String| {
             ["provider.", "ldap.", "jdbc", "hybrid", "admin.", "database."]
                 .iter()
@@ -141,11 +141,11 @@ impl Properties {
         self.values.keys().chain(&self.undecryptable).map(String::as_str)
     }
 
-    /// Returns the unqualified names of the Java classes that provide Openfire's data for `subject` (`auth`, `user`,
+    /// Returns the unqualified names of the Java classes that provide Openfire's data for `subsystem` (`auth`, `user`,
     /// `group` and so on). A hybrid provider, which chains up to three others, is replaced by those providers.
-    pub(crate) fn providers(&self, subject: &str) -> Vec<&str> {
+    pub(crate) fn providers(&self, subsystem: &str) -> Vec<&str> {
         let class_name = |name: &str| self.get(name).and_then(|class| class.rsplit('.').next());
-        match class_name(&format!("provider.{subject}.className")) {
+        match class_name(&format!("provider.{subsystem}.className")) {
             None => vec!["Default"],
             Some(hybrid) if hybrid.starts_with("Hybrid") => {
                 // For example, `HybridAuthProvider` is configured by `hybridAuthProvider.primaryProvider.className`.
@@ -159,9 +159,9 @@ impl Properties {
         }
     }
 
-    /// Returns whether Openfire stores at least some of the data for `subject` in its own tables.
-    pub(crate) fn uses_default_provider(&self, subject: &str) -> bool {
-        self.providers(subject)
+    /// Returns whether Openfire stores at least some of the data for `subsystem` in its own tables.
+    pub(crate) fn uses_default_provider(&self, subsystem: &str) -> bool {
+        self.providers(subsystem)
             .iter()
             .any(|provider| provider.starts_with("Default"))
     }

@@ -27,11 +27,11 @@ impl Operation for ReplaceVcard {
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let target = cx.writable_account(&self.jid).await?;
-        let card = parse_leniently(self.xml.as_deref().unwrap_or("<vCard/>"), ns::VCARD).ok();
-        let card = card.filter(|(card, _)| card.is("vCard", ns::VCARD));
-        let (card, _) = card.ok_or_else(|| OpsError::InvalidInput(text!("this is not an XEP-0054 vCard")))?;
+        let vcard = parse_leniently(self.xml.as_deref().unwrap_or("<vCard/>"), ns::VCARD).ok();
+        let vcard = vcard.filter(|(vcard, _)| vcard.is("vCard", ns::VCARD));
+        let (vcard, _) = vcard.ok_or_else(|| OpsError::InvalidInput(text!("this is not an XEP-0054 vCard")))?;
         cx.sessions
-            .request_as_account(&target.jid, target.account.id, card)
+            .request_as_account(&target.jid, target.account.id, vcard)
             .await
     }
 }

@@ -43,7 +43,7 @@ pub(crate) struct Tables {
 
 /// Collects tables from a dump or a database server, either of which may contain several databases or schemas.
 #[derive(Default)]
-pub(crate) struct Collector {
+pub(crate) struct TableCollector {
     /// Keyed by schema and table name, with the original case preserved.
     tables: BTreeMap<(String, String), Table>,
     /// Table name and line number of each row that failed to parse.
@@ -79,18 +79,18 @@ pub(crate) struct Row {
 /// reported as orphans.
 pub(crate) struct Index<'a> {
     table: Option<&'a Table>,
-    /// Sorted `(key hash, row offset, row length, is_taken)` tuples.
+    /// Sorted `(key hash, row offset, row length, is_claimed)` tuples.
     entries: Vec<(u64, u64, u32, bool)>,
 }
 
 /// Returns whether the import needs the table `name`.
-pub(crate) fn is_wanted(name: &str) -> bool {
+pub(crate) fn is_required_table(name: &str) -> bool {
     REQUIRED_TABLES
         .split_whitespace()
         .any(|wanted| wanted.eq_ignore_ascii_case(name))
 }
 
-impl Collector {
+impl TableCollector {
     pub(crate) fn table(&mut self, schema: &str, name: &str) -> &mut Table {
         self.tables.entry((schema.to_owned(), name.to_owned())).or_default()
     }
@@ -137,9 +137,9 @@ impl Collector {
     }
 }
 
-impl storage::TableReader for Collector {
+impl storage::TableReader for TableCollector {
     fn wants(&self, table: &str) -> bool {
-        is_wanted(table)
+        is_required_table(table)
     }
 
     fn table(&mut self, schema: &str, name: &str, columns: &[&str]) -> Result<(), Text> {
@@ -183,7 +183,7 @@ impl Table {
     pub(crate) fn add<'a>(&mut self, line: u64, values: impl Iterator<Item = Option<&'a [u8]>>) -> Result<(), Text> {
         let mut row = [&[0; 4][..], &line.to_le_bytes()].concat();
         for value in values {
-            let text = value.map(as_text);
+            let text = value.map(decode_text);
             let length = text
                 .as_ref()
                 .map_or(NULL_LENGTH, |text| u32::try_from(text.len()).unwrap_or(NULL_LENGTH));
@@ -206,7 +206,7 @@ impl Table {
     pub(crate) fn delete(&mut self, columns: Vec<String>, values: &[Option<Vec<u8>>]) {
         let values: Vec<_> = values
             .iter()
-            .map(|value| as_text(value.as_deref().unwrap_or_default()))
+            .map(|value| decode_text(value.as_deref().unwrap_or_default()))
             .collect();
         self.deletions.0 = columns;
         self.deletions
@@ -305,24 +305,24 @@ impl Tables {
 
 impl Index<'_> {
     /// Returns the rows for `key` in table order, and marks them as claimed.
-    pub(crate) fn take(&mut self, key: &str) -> Result<Vec<Row>, Text> {
+    pub(crate) fn claim(&mut self, key: &str) -> Result<Vec<Row>, Text> {
         let Some(table) = self.table else { return Ok(Vec::new()) };
         let key = hash([key]);
         let first = self.entries.partition_point(|(other, ..)| *other < key);
         let matching = self.entries[first..].iter_mut().take_while(|(other, ..)| *other == key);
-        let read = |(_, offset, length, is_taken): &mut (u64, u64, u32, bool)| {
-            *is_taken = true;
+        let read = |(_, offset, length, is_claimed): &mut (u64, u64, u32, bool)| {
+            *is_claimed = true;
             Ok(table.row(*offset, table.read(*offset, *length as usize)?))
         };
         matching.map(read).collect()
     }
 
-    /// Yields the rows that were never claimed with `take`.
+    /// Yields the rows that were never returned by `claim`.
     pub(crate) fn unclaimed(&self) -> impl Iterator<Item = Result<Row, Text>> {
         let remaining = self
             .entries
             .iter()
-            .filter(|(.., is_taken)| !is_taken)
+            .filter(|(.., is_claimed)| !is_claimed)
             .zip(self.table.into_iter().cycle());
         remaining.map(|((_, offset, length, _), table)| Ok(table.row(*offset, table.read(*offset, *length as usize)?)))
     }
@@ -386,7 +386,7 @@ impl Row {
 }
 
 /// Decodes a value as UTF-8, falling back to MySQL's `latin1` (Windows-1252).
-fn as_text(value: &[u8]) -> Cow<'_, str> {
+fn decode_text(value: &[u8]) -> Cow<'_, str> {
     str::from_utf8(value).map_or_else(
         |_| encoding_rs::WINDOWS_1252.decode_without_bom_handling(value).0,
         Cow::Borrowed,

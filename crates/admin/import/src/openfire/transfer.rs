@@ -3,6 +3,9 @@
 //!
 //! Messages are tracked per day rather than individually. Once all messages from one day are stored, a *day marker*
 //! (`RecordKind::ArchiveDayMarker`) is stored as well, so that a later import can skip that day.
+//!
+//! An *archive owner* is the account or room that a message archive belongs to. It is unrelated to the `owner`
+//! affiliation.
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
@@ -13,8 +16,8 @@ use i18n::{Text, text};
 use tokio::sync::mpsc;
 
 use crate::{
-    openfire::{Openfire, Report, Target, blocking, convert, plugins},
-    records::{ArchivedMessage, Batch, BatchOutcome, Category, Note, Record, RecordKind, RecordPart},
+    openfire::{Openfire, Report, Target, convert, plugins, run_blocking},
+    records::{ArchivedMessage, Batch, BatchOutcome, Category, ItemWarning, Record, RecordKind, RecordPart},
 };
 
 /// Maximum number of day markers per batch.
@@ -27,21 +30,21 @@ pub(crate) struct ConvertedBatch {
     pub(crate) messages: Vec<(Category, ArchivedMessage)>,
     /// Markers for the days whose messages have all been sent, as `(days since the Unix epoch, marker)`.
     pub(crate) day_markers: Vec<(i64, Record)>,
-    /// Notes on data that the converter skipped or altered.
-    pub(crate) notes: Vec<Note>,
+    /// Warnings about data that the converter skipped or altered.
+    pub(crate) item_warnings: Vec<ItemWarning>,
     /// Number of messages per category that an earlier import already stored.
-    pub(crate) unchanged: Vec<(Category, u64)>,
-    /// Notices that concern the server as a whole.
-    pub(crate) remarks: Vec<Text>,
+    pub(crate) unchanged_message_counts: Vec<(Category, u64)>,
+    /// Warnings that concern the server as a whole.
+    pub(crate) server_warnings: Vec<Text>,
 }
 
 struct Transfer<'a, T> {
     target: &'a mut T,
     report: Report,
     /// Database IDs of the accounts and rooms whose archives can be written to, keyed by record kind and name.
-    owners: HashMap<(RecordKind, String), i64>,
+    archive_owner_ids: HashMap<(RecordKind, String), i64>,
     /// Accounts and rooms that the target rejected.
-    rejected_owners: HashSet<(RecordKind, String)>,
+    rejected_archive_owners: HashSet<(RecordKind, String)>,
     rooms_to_reload: BTreeSet<String>,
     /// Records that an earlier import stored. If the target now rejects one of them, the record has since been deleted
     /// in Hearth, so there is no point in retrying its messages.
@@ -68,27 +71,27 @@ impl Openfire {
         let mut transfer = Transfer {
             target,
             report: self.empty_report(is_dry_run)?,
-            owners: HashMap::new(),
-            rejected_owners: HashSet::new(),
+            archive_owner_ids: HashMap::new(),
+            rejected_archive_owners: HashSet::new(),
             rooms_to_reload: BTreeSet::new(),
             previously_imported: HashSet::new(),
             incomplete_days: HashSet::new(),
             is_incomplete: self.0.is_incomplete(),
         };
-        let old_server_description = Some(self.0.options.redacted_source());
+        let source_description = Some(self.0.options.redacted_source());
         let previously_imported = transfer
             .store(Batch {
-                old_server_description,
+                source_description,
                 ..Batch::default()
             })
             .await?
             .previously_imported;
 
         let (sender, mut receiver) = mpsc::channel(1);
-        let data = Arc::clone(&self.0);
+        let snapshot = Arc::clone(&self.0);
         let previously_imported: HashSet<_> = previously_imported.into_iter().collect();
         transfer.previously_imported.clone_from(&previously_imported);
-        let converter = blocking(move || convert::run(&data, previously_imported, sender));
+        let converter = run_blocking(move || convert::run(&snapshot, previously_imported, sender));
         while let Some(converted) = receiver.recv().await {
             transfer.send_batch(converted).await?;
         }
@@ -105,8 +108,8 @@ impl Openfire {
         }
         transfer
             .report
-            .notes
-            .sort_by_key(|group| (!group.is_loss, group.category));
+            .item_warnings
+            .sort_by_key(|group| (!group.is_skipped, group.category));
         Ok(transfer.report)
     }
 
@@ -117,14 +120,18 @@ impl Openfire {
             .map(|row| row.text("name").to_lowercase())
             .chain(self.0.location.plugins.clone());
         let plugins = plugins.filter(|name| !["openfire", "wildfire", "admin"].contains(&name.as_str()));
-        let running = self.0.running_evidence.iter().cloned();
-        let running =
-            running.map(|sign| text!("Openfire seems to be running: {sign}. Import again after it has stopped."));
+        let running_evidence = self.0.running_evidence.iter().cloned();
+        let running_warnings = running_evidence.map(|evidence| {
+            text!(
+                "Openfire seems to be running: {sign}. Import again after it has stopped.",
+                sign = evidence
+            )
+        });
         Ok(Report {
-            is_rehearsal: is_dry_run,
+            is_dry_run,
             host: self.host().to_owned(),
-            schema: self.0.schema,
-            remarks: running.collect(),
+            schema_version: self.0.schema_version,
+            server_warnings: running_warnings.collect(),
             plugins: plugins
                 .map(|name| (name.clone(), plugins::migration_note(&name)))
                 .collect(),
@@ -140,16 +147,16 @@ impl<T: Target> Transfer<'_, T> {
             mut records,
             messages,
             day_markers,
-            notes,
-            unchanged,
-            remarks,
+            item_warnings,
+            unchanged_message_counts,
+            server_warnings,
         } = converted;
-        self.report.remarks.extend(remarks);
-        for note in notes {
-            self.report.count_mut(note.category).found += u64::from(note.is_skipped);
-            self.report.add_note(note);
+        self.report.server_warnings.extend(server_warnings);
+        for warning in item_warnings {
+            self.report.count_mut(warning.category).found += u64::from(warning.is_skipped);
+            self.report.add_item_warning(warning);
         }
-        for (category, total) in unchanged {
+        for (category, total) in unchanged_message_counts {
             let count = self.report.count_mut(category);
             count.found += total;
             count.unchanged += total;
@@ -162,25 +169,26 @@ impl<T: Target> Transfer<'_, T> {
             self.drop_rejected_grants(record);
         }
         if !records.is_empty() {
-            let names: Vec<_> = records
+            let record_keys: Vec<_> = records
                 .iter()
                 .map(|record| (record.kind, record.name.clone()))
                 .collect();
-            let owners = self
+            let accepted = self
                 .store(Batch {
                     records,
                     ..Batch::default()
                 })
                 .await?
                 .archive_owners;
-            self.owners
-                .extend(owners.into_iter().map(|(kind, name, id)| ((kind, name), id)));
-            let is_owner = |(kind, _): &&(RecordKind, String)| matches!(kind, RecordKind::Account | RecordKind::Room);
-            self.rejected_owners.extend(
-                names
+            self.archive_owner_ids
+                .extend(accepted.into_iter().map(|(kind, name, id)| ((kind, name), id)));
+            let has_archive =
+                |(kind, _): &&(RecordKind, String)| matches!(kind, RecordKind::Account | RecordKind::Room);
+            self.rejected_archive_owners.extend(
+                record_keys
                     .iter()
-                    .filter(is_owner)
-                    .filter(|owner| !self.owners.contains_key(*owner))
+                    .filter(has_archive)
+                    .filter(|owner| !self.archive_owner_ids.contains_key(*owner))
                     .cloned(),
             );
         }
@@ -203,7 +211,7 @@ impl<T: Target> Transfer<'_, T> {
     /// belong to a different user, who must not inherit the access. Bans are kept.
     fn drop_rejected_grants(&mut self, record: &mut Record) {
         for part in std::mem::take(&mut record.parts) {
-            let holder = match &part {
+            let grantee = match &part {
                 RecordPart::RoomAffiliation { jid, affiliation, .. }
                 | RecordPart::PubsubAffiliation { jid, affiliation, .. } => {
                     if affiliation == "outcast" {
@@ -215,14 +223,17 @@ impl<T: Target> Transfer<'_, T> {
                 RecordPart::PubsubSubscription { jid, .. } => Some(jid),
                 _ => None,
             };
-            let holder = holder.and_then(|jid| jid.split('/').next()?.split_once('@'));
-            let is_rejected = holder.is_some_and(|(name, domain)| {
-                domain == self.report.host && self.rejected_owners.contains(&(RecordKind::Account, name.to_owned()))
+            let grantee = grantee.and_then(|jid| jid.split('/').next()?.split_once('@'));
+            let is_rejected = grantee.is_some_and(|(name, domain)| {
+                domain == self.report.host
+                    && self
+                        .rejected_archive_owners
+                        .contains(&(RecordKind::Account, name.to_owned()))
             });
             if is_rejected {
                 let (category, key) = part.key();
                 let reason = text!("the account was skipped, or was deleted in Hearth");
-                self.report.add_note(Note {
+                self.report.add_item_warning(ItemWarning {
                     category,
                     is_skipped: true,
                     reason,
@@ -235,26 +246,26 @@ impl<T: Target> Transfer<'_, T> {
     }
 
     async fn send_messages(&mut self, converted: Vec<(Category, ArchivedMessage)>) -> Result<(), Text> {
-        let mut categories = Vec::new();
+        let mut message_info = Vec::new();
         let mut messages = Vec::new();
         for (category, mut message) in converted {
             self.report.count_mut(category).found += 1;
-            if let Some(missing) = self.resolve_owners(&mut message)
+            if let Some(missing_owner) = self.resolve_archive_owners(&mut message)
                 && message.copies.is_empty()
             {
                 let reason = text!("the account or room does not exist or was skipped");
-                self.report.add_note(Note {
+                self.report.add_item_warning(ItemWarning {
                     category,
                     is_skipped: true,
                     reason,
-                    location: missing,
+                    location: missing_owner,
                 });
                 continue;
             }
-            let rooms = message.copies.iter().filter_map(|copy| copy.owner.as_ref());
-            categories.push((
+            let archive_owners = message.copies.iter().filter_map(|copy| copy.owner.as_ref());
+            message_info.push((
                 category,
-                rooms
+                archive_owners
                     .filter(|(kind, _)| *kind == RecordKind::Room)
                     .map(|(_, name)| name.clone())
                     .next(),
@@ -262,7 +273,7 @@ impl<T: Target> Transfer<'_, T> {
             messages.push(message);
         }
 
-        let is_new = match self.report.is_rehearsal || messages.is_empty() {
+        let inserted = match self.report.is_dry_run || messages.is_empty() {
             true => vec![true; messages.len()],
             false => {
                 self.store(Batch {
@@ -270,13 +281,13 @@ impl<T: Target> Transfer<'_, T> {
                     ..Batch::default()
                 })
                 .await?
-                .is_message_new
+                .messages_inserted
             }
         };
-        for ((category, room), is_new) in categories.into_iter().zip(is_new) {
+        for ((category, room), is_new) in message_info.into_iter().zip(inserted) {
             let count = self.report.count_mut(category);
             *(if is_new { &mut count.new } else { &mut count.unchanged }) += 1;
-            if is_new && !self.report.is_rehearsal {
+            if is_new && !self.report.is_dry_run {
                 self.rooms_to_reload.extend(room);
             }
         }
@@ -285,26 +296,26 @@ impl<T: Target> Transfer<'_, T> {
 
     /// Fills in the owner ID for each copy of a message, and drops the copies whose owner is missing. Returns the name
     /// of a missing owner, if any.
-    fn resolve_owners(&mut self, message: &mut ArchivedMessage) -> Option<String> {
-        let mut missing = None;
+    fn resolve_archive_owners(&mut self, message: &mut ArchivedMessage) -> Option<String> {
+        let mut missing_owner = None;
         message.copies.retain_mut(|copy| {
             let Some(owner) = &copy.owner else { return true };
-            match self.owners.get(owner) {
+            match self.archive_owner_ids.get(owner) {
                 Some(id) => copy.owner_id = *id,
-                None => missing = Some(owner.1.clone()),
+                None => missing_owner = Some(owner.1.clone()),
             }
-            if self.rejected_owners.contains(owner) && !self.previously_imported.contains(owner) {
+            if self.rejected_archive_owners.contains(owner) && !self.previously_imported.contains(owner) {
                 self.incomplete_days.insert(convert::day_for_message_id(message.id));
             }
-            self.owners.contains_key(owner)
+            self.archive_owner_ids.contains_key(owner)
         });
-        missing
+        missing_owner
     }
 
     async fn store(&mut self, batch: Batch) -> Result<BatchOutcome, Text> {
         let host = self.report.host.clone();
-        let is_dry_run = self.report.is_rehearsal;
-        let stored = self
+        let is_dry_run = self.report.is_dry_run;
+        let result = self
             .target
             .store(&Batch {
                 host,
@@ -313,7 +324,7 @@ impl<T: Target> Transfer<'_, T> {
                 ..batch
             })
             .await;
-        let mut outcome = stored.map_err(|reason| match is_dry_run {
+        let mut outcome = result.map_err(|reason| match is_dry_run {
             true => reason,
             false => text!(
                 "the import stopped: {reason}. The data imported so far is intact. If Hearth's database is out of \

@@ -290,7 +290,7 @@ impl BatchWriter<'_> {
             .any(|part| matches!(part, RecordPart::Password { .. }));
         if has_password && account.has_keys && origin != Some(OriginKind::Import) {
             let reason = text!("the account already exists in Hearth and keeps its current password");
-            diff.add_info_note(&(Category::Passwords, String::new()), reason);
+            diff.warn(&(Category::Passwords, String::new()), reason);
         }
         Ok(())
     }
@@ -302,13 +302,13 @@ impl BatchWriter<'_> {
             return Ok(());
         };
         if self.cx.storage.administrators().is_last_owner(account.id).await? {
-            diff.add_info_note(
+            diff.warn(
                 &key,
                 text!("removed on the old server, but kept because it is the last owner in Hearth"),
             );
             return Ok(());
         }
-        diff.add_info_note(
+        diff.warn(
             &key,
             text!("removed on the old server, so the account is locked in Hearth"),
         );

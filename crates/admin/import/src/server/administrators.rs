@@ -46,7 +46,7 @@ impl BatchWriter<'_> {
             {
                 if self.is_weak_password(localpart, password).await? && self.password_matches(account, password).await?
                 {
-                    diff.add_info_note(
+                    diff.warn(
                         &part.key(),
                         text!("already an administrator, but the password is too weak: change it now"),
                     );
@@ -57,7 +57,7 @@ impl BatchWriter<'_> {
             if diff.remove_pending(part) {
                 let granted = self.grant_owner_role(localpart, password, account, diff).await;
                 if diff.skip_if_rejected(part, granted)?.is_some() {
-                    diff.add_info_note(
+                    diff.warn(
                         &part.key(),
                         text!("the account becomes an owner, with full access to all hosts"),
                     );

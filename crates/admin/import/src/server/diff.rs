@@ -9,7 +9,7 @@ use ops::prelude::*;
 use protocol::sasl::scram::{DerivedKeys, Hash};
 use sha2::{Digest as _, Sha256};
 
-use crate::records::{BatchOutcome, Category, Disposition, Note, Record, RecordKind, RecordPart};
+use crate::records::{BatchOutcome, Category, Disposition, ItemWarning, Record, RecordKind, RecordPart};
 
 /// Identifies a part within its record.
 pub(super) type PartKey = (Category, String);
@@ -31,7 +31,7 @@ pub(super) struct RecordDiff<'a> {
     skipped: BTreeSet<PartKey>,
     /// Whether the whole record was rejected, in which case its stored digests are left unchanged.
     is_rejected: bool,
-    notes: Vec<Note>,
+    item_warnings: Vec<ItemWarning>,
 }
 
 /// Returns the key under which a record's digests are stored. The prefixes are persisted and must not change.
@@ -76,7 +76,7 @@ impl<'a> RecordDiff<'a> {
             new_digests,
             skipped: BTreeSet::new(),
             is_rejected: false,
-            notes: Vec::new(),
+            item_warnings: Vec::new(),
         }
     }
 
@@ -121,7 +121,7 @@ impl<'a> RecordDiff<'a> {
 
     /// Reports a part as skipped. The next import will retry it.
     pub(super) fn skip(&mut self, part: &RecordPart, reason: Text) {
-        self.add_note(&part.key(), true, reason);
+        self.add_item_warning(&part.key(), true, reason);
         self.skipped.insert(part.key());
     }
 
@@ -137,9 +137,9 @@ impl<'a> RecordDiff<'a> {
         self.pending.len() < count
     }
 
-    /// Adds an informational note about a part.
-    pub(super) fn add_info_note(&mut self, key: &PartKey, reason: Text) {
-        self.add_note(key, false, reason);
+    /// Adds an informational warning about a part.
+    pub(super) fn warn(&mut self, key: &PartKey, reason: Text) {
+        self.add_item_warning(key, false, reason);
     }
 
     /// Handles the result of storing `part`. If it was rejected, skips it and returns `None`.
@@ -177,7 +177,7 @@ impl<'a> RecordDiff<'a> {
         }
     }
 
-    /// Adds the counts and notes to `outcome`. Returns the serialized digests if they need to be updated.
+    /// Adds the counts and warnings to `outcome`. Returns the serialized digests if they need to be updated.
     pub(super) fn finish(mut self, outcome: &mut BatchOutcome) -> Option<Vec<u8>> {
         // Each array counts the imported, unchanged and removed parts, in that order.
         let mut counts: BTreeMap<Category, [u64; 3]> = BTreeMap::new();
@@ -197,7 +197,7 @@ impl<'a> RecordDiff<'a> {
                 .counts
                 .extend(dispositions.map(|(disposition, count)| (category, disposition, count)));
         }
-        outcome.notes.append(&mut self.notes);
+        outcome.item_warnings.append(&mut self.item_warnings);
 
         let final_digests = self
             .new_digests
@@ -214,8 +214,8 @@ impl<'a> RecordDiff<'a> {
         serde_json::to_vec(&Vec::from_iter(final_digests)).ok()
     }
 
-    fn add_note(&mut self, (category, key): &PartKey, is_skipped: bool, reason: Text) {
-        self.notes.push(Note {
+    fn add_item_warning(&mut self, (category, key): &PartKey, is_skipped: bool, reason: Text) {
+        self.item_warnings.push(ItemWarning {
             category: *category,
             is_skipped,
             reason,

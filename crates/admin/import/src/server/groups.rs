@@ -59,7 +59,7 @@ impl BatchWriter<'_> {
             };
         }
 
-        let group = self.require_group(name).await?.number;
+        let group = self.require_group(name).await?.id;
         for localpart in diff.removed_keys(Category::GroupMembers) {
             if let Some(account) = self.cx.storage.accounts().find(self.host.id, localpart).await? {
                 groups.remove_member(group, account.id).await?;
@@ -104,8 +104,8 @@ impl BatchWriter<'_> {
             ) {
                 (true, ..) => ShownTo::Host,
                 (_, true, _) => ShownTo::Members,
-                (_, _, true) => ShownTo::Groups,
-                _ => ShownTo::OtherGroups,
+                (_, _, true) => ShownTo::MembersAndViewers,
+                _ => ShownTo::ViewersOnly,
             };
         }
         Ok(self

@@ -59,7 +59,7 @@ impl ImportRecords {
         let description = if batch.is_dry_run {
             None
         } else {
-            batch.old_server_description.as_ref()
+            batch.source_description.as_ref()
         };
         Self {
             data: records::encode(batch),
@@ -128,7 +128,7 @@ struct BatchWriter<'a> {
 impl<'a> BatchWriter<'a> {
     async fn new(cx: Call<'a>, batch: &Batch) -> Result<Self, OpsError> {
         let host = match cx.host_details(&batch.host).await {
-            Err(OpsError::NoHost { .. }) if batch.is_dry_run => Host {
+            Err(OpsError::HostNotFound { .. }) if batch.is_dry_run => Host {
                 id: HostId::new(0),
                 domain: batch.host.clone(),
                 disabled_at: None,
@@ -136,7 +136,7 @@ impl<'a> BatchWriter<'a> {
                 room_services: Vec::new(),
                 compliance: storage::ComplianceSettings::default(),
             },
-            Err(OpsError::NoHost { .. }) if batch.is_first() => add_host(cx, &batch.host).await?,
+            Err(OpsError::HostNotFound { .. }) if batch.is_first() => add_host(cx, &batch.host).await?,
             result => result?,
         };
         Ok(Self {
@@ -245,7 +245,7 @@ impl<'a> BatchWriter<'a> {
 
         let mut is_new = self.cx.storage.log().add_backdated(rows).await?.into_iter();
         let any_new = |count| is_new.by_ref().take(count).fold(false, |any, is_new| any | is_new);
-        self.outcome.is_message_new = copy_counts.into_iter().map(any_new).collect();
+        self.outcome.messages_inserted = copy_counts.into_iter().map(any_new).collect();
         Ok(())
     }
 }

@@ -29,7 +29,7 @@ impl BatchWriter<'_> {
         if diff.record.parts.is_empty() {
             if !std::mem::take(&mut diff.removed).is_empty() && !is_destroyed {
                 let reason = text!("removed on the old server: destroy the room in Hearth if you no longer need it");
-                diff.add_info_note(&(Category::Rooms, String::new()), reason);
+                diff.warn(&(Category::Rooms, String::new()), reason);
             }
             return Ok(());
         }
@@ -111,7 +111,7 @@ impl BatchWriter<'_> {
 
         for group in diff.removed_keys(Category::RoomGroupAffiliations) {
             if let Some(group) = self.cx.storage.groups().get(self.host.id, group).await? {
-                rooms.set_group(room, group.number, None).await?;
+                rooms.set_group(room, group.id, None).await?;
             }
         }
         let mut affiliations = Vec::new();
@@ -124,7 +124,7 @@ impl BatchWriter<'_> {
                 RecordPart::RoomSubject { stanza } => rooms.set_subject(room, stanza.as_bytes()).await?,
                 RecordPart::RoomGroupAffiliation { group, affiliation } => {
                     if let Some(group) = diff.skip_if_rejected(part, self.require_group(group).await)? {
-                        rooms.set_group(room, group.number, Some(affiliation)).await?;
+                        rooms.set_group(room, group.id, Some(affiliation)).await?;
                     }
                 }
                 _ => {}

@@ -84,7 +84,7 @@ impl BatchWriter<'_> {
                 diff.removed.push(key);
                 continue;
             };
-            diff.add_info_note(&key, reason);
+            diff.warn(&key, reason);
         }
         if !self.is_dry_run {
             self.host = self.cx.host_details(&self.host.domain).await?;

@@ -51,9 +51,9 @@ impl FailedLogins {
     }
 
     async fn record(&self, from: IpAddr, target: &str, now: jiff::Timestamp) -> Result<(), OpsError> {
-        let origin = bucket_key(from);
+        let key = bucket_key(from);
         let unix_minute = now.as_duration().as_mins();
-        let (origin, action) = count_failure(&mut self.buckets.lock(), origin, unix_minute);
+        let (key, action) = count_failure(&mut self.buckets.lock(), key, unix_minute);
         match action {
             AuditAction::Skip => Ok(()),
             AuditAction::Update(entry, count) => self.audit.update_outcome(entry, &format_outcome(count)).await,
@@ -61,9 +61,7 @@ impl FailedLogins {
                 let entry = self.audit.record_failed_login(from, target).await?;
                 let latest_count = {
                     let mut buckets = self.buckets.lock();
-                    let bucket = buckets
-                        .get_mut(&origin)
-                        .filter(|bucket| bucket.unix_minute == unix_minute);
+                    let bucket = buckets.get_mut(&key).filter(|bucket| bucket.unix_minute == unix_minute);
                     bucket.map_or(1, |bucket| {
                         bucket.entry_id = Some(entry);
                         bucket.count
@@ -77,18 +75,14 @@ impl FailedLogins {
 
 /// Counts a failure in the given minute. Returns the key that it was counted under, and the audit log write that is now
 /// required.
-fn count_failure(
-    buckets: &mut HashMap<IpAddr, MinuteBucket>,
-    origin: IpAddr,
-    unix_minute: i64,
-) -> (IpAddr, AuditAction) {
-    if buckets.len() >= MAX_ADDRESSES && !buckets.contains_key(&origin) {
+fn count_failure(buckets: &mut HashMap<IpAddr, MinuteBucket>, key: IpAddr, unix_minute: i64) -> (IpAddr, AuditAction) {
+    if buckets.len() >= MAX_ADDRESSES && !buckets.contains_key(&key) {
         buckets.retain(|_, bucket| bucket.unix_minute == unix_minute);
     }
-    let is_full = buckets.len() >= MAX_ADDRESSES && !buckets.contains_key(&origin);
-    let origin = if is_full { OTHER_ADDRESSES } else { origin };
+    let is_full = buckets.len() >= MAX_ADDRESSES && !buckets.contains_key(&key);
+    let key = if is_full { OTHER_ADDRESSES } else { key };
 
-    let bucket = buckets.entry(origin).or_insert(MinuteBucket {
+    let bucket = buckets.entry(key).or_insert(MinuteBucket {
         unix_minute: i64::MIN,
         count: 0,
         entry_id: None,
@@ -99,13 +93,13 @@ fn count_failure(
             count: 1,
             entry_id: None,
         };
-        return (origin, AuditAction::Insert);
+        return (key, AuditAction::Insert);
     }
     bucket.count += 1;
     let action = bucket
         .entry_id
         .map_or(AuditAction::Skip, |entry| AuditAction::Update(entry, bucket.count));
-    (origin, action)
+    (key, action)
 }
 
 /// Returns the key to count failures under. IPv6 addresses are grouped by /64, because a single client can control the
@@ -153,8 +147,8 @@ mod tests {
             ("192.0.2.1", "::ffff:192.0.2.1", true),
             ("192.0.2.1", "192.0.2.2", false),
         ] {
-            let origin = |text: &str| bucket_key(text.parse().unwrap_or(OTHER_ADDRESSES));
-            assert_eq!(origin(one) == origin(other), is_same, "{one} {other}");
+            let key = |text: &str| bucket_key(text.parse().unwrap_or(OTHER_ADDRESSES));
+            assert_eq!(key(one) == key(other), is_same, "{one} {other}");
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{net::IpAddr, time::Instant};
 
-use auth::admission::{EntryPoint, Subject, on_behalf_of};
+use auth::admission::{EntryPoint, Subject, charge_to_ip};
 use auth_backends::{BackendError, SsoAttempt, SsoLogin};
 use base::limits::{Bound, Limit, Rate, Unit};
 use i18n::{Translatable, text};
@@ -42,7 +42,7 @@ pub async fn finish_sso(
     allowed.map_err(|_| {
         BackendError::UserSpecific(text!("too many logins from this IP address; try again in a minute"))
     })?;
-    on_behalf_of(from, services.backends.finish_sso(attempt, query)).await
+    charge_to_ip(from, services.backends.finish_sso(attempt, query)).await
 }
 
 /// Returns whether an administrator authenticates through SSO rather than with a password.

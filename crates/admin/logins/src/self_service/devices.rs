@@ -64,13 +64,13 @@ impl SelfService {
     pub async fn web_client_password(&self, user: &User, name: &str) -> Result<Option<String>, OpsError> {
         let session = &user.session;
         let secret = user.web_client_secret();
-        let Some(source) = &session.provider else {
+        let Some(provider) = &session.provider else {
             return Ok(None);
         };
         if self.web_client_device(user).await?.is_none() {
             let added = self.services.authenticator.add_device_password(
                 &session.account,
-                source,
+                provider,
                 name,
                 &secret,
                 Some(session.expires_at),

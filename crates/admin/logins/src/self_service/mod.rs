@@ -33,7 +33,7 @@ use ops::{
     prelude::*,
 };
 use protocol::{Jid, sasl::FailureCondition};
-use storage::{AccountId, DevicePassword, RecoveryAddress, UserSession};
+use storage::{AccountId, DevicePassword, PortalSession, RecoveryAddress};
 
 pub(crate) use password::{RESET_MAILS, RESET_REQUESTS};
 pub(crate) use recovery::CONFIRMATION_MAILS;
@@ -91,7 +91,7 @@ pub struct User {
     pub jid: Jid,
     /// Token that identifies this login.
     pub token: Token,
-    session: Grant<UserSession>,
+    session: Grant<PortalSession>,
 }
 
 /// The account details shown in the portal.
@@ -200,7 +200,7 @@ impl SelfService {
             .begin_admission(EntryPoint::PortalCookie, from)?;
         let providers = self.services.backends.providers();
         // An SSO login stops being valid once its provider is no longer configured.
-        let has_provider = |session: &UserSession| {
+        let has_provider = |session: &PortalSession| {
             let is_offered = |name: &str| {
                 providers
                     .iter()
@@ -213,7 +213,7 @@ impl SelfService {
             .services
             .storage
             .accounts()
-            .user_session(&token.portal_hash())
+            .portal_session(&token.portal_hash())
             .await?;
         let Some(session) = session.filter(has_provider) else {
             return Ok(None);
@@ -235,7 +235,7 @@ impl SelfService {
         self.services
             .storage
             .accounts()
-            .remove_user_session(&user.token.portal_hash())
+            .remove_portal_session(&user.token.portal_hash())
             .await?;
         self.log_out_web_client(user).await
     }
@@ -284,7 +284,7 @@ impl SelfService {
         )
         .await?;
         Ok(document
-            .ok_or_else(|| OpsError::NoAccount(user.jid.clone()))?
+            .ok_or_else(|| OpsError::AccountNotFound(user.jid.clone()))?
             .err_into()
             .boxed())
     }
@@ -365,7 +365,7 @@ impl SelfService {
         let accounts = self.services.storage.accounts();
         let expires_at = storage::later(self.services.now(), ttl);
         if !accounts
-            .add_user_session(&token.portal_hash(), account, backend, expires_at)
+            .add_portal_session(&token.portal_hash(), account, backend, expires_at)
             .await?
         {
             return Err(auth::PasswordError::OutdatedLogin.into());
@@ -386,7 +386,7 @@ impl User {
 }
 
 /// Returns the SSO provider that authenticated the login, if any.
-fn sso_provider(session: &UserSession) -> Option<&str> {
-    let source = session.provider.as_deref();
-    source.filter(|source| *source != DevicePassword::NO_BACKEND)
+fn sso_provider(session: &PortalSession) -> Option<&str> {
+    let provider = session.provider.as_deref();
+    provider.filter(|provider| *provider != DevicePassword::NO_BACKEND)
 }

@@ -29,7 +29,7 @@ pub async fn issue_web_client_ticket(services: &Services, actor: &Actor, cookie:
         return Err(actor.permission_denied(text!("the server")));
     };
     let account = find_account(&services.storage, jid).await?;
-    let account = account.ok_or_else(|| OpsError::NoAccount(jid.clone()))?;
+    let account = account.ok_or_else(|| OpsError::AccountNotFound(jid.clone()))?;
     // Check the cookie only after reading the account's credentials version. A concurrent revocation then either has
     // already invalidated the cookie, or makes that version stale so that the ticket is invalid.
     if services.subsystem::<Logins>().list(cookie).await?.is_empty() {
@@ -41,7 +41,7 @@ pub async fn issue_web_client_ticket(services: &Services, actor: &Actor, cookie:
     let accounts = services.storage.accounts();
     let account = (account.id, account.credentials_version);
     let is_added = accounts
-        .add_user_session(&ticket.ticket_hash(), account, None, expires_at)
+        .add_portal_session(&ticket.ticket_hash(), account, None, expires_at)
         .await?;
     is_added
         .then_some(ticket)
@@ -69,13 +69,13 @@ impl SelfService {
             .begin_admission(EntryPoint::ChatTicket, from)?;
         let accounts = self.services.storage.accounts();
         let hash = ticket.ticket_hash();
-        let Some(ticket_session) = accounts.user_session(&hash).await? else {
+        let Some(ticket_session) = accounts.portal_session(&hash).await? else {
             return Ok(None);
         };
         let account = ticket_session.account;
         let has_web_client_login =
             current.is_some_and(|user| user.session.account.id == account.id && user.session.provider.is_some());
-        if !accounts.remove_user_session(&hash).await? || has_web_client_login {
+        if !accounts.remove_portal_session(&hash).await? || has_web_client_login {
             return Ok(None);
         }
 

@@ -152,7 +152,8 @@ pub struct BlockResult {
     /// Whether the cleanup is complete. If not, the server resumes it within minutes, or at its next start.
     pub is_finished: bool,
     /// Whether all nodes have confirmed the block.
-    pub is_everywhere: bool,
+    #[serde(rename = "is_everywhere")]
+    pub all_nodes_confirmed: bool,
 }
 
 impl Operation for Block {
@@ -230,7 +231,7 @@ impl Operation for BlockAll {
 /// Enforces the new blocklist entries for `jids` by closing their connections and removing their pending stanzas.
 /// `version` is the blocklist version after the last entry was added.
 async fn enforce(cx: Call<'_>, jids: &[Jid], version: i64) -> Result<BlockResult, OpsError> {
-    let (mut removed, is_everywhere) = refresh(cx, Some(version)).await?;
+    let (mut removed, all_nodes_confirmed) = refresh(cx, Some(version)).await?;
     let mut closed_connections = 0;
     for jid in jids {
         if jid.local().is_some() {
@@ -262,7 +263,7 @@ async fn enforce(cx: Call<'_>, jids: &[Jid], version: i64) -> Result<BlockResult
         presences: removed.presences,
         closed_connections,
         is_finished,
-        is_everywhere,
+        all_nodes_confirmed,
     })
 }
 
@@ -279,7 +280,7 @@ impl BlockResult {
             self.closed_connections as u64,
         ];
         let line = describe_removal(format!("{} is blocked", self.jid), &counts, self.is_finished);
-        line + if self.is_everywhere {
+        line + if self.all_nodes_confirmed {
             ""
         } else {
             "; not all nodes have confirmed the block"

@@ -28,7 +28,8 @@ pub struct Report {
     /// Report ID. Encoded as a string because it exceeds the integer range of many languages.
     pub id: String,
     /// When the report was filed.
-    pub at: Timestamp,
+    #[serde(rename = "at")]
+    pub filed_at: Timestamp,
     /// Bare JID of the reporting account.
     pub reporter: String,
     /// Reported JID.
@@ -57,7 +58,7 @@ impl Operation for ListReports {
         let next = truncate_page(&mut rows, size).map(|last| last.report.id.raw().to_string());
         let reports = rows.into_iter().map(|row| Report {
             id: row.report.id.raw().to_string(),
-            at: cx.storage.clock().id_to_time(row.report.id),
+            filed_at: cx.storage.clock().id_to_time(row.report.id),
             reporter: format!("{}@{}", row.localpart, row.domain),
             jid: row.report.jid,
             reason: row.report.reason,
@@ -76,7 +77,7 @@ impl Command for ListReports {
         Printout::table(&page.reports, headings, |report| {
             [
                 report.id.clone(),
-                format_timestamp(report.at),
+                format_timestamp(report.filed_at),
                 report.jid.clone(),
                 report.reason.clone(),
                 report.reporter.clone(),
@@ -110,8 +111,8 @@ impl Operation for DismissReport {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let is_removed = cx.storage.reports().remove(self.find(cx).await?.report.id).await?;
-        is_removed.then_some(()).ok_or(OpsError::NoReport)
+        let removed = cx.storage.reports().remove(self.find(cx).await?.report.id).await?;
+        removed.then_some(()).ok_or(OpsError::ReportNotFound)
     }
 }
 
@@ -130,6 +131,6 @@ impl DismissReport {
             .get(LogId::from_raw(parse_id(&self.report, "report")?))
             .await?;
         row.filter(|row| cx.actor.can_access(&row.domain))
-            .ok_or(OpsError::NoReport)
+            .ok_or(OpsError::ReportNotFound)
     }
 }

@@ -51,7 +51,8 @@ pub struct Sender {
     /// Number of times the sender hit each limit, keyed by limit name.
     pub limits: BTreeMap<String, u64>,
     /// For a remote domain, the JID responsible for most of its activity, if any.
-    pub main_address: Option<String>,
+    #[serde(rename = "main_address")]
+    pub dominant_jid: Option<String>,
     /// Whether the domain is blocked, or the account is locked or deleted.
     pub is_stopped: bool,
     /// Active warning about this sender, if any.
@@ -127,7 +128,7 @@ fn table_row(sender: &Sender) -> [String; 8] {
         sender.requests.to_string(),
         sender.stanzas.to_string(),
         or_dash(Some(limits).filter(|limits| !limits.is_empty())),
-        or_dash(sender.main_address.as_ref()),
+        or_dash(sender.dominant_jid.as_ref()),
         or_dash(state),
     ]
 }
@@ -172,7 +173,7 @@ impl Sender {
         };
         let is_mitigated = is_stopped || counts.dominant_jid().is_some_and(is_blocked);
         let origin = &counts.origin;
-        let (suspicion, main_address) = if is_mitigated {
+        let (suspicion, dominant_jid) = if is_mitigated {
             (None, None)
         } else {
             (counts.suspicion(), counts.dominant_jid().map(str::to_owned))
@@ -184,7 +185,7 @@ impl Sender {
         });
         Ok(Self {
             strangers: counts.strangers(),
-            main_address,
+            dominant_jid,
             warning,
             is_stopped,
             is_remote: counts.kind == SenderKind::Domain,
@@ -193,7 +194,7 @@ impl Sender {
             stanzas: counts.stanzas,
             messages: counts.messages,
             requests: counts.requests,
-            limits: counts.excesses.into_iter().collect(),
+            limits: counts.violations.into_iter().collect(),
             origin: counts.origin,
         })
     }

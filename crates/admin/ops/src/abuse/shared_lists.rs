@@ -197,7 +197,7 @@ async fn subscribing_host(cx: Call<'_>, domain: &str) -> Result<String, OpsError
     let found = domains
         .clone()
         .find(|host| wanted.as_deref().is_none_or(|wanted| wanted == *host));
-    found.map(str::to_owned).ok_or_else(|| OpsError::NoHost {
+    found.map(str::to_owned).ok_or_else(|| OpsError::HostNotFound {
         domain: domain.to_owned(),
         hosts: domains.collect::<Vec<_>>().join(", "),
     })

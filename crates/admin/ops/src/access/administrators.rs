@@ -303,7 +303,7 @@ async fn current_role(storage: &Storage, account: AccountId) -> Result<Option<Ro
 pub async fn account_id(storage: &Storage, address: &str) -> Result<AccountId, OpsError> {
     let (jid, _) = parse_account_jid(address)?;
     let account = find_account(storage, &jid).await?;
-    Ok(account.ok_or(OpsError::NoAccount(jid))?.id)
+    Ok(account.ok_or(OpsError::AccountNotFound(jid))?.id)
 }
 
 /// Describes the account's current role for the audit log, or returns `None` if the lookup fails.

@@ -213,7 +213,7 @@ impl Operation for CreateToken {
         }
 
         let created = cx.storage.api_tokens().by_name(&new.name).await?;
-        let created = created.ok_or(OpsError::NoToken(new.name))?;
+        let created = created.ok_or(OpsError::TokenNotFound(new.name))?;
         tracing::info!(actor = %cx.actor, name = created.name, %role, "API token created");
         Ok(CreatedToken {
             token: format!("{prefix}{}", token.reveal()),
@@ -242,7 +242,7 @@ impl Operation for RevokeToken {
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let is_removed = cx.storage.api_tokens().remove(&self.name).await?;
-        is_removed.then_some(()).ok_or(OpsError::NoToken(self.name))
+        is_removed.then_some(()).ok_or(OpsError::TokenNotFound(self.name))
     }
 }
 
@@ -408,7 +408,7 @@ async fn validate_scopes(cx: Call<'_>, texts: &[String]) -> Result<Vec<String>, 
         let scope: Scope = text.parse().map_err(|reason| OpsError::invalid("scopes", reason))?;
         let missing = match &scope {
             Scope::Send(jid) if find_account(&cx.storage, jid).await?.is_none() => {
-                OpsError::NoAccount(jid.clone()).text()
+                OpsError::AccountNotFound(jid.clone()).text()
             }
             Scope::Events(name)
                 if cx

@@ -70,7 +70,7 @@ impl Operation for SetPassword {
         let api_tokens = cx.api_token_names(&jid).await?;
         let changed = cx.authenticator.change_password(account.id, password).await;
         changed.map_err(|error| match error {
-            PasswordError::NoAccount => OpsError::NoAccount(jid.clone()),
+            PasswordError::NoAccount => OpsError::AccountNotFound(jid.clone()),
             error => error.into(),
         })?;
         Ok(PasswordSet {
@@ -95,9 +95,9 @@ pub struct LockAccount {
     pub until: Option<Timestamp>,
     /// Also delete everything from this account that is still pending: undelivered and held messages, contact requests
     /// and subscriptions. This works even if the account has been deleted.
-    #[serde(default)]
+    #[serde(rename = "remove_waiting", default)]
     #[arg(long = "delete-pending")]
-    pub remove_waiting: bool,
+    pub delete_pending: bool,
 }
 
 /// Result of locking an account.
@@ -107,12 +107,13 @@ pub struct Locked {
     pub closed_sessions: usize,
     /// Counts of the removed items. Present only if `remove_waiting` was set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub removed: Option<RemovedWaiting>,
+    pub removed: Option<RemovedPendingItems>,
 }
 
 /// Counts of the account's pending outgoing items that were removed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct RemovedWaiting {
+#[schema(as = RemovedWaiting)]
+pub struct RemovedPendingItems {
     /// Undelivered messages.
     pub messages: u64,
     /// Held messages.
@@ -133,7 +134,7 @@ impl Operation for LockAccount {
     type Output = Locked;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        let entry = match self.remove_waiting {
+        let entry = match self.delete_pending {
             true => Entry::new(&self.jid).with_name("account.stop"),
             false => account_audit_entry(&self.jid),
         };
@@ -154,7 +155,7 @@ impl Operation for LockAccount {
                 "{jid} is your own account; you would lock yourself out"
             )));
         }
-        if self.remove_waiting {
+        if self.delete_pending {
             return self.lock_and_purge(cx).await;
         }
         let closed_sessions = lock_account(cx, &cx.writable_account(&self.jid).await?, &self.to_lock()).await?;
@@ -210,7 +211,7 @@ impl LockAccount {
                     .await?,
                 )
             }
-            Err(OpsError::NoAccount(_)) => None,
+            Err(OpsError::AccountNotFound(_)) => None,
             Err(error) => return Err(error),
         };
 
@@ -220,12 +221,12 @@ impl LockAccount {
             outcome => outcome?,
         };
         if closed.is_none() && is_finished && removed == RemovalCounts::default() {
-            return Err(OpsError::NoAccount(jid));
+            return Err(OpsError::AccountNotFound(jid));
         }
         tracing::info!(actor = %cx.actor, account = %jid, ?removed, "account locked and its pending stanzas removed");
         Ok(Locked {
             closed_sessions: closed.unwrap_or(0),
-            removed: Some(RemovedWaiting {
+            removed: Some(RemovedPendingItems {
                 messages: removed.messages,
                 held_messages: removed.held,
                 contact_requests: removed.requests,
@@ -244,7 +245,7 @@ async fn lock_account(cx: Call<'_>, target: &FoundAccount, lock: &Lock) -> Resul
         .set_lock(target.account.id, Some(&lock.to_stored()))
         .await?
     {
-        return Err(OpsError::NoAccount(target.jid.clone()));
+        return Err(OpsError::AccountNotFound(target.jid.clone()));
     }
     Ok(cx.sessions.access_changed(&target.jid, target.account.id).await)
 }
@@ -277,7 +278,7 @@ impl Operation for UnlockAccount {
         // Unlocking an account that is awaiting approval approves it.
         let is_unlocked =
             approve_pending(cx, account.id).await? || cx.storage.accounts().set_lock(account.id, None).await?;
-        is_unlocked.then_some(()).ok_or(OpsError::NoAccount(jid))
+        is_unlocked.then_some(()).ok_or(OpsError::AccountNotFound(jid))
     }
 }
 
@@ -326,7 +327,7 @@ pub(super) async fn delete(cx: Call<'_>, target: FoundAccount) -> Result<usize, 
     let closed = cx.sessions.access_changed(jid, id).await;
     cx.sessions.evict_account(jid);
     if !is_deleted {
-        return Err(OpsError::NoAccount(target.jid));
+        return Err(OpsError::AccountNotFound(target.jid));
     }
     Ok(closed)
 }

@@ -48,15 +48,18 @@ pub struct Contact {
     #[schema(example = "both")]
     pub subscription: String,
     /// Whether the user has a pending subscription request to the contact.
-    pub is_asking: bool,
+    #[serde(rename = "is_asking")]
+    pub is_pending_out: bool,
     /// Whether the contact has a pending subscription request to the user.
-    pub is_asked: bool,
+    #[serde(rename = "is_asked")]
+    pub is_pending_in: bool,
     /// Whether the contact appears in the roster sent to the user's clients.
     pub is_listed: bool,
     /// Display names of the shared groups that add the contact to the user's roster.
     pub shared_by: Vec<String>,
     /// Whether shared groups also make the user visible to the contact.
-    pub is_seen_by_groups: bool,
+    #[serde(rename = "is_seen_by_groups")]
+    pub sees_user_via_groups: bool,
 }
 
 impl Operation for ListContacts {
@@ -83,7 +86,7 @@ impl Operation for ListContacts {
             let contact = &mut contacts[position];
             contact.is_listed = true;
             contact.shared_by = share.groups;
-            contact.is_seen_by_groups = share.from;
+            contact.sees_user_via_groups = share.from;
         }
 
         contacts.sort_by(|one, other| one.jid.cmp(&other.jid));
@@ -330,11 +333,11 @@ impl Contact {
             name: item.name,
             groups: item.groups,
             subscription: item.subscription.name().to_owned(),
-            is_asking: item.ask,
-            is_asked: item.pending_in.is_some(),
+            is_pending_out: item.ask,
+            is_pending_in: item.pending_in.is_some(),
             is_listed: item.listed,
             shared_by: Vec::new(),
-            is_seen_by_groups: false,
+            sees_user_via_groups: false,
         }
     }
 }

@@ -74,7 +74,7 @@ impl Operation for ListDevices {
 
     async fn run(self, cx: Call<'_>) -> Result<DeviceList, OpsError> {
         let target = cx.account(&self.jid).await?;
-        let push = cx.storage.push_services().states(target.account.id).await?;
+        let push = cx.storage.push_registrations().states(target.account.id).await?;
         let push = push.into_iter().map(|state| PushRegistration {
             resource: state.resource,
             service: state.service,
@@ -202,7 +202,7 @@ impl FoundAccount {
     /// Logs a device out.
     pub async fn revoke_device(&self, services: &Services, id: DeviceId) -> Result<RevokedDevice, OpsError> {
         let device = services.storage.devices().revoke(self.account.id, id).await?;
-        let device = device.ok_or(OpsError::NoDevice)?;
+        let device = device.ok_or(OpsError::DeviceNotFound)?;
         services.sessions.access_changed(&self.jid, self.account.id).await;
         Ok(RevokedDevice {
             knows_password: device.knows_password,
@@ -220,7 +220,7 @@ impl Device {
             is_connected,
             knows_password: device.knows_password,
             has_token: device.has_token,
-            has_own_password: device.has_own_password,
+            has_own_password: device.has_device_password,
             first_seen: device.first_seen,
             last_seen: device.last_seen,
         }

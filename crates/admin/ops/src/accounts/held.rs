@@ -235,7 +235,8 @@ pub struct ReleasedMessages {
     /// Number of messages delivered or added to the offline queue.
     pub delivered: u64,
     /// Number of messages that could not be delivered and remain held.
-    pub kept: u64,
+    #[serde(rename = "kept")]
+    pub still_held: u64,
 }
 
 impl Operation for ReleaseHeldMessages {
@@ -260,7 +261,7 @@ impl Command for ReleaseHeldMessages {
 
     fn print(&self, released: &ReleasedMessages) -> Printout {
         let delivered = counted(released.delivered, "message", "messages");
-        format!("delivered {delivered}; could not deliver {}", released.kept).into()
+        format!("delivered {delivered}; could not deliver {}", released.still_held).into()
     }
 }
 
@@ -340,7 +341,7 @@ impl<'a> HeldInbox<'a> {
             return Err(user.permission_denied(text!("the server")));
         };
         let account = find_account(&services.storage, jid).await?;
-        let account = account.ok_or_else(|| OpsError::NoAccount(jid.clone()))?;
+        let account = account.ok_or_else(|| OpsError::AccountNotFound(jid.clone()))?;
         let jid = jid.clone();
         Ok(Self::new(services, FoundAccount { jid, account }))
     }
@@ -402,10 +403,7 @@ impl<'a> HeldInbox<'a> {
         let peer = self.resolve_sender(sender).await?;
         let released = self.services.sessions.release_held(&self.jid, self.id, peer.as_deref());
         let antispam::ReleaseCounts { delivered, still_held } = released.await?;
-        Ok(ReleasedMessages {
-            delivered,
-            kept: still_held,
-        })
+        Ok(ReleasedMessages { delivered, still_held })
     }
 
     /// Deletes held messages without notifying their senders. Returns the number deleted.

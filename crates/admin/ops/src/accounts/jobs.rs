@@ -120,12 +120,12 @@ mod tests {
         let registration = |jid: String| Registration {
             jid,
             registered_at: Timestamp::UNIX_EPOCH,
-            is_waiting: true,
+            is_pending_approval: true,
             origin: AccountOrigin {
                 source: OriginKind::OpenRegistration,
                 invited_by: None,
                 address: None,
-                young_until: None,
+                new_account_limits_until: None,
             },
         };
         let jids = (0..11).map(|number| format!("u{number}@one.example"));

@@ -39,17 +39,17 @@ pub struct Account {
     pub origin: Option<AccountOrigin>,
     /// Whether the account is locked pending approval.
     #[serde(skip)]
-    pub is_waiting: bool,
+    pub is_pending_approval: bool,
     /// Name of the account's authentication backend. Omitted for accounts with a local password.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub source: Option<String>,
+    #[serde(rename = "source", default, skip_serializing_if = "Option::is_none")]
+    pub backend: Option<String>,
     /// When the user was found to have been removed from, or disabled in, the authentication backend.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub left_source_at: Option<Timestamp>,
+    #[serde(rename = "left_source_at", default, skip_serializing_if = "Option::is_none")]
+    pub deprovisioned_at: Option<Timestamp>,
     /// A version number for the account's avatar, or `None` if its vCard has none. The number is likely, but not
     /// guaranteed, to change whenever the avatar does.
     #[serde(skip)]
-    pub picture: Option<u64>,
+    pub avatar_version: Option<u64>,
 }
 
 /// A failed login.
@@ -96,7 +96,7 @@ impl Operation for ShowAccount {
 
     async fn run(self, cx: Call<'_>) -> Result<Account, OpsError> {
         let target = cx.account(&self.jid).await?;
-        let cards = VcardSummaries::read(cx, slice::from_ref(&target.account)).await?;
+        let vcard_summaries = VcardSummaries::read(cx, slice::from_ref(&target.account)).await?;
         let failed = cx
             .storage
             .failed_logins()
@@ -111,7 +111,7 @@ impl Operation for ShowAccount {
                 last_hour,
             }),
             origin: AccountOrigin::find(cx, target.account.id).await?,
-            ..Account::from_stored(cx, target.jid.domain(), &target.account, &cards)
+            ..Account::from_stored(cx, target.jid.domain(), &target.account, &vcard_summaries)
         })
     }
 }
@@ -128,8 +128,8 @@ impl Command for ShowAccount {
             ("last login", or_dash(account.last_login.map(format_timestamp))),
             ("last logout", or_dash(account.last_logout.map(format_timestamp))),
             ("password", if account.has_password { "yes" } else { "none" }.to_owned()),
-            ("auth backend", or_dash(account.source.clone())),
-            ("left backend", or_dash(account.left_source_at.map(format_timestamp))),
+            ("auth backend", or_dash(account.backend.clone())),
+            ("left backend", or_dash(account.deprovisioned_at.map(format_timestamp))),
             ("locked", or_dash(account.lock.as_ref().map(AccountLock::summary))),
             (
                 "last failed login",
@@ -179,10 +179,15 @@ impl VcardSummaries {
 }
 
 impl Account {
-    pub(super) fn from_stored(cx: Call<'_>, domain: &str, account: &storage::Account, cards: &VcardSummaries) -> Self {
+    pub(super) fn from_stored(
+        cx: Call<'_>,
+        domain: &str,
+        account: &storage::Account,
+        vcard_summaries: &VcardSummaries,
+    ) -> Self {
         let jid = Jid::from_parts(Some(&account.localpart), domain, None);
         let backend = cx.authenticator.managing_backend(domain, &account.link);
-        let [first, last, _nickname, email] = cards.names.get(&account.id).cloned().unwrap_or_default();
+        let [first, last, _nickname, email] = vcard_summaries.names.get(&account.id).cloned().unwrap_or_default();
         Self {
             jid: format!("{}@{domain}", account.localpart),
             name: [format!("{first} {last}"), account.link.display_name.clone()]
@@ -201,16 +206,16 @@ impl Account {
             has_password: account.has_keys || backend.is_some(),
             last_failed_login: None,
             origin: None,
-            is_waiting: account.lock.as_ref().is_some_and(storage::Lock::is_pending_approval),
-            source: backend.map(str::to_owned),
-            left_source_at: account.link.deprovisioned_at,
-            picture: cards.avatars.get(&account.id).copied(),
+            is_pending_approval: account.lock.as_ref().is_some_and(storage::Lock::is_pending_approval),
+            backend: backend.map(str::to_owned),
+            deprovisioned_at: account.link.deprovisioned_at,
+            avatar_version: vcard_summaries.avatars.get(&account.id).copied(),
         }
     }
 
     /// Returns the account's lock, unless it has expired.
     #[must_use]
-    pub fn lock_in_force(&self) -> Option<&AccountLock> {
+    pub fn active_lock(&self) -> Option<&AccountLock> {
         self.lock
             .as_ref()
             .filter(|lock| lock.until.is_none_or(|until| Timestamp::now() < until))

@@ -116,7 +116,7 @@ impl Operation for ReadOfflineMessage {
         let stored = rows
             .pop()
             .filter(|stored| stored.id.raw() == id)
-            .ok_or(OpsError::NoMessage)?;
+            .ok_or(OpsError::MessageNotFound)?;
         let stanza = Stanza::parse(&stored.stanza).ok();
         let body = stanza.as_ref().and_then(|stanza| stanza.find("body", ns::CLIENT));
         Ok(OfflineMessageContent {

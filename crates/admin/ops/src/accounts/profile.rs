@@ -44,14 +44,14 @@ impl Operation for LookUpAccounts {
                 continue;
             }
             let filter = AccountFilter {
-                among: Some(names),
+                only_localparts: Some(names),
                 ..AccountFilter::default()
             };
             let stored = cx.storage.accounts().list(host, &filter, MAX_PAGE_SIZE).await?;
-            let cards = VcardSummaries::read(cx, &stored).await?;
+            let vcard_summaries = VcardSummaries::read(cx, &stored).await?;
             let accounts = stored
                 .iter()
-                .map(|account| Account::from_stored(cx, domain, account, &cards));
+                .map(|account| Account::from_stored(cx, domain, account, &vcard_summaries));
             users.extend(accounts.map(|account| (account.jid.clone(), account)));
         }
         Ok(users)

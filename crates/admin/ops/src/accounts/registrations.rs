@@ -30,7 +30,8 @@ pub struct AccountOrigin {
     #[schema(value_type = Option<String>)]
     pub address: Option<IpAddr>,
     /// When the stricter limits for new accounts expire. Null if they do not apply.
-    pub young_until: Option<Timestamp>,
+    #[serde(rename = "young_until")]
+    pub new_account_limits_until: Option<Timestamp>,
 }
 
 /// List self-registered accounts, newest first. Accounts are listed for as long as their IP address is retained.
@@ -43,9 +44,9 @@ pub struct ListRegistrations {
     #[arg(long = "from", value_name = "NETWORK")]
     pub network: Option<String>,
     /// Only accounts awaiting approval.
-    #[serde(default)]
+    #[serde(rename = "waiting", default)]
     #[arg(long = "pending")]
-    pub waiting: bool,
+    pub pending_only: bool,
     /// Pagination parameters.
     #[serde(flatten)]
     #[arg(skip)]
@@ -70,7 +71,8 @@ pub struct Registration {
     /// When the account was registered.
     pub registered_at: Timestamp,
     /// Whether the account is awaiting approval.
-    pub is_waiting: bool,
+    #[serde(rename = "is_waiting")]
+    pub is_pending_approval: bool,
     /// Details of how the account was created.
     pub origin: AccountOrigin,
 }
@@ -94,7 +96,7 @@ impl Operation for ListRegistrations {
         let filter = RegistrationFilter {
             host,
             addresses,
-            pending_only: self.waiting,
+            pending_only: self.pending_only,
             before: self.page.numeric_cursor()?.map(AccountId::new),
         };
         let mut stored = cx.storage.accounts().registrations(&filter, size + 1).await?;
@@ -117,7 +119,7 @@ impl Command for ListRegistrations {
                 [
                     registration.jid.clone(),
                     format_timestamp(registration.registered_at),
-                    yes_or_no(registration.is_waiting),
+                    yes_or_no(registration.is_pending_approval),
                     registration.origin.summary(),
                 ]
             },
@@ -338,7 +340,7 @@ impl Operation for ReleaseAccountName {
             .accounts()
             .release_name(cx.host(jid.domain()).await?, &local)
             .await?;
-        is_released.then_some(()).ok_or(OpsError::NoAccount(jid))
+        is_released.then_some(()).ok_or(OpsError::AccountNotFound(jid))
     }
 }
 
@@ -378,7 +380,10 @@ impl Services {
         accounts.prune_registrations(cutoff(rules.ip_retention_days)).await?;
         accounts.prune_deleted(cutoff(rules.reserved_days)).await?;
         accounts.prune_new_account_charges().await?;
-        for pending in accounts.pending_since(cutoff(APPROVAL_TIMEOUT_DAYS)).await? {
+        for pending in accounts
+            .pending_registrations_before(cutoff(APPROVAL_TIMEOUT_DAYS))
+            .await?
+        {
             match self.call(actor, RejectAccount { jid: pending.jid }).await {
                 Err(error) if error.is_unavailable() => return Err(error),
                 // Any other error means an administrator approved or rejected the account first.
@@ -394,7 +399,7 @@ impl Registration {
         Self {
             jid: stored.jid,
             registered_at: stored.registered_at,
-            is_waiting: stored.is_pending,
+            is_pending_approval: stored.is_pending,
             origin: AccountOrigin::from_stored(stored.origin, Some(stored.address), now),
         }
     }
@@ -418,7 +423,7 @@ impl AccountOrigin {
             source: stored.source,
             invited_by: stored.invited_by,
             address,
-            young_until: stored.new_account_limits_until.filter(|until| *until > now),
+            new_account_limits_until: stored.new_account_limits_until.filter(|until| *until > now),
         }
     }
 
@@ -428,7 +433,7 @@ impl AccountOrigin {
             Some(self.source.as_str().to_owned()),
             self.invited_by.as_ref().map(|by| format!("by {by}")),
             self.address.map(|address| format!("from {address}")),
-            self.young_until
+            self.new_account_limits_until
                 .map(|until| format!("new account until {}", format_timestamp(until))),
         ];
         parts.into_iter().flatten().collect::<Vec<_>>().join(", ")

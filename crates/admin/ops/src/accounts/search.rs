@@ -32,8 +32,9 @@ pub struct AccountSelection {
     #[arg(long)]
     pub group: Option<String>,
     /// Only accounts from this authentication backend. Use `local` for accounts without one.
+    #[serde(rename = "source")]
     #[arg(long = "auth-backend", value_name = "NAME")]
-    pub source: Option<String>,
+    pub backend: Option<String>,
 }
 
 /// Sort order for account listings.
@@ -97,10 +98,10 @@ impl Operation for ListAccounts {
         let filter = filter.ok_or_else(|| self.selection.group_not_found())?;
         let mut stored = cx.storage.accounts().list(host, &filter, size + 1).await?;
         let next = truncate_page(&mut stored, size).map(|account| format_cursor(&filter.cursor(account)));
-        let cards = VcardSummaries::read(cx, &stored).await?;
+        let vcard_summaries = VcardSummaries::read(cx, &stored).await?;
         let accounts = stored
             .iter()
-            .map(|account| Account::from_stored(cx, &domain, account, &cards));
+            .map(|account| Account::from_stored(cx, &domain, account, &vcard_summaries));
         Ok(AccountPage {
             accounts: accounts.collect(),
             next,
@@ -130,7 +131,7 @@ pub struct FindAccounts {
     /// Whether to match only name prefixes on large hosts, which avoids a full scan.
     #[serde(skip)]
     #[arg(skip)]
-    pub is_quick: bool,
+    pub allow_prefix_search: bool,
     /// Sort order.
     #[serde(skip)]
     #[arg(skip)]
@@ -157,12 +158,13 @@ pub struct FoundAccounts {
     /// Total number of matches across all pages, counting at most 10,000 per host.
     pub total: usize,
     /// Whether more accounts match than were counted.
-    pub is_cut: bool,
+    #[serde(rename = "is_cut")]
+    pub is_truncated: bool,
     /// Cursor to pass as `after` for the next page. Null on the last page.
     pub next: Option<String>,
     /// Whether any host was searched by name prefix only.
     #[serde(skip)]
-    pub was_quick: bool,
+    pub used_prefix_search: bool,
 }
 
 impl Operation for FindAccounts {
@@ -185,12 +187,12 @@ impl Operation for FindAccounts {
                 true => accounts.recent_count(host.id).await?,
                 false => {
                     let count = accounts.count_matching(host.id, filter).await?;
-                    results.is_cut |= count.is_truncated;
+                    results.is_truncated |= count.is_truncated;
                     count.count
                 }
             };
             results.total += usize::try_from(count).unwrap_or_default();
-            results.was_quick |= filter.is_prefix_search;
+            results.used_prefix_search |= filter.is_prefix_search;
             // When sorting by name, results are grouped by host, so skip the hosts before the cursor.
             let after = match first_host {
                 Some(first) if host.id.get() == first => base_filter.after.clone(),
@@ -221,10 +223,10 @@ impl Operation for FindAccounts {
             format_cursor(&base_filter.cursor(last)) + &host.unwrap_or_default()
         });
 
-        let cards = VcardSummaries::read(cx, &stored).await?;
+        let vcard_summaries = VcardSummaries::read(cx, &stored).await?;
         results.accounts.extend(stored.iter().filter_map(|account| {
             let (host, _) = hosts.iter().find(|(host, _)| host.id == account.host)?;
-            Some(Account::from_stored(cx, &host.domain, account, &cards))
+            Some(Account::from_stored(cx, &host.domain, account, &vcard_summaries))
         }));
         Ok(results)
     }
@@ -267,7 +269,7 @@ impl FindAccounts {
             let accounts = cx.storage.accounts();
             let all = AccountFilter::default();
             let filter = AccountFilter {
-                is_prefix_search: self.is_quick
+                is_prefix_search: self.allow_prefix_search
                     && !text.is_empty()
                     && accounts.count_matching(host.id, &all).await?.is_truncated,
                 text: text.clone(),
@@ -327,7 +329,7 @@ impl AccountSelection {
             (true, None) => Some(LoginFilter::Never),
             (false, Some(days @ 1..=MAX_INACTIVE_DAYS)) => {
                 // An online account is active even if its last login was long ago.
-                filter.except = cx.sessions.online_localparts(domain);
+                filter.excluded_localparts = cx.sessions.online_localparts(domain);
                 // Administrators use this list to delete accounts. Use a time that is protected against clock jumps, so
                 // that a wrong clock cannot make every account look inactive.
                 let now = cx.storage.clock().content_time();
@@ -346,11 +348,11 @@ impl AccountSelection {
             let Some(group) = cx.storage.groups().get(host, name).await? else {
                 return Ok(None);
             };
-            filter.group = Some(group.number);
+            filter.group = Some(group.id);
         }
         filter.is_locked = self.locked;
-        filter.among = self.online.then(|| cx.sessions.online_localparts(domain));
-        filter.backend = self.source.clone().map(|name| {
+        filter.only_localparts = self.online.then(|| cx.sessions.online_localparts(domain));
+        filter.backend = self.backend.clone().map(|name| {
             if name == BackendInfo::LOCAL {
                 String::new()
             } else {
@@ -361,7 +363,7 @@ impl AccountSelection {
     }
 
     fn group_not_found(&self) -> OpsError {
-        OpsError::NoGroup(self.group.clone().unwrap_or_default())
+        OpsError::GroupNotFound(self.group.clone().unwrap_or_default())
     }
 }
 

@@ -145,9 +145,9 @@ impl VcardFields {
         ]
     }
 
-    fn read(card: &Element) -> Self {
+    fn read(vcard: &Element) -> Self {
         let mut values = FIELDS.map(|(name, inner)| {
-            let part = card.find(name, ns::VCARD);
+            let part = vcard.find(name, ns::VCARD);
             let part = part.and_then(|part| {
                 if inner.is_empty() {
                     Some(part)
@@ -172,12 +172,12 @@ impl VcardFields {
         }
     }
 
-    /// Returns a copy of `card` with these values applied.
+    /// Returns a copy of `vcard` with these values applied.
     ///
     /// Unchanged elements are copied whole, because an element such as `EMAIL` can have children besides its value.
-    fn apply_to(&self, card: &Element) -> Element {
-        let before = Self::read(card);
-        let mut parts: Vec<Element> = card.elements().cloned().collect();
+    fn apply_to(&self, vcard: &Element) -> Element {
+        let before = Self::read(vcard);
+        let mut parts: Vec<Element> = vcard.elements().cloned().collect();
         for (((name, inner), before), after) in FIELDS.into_iter().zip(before.values()).zip(self.values()) {
             if before == after {
                 continue;
@@ -200,13 +200,13 @@ impl VcardFields {
 }
 
 impl Vcard {
-    fn from_element(card: &Element) -> Self {
-        let photo = card.find("PHOTO", ns::VCARD).map(|photo| {
+    fn from_element(vcard: &Element) -> Self {
+        let photo = vcard.find("PHOTO", ns::VCARD).map(|photo| {
             let part = |name: &str| photo.find(name, ns::VCARD).map(Element::own_text).unwrap_or_default();
             (part("TYPE"), part("BINVAL").len() as u64)
         });
         let is_known = |name: &str| name == "PHOTO" || FIELDS.iter().any(|(field, _)| *field == name);
-        let mut others: Vec<String> = card
+        let mut others: Vec<String> = vcard
             .elements()
             .map(|part| part.name.to_string())
             .filter(|name| !is_known(name))
@@ -214,7 +214,7 @@ impl Vcard {
         others.sort();
         others.dedup();
         Self {
-            fields: VcardFields::read(card),
+            fields: VcardFields::read(vcard),
             exists: true,
             photo_bytes: photo.as_ref().map_or(0, |(_, bytes)| *bytes),
             photo_type: photo.map(|(media_type, _)| media_type),
@@ -235,26 +235,26 @@ mod tests {
 
     fn xml_after_change(change: impl FnOnce(&mut VcardFields)) -> String {
         let stored = tree::parse(STORED_VCARD.as_bytes(), "").unwrap();
-        let mut card = VcardFields::read(&stored);
-        change(&mut card);
-        card.apply_to(&stored).to_xml().replace('"', "'")
+        let mut vcard = VcardFields::read(&stored);
+        change(&mut vcard);
+        vcard.apply_to(&stored).to_xml().replace('"', "'")
     }
 
     #[test]
     fn unchanged_vcard_elements_are_preserved() {
         assert_eq!(xml_after_change(|_| {}), STORED_VCARD);
-        let renamed = xml_after_change(|card| card.full_name = "Juliet <Capulet>".to_owned());
+        let renamed = xml_after_change(|vcard| vcard.full_name = "Juliet <Capulet>".to_owned());
         assert_eq!(renamed, STORED_VCARD.replace("<FN>Juliet<", "<FN>Juliet &lt;Capulet><"));
     }
 
     #[test]
     fn fields_can_be_cleared_and_added() {
-        let without_email = xml_after_change(|card| card.email.clear());
+        let without_email = xml_after_change(|vcard| vcard.email.clear());
         assert_eq!(
             without_email,
             STORED_VCARD.replace("<EMAIL><HOME/><USERID>j@x</USERID></EMAIL>", "")
         );
-        let with_organization = xml_after_change(|card| card.organisation = "Capulet".to_owned());
+        let with_organization = xml_after_change(|vcard| vcard.organisation = "Capulet".to_owned());
         let added = "<ORG><ORGNAME>Capulet</ORGNAME></ORG></vCard>";
         assert_eq!(with_organization, STORED_VCARD.replace("</vCard>", added));
     }

@@ -84,8 +84,8 @@ pub struct TestBackend {
     #[serde(default)]
     pub change: BackendChange,
     /// Look up only the user with this name.
-    #[serde(default)]
-    pub person: String,
+    #[serde(rename = "person", default)]
+    pub username: String,
     /// Password to verify for that user. For a token-based backend, this is the token to verify.
     #[schema(value_type = Option<String>)]
     pub password: Option<Password>,
@@ -115,7 +115,7 @@ impl Operation for TestBackend {
         let password = self.password.as_ref().map(Password::reveal);
         Ok(cx
             .backends
-            .test(&hosts[&self.host], &self.name, &self.person, password)
+            .test(&hosts[&self.host], &self.name, &self.username, password)
             .await)
     }
 }

@@ -47,7 +47,8 @@ pub struct ListBackends {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackendList {
     /// Backends, sorted by host and position. Hosts with only local accounts have no entries.
-    pub sources: Vec<BackendInfo>,
+    #[serde(rename = "sources")]
+    pub backends: Vec<BackendInfo>,
 }
 
 /// An authentication backend.
@@ -69,7 +70,8 @@ pub struct BackendInfo {
     #[schema(value_type = Option<String>)]
     pub outage: Option<Text>,
     /// Result of the last sync.
-    pub last_comparison: Option<SyncReport>,
+    #[serde(rename = "last_comparison")]
+    pub last_sync: Option<SyncReport>,
 }
 
 impl Operation for ListBackends {
@@ -81,7 +83,7 @@ impl Operation for ListBackends {
 
     async fn run(self, cx: Call<'_>) -> Result<BackendList, OpsError> {
         let mut hosts = cx.properties.values().await?.read::<Settings>().by_host();
-        let mut sources = Vec::new();
+        let mut backends = Vec::new();
         hosts.retain(|host, _| self.host.as_ref().is_none_or(|wanted| wanted == host));
         for (position, mut config) in hosts.into_values().flat_map(|configs| (1..).zip(configs)) {
             for (name, value) in &mut config.settings {
@@ -100,18 +102,18 @@ impl Operation for ListBackends {
                 .backends
                 .outage(&host, &name)
                 .map(|reason| reason.on_node(cx.node_name()));
-            let last_comparison = cx.backends.last_report(&host, &name).await?;
-            sources.push(BackendInfo {
+            let last_sync = cx.backends.last_report(&host, &name).await?;
+            backends.push(BackendInfo {
                 host,
                 name,
                 kind,
                 position,
                 settings,
                 outage,
-                last_comparison,
+                last_sync,
             });
         }
-        Ok(BackendList { sources })
+        Ok(BackendList { backends })
     }
 }
 
@@ -120,7 +122,7 @@ impl Command for ListBackends {
 
     fn print(&self, list: &BackendList) -> Printout {
         Printout::table(
-            &list.sources,
+            &list.backends,
             ["HOST", "POSITION", "NAME", "KIND", "USERS", "PROBLEM"],
             |backend| {
                 [
@@ -128,7 +130,7 @@ impl Command for ListBackends {
                     backend.position.to_string(),
                     backend.name.clone(),
                     backend.kind.clone(),
-                    or_dash(backend.last_comparison.as_ref().map(|report| report.user_count)),
+                    or_dash(backend.last_sync.as_ref().map(|report| report.user_count)),
                     or_dash(backend.problem()),
                 ]
             },
@@ -153,9 +155,9 @@ impl Operation for ShowBackend {
     type Output = BackendInfo;
 
     async fn run(self, cx: Call<'_>) -> Result<BackendInfo, OpsError> {
-        let backends = cx.call(ListBackends { host: Some(self.host) }).await?.sources;
+        let backends = cx.call(ListBackends { host: Some(self.host) }).await?.backends;
         let found = backends.into_iter().find(|backend| backend.name == self.name);
-        found.ok_or(OpsError::NoAuthBackend(self.name))
+        found.ok_or(OpsError::AuthBackendNotFound(self.name))
     }
 }
 
@@ -175,7 +177,7 @@ impl Command for ShowBackend {
         };
         lines
             .into_iter()
-            .chain(backend.last_comparison.as_ref().map(report))
+            .chain(backend.last_sync.as_ref().map(report))
             .collect()
     }
 }
@@ -260,7 +262,7 @@ impl BackendInfo {
     pub fn problem(&self) -> Option<&Text> {
         self.outage
             .as_ref()
-            .or_else(|| self.last_comparison.as_ref()?.problems.first())
+            .or_else(|| self.last_sync.as_ref()?.problems.first())
     }
 
     /// Returns every setting for this backend type with its current value, in the order that the console displays them.
@@ -347,7 +349,7 @@ fn find_backend<'a>(hosts: &'a BackendsByHost, host: &str, name: &str) -> Result
         .into_iter()
         .flatten()
         .find(|backend| backend.name == name && !backend.is_local());
-    found.ok_or_else(|| OpsError::NoAuthBackend(name.to_owned()))
+    found.ok_or_else(|| OpsError::AuthBackendNotFound(name.to_owned()))
 }
 
 fn audit_entry(host: &str, name: &str) -> Entry {

@@ -19,8 +19,9 @@ pub struct RelinkBackend {
     #[arg(long, value_name = "ACCOUNT")]
     pub account: Option<String>,
     /// The user's exact name in the backend, if it is spelled differently.
+    #[serde(rename = "person")]
     #[arg(long = "user", value_name = "NAME")]
-    pub person: Option<String>,
+    pub username: Option<String>,
     /// Relink all accounts whose IDs changed when the backend was rebuilt.
     #[serde(default)]
     #[arg(long)]
@@ -39,7 +40,7 @@ impl Operation for RelinkBackend {
     type Output = u64;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        let accounts = match (&self.account, &self.person) {
+        let accounts = match (&self.account, &self.username) {
             (Some(account), Some(user)) => format!("{account} as {user}"),
             (Some(account), None) => account.clone(),
             (None, _) if self.include_leavers => "all accounts, including leavers".to_owned(),
@@ -61,7 +62,7 @@ impl Operation for RelinkBackend {
             )
         };
         match &self.account {
-            None if self.all && self.person.is_none() => Ok(cx
+            None if self.all && self.username.is_none() => Ok(cx
                 .backends
                 .relink_all(&self.host, &self.name, self.include_leavers)
                 .await?),
@@ -70,7 +71,7 @@ impl Operation for RelinkBackend {
                 if jid.domain() != self.host {
                     return Err(invalid_selection());
                 }
-                cx.backends.relink(&self.name, &jid, self.person.as_deref()).await?;
+                cx.backends.relink(&self.name, &jid, self.username.as_deref()).await?;
                 Ok(1)
             }
             _ => Err(invalid_selection()),

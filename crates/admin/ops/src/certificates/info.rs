@@ -100,8 +100,8 @@ pub struct PendingCsr {
     /// PEM-encoded CSR (RFC 2986) to submit to the CA.
     pub pem: String,
     /// Creation time.
-    #[serde(with = "micros")]
-    pub made_at: Timestamp,
+    #[serde(rename = "made_at", with = "micros")]
+    pub created_at: Timestamp,
 }
 
 /// Summary of a certificate revocation list (CRL, RFC 5280 §5).
@@ -225,7 +225,8 @@ pub struct CertificateRejection {
     /// The invalid field: `host`, `names`, `country`, `chain` or `key`. Empty if the error is not field-specific.
     pub field: String,
     /// The problem and how to fix it, as a sentence fragment.
-    pub why: Text,
+    #[serde(rename = "why")]
+    pub reason: Text,
 }
 
 impl CertificateRejection {
@@ -234,7 +235,7 @@ impl CertificateRejection {
     pub fn new(field: &str, reason: impl Into<Text>) -> Self {
         Self {
             field: field.to_owned(),
-            why: reason.into(),
+            reason: reason.into(),
         }
     }
 }

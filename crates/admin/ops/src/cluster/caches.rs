@@ -130,7 +130,7 @@ impl Operation for ListCacheEntries {
         };
         let page = cx.clustering.live.cache_entries(node, filter).await;
         let page = page.map_err(|reason| OpsError::node_unreachable(node, reason))?;
-        let EntriesPage { total, mut entries, .. } = page.ok_or(OpsError::NoCache(self.cache))?;
+        let EntriesPage { total, mut entries, .. } = page.ok_or(OpsError::CacheNotFound(self.cache))?;
         let next = truncate_page(&mut entries, size).map(|entry| entry.key.clone());
         Ok(EntryPage { entries, total, next })
     }
@@ -169,9 +169,10 @@ impl Operation for ClearCache {
             .caches()
             .into_iter()
             .find(|cache| cache.name == self.cache);
-        let CacheInfo { name, kept, .. } = cache.ok_or(OpsError::NoCache(self.cache))?;
-        // `kept` holds the reason why this cache must not be cleared, if there is one.
-        let cleared = match kept {
+        let CacheInfo {
+            name, protected_reason, ..
+        } = cache.ok_or(OpsError::CacheNotFound(self.cache))?;
+        let cleared = match protected_reason {
             Some(reason) => Err(reason),
             None => cx.clustering.live.clear_cache(name.clone()).await,
         };

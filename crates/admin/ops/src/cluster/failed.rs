@@ -34,7 +34,7 @@ impl FailedNode {
             let is_silent = is_silent(node_row) && !is_live_member;
             let since = now
                 .as_microsecond()
-                .saturating_sub(node_row.silent_millis.saturating_mul(1000));
+                .saturating_sub(node_row.heartbeat_age_millis.saturating_mul(1000));
             (is_silent || node_row.state.node_status == NodeStatus::Fenced).then(|| Self {
                 node: node_row.id,
                 name: node_row.name.clone(),
@@ -54,10 +54,10 @@ mod tests {
 
     use super::*;
 
-    fn registered_node(id: u64, node_status: NodeStatus, silent_millis: i64) -> RegisteredNode {
+    fn registered_node(id: u64, node_status: NodeStatus, heartbeat_age_millis: i64) -> RegisteredNode {
         RegisteredNode {
             id,
-            server_key: String::new(),
+            node_key: String::new(),
             name: format!("chat{id}"),
             version: String::new(),
             protocol_min: 1,
@@ -68,7 +68,7 @@ mod tests {
                 addresses: Vec::new(),
             },
             age_millis: 0,
-            silent_millis,
+            heartbeat_age_millis,
             slowdown: None,
         }
     }

@@ -9,7 +9,7 @@ use base::jobs::{HOUR, Job, JobSuccess};
 use i18n::StaticText;
 use storage::{OutageCause, Slowdown, Storage};
 
-use super::{FailedNode, NodeMetrics, OutageTime, info::SILENT_MILLIS};
+use super::{FailedNode, NodeMetrics, OutagePeriod, info::SILENT_MILLIS};
 use crate::{cluster::Clustering, operation::prelude::*};
 
 /// Retention period for metrics and outages.
@@ -47,7 +47,9 @@ impl Operation for ShowNodeHistory {
             .await?
             .into_iter()
             .find(|node| node.id == self.node);
-        let key = node.ok_or_else(|| OpsError::NoNode(self.node.to_string()))?.server_key;
+        let key = node
+            .ok_or_else(|| OpsError::NodeNotFound(self.node.to_string()))?
+            .node_key;
         let samples = cx
             .storage
             .node_history()
@@ -77,9 +79,9 @@ pub struct ClusterHistory {
     pub step: Duration,
     /// Metrics keyed by node name, oldest first. Nodes with the same name, such as a node and its replacement, share an
     /// entry.
-    pub servers: BTreeMap<String, Vec<NodeMetrics>>,
+    pub nodes: BTreeMap<String, Vec<NodeMetrics>>,
     /// Outages in the range, newest first.
-    pub outages: Vec<OutageTime>,
+    pub outages: Vec<OutagePeriod>,
 }
 
 impl Operation for ReadHistory {
@@ -103,8 +105,8 @@ impl Operation for ReadHistory {
         let outages = history.outages(from).await?;
         let registered = cx.storage.cluster().nodes().await?;
         // A stopped node is no longer registered, so take its name from its outages.
-        let former = outages.iter().rev().map(|outage| (&outage.server_key, &outage.name));
-        let current = registered.iter().map(|node| (&node.server_key, &node.name));
+        let former = outages.iter().rev().map(|outage| (&outage.node_key, &outage.name));
+        let current = registered.iter().map(|node| (&node.node_key, &node.name));
         let names: BTreeMap<&String, &String> = former.chain(current).collect();
 
         let mut nodes = BTreeMap::<String, Vec<NodeMetrics>>::new();
@@ -116,8 +118,8 @@ impl Operation for ReadHistory {
             from,
             until,
             step,
-            servers: nodes,
-            outages: outages.into_iter().map(OutageTime::from).collect(),
+            nodes,
+            outages: outages.into_iter().map(OutagePeriod::from).collect(),
         })
     }
 }
@@ -126,14 +128,14 @@ impl Operation for ReadHistory {
 #[derive(Clone)]
 pub struct HistoryRecorder {
     storage: Storage,
-    server_key: String,
+    node_key: String,
 }
 
 impl HistoryRecorder {
-    /// Creates a recorder for the node identified by `server_key`, which, unlike the node ID, survives restarts.
+    /// Creates a recorder for the node identified by `node_key`, which, unlike the node ID, survives restarts.
     #[must_use]
-    pub fn new(storage: Storage, server_key: String) -> Self {
-        Self { storage, server_key }
+    pub fn new(storage: Storage, node_key: String) -> Self {
+        Self { storage, node_key }
     }
 
     /// Stores one minute's sample, unless that minute already has one.
@@ -143,7 +145,7 @@ impl HistoryRecorder {
     #[crate::boxed]
     pub async fn add(&self, node_metrics: &NodeMetrics) -> Result<(), OpsError> {
         let history = self.storage.node_history();
-        Ok(history.add(&self.server_key, &node_metrics.to_sample()).await?)
+        Ok(history.add(&self.node_key, &node_metrics.to_sample()).await?)
     }
 
     /// Records an outage for each peer in `failed`, and marks all other nodes as recovered.
@@ -170,7 +172,7 @@ impl HistoryRecorder {
     /// Fails on a database error.
     #[crate::boxed]
     pub async fn set_slowness(&self, slowness: Option<Slowdown>) -> Result<(), OpsError> {
-        Ok(self.storage.cluster().set_slowdown(&self.server_key, slowness).await?)
+        Ok(self.storage.cluster().set_slowdown(&self.node_key, slowness).await?)
     }
 }
 

@@ -19,7 +19,8 @@ pub struct Node {
     /// Membership state.
     pub state: NodeState,
     /// Whether the node is the leader, which runs cluster-wide tasks.
-    pub senior: bool,
+    #[serde(rename = "senior")]
+    pub is_leader: bool,
     /// Number of client sessions, if known to the cluster.
     pub sessions: Option<u64>,
     /// When the node joined the cluster.
@@ -61,7 +62,8 @@ pub struct ClusterSummary {
 #[schema(as = State)]
 pub enum NodeState {
     /// Standalone: not part of a cluster.
-    Alone,
+    #[serde(rename = "alone")]
+    Standalone,
     /// Discovering the cluster or waiting to be admitted.
     Joining,
     /// Member of the cluster.
@@ -83,7 +85,7 @@ pub(super) const SILENT_MILLIS: i64 = 4_000;
 /// Returns whether a node's heartbeat has timed out.
 #[must_use]
 pub fn is_silent(node: &RegisteredNode) -> bool {
-    node.silent_millis >= SILENT_MILLIS
+    node.heartbeat_age_millis >= SILENT_MILLIS
 }
 
 impl Node {
@@ -98,7 +100,7 @@ impl Node {
         let member = local.member(node.id);
         Self {
             state: node_state(node, local),
-            senior: local.leader == Some(node.id),
+            is_leader: local.leader == Some(node.id),
             sessions: member.map(|member| member.sessions),
             joined_at: member.and_then(|member| member.joined_at),
             id: node.id,
@@ -107,7 +109,7 @@ impl Node {
             addresses: node.state.addresses.clone(),
             voter: member.map(|member| member.is_voter),
             up_secs: millis_to_secs(node.age_millis),
-            silent_secs: millis_to_secs(node.silent_millis),
+            silent_secs: millis_to_secs(node.heartbeat_age_millis),
             slow: slow_status(node, local),
             version: node.version.clone(),
         }
@@ -152,7 +154,7 @@ fn node_state(node: &RegisteredNode, local: &LocalClusterState) -> NodeState {
 impl From<NodeStatus> for NodeState {
     fn from(node_status: NodeStatus) -> Self {
         match node_status {
-            NodeStatus::Standalone => Self::Alone,
+            NodeStatus::Standalone => Self::Standalone,
             NodeStatus::Joining => Self::Joining,
             NodeStatus::Member => Self::Member,
             NodeStatus::Fenced => Self::Fenced,
@@ -165,7 +167,7 @@ impl From<NodeStatus> for NodeState {
 impl Translatable for NodeState {
     fn text(&self) -> Text {
         match self {
-            Self::Alone => text!("standalone"),
+            Self::Standalone => text!("standalone"),
             Self::Joining => text!("joining"),
             Self::Member => text!("member"),
             Self::Fenced => text!("fenced"),
@@ -184,10 +186,10 @@ mod tests {
 
     use super::*;
 
-    fn registered_node(id: u64, node_status: NodeStatus, silent_millis: i64) -> RegisteredNode {
+    fn registered_node(id: u64, node_status: NodeStatus, heartbeat_age_millis: i64) -> RegisteredNode {
         RegisteredNode {
             id,
-            server_key: String::new(),
+            node_key: String::new(),
             name: String::new(),
             version: String::new(),
             protocol_min: 1,
@@ -198,7 +200,7 @@ mod tests {
                 addresses: Vec::new(),
             },
             age_millis: 0,
-            silent_millis,
+            heartbeat_age_millis,
             slowdown: None,
         }
     }
@@ -240,7 +242,7 @@ mod tests {
             cause: storage::SlowdownCause::Database,
             since: time(7),
         });
-        for (id, silent_millis, stored, local, expected) in [
+        for (id, heartbeat_age_millis, stored, local, expected) in [
             (2, 0, slow, None, slow),
             (2, 0, None, slow, None),
             (2, SILENT_MILLIS, slow, None, None),
@@ -253,7 +255,7 @@ mod tests {
             };
             let nodes = [RegisteredNode {
                 slowdown: stored,
-                ..registered_node(id, NodeStatus::Member, silent_millis)
+                ..registered_node(id, NodeStatus::Member, heartbeat_age_millis)
             }];
             assert_eq!(
                 Node::new(&nodes[0], &local_state, &nodes).slow,
@@ -272,8 +274,10 @@ mod tests {
     #[test]
     fn failed_node_is_removable_after_ten_seconds() {
         let local = LocalClusterState::standalone(Some(1));
-        for (id, silent_millis, expected) in [(2, 0, false), (2, 9_999, false), (2, 10_000, true), (1, 10_000, false)] {
-            let node = registered_node(id, NodeStatus::Standalone, silent_millis);
+        for (id, heartbeat_age_millis, expected) in
+            [(2, 0, false), (2, 9_999, false), (2, 10_000, true), (1, 10_000, false)]
+        {
+            let node = registered_node(id, NodeStatus::Standalone, heartbeat_age_millis);
             let info = Node::new(&node, &local, std::slice::from_ref(&node));
             assert_eq!(info.is_removable(), expected, "{node:?}");
         }

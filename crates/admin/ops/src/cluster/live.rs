@@ -177,8 +177,9 @@ pub struct CacheInfo {
     #[schema(value_type = String)]
     pub lifetime: Text,
     /// Reason the cache cannot be cleared. Null if it can.
+    #[serde(rename = "kept")]
     #[schema(value_type = Option<String>)]
-    pub kept: Option<Text>,
+    pub protected_reason: Option<Text>,
 }
 
 const NO_SERVER: Text = text!("no server is running on this data directory");

@@ -188,18 +188,18 @@ impl Clustering {
                 .map_or(local.node_status != NodeStatus::Standalone, |(enabled, _)| *enabled),
             state: local.is_running().then(|| local.node_status.into()),
             node: local.node,
-            group: local.cluster_id.clone(),
-            senior: local.leader,
+            cluster_id: local.cluster_id.clone(),
+            leader: local.leader,
             name: node_name(local.node),
-            senior_name: node_name(local.leader),
+            leader_name: node_name(local.leader),
             members: local.members.len(),
-            servers: stored.as_ref().ok().map(|(_, nodes)| *nodes),
+            node_count: stored.as_ref().ok().map(|(_, nodes)| *nodes),
             database: self.storage.kind().name().to_owned(),
             can_enable: reason.is_none(),
             reason,
             problem: local.problem.clone().or_else(|| stored.err().map(|error| error.text())),
             pending: None,
-            refused: local.rejected.clone(),
+            rejected_nodes: local.rejected.clone(),
         }
     }
 

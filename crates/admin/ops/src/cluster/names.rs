@@ -23,9 +23,9 @@ impl Operation for FindNode {
     async fn run(self, cx: Call<'_>) -> Result<Node, OpsError> {
         let nodes = cx.storage.cluster().nodes().await?;
         let found = match (find_node(nodes.clone(), &self.node), self.node.parse()) {
-            (Err(missing @ OpsError::NoNode(_)), Ok(id)) => {
-                let key = cx.storage.cluster().find_server_key(id).await?;
-                let restarted = nodes.iter().find(|node| Some(&node.server_key) == key.as_ref());
+            (Err(missing @ OpsError::NodeNotFound(_)), Ok(id)) => {
+                let key = cx.storage.cluster().find_node_key(id).await?;
+                let restarted = nodes.iter().find(|node| Some(&node.node_key) == key.as_ref());
                 restarted.cloned().ok_or(missing)?
             }
             (found, _) => found?,
@@ -88,7 +88,7 @@ pub(super) fn find_node(nodes: Vec<RegisteredNode>, node: &str) -> Result<Regist
     let mut matches: Vec<RegisteredNode> = nodes.into_iter().filter(|node_row| node_row.name == node).collect();
     match (matches.pop(), matches.as_slice()) {
         (Some(node_row), []) => Ok(node_row),
-        (None, _) => Err(OpsError::NoNode(node.to_owned())),
+        (None, _) => Err(OpsError::NodeNotFound(node.to_owned())),
         (Some(last), others) => Err(OpsError::AmbiguousNode {
             name: node.to_owned(),
             numbers: others
@@ -122,7 +122,7 @@ mod tests {
     fn registered_node(id: u64, name: &str) -> RegisteredNode {
         RegisteredNode {
             id,
-            server_key: String::new(),
+            node_key: String::new(),
             name: name.to_owned(),
             version: String::new(),
             protocol_min: 1,
@@ -133,7 +133,7 @@ mod tests {
                 addresses: Vec::new(),
             },
             age_millis: 0,
-            silent_millis: 0,
+            heartbeat_age_millis: 0,
             slowdown: None,
         }
     }

@@ -38,7 +38,8 @@ pub struct ShowNode {
 
 /// A node with its metrics and peer links.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct OneNode {
+#[schema(as = OneNode)]
+pub struct NodeDetails {
     /// The node's identity and state.
     pub node: Node,
     /// Current metrics. Null if the node did not respond.
@@ -55,12 +56,12 @@ impl Operation for ShowNode {
     const ROUTE: Route = Route::get("/cluster/nodes/{node}");
     const PERMISSION: Permission = ReadNodeReport::PERMISSION;
     const EFFECTS: &[Effect] = &[];
-    type Output = OneNode;
+    type Output = NodeDetails;
 
-    async fn run(self, cx: Call<'_>) -> Result<OneNode, OpsError> {
+    async fn run(self, cx: Call<'_>) -> Result<NodeDetails, OpsError> {
         let node = require_node(cx, self.node).await?;
         let report = cx.call(ReadNodeReport { node: node.id }).await;
-        Ok(OneNode {
+        Ok(NodeDetails {
             node,
             metrics: report.as_ref().ok().map(|report| report.now),
             problem: report.as_ref().err().map(Translatable::text),
@@ -74,7 +75,7 @@ pub(super) async fn require_node(cx: Call<'_>, id: u64) -> Result<Node, OpsError
     let mut nodes = cx.call(ListNodes {}).await?.nodes.into_iter();
     nodes
         .find(|node| node.id == id)
-        .ok_or_else(|| OpsError::NoNode(id.to_string()))
+        .ok_or_else(|| OpsError::NodeNotFound(id.to_string()))
 }
 
 /// Query a node for its current state and recent metrics.

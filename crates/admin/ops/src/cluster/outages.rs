@@ -31,7 +31,8 @@ pub struct OutageList {
 
 /// A period during which a node did not serve clients.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct OutageTime {
+#[schema(as = OutageTime)]
+pub struct OutagePeriod {
     /// Node name.
     pub server: String,
     /// Cause of the outage.
@@ -47,17 +48,19 @@ pub struct OutageTime {
 pub struct Outage {
     /// The node, cause and time range.
     #[serde(flatten)]
-    pub time: OutageTime,
+    pub time: OutagePeriod,
     /// The node's session count in the last sample before the outage. Null if there is no recent sample.
     pub sessions: Option<u64>,
     /// Number of peers running in the minute before the outage.
-    pub other_servers: usize,
+    #[serde(rename = "other_servers")]
+    pub running_peers: usize,
     /// Total sessions across all nodes in the minute before the outage.
     pub all_sessions_before: u64,
     /// Total sessions across all nodes four minutes after the outage began. Null until then, or if no node was running.
     pub all_sessions_after: Option<u64>,
     /// Whether all nodes were down four minutes after the outage began.
-    pub is_total: bool,
+    #[serde(rename = "is_total")]
+    pub is_total_outage: bool,
 }
 
 /// Cause of an outage.
@@ -69,7 +72,8 @@ pub enum OutageCause {
     /// The node crashed, hung or was killed, or lost its machine or database connection.
     Failed,
     /// The node was running but fenced: it had lost contact with the cluster and stopped serving clients.
-    CutOff,
+    #[serde(rename = "cut_off")]
+    Fenced,
 }
 
 impl Operation for ListOutages {
@@ -122,12 +126,12 @@ impl Outage {
         };
         let before = sessions_at(outage.began_at);
         let after = sessions_at(outage.began_at + RECONNECT_WINDOW);
-        let sessions = before.get(outage.server_key.as_str()).copied();
+        let sessions = before.get(outage.node_key.as_str()).copied();
         let has_window_elapsed = outage.began_at + RECONNECT_WINDOW <= now;
         Self {
             sessions,
-            is_total: has_window_elapsed && after.is_empty(),
-            other_servers: before.len() - usize::from(sessions.is_some()),
+            is_total_outage: has_window_elapsed && after.is_empty(),
+            running_peers: before.len() - usize::from(sessions.is_some()),
             all_sessions_before: before.values().sum(),
             all_sessions_after: (has_window_elapsed && !after.is_empty()).then(|| after.values().sum()),
             time: outage.into(),
@@ -140,22 +144,22 @@ impl Outage {
         let Some(count) = self.sessions else {
             return vec![text!("unknown: there is no sample from just before the outage")];
         };
-        let had_no_peers = self.other_servers == 0;
+        let had_no_peers = self.running_peers == 0;
         let sessions_note = match (count, self.time.cause) {
             (0, _) => text!("its last sample had no sessions; later logins are not counted"),
-            (_, OutageCause::Stopped) if !had_no_peers && !self.is_total => {
+            (_, OutageCause::Stopped) if !had_no_peers && !self.is_total_outage => {
                 text!("sessions to hand over, as last sampled: {count}")
             }
             _ => text!("disconnected sessions, as last sampled: {count}"),
         };
-        let peers_note = match (had_no_peers, self.is_total) {
+        let peers_note = match (had_no_peers, self.is_total_outage) {
             (true, _) => Some(text!("no other node appears to have been running")),
             (false, true) => Some(text!("the other nodes appear to have gone down too")),
             (false, false) => None,
         };
         let before = self.all_sessions_before;
         let recovery = match self.all_sessions_after {
-            _ if count == 0 || self.is_total => None,
+            _ if count == 0 || self.is_total_outage => None,
             None => Some(text!("reconnections are estimated after four minutes")),
             // Count it as a full recovery if at least 90% of the node's sessions came back, to allow for normal churn.
             Some(after) if before.saturating_sub(after) * 10 <= count => Some(text!(
@@ -172,14 +176,14 @@ impl Outage {
     }
 }
 
-impl From<NodeOutage> for OutageTime {
+impl From<NodeOutage> for OutagePeriod {
     fn from(outage: NodeOutage) -> Self {
         Self {
             server: outage.name,
             cause: match outage.cause {
                 storage::OutageCause::Stopped => OutageCause::Stopped,
                 storage::OutageCause::Failed => OutageCause::Failed,
-                storage::OutageCause::Partitioned => OutageCause::CutOff,
+                storage::OutageCause::Partitioned => OutageCause::Fenced,
             },
             began_at: outage.began_at,
             ended_at: outage.ended_at,
@@ -192,7 +196,7 @@ impl Translatable for OutageCause {
         match self {
             Self::Stopped => text!("stopped"),
             Self::Failed => text!("failed"),
-            Self::CutOff => text!("fenced"),
+            Self::Fenced => text!("fenced"),
         }
     }
 }
@@ -218,7 +222,7 @@ mod tests {
             )
         };
         let outage = NodeOutage {
-            server_key: "a".to_owned(),
+            node_key: "a".to_owned(),
             name: "chat1".to_owned(),
             cause,
             began_at: second(1_000),

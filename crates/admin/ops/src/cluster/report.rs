@@ -61,7 +61,8 @@ pub struct NodeMetrics {
     /// Stanzas to clients since the previous sample.
     pub stanzas_out: u64,
     /// Average task scheduling latency, in microseconds.
-    pub processor_wait_micros: u64,
+    #[serde(rename = "processor_wait_micros")]
+    pub cpu_wait_micros: u64,
     /// Average database latency in microseconds: the time to flush queued messages and run a simple query.
     pub database_wait_micros: u64,
 }
@@ -80,7 +81,8 @@ pub struct LinkInfo {
     /// Milliseconds since the last message from the peer. Null if none has arrived.
     pub silent_millis: Option<u64>,
     /// Recent throughput in both directions, in bytes per second. Null until there are two measurements.
-    pub per_sec: Option<u64>,
+    #[serde(rename = "per_sec")]
+    pub bytes_per_sec: Option<u64>,
     /// Bytes received since the link was opened.
     pub bytes_in: u64,
     /// Bytes sent since the link was opened.
@@ -105,7 +107,7 @@ impl NodeMetrics {
             sessions: int(self.sessions),
             stanzas_in: int(self.stanzas_in),
             stanzas_out: int(self.stanzas_out),
-            cpu_wait_micros: int(self.processor_wait_micros),
+            cpu_wait_micros: int(self.cpu_wait_micros),
             database_wait_micros: int(self.database_wait_micros),
         }
     }
@@ -126,7 +128,7 @@ impl NodeMetrics {
             sessions: count(sample.sessions),
             stanzas_in: count(sample.stanzas_in),
             stanzas_out: count(sample.stanzas_out),
-            processor_wait_micros: count(sample.cpu_wait_micros),
+            cpu_wait_micros: count(sample.cpu_wait_micros),
             database_wait_micros: count(sample.database_wait_micros),
         }
     }

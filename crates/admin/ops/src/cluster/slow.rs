@@ -10,7 +10,8 @@ use crate::operation::prelude::*;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Slow {
     /// The bottleneck.
-    pub waits_for: SlowCause,
+    #[serde(rename = "waits_for")]
+    pub bottleneck: SlowCause,
     /// When the node detected the slowness.
     pub since: Timestamp,
 }
@@ -20,19 +21,20 @@ pub struct Slow {
 #[serde(rename_all = "lowercase")]
 pub enum SlowCause {
     /// The node or its machine is CPU-starved.
-    Processor,
+    #[serde(rename = "processor")]
+    Cpu,
     /// Database latency is high, or the connection pool is exhausted.
     Database,
 }
 
 impl From<Slowdown> for Slow {
     fn from(slowness: Slowdown) -> Self {
-        let waits_for = match slowness.cause {
-            storage::SlowdownCause::Cpu => SlowCause::Processor,
+        let bottleneck = match slowness.cause {
+            storage::SlowdownCause::Cpu => SlowCause::Cpu,
             storage::SlowdownCause::Database => SlowCause::Database,
         };
         Self {
-            waits_for,
+            bottleneck,
             since: slowness.since,
         }
     }
@@ -66,16 +68,16 @@ impl SlowNode {
 
     /// Returns the warning message. `since` is the formatted start time.
     pub(crate) fn message(&self, since: &str) -> Text {
-        match self.slowness.waits_for {
-            SlowCause::Processor => text!("slow since {since}: waiting for CPU time"),
+        match self.slowness.bottleneck {
+            SlowCause::Cpu => text!("slow since {since}: waiting for CPU time"),
             SlowCause::Database => text!("slow since {since}: waiting for the database"),
         }
     }
 
     /// Returns troubleshooting advice for administrators.
     pub(crate) fn advice(&self) -> Text {
-        match self.slowness.waits_for {
-            SlowCause::Processor => text!(
+        match self.slowness.bottleneck {
+            SlowCause::Cpu => text!(
                 "check the node's load. If it is high, add CPU cores or nodes. If it is low, look for competing \
                  processes or a CPU limit on that machine"
             ),

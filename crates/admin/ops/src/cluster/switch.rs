@@ -31,17 +31,21 @@ pub struct Cluster {
     /// This node's ID. It changes whenever the node restarts or rejoins the cluster.
     pub node: Option<u64>,
     /// ID of the cluster that this node belongs to.
-    pub group: Option<String>,
+    #[serde(rename = "group")]
+    pub cluster_id: Option<String>,
     /// Node ID of the leader, which runs cluster-wide tasks.
-    pub senior: Option<u64>,
+    #[serde(rename = "senior")]
+    pub leader: Option<u64>,
     /// This node's name. Null while the database is unavailable.
     pub name: Option<String>,
     /// The leader's name. Null while the database is unavailable.
-    pub senior_name: Option<String>,
+    #[serde(rename = "senior_name")]
+    pub leader_name: Option<String>,
     /// Number of members.
     pub members: usize,
     /// Number of nodes that share the database. Null while the database is unavailable.
-    pub servers: Option<usize>,
+    #[serde(rename = "servers")]
+    pub node_count: Option<usize>,
     /// Database type: sqlite, postgres or mysql.
     pub database: String,
     /// Whether clustering can be enabled.
@@ -57,7 +61,8 @@ pub struct Cluster {
     pub pending: Option<Text>,
     /// Nodes that tried to join in the last hour but are not registered in this database. They may be connected to a
     /// copy of the database.
-    pub refused: Vec<RejectedNode>,
+    #[serde(rename = "refused")]
+    pub rejected_nodes: Vec<RejectedNode>,
 }
 
 impl Operation for ShowCluster {
@@ -153,7 +158,7 @@ impl Cluster {
     /// Formats the status for the CLI.
     #[must_use]
     pub fn printout(&self) -> Printout {
-        let node_count = match self.servers {
+        let node_count = match self.node_count {
             Some(1) => "1 node sharing the database".to_owned(),
             Some(node_count) => format!("{node_count} nodes sharing the database"),
             None => "an unknown number of nodes: the database is unavailable".to_owned(),
@@ -166,15 +171,15 @@ impl Cluster {
             || "not running".to_owned(),
             |state| {
                 let node = self.node.map(|node| format!(", {}", label(self.name.as_deref(), node)));
-                let group = self.group.as_ref().map(|group| format!(", group {group}"));
-                format!("{state}{}{}", node.unwrap_or_default(), group.unwrap_or_default())
+                let cluster_id = self.cluster_id.as_ref().map(|id| format!(", group {id}"));
+                format!("{state}{}{}", node.unwrap_or_default(), cluster_id.unwrap_or_default())
             },
         );
         let lines = [
             Some(format!("clustering   {}", if self.enabled { "on" } else { "off" })),
             Some(format!("this node    {state}")),
-            self.senior
-                .map(|leader| format!("leader       {}", label(self.senior_name.as_deref(), leader))),
+            self.leader
+                .map(|leader| format!("leader       {}", label(self.leader_name.as_deref(), leader))),
             Some(format!("members      {} of {node_count}", self.members)),
             Some(format!("database     {}", self.database)),
             self.reason
@@ -185,7 +190,7 @@ impl Cluster {
         lines
             .into_iter()
             .flatten()
-            .chain(self.refused.iter().map(RejectedNode::summary))
+            .chain(self.rejected_nodes.iter().map(RejectedNode::summary))
             .collect()
     }
 }

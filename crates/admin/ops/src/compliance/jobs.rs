@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use base::jobs::Outcome;
 use protocol::{Jid, Stanza};
-use storage::{ArchiveFilter, ComplianceCopy, Host, LogId, LogOwner, PageEnd, StorageError, StoredMessage};
+use storage::{ArchiveFilter, BackfillMessage, Host, LogId, LogOwner, PageEnd, StorageError, StoredMessage};
 
 use super::{RecordedMessage, search::PAGE_ROWS};
 use crate::operation::prelude::*;
@@ -26,7 +26,7 @@ pub(crate) fn retention_job(services: &Arc<Services>) -> Job {
     Job::new(name, 6 * HOUR, Arc::clone(services), |cx| async move {
         let mut deleted = 0;
         for host in cx.storage.hosts().list().await? {
-            if host.compliance.keep_days > 0 {
+            if host.compliance.retention_days > 0 {
                 deleted += delete_expired(&cx, &host).await?;
             }
         }
@@ -38,10 +38,10 @@ async fn backfill(cx: Arc<Services>) -> Outcome {
     let hosts = cx.storage.hosts();
     let mut copied = 0;
     for host in hosts.list().await?.iter().filter(|host| host.compliance.is_backfilling) {
-        while let Some((copies, position)) = hosts.messages_to_copy(host.id, &host.domain).await? {
+        while let Some((copies, position)) = hosts.next_backfill_batch(host.id, &host.domain).await? {
             let rows = copies.into_iter().filter_map(|copy| restore_recipient(&cx, host, copy));
             copied += cx.storage.log().add_backdated(rows.collect()).await?.len();
-            hosts.mark_copied(host.id, position).await?;
+            hosts.advance_backfill(host.id, position).await?;
             tokio::time::sleep(BATCH_PAUSE).await;
         }
     }
@@ -53,7 +53,7 @@ async fn backfill(cx: Arc<Services>) -> Outcome {
 
 /// Sets a room message's `to` attribute to the room's JID, because room archives store messages without a recipient.
 /// Other messages are returned unchanged.
-fn restore_recipient(cx: &Services, host: &Host, copy: ComplianceCopy) -> Option<StoredMessage> {
+fn restore_recipient(cx: &Services, host: &Host, copy: BackfillMessage) -> Option<StoredMessage> {
     let Some((subdomain, name)) = copy.room else {
         return Some(copy.row);
     };
@@ -76,7 +76,7 @@ async fn delete_expired(cx: &Services, host: &Host) -> Result<u64, StorageError>
     let log = cx.storage.log();
     let hosts = cx.storage.hosts();
     let mut deleted = 0;
-    let cutoff = cx.storage.cutoff_days(host.compliance.keep_days);
+    let cutoff = cx.storage.cutoff_days(host.compliance.retention_days);
     let mut remaining = ArchiveFilter {
         before: Some(log.clock().first_id_at(cutoff.time())),
         ..ArchiveFilter::default()

@@ -47,7 +47,8 @@ pub struct ComplianceArchive {
     /// Notice sent to users about the recording. If empty, the default notice is used.
     pub notice: String,
     /// Whether earlier messages are still being copied from account and room archives.
-    pub is_copying: bool,
+    #[serde(rename = "is_copying")]
+    pub is_backfilling: bool,
     /// Time of the oldest message. Null if the archive is empty.
     pub first_at: Option<Timestamp>,
     /// Legal holds, sorted by JID.
@@ -87,9 +88,9 @@ impl Operation for ShowCompliance {
         });
         Ok(ComplianceArchive {
             since: host.compliance.since,
-            keep_days: host.compliance.keep_days,
+            keep_days: host.compliance.retention_days,
             notice: host.compliance.notice,
-            is_copying: host.compliance.is_backfilling,
+            is_backfilling: host.compliance.is_backfilling,
             first_at: ends.map(|ends| cx.storage.clock().id_to_time(ends.first)),
             holds: holds.collect(),
         })
@@ -112,7 +113,11 @@ impl Command for ShowCompliance {
         ];
         let holds = archive.holds.iter();
         lines.extend(holds.map(|hold| ("legal hold", format!("{} {}", hold.address, hold.reason))));
-        Printout::details(&lines).with_note(archive.is_copying.then_some("earlier messages are still being copied"))
+        Printout::details(&lines).with_note(
+            archive
+                .is_backfilling
+                .then_some("earlier messages are still being copied"),
+        )
     }
 }
 
@@ -147,11 +152,13 @@ impl Operation for EnableCompliance {
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let host = cx.host_details(&self.host).await?;
         let notice = self.notice.unwrap_or(host.compliance.notice);
-        let days = self.keep_days.unwrap_or(host.compliance.keep_days);
-        let started =
-            cx.storage
-                .hosts()
-                .start_compliance(host.id, days, validate_text("notice", &notice)?, !self.skip_backfill);
+        let days = self.keep_days.unwrap_or(host.compliance.retention_days);
+        let started = cx.storage.hosts().enable_compliance_archive(
+            host.id,
+            days,
+            validate_text("notice", &notice)?,
+            !self.skip_backfill,
+        );
         Ok(started.await?)
     }
 }
@@ -187,7 +194,7 @@ impl Operation for DisableCompliance {
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let host = cx.host(&self.host).await?;
         require_no_hold(cx, host).await?;
-        Ok(cx.storage.hosts().stop_compliance(host).await?)
+        Ok(cx.storage.hosts().disable_compliance_archive(host).await?)
     }
 }
 

@@ -83,7 +83,8 @@ pub struct RemoteConnection {
     /// When the connection was opened.
     pub since: Option<Timestamp>,
     /// Number of stanzas queued for the connection.
-    pub waiting: usize,
+    #[serde(rename = "waiting")]
+    pub queued_stanzas: usize,
     /// Error from the last connection attempt.
     pub failure: Option<String>,
     /// Number of stanzas that the remote domain sent in the last 30 to 60 minutes to users who do not have the sender

@@ -60,7 +60,7 @@ impl Operation for ListMembers {
         let mut stored = cx
             .storage
             .groups()
-            .members(group.number, &prefix, &self.page.after, size + 1)
+            .members(group.id, &prefix, &self.page.after, size + 1)
             .await?;
         let next = truncate_page(&mut stored, size).map(|member| member.localpart.clone());
         let members = stored.into_iter().map(|member| Member {
@@ -117,14 +117,17 @@ pub struct AddedMembers {
     /// Number of new members.
     pub added: usize,
     /// Number of accounts that were already members.
-    pub already: usize,
+    #[serde(rename = "already")]
+    pub already_members: usize,
     /// JIDs that could not be added. These do not prevent the rest from being added.
-    pub refused: Vec<RefusedMember>,
+    #[serde(rename = "refused")]
+    pub rejected: Vec<RejectedMember>,
 }
 
 /// A JID that could not be added to the group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct RefusedMember {
+#[schema(as = RefusedMember)]
+pub struct RejectedMember {
     /// Position in the request, starting at 1.
     pub line: usize,
     /// The JID as submitted.
@@ -171,8 +174,8 @@ impl Operation for AddMembers {
         for (line, address) in self.numbered_jids() {
             match self.resolve_member(cx, host, contacts.as_ref(), address).await? {
                 Ok(account) if seen.insert(account) => accounts.push(account),
-                Ok(_) => result.already += 1,
-                Err(reason) => result.refused.push(RefusedMember {
+                Ok(_) => result.already_members += 1,
+                Err(reason) => result.rejected.push(RejectedMember {
                     line,
                     jid: address.replace(['\r', '\n'], "\u{fffd}"),
                     reason,
@@ -180,8 +183,8 @@ impl Operation for AddMembers {
             }
         }
 
-        result.added = cx.storage.groups().add_members(group.number, &accounts).await?;
-        result.already += accounts.len() - result.added;
+        result.added = cx.storage.groups().add_members(group.id, &accounts).await?;
+        result.already_members += accounts.len() - result.added;
         if result.added > 0 {
             cx.sessions.notify_shared_rosters_changed().await;
             let group = qualified_name(&self.host, &self.group);
@@ -470,11 +473,11 @@ async fn resolve_member_ids(
     (host_id, group): (HostId, Group),
     host: &str,
     address: &str,
-) -> Result<(storage::GroupNumber, AccountId), OpsError> {
+) -> Result<(storage::AccountGroupId, AccountId), OpsError> {
     let not_member = || OpsError::NotMember(address.to_owned());
     let local = parse_localpart(address, host).map_err(|_| not_member())?;
     let account = cx.storage.accounts().find(host_id, &local).await?;
-    Ok((group.number, account.ok_or_else(not_member)?.id))
+    Ok((group.id, account.ok_or_else(not_member)?.id))
 }
 
 /// Normalizes a JID for the audit log, falling back to the raw input if it is invalid.

@@ -52,7 +52,7 @@ pub struct Group {
 #[serde(deny_unknown_fields)]
 pub struct Sharing {
     /// Users who see the group in their roster.
-    pub shown_to: Shown,
+    pub shown_to: RosterVisibility,
     /// Groups whose members see this group. Only valid if `shown_to` is `groups` or `other-groups`.
     #[serde(default)]
     pub viewers: Vec<String>,
@@ -61,7 +61,8 @@ pub struct Sharing {
 /// The users who see a group in their roster.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
-pub enum Shown {
+#[schema(as = Shown)]
+pub enum RosterVisibility {
     /// No users.
     #[default]
     Nobody,
@@ -239,7 +240,7 @@ impl Operation for ChangeGroup {
         )
         .await?;
         if !cx.storage.groups().update(host, &self.group, &config).await? {
-            return Err(OpsError::NoGroup(qualified_name(&self.host, &self.group)));
+            return Err(OpsError::GroupNotFound(qualified_name(&self.host, &self.group)));
         }
         cx.sessions.notify_shared_rosters_changed().await;
         load_group(cx, &self.host, &self.group).await
@@ -321,7 +322,7 @@ impl Operation for DeleteGroup {
             .delete(cx.host(&self.host).await?, &self.group)
             .await?
         {
-            return Err(OpsError::NoGroup(qualified_name(&self.host, &self.group)));
+            return Err(OpsError::GroupNotFound(qualified_name(&self.host, &self.group)));
         }
         cx.sessions.notify_shared_rosters_changed().await;
         Ok(())
@@ -335,7 +336,10 @@ async fn load_group(cx: Call<'_>, host: &str, name: &str) -> Result<Group, OpsEr
 async fn find_group(cx: Call<'_>, host: &str, name: &str) -> Result<(HostId, storage::Group), OpsError> {
     let id = cx.host(host).await?;
     let group = cx.storage.groups().get(id, name).await?;
-    Ok((id, group.ok_or_else(|| OpsError::NoGroup(qualified_name(host, name)))?))
+    Ok((
+        id,
+        group.ok_or_else(|| OpsError::GroupNotFound(qualified_name(host, name)))?,
+    ))
 }
 
 /// Validates a group's settings and converts them for storage.
@@ -361,7 +365,7 @@ async fn build_config(
     viewers.dedup();
     for viewer in &viewers {
         find_group(cx, host, viewer).await.map_err(|error| match error {
-            OpsError::NoGroup(_) => OpsError::invalid("sharing.viewers", error.text()),
+            OpsError::GroupNotFound(_) => OpsError::invalid("sharing.viewers", error.text()),
             error => error,
         })?;
     }
@@ -404,7 +408,7 @@ pub fn check_name(name: &str) -> Result<(), OpsError> {
     Ok(())
 }
 
-impl Shown {
+impl RosterVisibility {
     /// Returns whether this mode takes a list of viewer groups.
     #[must_use]
     pub fn has_viewers(self) -> bool {
@@ -416,8 +420,8 @@ impl Shown {
             Self::Nobody => ShownTo::Nobody,
             Self::Members => ShownTo::Members,
             Self::Host => ShownTo::Host,
-            Self::Groups => ShownTo::Groups,
-            Self::OtherGroups => ShownTo::OtherGroups,
+            Self::Groups => ShownTo::MembersAndViewers,
+            Self::OtherGroups => ShownTo::ViewersOnly,
         }
     }
 
@@ -426,8 +430,8 @@ impl Shown {
             ShownTo::Nobody => Self::Nobody,
             ShownTo::Members => Self::Members,
             ShownTo::Host => Self::Host,
-            ShownTo::Groups => Self::Groups,
-            ShownTo::OtherGroups => Self::OtherGroups,
+            ShownTo::MembersAndViewers => Self::Groups,
+            ShownTo::ViewersOnly => Self::OtherGroups,
         }
     }
 }
@@ -440,7 +444,7 @@ impl Group {
             display_name: group.config.display_name,
             description: group.config.description,
             sharing: Sharing {
-                shown_to: Shown::from_stored(group.config.shown_to),
+                shown_to: RosterVisibility::from_stored(group.config.shown_to),
                 viewers: group.config.viewers,
             },
             members: group.member_count,
@@ -459,11 +463,11 @@ impl fmt::Display for Group {
 impl Sharing {
     fn describe(&self, display_name: &str) -> String {
         let shown = match self.shown_to {
-            Shown::Nobody => "nobody".to_owned(),
-            Shown::Members => "its members".to_owned(),
-            Shown::Host => "everyone on the host".to_owned(),
-            Shown::OtherGroups => format!("the members of {}", self.viewers.join(", ")),
-            Shown::Groups => format!("its members and to {}", self.viewers.join(", ")),
+            RosterVisibility::Nobody => "nobody".to_owned(),
+            RosterVisibility::Members => "its members".to_owned(),
+            RosterVisibility::Host => "everyone on the host".to_owned(),
+            RosterVisibility::OtherGroups => format!("the members of {}", self.viewers.join(", ")),
+            RosterVisibility::Groups => format!("its members and to {}", self.viewers.join(", ")),
         };
         match display_name {
             "" => format!("shown to {shown}"),

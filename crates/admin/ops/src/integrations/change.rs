@@ -4,7 +4,7 @@
 //! An integration is managed either by the server's owners or by the administrators of one host. Host administrators
 //! can see every integration that is restricted to their host, but cannot modify one that an owner set up.
 
-use integrations::{Author, Configuration, encryption_context, new_secret};
+use integrations::{Author, IntegrationSettings, encryption_context, new_secret};
 use storage::{Integration, IntegrationKind, NewIntegration};
 
 use super::Scope;
@@ -18,9 +18,11 @@ const MAX_SETTINGS_BYTES: usize = 60_000;
 pub struct IntegrationState {
     /// Time of the oldest event in a webhook's or feed's backlog. Null if it is up to date. A feed counts as up to date
     /// until it lags by a minute.
-    pub waiting_since: Option<Timestamp>,
+    #[serde(rename = "waiting_since")]
+    pub backlog_since: Option<Timestamp>,
     /// Size of the backlog in bytes, including events meant for other subscribers.
-    pub waiting_bytes: u64,
+    #[serde(rename = "waiting_bytes")]
+    pub backlog_bytes: u64,
     /// Whether any events expired before they were delivered.
     pub has_lost_events: bool,
     /// Number of times a rule matched or a hook was called.
@@ -62,8 +64,8 @@ pub(super) struct SaveRequest<S> {
 }
 
 /// Lists the integrations of one kind that are visible to the actor.
-pub(super) async fn list<S: Configuration>(cx: Call<'_>) -> Result<Vec<IntegrationEntry<S>>, OpsError> {
-    cx.integrations.store_counts().await;
+pub(super) async fn list<S: IntegrationSettings>(cx: Call<'_>) -> Result<Vec<IntegrationEntry<S>>, OpsError> {
+    cx.integrations.flush_counters().await;
     let mut entries = Vec::new();
     for stored in cx.storage.integrations().list().await? {
         let is_shown = stored.kind == S::KIND && is_visible(cx.actor.role(), &stored);
@@ -96,11 +98,11 @@ async fn load_state(cx: Call<'_>, stored: &Integration) -> Result<IntegrationSta
     let (failed_at, failure) = stored.last_failure.clone().unzip();
     Ok(IntegrationState {
         // A feed reader only acknowledges its position with its next request, so allow some lag.
-        waiting_since: backlog
+        backlog_since: backlog
             .since
             .filter(|since| stored.kind != IntegrationKind::Feed || storage::later(*since, MINUTE) < cx.now()),
-        waiting_bytes: backlog.bytes,
-        has_lost_events: backlog.last_expired.is_some() || stored.lost_at.is_some(),
+        backlog_bytes: backlog.bytes,
+        has_lost_events: backlog.last_expired.is_some() || stored.events_lost_at.is_some(),
         hits: stored.hits,
         failures: stored.failures,
         failed_at,
@@ -110,7 +112,7 @@ async fn load_state(cx: Call<'_>, stored: &Integration) -> Result<IntegrationSta
 }
 
 /// Builds the audit entry for a change, with the URL path redacted.
-pub(super) fn audit_entry<S: Configuration>(name: &str, host: Option<&str>, settings: &S) -> Entry {
+pub(super) fn audit_entry<S: IntegrationSettings>(name: &str, host: Option<&str>, settings: &S) -> Entry {
     let mut redacted = settings.clone();
     redact_url_path(&mut redacted);
     let bodies_note = if settings.reveals_bodies() {
@@ -124,7 +126,7 @@ pub(super) fn audit_entry<S: Configuration>(name: &str, host: Option<&str>, sett
 }
 
 /// Returns whether saving these settings as `role` has `effect`.
-pub(super) fn has_effect<S: Configuration>(settings: &S, role: &Role, effect: Effect) -> bool {
+pub(super) fn has_effect<S: IntegrationSettings>(settings: &S, role: &Role, effect: Effect) -> bool {
     let reveals_metadata = settings.reveals_metadata(*role == Role::Owner);
     match effect {
         Effect::RevealsContent => settings.reveals_bodies(),
@@ -137,7 +139,10 @@ pub(super) fn has_effect<S: Configuration>(settings: &S, role: &Role, effect: Ef
 }
 
 /// Validates and stores an integration, replacing any of the same kind and name.
-pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: SaveRequest<S>) -> Result<SavedIntegration, OpsError> {
+pub(super) async fn set<S: IntegrationSettings>(
+    cx: Call<'_>,
+    change: SaveRequest<S>,
+) -> Result<SavedIntegration, OpsError> {
     let SaveRequest {
         name,
         host,
@@ -252,7 +257,7 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: SaveRequest<S>) 
 }
 
 /// Checks that all referenced groups exist. A rule with a misspelled group would silently never match.
-async fn check_groups<S: Configuration>(cx: Call<'_>, settings: &S) -> Result<(), OpsError> {
+async fn check_groups<S: IntegrationSettings>(cx: Call<'_>, settings: &S) -> Result<(), OpsError> {
     for (host, name) in settings
         .conditions()
         .map(integrations::Conditions::groups)
@@ -308,7 +313,7 @@ async fn find_editable(cx: Call<'_>, kind: IntegrationKind, name: &str) -> Resul
     match stored.filter(|integration| is_visible(cx.actor.role(), integration)) {
         Some(stored) if may_change(cx.actor.role(), &stored) => Ok(stored),
         Some(_) => Err(cx.actor.permission_denied(text!("an integration set up by an owner"))),
-        None => Err(OpsError::NoIntegration(name.to_owned())),
+        None => Err(OpsError::IntegrationNotFound(name.to_owned())),
     }
 }
 
@@ -327,7 +332,7 @@ pub(super) fn may_change(role: &Role, stored: &Integration) -> bool {
 }
 
 /// Redacts the URL's path and query, where many services embed a secret.
-fn redact_url_path<S: Configuration>(settings: &mut S) {
+fn redact_url_path<S: IntegrationSettings>(settings: &mut S) {
     if let Some(url) = settings.url() {
         let start = url.find("://").map_or(0, |at| at + 3);
         let path = url[start..]

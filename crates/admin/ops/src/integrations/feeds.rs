@@ -23,7 +23,7 @@ const WAIT_MAX_SECS: u32 = 15;
 /// An idle stream sends a keepalive at this interval.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// Streamed events count as delivered if the stream is still open this long after they were sent.
-const CONFIRM_AFTER: Duration = Duration::from_secs(10);
+const ACK_DELAY: Duration = Duration::from_secs(10);
 
 /// Read the next events from a feed.
 ///
@@ -121,7 +121,7 @@ impl Operation for StreamFeed {
         let stream = Box::new(EventStream {
             services: Services::clone(&cx),
             actor: cx.actor.clone(),
-            unconfirmed: (reader.position, Instant::now()),
+            unacked: (reader.position, Instant::now()),
             reader,
         });
         // On error, just end the stream. The client will reconnect and receive the error then.
@@ -156,7 +156,7 @@ struct Reader {
 impl Reader {
     /// Authorizes the reader and acknowledges all events up to `after`.
     async fn open(cx: Call<'_>, name: &str, after: Option<&str>) -> Result<Self, OpsError> {
-        let no_scope = || OpsError::NoScope(Scope::Events(name.to_owned()).to_string());
+        let no_scope = || OpsError::MissingScope(Scope::Events(name.to_owned()).to_string());
         let (role, has_scope) = match cx.actor.role() {
             Role::Scoped { base_role, scopes } if scopes.contains(&Scope::Events(name.to_owned())) => {
                 (&**base_role, true)
@@ -165,11 +165,11 @@ impl Reader {
             role => (role, matches!(cx.actor, Actor::Local { .. })),
         };
         let feed = cx.storage.integrations().get(IntegrationKind::Feed, name).await?;
-        let missing = || OpsError::NoIntegration(name.to_owned());
+        let missing = || OpsError::IntegrationNotFound(name.to_owned());
         let feed = feed.filter(|feed| change::is_visible(role, feed)).ok_or_else(missing)?;
         let settings: Subscription = serde_json::from_str(&feed.settings).map_err(|_| missing())?;
         // Without the scope, an administrator may read only feeds that they manage and that omit message bodies.
-        if !has_scope && (settings.texts || !change::may_change(role, &feed)) {
+        if !has_scope && (settings.include_bodies || !change::may_change(role, &feed)) {
             return Err(no_scope());
         }
         let _permit = cx.integrations.admit_reader(name).ok_or(OpsError::RateLimited)?;
@@ -212,7 +212,7 @@ struct EventStream {
     actor: Actor,
     reader: Reader,
     /// A position that has been sent but not yet acknowledged, and when it was recorded.
-    unconfirmed: (i64, Instant),
+    unacked: (i64, Instant),
 }
 
 impl EventStream {
@@ -238,12 +238,12 @@ impl EventStream {
         }))
     }
 
-    /// Acknowledges events sent at least `CONFIRM_AFTER` ago, and returns whether the feed and the token are unchanged.
+    /// Acknowledges events sent at least `ACK_DELAY` ago, and returns whether the feed and the token are unchanged.
     async fn revalidate(&mut self) -> Result<bool, OpsError> {
         let stored = self.services.storage.integrations();
         let feed = &self.reader.feed;
-        if self.unconfirmed.1.elapsed() >= CONFIRM_AFTER {
-            let (position, _) = std::mem::replace(&mut self.unconfirmed, (self.reader.position, Instant::now()));
+        if self.unacked.1.elapsed() >= ACK_DELAY {
+            let (position, _) = std::mem::replace(&mut self.unacked, (self.reader.position, Instant::now()));
             stored.advance(feed, position).await?;
         }
         let is_same = stored

@@ -1,7 +1,7 @@
 //! List, set and remove operations for the four kinds of integration: webhooks, feeds, hooks and rules. The kinds
 //! differ only in their settings type, so macros generate the operations.
 
-use integrations::{Conditions, Configuration, HookSettings, RuleSettings, Subscription, WebhookSettings};
+use integrations::{Conditions, HookSettings, IntegrationSettings, RuleSettings, Subscription, WebhookSettings};
 
 use super::change::{self, IntegrationState, SaveRequest, SavedIntegration};
 use crate::{operation::prelude::*, parse_time};
@@ -319,13 +319,13 @@ impl Command for ListRules {
             &rules,
             ["ORDER", "NAME", "HOST", "CONDITIONS", "EFFECT", "HITS"],
             |it| {
-                let effect = format!("{:?}", it.settings.effect).to_lowercase();
+                let effect = it.settings.effect.name();
                 [
                     it.settings.order.to_string(),
                     it.name.clone(),
                     or_dash(it.host.as_ref()),
                     describe_conditions(&it.settings.conditions),
-                    if it.settings.only_count {
+                    if it.settings.count_only {
                         format!("count (would {effect})")
                     } else {
                         effect
@@ -338,7 +338,11 @@ impl Command for ListRules {
 }
 
 fn describe_events(subscription: &Subscription) -> String {
-    let bodies_note = if subscription.texts { " with bodies" } else { "" };
+    let bodies_note = if subscription.include_bodies {
+        " with bodies"
+    } else {
+        ""
+    };
     format!(
         "{}{}{bodies_note}",
         subscription.types.join(","),
@@ -374,7 +378,7 @@ fn clause(preposition: &str, list: &[String]) -> String {
 
 fn describe_backlog(state: &IntegrationState) -> String {
     let delay = state
-        .waiting_since
+        .backlog_since
         .map(|since| format!("events pending since {}", format_timestamp(since)));
     let loss = if state.has_lost_events {
         "; some have expired"

@@ -58,7 +58,7 @@ impl Operation for ListRoomWebhooks {
         let stored = cx
             .storage
             .rooms()
-            .webhooks(find_room(cx, &self.room).await?.number())
+            .webhooks(find_room(cx, &self.room).await?.id())
             .await?;
         let webhooks = stored.into_iter().map(|webhook| RoomWebhook {
             name: webhook.name,
@@ -94,7 +94,8 @@ pub struct AddRoomWebhook {
 
 /// A room webhook's secret URL.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct RoomWebhookAddress {
+#[schema(as = RoomWebhookAddress)]
+pub struct RoomWebhookUrl {
     /// The URL. It cannot be retrieved again.
     pub url: String,
     /// Whether the room is temporary. If so, the webhook is deleted with it when the last occupant leaves.
@@ -106,13 +107,13 @@ impl Operation for AddRoomWebhook {
     const ROUTE: Route = Route::put("/rooms/{room}/webhooks/{name}");
     const PERMISSION: Permission = Permission::Write;
     const EFFECTS: &[Effect] = &[Effect::PersistentAccess];
-    type Output = RoomWebhookAddress;
+    type Output = RoomWebhookUrl;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         Some(room_audit_entry(&self.room).after(self.name.clone()))
     }
 
-    async fn run(self, cx: Call<'_>) -> Result<RoomWebhookAddress, OpsError> {
+    async fn run(self, cx: Call<'_>) -> Result<RoomWebhookUrl, OpsError> {
         let room = find_room(cx, &self.room).await?;
         let rooms = cx.storage.rooms();
         let occupant = room.jid.with_resource(self.name.trim()).ok();
@@ -123,7 +124,7 @@ impl Operation for AddRoomWebhook {
         let name =
             name.ok_or_else(|| OpsError::invalid("name", text!("The name must be a nickname of at most 64 bytes.")))?;
         let others = rooms
-            .webhooks(room.number())
+            .webhooks(room.id())
             .await?
             .into_iter()
             .filter(|other| other.name != name);
@@ -137,7 +138,7 @@ impl Operation for AddRoomWebhook {
         let secret = Token::generate();
         let parent = cx.grant_parent().await?;
         rooms
-            .put_webhook(room.number(), name, &secret.webhook_hash(), &parent)
+            .put_webhook(room.id(), name, &secret.webhook_hash(), &parent)
             .await?;
         let host = room.jid.domain().split_once('.').map_or("", |(_, host)| host);
         let url = format!(
@@ -145,7 +146,7 @@ impl Operation for AddRoomWebhook {
             cx.invitations.public_url.for_domain(host),
             secret.reveal()
         );
-        Ok(RoomWebhookAddress {
+        Ok(RoomWebhookUrl {
             url,
             is_room_temporary: room.is_temporary(),
         })
@@ -153,13 +154,13 @@ impl Operation for AddRoomWebhook {
 }
 
 impl Command for AddRoomWebhook {
-    fn print(&self, address: &RoomWebhookAddress) -> Printout {
+    fn print(&self, webhook: &RoomWebhookUrl) -> Printout {
         let warning = format!(
             "this room is temporary, so the webhook is deleted when the last occupant leaves; to keep both, run: \
              hearth room set {} muc#roomconfig_persistentroom=1",
             self.room
         );
-        Printout::from(address.url.clone()).with_note(address.is_room_temporary.then_some(warning))
+        Printout::from(webhook.url.clone()).with_note(webhook.is_room_temporary.then_some(warning))
     }
 }
 
@@ -185,8 +186,8 @@ impl Operation for RemoveRoomWebhook {
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let room = find_room(cx, &self.room).await?;
-        let is_removed = cx.storage.rooms().remove_webhook(room.number(), &self.name).await?;
-        is_removed.then_some(()).ok_or(OpsError::NoIntegration(self.name))
+        let is_removed = cx.storage.rooms().remove_webhook(room.id(), &self.name).await?;
+        is_removed.then_some(()).ok_or(OpsError::IntegrationNotFound(self.name))
     }
 }
 
@@ -200,7 +201,7 @@ impl Services {
     /// Authenticates a request to a room webhook. `secret` is the last segment of its URL.
     ///
     /// # Errors
-    /// Returns [`OpsError::NoIntegration`] if the secret is unknown or its host is disabled. Also fails if the IP
+    /// Returns [`OpsError::IntegrationNotFound`] if the secret is unknown or its host is disabled. Also fails if the IP
     /// address has too many pending requests, or on a database error.
     #[crate::boxed]
     pub async fn admit_room_webhook(&self, secret: &str, from: IpAddr) -> Result<Grant<(WebhookRoom, Host)>, OpsError> {
@@ -229,7 +230,7 @@ impl Services {
 }
 
 fn unknown_webhook_error() -> OpsError {
-    OpsError::NoIntegration(String::new())
+    OpsError::IntegrationNotFound(String::new())
 }
 
 /// Post a message to a webhook's room. The server runs this on behalf of any client that knows the secret.
@@ -253,7 +254,7 @@ impl Operation for PostToRoom {
             .find(|(_, service)| *service == webhook.service)
             .ok_or_else(unknown_webhook_error)?;
         let room = Jid::from_parts(Some(&webhook.localpart), &domain, None).map_err(|_| unknown_webhook_error())?;
-        if !cx.integrations.admit_post(room.as_str(), &webhook.name) {
+        if !cx.integrations.admit_post(room.as_str(), &webhook.webhook_name) {
             return Err(OpsError::RateLimited);
         }
 
@@ -271,7 +272,7 @@ impl Operation for PostToRoom {
         send(
             router,
             &Arc::new(sender),
-            mark_as_room_post(message, Some(&webhook.name)),
+            mark_as_room_post(message, Some(&webhook.webhook_name)),
         )
         .await
     }

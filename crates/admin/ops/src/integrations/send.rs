@@ -82,7 +82,8 @@ pub struct SentMessage {
     /// Message ID, as referenced by receipts, replies and corrections.
     pub id: String,
     /// Whether an earlier request with the same idempotency key already sent the message.
-    pub is_repeated: bool,
+    #[serde(rename = "is_repeated")]
+    pub is_duplicate: bool,
 }
 
 impl Operation for SendMessage {
@@ -118,14 +119,15 @@ impl Operation for SendMessage {
             .map_err(rejection_error)?;
         let to = message.to.clone().unwrap_or_else(|| from.clone());
         if router.hosts().contains(to.domain()) && router.accounts().find(&to.to_bare()).await?.is_none() {
-            return Err(OpsError::invalid("to", OpsError::NoAccount(to.to_bare()).text()));
+            return Err(OpsError::invalid("to", OpsError::AccountNotFound(to.to_bare()).text()));
         }
 
         let Some(key) = key else {
             let id = base::random::hex_id();
-            return send(router, &account, message.id(&id))
-                .await
-                .map(|()| SentMessage { id, is_repeated: false });
+            return send(router, &account, message.id(&id)).await.map(|()| SentMessage {
+                id,
+                is_duplicate: false,
+            });
         };
         if !(1..=MAX_KEY_BYTES).contains(&key.len()) {
             return Err(OpsError::invalid(
@@ -162,7 +164,7 @@ impl Operation for SendMessage {
         }
         Ok(SentMessage {
             id: attempt.message_id,
-            is_repeated: attempt.is_sent,
+            is_duplicate: attempt.is_sent,
         })
     }
 }
@@ -208,7 +210,7 @@ impl SendMessage {
                 }
                 _ => Ok(from),
             },
-            _ => Err(OpsError::NoScope(Scope::Send(from).to_string())),
+            _ => Err(OpsError::MissingScope(Scope::Send(from).to_string())),
         }
     }
 

@@ -86,7 +86,8 @@ pub struct Invitation {
     /// Account that is added to the invitee's roster, or whose password is reset.
     pub account: Option<String>,
     /// Administrator or user who created the invitation.
-    pub made_by: String,
+    #[serde(rename = "made_by")]
+    pub created_by: String,
     /// Number of remaining uses.
     pub uses: u32,
     /// Creation time.
@@ -210,8 +211,8 @@ impl Operation for CreateInvitation {
             let found = cx.storage.groups().get(host, group).await?;
             groups.push(
                 found
-                    .ok_or_else(|| OpsError::NoGroup(format!("{group} at {}", self.host)))?
-                    .number,
+                    .ok_or_else(|| OpsError::GroupNotFound(format!("{group} at {}", self.host)))?
+                    .id,
             );
         }
         groups.sort_unstable();
@@ -247,7 +248,7 @@ impl Operation for InviteContact {
         };
         let settings = cx.invitations.settings.load_full();
         let account = find_account(&cx.storage, jid).await?;
-        let account = account.ok_or_else(|| OpsError::NoAccount(jid.clone()))?;
+        let account = account.ok_or_else(|| OpsError::AccountNotFound(jid.clone()))?;
         let is_administrator =
             CreateInvitation::PERMISSION.allows(cx.actor.role()) && cx.actor.can_access(jid.domain());
         let can_register = settings.users_may_invite || is_administrator;
@@ -259,7 +260,7 @@ impl Operation for InviteContact {
 
         let new = NewInvitation {
             account: Some(account.id),
-            ..single_use_template(cx, account.host, purpose, settings.user_days)
+            ..single_use_template(cx, account.host, purpose, settings.lifetime_days)
         };
         let links = store_invitation(cx, new).await?;
         tracing::info!(user = %cx.actor, can_register, "invitation created by user");
@@ -287,7 +288,12 @@ impl Operation for RevokeInvitation {
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let id = parse_id(&self.id, "id")?;
-        let found = cx.storage.invitations().get(id).await?.ok_or(OpsError::NoInvitation)?;
+        let found = cx
+            .storage
+            .invitations()
+            .get(id)
+            .await?
+            .ok_or(OpsError::InvitationNotFound)?;
         cx.actor.require_host(&found.domain)?;
         cx.storage.invitations().remove(id).await?;
         Ok(())
@@ -460,7 +466,7 @@ async fn send_link(
         .bind_recovery_link(found.account.id, to, link)
         .await?
     {
-        return Err(OpsError::NoInvitation);
+        return Err(OpsError::InvitationNotFound);
     }
     let text = reset_email_body(found.jid.as_str(), &links.page, period);
     cx.mailer.send(&[to.to_owned()], "Reset your password", &text).await?;
@@ -520,7 +526,12 @@ async fn store_invitation(cx: Call<'_>, new: NewInvitation) -> Result<CreatedInv
             )));
         }
     };
-    let stored = cx.storage.invitations().get(id).await?.ok_or(OpsError::NoInvitation)?;
+    let stored = cx
+        .storage
+        .invitations()
+        .get(id)
+        .await?
+        .ok_or(OpsError::InvitationNotFound)?;
     Ok(cx.invitations.to_created_invitation(stored, &token))
 }
 
@@ -554,7 +565,7 @@ async fn find_contact(cx: Call<'_>, domain: &str, host: HostId, address: &str) -
     } else {
         None
     };
-    Ok(account.ok_or(OpsError::NoAccount(jid))?.id)
+    Ok(account.ok_or(OpsError::AccountNotFound(jid))?.id)
 }
 
 fn require_in_range(number: u32, max: u32) -> Result<u32, OpsError> {
@@ -579,7 +590,7 @@ impl From<storage::Invitation> for Invitation {
             name: invitation.localpart,
             full_name: invitation.full_name,
             account: invitation.account.map(|(_, jid)| jid),
-            made_by: invitation.created_by,
+            created_by: invitation.created_by,
             uses: invitation.uses,
             created_at: invitation.created_at,
             expires_at: invitation.expires_at,

@@ -52,7 +52,7 @@ pub struct InvitationSettings {
     )]
     #[effects(none)]
     #[default(7)]
-    pub user_days: u32,
+    pub lifetime_days: u32,
 }
 
 /// A valid invitation, as shown to the invitee.
@@ -137,7 +137,7 @@ impl Invitations {
         let admission = self.authenticator.begin_admission(EntryPoint::Invitation, from)?;
         let (token, invitation) = self.find_by_token(token).await?;
         if invitation.purpose != InvitationPurpose::Account {
-            return Err(OpsError::NoInvitation);
+            return Err(OpsError::InvitationNotFound);
         }
         let token_hash = token.hash();
         let is_unprintable = |ch: char| ch.is_control() || matches!(ch, '\u{fffe}' | '\u{ffff}');
@@ -180,7 +180,7 @@ impl Invitations {
         let admission = self.authenticator.begin_admission(EntryPoint::PasswordLink, from)?;
         let (token, invitation) = self.find_by_token(token).await?;
         let (InvitationPurpose::Password, Some((account, address))) = (invitation.purpose, invitation.account) else {
-            return Err(OpsError::NoInvitation);
+            return Err(OpsError::InvitationNotFound);
         };
         let (jid, _) = parse_account_jid(&address)?;
         let stored = self
@@ -188,7 +188,7 @@ impl Invitations {
             .accounts()
             .get(account)
             .await?
-            .ok_or(OpsError::NoInvitation)?;
+            .ok_or(OpsError::InvitationNotFound)?;
         let subject = Subject::account(&jid, stored.is_locked(self.storage.now()));
         let grant = admission.admit(subject, account).await?;
 
@@ -201,7 +201,7 @@ impl Invitations {
             .authenticator
             .change_password_with_link(&grant, &token_hash, password.reveal());
         if !changed.await? {
-            return Err(OpsError::NoInvitation);
+            return Err(OpsError::InvitationNotFound);
         }
 
         if let Ok(jid) = address.parse::<Jid>() {
@@ -229,9 +229,9 @@ impl Invitations {
     }
 
     async fn find_by_token(&self, token: &str) -> Result<(InvitationToken, Invitation), OpsError> {
-        let token = InvitationToken::parse(token).ok_or(OpsError::NoInvitation)?;
+        let token = InvitationToken::parse(token).ok_or(OpsError::InvitationNotFound)?;
         let found = self.storage.invitations().find(&token.hash()).await?;
-        Ok((token, found.ok_or(OpsError::NoInvitation)?))
+        Ok((token, found.ok_or(OpsError::InvitationNotFound)?))
     }
 
     /// Makes a new account visible to the router, then sets its full name and adds its first contact.
@@ -266,7 +266,7 @@ fn registration_error(error: RegistrationError) -> OpsError {
     match error {
         // Do not reveal which existing name is similar.
         RegistrationError::Taken | RegistrationError::Lookalike => OpsError::NameTaken,
-        RegistrationError::NotInvited => OpsError::NoInvitation,
+        RegistrationError::NotInvited => OpsError::InvitationNotFound,
         RegistrationError::TooMany(_) | RegistrationError::BackendUnavailable | RegistrationError::Rejected(_) => {
             OpsError::Rejected(error.text())
         }

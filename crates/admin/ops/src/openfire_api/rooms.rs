@@ -52,7 +52,7 @@ impl Operation for ReadRoom {
             .await?;
         let room = room
             .filter(|room| room.destroyed.is_none())
-            .ok_or(OpsError::NoRoom(jid))?;
+            .ok_or(OpsError::RoomNotFound(jid))?;
         let subject = room
             .subject
             .and_then(|xml| Some(Stanza::parse(&xml).ok()?.find("subject", ns::CLIENT)?.text()));
@@ -123,7 +123,7 @@ impl Operation for ReadHistory {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Self::Output, OpsError> {
-        let room = find_room(cx, &self.room).await?.number().into();
+        let room = find_room(cx, &self.room).await?.id().into();
         let all = ArchiveFilter::default();
         let rows = cx
             .storage

@@ -61,7 +61,7 @@ impl Operation for SetProperty {
                 .require_no_data_loss(PropertyEdit::Set(self.scope, &self.name, &text))
                 .await?;
         }
-        let (definition, value) = properties.check_value_masked(cx.actor, &self.name, &text).await?;
+        let (definition, value) = properties.check_value_redacted(cx.actor, &self.name, &text).await?;
         let name = definition.name;
         if self.scope == ValueScope::Node && cluster::is_cluster_wide(name) {
             return Err(OpsError::ClusterWide(name));
@@ -188,7 +188,7 @@ impl Operation for SetProperties {
         for (name, value) in self.values {
             match cx
                 .properties
-                .check_value_masked(cx.actor, &name, &value.to_string())
+                .check_value_redacted(cx.actor, &name, &value.to_string())
                 .await
             {
                 Ok((definition, value)) => accepted.push((

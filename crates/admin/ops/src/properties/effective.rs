@@ -82,7 +82,7 @@ impl Properties {
         let own_values = || stored.iter().filter(|decrypted| decrypted.name == definition.name);
         let is_secret = definition.is_secret || own_values().any(|decrypted| decrypted.is_sealed);
         let mut problem = None;
-        if let Some(pinned) = self.pins.load().get(definition.name) {
+        if let Some(pinned) = self.pinned_values.load().get(definition.name) {
             return EffectiveValue {
                 value: pinned.value.clone(),
                 source: Source::Pinned(pinned.by.clone()),

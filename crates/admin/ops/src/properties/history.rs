@@ -144,7 +144,7 @@ impl UndoPropertyChange {
             .properties()
             .history_entry(id)
             .await?
-            .ok_or(OpsError::NoPropertyChange(id))
+            .ok_or(OpsError::PropertyChangeNotFound(id))
     }
 }
 

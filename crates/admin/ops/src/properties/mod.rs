@@ -208,9 +208,9 @@ impl Command for ShowProperty {
 pub struct Properties {
     storage: Storage,
     catalogue: Arc<Catalogue>,
-    pins: Arc<ArcSwap<PinnedValues>>,
+    pinned_values: Arc<ArcSwap<PinnedValues>>,
     pub(crate) node: String,
-    sealing: SecretCipher,
+    cipher: SecretCipher,
     /// Errors that were already logged, so that each is logged once.
     logged_errors: Arc<Mutex<HashSet<String>>>,
 }
@@ -245,17 +245,17 @@ impl Properties {
     #[must_use]
     pub fn new(
         storage: Storage,
-        sealing: SecretCipher,
+        cipher: SecretCipher,
         catalogue: Arc<Catalogue>,
-        pins: Arc<ArcSwap<PinnedValues>>,
+        pinned_values: Arc<ArcSwap<PinnedValues>>,
         node: String,
     ) -> Self {
         Self {
             logged_errors: Arc::default(),
             storage,
-            sealing,
+            cipher,
             catalogue,
-            pins,
+            pinned_values,
             node,
         }
     }
@@ -308,7 +308,7 @@ impl Properties {
     /// Looks up a property's definition, failing if the property is pinned.
     fn unpinned_definition(&self, name: &str) -> Result<&Definition, OpsError> {
         let definition = self.definition(name)?;
-        match self.pins.load().get(definition.name) {
+        match self.pinned_values.load().get(definition.name) {
             Some(pinned) => Err(OpsError::PropertyPinned {
                 name: definition.name,
                 by: pinned.by.clone(),
@@ -333,7 +333,7 @@ impl Properties {
 }
 
 fn unknown_property_error(catalogue: &Catalogue, name: &str) -> OpsError {
-    OpsError::NoProperty {
+    OpsError::PropertyNotFound {
         name: name.to_owned(),
         nearest: nearest(name, catalogue.names()),
     }

@@ -102,7 +102,7 @@ impl Properties {
     }
 
     /// Validates a value, redacting it from the error if it may be a secret.
-    pub(super) async fn check_value_masked(
+    pub(super) async fn check_value_redacted(
         &self,
         actor: &Actor,
         name: &str,
@@ -138,7 +138,7 @@ impl Properties {
     }
 
     async fn encrypt(&self, name: &str, text: &str) -> Result<StoredValue, OpsError> {
-        let sealed = Box::pin(self.sealing.seal(&associated_data(name), text.as_bytes())).await?;
+        let sealed = Box::pin(self.cipher.seal(&associated_data(name), text.as_bytes())).await?;
         Ok(StoredValue {
             text: STANDARD.encode(sealed),
             is_sealed: true,
@@ -170,13 +170,13 @@ impl Properties {
     async fn decrypt(&self, property: &storage::Property) -> Result<String, OpsError> {
         let corrupt = || OpsError::Encryption(text!("the stored value is corrupt: set it again"));
         let sealed = STANDARD.decode(&property.value).map_err(|_| corrupt())?;
-        let text = self.sealing.open(&associated_data(&property.name), &sealed).await?;
+        let text = self.cipher.open(&associated_data(&property.name), &sealed).await?;
         String::from_utf8(text).map_err(|_| corrupt())
     }
 
     /// Logs a decryption failure once, unless this node is still waiting to receive the encryption key.
     pub(super) fn log_once(&self, name: &str, problem: &Text) {
-        if !self.sealing.is_awaiting_key() && self.logged_errors.lock().insert(format!("{name} {problem}")) {
+        if !self.cipher.is_awaiting_key() && self.logged_errors.lock().insert(format!("{name} {problem}")) {
             tracing::error!(name, "{problem}; using the default until then");
         }
     }

@@ -119,12 +119,14 @@ async fn require_no_redirected_secret(
     }
 
     // Consider all scopes, because a node combines its overrides with the cluster-wide values.
-    let pins = properties.pins.load();
+    let pinned_values = properties.pinned_values.load();
     let is_set = |name: &str, is_replaced: bool| {
         let mut remaining = rows
             .iter()
             .filter(|row| row.name == name && (!is_replaced || row.scope != *scope));
-        let is_pinned = pins.get(name).is_some_and(|pin| !pin.value.to_string().is_empty());
+        let is_pinned = pinned_values
+            .get(name)
+            .is_some_and(|pin| !pin.value.to_string().is_empty());
         is_pinned || remaining.any(|row| !row.text.as_ref().is_ok_and(String::is_empty))
     };
     for definition in properties.catalogue.iter().filter(is_affected) {

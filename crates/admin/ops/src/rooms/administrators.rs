@@ -110,10 +110,10 @@ impl Command for RemoveRoomAdministrators {
 /// Anyone who can edit the group's membership thereby controls who holds these privileges.
 async fn set_administrators(cx: Call<'_>, host: &str, group: &str, is_administrator: bool) -> Result<(), OpsError> {
     let stored = cx.storage.groups().get(cx.host(host).await?, group).await?;
-    let stored = stored.ok_or_else(|| OpsError::NoGroup(group.to_owned()))?;
+    let stored = stored.ok_or_else(|| OpsError::GroupNotFound(group.to_owned()))?;
     cx.storage
         .rooms()
-        .set_administrator_group(stored.number, is_administrator)
+        .set_administrator_group(stored.id, is_administrator)
         .await?;
     tracing::info!(actor = %cx.actor, host, group, is_administrator, "room administrators changed");
     Ok(())

@@ -44,14 +44,15 @@ pub struct ListAffiliations {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AffiliationPage {
     /// Affiliations on this page.
-    pub affiliations: Vec<Affiliated>,
+    pub affiliations: Vec<AffiliationEntry>,
     /// Cursor to pass as `after` for the next page. Null on the last page.
     pub next: Option<String>,
 }
 
 /// An entry in a room's affiliation list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Affiliated {
+#[schema(as = Affiliated)]
+pub struct AffiliationEntry {
     /// Bare JID, or a domain whose users are all banned.
     pub jid: String,
     /// The JID's affiliation with the room.
@@ -74,16 +75,16 @@ impl Operation for ListAffiliations {
         let found = find_room(cx, &self.room).await?;
         let text = self.text.trim().to_lowercase();
         // A room has at most 10,000 affiliations, so filter them in memory.
-        let stored = cx.storage.rooms().affiliations(found.number()).await?;
+        let stored = cx.storage.rooms().affiliations(found.id()).await?;
         let all = stored.into_iter().filter_map(|stored| {
-            Some(Affiliated {
+            Some(AffiliationEntry {
                 affiliation: Affiliation::parse(&stored.affiliation)?,
                 jid: stored.jid,
                 nick: stored.nick,
                 reason: stored.reason,
             })
         });
-        let mut affiliations: Vec<Affiliated> = all
+        let mut affiliations: Vec<AffiliationEntry> = all
             .filter(|entry| self.affiliation.is_none_or(|wanted| entry.affiliation == wanted))
             .filter(|entry| entry.jid.contains(&text) && entry.jid > self.page.after)
             .take(size as usize + 1)
@@ -170,7 +171,7 @@ impl Operation for ListRoomGroups {
 
     async fn run(self, cx: Call<'_>) -> Result<RoomGroupList, OpsError> {
         let found = find_room(cx, &self.room).await?;
-        let stored = cx.storage.rooms().groups(found.number()).await?;
+        let stored = cx.storage.rooms().groups(found.id()).await?;
         let groups = stored.into_iter().filter_map(|group| {
             Some(RoomGroup {
                 affiliation: Affiliation::parse(&group.affiliation)?,
@@ -221,12 +222,12 @@ impl Operation for SetRoomGroup {
             other => Some(other.to_string()),
         };
         let group = cx.storage.groups().get(found.room.host, &self.group).await?;
-        let group = group.ok_or(OpsError::NoGroup(self.group))?;
+        let group = group.ok_or(OpsError::GroupNotFound(self.group))?;
         // The room picks up the change within a second.
         Ok(cx
             .storage
             .rooms()
-            .set_group(found.number(), group.number, affiliation.as_deref())
+            .set_group(found.id(), group.id, affiliation.as_deref())
             .await?)
     }
 }

@@ -1,5 +1,5 @@
 //! Reserved JIDs of destroyed rooms. After a room is destroyed, only its former owners can create a room with the same
-//! JID until `muc.reserved_days` days have passed.
+//! JID during the reservation period (`muc.reserved_days`).
 
 use storage::RoomService;
 
@@ -101,12 +101,12 @@ impl Operation for ReleaseRoom {
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let (jid, service) = locate_room(cx, &self.room).await?;
-        let is_released = cx
+        let released = cx
             .storage
             .rooms()
             .release_jid(service, jid.local().unwrap_or_default())
             .await?;
-        is_released.then_some(()).ok_or(OpsError::NoRoom(jid))
+        released.then_some(()).ok_or(OpsError::RoomNotFound(jid))
     }
 }
 

@@ -241,7 +241,7 @@ impl Operation for ShowRoom {
 
     async fn run(self, cx: Call<'_>) -> Result<Room, OpsError> {
         let found = find_room(cx, &self.room).await?;
-        let missing = OpsError::NoRoom(found.jid.clone());
+        let missing = OpsError::RoomNotFound(found.jid.clone());
         describe_rooms(cx, vec![found]).await.pop().ok_or(missing)
     }
 }

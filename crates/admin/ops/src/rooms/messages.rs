@@ -34,7 +34,7 @@ impl Operation for ShowRoomArchive {
 
     async fn run(self, cx: Call<'_>) -> Result<RoomArchive, OpsError> {
         let found = find_room(cx, &self.room).await?;
-        let ends = cx.storage.log().archive_ends(found.number().into()).await?;
+        let ends = cx.storage.log().archive_ends(found.id().into()).await?;
         Ok(RoomArchive {
             first_at: ends.map(|ends| cx.storage.clock().id_to_time(ends.first)),
             last_at: ends.map(|ends| cx.storage.clock().id_to_time(ends.last)),
@@ -64,7 +64,7 @@ impl Operation for SearchRoomArchive {
 
     async fn run(self, cx: Call<'_>) -> Result<ArchivePage, OpsError> {
         let found = find_room(cx, &self.room).await?;
-        self.body.find(&cx.storage, found.number().into()).await
+        self.body.find(&cx.storage, found.id().into()).await
     }
 }
 
@@ -91,7 +91,7 @@ impl Operation for DeleteRoomArchive {
         // Keep messages that arrive after this point.
         let log = cx.storage.log();
         let before = cx.storage.log().next_id();
-        let deleted_messages = log.delete_archived(found.number().into(), Some(before)).await?;
+        let deleted_messages = log.delete_archived(found.id().into(), Some(before)).await?;
         match cx.rooms.evict_messages(&found.jid, before).await {
             // If the server is not running, there is no in-memory history to evict.
             Ok(()) | Err(OpsError::NotRunning) => Ok(DeletedArchive { deleted_messages }),
@@ -128,8 +128,8 @@ impl Operation for RetractMessage {
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let id = LogId::from_raw(parse_id(&self.message, "message")?);
         let found = find_room(cx, &self.room).await?;
-        if cx.storage.log().get(found.number().into(), id).await?.is_none() {
-            return Err(OpsError::NoMessage);
+        if cx.storage.log().get(found.id().into(), id).await?.is_none() {
+            return Err(OpsError::MessageNotFound);
         }
 
         // XEP-0425: moderated message retraction.

@@ -62,7 +62,7 @@ const MAX_TEXT_BYTES: usize = 1000;
 
 impl ResolvedRoom {
     /// Returns the room's database ID.
-    pub(crate) fn number(&self) -> RoomId {
+    pub(crate) fn id(&self) -> RoomId {
         self.room.room.id
     }
 
@@ -78,45 +78,45 @@ impl ResolvedRoom {
 }
 
 /// Looks up a room, checking that the actor can access its host.
-pub(crate) async fn find_room(cx: Call<'_>, address: &str) -> Result<ResolvedRoom, OpsError> {
-    let (jid, service) = locate_room(cx, address).await?;
+pub(crate) async fn find_room(cx: Call<'_>, raw_jid: &str) -> Result<ResolvedRoom, OpsError> {
+    let (jid, service) = locate_room(cx, raw_jid).await?;
     match cx.storage.rooms().get(service, jid.local().unwrap_or_default()).await? {
         Some(room) => Ok(ResolvedRoom { jid, room }),
-        None => Err(OpsError::NoRoom(jid)),
+        None => Err(OpsError::RoomNotFound(jid)),
     }
 }
 
 /// Parses a room JID and resolves its MUC service. The room itself need not exist.
-pub async fn locate_room(cx: Call<'_>, address: &str) -> Result<(Jid, RoomService), OpsError> {
-    let jid = address.trim().parse::<Jid>().ok();
+pub async fn locate_room(cx: Call<'_>, raw_jid: &str) -> Result<(Jid, RoomService), OpsError> {
+    let jid = raw_jid.trim().parse::<Jid>().ok();
     let jid = jid.filter(|jid| jid.is_bare() && jid.local().is_some());
-    let jid = jid.ok_or_else(|| OpsError::InvalidRoomJid(address.to_owned()))?;
+    let jid = jid.ok_or_else(|| OpsError::InvalidRoomJid(raw_jid.to_owned()))?;
     for host in cx.storage.hosts().list().await? {
         if let Some((_, service)) = host_room_services(cx, &host).find(|(domain, _)| domain == jid.domain()) {
             cx.actor.require_host(&host.domain)?;
             return Ok((jid, service));
         }
     }
-    Err(OpsError::NoRoom(jid))
+    Err(OpsError::RoomNotFound(jid))
 }
 
 /// Parses a user's bare JID, which must be either remote or an existing local account.
-async fn resolve_user(cx: Call<'_>, address: &str) -> Result<Jid, OpsError> {
-    let invalid_jid = || OpsError::InvalidAccountJid(address.to_owned());
-    let jid = address.trim().parse::<Jid>().map_err(|_| invalid_jid())?.to_bare();
+async fn resolve_user(cx: Call<'_>, raw_jid: &str) -> Result<Jid, OpsError> {
+    let invalid_jid = || OpsError::InvalidAccountJid(raw_jid.to_owned());
+    let jid = raw_jid.trim().parse::<Jid>().map_err(|_| invalid_jid())?.to_bare();
     let local = jid.local().ok_or_else(invalid_jid)?;
     // Reject nonexistent local accounts, or anyone who registered the name later would inherit its room affiliation.
     if let Some(host) = cx.storage.hosts().find(jid.domain()).await?
         && cx.storage.accounts().find(host, local).await?.is_none()
     {
-        return Err(OpsError::NoAccount(jid));
+        return Err(OpsError::AccountNotFound(jid));
     }
     Ok(jid)
 }
 
 /// Builds the audit entry for a room change.
-pub(crate) fn room_audit_entry(address: &str) -> Entry {
-    Entry::new(address).with_log(|actor, operation, room| tracing::info!(%actor, %room, operation, "room changed"))
+pub(crate) fn room_audit_entry(raw_jid: &str) -> Entry {
+    Entry::new(raw_jid).with_log(|actor, operation, room| tracing::info!(%actor, %room, operation, "room changed"))
 }
 
 /// Validates and trims text that will be sent to occupants. Control characters are rejected because XML forbids them.

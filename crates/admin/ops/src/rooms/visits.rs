@@ -43,12 +43,13 @@ pub struct Visit {
     /// Nickname used in the room.
     pub nick: String,
     /// When the user joined.
-    pub entered_at: Timestamp,
+    #[serde(rename = "entered_at")]
+    pub joined_at: Timestamp,
     /// When the user left. Null if they are still in the room.
     pub left_at: Option<Timestamp>,
     /// Whether the room has since been destroyed. A newer room may have the same JID.
-    #[serde(default)]
-    pub has_room_ended: bool,
+    #[serde(default, rename = "has_room_ended")]
+    pub is_room_destroyed: bool,
 }
 
 impl Operation for SearchVisits {
@@ -89,16 +90,16 @@ impl Operation for SearchVisits {
                 .await?
                 .is_empty()
         {
-            return Err(OpsError::NoRoom(jid));
+            return Err(OpsError::RoomNotFound(jid));
         }
 
         let next = truncate_page(&mut stored, size).map(|visit| visit.id.to_string());
         let visits = stored.into_iter().map(|visit| Visit {
             jid: visit.visitor.jid,
             nick: visit.visitor.nick,
-            entered_at: visit.joined_at,
+            joined_at: visit.joined_at,
             left_at: visit.left_at,
-            has_room_ended: visit.is_room_destroyed,
+            is_room_destroyed: visit.is_room_destroyed,
         });
         Ok(VisitPage {
             visits: visits.collect(),

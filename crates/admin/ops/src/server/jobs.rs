@@ -39,7 +39,8 @@ pub struct JobInfo {
     /// Normal interval between runs, in seconds.
     pub period_secs: u64,
     /// Whether the job runs on every node rather than only on the leader.
-    pub is_on_every_server: bool,
+    #[serde(rename = "is_on_every_server")]
+    pub runs_on_every_node: bool,
     /// The most recent run on any node, or null if there has been none. For jobs that run on every node, failures take
     /// precedence.
     pub last: Option<JobRun>,
@@ -124,7 +125,7 @@ impl JobInfo {
     fn rank(&self) -> Option<(bool, Timestamp)> {
         self.last
             .as_ref()
-            .map(|last| (self.is_on_every_server && last.has_failed, last.at))
+            .map(|last| (self.runs_on_every_node && last.has_failed, last.at))
     }
 }
 
@@ -133,7 +134,7 @@ impl From<Report> for JobInfo {
         Self {
             name: report.name.into(),
             period_secs: report.period.as_secs(),
-            is_on_every_server: report.runs_on_every_node,
+            runs_on_every_node: report.runs_on_every_node,
             last: report.last.map(|last| JobRun {
                 // `ListJobs` fills in the node ID when it merges the responses.
                 node: 0,

@@ -272,8 +272,8 @@ pub struct ListLogLines {
     /// Minimum severity: error, warn, info, debug or trace.
     pub level: Option<String>,
     /// Only lines from this module, such as `c2s`.
-    #[serde(default)]
-    pub part: String,
+    #[serde(default, rename = "part")]
+    pub module: String,
     /// Only lines containing this text, ignoring case.
     #[serde(default)]
     pub text: String,
@@ -309,7 +309,7 @@ impl Operation for ListLogLines {
                     .map(|name| name.parse())
                     .transpose()
                     .map_err(OpsError::InvalidInput)?,
-                target: self.part,
+                target: self.module,
                 text: self.text,
                 limit: self.limit.unwrap_or(50).clamp(1, MAX_LOG_PAGE),
                 ..LogFilter::default()

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Topic of the warning raised when an encryption key problem keeps a node from becoming ready.
-pub const KEY_TOPIC: StaticText = StaticText("encryption key");
+pub const ENCRYPTION_KEY_TOPIC: StaticText = StaticText("encryption key");
 
 /// A snapshot of all current warnings.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -209,7 +209,7 @@ impl Operation for DismissWarning {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let account = writable_account(cx, &self.warning).await?;
+        let account = authorize_dismissal(cx, &self.warning).await?;
         Ok(cx.storage.dismissed_warnings().add(account, &self.warning).await?)
     }
 }
@@ -233,7 +233,7 @@ impl Operation for RestoreWarning {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let account = writable_account(cx, &self.warning).await?;
+        let account = authorize_dismissal(cx, &self.warning).await?;
         Ok(cx.storage.dismissed_warnings().remove(account, &self.warning).await?)
     }
 }
@@ -253,7 +253,7 @@ async fn audit_entry(cx: Call<'_>, id: &str) -> Entry {
 }
 
 /// Checks that the actor may dismiss or restore this warning, and returns the account to record it for.
-async fn writable_account(cx: Call<'_>, id: &str) -> Result<AccountId, OpsError> {
+async fn authorize_dismissal(cx: Call<'_>, id: &str) -> Result<AccountId, OpsError> {
     // With an API token, this changes what the token's creator sees in the console, so a read-only token is not enough.
     if matches!(cx.actor, Actor::Token { .. }) {
         cx.actor.require(Permission::Owner)?;
@@ -316,7 +316,7 @@ impl WarningList {
             let index = warnings.iter().position(|warning| warning.cause == cause);
             let index = index.unwrap_or_else(|| {
                 warnings.push(Warning {
-                    is_in_cluster: summary.state != NodeState::Alone,
+                    is_in_cluster: summary.state != NodeState::Standalone,
                     ..Warning::new(cause, dismissed)
                 });
                 warnings.len() - 1
@@ -459,7 +459,7 @@ mod tests {
             name: "chat2".to_owned(),
             link_name: "chat2".to_owned(),
             slowness: crate::cluster::Slow {
-                waits_for: crate::cluster::SlowCause::Processor,
+                bottleneck: crate::cluster::SlowCause::Cpu,
                 since: time(since),
             },
         })

@@ -6,7 +6,7 @@ use i18n::quoted;
 use protocol::{Element, Jid, MessageType, Stanza, ns};
 use router::{Delivery, Router, Session};
 
-use super::Silent;
+use super::UnreachableNode;
 use crate::{cluster::NodeNames, operation::prelude::*};
 
 /// Maximum length of the body, in characters.
@@ -50,7 +50,8 @@ pub struct Announced {
     /// Number of sessions that received the announcement.
     pub sessions: u64,
     /// Nodes that did not respond. Their sessions are not counted.
-    pub silent: Vec<Silent>,
+    #[serde(rename = "silent")]
+    pub unreachable_nodes: Vec<UnreachableNode>,
     /// Names for the node IDs in this result.
     #[serde(default)]
     pub node_names: NodeNames,
@@ -76,10 +77,10 @@ impl Operation for Announce {
         for (node, reply) in cx.clustering.live.announce(self.node, validate(announcement)?).await {
             match reply {
                 Ok(sessions) => result.sessions += sessions,
-                Err(reason) => result.silent.push(Silent { node, reason }),
+                Err(reason) => result.unreachable_nodes.push(UnreachableNode { node, reason }),
             }
         }
-        if !result.silent.is_empty() {
+        if !result.unreachable_nodes.is_empty() {
             result.node_names = NodeNames::read(&cx, cx.actor).await;
         }
         Ok(result)
@@ -95,7 +96,7 @@ impl Command for Announce {
     const NEEDS_SERVER: bool = true;
 
     fn print(&self, result: &Announced) -> Printout {
-        let unreachable = result.silent.iter().map(|peer| {
+        let unreachable = result.unreachable_nodes.iter().map(|peer| {
             format!(
                 "node {} is not responding: {}",
                 result.node_names.display_name(peer.node),
@@ -113,7 +114,7 @@ impl Announce {
         let audience = match (&self.host, self.node, &self.accounts) {
             (None, None, None) => Audience::Everybody,
             (Some(host), None, None) => Audience::Host(host.clone()),
-            (None, Some(node), None) => Audience::Server(node),
+            (None, Some(node), None) => Audience::Node(node),
             (None, None, Some(accounts)) => Audience::Accounts(accounts.clone()),
             _ => {
                 return Err(OpsError::invalid(
@@ -155,14 +156,14 @@ pub enum Audience {
     /// Sessions on this host.
     Host(String),
     /// Sessions on the node with this ID.
-    Server(u64),
+    Node(u64),
     /// Sessions of these accounts, given by bare JID.
     Accounts(Vec<String>),
 }
 
 fn check_permission(actor: &Actor, audience: &Audience) -> Result<(), OpsError> {
     match audience {
-        Audience::Everybody | Audience::Server(_) => actor.require(Permission::Owner),
+        Audience::Everybody | Audience::Node(_) => actor.require(Permission::Owner),
         Audience::Host(domain) => actor.require_host(domain),
         Audience::Accounts(accounts) => accounts.iter().try_for_each(|account| {
             let jid = parse_bare_jid(account)?;
@@ -258,7 +259,7 @@ pub async fn announce_locally(router: &Arc<Router>, announcement: &Announcement)
 
 fn recipients(router: &Router, audience: &Audience) -> Vec<Arc<Session>> {
     let mut sessions: Vec<Arc<Session>> = match audience {
-        Audience::Everybody | Audience::Server(_) | Audience::Host(_) => router.directory().all(),
+        Audience::Everybody | Audience::Node(_) | Audience::Host(_) => router.directory().all(),
         Audience::Accounts(accounts) => accounts
             .iter()
             .filter_map(|account| parse_bare_jid(account).ok())
@@ -292,7 +293,7 @@ impl std::fmt::Display for Audience {
         match self {
             Self::Everybody => f.write_str("everybody"),
             Self::Host(domain) => write!(f, "host {domain}"),
-            Self::Server(node) => write!(f, "node {node}"),
+            Self::Node(node) => write!(f, "node {node}"),
             Self::Accounts(accounts) => f.write_str(&accounts.join(", ")),
         }
     }

@@ -260,7 +260,7 @@ impl SessionControl for LocalSessions {
         Box::pin(async {
             // The change is already stored. On failure, this node picks it up like its peers once the database
             // recovers.
-            if let Err(error) = self.0.refresh_sharing().await {
+            if let Err(error) = self.0.refresh_shared_groups().await {
                 tracing::warn!(%error, "failed to reload groups after a change; retrying later");
             }
         })

@@ -39,8 +39,8 @@ pub struct SessionInfo {
     /// Client state indication (XEP-0352): whether the client is inactive.
     pub is_inactive: bool,
     /// When data was last received from the client.
-    #[serde(with = "micros")]
-    pub heard_at: Timestamp,
+    #[serde(with = "micros", rename = "heard_at")]
+    pub last_activity_at: Timestamp,
     /// Stanzas received from the client while the session has been on this node.
     pub stanzas_in: u64,
     /// Stanzas sent to the client.
@@ -50,7 +50,8 @@ pub struct SessionInfo {
     /// Bytes sent to the client, excluding TLS overhead.
     pub bytes_out: u64,
     /// Stanzas queued for the client.
-    pub waiting: u64,
+    #[serde(rename = "waiting")]
+    pub queued: u64,
     /// Stanzas that were sent but not acknowledged.
     pub unacked: u64,
     /// Name of the client software.
@@ -103,12 +104,12 @@ impl SessionInfo {
             },
             is_connected: stats.is_connected(),
             is_inactive: stats.is_inactive(),
-            heard_at: time(storage::earlier(now, idle).as_microsecond()),
+            last_activity_at: time(storage::earlier(now, idle).as_microsecond()),
             stanzas_in: traffic.stanzas_in,
             stanzas_out: traffic.stanzas_out,
             bytes_in: traffic.bytes_in,
             bytes_out: traffic.bytes_out,
-            waiting: session.inbox.queued_count() as u64,
+            queued: session.inbox.queued_count() as u64,
             unacked: u64::from(stats.unacked()),
             software: client.software.as_deref().map(str::to_owned),
             show: None,

@@ -56,7 +56,7 @@ pub enum InspectionCommand {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InspectionState {
     /// Seconds remaining, or `None` if no inspection is active.
-    pub left_secs: Option<u64>,
+    pub remaining_secs: Option<u64>,
     /// Whether message text is shown.
     pub shows_text: bool,
     /// Stanzas, oldest first.
@@ -72,7 +72,7 @@ pub struct InspectedStanza {
     #[serde(with = "micros")]
     pub at: Timestamp,
     /// Whether the stanza came from the client.
-    pub is_in: bool,
+    pub is_inbound: bool,
     /// The stanza as redacted XML.
     pub xml: String,
 }
@@ -175,7 +175,7 @@ async fn send_command(cx: Call<'_>, jid: &str, command: InspectionCommand) -> Re
         }
     }
     // The session may be on a node that did not respond.
-    Err(node_error.unwrap_or(OpsError::NoSession(full)))
+    Err(node_error.unwrap_or(OpsError::SessionNotFound(full)))
 }
 
 /// Handles an inspection request. Returns `None` if the session is not on this node.
@@ -218,22 +218,22 @@ fn read_capture(session: &Session, after: u64) -> InspectionState {
         .map(|recorded| InspectedStanza {
             number: recorded.number,
             at: recorded.at,
-            is_in: recorded.direction == Direction::In,
-            xml: masked_xml(&recorded.stanza, recording.shows_bodies),
+            is_inbound: recorded.direction == Direction::In,
+            xml: redacted_xml(&recorded.stanza, recording.shows_bodies),
         });
     InspectionState {
-        left_secs: Some(recording.remaining.as_secs()),
+        remaining_secs: Some(recording.remaining.as_secs()),
         shows_text: recording.shows_bodies,
         stanzas: stanzas.collect(),
     }
 }
 
 /// Serializes a stanza for display, redacted and truncated.
-fn masked_xml(stanza: &Stanza, shows_text: bool) -> String {
+fn redacted_xml(stanza: &Stanza, shows_text: bool) -> String {
     let mut element = stanza.to_element();
     for child in &mut element.nodes {
         if let Node::Element(child) = child {
-            mask_secrets(child, false, shows_text);
+            redact_secrets(child, false, shows_text);
         }
     }
     let mut xml = element.to_xml();
@@ -248,7 +248,7 @@ fn masked_xml(stanza: &Stanza, shows_text: bool) -> String {
 
 /// Recursively redacts secrets, and all other text unless `shows_text` is set. `is_secret` marks descendants of a
 /// secret element.
-fn mask_secrets(element: &mut Element, is_secret: bool, shows_text: bool) {
+fn redact_secrets(element: &mut Element, is_secret: bool, shows_text: bool) {
     let is_secret = is_secret || holds_secret(element);
     for (name, value) in &mut element.attributes {
         if matches!(name.as_str(), "password" | "token") {
@@ -257,7 +257,7 @@ fn mask_secrets(element: &mut Element, is_secret: bool, shows_text: bool) {
     }
     for node in &mut element.nodes {
         match node {
-            Node::Element(child) => mask_secrets(child, is_secret, shows_text),
+            Node::Element(child) => redact_secrets(child, is_secret, shows_text),
             Node::Text(text) if text.trim().is_empty() => {}
             Node::Text(text) if is_secret => *text = MASK.into(),
             Node::Text(text) if !shows_text => {
@@ -287,12 +287,12 @@ mod tests {
     #[track_caller]
     fn check(xml: &str, shows_text: bool, expected: &[&str], forbidden: &[&str]) {
         let stanza = Stanza::parse(xml.as_bytes()).unwrap();
-        let masked_xml = masked_xml(&stanza, shows_text);
+        let redacted_xml = redacted_xml(&stanza, shows_text);
         for fragment in expected {
-            assert!(masked_xml.contains(fragment), "{fragment} is not in {masked_xml}");
+            assert!(redacted_xml.contains(fragment), "{fragment} is not in {redacted_xml}");
         }
         for fragment in forbidden {
-            assert!(!masked_xml.contains(fragment), "{fragment} is in {masked_xml}");
+            assert!(!redacted_xml.contains(fragment), "{fragment} is in {redacted_xml}");
         }
     }
 

@@ -41,7 +41,8 @@ pub struct SessionPage {
     /// Cursor to pass as `after` for the next page. Null on the last page.
     pub next: Option<String>,
     /// Nodes that did not respond. Their sessions are not included.
-    pub silent: Vec<Silent>,
+    #[serde(rename = "silent")]
+    pub unreachable_nodes: Vec<UnreachableNode>,
     /// ID of the only node that was queried, if the cluster has others.
     pub only_node: Option<u64>,
     /// Names for the node IDs in this result.
@@ -61,7 +62,8 @@ pub struct Session {
 
 /// A node that did not respond.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Silent {
+#[schema(as = Silent)]
+pub struct UnreachableNode {
     /// Node ID.
     pub node: u64,
     /// Error message.
@@ -161,7 +163,7 @@ impl Operation for FilterSessions {
             .sessions(self.node, self.filter.to_node_query(cx.actor))
             .await;
         let mut page = SessionPage::merge(&self.filter, replies);
-        if !page.silent.is_empty() {
+        if !page.unreachable_nodes.is_empty() {
             page.node_names = NodeNames::read(&cx, cx.actor).await;
         }
         Ok(page)
@@ -185,15 +187,17 @@ impl Operation for ShowSession {
         let full = parse_full_jid(&self.jid)?;
         cx.actor.require_host(full.domain())?;
         let filter = SessionFilter {
-            exact: full.to_string(),
+            exact_jid: full.to_string(),
             limit: 1,
             ..SessionFilter::default()
         };
         let mut page = cx.call(FilterSessions { node: None, filter }).await?;
-        page.sessions.pop().ok_or_else(|| match page.silent.into_iter().next() {
-            Some(Silent { node, reason }) => OpsError::node_unreachable(node, reason),
-            None => OpsError::NoSession(full),
-        })
+        page.sessions
+            .pop()
+            .ok_or_else(|| match page.unreachable_nodes.into_iter().next() {
+                Some(UnreachableNode { node, reason }) => OpsError::node_unreachable(node, reason),
+                None => OpsError::SessionNotFound(full),
+            })
     }
 }
 
@@ -239,7 +243,7 @@ impl Operation for CloseSessions {
         let jid: Jid = self.jid.parse().map_err(|_| OpsError::InvalidAccountJid(self.jid))?;
         cx.require_account_change(&jid).await?;
         match cx.sessions.close(&jid, &self.reason) {
-            0 => Err(OpsError::NoSession(jid)),
+            0 => Err(OpsError::SessionNotFound(jid)),
             closed_sessions => Ok(Closed { closed_sessions }),
         }
     }
@@ -278,13 +282,13 @@ pub struct SessionFilter {
     /// Sort order.
     pub order: SessionOrder,
     /// Whether the order is descending.
-    pub is_down: bool,
+    pub is_descending: bool,
     /// Second part of the cursor: the sort key of the session named by `after`, or 0 when sorting by JID.
-    pub after_place: i64,
+    pub after_sort_key: i64,
     /// Session state to match.
-    pub only: StateFilter,
+    pub state: StateFilter,
     /// Full JID to match exactly. An empty string matches all sessions.
-    pub exact: String,
+    pub exact_jid: String,
 }
 
 /// Sort order for sessions, with ties broken by JID (wire type).
@@ -294,9 +298,9 @@ pub enum SessionOrder {
     #[default]
     Jid,
     /// By when the resource was bound.
-    Since,
+    BoundAt,
     /// By when data was last received from the client.
-    Heard,
+    LastActivity,
     /// By priority; unavailable sessions come first.
     Priority,
     /// By number of stanzas in both directions.
@@ -316,9 +320,9 @@ pub enum StateFilter {
     /// Sessions of inactive clients (XEP-0352).
     Inactive,
     /// Disconnected sessions that are awaiting resumption.
-    Away,
+    Disconnected,
     /// Unencrypted sessions.
-    Plain,
+    Unencrypted,
 }
 
 /// One node's response to a session query (wire type).
@@ -347,7 +351,7 @@ impl SessionPage {
     /// Returns a note naming the unreachable nodes, if there are any.
     #[must_use]
     pub fn incomplete_note(&self) -> Option<Text> {
-        let nodes: Vec<u64> = self.silent.iter().map(|silent| silent.node).collect();
+        let nodes: Vec<u64> = self.unreachable_nodes.iter().map(|peer| peer.node).collect();
         self.node_names.incomplete_note(&nodes)
     }
 
@@ -362,7 +366,7 @@ impl SessionPage {
                     page.sessions
                         .extend(sessions.map(|session| Session { node, info: session }));
                 }
-                Err(reason) => page.silent.push(Silent { node, reason }),
+                Err(reason) => page.unreachable_nodes.push(UnreachableNode { node, reason }),
             }
         }
         page.sessions.sort_by(|a, b| filter.compare(&a.info, &b.info));
@@ -388,14 +392,14 @@ impl SessionFilter {
     }
 
     fn matches(&self, session: &SessionInfo) -> bool {
-        if !self.exact.is_empty() && self.exact != session.jid {
+        if !self.exact_jid.is_empty() && self.exact_jid != session.jid {
             return false;
         }
         let matches_text = self.text.is_empty()
             || session.jid.to_lowercase().contains(&self.text)
             || session.address.contains(&self.text);
         let matches_host = |host: &String| jid_domain(&session.jid).is_some_and(|domain| domain == *host);
-        matches_text && self.only.matches(session) && self.host.as_ref().is_none_or(matches_host)
+        matches_text && self.state.matches(session) && self.host.as_ref().is_none_or(matches_host)
     }
 
     /// Returns a session's sort key under the selected order.
@@ -403,8 +407,8 @@ impl SessionFilter {
     pub fn sort_key(&self, session: &SessionInfo) -> i64 {
         match self.order {
             SessionOrder::Jid => 0,
-            SessionOrder::Since => session.bound_at.as_microsecond(),
-            SessionOrder::Heard => session.heard_at.as_microsecond(),
+            SessionOrder::BoundAt => session.bound_at.as_microsecond(),
+            SessionOrder::LastActivity => session.last_activity_at.as_microsecond(),
             SessionOrder::Priority => session.priority.map_or(i64::MIN, i64::from),
             SessionOrder::Stanzas => {
                 i64::try_from(session.stanzas_in.saturating_add(session.stanzas_out)).unwrap_or(i64::MAX)
@@ -414,16 +418,16 @@ impl SessionFilter {
 
     fn compare(&self, one: &SessionInfo, other: &SessionInfo) -> Ordering {
         let order = (self.sort_key(one), &one.jid).cmp(&(self.sort_key(other), &other.jid));
-        if self.is_down { order.reverse() } else { order }
+        if self.is_descending { order.reverse() } else { order }
     }
 
     fn is_after_cursor(&self, session: &SessionInfo) -> bool {
         if self.after.is_empty() {
             return true;
         }
-        let order = (self.sort_key(session), &session.jid).cmp(&(self.after_place, &self.after));
+        let order = (self.sort_key(session), &session.jid).cmp(&(self.after_sort_key, &self.after));
         order
-            == if self.is_down {
+            == if self.is_descending {
                 Ordering::Less
             } else {
                 Ordering::Greater
@@ -438,8 +442,8 @@ impl StateFilter {
             Self::Available => session.priority.is_some(),
             Self::Unavailable => session.priority.is_none(),
             Self::Inactive => session.is_inactive,
-            Self::Away => !session.is_connected,
-            Self::Plain => !session.encrypted,
+            Self::Disconnected => !session.is_connected,
+            Self::Unencrypted => !session.encrypted,
         }
     }
 }

@@ -101,7 +101,8 @@ pub enum TraceOutcome {
     /// Received by one of the recipient's devices.
     Delivered,
     /// Forwarded to a device, a remote server, a component or a room's occupants. Nothing further is known.
-    PassedOn,
+    #[serde(rename = "passed-on")]
+    Forwarded,
     /// Queued for a device or a remote server.
     Waiting,
     /// A hibernating device will get the message after its next login, from this server or from the room.
@@ -145,7 +146,7 @@ impl Operation for TraceMessages {
             near: self.at.unwrap_or(now),
         };
         let found = cx.sessions.find_traces(&query).await?;
-        if found.keep_days == 0 {
+        if found.retention_days == 0 {
             return Err(OpsError::Rejected(text!(
                 "delivery tracing is disabled; set trace.retention_days to start recording"
             )));
@@ -272,10 +273,10 @@ impl TraceOutcome {
                 | Step::SentToServer
                 | Step::WrittenToServer
                 | Step::SentToComponent
-                | Step::RelayedByRoom => Self::PassedOn,
-                Step::Distributed if outcome == Self::Unknown => Self::PassedOn,
+                | Step::RelayedByRoom => Self::Forwarded,
+                Step::Distributed if outcome == Self::Unknown => Self::Forwarded,
                 // A bounce can arrive before the ack.
-                Step::AcknowledgedByServer if outcome != Self::NotDelivered => Self::PassedOn,
+                Step::AcknowledgedByServer if outcome != Self::NotDelivered => Self::Forwarded,
                 Step::StoredOffline | Step::Waiting | Step::QueuedForServer | Step::QueuedForComponent => Self::Waiting,
                 Step::LeftForLogin if outcome != Self::NotDelivered => Self::LeftForLogin,
                 Step::Archived | Step::Stored if outcome == Self::Unknown => Self::Waiting,
@@ -294,7 +295,7 @@ impl TraceOutcome {
     pub fn text(self) -> Text {
         match self {
             Self::Delivered => text!("delivered to one of the recipient's devices"),
-            Self::PassedOn => text!("forwarded by this server"),
+            Self::Forwarded => text!("forwarded by this server"),
             Self::Waiting => text!("waiting on this server"),
             Self::LeftForLogin => text!("a hibernating device will get the message at its next login"),
             Self::Held => text!("held until the recipient accepts the sender"),
@@ -307,7 +308,7 @@ impl TraceOutcome {
     #[must_use]
     pub fn severity(self) -> Severity {
         match self {
-            Self::Delivered | Self::PassedOn => Severity::Good,
+            Self::Delivered | Self::Forwarded => Severity::Good,
             Self::Waiting | Self::LeftForLogin | Self::Held | Self::Unknown => Severity::Warn,
             Self::NotDelivered => Severity::Bad,
         }
@@ -449,7 +450,7 @@ mod tests {
             (&[Step::Waiting, Step::LeftForLogin][..], TraceOutcome::LeftForLogin),
             (&[Step::QuotaFull, Step::LeftForLogin], TraceOutcome::NotDelivered),
             (&[Step::LeftForLogin, Step::Fetched], TraceOutcome::Delivered),
-            (&[Step::FromClient, Step::RelayedByRoom], TraceOutcome::PassedOn),
+            (&[Step::FromClient, Step::RelayedByRoom], TraceOutcome::Forwarded),
             (&[Step::FromService, Step::QueuedForComponent], TraceOutcome::Waiting),
         ] {
             let outcome = TraceOutcome::from_steps(&steps.iter().map(found).collect::<Vec<_>>());

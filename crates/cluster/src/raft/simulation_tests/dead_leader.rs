@@ -57,7 +57,7 @@ async fn make_voters(leader: &Arc<Consensus>) {
         sleep(PAUSE).await;
     }
     let up = |number| {
-        Command::Up(Member {
+        Command::AddMember(Member {
             node: NodeId(number),
             server: ServerId(number),
             joined_at_micros: 0,

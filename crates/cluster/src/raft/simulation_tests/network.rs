@@ -145,7 +145,7 @@ impl Network {
         };
         time::timeout(timeout, round_trip)
             .await
-            .unwrap_or(Err(CallError::Deadline))
+            .unwrap_or(Err(CallError::Timeout))
     }
 }
 

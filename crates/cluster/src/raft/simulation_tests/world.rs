@@ -168,13 +168,13 @@ impl World {
                 && !declared_dead.contains(node)
         });
         let up = new.map(|node| {
-            Command::Up(Member {
+            Command::AddMember(Member {
                 node: *node,
                 server: ServerId(node.0),
                 joined_at_micros: 0,
             })
         });
-        up.chain(dead.map(|node| Command::Down(*node))).collect()
+        up.chain(dead.map(|node| Command::RemoveMember(*node))).collect()
     }
 
     /// Proposes a command and waits until it is applied on node `me`. Returns `None` if the outcome is unknown.
@@ -298,7 +298,7 @@ fn insert(cache: CacheId, key: &Bytes, owner: NodeId, stamp: u64) -> Command {
             expires_at_micros: None,
             value: Bytes::new(),
         },
-        expect: Expect::Free,
+        expect: Expect::Vacant,
     })
 }
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use cluster::link::LinkSettings;
-use cluster::state::{Bound, Change, StateMachine};
+use cluster::state::{Change, SizeLimits, StateMachine};
 use cluster::{
     CacheDescription, CachedValue, Claims, Cluster, ClusterHandler, ClusterServices, ClusteredCache, Definition,
     Entries, Event, Fence, MemberStatus, Membership, NodeId, Options, Settings, Table, TableKind, Ttl,
@@ -115,7 +115,7 @@ impl World {
             rpc: node.rpc.clone(),
         };
         let options = Options {
-            server_key: format!("server {number}"),
+            node_key: format!("server {number}"),
             name: format!("n{number}"),
             version: "1".to_owned(),
             links: LinkSettings {
@@ -237,7 +237,7 @@ pub(crate) fn pairs(expected: &[(&str, u32)]) -> Vec<(String, u32)> {
 fn definition(id: u8, name: &'static str, kind: TableKind, entries: Option<u64>) -> Definition {
     Definition {
         table: Table::new(id, name, kind),
-        bound: Bound { entries, bytes: None },
+        limits: SizeLimits { entries, bytes: None },
         description: CacheDescription::UNKNOWN,
     }
 }

@@ -12,16 +12,16 @@ async fn stopped_servers_are_not_registered_again() {
         node.cluster().stop(Duration::from_secs(30)).await;
     }
     // Keep checking until the remaining node's next heartbeat.
-    let mut silent_millis = 0;
+    let mut heartbeat_age_millis = 0;
     loop {
         let registered = world.registered().await;
         let [remaining] = &registered[..] else {
             panic!("{registered:?}");
         };
-        if remaining.silent_millis < silent_millis {
+        if remaining.heartbeat_age_millis < heartbeat_age_millis {
             break;
         }
-        silent_millis = remaining.silent_millis;
+        heartbeat_age_millis = remaining.heartbeat_age_millis;
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }

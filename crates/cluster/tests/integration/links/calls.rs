@@ -18,7 +18,7 @@ async fn request_succeeds_fails_or_times_out() {
     let call = |kind, deadline| one.links.call(NodeId(2), kind, number(1), deadline);
     assert_eq!(call(ECHO, deadline()).await, Ok(number(1)));
     assert_eq!(call(FAIL, deadline()).await, Err(CallError::Failed(number(1))));
-    assert_eq!(call(NEVER, Instant::now()).await, Err(CallError::Deadline));
+    assert_eq!(call(NEVER, Instant::now()).await, Err(CallError::Timeout));
     assert_eq!(
         call(ECHO, deadline()).await,
         Ok(number(1)),

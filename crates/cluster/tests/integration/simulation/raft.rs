@@ -118,7 +118,11 @@ impl Raft {
             leader: self.leader,
             members: self.config.members.clone(),
             voters: self.config.voters.union(&self.config.old_voters).copied().collect(),
-            quorum_round: if self.is_leading { self.quorum_round(now) } else { NEVER },
+            quorum_acked_at: if self.is_leading {
+                self.quorum_acked_at(now)
+            } else {
+                NEVER
+            },
             departed: self.departed.clone(),
         }
     }
@@ -200,7 +204,7 @@ impl Raft {
 
     /// Removes dead members and keeps the number of voters odd.
     pub(crate) fn reconcile(&mut self, marked_dead: &BTreeSet<NodeId>, now: Micros) {
-        if !self.is_leading || self.pending.is_some() || now >= self.quorum_round(now) + 7 * SECOND / 2 {
+        if !self.is_leading || self.pending.is_some() || now >= self.quorum_acked_at(now) + 7 * SECOND / 2 {
             return;
         }
         let mut members = self.config.members.clone();
@@ -231,7 +235,7 @@ impl Raft {
         self.is_leading
     }
 
-    fn quorum_round(&self, now: Micros) -> Micros {
+    fn quorum_acked_at(&self, now: Micros) -> Micros {
         let round = |voters: &BTreeSet<NodeId>| {
             let at = |node: &NodeId| {
                 if *node == self.me {
@@ -394,7 +398,7 @@ impl Raft {
         }
         // Leader stickiness: ignore candidates while the current leader is healthy.
         let has_healthy_leader = if self.is_leading {
-            now < self.quorum_round(now) + SECOND
+            now < self.quorum_acked_at(now) + SECOND
         } else {
             self.leader.is_some() && now - self.last_heard < SECOND
         };

@@ -6,7 +6,7 @@ use crate::report::Report;
 use anyhow::{bail, ensure};
 use bytes::Bytes;
 use cluster::link::LinkSettings;
-use cluster::state::{Bound, Change, StateMachine};
+use cluster::state::{Change, SizeLimits, StateMachine};
 use cluster::{
     CacheDescription, Cluster, ClusterHandler, ClusterServices, ClusteredCache, Definition, Entries, Fence,
     MemberStatus, Membership, NodeId, Options, Settings, Table, TableKind, Ttl, WriteResult,
@@ -82,7 +82,7 @@ impl Group {
         let caches = ClusteredCache::new();
         let sessions = caches.entries(Definition {
             table: Table::new(1, "sessions", TableKind::Directory),
-            bound: Bound::default(),
+            limits: SizeLimits::default(),
             description: CacheDescription::UNKNOWN,
         });
         let services = ClusterServices {
@@ -158,7 +158,7 @@ impl Group {
 
 fn options(number: usize) -> Options {
     Options {
-        server_key: format!("server {number}"),
+        node_key: format!("server {number}"),
         name: format!("n{number}"),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         links: LinkSettings {

@@ -236,7 +236,7 @@ impl Client {
             self.unread.append(&mut found);
             match event {
                 InboxEvent::Stanzas => {}
-                InboxEvent::Rows => self.router.read_overflow(&self.session),
+                InboxEvent::NeedsRefill => self.router.read_overflow(&self.session),
                 InboxEvent::Close(error) => self.close_error = Some(error),
             }
         }

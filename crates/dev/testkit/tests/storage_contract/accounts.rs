@@ -425,7 +425,7 @@ async fn filters_match_same_accounts_in_every_sort_order(fx: Fixture) {
     };
     accounts.set_lock(ab, Some(&expired_lock)).await.unwrap();
     groups.create(fx.host, "staff", &GroupConfig::default()).await.unwrap();
-    let staff = groups.get(fx.host, "staff").await.unwrap().unwrap().number;
+    let staff = groups.get(fx.host, "staff").await.unwrap().unwrap().id;
     groups.add_members(staff, &[zoe, carl]).await.unwrap();
     assert_eq!(groups.names(fx.host).await.unwrap(), ["staff"]);
     let link = BackendLink {
@@ -487,21 +487,21 @@ async fn filters_match_same_accounts_in_every_sort_order(fx: Fixture) {
         ),
         (
             AccountFilter {
-                among: Some(names()),
+                only_localparts: Some(names()),
                 ..all()
             },
             vec![zoe, ab],
         ),
         (
             AccountFilter {
-                among: Some(Vec::new()),
+                only_localparts: Some(Vec::new()),
                 ..all()
             },
             vec![],
         ),
         (
             AccountFilter {
-                except: names(),
+                excluded_localparts: names(),
                 group: Some(staff),
                 ..all()
             },

@@ -708,7 +708,7 @@ fn kilobyte_messages(
 ) -> Vec<StoredMessage> {
     let row = |_| StoredMessage {
         stanza: vec![b'x'; 488].into(),
-        stranger_quota_key: origin.map(str::to_owned),
+        stranger_origin: origin.map(str::to_owned),
         ..archived_message(fx, account, from, "")
     };
     (0..count).map(row).collect()
@@ -727,7 +727,10 @@ async fn trimming_evicts_oldest_messages_of_heaviest_strangers(fx: Fixture) {
     append(&fx, &[&colleague[..], &friend, &spam, &junk, &nurse_spam].concat()).await;
     let is_known = |peer: &str| peer == "friend@spam.example";
     for (bounds, kept) in [((100_000, 20_000), 20), ((12_000, 20_000), 5)] {
-        let mut trimmed = log.trim_strangers(juliet.into(), bounds, &is_known).await.unwrap();
+        let mut trimmed = log
+            .trim_stranger_messages(juliet.into(), bounds, &is_known)
+            .await
+            .unwrap();
         trimmed.sort();
         assert_eq!(trimmed, ["junk.example", "spam.example"]);
         let expected = [&colleague[..], &friend, &spam[300 - kept..], &junk[30 - kept..]].concat();
@@ -757,7 +760,10 @@ async fn stranger_messages_do_not_evict_other_history(fx: Fixture) {
     assert_eq!(log.trim_archive(juliet.into(), 550_500).await.unwrap(), 40);
     assert_eq!(archived_ids(&fx, juliet).await, ids(&[&history[50..], &spam].concat()));
     log.delete_archived(juliet.into(), None).await.unwrap();
-    let trimmed = log.trim_strangers(juliet.into(), (0, 0), &|_| false).await.unwrap();
+    let trimmed = log
+        .trim_stranger_messages(juliet.into(), (0, 0), &|_| false)
+        .await
+        .unwrap();
     assert!(trimmed.is_empty(), "deleted messages should no longer count");
 }
 

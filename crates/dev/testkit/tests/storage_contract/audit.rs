@@ -55,7 +55,7 @@ macro_rules! changes {
     };
 }
 
-fn changes<'a>(fx: &'a Fixture, juliet: storage::AccountId, group: storage::GroupNumber) -> Vec<Change<'a>> {
+fn changes<'a>(fx: &'a Fixture, juliet: storage::AccountId, group: storage::AccountGroupId) -> Vec<Change<'a>> {
     let s = &fx.storage;
     const SCOPE: Scope = Scope::Cluster;
     changes!(
@@ -136,7 +136,7 @@ async fn snapshot(fx: &Fixture, juliet: storage::AccountId) -> String {
     let groups = s.groups().list(fx.host).await.unwrap();
     let mut members = Vec::new();
     for group in &groups {
-        members.push(s.groups().members(group.number, "", "", 10).await.unwrap());
+        members.push(s.groups().members(group.id, "", "", 10).await.unwrap());
     }
     format!(
         "{:?} {:?} {:?} {groups:?} {members:?} {:?} {:?} {:?} {:?} {:?} {:?} {:?} {:?} {:?} {:?}",
@@ -173,7 +173,7 @@ async fn unauditable_change_is_rolled_back(fx: Fixture) {
             .await
             .unwrap()
     );
-    let group = fx.storage.groups().get(fx.host, "staff").await.unwrap().unwrap().number;
+    let group = fx.storage.groups().get(fx.host, "staff").await.unwrap().unwrap().id;
     let audit = fx.storage.audit();
     let missing_entry = 4711;
     let count = changes(&fx, juliet, group).len();

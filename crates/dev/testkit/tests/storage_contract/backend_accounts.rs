@@ -69,7 +69,7 @@ impl Fixture {
         storage.tokens().issue(id, "phone", &token, None).await.unwrap();
         storage
             .accounts()
-            .add_user_session(&hash, (id, 0), None, after(1))
+            .add_portal_session(&hash, (id, 0), None, after(1))
             .await
             .unwrap();
         storage
@@ -78,7 +78,7 @@ impl Fixture {
             .await
             .unwrap();
         storage
-            .push_services()
+            .push_registrations()
             .enable(id, "push.example", "node", &PushDevice::default(), None)
             .await
             .unwrap();
@@ -96,10 +96,10 @@ impl Fixture {
             ("token", !storage.tokens().find(id, "phone").await.unwrap().is_empty()),
             (
                 "browser",
-                storage.accounts().user_session(&hash).await.unwrap().is_some(),
+                storage.accounts().portal_session(&hash).await.unwrap().is_some(),
             ),
             ("device", !storage.devices().passwords(id).await.unwrap().is_empty()),
-            ("push", !storage.push_services().list(id).await.unwrap().is_empty()),
+            ("push", !storage.push_registrations().list(id).await.unwrap().is_empty()),
         ];
         kinds
             .iter()
@@ -178,7 +178,7 @@ async fn groups_track_backend_and_member_display_names(fx: Fixture) {
     );
     let created = groups.get(fx.host, "team").await.unwrap().unwrap();
     assert_eq!(created.backend.as_deref(), Some("removed"));
-    let team = created.number;
+    let team = created.id;
     groups.set_backend(team, "staff").await.unwrap();
     let listed = groups.list(fx.host).await.unwrap();
     assert!(
@@ -208,7 +208,7 @@ async fn groups_track_backend_and_member_display_names(fx: Fixture) {
     );
 
     for (earlier, members) in [(&before, 2), (&after, 0)] {
-        let known = earlier.groups.iter().map(|it| (it.number, it.version)).collect();
+        let known = earlier.groups.iter().map(|it| (it.id, it.version)).collect();
         assert_eq!(
             groups.shared_snapshot(&known).await.unwrap().groups[1].members.len(),
             members
@@ -316,7 +316,7 @@ async fn device_passwords_are_limited_expire_and_can_be_revoked(fx: Fixture) {
 
     let listed = devices.list(id).await.unwrap();
     let first = listed.iter().find(|it| it.client == all[1].client).unwrap();
-    assert!(first.has_own_password && first.has_access());
+    assert!(first.has_device_password && first.has_access());
     assert_eq!(devices.revoke(fx.account("romeo").await, first.id).await.unwrap(), None);
     devices.revoke(id, first.id).await.unwrap();
     assert_eq!(devices.passwords(id).await.unwrap(), all[2..]);
@@ -367,10 +367,10 @@ async fn sso_keeps_refresh_tokens_and_codes_are_single_use(fx: Fixture) {
 async fn portal_sessions_are_limited_expire_and_can_be_revoked(fx: Fixture) {
     let accounts = fx.storage.accounts();
     let id = fx.account("juliet").await;
-    let find = async |number: u8| accounts.user_session(&[number; 32]).await.unwrap();
+    let find = async |number: u8| accounts.portal_session(&[number; 32]).await.unwrap();
     assert!(
         !accounts
-            .add_user_session(&[0; 32], (id, 1), None, after(100))
+            .add_portal_session(&[0; 32], (id, 1), None, after(100))
             .await
             .unwrap()
     );
@@ -379,7 +379,7 @@ async fn portal_sessions_are_limited_expire_and_can_be_revoked(fx: Fixture) {
         let expiry = after(number.into());
         assert!(
             accounts
-                .add_user_session(&hash, (id, 0), Some("sso"), expiry)
+                .add_portal_session(&hash, (id, 0), Some("sso"), expiry)
                 .await
                 .unwrap()
         );
@@ -393,10 +393,10 @@ async fn portal_sessions_are_limited_expire_and_can_be_revoked(fx: Fixture) {
     );
 
     fx.time.advance(2 * SECOND);
-    assert!(accounts.remove_user_session(&[3; 32]).await.unwrap());
-    assert!(!accounts.remove_user_session(&[3; 32]).await.unwrap());
+    assert!(accounts.remove_portal_session(&[3; 32]).await.unwrap());
+    assert!(!accounts.remove_portal_session(&[3; 32]).await.unwrap());
     assert_eq!([find(2).await, find(3).await], [None, None]);
-    assert_eq!(accounts.delete_expired_user_sessions().await.unwrap(), 1);
+    assert_eq!(accounts.delete_expired_portal_sessions().await.unwrap(), 1);
 
     let lock = Lock {
         reason: None,

@@ -61,7 +61,7 @@ async fn populate(fx: &Fixture) {
         viewers: Vec::new(),
     };
     assert!(storage.groups().create(fx.host, "staff", &config).await.unwrap());
-    let group = storage.groups().get(fx.host, "staff").await.unwrap().unwrap().number;
+    let group = storage.groups().get(fx.host, "staff").await.unwrap().unwrap().id;
     storage.groups().add_members(group, &[juliet, nurse]).await.unwrap();
 
     let owner = NodeOwner {

@@ -25,7 +25,7 @@ async fn late_renewal_does_not_revive_finished_backup(fx: Fixture) {
         name: name.to_owned(),
         started_at,
         node: "chät".to_owned(),
-        busy_until: Some(now),
+        lease_expires_at: Some(now),
         ..BackupRecord::default()
     };
     let older = record("b", now);
@@ -33,13 +33,13 @@ async fn late_renewal_does_not_revive_finished_backup(fx: Fixture) {
     for (record, is_new) in [(&older, true), (&newer, true), (&older, false)] {
         assert_eq!(backups.add(record).await.unwrap(), is_new);
     }
-    (newer.bytes, newer.failure, newer.busy_until) = (Some(1 << 40), Some(Text::untranslated("full")), None);
+    (newer.bytes, newer.failure, newer.lease_expires_at) = (Some(1 << 40), Some(Text::untranslated("full")), None);
     backups.update(&newer).await.unwrap();
     for name in ["a", "b"] {
         backups.renew(name, newer.started_at).await.unwrap();
     }
     let renewed = BackupRecord {
-        busy_until: Some(newer.started_at),
+        lease_expires_at: Some(newer.started_at),
         ..older
     };
     assert_eq!(backups.list().await.unwrap(), [newer.clone(), renewed]);
@@ -58,21 +58,21 @@ async fn only_recent_restores_are_kept(fx: Fixture) {
         backup: "b".to_owned(),
         address: "a@localhost".to_owned(),
         outcome: None,
-        busy_until: started_at,
+        lease_expires_at: started_at,
     };
     for number in 0..=Backups::MAX_RESTORE_RECORDS {
         backups.add_restore(&record(storage::time(number))).await.unwrap();
     }
     let outcome = Ok(RestoreReport::default());
-    let busy_until = fx.storage.now();
-    backups.renew_restore(last, busy_until).await.unwrap();
+    let lease_expires_at = fx.storage.now();
+    backups.renew_restore(last, lease_expires_at).await.unwrap();
     backups.finish_restore(last, &outcome).await.unwrap();
     let restores = backups.restores().await.unwrap();
     assert_eq!(
         restores[0],
         RestoreRecord {
             outcome: Some(outcome),
-            busy_until,
+            lease_expires_at,
             ..record(last)
         }
     );

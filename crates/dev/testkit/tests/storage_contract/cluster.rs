@@ -288,10 +288,10 @@ async fn last_member_releases_lease(fx: Fixture) {
     assert_eq!(next.unwrap().epoch, group.epoch + 1);
 }
 
-pub(crate) fn node_registration(server_key: &str, addresses: &[&str]) -> NodeRegistration {
+pub(crate) fn node_registration(node_key: &str, addresses: &[&str]) -> NodeRegistration {
     NodeRegistration {
-        server_key: server_key.to_owned(),
-        name: format!("{server_key} of Verona 🏰"),
+        node_key: node_key.to_owned(),
+        name: format!("{node_key} of Verona 🏰"),
         version: "0.2.0".to_owned(),
         protocol_min: 1,
         protocol_max: 2,
@@ -383,7 +383,7 @@ async fn old_id_still_resolves_to_node(fx: Fixture) {
         .await
         .unwrap();
     cluster.leave(second).await.unwrap();
-    let key = async |id| cluster.find_server_key(id).await.unwrap();
+    let key = async |id| cluster.find_node_key(id).await.unwrap();
     for (id, expected) in [(first, "one"), (second, "one"), (other, "two")] {
         assert_eq!(key(id).await.as_deref(), Some(expected), "{id}");
     }
@@ -423,7 +423,7 @@ async fn node_status_and_addresses_round_trip(fx: Fixture) {
     }
     let registered = &registered_nodes(&fx.storage).await[0];
     assert_eq!(
-        (registered.server_key.as_str(), registered.name.as_str()),
+        (registered.node_key.as_str(), registered.name.as_str()),
         ("one", "one of Verona 🏰")
     );
     assert_eq!(
@@ -478,8 +478,8 @@ async fn heartbeat_age_uses_database_clock(fx: Fixture) {
         .await
         .unwrap();
     let nodes = registered_nodes(&fx.storage).await;
-    assert!(nodes[0].silent_millis >= 600_000, "{nodes:?}");
-    assert!((0..600_000).contains(&nodes[1].silent_millis), "{nodes:?}");
+    assert!(nodes[0].heartbeat_age_millis >= 600_000, "{nodes:?}");
+    assert!((0..600_000).contains(&nodes[1].heartbeat_age_millis), "{nodes:?}");
     assert!((0..600_000).contains(&nodes[0].age_millis), "{nodes:?}");
 }
 

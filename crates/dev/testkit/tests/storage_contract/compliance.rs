@@ -24,7 +24,7 @@ async fn backdated_messages_are_added_and_copied_once(fx: Fixture) {
         [false, true, false]
     );
 
-    hosts.start_compliance(fx.host, 7, "", true).await.unwrap();
+    hosts.enable_compliance_archive(fx.host, 7, "", true).await.unwrap();
     let state = async || {
         hosts
             .list()
@@ -35,19 +35,19 @@ async fn backdated_messages_are_added_and_copied_once(fx: Fixture) {
             .unwrap()
             .compliance
     };
-    while let Some((copies, position)) = hosts.messages_to_copy(fx.host, "capulet.example").await.unwrap() {
+    while let Some((copies, position)) = hosts.next_backfill_batch(fx.host, "capulet.example").await.unwrap() {
         assert!(state().await.is_backfilling);
         log.add_backdated(copies.into_iter().map(|copy| copy.row).collect())
             .await
             .unwrap();
-        hosts.mark_copied(fx.host, position).await.unwrap();
+        hosts.advance_backfill(fx.host, position).await.unwrap();
     }
     let since = state().await.since.unwrap();
     assert!(hosts.record_compliance_notice(juliet, since).await.unwrap());
     assert!(!hosts.record_compliance_notice(juliet, since).await.unwrap());
-    hosts.stop_compliance(fx.host).await.unwrap();
-    hosts.start_compliance(fx.host, 7, "", true).await.unwrap();
-    let again = hosts.messages_to_copy(fx.host, "capulet.example").await.unwrap();
+    hosts.disable_compliance_archive(fx.host).await.unwrap();
+    hosts.enable_compliance_archive(fx.host, 7, "", true).await.unwrap();
+    let again = hosts.next_backfill_batch(fx.host, "capulet.example").await.unwrap();
     assert!(again.is_none_or(|(copies, _)| copies.is_empty()));
 
     let all = async || {

@@ -74,7 +74,7 @@ async fn update_preserves_device_identity_and_metadata(fx: Fixture) {
         name: first.name,
         knows_password: true,
         has_token: false,
-        has_own_password: false,
+        has_device_password: false,
         first_seen: storage::time(START),
         last_seen: storage::time(START + 2),
     };

@@ -1,6 +1,6 @@
 //! Groups: membership, roster visibility and change notifications.
 
-use storage::{GroupConfig, GroupNumber, Groups, Member, SharedGroups, ShownTo, StorageError};
+use storage::{AccountGroupId, GroupConfig, Groups, Member, SharedGroups, ShownTo, StorageError};
 
 use crate::Fixture;
 
@@ -24,10 +24,10 @@ fn config(shown_to: ShownTo, viewers: &[&str]) -> GroupConfig {
     }
 }
 
-async fn create_group(fx: &Fixture, name: &str, shown_to: ShownTo, viewers: &[&str]) -> GroupNumber {
+async fn create_group(fx: &Fixture, name: &str, shown_to: ShownTo, viewers: &[&str]) -> AccountGroupId {
     let groups = fx.storage.groups();
     assert!(groups.create(fx.host, name, &config(shown_to, viewers)).await.unwrap());
-    groups.get(fx.host, name).await.unwrap().unwrap().number
+    groups.get(fx.host, name).await.unwrap().unwrap().id
 }
 
 async fn shared(fx: &Fixture) -> SharedGroups {
@@ -37,9 +37,9 @@ async fn shared(fx: &Fixture) -> SharedGroups {
 async fn group_round_trips(fx: Fixture) {
     let groups = fx.storage.groups();
     create_group(&fx, "b", ShownTo::Nobody, &[]).await;
-    create_group(&fx, "a", ShownTo::Groups, &["b", "nowhere"]).await;
+    create_group(&fx, "a", ShownTo::MembersAndViewers, &["b", "nowhere"]).await;
     let group = groups.get(fx.host, "a").await.unwrap().unwrap();
-    assert_eq!(group.config, config(ShownTo::Groups, &["b"]));
+    assert_eq!(group.config, config(ShownTo::MembersAndViewers, &["b"]));
     assert_eq!(
         (group.member_count, group.created_at),
         (0, storage::time(crate::fixture::START))
@@ -59,7 +59,7 @@ async fn group_round_trips(fx: Fixture) {
         assert_eq!(
             group.config,
             config(shown_to, &[]),
-            "viewers only matter for ShownTo::Groups"
+            "viewers only matter for ShownTo::MembersAndViewers"
         );
     }
     assert!(
@@ -182,9 +182,9 @@ async fn deleting_account_removes_memberships_and_bumps_version(fx: Fixture) {
 async fn deleted_group_is_removed_from_viewers(fx: Fixture) {
     let groups = fx.storage.groups();
     let viewers = create_group(&fx, "viewers", ShownTo::Nobody, &[]).await;
-    create_group(&fx, "seen", ShownTo::Groups, &["viewers"]).await;
+    create_group(&fx, "seen", ShownTo::MembersAndViewers, &["viewers"]).await;
     let before = shared(&fx).await;
-    let numbers: Vec<_> = before.groups.iter().map(|group| group.number).collect();
+    let numbers: Vec<_> = before.groups.iter().map(|group| group.id).collect();
     assert_eq!(
         numbers.len(),
         2,

@@ -59,7 +59,7 @@ async fn device_gets_messages_for_own_resource_and_resources_without_push(fx: Fi
     let hibernation = fx.storage.hibernation();
     for resource in ["phone", "tablet"] {
         let device = PushDevice { resource, client: "" };
-        let services = fx.storage.push_services();
+        let services = fx.storage.push_registrations();
         services
             .enable(juliet, "push.example", resource, &device, None)
             .await

@@ -114,7 +114,7 @@ async fn deleting_host_deletes_only_its_data(fx: Fixture) {
     };
     for host in [fx.host, montague] {
         assert!(groups.create(host, "both", &config).await.unwrap());
-        let number = groups.get(host, "both").await.unwrap().unwrap().number;
+        let number = groups.get(host, "both").await.unwrap().unwrap().id;
         assert_eq!(groups.add_members(number, &[juliet, romeo]).await.unwrap(), 2);
     }
     for to in [juliet, romeo, tybalt] {

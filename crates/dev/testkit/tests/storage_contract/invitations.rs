@@ -113,7 +113,7 @@ async fn new_account_inherits_invitation_groups_and_vcard(fx: Fixture) {
     for name in ["family", "staff"] {
         assert!(groups.create(fx.host, name, &GroupConfig::default()).await.unwrap());
     }
-    let family = groups.get(fx.host, "family").await.unwrap().unwrap().number;
+    let family = groups.get(fx.host, "family").await.unwrap().unwrap().id;
     let invitation = NewInvitation {
         groups: vec![family],
         vcard: Some(storage::InitialVcard {

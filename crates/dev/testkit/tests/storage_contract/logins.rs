@@ -268,7 +268,7 @@ async fn profile_matches_individual_tables(fx: Fixture) {
         .set_for_account(juliet, strangers)
         .await
         .unwrap();
-    let push = storage.push_services();
+    let push = storage.push_registrations();
     let phone = PushDevice {
         resource: "phone",
         client: "id",

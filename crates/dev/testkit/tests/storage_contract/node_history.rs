@@ -104,7 +104,7 @@ async fn outage_lasts_from_stop_or_failure_until_node_returns(fx: Fixture) {
     };
     let start = async |name: &str, process: u8| {
         let server = NodeRegistration {
-            server_key: format!("key of {name}"),
+            node_key: format!("key of {name}"),
             name: name.to_owned(),
             version: "1".to_owned(),
             protocol_min: 1,

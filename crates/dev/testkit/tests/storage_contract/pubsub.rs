@@ -460,7 +460,7 @@ async fn last_items_lookup_spans_multiple_query_batches(fx: Fixture) {
     for index in 0..20 {
         let name = format!("g{index}");
         assert!(groups.create(fx.host, &name, &config).await.unwrap());
-        numbers.push(groups.get(fx.host, &name).await.unwrap().unwrap().number);
+        numbers.push(groups.get(fx.host, &name).await.unwrap().unwrap().id);
     }
     groups.add_members(numbers[19], &[tybalt]).await.unwrap();
     let found = last_item_ids(&fx, LastItemOwners::VisibleTo(juliet, &numbers), &names).await;

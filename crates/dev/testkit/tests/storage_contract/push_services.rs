@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use storage::{AccountId, Credentials, DeviceActivity, PushDevice, PushService, PushServices, StorageError};
+use storage::{AccountId, Credentials, DeviceActivity, PushDevice, PushRegistration, PushRegistrations, StorageError};
 
 use crate::Fixture;
 
@@ -20,8 +20,8 @@ fn device(resource: &str) -> PushDevice<'_> {
     PushDevice { resource, client: "id" }
 }
 
-async fn list(fx: &Fixture, account: AccountId) -> Vec<PushService> {
-    fx.storage.push_services().list(account).await.unwrap()
+async fn list(fx: &Fixture, account: AccountId) -> Vec<PushRegistration> {
+    fx.storage.push_registrations().list(account).await.unwrap()
 }
 
 async fn nodes(fx: &Fixture, account: AccountId) -> Vec<String> {
@@ -33,7 +33,7 @@ async fn nodes(fx: &Fixture, account: AccountId) -> Vec<String> {
 }
 
 async fn registration_replaces_previous_for_same_node(fx: Fixture) {
-    let services = fx.storage.push_services();
+    let services = fx.storage.push_registrations();
     let juliet = fx.account("juliet").await;
     services
         .enable(juliet, SERVICE, "a", &device("old"), Some(b"<x/>"))
@@ -65,7 +65,7 @@ async fn registration_replaces_previous_for_same_node(fx: Fixture) {
 }
 
 async fn registrations_are_deleted_by_node_or_by_service(fx: Fixture) {
-    let services = fx.storage.push_services();
+    let services = fx.storage.push_registrations();
     let juliet = fx.account("juliet").await;
     let romeo = fx.account("romeo").await;
     for account in [juliet, romeo] {
@@ -87,7 +87,7 @@ async fn registrations_are_deleted_by_node_or_by_service(fx: Fixture) {
 }
 
 async fn registration_is_removed_after_repeated_rejections_or_week_of_failures(fx: Fixture) {
-    let services = fx.storage.push_services();
+    let services = fx.storage.push_registrations();
     let juliet = fx.account("juliet").await;
     services
         .enable(juliet, SERVICE, "a", &device("phone"), None)
@@ -100,7 +100,7 @@ async fn registration_is_removed_after_repeated_rejections_or_week_of_failures(f
         }
         list(&fx, juliet).await.pop()
     };
-    let max = PushServices::MAX_FAILURES;
+    let max = PushRegistrations::MAX_FAILURES;
     let state = async || {
         let state = services.states(juliet).await.unwrap().remove(0);
         (state.notified_at, state.error, state.failures.cast_signed())
@@ -112,7 +112,7 @@ async fn registration_is_removed_after_repeated_rejections_or_week_of_failures(f
         (Some(fx.storage.now()), Some("forbidden".to_owned()), max)
     );
     fx.time
-        .advance_by(PushServices::MAX_OUTAGE.saturating_sub(Duration::from_micros(1)));
+        .advance_by(PushRegistrations::MAX_OUTAGE.saturating_sub(Duration::from_micros(1)));
     services
         .record_success(fail(max - 1, true).await.unwrap().id)
         .await
@@ -123,7 +123,7 @@ async fn registration_is_removed_after_repeated_rejections_or_week_of_failures(f
     // The success has reset both the failure counters and the one-week timer.
     fx.time.advance(1);
     assert!(fail(1, true).await.is_some());
-    fx.time.advance_by(PushServices::MAX_OUTAGE);
+    fx.time.advance_by(PushRegistrations::MAX_OUTAGE);
     assert!(fail(max - 2, false).await.is_some());
     assert_eq!(fail(1, false).await, None);
     services
@@ -134,9 +134,9 @@ async fn registration_is_removed_after_repeated_rejections_or_week_of_failures(f
 }
 
 async fn registration_count_and_size_are_limited(fx: Fixture) {
-    let services = fx.storage.push_services();
+    let services = fx.storage.push_registrations();
     let juliet = fx.account("juliet").await;
-    for number in 0..=PushServices::MAX_PER_ACCOUNT {
+    for number in 0..=PushRegistrations::MAX_PER_ACCOUNT {
         let node = number.to_string();
         services
             .enable(juliet, SERVICE, &node, &device("phone"), None)
@@ -146,7 +146,7 @@ async fn registration_count_and_size_are_limited(fx: Fixture) {
     let found = nodes(&fx, juliet).await;
     assert_eq!(found.len(), 16);
     assert_eq!(found[0], "push.example/1");
-    let long = "x".repeat(PushServices::OPTIONS_MAX_BYTES + 1);
+    let long = "x".repeat(PushRegistrations::OPTIONS_MAX_BYTES + 1);
     for (node, options) in [(&long[..1024], None), ("a", Some(long.as_bytes()))] {
         let rejected = services.enable(juliet, SERVICE, node, &device("phone"), options).await;
         assert!(matches!(rejected, Err(StorageError::TooLarge { .. })), "{rejected:?}");
@@ -154,7 +154,7 @@ async fn registration_count_and_size_are_limited(fx: Fixture) {
 }
 
 async fn registrations_are_removed_when_device_loses_access(fx: Fixture) {
-    let services = fx.storage.push_services();
+    let services = fx.storage.push_registrations();
     let accounts = fx.storage.accounts();
     let devices = fx.storage.devices();
     let juliet = fx.account("juliet").await;

@@ -302,7 +302,7 @@ async fn approval_queue_holds_accounts_and_is_limited_per_network(fx: Fixture) {
         .await
         .unwrap();
     let old = accounts
-        .pending_since(Cutoff::for_test(storage::time(START + 2 * HOUR)))
+        .pending_registrations_before(Cutoff::for_test(storage::time(START + 2 * HOUR)))
         .await
         .unwrap();
     assert_eq!(old.iter().map(|it| it.account).collect::<Vec<_>>(), [ids[1]]);

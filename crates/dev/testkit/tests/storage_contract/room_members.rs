@@ -22,7 +22,7 @@ async fn outdated_group_bookmarks_are_detected(fx: Fixture) {
     let hall = hall.unwrap().unwrap();
     for name in ["staff", "family"] {
         groups.create(fx.host, name, &GroupConfig::default()).await.unwrap();
-        let group = groups.get(fx.host, name).await.unwrap().unwrap().number;
+        let group = groups.get(fx.host, name).await.unwrap().unwrap().id;
         groups.add_members(group, &[nurse, tybalt]).await.unwrap();
         rooms.set_group(hall, group, Some("member")).await.unwrap();
     }

@@ -69,7 +69,7 @@ fn message(fx: &Fixture, room: RoomId, text: &str) -> StoredMessage {
         is_archived: true,
         is_delivered: true,
         expires_at: None,
-        stranger_quota_key: None,
+        stranger_origin: None,
     }
 }
 
@@ -140,7 +140,7 @@ async fn affiliations_are_updated_in_batches(fx: Fixture) {
         nick: Some("Nurse 🕯".to_owned()),
         reason: Some("she asked".to_owned()),
         is_granted: Some(false),
-        gets_messages: true,
+        wants_offline_delivery: true,
         ..RoomAffiliation::new("nurse@capulet.example", "member")
     };
     let outcast = RoomAffiliation::new("tybalt@capulet.example", "outcast");
@@ -450,7 +450,7 @@ async fn group_members_inherit_affiliation(fx: Fixture) {
     let mut numbers = Vec::new();
     for name in ["staff", "family"] {
         assert!(groups.create(fx.host, name, &GroupConfig::default()).await.unwrap());
-        numbers.push(groups.get(fx.host, name).await.unwrap().unwrap().number);
+        numbers.push(groups.get(fx.host, name).await.unwrap().unwrap().id);
     }
     let [staff, family] = numbers[..] else { unreachable!() };
     groups.add_members(staff, &[nurse]).await.unwrap();
@@ -488,7 +488,7 @@ async fn admin_group_owns_all_rooms_on_its_host(fx: Fixture) {
     let elsewhere = elsewhere.unwrap().unwrap();
     let nurse = fx.account("nurse").await;
     assert!(groups.create(fx.host, "staff", &GroupConfig::default()).await.unwrap());
-    let staff = groups.get(fx.host, "staff").await.unwrap().unwrap().number;
+    let staff = groups.get(fx.host, "staff").await.unwrap().unwrap().id;
     groups.add_members(staff, &[nurse]).await.unwrap();
     for _ in 0..2 {
         rooms.set_administrator_group(staff, true).await.unwrap();

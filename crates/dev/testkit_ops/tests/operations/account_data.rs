@@ -154,7 +154,7 @@ async fn xep0227_round_trip_preserves_all_account_data() {
         )
         .await
         .unwrap();
-    assert_eq!((imported.created, imported.refused.len()), (1, 0), "{imported:?}");
+    assert_eq!((imported.created, imported.rejected.len()), (1, 0), "{imported:?}");
 
     let old = id(&from, "juliet").await;
     let new = id(&to, "juliet").await;
@@ -311,7 +311,7 @@ async fn xep0227_import_skips_unknown_and_invalid_data() {
     let imported = check(&users).await.unwrap();
     assert_eq!(imported.created, 3);
     assert_eq!(imported.without_password, ["nokeys@one.example"]);
-    let rejected: Vec<&str> = imported.refused.iter().map(|rejected| rejected.jid.as_str()).collect();
+    let rejected: Vec<&str> = imported.rejected.iter().map(|rejected| rejected.jid.as_str()).collect();
     assert_eq!(rejected, ["two words@one.example"]);
     let expected = [
         ("a@one.example", "the element unknown in namespace urn:y".to_owned()),
@@ -320,7 +320,7 @@ async fn xep0227_import_skips_unknown_and_invalid_data() {
             "the contact @@: the part before the @ is empty".to_owned(),
         ),
     ];
-    assert_eq!(notes(&imported.left_out), expected);
+    assert_eq!(notes(&imported.omitted), expected);
     let (items, _) = fixture.storage.roster().load(id(&fixture, "a").await).await.unwrap();
     assert_eq!((items.len(), items[0].subscription), (1, Subscription::To));
     for invalid in [
@@ -359,8 +359,8 @@ async fn import_skips_data_that_cannot_be_stored() {
         )
         .await
         .unwrap();
-    assert_eq!((imported.created, imported.refused.len()), (1, 0), "{imported:?}");
-    let notes = notes(&imported.left_out);
+    assert_eq!((imported.created, imported.rejected.len()), (1, 0), "{imported:?}");
+    let notes = notes(&imported.omitted);
     assert!(
         notes.len() == 1 && notes[0].1.contains("the element namespace"),
         "{notes:?}"
@@ -398,7 +398,7 @@ async fn import_enforces_roster_and_blocklist_quotas() {
         .await
         .unwrap();
     let reasons: Vec<String> = imported
-        .refused
+        .rejected
         .iter()
         .map(|rejected| rejected.reason.to_string())
         .collect();
@@ -463,7 +463,10 @@ async fn only_owners_can_read_offline_message_bodies() {
                 },
             )
             .await;
-        assert!(matches!(result, Err(OpsError::NoMessage)), "{unknown_id}: {result:?}");
+        assert!(
+            matches!(result, Err(OpsError::MessageNotFound)),
+            "{unknown_id}: {result:?}"
+        );
     }
 
     let host_admin = one_example_admin();
@@ -541,7 +544,7 @@ async fn roster_includes_shared_group_contacts() {
         "tybalt@capulet.example",
     ];
     assert_eq!((jids, next), (expected.to_vec(), None));
-    assert!(all[0].is_asking && all[3].is_asked && !all[3].is_listed);
+    assert!(all[0].is_pending_out && all[3].is_pending_in && !all[3].is_listed);
     assert_eq!(
         (all[2].shared_by.as_slice(), all[2].subscription.as_str()),
         (&["Staff".to_owned()][..], "none")
@@ -723,7 +726,7 @@ async fn account_deletion_removes_all_data_except_audit_entry() {
         .create(host, "staff", &storage::GroupConfig::default())
         .await
         .unwrap();
-    let group = storage.groups().get(host, "staff").await.unwrap().unwrap().number;
+    let group = storage.groups().get(host, "staff").await.unwrap().unwrap().id;
     storage.groups().add_members(group, &[old]).await.unwrap();
     fixture
         .call(

@@ -326,7 +326,7 @@ async fn account_search_covers_hosts_visible_to_actor() {
             ..FindAccounts::default()
         };
         let found = fixture.call(actor, search).await?;
-        assert_eq!((found.total, found.is_cut), (found.accounts.len(), false));
+        assert_eq!((found.total, found.is_truncated), (found.accounts.len(), false));
         Ok::<_, OpsError>(
             found
                 .accounts

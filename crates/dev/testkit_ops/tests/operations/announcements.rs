@@ -41,7 +41,7 @@ fn announcement(audience: Audience, body: &str) -> Announce {
             host: Some(host),
             ..announce
         },
-        Audience::Server(node) => Announce {
+        Audience::Node(node) => Announce {
             node: Some(node),
             ..announce
         },
@@ -59,11 +59,11 @@ async fn announcement_needs_permission_for_its_audience() {
     let accounts = |jids: &[&str]| Audience::Accounts(jids.iter().map(|jid| (*jid).to_owned()).collect());
     for (actor, audience, is_allowed) in [
         (local(), Audience::Everybody, true),
-        (local(), Audience::Server(2), true),
+        (local(), Audience::Node(2), true),
         (one_example_admin(), host("one.example"), true),
         (one_example_admin(), accounts(&["a@one.example"]), true),
         (one_example_admin(), Audience::Everybody, false),
-        (one_example_admin(), Audience::Server(2), false),
+        (one_example_admin(), Audience::Node(2), false),
         (one_example_admin(), host("two.example"), false),
         (
             one_example_admin(),
@@ -96,10 +96,10 @@ async fn announcement_needs_permission_for_its_audience() {
 async fn audit_log_records_sessions_reached_by_announcement() {
     let fixture = fixture(Kind::Sqlite).await;
     let reached = fixture
-        .call(&local(), announcement(Audience::Server(2), "back at ten"))
+        .call(&local(), announcement(Audience::Node(2), "back at ten"))
         .await
         .unwrap();
-    assert_eq!((reached.sessions, reached.silent.len()), (5, 1));
+    assert_eq!((reached.sessions, reached.unreachable_nodes.len()), (5, 1));
     let listed = fixture.live.announced.lock().unwrap().clone();
     assert_eq!(listed[0].0, Some(2), "the announcement should go only to node 2");
     let expected = [
@@ -328,11 +328,11 @@ async fn reading_log_needs_server_access_and_changing_level_needs_owner() {
 
 #[test]
 fn session_list_paginates_in_every_sort_order() {
-    for order in [SessionOrder::Jid, SessionOrder::Since, SessionOrder::Priority] {
-        for is_down in [false, true] {
+    for order in [SessionOrder::Jid, SessionOrder::BoundAt, SessionOrder::Priority] {
+        for is_descending in [false, true] {
             let mut filter = SessionFilter {
                 order,
-                is_down,
+                is_descending,
                 limit: 1,
                 ..SessionFilter::default()
             };
@@ -346,15 +346,15 @@ fn session_list_paginates_in_every_sort_order() {
                     Some(format!("{} is here", last.jid)),
                     "presence details should be included"
                 );
-                filter.after_place = filter.sort_key(last);
+                filter.after_sort_key = filter.sort_key(last);
                 filter.after.clone_from(&last.jid);
                 seen.push(last.jid.clone());
             }
             let mut expected = ["a@one.example/x", "b@one.example/x", "c@two.example/x"];
-            if is_down {
+            if is_descending {
                 expected.reverse();
             }
-            assert_eq!(seen, expected, "{order:?} {is_down}");
+            assert_eq!(seen, expected, "{order:?} {is_descending}");
         }
     }
 }

@@ -280,5 +280,5 @@ async fn only_owners_set_host_archive_limits() {
             },
         )
         .await;
-    assert!(matches!(unknown, Err(OpsError::NoHost { .. })), "{unknown:?}");
+    assert!(matches!(unknown, Err(OpsError::HostNotFound { .. })), "{unknown:?}");
 }

@@ -71,7 +71,7 @@ fn set(host: &str, name: &str, position: Option<usize>) -> SetBackend {
 }
 
 async fn order(fixture: &Fixture) -> String {
-    let backends = fixture.call(&local(), ListBackends::default()).await.unwrap().sources;
+    let backends = fixture.call(&local(), ListBackends::default()).await.unwrap().backends;
     backends
         .into_iter()
         .map(|backend| backend.name)
@@ -141,6 +141,6 @@ async fn invalid_changes_are_rejected_before_being_stored() {
     let rejected = fixture.call(&token, set("one.example", "ldap", None)).await;
     assert!(matches!(rejected, Err(OpsError::ExpiringToken)), "{rejected:?}");
     let unknown = fixture.call(&local(), set("three.example", "ldap", None)).await;
-    assert!(matches!(unknown, Err(OpsError::NoHost { .. })), "{unknown:?}");
+    assert!(matches!(unknown, Err(OpsError::HostNotFound { .. })), "{unknown:?}");
     assert_eq!(order(&fixture).await, "");
 }

@@ -146,7 +146,7 @@ impl World {
 
     async fn restore(&self, address: &str, merge: bool) -> Restore {
         let request = StartRestore {
-            address: address.into(),
+            jid: address.into(),
             backup: None,
             merge,
         };
@@ -276,7 +276,7 @@ async fn s3_backups_are_verified_restored_and_pruned() {
     let first = world.back_up_now().await;
     let second = world.back_up_now().await;
     assert_eq!(
-        (second.state, second.place.as_str()),
+        (second.state, second.location.as_str()),
         (BackupState::Good, "s3://bucket")
     );
     let bucket = world.uploads.files.bucket(&s3).unwrap();
@@ -312,7 +312,7 @@ async fn account_restore_recovers_relationships_and_is_idempotent() {
         .create(host, "staff", &GroupConfig::default())
         .await
         .unwrap();
-    let staff = storage.groups().get(host, "staff").await.unwrap().unwrap().number;
+    let staff = storage.groups().get(host, "staff").await.unwrap().unwrap().id;
     storage.groups().add_members(staff, &[a]).await.unwrap();
     let room = storage
         .rooms()
@@ -441,7 +441,7 @@ async fn restored_room_grants_nothing_to_reused_jid() {
     );
     assert_eq!(world.archived(room.id.into()).await, ["roses"]);
     let plan = PlanRestore {
-        address: "b@one.example".into(),
+        jid: "b@one.example".into(),
         backup: None,
     };
     assert!(world.fixture.call(&local(), plan).await.unwrap().warning.is_some());

@@ -74,7 +74,7 @@ async fn block_applies_immediately_closes_connections_and_reports_removals() {
         (result.jid.as_str(), result.messages, result.closed_connections),
         ("bücher.example", 1, 2)
     );
-    assert!(result.is_finished && result.is_everywhere);
+    assert!(result.is_finished && result.all_nodes_confirmed);
     assert!(harness.router.blocklist().blocks(&jid("eve@bücher.example")));
     fixture
         .call(
@@ -398,7 +398,7 @@ async fn block_reports_unresponsive_node_without_changing_property() {
             )
             .await
             .unwrap()
-            .is_everywhere
+            .all_nodes_confirmed
     );
     cluster.time_out_requests(2, 1);
     assert!(
@@ -412,7 +412,7 @@ async fn block_reports_unresponsive_node_without_changing_property() {
             )
             .await
             .unwrap()
-            .is_everywhere
+            .all_nodes_confirmed
     );
     let property = fixture
         .call(

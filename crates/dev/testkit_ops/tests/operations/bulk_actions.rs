@@ -126,7 +126,7 @@ async fn bulk_add_to_group_sends_one_notification() {
     assert_eq!(apply_to_all(&fixture, &local(), BulkAction::RemoveFromGroup).await.0, 3);
     assert_eq!(find_names(&fixture, staff).await.unwrap(), "");
     let unknown = find_names(&fixture, |it| it.group = Some("stuff".to_owned())).await;
-    assert!(matches!(unknown, Err(OpsError::NoGroup(_))), "{unknown:?}");
+    assert!(matches!(unknown, Err(OpsError::GroupNotFound(_))), "{unknown:?}");
 }
 
 #[tokio::test]

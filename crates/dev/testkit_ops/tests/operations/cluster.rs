@@ -16,7 +16,7 @@ use ops::{
         NoCluster, Node, NodeState, RestartNode, SetClustering, ShowCluster,
     },
     properties::{PinnedValue, PinnedValues, SetProperty, ValueScope},
-    sessions::{FilterSessions, ListSessions, SessionFilter, SessionPage, Silent},
+    sessions::{FilterSessions, ListSessions, SessionFilter, SessionPage, UnreachableNode},
 };
 use storage::{HeartbeatState, NodeRegistration, NodeStatus, Options, Redaction, Scope, Storage};
 use testkit::databases::{self, TestDatabase};
@@ -102,7 +102,7 @@ impl ClusterFixture {
 
     pub(crate) async fn register(&self, key: &str, name: &str, node_status: NodeStatus) -> u64 {
         let server = NodeRegistration {
-            server_key: key.into(),
+            node_key: key.into(),
             name: name.into(),
             version: "1.2.3".into(),
             protocol_min: 1,
@@ -182,7 +182,7 @@ async fn enabling_applies_cluster_wide_and_waits_for_join() {
 
     fixture.set_states([NodeStatus::Member, NodeStatus::Standalone].map(local_state));
     let status = fixture.call(&local(), SetClustering { enabled: false }).await.unwrap();
-    assert_eq!((status.enabled, status.state), (false, Some(NodeState::Alone)));
+    assert_eq!((status.enabled, status.state), (false, Some(NodeState::Standalone)));
     assert!(!fixture.is_enabled().await);
 }
 
@@ -313,7 +313,7 @@ async fn node_list_combines_database_and_cluster_state() {
         addresses: vec![format!("{key}.example:5701"), "10.0.0.1:5701".to_owned()],
         version: "1.2.3".to_owned(),
         state,
-        senior: false,
+        is_leader: false,
         sessions: None,
         joined_at: None,
         voter: None,
@@ -322,7 +322,7 @@ async fn node_list_combines_database_and_cluster_state() {
         slow: None,
     };
     let leader = Node {
-        senior: true,
+        is_leader: true,
         sessions: Some(9),
         joined_at: Some(ops::time(7)),
         voter: Some(true),
@@ -333,12 +333,15 @@ async fn node_list_combines_database_and_cluster_state() {
         [
             node(one, "one", "chat1", NodeState::Member),
             leader,
-            node(three, "three", "chat3", NodeState::Alone),
+            node(three, "three", "chat3", NodeState::Standalone),
         ]
     );
     let status = fixture.call(&local(), ShowCluster {}).await.unwrap();
-    assert_eq!((status.members, status.servers), (1, Some(3)));
-    assert_eq!((status.senior, status.group.as_deref()), (Some(two), Some("1-abc")));
+    assert_eq!((status.members, status.node_count), (1, Some(3)));
+    assert_eq!(
+        (status.leader, status.cluster_id.as_deref()),
+        (Some(two), Some("1-abc"))
+    );
 }
 
 #[tokio::test]
@@ -356,7 +359,7 @@ async fn cluster_status_works_without_database() {
     fixture.set_states([local_state(NodeStatus::Member)]);
     let status = fixture.call(&local(), ShowCluster {}).await.unwrap();
     assert_eq!((status.enabled, status.state), (true, Some(NodeState::Member)));
-    assert_eq!(status.servers, None);
+    assert_eq!(status.node_count, None);
     assert!(status.problem.is_some(), "{status:?}");
 }
 
@@ -484,8 +487,8 @@ async fn session_pages_cover_all_nodes_and_name_unresponsive_ones() {
     assert_eq!(jids(&page), ["a@one.example/x", "b@one.example/x"]);
     assert_eq!((page.total, page.next.is_some(), page.sessions[0].node), (3, true, 1));
     assert_eq!(
-        page.silent,
-        [Silent {
+        page.unreachable_nodes,
+        [UnreachableNode {
             node: 3,
             reason: text!("the request timed out")
         }]

@@ -276,5 +276,5 @@ async fn metrics_history_covers_one_day_and_survives_restart() {
         .call(&reader(), ShowNodeHistory { node: first })
         .await
         .unwrap_err();
-    assert!(matches!(gone, OpsError::NoNode(_)), "{gone}");
+    assert!(matches!(gone, OpsError::NodeNotFound(_)), "{gone}");
 }

@@ -62,7 +62,7 @@ async fn revoking_device_logs_it_out() {
         )
         .await
         .map(|it| it.knows_password);
-    assert!(matches!(unknown, Err(OpsError::NoDevice)), "{unknown:?}");
+    assert!(matches!(unknown, Err(OpsError::DeviceNotFound)), "{unknown:?}");
 }
 
 #[tokio::test]
@@ -94,7 +94,7 @@ async fn losing_access_disables_push_notifications() {
         .devices[0]
         .id
         .clone();
-    let services = storage.push_services();
+    let services = storage.push_registrations();
     let phone = PushDevice {
         resource: "x",
         client: "",

@@ -82,7 +82,7 @@ async fn files_are_listed_largest_first() {
     assert_eq!(owned_by_a.files[0].owner, "a@one.example");
     // An owner from another host is treated as unknown.
     let elsewhere = world.call(&local(), page("c@two.example", "", 10)).await;
-    assert!(matches!(elsewhere, Err(OpsError::NoAccount(_))), "{elsewhere:?}");
+    assert!(matches!(elsewhere, Err(OpsError::AccountNotFound(_))), "{elsewhere:?}");
     let bad_cursor = world.call(&local(), page("", "x", 10)).await;
     assert!(matches!(bad_cursor, Err(OpsError::BadCursor)), "{bad_cursor:?}");
 }
@@ -104,7 +104,7 @@ async fn host_administrators_delete_only_own_files() {
     let own = administrator_of("one.example");
     world.call(&own, DeleteFile { id: "f10".to_owned() }).await.unwrap();
     let again = world.call(&own, DeleteFile { id: "f10".to_owned() }).await;
-    assert!(matches!(again, Err(OpsError::NoFile)), "{again:?}");
+    assert!(matches!(again, Err(OpsError::FileNotFound)), "{again:?}");
     assert!(world.storage.files().get("f10").await.unwrap().is_none());
     assert!(world.storage.files().get("other").await.unwrap().is_some());
 }

@@ -4,7 +4,7 @@ use std::{future::poll_fn, net::IpAddr, pin::pin, sync::Arc, time::Duration};
 
 use auth::{
     Applicant, ConnectionInfo, LoginKind, Step,
-    admission::{EntryPoint, on_behalf_of},
+    admission::{EntryPoint, charge_to_ip},
 };
 use auth_backends::{AuthBackend, BackendError, BackendUser, LookupResult, SsoAttempt};
 use futures_util::future::join_all;
@@ -136,7 +136,7 @@ async fn log_in(portal: &SelfService, host: HostId, via: EntryPoint, name: &str,
     match via {
         EntryPoint::Xmpp | EntryPoint::XmppRegistration => attempt.await,
         // The HTTP listeners do this for every request.
-        _ => on_behalf_of(from, attempt).await,
+        _ => charge_to_ip(from, attempt).await,
     }
 }
 

@@ -3,14 +3,14 @@ use ops::{
     audit::ListAuditLog,
     groups::{
         AddMembers, ChangeGroup, CreateGroup, DeleteGroup, GrantGroupAdmin, ListGroups, ListMembers, MAX_BULK_LINES,
-        RemoveMember, Sharing, ShowGroup, Shown,
+        RemoveMember, RosterVisibility, Sharing, ShowGroup,
     },
 };
 use storage::{RosterItem, Subscription};
 
 use crate::{Fixture, administrator, fixture, local};
 
-fn sharing(shown_to: Shown, viewers: &[&str]) -> Sharing {
+fn sharing(shown_to: RosterVisibility, viewers: &[&str]) -> Sharing {
     Sharing {
         shown_to,
         viewers: viewers.iter().map(|viewer| (*viewer).to_owned()).collect(),
@@ -48,7 +48,7 @@ async fn invalid_member_lines_are_reported_and_valid_ones_added() {
     for address in ["a@one.example", "b@one.example", "c@two.example"] {
         fixture.add(address).await;
     }
-    let members_only = sharing(Shown::Members, &[]);
+    let members_only = sharing(RosterVisibility::Members, &[]);
     fixture
         .call(
             &local(),
@@ -66,9 +66,9 @@ async fn invalid_member_lines_are_reported_and_valid_ones_added() {
         .call(&local(), AddMembers::from_lines("one.example", "staff", lines))
         .await
         .unwrap();
-    assert_eq!((added.added, added.already), (2, 1));
+    assert_eq!((added.added, added.already_members), (2, 1));
     let rejected: Vec<(usize, &str)> = added
-        .refused
+        .rejected
         .iter()
         .map(|line| (line.line, line.jid.as_str()))
         .collect();
@@ -110,7 +110,7 @@ async fn group_administrators_add_only_accounts_that_share_their_presence() {
         };
         storage.roster().upsert(account.id, entry, 10).await.unwrap();
     }
-    let members_only = sharing(Shown::Members, &[]);
+    let members_only = sharing(RosterVisibility::Members, &[]);
     fixture
         .call(
             &local(),
@@ -137,12 +137,12 @@ async fn group_administrators_add_only_accounts_that_share_their_presence() {
         .call(&admin, AddMembers::from_lines(host, "staff", lines))
         .await
         .unwrap();
-    assert_eq!((added.added, added.already), (2, 1));
-    for (line, name) in added.refused.iter().zip(["fan", "idol", "stranger", "nobody"]) {
+    assert_eq!((added.added, added.already_members), (2, 1));
+    for (line, name) in added.rejected.iter().zip(["fan", "idol", "stranger", "nobody"]) {
         let reason = format!("{name}@one.example does not share its presence with you: subscribe to each other first");
         assert_eq!((line.jid.as_str(), line.reason.to_string()), (name, reason));
     }
-    assert_eq!(added.refused.len(), 4);
+    assert_eq!(added.rejected.len(), 4);
     let present = ["admin@one.example", "friend@one.example", "shared@one.example"];
     assert_eq!(members(&fixture, "staff").await, present);
     // A server administrator needs no presence subscription.
@@ -201,7 +201,7 @@ async fn group_can_be_created_found_changed_and_deleted() {
         .await
         .unwrap();
     assert_eq!(staff.display_name, "staff");
-    let chosen = sharing(Shown::Groups, &["Zoo"]);
+    let chosen = sharing(RosterVisibility::Groups, &["Zoo"]);
     fixture
         .call(
             &local(),
@@ -215,7 +215,7 @@ async fn group_can_be_created_found_changed_and_deleted() {
         .await
         .unwrap();
 
-    let unknown = sharing(Shown::Groups, &["nowhere"]);
+    let unknown = sharing(RosterVisibility::Groups, &["nowhere"]);
     let rejected = fixture
         .call(
             &local(),

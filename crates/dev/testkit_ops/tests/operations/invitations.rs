@@ -100,7 +100,7 @@ async fn invitee_registers_once_and_gets_contact_and_groups() {
     assert_eq!(family.member_count, 1);
     for (token, name) in [(token.as_str(), "romeo"), ("", "romeo"), ("x", "romeo")] {
         let rejected = world.register(token, name).await;
-        assert!(matches!(rejected, Err(OpsError::NoInvitation)), "{rejected:?}");
+        assert!(matches!(rejected, Err(OpsError::InvitationNotFound)), "{rejected:?}");
     }
 }
 
@@ -265,7 +265,7 @@ async fn creating_and_revoking_invitations_requires_host_access() {
         .await
         .unwrap();
     let opened = world.invitations.look_up(&token(&links.page), FROM).await;
-    assert!(matches!(opened, Err(OpsError::NoInvitation)), "{opened:?}");
+    assert!(matches!(opened, Err(OpsError::InvitationNotFound)), "{opened:?}");
 }
 
 #[tokio::test]
@@ -306,13 +306,13 @@ async fn invalid_parameters_are_rejected() {
         ..default_invitation()
     };
     let rejected = world.call(&local(), contact).await;
-    assert!(matches!(rejected, Err(OpsError::NoAccount(_))), "{rejected:?}");
+    assert!(matches!(rejected, Err(OpsError::AccountNotFound(_))), "{rejected:?}");
     let group = CreateInvitation {
         groups: vec!["None".into()],
         ..default_invitation()
     };
     let rejected = world.call(&local(), group).await;
-    assert!(matches!(rejected, Err(OpsError::NoGroup(_))), "{rejected:?}");
+    assert!(matches!(rejected, Err(OpsError::GroupNotFound(_))), "{rejected:?}");
 }
 
 #[tokio::test]
@@ -326,7 +326,7 @@ async fn user_invitation_allows_registration_only_if_enabled() {
         format!("xmpp:a@one.example?roster;preauth={contact}")
     );
     let rejected = world.register(&contact, "juliet").await;
-    assert!(matches!(rejected, Err(OpsError::NoInvitation)), "{rejected:?}");
+    assert!(matches!(rejected, Err(OpsError::InvitationNotFound)), "{rejected:?}");
     world.invitations.settings.store(Arc::new(InvitationSettings {
         users_may_invite: true,
         ..InvitationSettings::default()
@@ -358,7 +358,7 @@ async fn concurrent_uses_of_password_link_set_one_password() {
         Ok(_) => ("the first password", second),
         Err(_) => ("the second password", first),
     };
-    assert!(matches!(rejected, Err(OpsError::NoInvitation)), "{rejected:?}");
+    assert!(matches!(rejected, Err(OpsError::InvitationNotFound)), "{rejected:?}");
     let login = world
         .authenticator
         .check_password("one.example", "a", valid, FROM)
@@ -382,7 +382,10 @@ async fn password_link_works_once_and_closes_sessions() {
     assert_eq!(links.uri, None);
     let token = token(&links.page);
     let registered = world.register(&token, "juliet").await;
-    assert!(matches!(registered, Err(OpsError::NoInvitation)), "{registered:?}");
+    assert!(
+        matches!(registered, Err(OpsError::InvitationNotFound)),
+        "{registered:?}"
+    );
     let address = world
         .invitations
         .set_password(&token, &password("new"), FROM)
@@ -396,7 +399,7 @@ async fn password_link_works_once_and_closes_sessions() {
     assert!(login.is_ok(), "the new password should work");
     assert_eq!(*world.fixture.live.revoked.lock().unwrap(), ["a@one.example"]);
     let again = world.invitations.set_password(&token, &password("other"), FROM).await;
-    assert!(matches!(again, Err(OpsError::NoInvitation)), "{again:?}");
+    assert!(matches!(again, Err(OpsError::InvitationNotFound)), "{again:?}");
     // An account invitation must not work as a password link.
     let invitation = CreateInvitation {
         contact: "a@one.example".into(),
@@ -407,5 +410,5 @@ async fn password_link_works_once_and_closes_sessions() {
         .invitations
         .set_password(&invitation, &password("mine"), FROM)
         .await;
-    assert!(matches!(misused, Err(OpsError::NoInvitation)), "{misused:?}");
+    assert!(matches!(misused, Err(OpsError::InvitationNotFound)), "{misused:?}");
 }

@@ -194,7 +194,7 @@ fn lock_request(jid: &str, lock: &AccountLock) -> LockAccount {
         jid: jid.to_owned(),
         reason,
         until,
-        remove_waiting: false,
+        delete_pending: false,
     }
 }
 

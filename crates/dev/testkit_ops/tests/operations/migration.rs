@@ -68,9 +68,9 @@ async fn import(fixture: &Fixture, document: &str) -> Vec<String> {
         )
         .await
         .unwrap();
-    assert_eq!((imported.created, imported.refused.len()), (1, 0), "{imported:?}");
+    assert_eq!((imported.created, imported.rejected.len()), (1, 0), "{imported:?}");
     imported
-        .left_out
+        .omitted
         .iter()
         .map(|omission| omission.what.to_string())
         .collect()

@@ -365,7 +365,7 @@ async fn owners_can_undo_change_once_except_for_secrets() {
     assert_eq!(undo(&first.id).await.unwrap().source, PropertySource::Default);
     assert!(matches!(
         undo(&i64::MAX.to_string()).await,
-        Err(OpsError::NoPropertyChange(_))
+        Err(OpsError::PropertyChangeNotFound(_))
     ));
 
     let stored = fixture.storage.properties();

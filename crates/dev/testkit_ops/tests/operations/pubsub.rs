@@ -147,7 +147,7 @@ async fn node_deletion_goes_through_running_server() {
                 },
             )
             .await;
-        assert!(matches!(missing, Err(OpsError::NoPubsubNode(_))), "{missing:?}");
+        assert!(matches!(missing, Err(OpsError::PubsubNodeNotFound(_))), "{missing:?}");
         fixture
             .call(
                 &one_example_admin(),

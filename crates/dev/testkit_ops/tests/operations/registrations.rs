@@ -127,5 +127,5 @@ async fn new_account_period_starts_on_approval() {
         .unwrap()
         .origin
         .unwrap();
-    assert!(origin.young_until.is_some());
+    assert!(origin.new_account_limits_until.is_some());
 }

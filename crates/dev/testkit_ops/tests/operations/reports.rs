@@ -62,7 +62,7 @@ async fn host_administrators_see_and_dismiss_only_own_users_reports() {
             },
         )
         .await;
-    assert!(matches!(hidden, Err(OpsError::NoReport)), "{hidden:?}");
+    assert!(matches!(hidden, Err(OpsError::ReportNotFound)), "{hidden:?}");
     fixture
         .call(
             &one_example_admin(),

@@ -334,17 +334,23 @@ async fn room_creation_requires_valid_jid_and_existing_owner() {
         );
     }
     for address in ["x@localhost", "x@conference.elsewhere.example"] {
-        assert!(matches!(create(address, ALICE).await, OpsError::NoRoom(_)), "{address}");
+        assert!(
+            matches!(create(address, ALICE).await, OpsError::RoomNotFound(_)),
+            "{address}"
+        );
     }
     let new = "new@conference.localhost";
-    assert!(matches!(create(new, "nobody@localhost").await, OpsError::NoAccount(_)));
+    assert!(matches!(
+        create(new, "nobody@localhost").await,
+        OpsError::AccountNotFound(_)
+    ));
     assert!(matches!(create(new, "localhost").await, OpsError::InvalidAccountJid(_)));
     let misspelled = new_room(new, ALICE, &[("muc#roomconfig_mebersonly", "1")]);
     let rejected = fixture.call(&local(), misspelled).await.unwrap_err();
     assert_eq!(rejected.to_string(), "unknown room setting muc#roomconfig_mebersonly");
     assert!(matches!(
         fixture.call(&local(), ShowRoom { room: new.to_owned() }).await,
-        Err(OpsError::NoRoom(_))
+        Err(OpsError::RoomNotFound(_))
     ));
 }
 
@@ -543,7 +549,7 @@ async fn occupants_can_be_kicked_and_banned() {
     assert_eq!(list(None).await, format!("{ALICE} spam.example"));
     // Otherwise anyone could register that name later and own the room.
     let unknown = set("nobody@localhost", Affiliation::Owner).await;
-    assert!(matches!(unknown, Err(OpsError::NoAccount(_))), "{unknown:?}");
+    assert!(matches!(unknown, Err(OpsError::AccountNotFound(_))), "{unknown:?}");
     assert!(
         set(ALICE, Affiliation::Member).await.is_err(),
         "the last owner cannot be demoted"
@@ -584,7 +590,7 @@ async fn group_can_have_room_affiliation() {
     set("staff", Affiliation::Admin).await.unwrap();
     assert_eq!(list().await, [("staff".to_owned(), Affiliation::Admin)]);
     let unknown = set("nobody", Affiliation::Admin).await;
-    assert!(matches!(unknown, Err(OpsError::NoGroup(_))), "{unknown:?}");
+    assert!(matches!(unknown, Err(OpsError::GroupNotFound(_))), "{unknown:?}");
     let banned = set("staff", Affiliation::Outcast).await;
     assert!(matches!(banned, Err(OpsError::InvalidInput(_))), "{banned:?}");
     set("staff", Affiliation::None).await.unwrap();
@@ -708,7 +714,7 @@ async fn server_owners_can_read_retract_and_delete_room_messages() {
             },
         )
         .await;
-    assert!(matches!(unknown, Err(OpsError::NoMessage)), "{unknown:?}");
+    assert!(matches!(unknown, Err(OpsError::MessageNotFound)), "{unknown:?}");
 
     assert!(
         fixture
@@ -785,7 +791,7 @@ async fn destroying_room_redirects_occupants() {
             },
         )
         .await;
-    assert!(matches!(gone, Err(OpsError::NoRoom(_))), "{gone:?}");
+    assert!(matches!(gone, Err(OpsError::RoomNotFound(_))), "{gone:?}");
 }
 
 #[tokio::test]
@@ -986,7 +992,7 @@ async fn visits_outlive_temporary_room() {
     bob.sends(&format!("<presence type='unavailable' to='{PARK}/bob'/>"))
         .await;
     let shown = fixture.call(&local(), ShowRoom { room: PARK.to_owned() }).await;
-    assert!(matches!(shown, Err(OpsError::NoRoom(_))), "{shown:?}");
+    assert!(matches!(shown, Err(OpsError::RoomNotFound(_))), "{shown:?}");
     // A new room reuses the JID.
     fixture.create(PARK, "").await;
 
@@ -997,7 +1003,7 @@ async fn visits_outlive_temporary_room() {
     let visits = fixture.call(&local(), search(PARK)).await.unwrap().visits;
     let visits: Vec<_> = visits
         .iter()
-        .map(|it| (&*it.jid, it.left_at.is_some(), it.has_room_ended))
+        .map(|it| (&*it.jid, it.left_at.is_some(), it.is_room_destroyed))
         .collect();
     assert_eq!(visits, [("bob@localhost", true, true)]);
     let find = FindPastRooms {
@@ -1012,5 +1018,5 @@ async fn visits_outlive_temporary_room() {
         "{as_room_owner:?}"
     );
     let unknown = fixture.call(&local(), search(OTHER)).await;
-    assert!(matches!(unknown, Err(OpsError::NoRoom(_))), "{unknown:?}");
+    assert!(matches!(unknown, Err(OpsError::RoomNotFound(_))), "{unknown:?}");
 }

@@ -121,7 +121,10 @@ async fn secret_property_takes_effect_but_is_never_shown() {
     let rejected = fixture
         .call(&local(), SetProperty::new("ldp.password", "lost sesame"))
         .await;
-    assert!(matches!(rejected, Err(OpsError::NoProperty { .. })), "{rejected:?}");
+    assert!(
+        matches!(rejected, Err(OpsError::PropertyNotFound { .. })),
+        "{rejected:?}"
+    );
     // Simulate a form submitted with the redaction placeholder unchanged.
     let rejected = fixture
         .call(&local(), SetProperty::new("ldap.password", Redaction::MASK))
@@ -351,7 +354,7 @@ async fn concurrent_first_use_creates_one_key() {
 
 fn new_server() -> NodeRegistration {
     NodeRegistration {
-        server_key: "one".to_owned(),
+        node_key: "one".to_owned(),
         name: "one".to_owned(),
         version: "1".to_owned(),
         protocol_min: 1,

@@ -67,7 +67,7 @@ fn services(harness: &Harness, is_running: bool) -> Services {
 fn lock_and_purge() -> LockAccount {
     LockAccount {
         jid: EVE.to_owned(),
-        remove_waiting: true,
+        delete_pending: true,
         ..LockAccount::default()
     }
 }
@@ -135,7 +135,7 @@ async fn deleted_spammers_messages_can_be_removed() {
         1
     );
     let again = fixture.call(&local(), lock_and_purge()).await;
-    assert!(matches!(again, Err(OpsError::NoAccount(_))), "{again:?}");
+    assert!(matches!(again, Err(OpsError::AccountNotFound(_))), "{again:?}");
 }
 
 #[tokio::test]

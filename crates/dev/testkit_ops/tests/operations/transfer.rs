@@ -135,7 +135,7 @@ async fn import_accepts_password_or_keys_but_not_both() {
         .await
         .unwrap();
     assert_eq!(imported.created, 1);
-    let reason = imported.refused[0].reason.to_string();
+    let reason = imported.rejected[0].reason.to_string();
     assert_eq!(reason, "both a password and keys were given: use only one of them");
 }
 
@@ -166,7 +166,7 @@ async fn invalid_records_are_reported_and_valid_ones_imported() {
         .await
         .unwrap();
     let reasons: Vec<_> = imported
-        .refused
+        .rejected
         .iter()
         .map(|rejected| rejected.reason.to_string())
         .collect();
@@ -218,7 +218,7 @@ async fn lookalike_names_are_rejected_unless_allowed() {
         .await
         .unwrap();
     assert_eq!((imported.created, imported.existing), (1, 1));
-    assert_eq!(imported.refused[0].reason.to_string(), expected);
+    assert_eq!(imported.rejected[0].reason.to_string(), expected);
     let import = ImportAccounts {
         records: records.into(),
         allow_lookalikes: true,

@@ -143,7 +143,7 @@ async fn import_rejects_invalid_usernames_and_unknown_hosts() {
         )
         .await
         .unwrap();
-    assert_eq!((imported.created, imported.refused.len()), (0, 1));
+    assert_eq!((imported.created, imported.rejected.len()), (0, 1));
 }
 
 #[tokio::test]
@@ -167,7 +167,7 @@ async fn auth_backend_users_are_imported_without_password() {
         )
         .await
         .unwrap();
-    let rejected: Vec<String> = imported.refused.iter().map(|rejected| rejected.jid.clone()).collect();
+    let rejected: Vec<String> = imported.rejected.iter().map(|rejected| rejected.jid.clone()).collect();
     assert_eq!(
         (imported.created, rejected.join(" ")),
         (2, "carol@one.example eve@one.example".to_owned())
@@ -191,7 +191,7 @@ async fn auth_backend_users_are_imported_without_password() {
             )
             .await
             .unwrap();
-        assert_eq!((account.has_password, account.source.is_some()), expected, "{address}");
+        assert_eq!((account.has_password, account.backend.is_some()), expected, "{address}");
     }
     let (contacts, _) = fixture.storage.roster().load(alice.id).await.unwrap();
     assert_eq!(contacts.len(), 1);
@@ -239,8 +239,8 @@ async fn accounts_with_and_without_other_data_are_imported_in_order() {
         )
         .await
         .unwrap();
-    assert_eq!((imported.created, imported.refused.len()), (3, 1), "{imported:?}");
-    assert_eq!(imported.existing_named, ["romeo@one.example", "juliet@one.example"]);
+    assert_eq!((imported.created, imported.rejected.len()), (3, 1), "{imported:?}");
+    assert_eq!(imported.existing_jids, ["romeo@one.example", "juliet@one.example"]);
     let host = fixture.storage.hosts().find("one.example").await.unwrap().unwrap();
     for (name, elements) in [("nurse", 0), ("romeo", 1), ("juliet", 0)] {
         let id = fixture.storage.accounts().find(host, name).await.unwrap().unwrap().id;

@@ -84,7 +84,7 @@ impl ServerBlocklist {
         version: Option<i64>,
     ) -> Result<(RemovalCounts, bool), StorageError> {
         let version = version.unwrap_or(i64::MAX);
-        let peer_calls = self.forwarder.call_others(&Apply { version }, NODE_TIMEOUT);
+        let peer_calls = self.forwarder.call_peers(&Apply { version }, NODE_TIMEOUT);
         let (local, responses) = tokio::join!(self.apply_locally(router, version), peer_calls);
         let mut removed = local?;
         let mut all_responded = true;

@@ -126,7 +126,7 @@ impl ServerBlocklist {
             stanza.kind,
             Kind::Presence(PresenceType::Unsubscribe | PresenceType::Unsubscribed)
         );
-        let text = if flow.sender.is_none() && self.record_hit(self.rule_for_sender(stanza)) {
+        let text = if flow.sender_session.is_none() && self.record_hit(self.rule_for_sender(stanza)) {
             "the administrator of the recipient's server has blocked the sender"
         } else if !is_unsubscribe && !is_error_or_unavailable(stanza) && self.record_hit(self.rule(to)) {
             "the administrator of this server has blocked this address"
@@ -134,7 +134,8 @@ impl ServerBlocklist {
             return Ok(true);
         };
         self.tracer.trace(stanza, router::Step::BlockedByServer);
-        let is_local_subscribe = flow.sender.is_some() && stanza.kind == Kind::Presence(PresenceType::Subscribe);
+        let is_local_subscribe =
+            flow.sender_session.is_some() && stanza.kind == Kind::Presence(PresenceType::Subscribe);
         match is_local_subscribe || expects_response(stanza) {
             true => Err(StanzaError::with_text(Condition::NotAllowed, text)),
             false => Ok(false),
@@ -151,7 +152,7 @@ impl ServerBlocklist {
         blocking(stanza.from.as_ref()?).or_else(|| authors(stanza).iter().find_map(blocking))
     }
 
-    /// Records a hit and returns `true` if `rule` is a blocking rule.
+    /// If `rule` is a blocking rule, records a hit and returns `true`.
     fn record_hit(&self, rule: Option<BlockRule>) -> bool {
         let hits = &self.hits;
         let increment = |count: &mut u32| *count = count.saturating_add(1);
@@ -171,7 +172,7 @@ impl ServerBlocklist {
     /// Routing stage that rejects a stanza to or from a blocked JID. Stanzas from local clients are skipped, because
     /// `filter_client_stanza` has already checked them.
     pub fn filter_routed_stanza<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
-        if flow.sender.is_some() {
+        if flow.sender_session.is_some() {
             return Verdict::Continue;
         }
         self.check(flow).into()
@@ -191,12 +192,14 @@ impl Blocklist for ServerBlocklist {
         !rules.stored.has_exemption_in(domain) && self.record_hit(rules.find(domain))
     }
 
-    fn rejects(&self, stanza: &Stanza) -> bool {
+    fn rejects_stanza(&self, stanza: &Stanza) -> bool {
         self.has_rules() && !is_error_or_unavailable(stanza) && self.rule_for_sender(stanza).is_some()
     }
 
     fn rejects_stored_message(&self, row: &StoredMessage) -> bool {
-        self.has_rules() && !row.is_delivered && Stanza::parse(&row.stanza).is_ok_and(|stanza| self.rejects(&stanza))
+        self.has_rules()
+            && !row.is_delivered
+            && Stanza::parse(&row.stanza).is_ok_and(|stanza| self.rejects_stanza(&stanza))
     }
 
     fn set_configured_domains(&self, domains: Vec<String>) {
@@ -206,8 +209,8 @@ impl Blocklist for ServerBlocklist {
         }
     }
 
-    fn may_have_deleted(&self, row: LogId) -> bool {
-        row.timestamp() <= *self.last_blocked_at.lock() + IN_FLIGHT_WINDOW
+    fn may_have_deleted(&self, message_id: LogId) -> bool {
+        message_id.timestamp() <= *self.last_blocked_at.lock() + IN_FLIGHT_WINDOW
     }
 }
 

@@ -46,7 +46,7 @@ impl ServerBlocklist {
         let is_blocked = |sender: &str| sender.parse().is_ok_and(|sender| self.blocks(&sender));
         let roster_changed = |account: &str| self.accounts.reload_profile(account);
         removed
-            .sweep(&self.storage, new_removal(&is_blocked, &roster_changed), time_limit)
+            .sweep(&self.storage, purge_context(&is_blocked, &roster_changed), time_limit)
             .await
     }
 
@@ -126,14 +126,14 @@ impl ServerBlocklist {
     ) -> Result<RemovalCounts, StorageError> {
         let is_blocked = |sender: &str| sender.parse().is_ok_and(|sender| is_blocked(&sender));
         let roster_changed = |account: &str| self.accounts.reload_profile(account);
-        let mut removal = new_removal(&is_blocked, &roster_changed);
+        let mut purge = purge_context(&is_blocked, &roster_changed);
         let mut removed = RemovalCounts::default();
         self.announce_removal(self.cluster_state.nodes_with_sessions(&account.jid));
         self.storage
             .pending_deliveries()
-            .remove_for_account(account.id, &mut removal)
+            .remove_for_account(account.id, &mut purge)
             .await?;
-        removed.add(&removal);
+        removed.add(&purge);
         Ok(removed)
     }
 
@@ -167,30 +167,30 @@ impl RemovalCounts {
     ) -> Result<bool, StorageError> {
         let is_sender = |peer: &str| peer.split('/').next() == Some(sender.as_str());
         let roster_changed = |account: &str| accounts.iter().for_each(|accounts| accounts.reload_profile(account));
-        self.sweep(storage, new_removal(&is_sender, &roster_changed), time_limit)
+        self.sweep(storage, purge_context(&is_sender, &roster_changed), time_limit)
             .await
     }
 
     async fn sweep(
         &mut self,
         storage: &Storage,
-        mut removal: PurgeContext<'_>,
+        mut purge: PurgeContext<'_>,
         time_limit: Duration,
     ) -> Result<bool, StorageError> {
-        let outcome = tokio::time::timeout(time_limit, storage.pending_deliveries().remove_for_all(&mut removal)).await;
-        self.add(&removal);
+        let outcome = tokio::time::timeout(time_limit, storage.pending_deliveries().remove_for_all(&mut purge)).await;
+        self.add(&purge);
         outcome.map_or(Ok(false), |outcome| outcome.map(|()| true))
     }
 
-    fn add(&mut self, removal: &PurgeContext<'_>) {
-        self.messages += removal.messages;
-        self.held += removal.held;
-        self.requests += removal.requests;
-        self.subscriptions += removal.subscriptions;
+    fn add(&mut self, purge: &PurgeContext<'_>) {
+        self.messages += purge.messages;
+        self.held += purge.held;
+        self.requests += purge.requests;
+        self.subscriptions += purge.subscriptions;
     }
 }
 
-fn new_removal<'a>(
+fn purge_context<'a>(
     is_blocked: &'a (dyn Fn(&str) -> bool + Sync),
     roster_changed: &'a (dyn Fn(&str) + Sync),
 ) -> PurgeContext<'a> {

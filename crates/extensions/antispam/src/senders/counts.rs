@@ -63,14 +63,14 @@ pub struct SenderCounts {
     /// Contact requests sent to strangers, included in `stanzas`.
     pub requests: u64,
     /// Number of limit violations, keyed by limit name.
-    pub excesses: BTreeMap<String, u64>,
+    pub violations: BTreeMap<String, u64>,
     /// Bitmap of recipient hashes. Bitmaps from different nodes can be merged without double-counting.
     recipients: [u64; BITMAP_WORDS],
     /// The bare JID that appears to send most of a remote domain's traffic, found with the Boyer-Moore majority vote
     /// algorithm.
-    leader: String,
-    /// The number of votes by which `leader` is ahead of all other JIDs combined.
-    lead: u64,
+    majority_candidate: String,
+    /// The number of votes by which `majority_candidate` is ahead of all other JIDs combined.
+    vote_margin: u64,
 }
 
 impl SenderCounts {
@@ -81,10 +81,10 @@ impl SenderCounts {
             stanzas: 0,
             messages: 0,
             requests: 0,
-            excesses: BTreeMap::new(),
+            violations: BTreeMap::new(),
             recipients: [0; BITMAP_WORDS],
-            leader: String::new(),
-            lead: 0,
+            majority_candidate: String::new(),
+            vote_margin: 0,
         }
     }
 
@@ -107,8 +107,8 @@ impl SenderCounts {
     /// Returns the JID responsible for at least three quarters of a remote domain's activity, if any.
     #[must_use]
     pub fn dominant_jid(&self) -> Option<&str> {
-        let is_ahead = self.lead > 0 && 2 * self.lead >= self.stanzas + self.total_violations();
-        (is_ahead && !self.leader.is_empty()).then_some(self.leader.as_str())
+        let is_ahead = self.vote_margin > 0 && 2 * self.vote_margin >= self.stanzas + self.total_violations();
+        (is_ahead && !self.majority_candidate.is_empty()).then_some(self.majority_candidate.as_str())
     }
 
     /// Returns the reason this sender warrants a warning, if any.
@@ -129,7 +129,7 @@ impl SenderCounts {
     }
 
     fn total_violations(&self) -> u64 {
-        self.excesses.values().sum()
+        self.violations.values().sum()
     }
 
     /// Returns a sort key that is greater for worse offenders.
@@ -155,7 +155,7 @@ impl SenderCounts {
     }
 
     pub(super) fn add_violation(&mut self, limit: &str) {
-        *self.excesses.entry(limit.to_owned()).or_default() += 1;
+        *self.violations.entry(limit.to_owned()).or_default() += 1;
     }
 
     /// Casts a vote for `sender` as the domain's dominant JID.
@@ -167,14 +167,14 @@ impl SenderCounts {
     }
 
     fn add_votes(&mut self, jid: &str, votes: u64) {
-        if self.leader == jid {
-            self.lead += votes;
+        if self.majority_candidate == jid {
+            self.vote_margin += votes;
             return;
         }
-        if votes > self.lead {
-            jid.clone_into(&mut self.leader);
+        if votes > self.vote_margin {
+            jid.clone_into(&mut self.majority_candidate);
         }
-        self.lead = self.lead.abs_diff(votes);
+        self.vote_margin = self.vote_margin.abs_diff(votes);
     }
 
     /// Merges in the counters from another period or node.
@@ -182,13 +182,13 @@ impl SenderCounts {
         self.stanzas += other.stanzas;
         self.messages += other.messages;
         self.requests += other.requests;
-        for (limit, times) in &other.excesses {
-            *self.excesses.entry(limit.clone()).or_default() += times;
+        for (limit, times) in &other.violations {
+            *self.violations.entry(limit.clone()).or_default() += times;
         }
         for (own, other) in self.recipients.iter_mut().zip(other.recipients) {
             *own |= other;
         }
-        self.add_votes(&other.leader, other.lead);
+        self.add_votes(&other.majority_candidate, other.vote_margin);
     }
 }
 

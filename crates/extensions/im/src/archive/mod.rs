@@ -209,7 +209,7 @@ fn max_page_size(settings: &ArchiveSettings, session: &Session) -> u32 {
 
 /// Sends the client a page of its archive, after waiting for its inbox to drain enough to hold the results.
 async fn query(settings: &ArchiveSettings, request: &Request, account: &Account) -> IqResult {
-    let Some(session) = &request.sender else {
+    let Some(session) = &request.sender_session else {
         return Err(Condition::ServiceUnavailable.into());
     };
     let permit = session.inbox.reserve_response(request.stanza.size()).await;

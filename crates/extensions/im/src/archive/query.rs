@@ -283,15 +283,15 @@ impl Archive<'_> {
         }
     }
 
-    /// Reads up to `wanted` matching rows, starting from `end`.
+    /// Reads up to `max_rows` matching rows, starting from `end`.
     pub(super) async fn read_chunk(
         &self,
         log: &Log,
         filter: &ArchiveFilter,
         end: PageEnd,
-        wanted: usize,
+        max_rows: usize,
     ) -> Result<Chunk, StorageError> {
-        let limit = u32::try_from(wanted).unwrap_or(u32::MAX);
+        let limit = u32::try_from(max_rows).unwrap_or(u32::MAX);
         let page = log.archived_page(self.owner, filter, end, limit).await?;
         Ok(Chunk::new(page, end))
     }

@@ -232,7 +232,10 @@ async fn trim(cx: &Context, partition: Partition, account: Option<&Jid>, max_byt
         })
     };
     let bounds = (max_bytes, max_bytes / ORIGIN_DIVISOR as u64);
-    for origin in log.trim_strangers(partition.owner, bounds, &has_become_contact).await? {
+    for origin in log
+        .trim_stranger_messages(partition.owner, bounds, &has_become_contact)
+        .await?
+    {
         limit.count_rejection();
         if let Ok(origin) = origin.parse() {
             cx.record_limit_hit(&origin, limit);

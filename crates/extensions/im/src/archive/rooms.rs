@@ -113,7 +113,7 @@ async fn run_query(
     let settings = &all_settings.archive;
     let payload = query.children.first().ok_or(Condition::BadRequest)?;
     let row_to_message = |row: &StoredMessage| room_message(room, row);
-    let mut archive = archive_reader(settings, room.number.into(), &row_to_message);
+    let mut archive = archive_reader(settings, room.id.into(), &row_to_message);
     let client = query.from.as_ref().ok_or(Condition::BadRequest)?;
     let sessions = cx.local_sessions(client);
     let session = sessions.iter().find(|session| session.jid == *client);

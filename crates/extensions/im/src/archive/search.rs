@@ -16,7 +16,7 @@ const MIN_SCAN_COST: usize = 1024;
 
 /// The state of a search in progress.
 pub(super) struct Search {
-    words: SearchTerms,
+    terms: SearchTerms,
     extract_text: TextExtractor,
     /// Bytes left to scan before switching to the index.
     scan_budget: usize,
@@ -40,7 +40,7 @@ impl Search {
     }
 
     fn retain_matches(&self, rows: &mut Vec<StoredMessage>) {
-        rows.retain(|row| (self.extract_text)(&row.stanza).is_some_and(|text| self.words.matches(&text)));
+        rows.retain(|row| (self.extract_text)(&row.stanza).is_some_and(|text| self.terms.matches(&text)));
     }
 }
 
@@ -61,7 +61,7 @@ impl Archive<'_> {
             .await;
         match indexed.map_err(|error| cx.unavailable("searching an archive", &error))? {
             true => Ok(Search {
-                words: SearchTerms::parse(text),
+                terms: SearchTerms::parse(text),
                 extract_text,
                 scan_budget: MAX_SCANNED_BYTES,
             }),
@@ -80,11 +80,11 @@ impl Archive<'_> {
         filter: &ArchiveFilter,
         end: PageEnd,
         search: &mut Search,
-        wanted: usize,
+        max_rows: usize,
     ) -> Result<Chunk, StorageError> {
         if search.scan_budget == 0 {
-            let limit = u32::try_from(wanted).unwrap_or(u32::MAX);
-            let page = log.search(self.owner, filter, &search.words, end, limit).await?;
+            let limit = u32::try_from(max_rows).unwrap_or(u32::MAX);
+            let page = log.search(self.owner, filter, &search.terms, end, limit).await?;
             let mut chunk = Chunk::new(page, end);
             // The index truncates long words, so it can return false positives.
             search.retain_matches(&mut chunk.rows);
@@ -118,7 +118,7 @@ mod tests {
                 cursor: None,
             };
             let mut search = Search {
-                words: SearchTerms::parse("xxx"),
+                terms: SearchTerms::parse("xxx"),
                 extract_text: |stanza| String::from_utf8(stanza.to_vec()).ok(),
                 scan_budget: MAX_SCANNED_BYTES,
             };

@@ -36,13 +36,16 @@ const INTERESTED_FLAG: &str = ns::PRIVACY_LISTS;
 pub(super) async fn handle_iq(feature: &Blocking, request: &Request) -> IqResult {
     let account = errors::require_account(request)?;
     let parsed = PrivacyRequest::parse(&request.payload, request.is_set())?;
-    if let Some(session) = &request.sender {
+    if let Some(session) = &request.sender_session {
         session.set_flag(INTERESTED_FLAG);
     }
     let blocked = blocked_jids(account);
     match parsed {
         PrivacyRequest::GetNames => {
-            let is_invisible = request.sender.as_ref().is_some_and(|session| session.is_invisible());
+            let is_invisible = request
+                .sender_session
+                .as_ref()
+                .is_some_and(|session| session.is_invisible());
             Ok(Some(list_names_response(&blocked, is_invisible)))
         }
         PrivacyRequest::Get(name) if name == INVISIBLE_LIST => Ok(Some(presence_list(INVISIBLE_LIST, "deny"))),
@@ -88,7 +91,7 @@ pub(super) fn push_to(session: &Session) {
 
 /// Hides or reveals the requesting session's presence.
 async fn set_invisible(request: &Request, is_invisible: bool) -> IqResult {
-    let session = request.sender.as_ref().ok_or_else(unsupported)?;
+    let session = request.sender_session.as_ref().ok_or_else(unsupported)?;
     if session.set_invisible(is_invisible)
         && let Some(presence) = session.presence()
     {

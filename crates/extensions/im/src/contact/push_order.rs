@@ -3,14 +3,14 @@
 //! Invariant: a session receives pushes in roster version order. Clients remember the version of the last push, so
 //! reordering would leave them with stale state or make them miss a change at their next login.
 //!
-//! Within a node, [`Account::push_lock`] is held from an edit until its push. Each node also pushes the edits announced
+//! Within a node, [`Account::roster_push_lock`] is held from an edit until its push. Each node also pushes the edits announced
 //! by its peers, which can arrive out of order. When a node sees a gap in the versions, it reads the missed changes
 //! from the database and ignores their announcements once they arrive.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use protocol::{Child, Element, Jid, Stanza, StreamCondition, StreamError, ns};
-use router::{Account, Context, Profile, PushLock, Session};
+use router::{Account, Context, Profile, RosterPushLock, Session};
 use storage::{ListQuota, RosterChange, RosterDelta, RosterEdit, RosterEditOutcome, RosterItem, StorageError};
 
 use super::{
@@ -34,7 +34,7 @@ const MAX_CATCH_UP_CHANGES: usize = 100;
 pub(crate) struct StoredEdit {
     edited: RosterEditOutcome,
     /// The account's push lock, which guards the last roster version pushed to this node's sessions.
-    pushed_version: PushLock,
+    pushed_version: RosterPushLock,
 }
 
 /// Takes the push lock and stores the edit that `decide` returns for the contact's current item.
@@ -48,18 +48,18 @@ pub(crate) async fn edit(
     quota: impl Into<ListQuota>,
     decide: impl FnOnce(Option<&RosterItem>) -> RosterEdit + Send,
 ) -> Result<StoredEdit, StorageError> {
-    let pushed_version = account.push_lock().await;
+    let pushed_version = account.roster_push_lock().await;
     let edited = account.edit_contact(cx.storage(), contact, quota, decide).await?;
     Ok(StoredEdit { edited, pushed_version })
 }
 
-/// Takes the push lock and removes the contact stored under `address`.
+/// Takes the push lock and removes the contact stored under `raw_jid`.
 ///
 /// # Errors
 /// See [`Account::remove_contact`].
-pub(crate) async fn remove(cx: &Context, account: &Account, address: &str) -> Result<StoredEdit, StorageError> {
-    let pushed_version = account.push_lock().await;
-    let edited = account.remove_contact(cx.storage(), address).await?;
+pub(crate) async fn remove(cx: &Context, account: &Account, raw_jid: &str) -> Result<StoredEdit, StorageError> {
+    let pushed_version = account.roster_push_lock().await;
+    let edited = account.remove_contact(cx.storage(), raw_jid).await?;
     Ok(StoredEdit { edited, pushed_version })
 }
 
@@ -90,7 +90,10 @@ impl StoredEdit {
         if edited.before != edited.after {
             let item = visible_change(account, &edited);
             let query = Element::new("query", ns::ROSTER)
-                .attr("ver", format_version(edited.version, account.shared_fingerprint()))
+                .attr(
+                    "ver",
+                    format_version(edited.version, account.shared_roster_fingerprint()),
+                )
                 .children_from(item.clone());
             push_in_order(cx, account, &mut pushed_version, edited.version, item).await;
             // Announce every version to peers, even if the change is not visible to clients, so that they see no gap.
@@ -108,7 +111,7 @@ pub(crate) async fn push_peer_change(cx: &Context, account: &Account, notice: &S
     let Some((version, _)) = query.get("ver").and_then(parse_version) else {
         return;
     };
-    let mut pushed_version = account.push_lock().await;
+    let mut pushed_version = account.roster_push_lock().await;
     let item = query.elements().next().map(|item| current_item(account, item, version));
     push_in_order(cx, account, &mut pushed_version, version, item).await;
 }
@@ -118,7 +121,7 @@ pub(crate) async fn push_peer_change(cx: &Context, account: &Account, notice: &S
 /// The database may have lost a commit, for example in a failover. No sequence of roster versions describes such a
 /// rollback, so the pushes carry [`PARTIAL_VERSION`].
 pub(crate) async fn push_differences(cx: &Context, account: &Account, before: &Profile) {
-    let _push_lock = account.push_lock().await;
+    let _push_lock = account.roster_push_lock().await;
     let Some(profile) = account.loaded_profile() else {
         return;
     };
@@ -212,8 +215,8 @@ async fn push_in_order(
     push_with_version(cx, account, item, PARTIAL_VERSION);
 }
 
-fn push_item(cx: &Context, account: &Account, item: Option<Element>, own_version: i64) {
-    let version = format_version(own_version, account.shared_fingerprint());
+fn push_item(cx: &Context, account: &Account, item: Option<Element>, personal_version: i64) {
+    let version = format_version(personal_version, account.shared_roster_fingerprint());
     push_with_version(cx, account, item, &version);
 }
 

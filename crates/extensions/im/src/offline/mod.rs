@@ -225,7 +225,7 @@ impl Offline {
         message: UndeliveredMessage,
     ) -> Result<Option<LogId>, StanzaError> {
         let row = cx.append(account, message)?;
-        account.mark_waiting(row);
+        account.mark_queued_offline(row);
         base::metrics::OFFLINE_MESSAGES_STORED.increment();
         cx.trigger_replay(account).await;
         Ok(Some(row))
@@ -286,7 +286,7 @@ fn unlock_messages(cx: &Context, session: &Session, rows: impl Iterator<Item = (
 /// Handles a failure to lock rows. The rows stay in the log for the next replay.
 fn lock_failed(session: &Session, error: &LockError) -> ReplayOutcome {
     match error {
-        LockError::Later(flush_status) => {
+        LockError::RetryLater(flush_status) => {
             session.note_flush_status(*flush_status);
             ReplayOutcome::AwaitingPeer
         }
@@ -312,7 +312,7 @@ fn send_row(cx: &Context, session: &Session, row: &StoredMessage) -> SendResult 
     let Some(stanza) = read_stored(account, row, cx.storage().clock()) else {
         return SendResult::Skipped;
     };
-    if cx.blocklist().rejects(&stanza) {
+    if cx.blocklist().rejects_stanza(&stanza) {
         cx.tracer().trace(&stanza, Step::BlockedByServer);
         cx.discard_message(session, row.id);
         return SendResult::Skipped;
@@ -328,7 +328,7 @@ fn send_row(cx: &Context, session: &Session, row: &StoredMessage) -> SendResult 
     }
 
     mark_replayed(session, &stanza);
-    match session.inbox.push_stored(Delivery::stored(stanza, row.id)) {
+    match session.inbox.push_replayed(Delivery::stored(stanza, row.id)) {
         Ok(()) => {
             session.mark_seen(row.id);
             SendResult::Sent

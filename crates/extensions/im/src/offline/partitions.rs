@@ -14,22 +14,24 @@ use storage::{LogUsage, StorageError};
 
 use crate::OfflineSettings;
 
-/// The full quota. This and the following constants are measured in twentieths of the quota, so one unit is 5%.
-const FULL_QUOTA: u16 = 20;
+/// The full quota. This and the following constants are percentages of the quota.
+const FULL_QUOTA: u16 = 100;
 /// Limit for one contact or one established local account.
-const SENDER_QUOTA: u16 = 10;
+const SENDER_QUOTA: u16 = 50;
 /// Limit for the strangers from one remote domain, or for one newly registered account.
-const DOMAIN_QUOTA: u16 = 1;
-const REMOTE_STRANGERS_QUOTA: u16 = 5;
-const LOCAL_STRANGERS_QUOTA: u16 = 11;
-/// Limit for all newly registered accounts. This and `RELAYS_QUOTA` are part of `LOCAL_STRANGERS_QUOTA`, and together still leave
-/// room for other local strangers.
-const NEW_ACCOUNTS_QUOTA: u16 = 3;
+const LOW_TRUST_SENDER_QUOTA: u16 = 5;
+const REMOTE_STRANGERS_QUOTA: u16 = 25;
+const LOCAL_STRANGERS_QUOTA: u16 = 55;
+/// Limit for all newly registered accounts. This and `RELAYS_QUOTA` add up to less than `LOCAL_STRANGERS_QUOTA`,
+/// leaving space for other local strangers.
+const NEW_ACCOUNTS_QUOTA: u16 = 15;
 /// Limit for strangers' messages that local rooms and services relay, such as invitations.
-const RELAYS_QUOTA: u16 = 5;
+const RELAYS_QUOTA: u16 = 25;
+/// Limit for the strangers' messages that one room or service relays.
+const PER_RELAY_QUOTA: u16 = RELAYS_QUOTA - LOW_TRUST_SENDER_QUOTA;
 /// Groupchat messages are accepted only while total usage from all senders is below this level, so that busy rooms
 /// cannot crowd out direct messages.
-const GROUPCHAT_THRESHOLD: u16 = 5;
+const GROUPCHAT_THRESHOLD: u16 = 25;
 /// Trusted senders get a separate allowance of ten times the quota, because a gateway may send a long history in one
 /// burst.
 const TRUSTED_QUOTA: u16 = 10 * FULL_QUOTA;
@@ -52,7 +54,7 @@ pub(crate) const OFFLINE_MESSAGES: Limit = Limit {
         ),
         (
             "remote domain or new account",
-            Bound::FractionOf(PROPERTY, (FULL_QUOTA / DOMAIN_QUOTA) as usize),
+            Bound::FractionOf(PROPERTY, (FULL_QUOTA / LOW_TRUST_SENDER_QUOTA) as usize),
         ),
     ],
     when_exceeded: "The message is bounced, unless offline.policy specifies otherwise. Local strangers may use 55% in total, \
@@ -89,7 +91,7 @@ pub(super) struct QuotaRequest {
     is_relayed: bool,
     /// Size in bytes.
     pub(super) size: u64,
-    /// The partitions to charge, each with the level up to which this sender may fill it.
+    /// The partitions to charge, each with this sender's limit.
     pub(super) partitions: Vec<(Partition, LogUsage)>,
 }
 
@@ -102,7 +104,7 @@ impl QuotaRequest {
         let is_low_trust = is_new_account || sender.trust == Trust::RemoteStranger;
         let is_groupchat = message.kind == Kind::Message(MessageType::Groupchat);
 
-        let twentieths = |partition| match (partition, sender.trust.is_stranger()) {
+        let percent = |partition| match (partition, sender.trust.is_stranger()) {
             (Partition::Trusted, _) => TRUSTED_QUOTA,
             (Partition::Regular, _) if is_groupchat => GROUPCHAT_THRESHOLD,
             (Partition::Regular, true) => REMOTE_STRANGERS_QUOTA + LOCAL_STRANGERS_QUOTA,
@@ -111,18 +113,18 @@ impl QuotaRequest {
             (Partition::LocalStrangers, true) => LOCAL_STRANGERS_QUOTA,
             (Partition::NewAccounts, _) => NEW_ACCOUNTS_QUOTA,
             // The message log records only the room that relayed an invitation, not its author, so all authors share
-            // this partition. Stopping low-trust authors at a lower level leaves room for the others.
+            // this partition. A lower limit for low-trust authors leaves space for the others.
             (Partition::Relays, true) if is_low_trust => NEW_ACCOUNTS_QUOTA,
             (Partition::Relays, true) => RELAYS_QUOTA,
-            (Partition::Sender(_), true) if is_low_trust => DOMAIN_QUOTA,
-            (Partition::Sender(_), true) if is_relayed => RELAYS_QUOTA - DOMAIN_QUOTA,
+            (Partition::Sender(_), true) if is_low_trust => LOW_TRUST_SENDER_QUOTA,
+            (Partition::Sender(_), true) if is_relayed => PER_RELAY_QUOTA,
             (Partition::Relays | Partition::Sender(_), _) => SENDER_QUOTA,
         };
 
-        let parts = partitions_for(cx, account, from, is_new_account).into_iter();
+        let partitions = partitions_for(cx, account, from, is_new_account).into_iter();
         Self {
-            partitions: parts
-                .map(|partition| (partition, quota_fraction(twentieths(partition), settings)))
+            partitions: partitions
+                .map(|partition| (partition, quota_fraction(percent(partition), settings)))
                 .collect(),
             is_relayed,
             size: message.size() as u64,
@@ -152,8 +154,8 @@ impl QuotaRequest {
     }
 }
 
-fn quota_fraction(twentieths: u16, settings: &OfflineSettings) -> LogUsage {
-    let scale = |whole: u64| whole.saturating_mul(twentieths.into()).div_ceil(FULL_QUOTA.into());
+fn quota_fraction(percent: u16, settings: &OfflineSettings) -> LogUsage {
+    let scale = |whole: u64| whole.saturating_mul(percent.into()).div_ceil(FULL_QUOTA.into());
     LogUsage {
         rows: scale(settings.max_messages),
         bytes: scale(settings.max_bytes),
@@ -167,7 +169,7 @@ pub(super) fn is_heavy_sender(partitions: &[Partition], used: LogUsage, settings
             ..,
             Partition::RemoteStrangers | Partition::NewAccounts,
             Partition::Sender(_),
-        ] => quota_fraction(DOMAIN_QUOTA, settings),
+        ] => quota_fraction(LOW_TRUST_SENDER_QUOTA, settings),
         [.., Partition::LocalStrangers, Partition::Sender(_)] => quota_fraction(SENDER_QUOTA, settings),
         _ => return false,
     };

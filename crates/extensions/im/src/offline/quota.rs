@@ -95,7 +95,7 @@ impl OfflineQuota {
         let request = QuotaRequest::for_message(cx, account, message, settings);
         let cached = self.entry(account.id);
         match cached.reserve(cx, account, &request, settings).await {
-            Ok(has_room) => Ok(cached.usage.lock().record_outcome(cx, &request, has_room)),
+            Ok(has_space) => Ok(cached.usage.lock().record_outcome(cx, &request, has_space)),
             Err(StorageError::Unavailable(_)) => Ok(true),
             Err(error) => Err(cx.unavailable("counting stored messages", &error)),
         }
@@ -113,25 +113,25 @@ impl OfflineQuota {
         let in_flight = account.in_flight_usage();
         let is_low = in_flight.rows.saturating_mul(UNCHECKED_DIVISOR) < settings.max_messages
             && in_flight.bytes.saturating_mul(UNCHECKED_DIVISOR) < settings.max_bytes;
-        if is_low && !account.may_have_waiting() {
+        if is_low && !account.may_have_offline_messages() {
             return true;
         }
 
         let request = QuotaRequest::for_message(cx, account, message, settings);
         let cached = self.entry(account.id);
-        let (has_room, is_expired) = {
+        let (has_space, is_expired) = {
             let mut usage = cached.usage.lock();
             if usage.counted_at.is_none() {
                 usage.estimate = in_flight;
             }
-            let has_room = !usage.may_be_stale(cx, &request, settings) && usage.reserve(&request);
-            (has_room, !usage.is_newer_than(CACHE_TTL))
+            let has_space = !usage.may_be_stale(cx, &request, settings) && usage.reserve(&request);
+            (has_space, !usage.is_newer_than(CACHE_TTL))
         };
-        if !has_room {
+        if !has_space {
             let reservation = cached.reserve_after_acks(cx, account, &request, settings).await;
             let mut usage = cached.usage.lock();
-            let has_room = reservation.unwrap_or_else(|_| usage.reserve(&request));
-            return usage.record_outcome(cx, &request, has_room);
+            let has_space = reservation.unwrap_or_else(|_| usage.reserve(&request));
+            return usage.record_outcome(cx, &request, has_space);
         }
 
         if is_expired && let Ok(recount_guard) = cached.recount_lock.clone().try_lock_owned() {
@@ -159,8 +159,8 @@ impl OfflineQuota {
         let request = QuotaRequest::for_message(cx, &placeholder, message, settings);
         self.missing_accounts
             .try_charge(&placeholder.jid, &request.sender, |usage| {
-                let has_room = usage.reserve(&request);
-                usage.record_outcome(cx, &request, has_room)
+                let has_space = usage.reserve(&request);
+                usage.record_outcome(cx, &request, has_space)
             })
     }
 
@@ -196,16 +196,17 @@ impl CacheEntry {
             return self.reserve(cx, account, request, settings).await;
         };
         for _ in 0..MAX_ACK_WAITS {
-            let has_room = self.reserve(cx, account, request, settings).await?;
+            let has_space = self.reserve(cx, account, request, settings).await?;
             {
                 let mut usage = self.usage.lock();
-                if has_room {
+                if has_space {
                     usage.stalled_senders.remove(partition);
                 }
                 // If the partition is empty, the message is simply too large and waiting will not help.
-                let is_full = request.exceeds_sender_quota(|part| usage.used(part)) && usage.used(*partition).rows > 0;
-                if has_room || !is_full || usage.stalled_senders.contains(partition) {
-                    return Ok(has_room);
+                let is_full =
+                    request.exceeds_sender_quota(|partition| usage.used(partition)) && usage.used(*partition).rows > 0;
+                if has_space || !is_full || usage.stalled_senders.contains(partition) {
+                    return Ok(has_space);
                 }
             }
             tokio::time::sleep(RECOUNT_INTERVAL).await;
@@ -223,25 +224,25 @@ impl CacheEntry {
         settings: &OfflineSettings,
     ) -> Result<bool, StorageError> {
         let try_cached = || self.usage.lock().try_reserve(cx, account, request, settings);
-        if let Some(has_room) = try_cached() {
-            return Ok(has_room);
+        if let Some(has_space) = try_cached() {
+            return Ok(has_space);
         }
         let _recount_guard = self.recount_lock.lock().await;
-        if let Some(has_room) = try_cached() {
-            return Ok(has_room);
+        if let Some(has_space) = try_cached() {
+            return Ok(has_space);
         }
         let is_burst = self.usage.lock().is_newer_than(RECOUNT_INTERVAL);
         self.recount(cx, account, settings).await?;
 
         let mut usage = self.usage.lock();
-        let has_room = usage.reserve(request);
+        let has_space = usage.reserve(request);
         if !is_burst {
             usage.full_recounts = 0;
         }
-        if !has_room {
+        if !has_space {
             usage.full_recounts += 1;
         }
-        Ok(has_room)
+        Ok(has_space)
     }
 
     /// Refreshes the usage from the database. On failure, in-flight usage stands in for the total until the next
@@ -267,8 +268,8 @@ impl CacheEntry {
             // Start rate-limiting recounts now, so that not every queued sender has to wait for a failing database.
             usage.full_recounts = CLUSTER_RECOUNTS;
         }
-        usage.added.retain(|part, added| {
-            let included = included.get(part).copied().unwrap_or_default();
+        usage.added.retain(|partition, added| {
+            let included = included.get(partition).copied().unwrap_or_default();
             (added.rows, added.bytes) = (added.rows - included.rows, added.bytes - included.bytes);
             added.rows > 0
         });
@@ -285,36 +286,36 @@ async fn count_stored(
     let mut senders = HashMap::new();
     for (peer, usage) in cx.storage().log().usage_by_peer(account.id.into()).await? {
         let peer = peer.parse::<Jid>().unwrap_or_else(|_| account.jid.clone());
-        let parts = stored_partitions(cx, account, &peer).await?;
-        for part in &parts {
-            add(totals.counted.entry(*part).or_default(), usage);
+        let partitions = stored_partitions(cx, account, &peer).await?;
+        for partition in &partitions {
+            add(totals.counted.entry(*partition).or_default(), usage);
         }
-        if let Some(&partition) = parts.last() {
+        if let Some(&partition) = partitions.last() {
             // If several JIDs share the partition, attribute it to their domain rather than to any one of them.
             let sender = senders.entry(partition).and_modify(|(jid, _)| *jid = peer.to_domain());
-            sender.or_insert((peer, parts));
+            sender.or_insert((peer, partitions));
         }
     }
-    senders.retain(|partition, (_, parts)| is_heavy_sender(parts, totals.counted(*partition), settings));
+    senders.retain(|partition, (_, partitions)| is_heavy_sender(partitions, totals.counted(*partition), settings));
     totals.heavy_senders = senders.into_values().collect();
     Ok(totals)
 }
 
 impl AccountUsage {
-    /// Records a rejection in the metrics and sender statistics if `has_room` is `false`, and returns `has_room`
+    /// Records a rejection in the metrics and sender statistics if `has_space` is `false`, and returns `has_space`
     /// unchanged. If the sender is within their own quota, the rejection is attributed to the heavy senders in the full
     /// partition.
-    fn record_outcome(&self, cx: &Context, request: &QuotaRequest, has_room: bool) -> bool {
-        if has_room {
+    fn record_outcome(&self, cx: &Context, request: &QuotaRequest, has_space: bool) -> bool {
+        if has_space {
             return true;
         }
         OFFLINE_MESSAGES.count_rejection();
-        if request.exceeds_sender_quota(|part| self.used(part)) {
+        if request.exceeds_sender_quota(|partition| self.used(partition)) {
             cx.record_limit_hit(&request.sender, &OFFLINE_MESSAGES);
-        } else if let Some(full) = request.full_partitions(|part| self.used(part)).last() {
+        } else if let Some(full) = request.full_partitions(|partition| self.used(partition)).last() {
             // Contacts alone can fill the overall quota, so do not blame strangers for that.
-            let fills = |parts: &[Partition]| full != Partition::Regular && parts.contains(&full);
-            for (sender, _) in self.heavy_senders.iter().filter(|(_, parts)| fills(parts)) {
+            let fills = |partitions: &[Partition]| full != Partition::Regular && partitions.contains(&full);
+            for (sender, _) in self.heavy_senders.iter().filter(|(_, partitions)| fills(partitions)) {
                 cx.record_limit_hit(sender, &OFFLINE_MESSAGES);
             }
         }
@@ -338,7 +339,7 @@ impl AccountUsage {
                 return None;
             }
         }
-        let is_full = self.is_newer_than(RECOUNT_INTERVAL) && !request.fits(|part| self.counted(part));
+        let is_full = self.is_newer_than(RECOUNT_INTERVAL) && !request.fits(|partition| self.counted(partition));
         is_full.then_some(false)
     }
 
@@ -356,15 +357,15 @@ impl AccountUsage {
 
     /// Adds a message if it fits, conservatively assuming that nothing has been delivered since the last recount.
     fn reserve(&mut self, request: &QuotaRequest) -> bool {
-        let has_room = request.fits(|part| self.used(part));
-        if has_room {
+        let has_space = request.fits(|partition| self.used(partition));
+        if has_space {
             let rows = 1;
             let bytes = request.size;
-            for (part, _) in &request.partitions {
-                add(self.added.entry(*part).or_default(), LogUsage { rows, bytes });
+            for (partition, _) in &request.partitions {
+                add(self.added.entry(*partition).or_default(), LogUsage { rows, bytes });
             }
         }
-        has_room
+        has_space
     }
 
     /// Returns whether a flood arriving through several nodes may have made the count too stale to use for this sender.
@@ -381,18 +382,18 @@ impl AccountUsage {
         self.counted_at.is_some_and(|at| at.elapsed() < age)
     }
 
-    fn used(&self, part: Partition) -> LogUsage {
-        let mut usage = self.counted(part);
-        add(&mut usage, self.added(part));
+    fn used(&self, partition: Partition) -> LogUsage {
+        let mut usage = self.counted(partition);
+        add(&mut usage, self.added(partition));
         usage
     }
 
-    fn counted(&self, part: Partition) -> LogUsage {
-        self.counted.get(&part).copied().unwrap_or(self.estimate)
+    fn counted(&self, partition: Partition) -> LogUsage {
+        self.counted.get(&partition).copied().unwrap_or(self.estimate)
     }
 
-    fn added(&self, part: Partition) -> LogUsage {
-        self.added.get(&part).copied().unwrap_or_default()
+    fn added(&self, partition: Partition) -> LogUsage {
+        self.added.get(&partition).copied().unwrap_or_default()
     }
 }
 

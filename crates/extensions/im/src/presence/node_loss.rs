@@ -98,11 +98,11 @@ async fn announce_locally(directed: &PeerDirectedPresence, cx: &Context, lost: &
 /// Notifies contacts on remote servers. The surviving node with the lowest ID does this for the whole cluster, in the
 /// background because it can take a long time after a busy node fails.
 fn announce_to_remote_servers(cx: &Context, lost: &[Arc<SessionEntry>]) {
-    let me = cx.node();
+    let local_node = cx.node();
     let available = lost.iter().filter(|entry| entry.is_shown());
     let lost: Vec<Jid> = available.map(|entry| entry.jid.clone()).collect();
     // A node that has left the cluster no longer sees its former peers, but their clients are still online.
-    if lost.is_empty() || cx.is_standalone() || cx.nodes().into_iter().any(|node| node < me) {
+    if lost.is_empty() || cx.is_standalone() || cx.nodes().into_iter().any(|node| node < local_node) {
         return;
     }
     let context = cx.clone();

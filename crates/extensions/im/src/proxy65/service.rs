@@ -60,7 +60,7 @@ impl Proxy {
 fn authorize<'a>(flow: &'a Flow<'_>) -> Result<(&'a Jid, &'a str), StanzaError> {
     let proxy = flow.stanza.to.as_ref().ok_or(Condition::BadRequest)?;
     let host = proxy.domain().strip_prefix(Proxy::PREFIX).unwrap_or_default();
-    let is_user = flow.sender.is_some_and(|session| {
+    let is_user = flow.sender_session.is_some_and(|session| {
         let account = &session.account;
         !account.is_anonymous && account.jid.domain() == host
     });

@@ -80,12 +80,12 @@ async fn apply(cx: &Context, list: i64, change: &Element) -> Result<(), StorageE
         _ => return Ok(()),
     };
 
-    let has_room = blocklist
+    let has_space = blocklist
         .update_shared_entries(list, &removed, &added, MAX_ENTRIES)
         .await?;
     let state = if change.name == "delete" {
         SharedListState::Deleted
-    } else if has_room {
+    } else if has_space {
         return Ok(());
     } else {
         ENTRIES.count_rejection();

@@ -63,7 +63,7 @@ impl ComplianceRecorder {
     /// Fails if the database write queue is full. A message that cannot be recorded is not sent.
     fn record_sent(&self, router: &Arc<Router>, flow: &Flow<'_>) -> Result<(), StanzaError> {
         match flow
-            .sender
+            .sender_session
             .and_then(|session| self.hosts.compliance_host_id(session.jid.domain()))
         {
             Some(host) if is_recordable(&flow.stanza) => self.add_record(router, host, flow, Trust::Trusted),
@@ -168,7 +168,7 @@ impl ComplianceRecorder {
         let view = self.trust_policy.view(message);
         let sender = flow.publisher.as_ref().or(view.author()).map_or("", Jid::as_str);
         let row = StoredMessage {
-            stranger_quota_key: stranger.map(|from| self.trust_policy.origin(from).to_owned()),
+            stranger_origin: stranger.map(|from| self.trust_policy.origin(from).to_owned()),
             ..StoredMessage::archived(LogOwner::Host(host), id, sender, stored_bytes(message))
         };
 

@@ -56,7 +56,7 @@ pub fn extensions(core: &Core, features: Vec<Arc<dyn Feature>>) -> Extensions {
         Stage::from_method(Dispatch, &compliance, ComplianceRecorder::archive_for_room),
         // Stanzas for a local account: the stages common to all kinds, then the kind-specific ones.
         Stage::from_method(ToAccount, &antispam.senders, SenderStats::count_stranger),
-        Stage::from_method(ToAccount, &antispam.remote_rates, RemoteStrangerLimiter::limit_rate),
+        Stage::from_method(ToAccount, &antispam.remote_limiter, RemoteStrangerLimiter::limit_rate),
         Stage::new(ToAccount, builtin::reclassify_trace),
         Stage::new(ToAccount, builtin::recipient_filters),
         Stage::from_method(Message, &antispam.strangers, StrangerFilter::screen_message),

@@ -12,8 +12,8 @@ use protocol::{Kind, MessageType, Stanza, StanzaError, ns, xep::delay::Delay};
 use push::Devices;
 use router::{Account, Alert, Context, Feature, Flow, Ports, Service, async_trait};
 use storage::{
-    PushDevice, PushService,
-    StrangerPolicy::{self, Deliver, Hold, HoldRemote, Refuse, RefuseRemote},
+    PushDevice, PushRegistration,
+    StrangerPolicy::{self, Deliver, Hold, HoldRemote, Reject, RejectRemote},
 };
 use testkit::{
     fake_remote_servers::FakeRemoteServers,
@@ -108,9 +108,9 @@ async fn user_policy_overrides_host_policy_and_exempts_contacts() {
         (Deliver, None, "delivered", "delivered"),
         (HoldRemote, None, "held", "delivered"),
         (Hold, None, "held", "held"),
-        (RefuseRemote, None, "refused", "delivered"),
-        (Refuse, None, "refused", "refused"),
-        (Refuse, Some(Deliver), "delivered", "delivered"),
+        (RejectRemote, None, "refused", "delivered"),
+        (Reject, None, "refused", "refused"),
+        (Reject, Some(Deliver), "delivered", "delivered"),
         (Deliver, Some(Hold), "held", "held"),
     ] {
         set_host_policy(&harness, host).await;
@@ -235,7 +235,7 @@ async fn local_room_does_not_lend_its_trust_to_strangers() {
 #[tokio::test]
 async fn subscription_request_is_stripped_of_text() {
     let inside = "<status>Buy!</status><nick xmlns='http://jabber.org/protocol/nick'>Buy!</nick>";
-    for (policy, expected) in [(Hold, "held"), (Refuse, "refused")] {
+    for (policy, expected) in [(Hold, "held"), (Reject, "refused")] {
         let (harness, others, mut juliet) = open(policy).await;
         let request = format!("presence type='subscribe' from='{SELLER}' to='{JULIET}'");
         harness.inject(&format!("<{request}>{inside}</presence>")).await;
@@ -248,7 +248,7 @@ async fn subscription_request_is_stripped_of_text() {
 
 #[tokio::test]
 async fn host_policy_does_not_reveal_which_accounts_exist() {
-    for (policy, errors) in [(HoldRemote, 2), (Refuse, 22)] {
+    for (policy, errors) in [(HoldRemote, 2), (Reject, 22)] {
         let (harness, others, _juliet) = open(policy).await;
         for to in [JULIET, "nobody@localhost"] {
             let xml = format!("<message type='chat' from='{SELLER}' to='{to}'>{BODY}</message>");
@@ -275,7 +275,7 @@ impl Feature for PushCounter {
 }
 
 impl router::Push for PushCounter {
-    fn wake_devices(&self, _: &Context, _: &Arc<Account>, _: &[Arc<PushService>], _: &Alert) {
+    fn wake_devices(&self, _: &Context, _: &Arc<Account>, _: &[Arc<PushRegistration>], _: &Alert) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
 }
@@ -287,7 +287,7 @@ async fn held_message_is_not_pushed_or_archived_and_keeps_its_timestamp() {
     set_user_policy(&harness, Some(Hold)).await;
     let id = harness.account(JULIET).await.id;
     let storage = harness.router.storage();
-    let services = storage.push_services();
+    let services = storage.push_registrations();
     let device = PushDevice::default();
     let enable = services.enable(id, "push.example", "n", &device, None);
     Devices::from_router(&harness.router)
@@ -401,7 +401,7 @@ async fn blocking_sender_deletes_held_messages() {
 
 #[tokio::test]
 async fn stranger_presence_is_stripped_of_text() {
-    let (harness, _others, mut juliet) = open(Refuse).await;
+    let (harness, _others, mut juliet) = open(Reject).await;
     harness.make_contacts(JULIET, "romeo@localhost").await;
     for (from, expected) in [(SELLER, false), ("romeo@localhost/x", true)] {
         for kind in ["", "type='unavailable'"] {
@@ -435,5 +435,5 @@ async fn new_accounts_share_held_quota_without_being_flagged() {
     send_from(&harness, "paris@localhost").await;
     assert_eq!(held(&harness).await, 100 + 1);
     let senders = Antispam::from_router(&harness.router).senders.list().await.senders;
-    assert!(senders.iter().all(|sender| sender.excesses.is_empty()));
+    assert!(senders.iter().all(|sender| sender.violations.is_empty()));
 }

@@ -20,7 +20,7 @@ async fn victim(inbox_stanzas: usize) -> (Harness, FakeRemoteServers, Client) {
         inbox_stanzas,
         ..router::Settings::default()
     };
-    bounds.trust.iq_senders = router::IqSenders::Everybody;
+    bounds.trust.iq_senders = router::IqSenders::Everyone;
     let harness = Harness::with_router_settings(Settings::default(), bounds).await;
     harness.make_contacts("juliet@localhost", "romeo@localhost").await;
     let others = FakeRemoteServers::attach(&harness.router);

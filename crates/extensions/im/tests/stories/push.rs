@@ -6,7 +6,7 @@ use im::{PushSettings, PushText, Settings};
 use protocol::{Condition, Element, Stanza, xep::data_forms::Form};
 use push::Devices;
 use router::Router;
-use storage::{PushDevice, PushService, PushServices};
+use storage::{PushDevice, PushRegistration, PushRegistrations};
 use testkit::{
     fake_remote_servers::FakeRemoteServers,
     stanza_errors::send_expecting_error,
@@ -130,14 +130,14 @@ impl Notification {
 }
 
 /// Returns Juliet's push registrations from the database.
-async fn registered(harness: &Harness) -> Vec<PushService> {
+async fn registered(harness: &Harness) -> Vec<PushRegistration> {
     let account = harness.account("juliet@localhost").await;
-    let services = harness.router.storage().push_services();
+    let services = harness.router.storage().push_registrations();
     services.list(account.id).await.expect("database call should succeed")
 }
 
 /// Waits until Juliet's cached registrations satisfy `is_stored`. The cache is updated after the database.
-async fn until(harness: &Harness, is_stored: impl Fn(&[Arc<PushService>]) -> bool) {
+async fn until(harness: &Harness, is_stored: impl Fn(&[Arc<PushRegistration>]) -> bool) {
     let account = harness.account("juliet@localhost").await;
     while !account
         .loaded_profile()
@@ -279,7 +279,7 @@ async fn registration_is_removed_only_after_repeated_rejections() {
     }
     for condition in ["item-not-found", "feature-not-implemented", "not-allowed"] {
         enables(&mut juliet, "n", "").await;
-        for _ in 0..PushServices::MAX_FAILURES {
+        for _ in 0..PushRegistrations::MAX_FAILURES {
             says(&mut romeo, "juliet@localhost", "three").await;
             notification(&mut app).await.reject(&app, "cancel", condition).await;
         }
@@ -299,7 +299,7 @@ async fn local_accounts_and_rooms_cannot_be_push_services() {
     let mut juliet = harness.client(JULIET).await;
     let mut romeo = harness.client(ROMEO).await;
     let account = juliet.session.account.clone();
-    let services = harness.router.storage().push_services();
+    let services = harness.router.storage().push_registrations();
     for service in [
         ROMEO,
         "romeo@localhost",

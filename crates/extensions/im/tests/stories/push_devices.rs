@@ -7,8 +7,8 @@ use std::{sync::Arc, time::Duration};
 use parking_lot::Mutex;
 use protocol::Stanza;
 use push::Devices;
-use router::{Account, Alert, ClientInfo, ConflictPolicy, Context, Delivery, Feature, LostStream, Ports};
-use storage::PushService;
+use router::{Account, Alert, ClientInfo, ConflictPolicy, Context, Delivery, DisconnectedStream, Feature, Ports};
+use storage::PushRegistration;
 use testkit::{
     fake_remote_servers::FakeRemoteServers,
     test_rooms::join,
@@ -43,7 +43,7 @@ impl Feature for Woken {
 }
 
 impl router::Push for Woken {
-    fn wake_devices(&self, _: &Context, _: &Arc<Account>, devices: &[Arc<PushService>], alert: &Alert) {
+    fn wake_devices(&self, _: &Context, _: &Arc<Account>, devices: &[Arc<PushRegistration>], alert: &Alert) {
         for _ in 0..alert.count {
             self.0.lock().extend(devices.iter().map(|device| device.node.clone()));
         }
@@ -457,7 +457,7 @@ async fn trace_shows_message_left_for_hibernating_phone() {
     let delay = format!("<delay xmlns='urn:xmpp:delay' from='{ROOM}' stamp='2026-01-01T00:00:00Z'/>");
     story.groupchat("/romeo", &format!("{BODY}{delay}")).await;
     let message = std::iter::from_fn(|| phone.next_stanza()).last().unwrap();
-    let stream = LostStream {
+    let stream = DisconnectedStream {
         handled: Some(0),
         acked: 0,
         unacked: Vec::new(),

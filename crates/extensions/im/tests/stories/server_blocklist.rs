@@ -270,7 +270,7 @@ async fn slow_client_keeps_session_when_its_backlog_is_deleted() {
     let mut taken = VecDeque::new();
     while juliet.session.inbox.queued_count() > 0 {
         match std::future::poll_fn(|cx| Poll::Ready(juliet.session.inbox.poll(cx, &mut taken))).await {
-            Poll::Ready(InboxEvent::Rows) => harness.router.read_overflow(&juliet.session),
+            Poll::Ready(InboxEvent::NeedsRefill) => harness.router.read_overflow(&juliet.session),
             Poll::Ready(InboxEvent::Close(reason)) => panic!("{reason:?}"),
             Poll::Ready(InboxEvent::Stanzas) | Poll::Pending => harness.settled().await,
         }

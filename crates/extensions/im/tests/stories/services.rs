@@ -232,7 +232,7 @@ async fn client_with_outbound_backlog_still_receives_stanzas() {
     let turns = Arc::new(Semaphore::new(0));
     let slow = Arc::new(Slow(turns.clone()));
     let _registration = harness.router.services().register("slow.localhost", slow);
-    while !romeo.session.has_too_many_stanzas() {
+    while !romeo.session.has_too_many_pending_stanzas() {
         // Sending must not block, or it would stall the client's connection and anything these stanzas are waiting for.
         romeo
             .sends_without_waiting("<message id='slow' to='a@slow.localhost'><body>hi</body></message>")
@@ -244,7 +244,7 @@ async fn client_with_outbound_backlog_still_receives_stanzas() {
     assert_eq!(next_id(&mut romeo).await, "hi");
     turns.add_permits(1);
     romeo.session.stanzas_handled().await;
-    assert!(!romeo.session.has_too_many_stanzas());
+    assert!(!romeo.session.has_too_many_pending_stanzas());
 }
 
 /// A service that reports the recipient and type of each presence it receives.

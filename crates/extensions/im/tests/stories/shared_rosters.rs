@@ -23,7 +23,7 @@ async fn lovers(harness: &Harness) -> TestGroup<'_> {
     group.add(&jids(&[ROMEO, JULIET]).iter().collect::<Vec<_>>()).await;
     harness
         .router
-        .refresh_sharing()
+        .refresh_shared_groups()
         .await
         .expect("database call should succeed");
     group
@@ -36,7 +36,7 @@ fn jids(texts: &[&str]) -> Vec<Jid> {
 async fn refresh(harness: &Harness) {
     harness
         .router
-        .refresh_sharing()
+        .refresh_shared_groups()
         .await
         .expect("database call should succeed");
 }
@@ -167,7 +167,7 @@ async fn subscription_reflects_one_way_visibility() {
     }
     let staff = group(&harness, "Staff", ShownTo::Nobody, &[]).await;
     staff.add(&[&jid(NURSE)]).await;
-    let family = group(&harness, "Family", ShownTo::Groups, &["Staff"]).await;
+    let family = group(&harness, "Family", ShownTo::MembersAndViewers, &["Staff"]).await;
     family.add(&[&jid(JULIET)]).await;
     refresh(&harness).await;
     let mut juliet = harness.client("juliet@localhost/balcony").await;

@@ -126,7 +126,7 @@ async fn reported_origins(harness: &Harness) -> Vec<String> {
         .senders
         .into_iter();
     let mut origins: Vec<_> = senders
-        .filter(|it| !it.excesses.is_empty())
+        .filter(|it| !it.violations.is_empty())
         .map(|it| it.origin)
         .collect();
     origins.sort();

@@ -199,7 +199,7 @@ async fn traces_survive_restart_and_report_crash_gap() {
     let router = fixture.start(1 << 30).await;
     send(&router, ROMEO, JULIET, "before the stop").await;
     fixture.set_minute(10);
-    router.tracer().end_traces().await.unwrap();
+    router.tracer().finish_tracing().await.unwrap();
 
     fixture.set_minute(20);
     let router = fixture.start(1 << 30).await;
@@ -314,12 +314,12 @@ async fn traces_are_deleted_on_account_removal_expiry_and_disabling() {
     assert!(!stored(&fixture.storage).await.contains("of Paris"));
 
     router.tracer().set_settings(TraceSettings {
-        keep_days: 0,
+        retention_days: 0,
         ..TraceSettings::default()
     });
     router.tracer().trim_traces().await.unwrap();
     send(&router, REMOTE, JULIET, "unrecorded").await;
-    router.tracer().end_traces().await.unwrap();
+    router.tracer().finish_tracing().await.unwrap();
     assert_eq!(stored(&fixture.storage).await, "");
 }
 

@@ -214,8 +214,8 @@ async fn iq_senders_property_controls_who_can_query_client() {
         let mut found = String::new();
         for (ch, iq_senders) in [
             ('c', IqSenders::Contacts),
-            ('u', IqSenders::Usual),
-            ('e', IqSenders::Everybody),
+            ('u', IqSenders::Known),
+            ('e', IqSenders::Everyone),
         ] {
             let senders = Vec::new();
             harness.router.trust_policy().set_settings(TrustSettings {

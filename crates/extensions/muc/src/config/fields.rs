@@ -54,7 +54,7 @@ const PRIVATE_MESSAGES_FROM: &[AudienceOption] = &[
     MODERATORS,
     (Audience::Nobody, "none", StaticText("Nobody")),
 ];
-const VISITORS_MAY_WRITE_TO: &[AudienceOption] =
+const VISITOR_PRIVATE_MESSAGES_TO: &[AudienceOption] =
     &[ANYONE, MODERATORS, (Audience::Nobody, "nobody", StaticText("Nobody"))];
 
 /// Roles with their form labels.
@@ -109,7 +109,7 @@ pub(super) const SETTINGS: &[Setting] = settings! {
     "muc#roomconfig_allowpm" StaticText("Who may send private messages")
         => Audience(private_messages_from, PRIVATE_MESSAGES_FROM),
     "allow_private_messages_from_visitors" StaticText("Who may receive private messages from visitors")
-        => Audience(visitors_may_write_to, VISITORS_MAY_WRITE_TO),
+        => Audience(visitor_private_messages_to, VISITOR_PRIVATE_MESSAGES_TO),
     "allow_query_users" StaticText("Occupants may send requests to other clients") => Flag(allows_queries),
     "muc#roomconfig_allowvisitorstatus" StaticText("Show visitors' status messages") => Flag(shows_visitor_status),
     "muc#roomconfig_allowvisitornickchange" StaticText("Visitors may change their nicknames")

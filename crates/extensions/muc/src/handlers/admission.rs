@@ -2,7 +2,7 @@
 
 use protocol::{Condition, StanzaError, xep::muc::Affiliation};
 
-use crate::{permissions::Right, room_request::RoomRequest};
+use crate::{permissions::Permission, room_request::RoomRequest};
 
 /// Checks that the sender is not kept out by a ban, a locked room or a members-only room.
 pub(super) fn check(request: &RoomRequest<'_>) -> Result<(), StanzaError> {
@@ -33,7 +33,7 @@ pub(super) fn unlock(request: &mut RoomRequest<'_>) {
 
 /// Rejects anyone but an owner with `item-not-found` while the room is locked (§7.2.10).
 pub(super) fn check_unlocked(request: &RoomRequest<'_>) -> Result<(), StanzaError> {
-    if !request.room.is_locked || request.may(Right::Configure) {
+    if !request.room.is_locked || request.may(Permission::Configure) {
         return Ok(());
     }
     Err(StanzaError::with_text(

@@ -4,7 +4,7 @@ use protocol::{Condition, Element, PresenceType, Stanza, StanzaError, ns, sasl::
 
 use crate::{
     notification::{Notification, configuration_message, status},
-    permissions::Right,
+    permissions::Permission,
     room_request::{Reply, RoomRequest},
     state::RoomState,
 };
@@ -20,7 +20,7 @@ pub(super) fn read(request: &RoomRequest<'_>) -> Result<Reply, StanzaError> {
 
 /// Sets the room's vCard, or removes it if `vcard` is empty.
 pub(super) fn set(request: &mut RoomRequest<'_>, vcard: Element) -> Result<(), StanzaError> {
-    if !request.may(Right::Configure) {
+    if !request.may(Permission::Configure) {
         return Err(StanzaError::with_text(
             Condition::Forbidden,
             "only owners may change the room's avatar",

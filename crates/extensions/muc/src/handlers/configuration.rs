@@ -17,7 +17,7 @@ use crate::{
     config::{Config, add_validation},
     notification::{Cause, configuration_message, status},
     occupants::Occupant,
-    permissions::Right,
+    permissions::Permission,
     request::DestroyRequest,
     room_request::{Reply, RoomRequest},
 };
@@ -35,7 +35,7 @@ const LIST_FIELDS: [(&str, StaticText, Affiliation); 2] = [
 
 /// Responds with the configuration form.
 pub(super) fn read(request: &RoomRequest<'_>) -> Result<Reply, StanzaError> {
-    request.require(Right::Configure)?;
+    request.require(Permission::Configure)?;
     let lists = LIST_FIELDS.iter().map(|(var, label, affiliation)| {
         let users = request.room.affiliations.list(*affiliation);
         let users = users.map(|(jid, _)| jid.as_str());
@@ -50,7 +50,7 @@ pub(super) fn read(request: &RoomRequest<'_>) -> Result<Reply, StanzaError> {
 
 /// Applies a submitted configuration form. The first submission unlocks a new room (§10.1.2).
 pub(super) fn configure(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), StanzaError> {
-    request.require(Right::Configure)?;
+    request.require(Permission::Configure)?;
     if is_service(request.sender, &request.room.jid) {
         check_field_names(form)?;
     }
@@ -116,7 +116,7 @@ pub(super) fn create(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), S
 
 /// Handles a canceled configuration form. A room that is still locked is destroyed; any other is left unchanged.
 pub(super) fn cancel(request: &mut RoomRequest<'_>) -> Result<(), StanzaError> {
-    request.require(Right::Configure)?;
+    request.require(Permission::Configure)?;
     if request.room.is_locked {
         destruction::destroy(request, &DestroyRequest::default());
     }

@@ -5,11 +5,11 @@ use protocol::{
     xep::muc::{Affiliation, Item, Role, user_element},
 };
 
-use crate::{notification::status, permissions::Right, request::DestroyRequest, room_request::RoomRequest};
+use crate::{notification::status, permissions::Permission, request::DestroyRequest, room_request::RoomRequest};
 
 /// Handles an owner's request to destroy the room.
 pub(super) fn handle(request: &mut RoomRequest<'_>, destruction: &DestroyRequest) -> Result<(), StanzaError> {
-    request.require(Right::Configure)?;
+    request.require(Permission::Configure)?;
     destroy(request, destruction);
     Ok(())
 }

@@ -12,7 +12,7 @@ use protocol::{
 use super::hats;
 use crate::{
     directory,
-    permissions::Right,
+    permissions::Permission,
     room_request::{Reply, RoomRequest},
     state::RoomState,
 };
@@ -60,7 +60,7 @@ pub(super) fn items(request: &RoomRequest<'_>, node: Option<&str>) -> Result<Rep
         Some(ns::COMMANDS) => return Ok(hats::commands(request)),
         Some(_) => return Err(Condition::ItemNotFound.into()),
     }
-    let may_list = request.may(Right::ListOccupants);
+    let may_list = request.may(Permission::ListOccupants);
     let occupants = request.room.occupants.iter();
     let visible = occupants.filter(|occupant| may_list && request.room.is_visible(occupant.role));
     let mut items = Items {
@@ -128,7 +128,10 @@ fn room_info(request: &RoomRequest<'_>) -> Info {
 /// Builds the extended info form. The subject is included only if the sender may read the room's messages.
 fn form(request: &RoomRequest<'_>) -> Form {
     let config = &request.room.config;
-    let subject = request.may(Right::ReadArchive).then(|| subject(request.room)).flatten();
+    let subject = request
+        .may(Permission::ReadArchive)
+        .then(|| subject(request.room))
+        .flatten();
     let flag = |value: bool| Some(if value { "1" } else { "0" }.to_owned());
     let avatar_hash = request.room.avatar_hash.as_deref().map(str::to_owned);
     let fields = [

@@ -5,7 +5,7 @@ use protocol::{Condition, Element, MessageType, Stanza, StanzaError, ns, xep::mu
 use super::{admission, membership};
 use crate::{
     notification::Cause,
-    permissions::Right,
+    permissions::Permission,
     request::Invitation,
     room_request::{InviteeStatus, RoomRequest},
     trust_level::TrustLevel,
@@ -14,7 +14,7 @@ use crate::{
 /// Forwards the sender's invitations. In a members-only room, the invitees also become members.
 pub(super) fn invite(request: &mut RoomRequest<'_>, invitations: &[Invitation]) -> Result<(), StanzaError> {
     request.occupant()?;
-    if !request.may(Right::Invite) {
+    if !request.may(Permission::Invite) {
         return Err(StanzaError::with_text(
             Condition::Forbidden,
             "you may not invite others to this room",
@@ -53,7 +53,7 @@ fn check_stranger(request: &RoomRequest<'_>, invitations: &[Invitation]) -> Resu
 fn invite_one(request: &mut RoomRequest<'_>, invitation: &Invitation) -> Result<(), StanzaError> {
     let invitee = invitation.to.to_bare();
     let status = request.inputs.invitees.get(&invitee).copied();
-    if status == Some(InviteeStatus::Unknown) {
+    if status == Some(InviteeStatus::NotFound) {
         let text = "account not found";
         return Err(StanzaError::with_text(Condition::ItemNotFound, text));
     }

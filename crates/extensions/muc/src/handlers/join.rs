@@ -8,7 +8,7 @@ use super::{admission, availability, avatar, history, nicknames, password, slots
 use crate::{
     notification::{Cause, PresenceAnnouncement, status, strip_reserved},
     occupants::{Occupant, OccupantSession},
-    permissions::{Privileges, Right},
+    permissions::{Permission, Privileges},
     request::Join,
     room_request::RoomRequest,
 };
@@ -73,7 +73,7 @@ fn rejoin(request: &mut RoomRequest<'_>, existing: &Arc<Occupant>, join: &Join) 
 pub(super) fn sanitized_presence(request: &RoomRequest<'_>, privileges: Privileges) -> Children {
     let mut children = request.stanza.children.clone();
     strip_reserved(&mut children);
-    if !privileges.may(Right::ShowStatus, &request.room.config) {
+    if !privileges.may(Permission::ShowStatus, &request.room.config) {
         children.retain(|child| !child.is("status", ns::CLIENT));
     }
     children

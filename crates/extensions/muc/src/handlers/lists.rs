@@ -8,7 +8,7 @@ use protocol::{
 };
 
 use crate::{
-    permissions::Right,
+    permissions::Permission,
     room_request::{Reply, RoomRequest},
 };
 
@@ -26,9 +26,9 @@ pub(super) fn read(request: &RoomRequest<'_>, requested: &Item) -> Result<Reply,
 fn list_by_affiliation(request: &RoomRequest<'_>, affiliation: Affiliation) -> Result<Vec<Item>, StanzaError> {
     match affiliation {
         // There is no list of unaffiliated users, but some clients request the list for every affiliation.
-        Affiliation::None => return request.require(Right::ReadBans).map(|()| Vec::new()),
-        Affiliation::Outcast => request.require(Right::ReadBans)?,
-        _ => request.require(Right::ReadMembers)?,
+        Affiliation::None => return request.require(Permission::ReadBans).map(|()| Vec::new()),
+        Affiliation::Outcast => request.require(Permission::ReadBans)?,
+        _ => request.require(Permission::ReadMembers)?,
     }
     let occupants = request.room.occupants.iter();
     let occupants: BTreeMap<&Jid, _> = occupants.map(|occupant| (&occupant.user, occupant)).collect();
@@ -51,7 +51,7 @@ fn list_by_affiliation(request: &RoomRequest<'_>, affiliation: Affiliation) -> R
 }
 
 fn list_by_role(request: &RoomRequest<'_>, role: Role) -> Result<Vec<Item>, StanzaError> {
-    request.require(Right::ReadRoles)?;
+    request.require(Permission::ReadRoles)?;
     let occupants = request.room.occupants.iter().filter(|occupant| occupant.role == role);
     let items = occupants.map(|occupant| Item {
         affiliation: Some(request.room.affiliations.effective(&occupant.user)),

@@ -9,14 +9,14 @@ use crate::{
     message_log::{LoggedMessage, should_log},
     notification::{Notification, occupant_id, strip_reserved},
     occupants::Occupant,
-    permissions::Right,
+    permissions::Permission,
     room_request::RoomRequest,
 };
 
 /// Checks voice and slow mode, then broadcasts the sender's message. See [`send_to_all`] for `retractions`.
 pub(super) fn send_groupchat(request: &mut RoomRequest<'_>, retractions: &[Child]) -> Result<(), StanzaError> {
     let occupant = request.occupant()?;
-    if !request.may(Right::Speak) {
+    if !request.may(Permission::Speak) {
         return Err(StanzaError::with_text(
             Condition::Forbidden,
             "visitors may not speak in this room",

@@ -12,7 +12,7 @@ use protocol::{
 };
 
 use super::roles;
-use crate::{notification::Notification, occupants::Occupant, permissions::Right, room_request::RoomRequest};
+use crate::{notification::Notification, occupants::Occupant, permissions::Permission, room_request::RoomRequest};
 
 /// Form field that carries the moderator's decision.
 const ALLOW: &str = "muc#request_allow";
@@ -31,7 +31,7 @@ fn handle_decision(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), Sta
         return Ok(());
     }
     // Check privileges first, because the other errors would reveal who is in the room.
-    request.require(Right::ReadRoles)?;
+    request.require(Permission::ReadRoles)?;
     let nick_by_jid = || {
         let visitor: Jid = form.get("muc#jid")?.parse().ok()?;
         Some(request.room.occupants.by_session(&visitor)?.nick.as_str().to_owned())
@@ -50,7 +50,7 @@ fn request_voice(request: &mut RoomRequest<'_>, visitor: &Occupant, form: &Form)
     if visitor.role >= Role::Participant {
         return Ok(());
     }
-    request.require(Right::RequestVoice)?;
+    request.require(Permission::RequestVoice)?;
 
     let cooldown_secs = request.room.config.voice_request_interval_secs;
     let cooldowns = Arc::make_mut(&mut request.room.voice_request_cooldowns);

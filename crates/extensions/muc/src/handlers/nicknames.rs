@@ -6,7 +6,7 @@ use crate::{
     nickname::Nickname,
     notification::{Cause, PresenceAnnouncement, status},
     occupants::{Occupant, OccupantSession},
-    permissions::Right,
+    permissions::Permission,
     room_request::RoomRequest,
     state::RoomState,
 };
@@ -93,7 +93,7 @@ pub(super) fn change(
 
 fn check_change(request: &RoomRequest<'_>, new: &Nickname) -> Result<(), StanzaError> {
     let violates_reservation = required_nick(request.room, request.sender).is_some_and(|reserved| reserved != new);
-    if violates_reservation || !request.may(Right::ChangeNickname) {
+    if violates_reservation || !request.may(Permission::ChangeNickname) {
         return Err(StanzaError::with_text(
             Condition::NotAcceptable,
             "you may not change your nickname in this room",

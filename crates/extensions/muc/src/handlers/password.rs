@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use protocol::{Condition, StanzaError};
 
-use crate::{permissions::Right, request::Join, room_request::RoomRequest};
+use crate::{permissions::Permission, request::Join, room_request::RoomRequest};
 
 /// Checks a joining user's password. Owners are exempt, since they can read it from the configuration anyway.
 pub(super) fn check(request: &RoomRequest<'_>, join: &Join) -> Result<(), StanzaError> {
     let Some(password) = request.room.config.required_password() else {
         return Ok(());
     };
-    if join.password.as_deref() == Some(password) || request.may(Right::Configure) {
+    if join.password.as_deref() == Some(password) || request.may(Permission::Configure) {
         return Ok(());
     }
     Err(StanzaError::with_text(

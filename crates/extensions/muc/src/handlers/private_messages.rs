@@ -7,7 +7,7 @@ use protocol::{
 
 use crate::{
     notification::{occupant_id, strip_reserved},
-    permissions::Right,
+    permissions::Permission,
     room_request::RoomRequest,
 };
 
@@ -17,8 +17,8 @@ pub(super) fn send(request: &mut RoomRequest<'_>, nick: &str) -> Result<(), Stan
     let recipient = request.room.occupants.by_nick(nick).cloned();
     let recipient =
         recipient.ok_or_else(|| StanzaError::with_text(Condition::ItemNotFound, "no occupant has this nickname"))?;
-    let accepts_visitors = request.room.config.visitors_may_write_to.includes(recipient.role);
-    if !request.may(Right::SendPrivateMessages) || (sender.role == Role::Visitor && !accepts_visitors) {
+    let accepts_visitors = request.room.config.visitor_private_messages_to.includes(recipient.role);
+    if !request.may(Permission::SendPrivateMessages) || (sender.role == Role::Visitor && !accepts_visitors) {
         return Err(StanzaError::with_text(
             Condition::Forbidden,
             "you may not send private messages to this occupant",
@@ -55,7 +55,7 @@ pub(super) fn forward_rejection(request: &mut RoomRequest<'_>, nick: &str) {
     let privileges = request.room.privileges(&author.primary_session().jid);
     // Each of the recipient's sessions bounces the message, but one error is enough.
     if recipient.primary_session().jid != *request.sender
-        || !privileges.may(Right::SendPrivateMessages, &request.room.config)
+        || !privileges.may(Permission::SendPrivateMessages, &request.room.config)
     {
         return;
     }

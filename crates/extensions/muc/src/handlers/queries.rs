@@ -12,7 +12,7 @@ use protocol::{
 
 use crate::{
     occupants::Occupant,
-    permissions::Right,
+    permissions::Permission,
     room_request::{Reply, RoomRequest},
 };
 
@@ -37,7 +37,7 @@ pub(super) fn forward_request(request: &mut RoomRequest<'_>, nick: &str) -> Resu
     let target = request.room.occupants.by_nick(nick).cloned();
     let target =
         target.ok_or_else(|| StanzaError::with_text(Condition::ItemNotFound, "no occupant has this nickname"))?;
-    if target.nick != requester.nick && !request.may(Right::QueryOccupants) {
+    if target.nick != requester.nick && !request.may(Permission::QueryOccupants) {
         return Err(StanzaError::with_text(
             Condition::NotAllowed,
             "requests to other occupants are not allowed in this room",
@@ -177,6 +177,6 @@ fn tag(request: &RoomRequest<'_>, requester: &Jid, target: &Occupant, id: &str) 
         b"\0",
         id.as_bytes(),
     ];
-    let hash = Hash::Sha256.hmac(&request.inputs.key, &parts);
+    let hash = Hash::Sha256.hmac(&request.inputs.hmac_key, &parts);
     data_encoding::HEXLOWER.encode(&hash[..TAG_BYTES])
 }

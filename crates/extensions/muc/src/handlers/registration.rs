@@ -15,7 +15,7 @@ use crate::{
     affiliations::AffiliationEntry,
     nickname::Nickname,
     notification::{Cause, Notification},
-    permissions::{Right, check_affiliation_change},
+    permissions::{Permission, check_affiliation_change},
     room_request::{Reply, RoomRequest},
 };
 
@@ -38,7 +38,7 @@ pub(super) fn read(request: &RoomRequest<'_>) -> Result<Reply, StanzaError> {
         .field(nickname.values_from(nick));
     // COMPAT(Siskin, 7): on joining, this client automatically submits any form that has the following field. Hide the
     // field from non-members, since each submission would send a membership request to the admins.
-    if request.may(Right::ReadWhileAbsent) {
+    if request.may(Permission::ReadWhileAbsent) {
         let offline = Field::new(REGISTER_OFFLINE, FieldKind::Boolean).label("Receive messages while not in the room");
         form = form.field(offline.value(if affiliations.wants_offline_delivery(request.sender) {
             "1"
@@ -55,7 +55,7 @@ pub(super) fn read(request: &RoomRequest<'_>) -> Result<Reply, StanzaError> {
 
 fn check_may_register(request: &RoomRequest<'_>) -> Result<(), StanzaError> {
     admission::check_unlocked(request)?;
-    if request.may(Right::Register) {
+    if request.may(Permission::Register) {
         return Ok(());
     }
     Err(StanzaError::with_text(
@@ -75,11 +75,11 @@ pub(super) fn register(request: &mut RoomRequest<'_>, form: &Form) -> Result<(),
         .map_err(|_| StanzaError::with_text(Condition::BadRequest, "a valid nickname is required"))?;
     let is_member = request.privileges().affiliation >= Affiliation::Member;
     // Skip this check for users who may not list the occupants, since a conflict would reveal who is in the room.
-    if is_member || request.may(Right::ListOccupants) {
+    if is_member || request.may(Permission::ListOccupants) {
         nicknames::check_available(request.room, &nick, request.sender)?;
     }
-    let gets_messages = form.get_bool(REGISTER_OFFLINE);
-    if gets_messages == Some(true) && !request.may(Right::ReadWhileAbsent) {
+    let wants_offline_delivery = form.get_bool(REGISTER_OFFLINE);
+    if wants_offline_delivery == Some(true) && !request.may(Permission::ReadWhileAbsent) {
         let text = "only members may receive messages while absent (only owners, if the room has a password)";
         return Err(StanzaError::with_text(Condition::NotAllowed, text));
     }
@@ -90,7 +90,7 @@ pub(super) fn register(request: &mut RoomRequest<'_>, form: &Form) -> Result<(),
     // Leave the direct affiliation unchanged, so that an inherited one still ends with the group membership.
     let entry = AffiliationEntry {
         nick: Some(nick),
-        wants_offline_delivery: gets_messages
+        wants_offline_delivery: wants_offline_delivery
             .unwrap_or(request.room.affiliations.wants_offline_delivery(request.sender)),
         ..request
             .room

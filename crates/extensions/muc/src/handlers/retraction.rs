@@ -14,7 +14,7 @@ use storage::LogId;
 
 use super::messages;
 use crate::{
-    administration::is_service, message_log::LoggedMessage, notification::occupant_id, permissions::Right,
+    administration::is_service, message_log::LoggedMessage, notification::occupant_id, permissions::Permission,
     room_request::RoomRequest,
 };
 
@@ -95,7 +95,11 @@ pub(crate) fn moderate(request: &mut RoomRequest<'_>, id: LogId, reason: Option<
 fn find(request: &RoomRequest<'_>, id: LogId) -> Option<Arc<LoggedMessage>> {
     let in_memory = request.room.messages.iter().find(|message| message.id == id);
     in_memory
-        .or(request.inputs.message.as_ref().filter(|message| message.id == id))
+        .or(request
+            .inputs
+            .target_message
+            .as_ref()
+            .filter(|message| message.id == id))
         .cloned()
 }
 
@@ -129,7 +133,7 @@ fn moderated_element(request: &RoomRequest<'_>) -> Result<Element, StanzaError> 
     if is_service(request.sender, &request.room.jid) {
         return Ok(moderated.attr("by", &request.room.jid));
     }
-    if !request.may(Right::ModerateMessages) {
+    if !request.may(Permission::ModerateMessages) {
         return Err(StanzaError::with_text(
             Condition::Forbidden,
             "only moderators may retract other users' messages",

@@ -17,7 +17,7 @@ use super::leave;
 use crate::{
     notification::{Cause, status},
     occupants::Occupant,
-    permissions::Right,
+    permissions::Permission,
     room_request::RoomRequest,
     settings::Settings,
     state::RoomState,
@@ -108,7 +108,7 @@ pub(super) fn acquire(request: &mut RoomRequest<'_>) -> Result<(), StanzaError> 
         ));
     }
     let is_full = request.room.occupants.len() >= capacity(request.room, &request.inputs.settings);
-    if !is_full || request.may(Right::JoinFullRoom) || !sender_occupants.is_empty() {
+    if !is_full || request.may(Permission::JoinFullRoom) || !sender_occupants.is_empty() {
         return Ok(());
     }
     let stranger = match request.inputs.stranger_slots.eviction_candidate.as_ref() {

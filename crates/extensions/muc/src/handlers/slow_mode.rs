@@ -6,7 +6,7 @@ use i18n::counted;
 use jiff::Timestamp;
 use protocol::{Condition, ErrorType, Jid, StanzaError, ns};
 
-use crate::{permissions::Right, room_request::RoomRequest};
+use crate::{permissions::Permission, room_request::RoomRequest};
 
 /// Time of the last accepted request for each user who is still in a cooldown, keyed by bare JID.
 #[derive(Debug, Clone, Default)]
@@ -28,7 +28,7 @@ impl Cooldowns {
 /// Checks that the sender may send another message now. Only messages with a body count.
 pub(super) fn check(request: &mut RoomRequest<'_>) -> Result<(), StanzaError> {
     let cooldown_secs = request.room.config.slow_mode_secs;
-    if cooldown_secs == 0 || request.may(Right::BypassSlowMode) || !request.stanza.has("body", ns::CLIENT) {
+    if cooldown_secs == 0 || request.may(Permission::BypassSlowMode) || !request.stanza.has("body", ns::CLIENT) {
         return Ok(());
     }
     let cooldowns = Arc::make_mut(&mut request.room.message_cooldowns);

@@ -3,7 +3,7 @@
 use protocol::{Condition, Element, MessageType, Stanza, StanzaError, ns, xep::stanza_id};
 
 use super::messages;
-use crate::{permissions::Right, room_request::RoomRequest};
+use crate::{permissions::Permission, room_request::RoomRequest};
 
 /// Maximum size of a subject change message, which the room keeps in memory.
 const MAX_MESSAGE_BYTES: usize = 16 * 1024;
@@ -11,7 +11,7 @@ const MAX_MESSAGE_BYTES: usize = 16 * 1024;
 /// Changes the subject by broadcasting the sender's message.
 pub(super) fn change(request: &mut RoomRequest<'_>) -> Result<(), StanzaError> {
     let occupant = request.occupant()?;
-    if !request.may(Right::ChangeSubject) {
+    if !request.may(Permission::ChangeSubject) {
         return Err(StanzaError::with_text(
             Condition::Forbidden,
             "you may not change the subject of this room",

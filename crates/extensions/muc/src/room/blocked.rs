@@ -23,7 +23,7 @@ impl Room {
     /// Does nothing while this node is still taking over the room from another node. The takeover calls this method
     /// when it completes.
     pub(super) async fn remove_blocked(&mut self) -> u64 {
-        if self.takeover.is_some() || self.room_number.is_none() {
+        if self.takeover.is_some() || self.room_id.is_none() {
             return 0;
         }
         let before = self.state.occupants.len();

@@ -21,7 +21,7 @@ use crate::{
     room_request::{Output, RequestInputs, RoomRequest},
     slow_readers,
     state::RoomState,
-    wire::{Content, Update},
+    wire::{Payload, Update},
 };
 
 impl Room {
@@ -35,19 +35,27 @@ impl Room {
         output: Output,
         request: Option<(u64, i64)>,
     ) -> Result<(), StanzaError> {
-        let number = self.room_number.ok_or_else(no_such_room)?;
+        let room_id = self.room_id.ok_or_else(no_such_room)?;
         let settings = self.shared.settings.load_full();
-        let stranger = persist::stranger_quota_key(&self.cx, &after, &output);
-        let saved = persist::save(&self.cx, number, (&self.state, &after), &output, &settings, stranger).await;
+        let stranger_domain = persist::stranger_origin(&self.cx, &after, &output);
+        let saved = persist::save(
+            &self.cx,
+            room_id,
+            (&self.state, &after),
+            &output,
+            &settings,
+            stranger_domain,
+        )
+        .await;
         saved.map_err(|error| self.storage_error(error))?;
         if let Some((archive, message)) = self.shared.archive.get().zip(output.message.as_ref()) {
-            archive.message_archived(&self.cx, number, message.stanza.size(), stranger.is_some());
+            archive.message_archived(&self.cx, room_id, message.stanza.size(), stranger_domain.is_some());
         }
 
         let before = std::mem::replace(&mut self.state, after);
         if output.destruction.is_some() {
-            self.room_number = None;
-            self.spawn_cleanup(number);
+            self.room_id = None;
+            self.spawn_cleanup(room_id);
         }
         (self.absent_queue).send(&self.cx, &self.shared.absent_budget, &self.state, &output.notifications);
         self.publish(
@@ -85,13 +93,13 @@ impl Room {
     }
 
     /// Deletes a destroyed room's messages in the background, since there may be millions.
-    fn spawn_cleanup(&mut self, number: RoomId) {
+    fn spawn_cleanup(&mut self, room_id: RoomId) {
         let storage = self.cx.storage().clone();
-        let visits_written = self.visits.end(&self.cx, number);
+        let visits_written = self.visits.end(&self.cx, room_id);
         self.cx.spawn(async move {
             // Queued entries for the visit log (joins and leaves) must be written while the room's row still exists.
             visits_written.await;
-            if let Err(error) = storage.rooms().clear(number).await {
+            if let Err(error) = storage.rooms().clear(room_id).await {
                 tracing::warn!(
                     target: "muc", %error,
                     "failed to delete messages of destroyed room; they will be cleaned up later"
@@ -123,7 +131,7 @@ impl Room {
             push_recent(&mut self.recent_request_ids, *request_id);
         }
         // A destroyed room's leave events were already written when it was destroyed.
-        if self.room_number.is_some() {
+        if self.room_id.is_some() {
             let visits = room_events::joins_and_leaves(&self.cx, before, &self.state);
             visits
                 .into_iter()
@@ -139,12 +147,12 @@ impl Room {
             fallback_node: acks.first().map_or_else(|| self.cx.node(), |(node, _)| *node),
         };
         let mut updates = fan_out.updates(notifications);
-        for (node, number) in acks.iter().copied() {
+        for (node, request_number) in acks.iter().copied() {
             let updates = updates.entry(node).or_insert_with(|| vec![Update::default()]);
             if let Some(last) = updates.last_mut() {
-                last.acked_up_to = Some(number);
+                last.acked_up_to = Some(request_number);
             }
-            self.last_requests.insert(node, number);
+            self.last_request_numbers.insert(node, request_number);
         }
         for (node, updates) in updates {
             self.send_updates(node, updates);
@@ -164,42 +172,45 @@ impl Room {
             self.missed_deliveries.add_unsent(node, deliveries.cloned());
         }
         for update in &mut updates {
-            update.delta.room = self.room_number.map(RoomId::get);
+            update.delta.room = self.room_id.map(RoomId::get);
         }
 
         let was_lagging = self.lagging_nodes.contains(&node);
         let mut updates = updates.into_iter();
-        if was_lagging || !updates.all(|update| self.send(node, Content::Update(update))) {
+        if was_lagging || !updates.all(|update| self.send(node, Payload::Update(update))) {
             // The node resends all unacked requests after it reports.
-            self.last_requests.remove(&node);
+            self.last_request_numbers.remove(&node);
             self.up_to_date_nodes.remove(&node);
             if !was_lagging {
                 self.lagging_nodes.push(node);
             }
         } else {
             // Register the node as known, with no requests handled yet.
-            self.last_requests.entry(node).or_insert(i64::MIN);
+            self.last_request_numbers.entry(node).or_insert(i64::MIN);
         }
     }
 
-    /// Sends `content` to the relay on `node`, which may be this node. Returns `false` if it could not be sent.
-    pub(super) fn send(&self, node: u64, content: Content) -> bool {
+    /// Sends `payload` to the relay on `node`, which may be this node. Returns `false` if it could not be sent.
+    pub(super) fn send(&self, node: u64, payload: Payload) -> bool {
         let jid = &self.state.jid;
         if node != self.cx.node() {
-            return self.shared.send(&self.cx, node, jid, content);
+            return self.shared.send(&self.cx, node, jid, payload);
         }
-        let event = RelayEvent::Packet { node: None, content };
+        let event = RelayEvent::Packet { node: None, payload };
         self.shared.relays.notify(&self.cx, jid, event)
     }
 
     /// Acks a request that had no effect.
-    pub(super) fn send_ack(&mut self, node: u64, number: i64) {
-        let acked_up_to = self.last_requests.get(&node).map_or(number, |last| number.max(*last));
+    pub(super) fn send_ack(&mut self, node: u64, request_number: i64) {
+        let acked_up_to = self
+            .last_request_numbers
+            .get(&node)
+            .map_or(request_number, |last| request_number.max(*last));
         let update = Update {
             acked_up_to: Some(acked_up_to),
             ..Update::default()
         };
-        self.last_requests.insert(node, acked_up_to);
+        self.last_request_numbers.insert(node, acked_up_to);
         self.send_updates(node, vec![update]);
     }
 
@@ -214,13 +225,13 @@ impl Room {
                 Liveness::Gone
             }
             true => Liveness::Present,
-            false => ghosts::classify_bounce(&self.shared.key, &self.state.jid, client, error),
+            false => ghosts::classify_bounce(&self.shared.hmac_key, &self.state.jid, client, error),
         };
         match liveness {
             Liveness::Present => {}
             Liveness::Gone => self.remove_sessions(std::slice::from_ref(client)).await,
             Liveness::Unknown => {
-                let probe = ghosts::probe(&self.shared.key, &self.state.jid, client);
+                let probe = ghosts::probe(&self.shared.hmac_key, &self.state.jid, client);
                 return self.respond(vec![Notification::directed(probe, vec![client.clone()])], request);
             }
         }
@@ -253,7 +264,7 @@ impl Room {
         if !is_abandoned {
             return;
         }
-        let Some(number) = self.room_number else { return };
+        let Some(room_id) = self.room_id else { return };
 
         let event = room_events::room_destroyed(&self.cx, &self.state.jid);
         match self
@@ -261,12 +272,12 @@ impl Room {
             .storage()
             .rooms()
             .with_events(event)
-            .destroy(number, false, None)
+            .destroy(room_id, false, None)
             .await
         {
             Ok(()) => {
-                self.room_number = None;
-                self.spawn_cleanup(number);
+                self.room_id = None;
+                self.spawn_cleanup(room_id);
             }
             // The deletion is retried the next time the room is loaded.
             Err(error) => tracing::warn!(target: "muc", %error, "failed to delete temporary room"),

@@ -57,7 +57,7 @@ impl Room {
     pub(super) fn restore_occupants(&mut self, records: &mut BTreeMap<u64, Record>) {
         let local_node = self.cx.node();
         let stored = mem::take(&mut self.stored_sessions);
-        self.durable_occupants = DurableOccupants::resume(&self.cx, self.room_number, &stored);
+        self.durable_occupants = DurableOccupants::resume(&self.cx, self.room_id, &stored);
         let is_visible =
             |session: &SessionRecord| Role::parse(&session.role).is_some_and(|role| self.state.is_visible(role));
         let visible = stored
@@ -92,7 +92,7 @@ impl Room {
             // of writing.
             let is_locked_out = password.is_some() && session.presence.id.as_deref() != password.as_deref();
             if !has_left && !is_locked_out && session.role != Role::None.as_str() {
-                add_session(&mut self.state, local_node, &session, &self.shared.key);
+                add_session(&mut self.state, local_node, &session, &self.shared.hmac_key);
             }
             unreported.push((session.jid.clone(), session));
         }
@@ -107,10 +107,10 @@ impl Room {
     /// Starts writing any changes to the durable occupants.
     pub(super) fn store_occupants(&mut self) {
         if self.takeover.is_none()
-            && let Some(number) = self.room_number
+            && let Some(room_id) = self.room_id
         {
             self.durable_occupants
-                .store(&self.cx, &self.shared.occupant_store, number, &self.state);
+                .store(&self.cx, &self.shared.occupant_store, room_id, &self.state);
         }
     }
 
@@ -139,7 +139,7 @@ impl Room {
     ///
     /// Call this before moving those nodes' occupants to other nodes, because the recipients of a broadcast are found
     /// by their node.
-    pub(super) fn take_missed(&mut self) -> Vec<Notification> {
+    pub(super) fn take_missed_deliveries(&mut self) -> Vec<Notification> {
         let MissedDeliveries { undelivered, unsent } = mem::take(&mut self.missed_deliveries);
         let notifications = undelivered.into_iter().chain(unsent).filter_map(|(node, delivery)| {
             let mut to = delivery.to;

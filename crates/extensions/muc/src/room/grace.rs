@@ -23,7 +23,7 @@ impl Room {
     /// A locked room gets no grace period. It has no history to preserve, and its creator must create it again to
     /// receive status 201, which prompts the client to configure it (XEP-0045 §10.1.1).
     pub(super) fn start_grace_period(&mut self) {
-        if self.room_number.is_some() && !self.state.config.is_persistent && !self.state.is_locked {
+        if self.room_id.is_some() && !self.state.config.is_persistent && !self.state.is_locked {
             self.grace_since = Some(Instant::now());
         }
     }

@@ -28,8 +28,8 @@ impl Room {
     /// Returns the inherited affiliations from the prefetched data, or `None` if they must be read from the database.
     /// The prefetched data covers only the host-wide groups, so it is not enough for a room with groups of its own.
     fn prefetched_members<'a>(&self, groups: &'a GroupAffiliations) -> Option<&'a [RoomAffiliation]> {
-        let number = self.room_number?;
-        if self.takeover.is_some() || groups.rooms.contains(&number) {
+        let room_id = self.room_id?;
+        if self.takeover.is_some() || groups.rooms.contains(&room_id) {
             return None;
         }
         let host = self.shared.room_host(&self.cx, &self.state.jid)?;
@@ -49,8 +49,8 @@ impl Room {
     }
 
     async fn try_refresh_groups(&mut self) -> Result<(), StanzaError> {
-        let Some(number) = self.room_number else { return Ok(()) };
-        let members = self.cx.storage().rooms().group_members(number).await;
+        let Some(room_id) = self.room_id else { return Ok(()) };
+        let members = self.cx.storage().rooms().group_members(room_id).await;
         let members = members.map_err(|error| self.cx.unavailable("reading a room's groups", &error))?;
         self.apply_groups(&members).await
     }

@@ -37,7 +37,7 @@ impl Room {
             before: self.state.messages.iter().next().map(|oldest| oldest.id),
             ..ArchiveFilter::default()
         };
-        let Some(number) = self.room_number else {
+        let Some(room_id) = self.room_id else {
             return Vec::new();
         };
         let has_gap = filter.after.is_some() && filter.after < filter.before;
@@ -45,7 +45,7 @@ impl Room {
             return Vec::new();
         }
 
-        let result = persist::newest_messages(self.cx.storage(), number, filter, MAX_RECENT_REQUESTS).await;
+        let result = persist::newest_messages(self.cx.storage(), room_id, filter, MAX_RECENT_REQUESTS).await;
         if !matches!(result, Ok((_, true))) {
             tracing::warn!(
                 target: "muc", room = %self.state.jid, error = result.as_ref().err().map(tracing::field::display),
@@ -57,12 +57,12 @@ impl Room {
 
     /// Refills the history cache from the database if it was trimmed.
     pub(super) async fn refill_history(&mut self) {
-        let Some(number) = self.room_number else { return };
+        let Some(room_id) = self.room_id else { return };
         if !self.state.messages.is_trimmed() {
             return;
         }
 
-        match persist::load_history(self.cx.storage(), number).await {
+        match persist::load_history(self.cx.storage(), room_id).await {
             Ok(history) => {
                 let mut messages = HistoryCache::default();
                 history.into_iter().for_each(|message| messages.push(message));

@@ -125,24 +125,24 @@ impl Room {
     /// Queues a message for commit and makes `after` the current state.
     pub(super) fn add_pending(
         &mut self,
-        number: RoomId,
+        room_id: RoomId,
         (after, output): (RoomState, Output),
         (stanza, sequence): (&Stanza, LogId),
         request: (u64, i64),
     ) -> Result<(), StanzaError> {
         let log = self.cx.storage().log();
-        let stranger = persist::stranger_quota_key(&self.cx, &after, &output);
+        let stranger_domain = persist::stranger_origin(&self.cx, &after, &output);
         let appended = persist::append(
             &self.cx,
-            number,
+            room_id,
             &after,
             &output,
             &self.shared.settings.load(),
-            stranger,
+            stranger_domain,
         );
         let appended = appended.map_err(|error| self.storage_error(error))?;
         let commit = appended.map_or(CommitState::Done(Ok(())), CommitState::Waiting);
-        let is_stranger = stranger.is_some();
+        let is_stranger = stranger_domain.is_some();
 
         self.state = after;
         self.pending.bytes += stanza.size();
@@ -205,15 +205,15 @@ impl Room {
         let Some(sequence) = messages.last().map(|last| last.sequence) else {
             return;
         };
-        let origins: Vec<_> = messages.iter().filter_map(|message| message.request_id).collect();
-        let requests: Vec<_> = messages.iter().map(|message| message.request).collect();
+        let request_ids: Vec<_> = messages.iter().filter_map(|message| message.request_id).collect();
+        let acks: Vec<_> = messages.iter().map(|message| message.request).collect();
         let mut notifications = Vec::new();
         let mut work_guards = Vec::new();
         for message in messages {
-            if let Some(((stored, is_stranger), number)) = message.log_entry.as_ref().zip(self.room_number)
+            if let Some(((stored, is_stranger), room_id)) = message.log_entry.as_ref().zip(self.room_id)
                 && let Some(archive) = self.shared.archive.get()
             {
-                archive.message_archived(&self.cx, number, stored.stanza.size(), *is_stranger);
+                archive.message_archived(&self.cx, room_id, stored.stanza.size(), *is_stranger);
             }
             (self.absent_queue).send(
                 &self.cx,
@@ -229,7 +229,7 @@ impl Room {
             notifications.extend(message.notifications);
             work_guards.push(message.work);
         }
-        self.publish(&self.state.clone(), sequence, notifications, &origins, &requests);
+        self.publish(&self.state.clone(), sequence, notifications, &request_ids, &acks);
     }
 
     /// Removes a message that could not be stored from the history cache, and bounces it.

@@ -45,7 +45,7 @@ impl Room {
         }
 
         let is_duplicate = self
-            .last_requests
+            .last_request_numbers
             .get(&node)
             .is_some_and(|last| request_id.number <= *last);
         let sender = match &stanza.from {
@@ -122,7 +122,7 @@ impl Room {
             bytes: stanza.size(),
         };
         if !is_service(&charged_jid, &room) {
-            shared.rates.sending_costs(&traffic).charge(&cx, &charged_jid)?;
+            shared.rate_limiters.sending_costs(&traffic).charge(&cx, &charged_jid)?;
         }
 
         let request = request?;
@@ -132,7 +132,7 @@ impl Room {
             self.flush_pending().await;
         }
         // Fail early to avoid wasted work. The tokens are charged only after the permission checks pass.
-        let costs = shared.rates.forwarding_costs(&traffic, &request);
+        let costs = shared.rate_limiters.forwarding_costs(&traffic, &request);
         costs.check(&cx, sender)?;
         // The sender may have been blocked while the stanza was queued.
         if matches!(request, Request::Presence(PresenceRequest::Join(_))) && cx.blocklist().blocks(sender) {
@@ -148,14 +148,14 @@ impl Room {
         let mut inputs = lookups::fetch_inputs(
             &self.cx,
             &self.shared,
-            (&self.state, self.room_number),
+            (&self.state, self.room_id),
             (sender, stanza),
             &request,
         )
         .await?;
         (inputs.node, inputs.request_id) = (node, Some(request_id));
 
-        match (&request, self.room_number) {
+        match (&request, self.room_id) {
             // This server rejects only private messages with these errors, so they can be passed on to the author. A
             // remote server might also use them for groupchat messages, so its errors are treated as ordinary bounces.
             (Request::Rejection(_), _) if cx.hosts().contains(sender.domain()) => {}
@@ -163,8 +163,8 @@ impl Room {
                 self.check_ghost(sender, stanza, (node, request_id.number)).await;
                 return Ok(());
             }
-            (Request::Iq(IqRequest::QueryArchive), Some(number)) => {
-                let query = lookups::query_archive(&self.cx, &self.shared, &self.state, number, stanza)?;
+            (Request::Iq(IqRequest::QueryArchive), Some(room_id)) => {
+                let query = lookups::query_archive(&self.cx, &self.shared, &self.state, room_id, stanza)?;
                 self.cx.spawn(query);
                 self.send_ack(node, request_id.number);
                 return Ok(());
@@ -216,12 +216,14 @@ impl Room {
         }
         costs.charge(&cx, sender)?;
         match (recipient(&output), traffic.class, stanza.kind) {
-            (Some(requester), TrafficClass::Response, _) => shared.rates.charge_response(&traffic, requester)?,
-            (Some(target), TrafficClass::Directed, Kind::Iq(_)) => shared.rates.count_query(sender, target),
+            (Some(requester), TrafficClass::Response, _) => {
+                shared.rate_limiters.charge_response(&traffic, requester)?
+            }
+            (Some(target), TrafficClass::Directed, Kind::Iq(_)) => shared.rate_limiters.count_query(sender, target),
             _ => {}
         }
 
-        let Some(number) = self.room_number else {
+        let Some(room_id) = self.room_id else {
             // The sender is unaware that the room no longer exists.
             self.respond(output.notifications, (node, request_id.number));
             return Ok(());
@@ -230,7 +232,7 @@ impl Room {
             && output.broadcast_request_id.is_some()
             && persist::is_only_message(&self.state, &after, &output)
         {
-            return self.add_pending(number, (after, output), (stanza, sequence), (node, request_id.number));
+            return self.add_pending(room_id, (after, output), (stanza, sequence), (node, request_id.number));
         }
 
         // `after` was cloned while messages were still pending, so remove any that fail to commit.
@@ -239,7 +241,7 @@ impl Room {
         }
         let _quota = match is_from_service {
             true => None,
-            false => list_quota::check(&self.cx, &shared, number, (&self.state, &after)).await?,
+            false => list_quota::check(&self.cx, &shared, room_id, (&self.state, &after)).await?,
         };
         let is_broadcast = output.broadcast_request_id.is_some();
         let is_stored = output.message.is_some();
@@ -266,7 +268,7 @@ impl Room {
     /// Makes a newly created room the current state. The affiliations inherited from host-wide administrator groups
     /// have not been loaded yet, so the groups are marked as stale.
     fn install(&mut self, new_room: NewRoom) {
-        (self.room_number, self.state) = (Some(new_room.number), new_room.state);
+        (self.room_id, self.state) = (Some(new_room.id), new_room.state);
         self.has_stale_groups = true;
         self.grace_since = None;
     }

@@ -57,21 +57,21 @@ impl ResyncHandler for RoomResync {
 
 impl Room {
     pub(super) async fn on_resync(&mut self, notice: Result<Arc<ResyncNotice>, RecvError>) {
-        let Some(number) = self.room_number else { return };
+        let Some(room_id) = self.room_id else { return };
         if notice
             .as_ref()
-            .is_ok_and(|notice| !notice.stale.includes(Invalidation::Room(number)))
+            .is_ok_and(|notice| !notice.stale.includes(Invalidation::Room(room_id)))
         {
             return;
         }
         self.flush_pending().await;
-        if let Err(error) = self.stop_if_stale(number).await {
+        if let Err(error) = self.stop_if_stale(room_id).await {
             tracing::warn!(target: "muc", room = %self.state.jid, %error, "failed to resync room; retrying");
-            self.cx.resync().request(Invalidation::Room(number));
+            self.cx.resync().request(Invalidation::Room(room_id));
         }
     }
 
-    async fn stop_if_stale(&mut self, number: RoomId) -> Result<(), StorageError> {
+    async fn stop_if_stale(&mut self, room_id: RoomId) -> Result<(), StorageError> {
         let storage = self.cx.storage().clone();
         let shared = Arc::clone(&self.shared);
         let Some(service) = shared.service_at(&self.cx, self.state.jid.domain()) else {
@@ -83,8 +83,8 @@ impl Room {
         self.resyncs = self.resyncs.resubscribe();
         let stored = persist::load_without_messages(&storage, service, &self.state.jid).await?;
 
-        if let Some(mut stored) = stored.filter(|room| room.number == number && room.destroyed.is_none()) {
-            let hats = storage.rooms().hats(number).await?;
+        if let Some(mut stored) = stored.filter(|room| room.id == room_id && room.destroyed.is_none()) {
+            let hats = storage.rooms().hats(room_id).await?;
             Arc::make_mut(&mut stored.state.config).hats = Hats::from_rows(hats);
             if matches_stored(&self.state, &stored.state) {
                 return Ok(());
@@ -92,7 +92,7 @@ impl Room {
             if stored.state.is_locked && !self.state.is_locked {
                 // The database has lost the room's initial configuration. Destroy the room, because it may have been
                 // private and must not reopen with the default settings.
-                storage.rooms().destroy(number, false, None).await?;
+                storage.rooms().destroy(room_id, false, None).await?;
             } else {
                 self.flush_occupants().await;
             }

@@ -29,7 +29,7 @@ use crate::{
     message_log::LoggedMessage,
     notification::{Notification, Recipients},
     record::{Record, keep_recent},
-    wire::{self, Content, Delivery, Report},
+    wire::{self, Delivery, Payload, Report},
 };
 
 /// State of a takeover in progress.
@@ -46,7 +46,7 @@ impl Room {
     pub(super) fn begin_takeover(&mut self) {
         let peers = self.cx.nodes();
         for node in &peers {
-            self.send(*node, Content::Claimed { is_retry: false });
+            self.send(*node, Payload::Claimed { is_retry: false });
         }
         self.takeover = Some(Takeover {
             pending_nodes: peers.into_iter().chain([self.cx.node()]).collect(),
@@ -62,7 +62,7 @@ impl Room {
         let pending = self.takeover.as_ref().map(|takeover| takeover.pending_nodes.clone());
         let overdue_nodes = pending.into_iter().flatten().chain(self.lagging_nodes.iter().copied());
         for node in overdue_nodes.filter(|node| nodes.contains(node)).collect::<Vec<_>>() {
-            self.send(node, Content::Claimed { is_retry: true });
+            self.send(node, Payload::Claimed { is_retry: true });
         }
         self.finish_takeover().await;
     }
@@ -95,7 +95,7 @@ impl Room {
         };
 
         self.refill_history().await;
-        let older = self
+        let older_messages = self
             .load_missed_messages(&Vec::from_iter(takeover.records.values()))
             .await;
         // Occupants of a room that is no longer in the database are skipped here and notified of their removal below.
@@ -103,18 +103,18 @@ impl Room {
             if !is_alive(node) || !self.matches_record(record) {
                 continue;
             }
-            add_occupants(&mut self.state, *node, record, &self.shared.key);
+            add_occupants(&mut self.state, *node, record, &self.shared.hmac_key);
             // Keep sequence numbers monotonic even if the previous owner's clock was ahead of this node's.
             self.cx.storage().log().observe(LogId::from_raw(record.last_sequence));
             self.recent_request_ids.extend(&record.recent_request_ids);
         }
         self.recent_request_ids
-            .extend(older.iter().filter_map(|message| message.request_id));
+            .extend(older_messages.iter().filter_map(|message| message.request_id));
         keep_recent(&mut self.recent_request_ids);
 
         self.restore_occupants(&mut takeover.records);
         for (node, record) in &takeover.records {
-            self.synchronize(*node, record, &older);
+            self.synchronize(*node, record, &older_messages);
         }
         self.start_grace_period();
         self.reassign_orphaned_sessions().await;
@@ -142,15 +142,15 @@ impl Room {
             return;
         }
         self.refill_history().await;
-        let older = self.load_missed_messages(&[&record]).await;
+        let older_messages = self.load_missed_messages(&[&record]).await;
         // If the room has no state for this node, the node was declared dead and has returned. Its occupants were
         // removed at that time, so add them back.
         if self.matches_record(&record)
-            && !self.last_requests.contains_key(&node)
+            && !self.last_request_numbers.contains_key(&node)
             && !self.lagging_nodes.contains(&node)
         {
             let before = self.state.clone();
-            add_occupants(&mut self.state, node, &record, &self.shared.key);
+            add_occupants(&mut self.state, node, &record, &self.shared.hmac_key);
             for session in record
                 .sessions
                 .keys()
@@ -161,26 +161,26 @@ impl Room {
             let notifications = announce_new_occupants(&before, &self.state);
             self.publish(&before, self.cx.storage().log().next_id(), notifications, &[], &[]);
         }
-        self.synchronize(node, &record, &older);
+        self.synchronize(node, &record, &older_messages);
     }
 
     /// Returns whether `record` belongs to this room rather than to a destroyed or lost room with the same name.
     fn matches_record(&self, record: &Record) -> bool {
-        self.room_number.is_some_and(|number| record.room == Some(number.get()))
+        self.room_id.is_some_and(|room_id| record.room == Some(room_id.get()))
     }
 
-    /// Sends a node a fresh record along with all the stanzas that its occupants have missed. `older` holds missed
-    /// messages that are no longer in the history cache.
-    fn synchronize(&mut self, node: u64, record: &Record, older: &[Arc<LoggedMessage>]) {
+    /// Sends a node a fresh record along with all the stanzas that its occupants have missed. `older_messages`
+    /// holds missed messages that are no longer in the history cache.
+    fn synchronize(&mut self, node: u64, record: &Record, older_messages: &[Arc<LoggedMessage>]) {
         self.lagging_nodes.retain(|lagging| *lagging != node);
         self.up_to_date_nodes.insert(node);
-        self.last_requests.entry(node).or_insert(i64::MIN);
+        self.last_request_numbers.entry(node).or_insert(i64::MIN);
         let has_sessions = self.state.occupants.sessions().any(|(_, session)| session.node == node);
         if record.sessions.is_empty() && !has_sessions {
             return;
         }
 
-        let notifications = catch_up_notifications(&self.state, node, record, older);
+        let notifications = catch_up_notifications(&self.state, node, record, older_messages);
         let deliveries = notifications
             .into_iter()
             .map(|Notification { stanza, to, initiator }| Delivery {
@@ -207,7 +207,7 @@ impl Room {
     pub(super) async fn on_nodes_changed(&mut self) {
         let nodes = self.cx.nodes();
         let local_node = self.cx.node();
-        self.last_requests
+        self.last_request_numbers
             .retain(|node, _| *node == local_node || nodes.contains(node));
         self.late_reports
             .retain(|node, _| *node == local_node || nodes.contains(node));
@@ -228,7 +228,7 @@ impl Room {
         let sessions = self.state.occupants.sessions();
         let orphaned = sessions.filter(|(_, session)| session.node != local_node && !nodes.contains(&session.node));
         let orphaned: Vec<Jid> = orphaned.map(|(_, session)| session.jid.clone()).collect();
-        let missed = self.take_missed();
+        let missed = self.take_missed_deliveries();
         let mut lost = Vec::new();
         for session in orphaned {
             if self.shared.is_gone(&self.cx, &session) && !self.durable_occupants.await_adoption(&session) {
@@ -271,7 +271,7 @@ impl Room {
     pub(super) fn move_session(&mut self, session: &Jid, node: u64) {
         if let Some(from) = self.state.occupants.session_node(session) {
             let session = session.clone();
-            self.send(node, Content::Moved { session, from });
+            self.send(node, Payload::Moved { session, from });
         }
         let before = self.state.clone();
         Arc::make_mut(&mut self.state.occupants).set_node(session, node);

@@ -23,7 +23,7 @@ async fn users_cannot_evade_compliance_archive() {
     says(&mut hag, "<body>before</body>").await;
     storage
         .hosts()
-        .start_compliance(host, 0, "We record.", false)
+        .enable_compliance_archive(host, 0, "We record.", false)
         .await
         .unwrap();
     router.replace_hosts(storage.hosts().list().await.unwrap());

@@ -29,7 +29,7 @@ pub(crate) async fn set_group_affiliation(server: &RoomHarness, group: &str, aff
     let group = storage.groups().get(host, group).await.expect("query succeeds");
     let room = room.expect("the room exists");
     let group = group.expect("the group exists");
-    let set = storage.rooms().set_group(room.id, group.number, affiliation).await;
+    let set = storage.rooms().set_group(room.id, group.id, affiliation).await;
     set.expect("query succeeds");
     refresh_groups(server).await;
 }
@@ -37,7 +37,7 @@ pub(crate) async fn set_group_affiliation(server: &RoomHarness, group: &str, aff
 /// Makes the server reload its groups, and waits for the rooms to apply the changes.
 pub(crate) async fn refresh_groups(server: &RoomHarness) {
     let router = &server.harness.router;
-    router.refresh_sharing().await.expect("query succeeds");
+    router.refresh_shared_groups().await.expect("query succeeds");
     router.settled().await;
 }
 
@@ -51,7 +51,7 @@ async fn administrator_group_owns_all_rooms_on_host() {
     let storage = router.storage();
     let host = router.hosts().id("localhost").expect("host exists");
     let stored = storage.groups().get(host, GROUP).await.expect("query succeeds");
-    let stored = stored.expect("the group exists").number;
+    let stored = stored.expect("the group exists").id;
     let set = storage.rooms().set_administrator_group(stored, true).await;
     set.expect("query succeeds");
     refresh_groups(&server).await;

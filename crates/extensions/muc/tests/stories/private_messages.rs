@@ -102,7 +102,7 @@ async fn room_can_restrict_private_messages() {
 
 #[tokio::test]
 async fn stranger_policy_rejection_is_bounced_to_sender() {
-    for policy in [StrangerPolicy::Hold, StrangerPolicy::Refuse] {
+    for policy in [StrangerPolicy::Hold, StrangerPolicy::Reject] {
         let (server, mut crone, mut wicca, mut hag) = coven().await;
         let mut tablet = server.occupant("hag66@localhost/tablet", THIRD).await;
         let router = &server.harness.router;

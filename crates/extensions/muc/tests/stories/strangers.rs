@@ -89,7 +89,7 @@ impl Scene {
             .senders
             .into_iter();
         senders
-            .filter(|it| !it.excesses.is_empty())
+            .filter(|it| !it.violations.is_empty())
             .map(|it| it.origin)
             .collect()
     }

@@ -45,10 +45,10 @@ pub(super) async fn load(ctx: &RequestContext<'_>) -> Result<Option<Element>, St
     Ok(xml.and_then(|xml| tree::parse(&xml, "").ok()))
 }
 
-async fn store(ctx: &RequestContext<'_>, storage: &Element) -> Result<(), StanzaError> {
+async fn store(ctx: &RequestContext<'_>, legacy_list: &Element) -> Result<(), StanzaError> {
     let account = ctx.account()?;
     let private = ctx.cx.storage().private_xml();
-    let xml = storage.to_xml();
+    let xml = legacy_list.to_xml();
     if xml.len() > MAX_BYTES {
         return Err(list_too_large());
     }
@@ -109,20 +109,20 @@ pub(super) async fn sync_to_legacy(ctx: &RequestContext<'_>, outcome: &mut Outco
         return store(ctx, &bookmarks::to_storage(&[], before.as_ref())).await;
     };
     let rooms: Vec<Bookmark> = rooms.into_iter().map(|(_, room)| room).collect();
-    let storage = bookmarks::to_storage(&rooms, before.as_ref());
-    if before.as_ref() != Some(&storage) {
-        store(ctx, &storage).await?;
-        outcome.notifications.push(notification(ctx, node, storage));
+    let legacy_list = bookmarks::to_storage(&rooms, before.as_ref());
+    if before.as_ref() != Some(&legacy_list) {
+        store(ctx, &legacy_list).await?;
+        outcome.notifications.push(notification(ctx, node, legacy_list));
     }
     Ok(())
 }
 
 /// Builds a notification for clients that only support the legacy node.
-fn notification(ctx: &RequestContext<'_>, mut node: PubsubNode, storage: Element) -> Notification {
+fn notification(ctx: &RequestContext<'_>, mut node: PubsubNode, legacy_list: Element) -> Notification {
     node.name = ns::LEGACY_BOOKMARKS.to_owned();
     Notification {
         node: Node::from_stored(ctx.sender_bare_jid(), node, &NodeRelation::default()),
-        event: publish_event(storage),
+        event: publish_event(legacy_list),
         audience: Audience::default().into(),
     }
 }
@@ -134,28 +134,28 @@ pub(crate) async fn last_item(cx: &Context, account: &Account) -> Option<Stanza>
         .private_xml()
         .get(account.id, "storage", ns::LEGACY_BOOKMARKS)
         .await;
-    let storage = tree::parse(&xml.ok()??, "").ok()?;
-    let event = publish_event(storage).to_element(ns::LEGACY_BOOKMARKS);
+    let legacy_list = tree::parse(&xml.ok()??, "").ok()?;
+    let event = publish_event(legacy_list).to_element(ns::LEGACY_BOOKMARKS);
     let message = Stanza::message(MessageType::Headline).from(account.jid.clone());
     Some(message.id(&random_id()).child(&event))
 }
 
 /// Builds a publish event for the legacy node.
-fn publish_event(storage: Element) -> Event {
+fn publish_event(legacy_list: Element) -> Event {
     Event::Published(Some(PublishedItem {
         id: ITEM_ID.to_owned(),
         publisher: None,
-        payload: Some(storage),
+        payload: Some(legacy_list),
     }))
 }
 
 /// Updates the XEP-0402 items to match a legacy bookmark list. Unchanged bookmarks trigger no notification, and
 /// extensions unknown to legacy clients are preserved.
-pub(super) async fn sync_to_pep(ctx: &RequestContext<'_>, storage: &Element) -> Result<Outcome, StanzaError> {
+pub(super) async fn sync_to_pep(ctx: &RequestContext<'_>, legacy_list: &Element) -> Result<Outcome, StanzaError> {
     let before = load_native(ctx).await?.map(|(_, rooms)| rooms).unwrap_or_default();
     let by_jid: HashMap<&Jid, &StoredBookmark> = before.iter().map(|item| (&item.1.jid, item)).collect();
     // Legacy clients often list a room twice. The last entry wins.
-    let mut new_rooms = bookmarks::from_storage(storage);
+    let mut new_rooms = bookmarks::from_storage(legacy_list);
     let mut jids = HashSet::new();
     new_rooms.reverse();
     new_rooms.retain(|room| jids.insert(room.jid.clone()));
@@ -181,7 +181,7 @@ pub(super) async fn sync_to_pep(ctx: &RequestContext<'_>, storage: &Element) -> 
     group_bookmarks::mark_user_managed(ctx, &removed_jids).await?;
     let outcome = apply_changes(ctx, &changed, &removed_ids).await?;
     match load_native(ctx).await? {
-        Some((node, _)) => Ok(outcome.with_notifications([notification(ctx, node, storage.clone())])),
+        Some((node, _)) => Ok(outcome.with_notifications([notification(ctx, node, legacy_list.clone())])),
         None => Ok(outcome),
     }
 }
@@ -224,20 +224,20 @@ pub(super) async fn handle_legacy(ctx: &RequestContext<'_>, request: NodeRequest
     let empty = || Element::new("storage", ns::LEGACY_BOOKMARKS);
     match request {
         NodeRequest::Items { node, .. } => {
-            let Some(storage) = load(ctx).await? else {
+            let Some(legacy_list) = load(ctx).await? else {
                 return Ok(empty_list(&node));
             };
-            let item = Element::new("item", ns::PUBSUB).attr("id", ITEM_ID).child(storage);
+            let item = Element::new("item", ns::PUBSUB).attr("id", ITEM_ID).child(legacy_list);
             let items = Element::new("items", ns::PUBSUB).attr("node", node).child(item);
             Ok(Element::new("pubsub", ns::PUBSUB).child(items).into())
         }
         NodeRequest::Publish { node, items, options } => {
             check_access(options.as_ref(), Problem::PreconditionNotMet)?;
             let payload = items.into_iter().find_map(|item| item.payload);
-            let storage = payload.filter(|payload| payload.is("storage", ns::LEGACY_BOOKMARKS));
-            let storage = storage.ok_or(Problem::InvalidPayload)?;
-            let outcome = sync_to_pep(ctx, &storage).await?;
-            store(ctx, &storage).await?;
+            let legacy_list = payload.filter(|payload| payload.is("storage", ns::LEGACY_BOOKMARKS));
+            let legacy_list = legacy_list.ok_or(Problem::InvalidPayload)?;
+            let outcome = sync_to_pep(ctx, &legacy_list).await?;
+            store(ctx, &legacy_list).await?;
             let item = Element::new("item", ns::PUBSUB).attr("id", ITEM_ID);
             let publish = Element::new("publish", ns::PUBSUB).attr("node", node).child(item);
             Ok(Outcome::from(Element::new("pubsub", ns::PUBSUB).child(publish))

@@ -261,9 +261,9 @@ fn room_jid(cx: &Context, room: &GroupRoom) -> Option<Jid> {
 /// first.
 async fn load_items(ctx: &RequestContext<'_>) -> Result<HashMap<String, (String, Bookmark)>, StanzaError> {
     if find(ctx, ns::BOOKMARKS).await?.is_none()
-        && let Some(storage) = bookmarks::load(ctx).await?
+        && let Some(legacy_list) = bookmarks::load(ctx).await?
     {
-        bookmarks::sync_to_pep(ctx, &storage).await?;
+        bookmarks::sync_to_pep(ctx, &legacy_list).await?;
     }
     let items = bookmarks::load_native(ctx)
         .await?

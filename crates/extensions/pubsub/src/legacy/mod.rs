@@ -138,8 +138,8 @@ async fn find(ctx: &RequestContext<'_>, name: &str) -> Result<Option<Node>, Stan
 }
 
 /// Updates the PEP node to match bookmarks that are about to be stored as private XML.
-pub(crate) async fn set_bookmarks(ctx: &RequestContext<'_>, storage: &Element) -> Result<Outcome, StanzaError> {
-    bookmarks::sync_to_pep(ctx, storage).await
+pub(crate) async fn set_bookmarks(ctx: &RequestContext<'_>, legacy_list: &Element) -> Result<Outcome, StanzaError> {
+    bookmarks::sync_to_pep(ctx, legacy_list).await
 }
 
 /// Prepares an account at login: caches its avatar hash and creates PEP nodes for data that exists only in legacy form,
@@ -172,9 +172,9 @@ pub(crate) async fn prepare(
     // Re-read the legacy data under the lock, since another of the account's clients may have just changed it.
     let _lock = engine.lock(&owner).await;
     if data.has_only_legacy_bookmarks
-        && let Some(storage) = bookmarks::load(&ctx).await?
+        && let Some(legacy_list) = bookmarks::load(&ctx).await?
     {
-        bookmarks::sync_to_pep(&ctx, &storage).await?;
+        bookmarks::sync_to_pep(&ctx, &legacy_list).await?;
     }
     if must_convert_card && let Some(card) = vcard::load(&ctx).await? {
         set_vcard(engine, &ctx, &card, false).await?;
@@ -186,7 +186,7 @@ pub(crate) async fn prepare(
 pub(crate) fn owner_actor(account: &Account) -> Actor {
     Actor {
         jid: account.jid.clone(),
-        is_account: true,
+        is_local_account: true,
         is_guest: false,
         is_owner: true,
     }

@@ -68,7 +68,7 @@ pub(super) async fn auto_create(
 
 /// Allows users to create nodes on their own account, and local users to create them on a service.
 fn check_may_create(ctx: &RequestContext<'_>) -> Result<(), StanzaError> {
-    match ctx.actor.is_owner || (ctx.owner.is_service() && ctx.actor.is_account) {
+    match ctx.actor.is_owner || (ctx.owner.is_service() && ctx.actor.is_local_account) {
         true => Ok(()),
         false => Err(ctx.deny(Condition::Forbidden)),
     }

@@ -262,7 +262,7 @@ async fn stranger_cannot_bypass_policy_by_subscribing_user() {
     let storage = router.storage();
     let host = router.hosts().id("localhost").expect("host should exist");
     let policies = storage.stranger_policies();
-    let set = policies.set_for_host(host, storage::StrangerPolicy::Refuse).await;
+    let set = policies.set_for_host(host, storage::StrangerPolicy::Reject).await;
     set.expect("failed to store policy");
     router.replace_hosts(storage.hosts().list().await.expect("failed to list hosts"));
     let mut romeo = world.harness.online(ROMEO).await;
@@ -293,8 +293,8 @@ async fn stranger_cannot_bypass_policy_by_subscribing_user() {
 
 #[tokio::test]
 async fn deferred_last_item_obeys_stranger_policy() {
-    use storage::StrangerPolicy::{Deliver, Refuse};
-    for (policy, first) in [(Deliver, "node='spam'"), (Refuse, "node='news'")] {
+    use storage::StrangerPolicy::{Deliver, Reject};
+    for (policy, first) in [(Deliver, "node='spam'"), (Reject, "node='news'")] {
         let bounds = router::Settings {
             inbox_stanzas: 100,
             ..router::Settings::default()

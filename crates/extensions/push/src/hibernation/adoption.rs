@@ -99,7 +99,7 @@ impl Hibernator {
             false => self.storage.cluster().nodes().await?,
         };
         for key in &keys {
-            let owner = registered_nodes.iter().find(|owner| owner.server_key == *key);
+            let owner = registered_nodes.iter().find(|owner| owner.node_key == *key);
             let is_own = key == self.records.node_key();
             if !is_own && owner.is_some_and(|owner| self.is_serving(owner)) {
                 continue;
@@ -134,7 +134,7 @@ impl Hibernator {
         );
         match is_member && !peers.is_standalone() {
             true => peers.nodes().contains(&node.id),
-            false => node.silent_millis < HEARTBEAT_TIMEOUT_MILLIS,
+            false => node.heartbeat_age_millis < HEARTBEAT_TIMEOUT_MILLIS,
         }
     }
 
@@ -234,7 +234,7 @@ impl Hibernator {
             feature.session_moved(&cx, &session).await;
         }
         let mut task = HibernationTask::new(router, &session, since, complete_until);
-        task.schedule_catch_up(record.is_last, progress);
+        task.schedule_catch_up(record.is_graceful_shutdown, progress);
         self.start_adopted(router, &session, task);
         Ok(())
     }
@@ -257,7 +257,7 @@ impl Hibernator {
                 if !state.is_hibernating() {
                     return;
                 }
-                state.leave_request = Some(done_tx);
+                state.handover_request = Some(done_tx);
             }
             session.inbox.notify();
             tokio::select! {

@@ -63,21 +63,21 @@ pub(crate) use task::HibernationTask;
 #[derive(Debug, Default)]
 struct Device {
     /// Stanzas that the client has not acked yet.
-    unconfirmed: UnackedStanzas,
+    unacked_stanzas: UnackedStanzas,
     hibernation: Mutex<HibernationState>,
 }
 
 impl DeviceState for Device {
     fn confirm(&self, delivery: &Delivery) {
-        self.unconfirmed.on_acked(delivery);
+        self.unacked_stanzas.on_acked(delivery);
     }
 
-    fn has_unconfirmed(&self) -> bool {
-        self.unconfirmed.has_unacked()
+    fn has_pending_push(&self) -> bool {
+        self.unacked_stanzas.has_unacked()
     }
 
     fn reconnected(&self) {
-        self.unconfirmed.on_reconnected();
+        self.unacked_stanzas.on_reconnected();
     }
 
     fn is_resumable(&self) -> bool {
@@ -92,7 +92,7 @@ impl DeviceState for Device {
         self.hibernation.lock().rooms.0.clone()
     }
 
-    fn is_shown_to(&self, sender: &Jid) -> bool {
+    fn is_jid_revealed_to(&self, sender: &Jid) -> bool {
         let state = self.hibernation.lock();
         state.rooms.viewers().any(|viewer| viewer.as_str() == sender.bare_str())
     }
@@ -102,8 +102,8 @@ impl DeviceState for Device {
     }
 }
 
-pub(crate) fn unconfirmed(session: &Session) -> &UnackedStanzas {
-    &session.device_state::<Device>().unconfirmed
+pub(crate) fn unacked_stanzas(session: &Session) -> &UnackedStanzas {
+    &session.device_state::<Device>().unacked_stanzas
 }
 
 fn hibernation_state(session: &Session) -> &Mutex<HibernationState> {
@@ -123,7 +123,7 @@ struct HibernationState {
     is_write_queued: bool,
     end_reason: EndReason,
     /// Set to request that the hibernating session leave this node. Dropping the sender signals that it has left.
-    leave_request: Option<oneshot::Sender<()>>,
+    handover_request: Option<oneshot::Sender<()>>,
 }
 
 /// The reason that a session ends on this node, which determines whether it lives on elsewhere.

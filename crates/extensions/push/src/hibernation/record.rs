@@ -70,7 +70,7 @@ pub(super) struct Record {
     pub(super) written_at: Timestamp,
     /// Whether this is the final record, written during a graceful shutdown. If not, stanzas in flight to the node may
     /// have been lost.
-    pub(super) is_last: bool,
+    pub(super) is_graceful_shutdown: bool,
     address: SocketAddr,
     is_encrypted: bool,
     client_id: Box<str>,
@@ -84,7 +84,7 @@ impl Record {
     pub(super) fn encode(session: &Session) -> Option<Vec<u8>> {
         let stream = hibernation_state(session).lock().stream.clone()?;
         let client = &session.client;
-        let is_last = hibernation_state(session).lock().end_reason == EndReason::OutlivesNode;
+        let is_graceful_shutdown = hibernation_state(session).lock().end_reason == EndReason::OutlivesNode;
         let entry = session.entry();
         let mut snapshot = session.snapshot();
         // Omit the list of entities that know the session's full JID. It is large, and is only used to decide which
@@ -97,7 +97,7 @@ impl Record {
             stream: *stream,
             rooms,
             written_at: SystemClock.now(),
-            is_last,
+            is_graceful_shutdown,
             address: session.address(),
             is_encrypted: client.is_encrypted,
             client_id: client.id.clone(),
@@ -224,11 +224,11 @@ impl Records {
     /// Saves or deletes the record of a session that is ending on this node. Returns `true` if the session lives on
     /// through its record, in which case its end must not be announced.
     pub(crate) fn end_or_keep_record(&self, router: &Arc<Router>, session: &Session) -> bool {
-        let ending = hibernation_state(session).lock().end_reason;
-        if ending == EndReason::AdoptedElsewhere {
+        let end_reason = hibernation_state(session).lock().end_reason;
+        if end_reason == EndReason::AdoptedElsewhere {
             return true;
         }
-        let survives = ending == EndReason::OutlivesNode && session.can_hibernate();
+        let survives = end_reason == EndReason::OutlivesNode && session.can_hibernate();
         match survives
             .then(|| record_key(session).zip(Record::encode(session)))
             .flatten()
@@ -258,7 +258,10 @@ impl Records {
         let record = record.await??;
         let Record { entry, stream, .. } = Record::decode(&record)?;
 
-        let unacked = stream.disconnection.iter().flat_map(|lost| &lost.unacked);
+        let unacked = stream
+            .disconnection
+            .iter()
+            .flat_map(|disconnection| &disconnection.unacked);
         // Sequence numbers wrap around (XEP-0198 §4).
         let received = unacked.filter(|(seq, _)| h.wrapping_sub(*seq) < u32::MAX / 2);
         let received: Vec<LogId> = received.map(|(_, id)| LogId::from_raw(*id)).collect();
@@ -268,7 +271,7 @@ impl Records {
         }
         Some(HibernatedStream {
             resource: entry.jid.resource()?.to_owned(),
-            handled: stream.disconnection.and_then(|lost| lost.handled),
+            handled: stream.disconnection.and_then(|disconnection| disconnection.handled),
         })
     }
 
@@ -363,7 +366,7 @@ impl Records {
                 let cx = router.context();
                 for session in saved {
                     for feature in router.features().iter() {
-                        feature.session_recorded(&cx, session).await;
+                        feature.session_persisted(&cx, session).await;
                     }
                 }
                 return;

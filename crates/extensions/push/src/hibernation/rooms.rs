@@ -391,7 +391,7 @@ impl RoomTracker {
 
     /// Returns whether to deliver a stanza that is not stored in the account's message log. Filters out duplicate room
     /// history and, if a push-enabled client has fallen behind, typing notifications and read markers from rooms.
-    pub(crate) fn is_wanted(&self, session: &Session, stanza: &Stanza) -> bool {
+    pub(crate) fn should_deliver(&self, session: &Session, stanza: &Stanza) -> bool {
         self.track_room_viewers(session, stanza);
         // Judge by the inbox rather than the connection state, because a phone's connection may be dead long before the
         // server notices.
@@ -556,14 +556,14 @@ mod tests {
     #[test]
     fn session_does_not_rejoin_after_rejection_or_room_loss() {
         let occupant: Jid = OCCUPANT.parse().unwrap();
-        for (event, must_leave) in [
+        for (event, must_hand_over) in [
             (RoomEvent::Rejected, false),
             (RoomEvent::Left, false),
             (RoomEvent::Created, true),
         ] {
             let mut rooms = joined_rooms();
             rooms.apply_event(&occupant, &RoomEvent::Dropped, true);
-            assert_eq!(rooms.apply_event(&occupant, &event, true).is_some(), must_leave);
+            assert_eq!(rooms.apply_event(&occupant, &event, true).is_some(), must_hand_over);
             assert_eq!(rooms.next_due(), None, "{event:?}");
         }
     }

@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use jiff::Timestamp;
 use protocol::{Condition, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StreamCondition, ns};
 use router::{
-    BoxFuture, Delivery, HibernatedSession, HibernationEvent, InboxEvent, LostStream, Router, Session, Step,
+    BoxFuture, Delivery, DisconnectedStream, HibernatedSession, HibernationEvent, InboxEvent, Router, Session, Step,
     needs_attention,
 };
 use storage::{Clock, SystemClock, WakeProgress};
@@ -60,7 +60,7 @@ impl Hibernator {
         &self,
         router: &Arc<Router>,
         session: &Arc<Session>,
-        stream: LostStream<'_>,
+        stream: DisconnectedStream<'_>,
     ) -> HibernationTask {
         let now = SystemClock.now();
         let mut task = HibernationTask::new(router, session, now, now);
@@ -159,16 +159,16 @@ impl HibernationTask {
 
     /// Waits for the next event and handles it. Not cancel-safe.
     async fn handle_next_event(&mut self) -> HibernationEvent {
-        let (must_leave, needs_rejoin, room_due) = {
+        let (must_hand_over, needs_rejoin, room_due) = {
             let state = hibernation_state(&self.session).lock();
             (
-                state.leave_request.is_some(),
+                state.handover_request.is_some(),
                 state.rooms.needs_rejoin(),
                 state.rooms.next_due(),
             )
         };
         // Rejoining rules out resumption, because the client would not expect the stanzas that a room sends on join.
-        if must_leave || self.has_stream && (needs_rejoin || self.backlog.is_none()) {
+        if must_hand_over || self.has_stream && (needs_rejoin || self.backlog.is_none()) {
             return HibernationEvent::Unresumable;
         }
 
@@ -190,7 +190,7 @@ impl HibernationTask {
         // Box the handlers to keep this future small, since the task is idle most of the time.
         match event {
             Some(InboxEvent::Stanzas) => Box::pin(self.process_batch(batch)).await,
-            Some(InboxEvent::Rows) => self.router.read_overflow(&self.session),
+            Some(InboxEvent::NeedsRefill) => self.router.read_overflow(&self.session),
             Some(InboxEvent::Close(reason)) => {
                 if reason.condition == StreamCondition::SystemShutdown
                     && Devices::from_router(&self.router).hibernator.is_stopping()
@@ -243,7 +243,7 @@ impl HibernationTask {
                 router.end(&session, VecDeque::new()).await;
             }
             let mut state = hibernation_state(&session).lock();
-            (state.stream, state.leave_request) = (None, None);
+            (state.stream, state.handover_request) = (None, None);
         })
         .await;
     }
@@ -372,7 +372,9 @@ impl HibernationTask {
         }
         let is_request = |stanza: &Stanza| matches!(stanza.kind, Kind::Iq(kind) if kind.is_request());
         let requests = others.into_iter().map(|delivery| *delivery.stanza).filter(is_request);
-        self.router.redirect_all(&self.session, requests.collect()).await;
+        self.router
+            .reroute_or_bounce_all(&self.session, requests.collect())
+            .await;
     }
 
     /// Replays this session's stored messages to the account's clients that do not use carbons (XEP-0280). Those
@@ -435,9 +437,9 @@ impl HibernatedSession for HibernationTask {
     }
 
     fn persist_across_shutdown(&self) {
-        let ending = &mut hibernation_state(&self.session).lock().end_reason;
-        if *ending == EndReason::Final {
-            *ending = EndReason::OutlivesNode;
+        let end_reason = &mut hibernation_state(&self.session).lock().end_reason;
+        if *end_reason == EndReason::Final {
+            *end_reason = EndReason::OutlivesNode;
         }
     }
 
@@ -445,7 +447,7 @@ impl HibernatedSession for HibernationTask {
         self.room_buffer.discard();
         self.session.inbox.set_hibernating(false);
         self.set_disconnection(None);
-        hibernation_state(&self.session).lock().leave_request = None;
+        hibernation_state(&self.session).lock().handover_request = None;
         self.into_backlog()
     }
 

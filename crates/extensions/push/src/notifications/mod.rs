@@ -1,7 +1,7 @@
 //! XEP-0357: Push Notifications. Stores clients' push registrations and notifies their push services.
 //!
 //! The `wake` module decides which devices to notify, and describes the triggering message in an `Alert`. Each device
-//! is represented by its registration, a `PushService`.
+//! is represented by its registration, a `PushRegistration`.
 
 mod notify;
 mod strangers;
@@ -17,7 +17,7 @@ use router::{
     Account, Alert, Context, Disco, Feature, IqPayload, IqResult, Ports, Request, Session, Step, To, Xep, async_trait,
     errors,
 };
-use storage::{PushDevice, PushService, PushServiceId, StorageError};
+use storage::{PushDevice, PushRegistration, PushRegistrationId, StorageError};
 
 use crate::{Devices, PushSettings, PushText};
 pub(crate) use strangers::STRANGER_NOTIFICATIONS;
@@ -34,7 +34,7 @@ const PLACEHOLDER: &str = "New message";
 /// The feature that handles `<enable/>` and `<disable/>` requests and sends push notifications.
 pub struct Notifications {
     settings: Box<dyn Fn() -> PushSettings + Send + Sync>,
-    tasks: Arc<Tasks<PushServiceId>>,
+    tasks: Arc<Tasks<PushRegistrationId>>,
     successes: Arc<notify::RecentSuccesses>,
     stranger_rates: StrangerRates,
 }
@@ -53,7 +53,7 @@ impl Notifications {
 
     /// Applies the rate limits on notifications triggered by strangers (non-contacts). Returns `false` if the alert
     /// must not wake the device.
-    fn admit(&self, cx: &Context, account: &Account, device: &PushService, alert: &Alert) -> bool {
+    fn admit(&self, cx: &Context, account: &Account, device: &PushRegistration, alert: &Alert) -> bool {
         if !alert.trust.is_stranger() {
             return true;
         }
@@ -146,7 +146,7 @@ impl Feature for Notifications {
 }
 
 impl router::Push for Notifications {
-    fn wake_devices(&self, cx: &Context, account: &Arc<Account>, devices: &[Arc<PushService>], alert: &Alert) {
+    fn wake_devices(&self, cx: &Context, account: &Arc<Account>, devices: &[Arc<PushRegistration>], alert: &Alert) {
         let summary = summary(alert, &(self.settings)());
         for device in devices {
             let trace = |step| {
@@ -185,17 +185,17 @@ fn is_valid_push_service(cx: &Context, jid: &Jid) -> bool {
 }
 
 async fn apply_request(request: &Request, account: &Account, parsed: &PushRequest) -> Result<(), StorageError> {
-    let services = request.cx.storage().push_services();
+    let services = request.cx.storage().push_registrations();
     match parsed {
         PushRequest::Enable { service, node, options } => {
-            let device = request.sender.as_ref().map(|session| PushDevice {
+            let device = request.sender_session.as_ref().map(|session| PushDevice {
                 resource: session.resource(),
                 client: &session.client.id,
             });
             let options = options.as_ref().map(|form| form.to_element().to_xml());
             let options = options.as_ref().map(String::as_bytes);
             // An API client acting on the account's behalf has no login.
-            let session = request.sender.as_ref().filter(|session| !session.jid.is_bare());
+            let session = request.sender_session.as_ref().filter(|session| !session.jid.is_bare());
             let login = session.map(|session| storage::LoginVersions {
                 credentials: session.credentials_version(),
                 revocations: session.client.revocations_version,

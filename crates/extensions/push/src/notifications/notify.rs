@@ -7,7 +7,7 @@ use protocol::{
     Condition, ErrorType, IqType, Jid, Stanza, StanzaError, ns, stream::tree, xep::push_notifications::Summary,
 };
 use router::{Account, Context, RequestError, Step, Trace, WorkGuard};
-use storage::{PushService, PushServiceId};
+use storage::{PushRegistration, PushRegistrationId};
 use tokio::time::{Instant, timeout};
 
 use super::{is_valid_push_service, tasks::Tasks};
@@ -25,20 +25,20 @@ const SUCCESS_WRITE_PERIOD: Duration = Duration::from_mins(10);
 /// Throttles database writes for successful notifications. Holds the start of the current period and the registrations
 /// for which a success has been written since then.
 #[derive(Default)]
-pub(super) struct RecentSuccesses(Mutex<Option<(Instant, HashSet<PushServiceId>)>>);
+pub(super) struct RecentSuccesses(Mutex<Option<(Instant, HashSet<PushRegistrationId>)>>);
 
 /// Sends the notifications for one device's push registration.
 #[derive(Clone)]
 pub(super) struct Notifier {
     pub(super) cx: Context,
     pub(super) account: Arc<Account>,
-    pub(super) device: Arc<PushService>,
+    pub(super) device: Arc<PushRegistration>,
     pub(super) successes: Arc<RecentSuccesses>,
 }
 
 impl Notifier {
     /// Sends a notification with the summary `first`, followed by any that are queued in `tasks` in the meantime.
-    pub(super) async fn run(self, tasks: Arc<Tasks<PushServiceId>>, first: Summary) {
+    pub(super) async fn run(self, tasks: Arc<Tasks<PushRegistrationId>>, first: Summary) {
         let account = self.account.id;
         let id = self.device.id;
         let mut next = Some(first);
@@ -74,7 +74,7 @@ impl Notifier {
     }
 
     /// Returns the registration's current state, or `None` if it has been removed.
-    fn registration(&self) -> Option<Arc<PushService>> {
+    fn registration(&self) -> Option<Arc<PushRegistration>> {
         let registrations = self.account.loaded_profile()?.push_registrations();
         registrations.iter().find(|device| device.id == self.device.id).cloned()
     }
@@ -121,7 +121,7 @@ impl Notifier {
         };
         base::metrics::PUSH_NOTIFICATIONS.with(label).increment();
 
-        let services = cx.storage().push_services();
+        let services = cx.storage().push_registrations();
         let write_result = match &result {
             Ok(()) if self.registration().is_none_or(|device| !device.is_failing) => {
                 if !successes.add(device.id) {
@@ -156,7 +156,7 @@ impl Notifier {
 
 impl RecentSuccesses {
     /// Records a success. Returns `false` if the registration already has one in the current period.
-    fn add(&self, id: PushServiceId) -> bool {
+    fn add(&self, id: PushRegistrationId) -> bool {
         let mut period = self.0.lock();
         period.take_if(|(start, _)| start.elapsed() >= SUCCESS_WRITE_PERIOD);
         period

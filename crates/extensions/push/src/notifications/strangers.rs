@@ -5,7 +5,7 @@ use std::hash::{BuildHasher, RandomState};
 
 use base::limits::{Bound, KeyedRate, Limit, Rate, Unit};
 use router::Trust;
-use storage::{AccountId, PushService};
+use storage::{AccountId, PushRegistration};
 use tokio::time::Instant;
 
 // The arguments of `Rate::per` are a count, a period in seconds, and the burst size.
@@ -58,7 +58,7 @@ impl StrangerRates {
     pub(super) fn try_spend(
         &self,
         account: AccountId,
-        device: &PushService,
+        device: &PushRegistration,
         trust: Trust,
         is_new_account: bool,
         origin: &str,

@@ -27,7 +27,7 @@ use router::{
     Account, Accounts, Alert, ClusterState, Core, Router, Session, SessionTable, Tracer, TrustPolicy, is_history,
     needs_attention,
 };
-use storage::{PushService, Storage};
+use storage::{PushRegistration, Storage};
 
 use crate::hibernation::is_author_of;
 
@@ -96,7 +96,7 @@ impl Waker {
     }
 
     /// Passes an alert for `devices` to the push feature. Every wake-up goes through this function.
-    fn wake(&self, router: &Arc<Router>, account: &Arc<Account>, devices: &[Arc<PushService>], alert: &Alert) {
+    fn wake(&self, router: &Arc<Router>, account: &Arc<Account>, devices: &[Arc<PushRegistration>], alert: &Alert) {
         // The user may have blocked the sender while the stanza was awaiting its ack.
         let is_blocked = |from: &Jid| {
             account

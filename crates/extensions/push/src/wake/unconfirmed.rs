@@ -17,7 +17,7 @@ use storage::LogId;
 use tokio::time::Instant;
 
 use super::{Alert, Waker};
-use crate::{Devices, hibernation::unconfirmed};
+use crate::{Devices, hibernation::unacked_stanzas};
 
 /// Time allowed for a connected client to ack a stanza. Needed because a phone may suspend the app yet keep its socket
 /// open.
@@ -76,11 +76,11 @@ impl Waker {
 
         // Add the entry first, because the ack may arrive before `enqueue` returns.
         let id = delivery.sent_id;
-        unconfirmed(session).add(id, alert);
-        enqueue(delivery).inspect_err(|_| unconfirmed(session).remove(id))?;
-        if !session.stats.is_connected() || unconfirmed(session).is_overdue() {
+        unacked_stanzas(session).add(id, alert);
+        enqueue(delivery).inspect_err(|_| unacked_stanzas(session).remove(id))?;
+        if !session.stats.is_connected() || unacked_stanzas(session).is_overdue() {
             self.wake_for_unacked(router, session);
-        } else if unconfirmed(session).start_timer() {
+        } else if unacked_stanzas(session).start_timer() {
             tokio::spawn(wait_for_acks(Arc::downgrade(router), Arc::downgrade(session)));
         }
         Ok(())
@@ -88,16 +88,16 @@ impl Waker {
 
     /// Wakes the session's device for its unacked stanzas, and for every new one until the client sends an ack to this
     /// node.
-    pub(crate) fn give_up_on_acks(&self, router: &Arc<Router>, session: &Session) {
+    pub(crate) fn mark_acks_overdue(&self, router: &Arc<Router>, session: &Session) {
         if session.has_push() {
-            unconfirmed(session).0.lock().get_or_insert_default().is_overdue = true;
+            unacked_stanzas(session).0.lock().get_or_insert_default().is_overdue = true;
         }
         self.wake_for_unacked(router, session);
     }
 
     /// Wakes the session's device for all of its unacked stanzas.
     pub(crate) fn wake_for_unacked(&self, router: &Arc<Router>, session: &Session) {
-        for entry in unconfirmed(session).update(|state| std::mem::take(&mut state.entries)) {
+        for entry in unacked_stanzas(session).update(|state| std::mem::take(&mut state.entries)) {
             self.wake(router, &session.account, &session.push_devices(), &entry.alert);
         }
     }
@@ -108,13 +108,13 @@ impl Waker {
 async fn wait_for_acks(router: Weak<Router>, session: Weak<Session>) {
     let next_deadline = || {
         let session = session.upgrade()?;
-        unconfirmed(&session).next_deadline()
+        unacked_stanzas(&session).next_deadline()
     };
     while let Some(deadline) = next_deadline() {
         if deadline > Instant::now() {
             tokio::time::sleep_until(deadline).await;
         } else if let (Some(router), Some(session)) = (router.upgrade(), session.upgrade()) {
-            Devices::from_router(&router).waker.give_up_on_acks(&router, &session);
+            Devices::from_router(&router).waker.mark_acks_overdue(&router, &session);
         } else {
             return;
         }

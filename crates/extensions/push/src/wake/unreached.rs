@@ -7,7 +7,7 @@ use protocol::{Jid, Stanza, xep::carbons::Carbon};
 use router::{
     Account, DeliveryObserver, Flow, Router, SessionEntry, Step, Verdict, read_stored, should_copy, should_store,
 };
-use storage::{LogDirection, LogId, PushService};
+use storage::{LogDirection, LogId, PushRegistration};
 
 use super::{Alert, Waker};
 use crate::Devices;
@@ -15,7 +15,7 @@ use crate::Devices;
 /// Observes a message's delivery and wakes the devices whose sessions it did not reach.
 struct WakeObserver {
     /// The devices that the message has not reached so far.
-    devices: Vec<Arc<PushService>>,
+    devices: Vec<Arc<PushRegistration>>,
     alert: Alert,
 }
 
@@ -91,7 +91,7 @@ impl Waker {
             let Some(account) = self.accounts.get_cached(entry.jid.bare_str()) else {
                 continue;
             };
-            let log_ids = account.rows_sent_to(entry.node);
+            let log_ids = account.messages_in_flight_to(entry.node);
             if !log_ids.is_empty() && account.has_push(entry.jid.resource().unwrap_or_default()) {
                 let router = router.clone();
                 let session = entry.jid.clone();

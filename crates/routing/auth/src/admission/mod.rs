@@ -100,12 +100,12 @@ pub struct AllowedNetworks {
 }
 
 /// Runs `work`, charging its database queries, key derivations and backend requests to the quota for `address`.
-pub fn on_behalf_of<F: Future>(address: IpAddr, work: F) -> impl Future<Output = F::Output> {
+pub fn charge_to_ip<F: Future>(address: IpAddr, work: F) -> impl Future<Output = F::Output> {
     base::limits::with_client(client_network(address), work)
 }
 
 impl Authenticator {
-    /// Starts admission. Call this before looking up the credential, and wrap that lookup in [`on_behalf_of`].
+    /// Starts admission. Call this before looking up the credential, and wrap that lookup in [`charge_to_ip`].
     ///
     /// # Errors
     /// Returns [`Denial::Network`], [`Denial::Blocked`] or [`Denial::Busy`].

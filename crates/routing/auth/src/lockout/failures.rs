@@ -58,7 +58,7 @@ pub enum Outcome {
 pub struct SourceFailures {
     accounts: Vec<AccountFailures>,
     /// Number of entries evicted from `accounts`.
-    others: u32,
+    evicted_count: u32,
     /// Accounts that do not count toward the per-IP threshold. Per-account limits still apply to them.
     excused: Vec<AccountFailures>,
 }
@@ -73,7 +73,7 @@ struct AccountFailures {
     /// Number of distinct guesses.
     guesses: u32,
     /// Hashes of the most recent distinct guesses, newest first.
-    last: [u32; LAST_GUESSES],
+    recent_guesses: [u32; MAX_RECENT_GUESSES],
 }
 
 /// Maximum number of accounts tracked per source. When the list is full, the account with the fewest guesses is
@@ -83,7 +83,7 @@ const MAX_ACCOUNTS: usize = 32;
 /// user in eight has a stale password.
 const MAX_EXCUSED_ACCOUNTS: usize = 250;
 /// Number of guesses kept per account for deduplication, enough for a few devices with stale passwords.
-const LAST_GUESSES: usize = 4;
+const MAX_RECENT_GUESSES: usize = 4;
 
 impl SourceFailures {
     /// Applies a login's outcome to the counts.
@@ -111,13 +111,13 @@ impl SourceFailures {
             return;
         }
 
-        let mut last = [0; LAST_GUESSES];
-        last[0] = guess;
+        let mut recent_guesses = [0; MAX_RECENT_GUESSES];
+        recent_guesses[0] = guess;
         let new = AccountFailures {
             target: login.target,
             account,
             guesses: 1,
-            last,
+            recent_guesses,
         };
         if self.excused.len() < MAX_EXCUSED_ACCOUNTS.min(max_excused as usize) {
             self.excused.push(new);
@@ -138,14 +138,14 @@ impl SourceFailures {
             .min_by_key(|(_, failures)| failures.guesses);
         if let Some((index, _)) = fewest_guesses {
             self.accounts.remove(index);
-            self.others = self.others.saturating_add(1);
+            self.evicted_count = self.evicted_count.saturating_add(1);
         }
     }
 
     /// Returns `true` if no failures are recorded.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.accounts.is_empty() && self.excused.is_empty() && self.others == 0
+        self.accounts.is_empty() && self.excused.is_empty() && self.evicted_count == 0
     }
 
     /// Returns the total number of guesses across all tracked accounts.
@@ -161,7 +161,7 @@ impl SourceFailures {
     #[must_use]
     pub fn account_count(&self) -> u32 {
         let tracked = u32::try_from(self.accounts.len()).unwrap_or(u32::MAX);
-        self.others.saturating_add(tracked)
+        self.evicted_count.saturating_add(tracked)
     }
 
     /// Returns the number of distinct guesses for the account whose name hashes to `target`.
@@ -179,11 +179,11 @@ impl SourceFailures {
 
 impl AccountFailures {
     fn record_guess(&mut self, guess: u32) {
-        if self.last.contains(&guess) {
+        if self.recent_guesses.contains(&guess) {
             return;
         }
         self.guesses = self.guesses.saturating_add(1);
-        self.last.rotate_right(1);
-        self.last[0] = guess;
+        self.recent_guesses.rotate_right(1);
+        self.recent_guesses[0] = guess;
     }
 }

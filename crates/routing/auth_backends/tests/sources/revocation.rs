@@ -29,7 +29,7 @@ async fn check_password_reset(detect_change: impl AsyncFn(&World)) {
     let mut thief = login.unwrap().bind("desk").await.unwrap();
     let web_client = open_web_client(&world).await;
     let ann = world.account("ann").await.id;
-    let push = world.storage.push_services();
+    let push = world.storage.push_registrations();
     push.enable(ann, "push.example", "node", &PushDevice::default(), None)
         .await
         .unwrap();

@@ -170,7 +170,11 @@ impl Negotiation {
             let router = self.server.router.clone();
             let session = bound.session.clone();
             tokio::spawn(async move {
-                if let Err(error) = router.hibernation().assign_push(&router, &session, Some(&former)).await {
+                if let Err(error) = router
+                    .hibernation()
+                    .assign_push_registrations(&router, &session, Some(&former))
+                    .await
+                {
                     tracing::warn!(target: "c2s", %error, "failed to move push registration to new session");
                 }
             });

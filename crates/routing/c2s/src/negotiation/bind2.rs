@@ -41,8 +41,8 @@ impl Negotiation {
         let mut bound = BoundStream::new(&self.server, session);
         let mut reply = Element::new("bound", ns::BIND2);
         if let Some(enable) = request.find("enable", ns::STREAM_MANAGEMENT) {
-            let (management, enabled) = StreamManagement::enable(&self.server, &bound.session, enable);
-            bound.management = Some(management);
+            let (stream_management, enabled) = StreamManagement::enable(&self.server, &bound.session, enable);
+            bound.stream_management = Some(stream_management);
             reply = reply.child(enabled);
         }
         if let Some(inactive) = request.find("inactive", ns::CLIENT_STATE) {

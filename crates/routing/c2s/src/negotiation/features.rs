@@ -27,7 +27,7 @@ impl Negotiation {
         let mut features = self.features_after_authentication();
         features.retain(|feature| match feature.ns.as_str() {
             ns::BIND | ns::SESSION => false,
-            ns::STREAM_MANAGEMENT => bound.management.is_none(),
+            ns::STREAM_MANAGEMENT => bound.stream_management.is_none(),
             _ => true,
         });
         self.write_with_limits(features);

@@ -18,7 +18,7 @@ impl Negotiation {
         let from = header.from.as_deref().and_then(|from| from.parse::<Jid>().ok());
         self.check_header(&header, from.as_ref())?;
         self.write_header(from.as_ref());
-        self.server.router.membership().check_not_cut_off()?;
+        self.server.router.membership().check_accepting_clients()?;
         self.check_network()?;
         self.check_encryption()?;
         self.write_features();

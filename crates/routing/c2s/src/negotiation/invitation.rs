@@ -2,7 +2,7 @@
 //!
 //! A client that presents an invitation token may register an account even when open registration is disabled.
 
-use auth::{InvitationToken, LoginKind, admission::on_behalf_of};
+use auth::{InvitationToken, LoginKind, admission::charge_to_ip};
 use protocol::{Condition, StanzaError};
 use storage::{Invitation, InvitationPurpose, with_login_timeout};
 
@@ -34,7 +34,7 @@ impl Negotiation {
             Some(token) => {
                 let hash = token.hash();
                 let invitations = self.server.router.storage().invitations().clone();
-                let found = with_login_timeout(on_behalf_of(self.peer.address.ip(), invitations.find(&hash))).await;
+                let found = with_login_timeout(charge_to_ip(self.peer.address.ip(), invitations.find(&hash))).await;
                 found.map_err(|error| unavailable(&error))?.map(|found| (hash, found))
             }
             None => None,

@@ -30,9 +30,9 @@ impl ConnectedStream {
     async fn handle_stanza(&mut self, mut stanza: Stanza) -> Result<(), StreamError> {
         let seq = self
             .bound
-            .management
+            .stream_management
             .as_mut()
-            .map(|management| management.outbox.count_received());
+            .map(|stream_management| stream_management.outbox.count_received());
         let session = &self.bound.session;
         if let Some(from) = &stanza.from
             && *from != session.jid
@@ -64,8 +64,8 @@ impl ConnectedStream {
     }
 
     fn handle_malformed(&mut self, malformed: MalformedStanza) {
-        let management = self.bound.management.as_mut();
-        let seq = management.map(|management| management.outbox.count_received());
+        let stream_management = self.bound.stream_management.as_mut();
+        let seq = stream_management.map(|stream_management| stream_management.outbox.count_received());
         let MalformedStanza { mut stanza, error } = malformed;
         stanza.from = Some(self.bound.session.jid.clone());
         self.server.router.tracer().trace_malformed(&stanza, &error);
@@ -88,7 +88,7 @@ impl ConnectedStream {
                 for delivery in self.bound.client_state.handle_indication(element) {
                     self.write(delivery);
                 }
-                self.bound.record_state();
+                self.bound.update_session_stats();
                 Ok(())
             }
             ns::SASL | ns::SASL2 | ns::TLS => {
@@ -109,16 +109,16 @@ impl ConnectedStream {
             server,
             ..
         } = self;
-        match (element.name.as_str(), &mut bound.management) {
-            ("enable", management @ None) => {
+        match (element.name.as_str(), &mut bound.stream_management) {
+            ("enable", stream_management @ None) => {
                 let (enabled, reply) = StreamManagement::enable(server, &bound.session, element);
-                *management = Some(enabled);
-                bound.record_state();
+                *stream_management = Some(enabled);
+                bound.update_session_stats();
                 connection.write_element(&reply);
             }
-            ("r", Some(management)) => management.send_ack(&bound.session, &mut **connection),
-            ("a", Some(management)) => {
-                let acknowledged = management.outbox.receive_ack(element)?;
+            ("r", Some(stream_management)) => stream_management.send_ack(&bound.session, &mut **connection),
+            ("a", Some(stream_management)) => {
+                let acknowledged = stream_management.outbox.receive_ack(element)?;
                 let acknowledged = acknowledged.inspect(|delivery| {
                     bound.session.confirm(delivery);
                     server
@@ -127,7 +127,10 @@ impl ConnectedStream {
                         .trace_delivery(&bound.session, delivery, router::Step::Acknowledged);
                 });
                 let log_ids = acknowledged.filter_map(|delivery| delivery.log_id).collect();
-                bound.session.stats.set_unacked(management.outbox.unacked().len());
+                bound
+                    .session
+                    .stats
+                    .set_unacked(stream_management.outbox.unacked().len());
                 server.acknowledge(&bound.session, log_ids);
             }
             _ => connection.write_element(&failed(Condition::UnexpectedRequest)),

@@ -46,8 +46,8 @@ impl ConnectedStream {
     pub(super) fn deliver(&mut self) -> Result<Option<Disconnect>, StreamError> {
         self.responses
             .record_taken(self.bound.outgoing.iter().map(|delivery| delivery.stanza.size()));
-        let management = self.bound.management.as_ref();
-        if let Some(resume_request) = management.and_then(StreamManagement::take_resume_request) {
+        let stream_management = self.bound.stream_management.as_ref();
+        if let Some(resume_request) = stream_management.and_then(StreamManagement::take_resume_request) {
             self.bound.buffer_outgoing(self.settings.max_held_presences);
             return Ok(Some(Disconnect::ResumeRequested(resume_request)));
         }
@@ -57,10 +57,10 @@ impl ConnectedStream {
         self.bound
             .outgoing
             .retain(|due| !server.discard_if_blocked(session, due));
-        self.bound.hold_back(self.settings.max_held_presences);
+        self.bound.hold_if_inactive(self.settings.max_held_presences);
         // Some stanzas trigger a push notification unless the client acks them promptly. In that case, request an ack
         // now even if a request is outstanding, because an earlier `<r/>` does not cover the new stanzas.
-        let is_urgent = !self.bound.outgoing.is_empty() && self.bound.session.has_unconfirmed();
+        let is_urgent = !self.bound.outgoing.is_empty() && self.bound.session.has_pending_push();
         self.write_outgoing();
         self.send_late_ack();
         let needs_ack_request = |outbox: &Outbox<Delivery>| {
@@ -132,9 +132,9 @@ impl ConnectedStream {
     /// Sends a follow-up `<a/>` if the reply to the client's last `<r/>` could not cover all of its stanzas. A stanza
     /// is not acked while its database commit or its error reply is still outstanding.
     fn send_late_ack(&mut self) {
-        if let Some(management) = &mut self.bound.management {
+        if let Some(stream_management) = &mut self.bound.stream_management {
             let acks = &self.bound.session.pending_acks;
-            management
+            stream_management
                 .outbox
                 .send_late_ack(&mut *self.connection, |received| acks.count_for_ack(received));
         }

@@ -19,13 +19,13 @@ pub(super) struct PostponedFrames {
     frames: VecDeque<Result<Frame, StreamError>>,
     bytes: usize,
     /// Whether a buffered frame ends the stream, in which case no ack can follow.
-    has_end: bool,
+    contains_stream_end: bool,
 }
 
 impl PostponedFrames {
     pub(super) fn push(&mut self, frame: Result<Frame, StreamError>) {
         self.bytes += size(&frame);
-        self.has_end |= matches!(frame, Ok(Frame::Open(_) | Frame::Close) | Err(_));
+        self.contains_stream_end |= matches!(frame, Ok(Frame::Open(_) | Frame::Close) | Err(_));
         self.frames.push_back(frame);
     }
 
@@ -42,8 +42,8 @@ impl PostponedFrames {
         self.bytes >= MAX_POSTPONED_BYTES
     }
 
-    pub(super) fn has_end(&self) -> bool {
-        self.has_end
+    pub(super) fn contains_stream_end(&self) -> bool {
+        self.contains_stream_end
     }
 }
 
@@ -97,8 +97,8 @@ mod tests {
     fn detects_end_of_stream() {
         let mut postponed = PostponedFrames::default();
         postponed.push(stanza(1));
-        assert!(!postponed.has_end());
+        assert!(!postponed.contains_stream_end());
         postponed.push(Ok(Frame::Close));
-        assert!(postponed.has_end());
+        assert!(postponed.contains_stream_end());
     }
 }

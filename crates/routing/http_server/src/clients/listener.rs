@@ -100,21 +100,21 @@ impl Socket {
 struct Server {
     tls: Option<TlsServer>,
     router: Router,
-    pages: ClientHttpState,
+    state: ClientHttpState,
     stop: CancellationToken,
 }
 
 /// Serves clients until `stop` is canceled, then waits for in-flight requests to finish.
 #[crate::boxed]
-pub async fn serve_clients(listener: ClientListener, pages: ClientHttpState, stop: CancellationToken) {
+pub async fn serve_clients(listener: ClientListener, state: ClientHttpState, stop: CancellationToken) {
     let socket = match listener.tls {
         Some(_) => listener.listener,
         None => listener.listener.with_rejection_message(rejection_response),
     };
     let server = Server {
         tls: listener.tls,
-        router: pages.clone().router(),
-        pages,
+        router: state.clone().router(),
+        state,
         stop: stop.clone(),
     };
     let connections = TaskTracker::new();
@@ -158,7 +158,7 @@ impl Server {
 
     async fn serve_http(self, io: Io, peer: SocketAddr, parts: UpgradeParts) {
         let Self {
-            router, pages, stop, ..
+            router, state, stop, ..
         } = self;
         let is_tls = parts.tls.is_some();
         let meter = Arc::new(ReadMeter::default());
@@ -171,7 +171,7 @@ impl Server {
         });
 
         let router = TowerToHyperService::new(router);
-        let settings = Arc::clone(&pages.settings);
+        let settings = Arc::clone(&state.settings);
         let service = service_fn(move |mut request: Request<Incoming>| {
             let client = find_client(peer, is_tls, request.headers(), &settings.load().proxies);
             let response = client.map(|client| {
@@ -205,7 +205,7 @@ impl Server {
             connection.as_mut().graceful_shutdown();
             let stopped = async {
                 stop.cancelled().await;
-                let wait = Duration::from_secs(pages.settings.load().bosh.max_wait_secs);
+                let wait = Duration::from_secs(state.settings.load().bosh.max_wait_secs);
                 sleep(wait + LAST_RESPONSE_TIMEOUT).await;
             };
             tokio::select! {

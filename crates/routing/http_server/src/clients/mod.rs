@@ -111,27 +111,27 @@ impl ClientHttpState {
 }
 
 async fn host_meta_xml(
-    State(pages): State<ClientHttpState>,
+    State(state): State<ClientHttpState>,
     Extension(client): Extension<HttpClient>,
     uri: Uri,
     headers: HeaderMap,
 ) -> Response {
-    match pages.host_meta(client, &uri, &headers) {
+    match state.host_meta(client, &uri, &headers) {
         Ok(meta) => document("application/xrd+xml", meta.to_xml()),
         Err(error) => error.into_response(),
     }
 }
 
 async fn host_meta_json(
-    State(pages): State<ClientHttpState>,
+    State(state): State<ClientHttpState>,
     Extension(client): Extension<HttpClient>,
     uri: Uri,
     headers: HeaderMap,
 ) -> Response {
-    match pages.host_meta(client, &uri, &headers) {
+    match state.host_meta(client, &uri, &headers) {
         Ok(meta) => {
-            let settings = pages.settings.load();
-            let json = meta.to_json(&settings.public_addresses, pages.direct_tls);
+            let settings = state.settings.load();
+            let json = meta.to_json(&settings.public_addresses, state.direct_tls);
             document("application/json", json.to_string())
         }
         Err(error) => error.into_response(),

@@ -33,7 +33,7 @@ const BUFFER_BYTES: usize = 4096;
 
 /// Upgrades the request to a WebSocket and hands it to the c2s server, which treats it like any other stream.
 pub(super) async fn connect(
-    State(pages): State<ClientHttpState>,
+    State(state): State<ClientHttpState>,
     Extension(client): Extension<HttpClient>,
     Extension(socket): Extension<Arc<Socket>>,
     headers: HeaderMap,
@@ -42,7 +42,7 @@ pub(super) async fn connect(
     let Ok(upgrade) = upgrade else {
         return upgrade_required();
     };
-    if !pages.is_origin_allowed(&headers) {
+    if !state.is_origin_allowed(&headers) {
         return origins::forbidden();
     }
     let upgrade = upgrade.protocols([SUBPROTOCOL]);
@@ -76,12 +76,12 @@ pub(super) async fn connect(
         },
         page_origin: origins::same_origin(&headers),
     };
-    let message_bytes = max_message_bytes(&pages.clients.settings().limits);
+    let message_bytes = max_message_bytes(&state.clients.settings().limits);
     let serve = move |websocket: WebSocket| async move {
         let transport = WebSocketTransport::new(websocket, Arc::clone(&socket.meter));
         let connection = MessageConnection::new(transport, Limits::before_authentication());
         let permit = Some(Arc::new(permit));
-        pages.clients.serve_connection(Box::new(connection), peer, permit);
+        state.clients.serve_connection(Box::new(connection), peer, permit);
     };
     upgrade
         .max_message_size(message_bytes)

@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use transport::client_network;
 use uploads::StoredFile;
 
-use super::{FilePages, header_str, media_type, range::RequestedRange, unavailable};
+use super::{FileHttpState, header_str, media_type, range::RequestedRange, unavailable};
 
 /// Upper bound for `max-age` (one year).
 const MAX_CACHE_SECS: u64 = 31_536_000;
@@ -29,13 +29,13 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Handles `GET` and `HEAD`.
 pub(super) async fn handle_download(
-    State(pages): State<FilePages>,
+    State(state): State<FileHttpState>,
     Path((id, name)): Path<(String, String)>,
     ConnectInfo(client): ConnectInfo<IpAddr>,
     method: Method,
     headers: HeaderMap,
 ) -> Response {
-    let file = match pages.files.find(&id).await {
+    let file = match state.files.find(&id).await {
         Ok(file) => file.filter(|file| file.name == name),
         Err(error) => {
             tracing::error!(target: "files", %error, "failed to look up file");
@@ -49,7 +49,7 @@ pub(super) async fn handle_download(
     let etag = format!("\"{}\"", file.id);
     let cache = format!(
         "public, max-age={}, immutable",
-        pages.files.seconds_left(&file).min(MAX_CACHE_SECS)
+        state.files.seconds_left(&file).min(MAX_CACHE_SECS)
     );
     let caching = [(ETAG, etag.clone()), (CACHE_CONTROL, cache)];
     if is_cached(header_str(&headers, &IF_NONE_MATCH), &etag) {
@@ -78,11 +78,11 @@ pub(super) async fn handle_download(
     let content = if method == Method::HEAD {
         Body::empty()
     } else {
-        let Ok(permit) = timeout(WAIT_TIMEOUT, pages.downloads.acquire(client_network(client), 1)).await else {
+        let Ok(permit) = timeout(WAIT_TIMEOUT, state.downloads.acquire(client_network(client), 1)).await else {
             let text = "Too many concurrent downloads from your IP address. Try again later.\n";
             return (StatusCode::TOO_MANY_REQUESTS, [(RETRY_AFTER, "30")], text).into_response();
         };
-        match pages.files.read(&file, bytes).await {
+        match state.files.read(&file, bytes).await {
             Ok(content) => with_permit(Body::from_stream(content), permit),
             Err(error) => {
                 tracing::error!(target: "files", %error, "failed to read file");

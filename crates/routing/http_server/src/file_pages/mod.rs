@@ -30,10 +30,10 @@ use uploads::{Files, UploadError, UploadRequest};
 
 /// State shared by the handlers.
 #[derive(Clone)]
-struct FilePages {
+struct FileHttpState {
     files: Files,
     /// Uploads in progress.
-    uploads: TaskTracker,
+    upload_tasks: TaskTracker,
     /// Download permits by client IP address.
     downloads: Budget<IpAddr>,
 }
@@ -70,12 +70,12 @@ const HEADERS: [(HeaderName, &str); 4] = [
 
 /// Builds the file router for all virtual hosts.
 ///
-/// Each upload runs as a task in `uploads`, so that partial data is cleaned up even if the client disconnects. Wait for
-/// those tasks before closing the database.
-pub fn file_routes(files: Files, uploads: &TaskTracker) -> Router {
-    let pages = FilePages {
+/// Each upload runs as a task in `upload_tasks`, so that partial data is cleaned up even if the client disconnects.
+/// Wait for those tasks before closing the database.
+pub fn file_routes(files: Files, upload_tasks: &TaskTracker) -> Router {
+    let state = FileHttpState {
         files,
-        uploads: uploads.clone(),
+        upload_tasks: upload_tasks.clone(),
         downloads: Budget::new(&DOWNLOADS, UNLIMITED, MAX_DOWNLOADS_PER_IP),
     };
     let path = format!("{}/{{id}}/{{name}}", uploads::PATH);
@@ -85,7 +85,7 @@ pub fn file_routes(files: Files, uploads: &TaskTracker) -> Router {
             get(download::handle_download).put(handle_upload).options(preflight),
         )
         .route_layer(map_response(add_headers))
-        .with_state(pages)
+        .with_state(state)
 }
 
 async fn add_headers(mut response: Response) -> Response {
@@ -110,12 +110,12 @@ async fn preflight() -> Response {
 }
 
 async fn handle_upload(
-    State(pages): State<FilePages>,
+    State(state): State<FileHttpState>,
     Path((id, name)): Path<(String, String)>,
     RawQuery(query): RawQuery,
     request: Request,
 ) -> Response {
-    let uploads = pages.uploads.clone();
+    let upload_tasks = state.upload_tasks.clone();
     let upload = async move {
         let headers = request.headers();
         let bytes = content_length(headers);
@@ -127,12 +127,12 @@ async fn handle_upload(
             bytes,
             media_type: &media_type,
         };
-        pages
+        state
             .files
             .receive(upload, request.into_body().into_data_stream())
             .await
     };
-    match uploads.spawn(upload).await {
+    match upload_tasks.spawn(upload).await {
         Ok(Ok(())) => StatusCode::CREATED.into_response(),
         Ok(Err(error)) => error_response(&error),
         Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),

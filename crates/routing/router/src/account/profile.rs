@@ -7,7 +7,7 @@ use std::{
 
 use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use protocol::Jid;
-use storage::{ArchivePreferences, PushService, RosterItem, Storage, StorageError, StrangerPolicy, Subscription};
+use storage::{ArchivePreferences, PushRegistration, RosterItem, Storage, StorageError, StrangerPolicy, Subscription};
 
 use super::Account;
 
@@ -18,7 +18,7 @@ pub struct Profile {
     pub(super) blocked: ArcSwap<BlockedJids>,
     pub(super) archive: ArcSwapOption<ArchivePreferences>,
     pub(super) stranger_policy: ArcSwapOption<StrangerPolicy>,
-    pub(super) push: ArcSwap<Vec<Arc<PushService>>>,
+    pub(super) push: ArcSwap<Vec<Arc<PushRegistration>>>,
 }
 
 /// An account's roster, including pending subscription requests from JIDs that the user has not added.
@@ -104,14 +104,14 @@ impl Profile {
     }
 
     /// Replaces the push registrations and returns whether they changed.
-    pub(crate) fn set_push_registrations(&self, registrations: Vec<PushService>) -> bool {
+    pub(crate) fn set_push_registrations(&self, registrations: Vec<PushRegistration>) -> bool {
         let updated = Arc::new(registrations.into_iter().map(Arc::new).collect());
         self.push.swap(Arc::clone(&updated)) != updated
     }
 
     /// Returns the push registrations of the account's devices (XEP-0357).
     #[must_use]
-    pub fn push_registrations(&self) -> Guard<Arc<Vec<Arc<PushService>>>> {
+    pub fn push_registrations(&self) -> Guard<Arc<Vec<Arc<PushRegistration>>>> {
         self.push.load()
     }
 
@@ -142,8 +142,8 @@ impl Profile {
 impl Contacts {
     /// Returns the roster item for a bare JID.
     #[must_use]
-    pub fn get(&self, bare: &str) -> Option<&Arc<RosterItem>> {
-        self.items.get(bare)
+    pub fn get(&self, bare_jid: &str) -> Option<&Arc<RosterItem>> {
+        self.items.get(bare_jid)
     }
 
     /// Returns the roster version. It may lag behind the database but is never ahead of it, so a client that later
@@ -164,15 +164,15 @@ impl Contacts {
         self.items.iter()
     }
 
-    /// Returns whether `bare` is subscribed to the account's presence.
-    pub(crate) fn has_subscription_from(&self, bare: &str) -> bool {
-        self.get(bare)
+    /// Returns whether `bare_jid` is subscribed to the account's presence.
+    pub(crate) fn has_subscription_from(&self, bare_jid: &str) -> bool {
+        self.get(bare_jid)
             .is_some_and(|item| matches!(item.subscription, Subscription::From | Subscription::Both))
     }
 
-    /// Returns whether the account is subscribed to the presence of `bare`.
-    pub fn has_subscription_to(&self, bare: &str) -> bool {
-        self.get(bare)
+    /// Returns whether the account is subscribed to the presence of `bare_jid`.
+    pub fn has_subscription_to(&self, bare_jid: &str) -> bool {
+        self.get(bare_jid)
             .is_some_and(|item| matches!(item.subscription, Subscription::To | Subscription::Both))
     }
 }

@@ -12,7 +12,7 @@ use std::{
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use protocol::{Child, Jid, Stanza, ns, xep::stanza_id::StanzaId};
-use storage::PushService;
+use storage::PushRegistration;
 
 use crate::{Account, Session, recent_recipients::RecentRecipients};
 
@@ -70,7 +70,7 @@ impl Account {
     }
 
     /// Returns the push registrations whose resource satisfies the predicate.
-    pub fn push_devices(&self, predicate: impl Fn(&str) -> bool) -> Vec<Arc<PushService>> {
+    pub fn push_devices(&self, predicate: impl Fn(&str) -> bool) -> Vec<Arc<PushRegistration>> {
         let Some(profile) = self.loaded_profile() else {
             return Vec::new();
         };
@@ -89,7 +89,7 @@ impl Session {
     }
 
     /// Returns the push registrations of the session's device.
-    pub fn push_devices(&self) -> Vec<Arc<PushService>> {
+    pub fn push_devices(&self) -> Vec<Arc<PushRegistration>> {
         self.account.push_devices(|resource| resource == self.resource())
     }
 }

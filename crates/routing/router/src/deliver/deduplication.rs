@@ -1,7 +1,7 @@
 //! Deduplicates the storage of messages that arrive once per device.
 //!
 //! A room sends a private message to every client that shares a nickname, and gateways do the same. Only the first copy
-//! is stored as a row in the recipient's message log. The later copies, or *repeats*, reuse that row and its stanza ID
+//! is stored as a row in the recipient's message log. The later copies, or duplicates, reuse that row and its stanza ID
 //! (XEP-0313 §6.1.1).
 //!
 //! Node-local state suffices, because the copies arrive consecutively on one node: a local room sends them from a
@@ -31,7 +31,7 @@ const MAX_AGE: Duration = Duration::from_secs(60);
 
 /// Recent messages for which more copies may arrive.
 #[derive(Default)]
-pub(crate) struct RepeatTracker {
+pub(crate) struct DuplicateTracker {
     hasher: RandomState,
     /// Recent and older messages, keyed by fingerprint. When the first table fills up, it replaces the second.
     tables: Mutex<[HashMap<u64, FirstCopy>; 2]>,
@@ -48,20 +48,20 @@ struct FirstCopy {
 
 /// An additional copy of a stored message.
 #[derive(Clone, Copy)]
-pub(super) struct Repeat {
+pub(super) struct Duplicate {
     pub(super) row: LogId,
     /// Whether the addressee already received the first copy.
     pub(super) is_delivered: bool,
 }
 
-impl RepeatTracker {
+impl DuplicateTracker {
     /// Returns a hash shared by all copies of a message, or `None` if the message cannot be one of several copies.
     ///
     /// A message that comes directly from a local client is never a copy. Unless a room relayed it, a message also
     /// needs an `id` attribute for its copies to be recognized.
     pub(super) fn fingerprint(&self, flow: &Flow<'_>, to: &Jid) -> Option<u64> {
         let message = &flow.stanza;
-        let is_relayed = (flow.sender.is_none() || flow.is_multicast_copy) && flow.hops == 0 && !to.is_bare();
+        let is_relayed = (flow.sender_session.is_none() || flow.is_multicast_copy) && flow.hops == 0 && !to.is_bare();
         if !is_relayed || !(message.id.is_some() || is_relayed_by_room(message)) || !should_store(message) {
             return None;
         }
@@ -76,7 +76,7 @@ impl RepeatTracker {
     }
 
     /// Records an additional copy of a known message. Returns `None` if the message is not such a copy.
-    pub(super) fn add_copy(&self, fingerprint: u64, to: &Jid, now: Timestamp) -> Option<Repeat> {
+    pub(super) fn add_copy(&self, fingerprint: u64, to: &Jid, now: Timestamp) -> Option<Duplicate> {
         let to = self.hasher.hash_one(to.as_str());
         let mut tables = self.tables.lock();
         let first = tables.iter_mut().find_map(|table| table.get_mut(&fingerprint))?;
@@ -85,7 +85,7 @@ impl RepeatTracker {
             return None;
         }
         first.addressees.push(to);
-        Some(Repeat {
+        Some(Duplicate {
             row: first.row,
             is_delivered: first.delivered_to.contains(&to),
         })

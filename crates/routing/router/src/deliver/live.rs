@@ -97,7 +97,7 @@ impl MessageDelivery {
                     .append(router, account, row, &flow.stanza, is_archived, commit)
             })?;
             message_store::add_stanza_id(account, &mut flow.stanza, row);
-            self.repeats.add_first(flow, row, recipients.jids());
+            self.duplicates.add_first(flow, row, recipients.jids());
             self.tracer
                 .trace_flow(flow, if is_archived { Step::Archived } else { Step::Stored });
         } else {
@@ -142,8 +142,8 @@ impl MessageDelivery {
 
     /// Handles a message that arrives once per device, such as a private message from a room (see `deduplication`). If
     /// an earlier copy is already stored, delivers this one to the addressed session only, reusing the same row.
-    /// Returns `false` if the message is not such a repeat.
-    pub(super) fn deliver_repeat(
+    /// Returns `false` if the message is not such a duplicate.
+    pub(super) fn deliver_duplicate(
         &self,
         router: &Arc<Router>,
         flow: &mut Flow<'_>,
@@ -151,18 +151,18 @@ impl MessageDelivery {
         to: &Jid,
     ) -> bool {
         let now = || self.storage.log().next_id().timestamp();
-        let repeat = (flow.fingerprint).and_then(|fingerprint| self.repeats.add_copy(fingerprint, to, now()));
-        let Some(repeat) = repeat else { return false };
+        let duplicate = (flow.fingerprint).and_then(|fingerprint| self.duplicates.add_copy(fingerprint, to, now()));
+        let Some(duplicate) = duplicate else { return false };
         let _guard = self.cluster_state.routing_guard(to.bare_str());
         let Route::Sessions(mut recipients) = self.find_route(flow, to) else {
             return true;
         };
-        if repeat.is_delivered || recipients.jids().all(|jid| jid != to) {
+        if duplicate.is_delivered || recipients.jids().all(|jid| jid != to) {
             return true;
         }
 
         recipients.carbons = CarbonRecipients::default();
-        let row = repeat.row;
+        let row = duplicate.row;
         let sessions = recipients.generations();
         account.in_flight().add_holders(row, &sessions, &recipients.nodes());
         message_store::add_stanza_id(account, &mut flow.stanza, row);
@@ -206,7 +206,7 @@ impl MessageDelivery {
                 .admission
                 .mark_stranger(session, self.tracer.with_trace(session, id.delivery(stanza), trace));
             let queued = router.enqueue_with_hooks(session, delivery, |delivery| session.inbox.push(delivery));
-            queued.inspect(|()| flow.note_reached(&session.jid))
+            queued.inspect(|()| flow.record_reached(&session.jid))
         };
 
         if !recipients.carbons.local.is_empty() {
@@ -252,17 +252,19 @@ impl MessageDelivery {
     ) -> Acceptance {
         let mut accepted = Acceptance::default();
         // The latest offline message that this node stored for the account. The peer must deliver that one first.
-        let preceding_row = account.last_waiting();
+        let preceding_log_id = account.last_offline_id();
         for node in recipients.nodes() {
             let to = entries_on_node(&recipients.remote, node);
             let carbons = entries_on_node(&recipients.carbons.remote, node);
             if self
                 .forwarder
-                .send_to_node(flow, log_id, preceding_row, node, to, carbons)
+                .send_to_node(flow, log_id, preceding_log_id, node, to, carbons)
             {
                 accepted.by_recipient |= !to.is_empty();
                 accepted.by_carbon |= !carbons.is_empty();
-                to.iter().chain(carbons).for_each(|entry| flow.note_reached(&entry.jid));
+                to.iter()
+                    .chain(carbons)
+                    .for_each(|entry| flow.record_reached(&entry.jid));
             } else if let Some(id) = log_id {
                 // Generation 0 means that the row was forwarded normally, rather than as part of a session transfer.
                 account.in_flight().release_remote(id, node, 0);

@@ -140,7 +140,7 @@ impl Recipients {
         {
             return;
         }
-        let sender = flow.sender.map(|sender| &sender.jid);
+        let sender = flow.sender_session.map(|sender| &sender.jid);
         let carbons = CarbonRecipients::select(sessions, entries, |jid, _| {
             let is_local_recipient = self.local.iter().any(|session| session.jid == *jid);
             is_local_recipient || sender == Some(jid) || self.remote.iter().any(|entry| entry.jid == *jid)

@@ -23,7 +23,7 @@ const MAX_TRACKED_SENDERS: usize = 256;
 /// Fill level, in 32nds, above which stored messages from strangers spill to the log.
 const STRANGER_SPILL_LEVEL: u64 = 12;
 /// Maximum number of rows tracked as coming from strangers. The storage quota is usually lower.
-const MAX_STRANGER_ROWS: usize = 4096;
+const MAX_STRANGER_MESSAGES: usize = 4096;
 
 /// The fill limits for a class of senders, in 32nds of the inbox.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,7 +56,7 @@ impl Inbox {
 
     /// Returns whether `row` is a queued message from a stranger.
     pub(crate) fn is_from_stranger(&self, row: LogId) -> bool {
-        self.state.lock().stranger_rows.contains(&row)
+        self.state.lock().stranger_message_ids.contains(&row)
     }
 
     /// Charges a stanza of size `bytes` to the sender identified by the hash `sender`. The error indicates which limit
@@ -106,12 +106,12 @@ impl State {
     }
 
     /// Records the message's row if it comes from a stranger.
-    pub(super) fn note_stranger(&mut self, message: &Delivery) {
+    pub(super) fn track_if_from_stranger(&mut self, message: &Delivery) {
         if message.is_from_stranger {
-            self.stranger_rows.extend(message.log_id);
+            self.stranger_message_ids.extend(message.log_id);
         }
-        if self.stranger_rows.len() > MAX_STRANGER_ROWS {
-            self.stranger_rows.pop_first();
+        if self.stranger_message_ids.len() > MAX_STRANGER_MESSAGES {
+            self.stranger_message_ids.pop_first();
         }
     }
 

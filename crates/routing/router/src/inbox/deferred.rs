@@ -12,7 +12,7 @@ use super::Delivery;
 
 /// Maximum number of row references queued for a session before it is closed. Each takes about 100 bytes, far less than
 /// a stanza.
-pub(crate) const MAX_ROWS: usize = 100_000;
+pub(crate) const MAX_SPILLED_MESSAGES: usize = 100_000;
 
 /// A queued stanza, either in memory or as a reference to the message log.
 #[derive(Debug)]
@@ -20,7 +20,7 @@ pub enum InboxEntry {
     /// A stanza held in memory.
     Stanza(Delivery),
     /// The ID of a row that must be read from the account's message log.
-    Row(LogId),
+    Spilled(LogId),
 }
 
 impl InboxEntry {
@@ -29,7 +29,7 @@ impl InboxEntry {
     pub fn log_id(&self) -> Option<LogId> {
         match self {
             Self::Stanza(delivery) => delivery.log_id,
-            Self::Row(row) => Some(*row),
+            Self::Spilled(row) => Some(*row),
         }
     }
 
@@ -37,13 +37,13 @@ impl InboxEntry {
     fn size(&self) -> usize {
         match self {
             Self::Stanza(delivery) => delivery.stanza.size(),
-            Self::Row(_) => 0,
+            Self::Spilled(_) => 0,
         }
     }
 }
 
 /// Splits entries into the row IDs of stored messages and the stanzas that have no row.
-pub(crate) fn split_rows(entries: impl IntoIterator<Item = InboxEntry>) -> (Vec<LogId>, Vec<Stanza>) {
+pub(crate) fn partition_stored(entries: impl IntoIterator<Item = InboxEntry>) -> (Vec<LogId>, Vec<Stanza>) {
     let mut rows = Vec::new();
     let mut stanzas = Vec::new();
     for entry in entries {
@@ -64,7 +64,7 @@ pub(super) struct DeferredQueue {
     /// Index of `(row, position)` pairs. Row order can differ from queue order if rows come from several nodes.
     rows: BTreeSet<(LogId, u64)>,
     /// Positions of the stanzas that have no row, in ascending order.
-    without_row: VecDeque<u64>,
+    unstored_positions: VecDeque<u64>,
     /// Number of entries that hold their stanza in memory.
     stanzas: usize,
     /// Total size of the stanzas in memory.
@@ -96,7 +96,7 @@ impl DeferredQueue {
         let position = self.entries.last_key_value().map_or(0, |(last, _)| last + 1);
         match entry.log_id() {
             Some(row) => _ = self.rows.insert((row, position)),
-            None => self.without_row.push_back(position),
+            None => self.unstored_positions.push_back(position),
         }
         self.stanzas += usize::from(matches!(entry, InboxEntry::Stanza(_)));
         self.bytes += entry.size();
@@ -108,12 +108,12 @@ impl DeferredQueue {
         let (position, first) = self.entries.first_key_value()?;
         let position = *position;
         match first {
-            InboxEntry::Row(row) if !is_ready(*row) => return None,
+            InboxEntry::Spilled(row) if !is_ready(*row) => return None,
             _ => {}
         }
         match first.log_id() {
             Some(row) => _ = self.rows.remove(&(row, position)),
-            None => _ = self.without_row.pop_front(),
+            None => _ = self.unstored_positions.pop_front(),
         }
         self.remove(position)
     }
@@ -129,9 +129,14 @@ impl DeferredQueue {
         let Some(last) = positions.iter().max().copied() else {
             return VecDeque::new();
         };
-        while let Some(position) = self.without_row.front().copied().filter(|position| *position < last) {
+        while let Some(position) = self
+            .unstored_positions
+            .front()
+            .copied()
+            .filter(|position| *position < last)
+        {
             positions.push(position);
-            self.without_row.pop_front();
+            self.unstored_positions.pop_front();
         }
         positions.sort_unstable();
         positions
@@ -140,7 +145,7 @@ impl DeferredQueue {
             .collect()
     }
 
-    /// Removes an entry that the caller has already removed from `rows` or `without_row`.
+    /// Removes an entry that the caller has already removed from `rows` or `unstored_positions`.
     fn remove(&mut self, position: u64) -> Option<InboxEntry> {
         let entry = self.entries.remove(&position)?;
         self.stanzas -= usize::from(matches!(entry, InboxEntry::Stanza(_)));
@@ -155,14 +160,14 @@ impl DeferredQueue {
     pub(super) fn try_push(&mut self, delivery: Delivery, max_stanzas: usize) -> Result<(), Delivery> {
         match delivery.log_id {
             _ if self.stanzas < max_stanzas => self.push(InboxEntry::Stanza(delivery)),
-            Some(row) if self.len() - self.stanzas < MAX_ROWS => self.push(InboxEntry::Row(row)),
+            Some(row) if self.len() - self.stanzas < MAX_SPILLED_MESSAGES => self.push(InboxEntry::Spilled(row)),
             _ => return Err(delivery),
         }
         Ok(())
     }
 
     /// Like [`Self::try_push`], but always reduces a stored message to its row ID.
-    pub(super) fn try_push_as_row(&mut self, delivery: Delivery, max_stanzas: usize) -> Result<(), Delivery> {
+    pub(super) fn try_push_spilling(&mut self, delivery: Delivery, max_stanzas: usize) -> Result<(), Delivery> {
         let max_stanzas = delivery.log_id.map_or(max_stanzas, |_| 0);
         self.try_push(delivery, max_stanzas)
     }

@@ -67,7 +67,7 @@ impl Delivery {
     /// message until the bounce is sent, so discarding the bounce would stall the stream's ack counter (see
     /// `pending_acks`).
     #[must_use]
-    pub fn holds_ack(&self) -> bool {
+    pub fn blocks_ack(&self) -> bool {
         self.bounced_seq.is_some()
     }
 

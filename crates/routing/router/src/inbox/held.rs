@@ -21,7 +21,7 @@ pub(crate) enum RemainingMessages {
     #[default]
     Nothing,
     /// The rows after this one, or the whole log if `None`. The session requests them once it has drained its inbox.
-    Rows(Option<LogId>),
+    After(Option<LogId>),
     /// A peer has yet to report which rows it is already delivering. The replay is retried once it responds.
     Unknown,
 }
@@ -53,7 +53,7 @@ impl HeldMessages {
     fn is_active(&self) -> bool {
         let is_replay_pending = match self.remaining {
             RemainingMessages::Nothing => false,
-            RemainingMessages::Rows(_) => true,
+            RemainingMessages::After(_) => true,
             RemainingMessages::Unknown => !self.is_overdue,
         };
         self.hold_count > 0 || is_replay_pending && !self.is_hibernating
@@ -63,27 +63,32 @@ impl HeldMessages {
         self.is_active() && must_keep_order(&delivery.stanza)
     }
 
-    /// Appends a delivery, given the inbox's limits of `space` stanzas and `max_bytes` bytes. Half of each is reserved
-    /// for stanzas that are not stored in the log, since only stored messages can be evicted from memory and reread
-    /// later.
-    pub(super) fn put(&mut self, delivery: Delivery, space: usize, max_bytes: usize) -> Result<(), Delivery> {
+    /// Appends a delivery, given the inbox's limits of `stanza_limit` stanzas and `max_bytes` bytes. Half of each is
+    /// reserved for stanzas that are not stored in the log, since only stored messages can be evicted from memory and
+    /// reread later.
+    pub(super) fn try_push(
+        &mut self,
+        delivery: Delivery,
+        stanza_limit: usize,
+        max_bytes: usize,
+    ) -> Result<(), Delivery> {
         let max_stanzas = match delivery.log_id {
             Some(_) if self.queue.bytes() >= max_bytes / 2 => 0,
-            Some(_) => space / 2,
-            None => space,
+            Some(_) => stanza_limit / 2,
+            None => stanza_limit,
         };
         self.queue.try_push(delivery, max_stanzas)
     }
 
     /// Returns whether rows remain to be replayed.
-    pub(super) fn has_rows(&self) -> bool {
-        matches!(self.remaining, RemainingMessages::Rows(_))
+    pub(super) fn has_more_pages(&self) -> bool {
+        matches!(self.remaining, RemainingMessages::After(_))
     }
 
     /// Marks the remaining rows as requested. Returns `false` if there are none, they were already requested, or the
     /// client is disconnected.
-    pub(super) fn request_rows(&mut self) -> bool {
-        self.has_rows() && !self.is_disconnected && !mem::replace(&mut self.is_requested, true)
+    pub(super) fn request_next_page(&mut self) -> bool {
+        self.has_more_pages() && !self.is_disconnected && !mem::replace(&mut self.is_requested, true)
     }
 }
 
@@ -127,16 +132,16 @@ impl Inbox {
     /// Returns whether the overflow is drained and the session must request the next page of stored messages.
     pub(crate) fn needs_next_page(&self) -> bool {
         let state = self.state.lock();
-        state.overflow.is_empty() && state.held.has_rows()
+        state.overflow.is_empty() && state.held.has_more_pages()
     }
 
     /// Postpones a replay until the session requests it, if the session is disconnected or still consuming an earlier
     /// page. Returns whether the replay was postponed.
     pub(crate) fn postpone_replay(&self) -> bool {
         let mut state = self.state.lock();
-        let is_postponed = state.held.is_disconnected || state.held.has_rows();
+        let is_postponed = state.held.is_disconnected || state.held.has_more_pages();
         if is_postponed {
-            state.held.remaining = RemainingMessages::Rows(None);
+            state.held.remaining = RemainingMessages::After(None);
         }
         is_postponed
     }
@@ -168,13 +173,13 @@ impl Inbox {
     ///
     /// # Errors
     /// Fails if the session has ended.
-    pub fn push_stored(&self, delivery: Delivery) -> Result<(), EnqueueError> {
+    pub fn push_replayed(&self, delivery: Delivery) -> Result<(), EnqueueError> {
         let mut state = self.state.lock();
         if state.is_closed {
             return Err(EnqueueError::Closed(delivery));
         }
         let entry = match delivery.log_id {
-            Some(row) if state.stanza_limit(self.capacity) == 0 => InboxEntry::Row(row),
+            Some(row) if state.stanza_limit(self.capacity) == 0 => InboxEntry::Spilled(row),
             _ => InboxEntry::Stanza(delivery),
         };
         match &mut state.deferred_direct {
@@ -189,7 +194,7 @@ impl Inbox {
 
     /// Returns whether the session has received every stored message older than those in its inbox. Always `false`
     /// during a hold, because a replay may still find more.
-    pub(crate) fn has_all_stored(&self) -> bool {
+    pub(crate) fn is_replay_complete(&self) -> bool {
         let state = self.state.lock();
         state.held.hold_count == 0
             && state.held.remaining == RemainingMessages::Nothing
@@ -221,7 +226,7 @@ impl State {
     pub(super) fn append_in_order(&mut self, entry: InboxEntry, capacity: usize) {
         let is_held = match &entry {
             InboxEntry::Stanza(delivery) => self.held.must_wait(delivery),
-            InboxEntry::Row(_) => self.held.is_active(),
+            InboxEntry::Spilled(_) => self.held.is_active(),
         };
         if is_held {
             self.held.queue.push(entry);
@@ -231,13 +236,13 @@ impl State {
     }
 
     /// Returns whether the session should start reading rows from the log, and if so marks the read as started.
-    pub(super) fn needs_rows(&mut self) -> bool {
+    pub(super) fn try_begin_log_read(&mut self) -> bool {
         if self.is_closed {
             return false;
         }
         if !self.overflow.is_empty() {
             return !mem::replace(&mut self.is_reading, true);
         }
-        self.deferred_direct.is_none() && self.held.request_rows()
+        self.deferred_direct.is_none() && self.held.request_next_page()
     }
 }

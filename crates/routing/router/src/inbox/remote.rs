@@ -27,10 +27,10 @@ impl Inbox {
         if state.is_closed {
             return Err(EnqueueError::Closed(delivery));
         }
-        let space = state.stanza_limit(self.capacity);
+        let stanza_limit = state.stanza_limit(self.capacity);
         match &mut state.deferred_remote {
             Some(deferred_remote) if must_keep_order(&delivery.stanza) => {
-                let result = deferred_remote.try_push(delivery, space);
+                let result = deferred_remote.try_push(delivery, stanza_limit);
                 drop(state);
                 result.or_else(|delivery| self.reject_and_close(delivery))
             }

@@ -36,7 +36,7 @@ fn large_delivery(number: i64) -> Delivery {
 fn ids(waiting: VecDeque<InboxEntry>) -> Vec<String> {
     let id = |entry| match entry {
         InboxEntry::Stanza(delivery) => delivery.stanza.id.unwrap().to_string(),
-        InboxEntry::Row(row) => format!(".{}", row.raw()),
+        InboxEntry::Spilled(row) => format!(".{}", row.raw()),
     };
     waiting.into_iter().map(id).collect()
 }
@@ -49,7 +49,7 @@ fn drain(inbox: &Inbox) -> (Vec<String>, bool) {
     loop {
         match inbox.poll(&mut cx, &mut buffer) {
             Poll::Ready(InboxEvent::Stanzas) => taken.extend(buffer.drain(..).map(InboxEntry::Stanza)),
-            Poll::Ready(InboxEvent::Rows) => return (ids(taken), true),
+            Poll::Ready(InboxEvent::NeedsRefill) => return (ids(taken), true),
             Poll::Ready(InboxEvent::Close(_)) | Poll::Pending => return (ids(taken), false),
         }
     }
@@ -93,7 +93,7 @@ fn overflow_rows_are_read_from_log_in_order() {
     inbox.push(row(6)).unwrap();
     assert_eq!(inbox.queued_count(), 4);
     assert_eq!(drain(&inbox), (vec![], false), "rows are already being read");
-    assert_eq!(inbox.next_rows(3), [3, 4].map(LogId::from_raw));
+    assert_eq!(inbox.next_spilled_ids(3), [3, 4].map(LogId::from_raw));
     inbox.push(row(7)).unwrap();
     inbox.refill(read_rows(&[3, 4]));
     assert_eq!(drain(&inbox), (["3", "4", "5"].map(str::to_owned).to_vec(), true));
@@ -111,7 +111,7 @@ fn unread_rows_are_returned_when_session_ends_or_moves() {
     }
     assert_eq!(drain(&inbox), (vec!["1".to_owned()], true));
     inbox.push(delivery("4")).unwrap();
-    assert_eq!(ids(inbox.take_parts().0), [".2", ".3", "4"]);
+    assert_eq!(ids(inbox.take_queued_and_held().0), [".2", ".3", "4"]);
     inbox.refill(read_rows(&[2, 3]));
     inbox.push(row(5)).unwrap();
     inbox.push(row(6)).unwrap();
@@ -144,7 +144,7 @@ fn session_too_far_behind_is_closed() {
     assert!(inbox.is_closed());
 
     let inbox = Inbox::new(1);
-    let max_rows = i64::try_from(deferred::MAX_ROWS).unwrap();
+    let max_rows = i64::try_from(deferred::MAX_SPILLED_MESSAGES).unwrap();
     for number in 0..=max_rows {
         inbox.push(row(number)).unwrap();
     }
@@ -162,7 +162,7 @@ fn deferred_stanzas_follow_replayed_ones() {
     inbox.push_remote(delivery("4")).unwrap();
     assert_eq!(inbox.queued_count(), 4);
     inbox.release_deferred_remote();
-    assert_eq!(ids(inbox.take_parts().0), ["1", "2", "3", "4"]);
+    assert_eq!(ids(inbox.take_queued_and_held().0), ["1", "2", "3", "4"]);
     inbox.push_remote(delivery("5")).unwrap();
     assert_eq!(ids(inbox.close_and_take()), ["5"]);
 }
@@ -212,7 +212,7 @@ fn stanzas_from_old_node_precede_direct_ones() {
             .push_transferred(InboxEntry::Stanza(delivery("1")), false)
             .unwrap();
         inbox
-            .push_transferred(InboxEntry::Row(LogId::from_raw(2)), false)
+            .push_transferred(InboxEntry::Spilled(LogId::from_raw(2)), false)
             .unwrap();
         if is_released {
             inbox.release_direct();
@@ -234,7 +234,10 @@ fn stored_messages_spill_near_byte_limit() {
     }
     // There is still space for a stanza that cannot spill to the log.
     inbox.push(delivery("x")).unwrap();
-    assert_eq!(ids(inbox.take_parts().0), ["1", "2", "3", ".4", ".5", ".6", "x"]);
+    assert_eq!(
+        ids(inbox.take_queued_and_held().0),
+        ["1", "2", "3", ".4", ".5", ".6", "x"]
+    );
     assert_eq!(inbox.queued_bytes(), 0);
     inbox.push(large_delivery(7)).unwrap();
     assert_eq!(ids(inbox.close_and_take()), ["7"]);
@@ -328,13 +331,13 @@ fn poll_batches_are_limited_in_size() {
 fn new_messages_are_held_until_replay_completes() {
     let inbox = Inbox::new(16);
     inbox.hold_messages();
-    assert!(!inbox.has_all_stored(), "a replay may find more");
+    assert!(!inbox.is_replay_complete(), "a replay may find more");
     inbox.push(row(7)).unwrap();
     inbox.push(delivery("headline")).unwrap();
     inbox.push(Delivery::new(Stanza::iq(IqType::Result).id("iq"))).unwrap();
-    inbox.push_stored(row(1)).unwrap();
+    inbox.push_replayed(row(1)).unwrap();
     assert_eq!(drain(&inbox), (["iq", "1"].map(str::to_owned).to_vec(), false));
-    inbox.set_remaining(RemainingMessages::Rows(Some(LogId::from_raw(1))));
+    inbox.set_remaining(RemainingMessages::After(Some(LogId::from_raw(1))));
     inbox.release_messages();
     assert!(inbox.is_overflowing() && inbox.needs_next_page());
     assert_eq!(
@@ -345,7 +348,7 @@ fn new_messages_are_held_until_replay_completes() {
     assert_eq!(drain(&inbox), (vec![], false), "the page should be requested only once");
     for number in [2, 8] {
         inbox.replayed_up_to(LogId::from_raw(number));
-        inbox.push_stored(row(number)).unwrap();
+        inbox.push_replayed(row(number)).unwrap();
     }
     inbox.push(row(9)).unwrap();
     assert_eq!(drain(&inbox).0, ["2", "7", "8"]);
@@ -408,10 +411,10 @@ fn held_queue_reserves_bytes_for_unstored_messages() {
 fn replayed_messages_over_byte_limit_stay_in_log() {
     let inbox = Inbox::new(100);
     for number in 1..=6 {
-        inbox.push_stored(large_delivery(number)).unwrap();
+        inbox.push_replayed(large_delivery(number)).unwrap();
         assert_eq!(inbox.is_behind(), number >= 4, "{number}");
     }
-    assert_eq!(ids(inbox.take_parts().0), ["1", "2", "3", "4", ".5", ".6"]);
+    assert_eq!(ids(inbox.take_queued_and_held().0), ["1", "2", "3", "4", ".5", ".6"]);
     assert!(!inbox.is_behind());
 }
 
@@ -432,7 +435,7 @@ fn disconnected_session_requests_no_rows() {
 
 #[test]
 fn held_messages_stay_held_after_transfer() {
-    let inbox = Inbox::for_transfer(4, RemainingMessages::Rows(None));
+    let inbox = Inbox::for_transfer(4, RemainingMessages::After(None));
     let forwarded = [(1, false), (9, true)];
     for (number, is_held) in forwarded {
         inbox
@@ -447,14 +450,14 @@ fn held_messages_stay_held_after_transfer() {
     );
     inbox.release_direct();
     assert_eq!(drain(&inbox), (vec![], true));
-    inbox.push_stored(row(5)).unwrap();
+    inbox.push_replayed(row(5)).unwrap();
     inbox.set_remaining(RemainingMessages::Nothing);
     assert_eq!(drain(&inbox).0, ["5", "9", "10"]);
 }
 
 #[test]
 fn messages_forwarded_after_held_ones_do_not_overtake_them() {
-    let inbox = Inbox::for_transfer(4, RemainingMessages::Rows(None));
+    let inbox = Inbox::for_transfer(4, RemainingMessages::After(None));
     // The old node forwarded row 8, then replayed the stored messages, and then received row 9.
     for (number, is_held) in [(8, true), (5, false), (9, false)] {
         inbox
@@ -476,8 +479,8 @@ fn deferred_messages_are_taken_separately_for_transfer() {
     inbox.defer_remote();
     inbox.push_remote(delivery("2")).unwrap();
     inbox.push(delivery("1")).unwrap();
-    assert!(!inbox.has_all_stored());
-    let (waiting, held) = inbox.take_parts();
+    assert!(!inbox.is_replay_complete());
+    let (waiting, held) = inbox.take_queued_and_held();
     assert_eq!(ids(held), ["2"]);
     assert_eq!(ids(waiting), ["1"]);
     inbox.push_remote(delivery("3")).unwrap();

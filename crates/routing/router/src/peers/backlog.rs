@@ -1,7 +1,7 @@
 //! Keeps directly forwarded messages from overtaking older messages that are waiting in the log.
 //!
 //! A node that sees no session for an account leaves a message in the log. If a session has appeared by the time the
-//! next message arrives, the node forwards that one directly, and the [`Frame::Deliver`](super::frame::PageLayout::Deliver)
+//! next message arrives, the node forwards that one directly, and the [`Frame::Deliver`](super::frame::Frame::Deliver)
 //! references the waiting row. The session's node then:
 //!
 //! 1. Marks the row as *required*, and defers all messages from peers in the session's inbox.
@@ -100,10 +100,10 @@ impl Backlog {
     }
 
     /// Marks a row as committed, so that any later replay will find it unless it was deleted.
-    fn mark_written(&self, row: LogId) {
+    fn mark_committed(&self, row: LogId) {
         let mut state = self.0.lock();
         let required = state.required.iter_mut().filter(|(required, _)| *required == row);
-        required.for_each(|(_, is_written)| *is_written = true);
+        required.for_each(|(_, is_committed)| *is_committed = true);
     }
 
     /// Stops waiting for a row.
@@ -136,19 +136,19 @@ impl Backlog {
     /// Starts a replay of the rows following `after`, or of the whole log if `None`.
     fn begin_replay(&self, after: Option<LogId>) -> Replay {
         let state = self.0.lock();
-        let is_found = |(row, is_written): &&(LogId, bool)| *is_written && after.is_none_or(|after| *row > after);
-        Replay(state.required.iter().filter(is_found).map(|(row, _)| *row).collect())
+        let is_covered = |(row, is_committed): &&(LogId, bool)| *is_committed && after.is_none_or(|after| *row > after);
+        Replay(state.required.iter().filter(is_covered).map(|(row, _)| *row).collect())
     }
 
     /// Records that the log was replayed through the row `up_to`, or to its end if `None`.
     fn replay_done_up_to(&self, replay: &Replay, up_to: Option<LogId>, inbox: &Inbox) {
         let mut state = self.0.lock();
         state.record_progress();
-        let is_read = |row: &LogId| replay.0.contains(row) && up_to.is_none_or(|last| *row <= last);
-        for row in replay.0.iter().filter(|row| is_read(row)) {
+        let is_replayed = |row: &LogId| replay.0.contains(row) && up_to.is_none_or(|last| *row <= last);
+        for row in replay.0.iter().filter(|row| is_replayed(row)) {
             state.mark_seen(*row);
         }
-        state.required.retain(|(row, _)| !is_read(row));
+        state.required.retain(|(row, _)| !is_replayed(row));
         state.release_if_complete(inbox);
     }
 }
@@ -183,17 +183,17 @@ impl Session {
 }
 
 impl Replayer {
-    /// Queues a stanza from a peer. If `behind` references a row that is waiting in the log, that row is replayed
+    /// Queues a stanza from a peer. If `preceding_row` references a row that is waiting in the log, that row is replayed
     /// first.
     pub(super) fn push_after_backlog(
         &self,
         router: &Arc<Router>,
         node: u64,
         session: &Arc<Session>,
-        behind: Option<LogId>,
+        preceding_row: Option<LogId>,
         delivery: Delivery,
     ) -> Result<(), EnqueueError> {
-        if let Some(row) = behind
+        if let Some(row) = preceding_row
             && session.accepts_messages()
             && session.backlog.require(row, &session.inbox)
         {
@@ -208,7 +208,7 @@ impl Replayer {
             let router = router.clone();
             let session = session.clone();
             async move {
-                if !router.replayer.replay_if_written(&router, node, row, &session).await {
+                if !router.replayer.replay_if_committed(&router, node, row, &session).await {
                     // Avoid `ClusterState::spawn`, because `Router::settled` must not block on a task that waits for
                     // peers.
                     tokio::spawn(async move { router.replayer.retry_fetch(&router, node, row, &session).await });
@@ -230,13 +230,13 @@ impl Replayer {
     }
 
     /// Replays the account's log if `node` has committed `row`, and returns `false` otherwise.
-    async fn replay_if_written(&self, router: &Arc<Router>, node: u64, row: LogId, session: &Arc<Session>) -> bool {
+    async fn replay_if_committed(&self, router: &Arc<Router>, node: u64, row: LogId, session: &Arc<Session>) -> bool {
         let status = self.forwarder.flush_status(vec![node]).await;
         session.note_flush_status(status);
         if status != FlushStatus::All {
             return false;
         }
-        session.backlog.mark_written(row);
+        session.backlog.mark_committed(row);
         let _lock = session.account.delivery_lock().await;
         self.replay(router, session).await;
         true
@@ -245,7 +245,7 @@ impl Replayer {
     async fn retry_fetch(&self, router: &Arc<Router>, node: u64, row: LogId, session: &Arc<Session>) {
         loop {
             tokio::time::sleep(RETRY_DELAY).await;
-            if !session.backlog.requires(row) || self.replay_if_written(router, node, row, session).await {
+            if !session.backlog.requires(row) || self.replay_if_committed(router, node, row, session).await {
                 return;
             }
         }
@@ -279,7 +279,7 @@ mod tests {
         let inbox = Inbox::new(8);
         assert!(backlog.require(row(1, 5), &inbox));
         assert!(!backlog.require(row(1, 5), &inbox), "the row is already being fetched");
-        backlog.mark_written(row(1, 5));
+        backlog.mark_committed(row(1, 5));
         backlog.replay_done_up_to(&backlog.begin_replay(None), None, &inbox);
         for (required, is_new) in [
             (row(1, 5), false),
@@ -297,7 +297,7 @@ mod tests {
         let inbox = Inbox::new(8);
         backlog.require(row(1, 5), &inbox);
         let early = backlog.begin_replay(None);
-        backlog.mark_written(row(1, 5));
+        backlog.mark_committed(row(1, 5));
         backlog.replay_done_up_to(&early, None, &inbox);
         assert!(inbox.is_deferring_remote());
         backlog.replay_done_up_to(&backlog.begin_replay(None), None, &inbox);
@@ -309,7 +309,7 @@ mod tests {
         let backlog = Backlog::default();
         let inbox = Inbox::new(8);
         backlog.require(row(1, 5), &inbox);
-        backlog.mark_written(row(1, 5));
+        backlog.mark_committed(row(1, 5));
         backlog.replay_done_up_to(&backlog.begin_replay(Some(row(1, 5))), None, &inbox);
         assert!(inbox.is_deferring_remote());
         backlog.replay_done_up_to(&backlog.begin_replay(Some(row(1, 4))), None, &inbox);
@@ -322,7 +322,7 @@ mod tests {
         let inbox = Inbox::new(8);
         for number in [5, 7] {
             backlog.require(row(1, number), &inbox);
-            backlog.mark_written(row(1, number));
+            backlog.mark_committed(row(1, number));
         }
         let replay = backlog.begin_replay(None);
         for (up_to, is_open) in [(4, false), (5, false), (6, false), (7, true)] {
@@ -368,7 +368,7 @@ mod tests {
         let inbox = Inbox::new(8);
         backlog.require(row(1, 5), &inbox);
         backlog.require(row(2, 5), &inbox);
-        backlog.mark_written(row(1, 5));
+        backlog.mark_committed(row(1, 5));
         backlog.replay_done_up_to(&backlog.begin_replay(None), None, &inbox);
         assert!(inbox.is_deferring_remote());
         backlog.drop_required(row(2, 5), &inbox);

@@ -11,14 +11,14 @@ use super::{
     Inbound,
     frame::{self, MessageOutcome, Target},
 };
-use crate::{Delivery, FilterResult, Router, Session, Trace, carbons::original_row};
+use crate::{Delivery, FilterResult, Router, Session, Trace, carbons::original_log_id};
 
 /// A stanza's row in the message log, and the row that must be delivered before it.
 #[derive(Clone, Copy)]
 pub(super) struct LogPosition {
     pub(super) row: Option<LogId>,
     /// A row waiting in the log that must be delivered first.
-    pub(super) behind: Option<LogId>,
+    pub(super) preceding_row: Option<LogId>,
 }
 
 /// The sessions that a forwarded stanza targets, all belonging to one account.
@@ -49,10 +49,10 @@ impl Inbound {
         stanza: &Stanza,
     ) {
         let mut account = None;
-        let mut copy = None;
-        let mut taken_by = None;
+        let mut carbon = None;
+        let mut accepted_by = None;
         let mut rejection = None;
-        for (target, is_copy) in to.iter() {
+        for (target, is_carbon) in to.iter() {
             let Ok(jid) = target.jid.parse::<Jid>() else { continue };
             account = account.or_else(|| Some(jid.clone()));
             let Some(session) = self.transfers.find_session(target.generation, &jid) else {
@@ -66,32 +66,32 @@ impl Inbound {
                 .is_none()
                 .then(|| self.admission.admit_or_leave_room(router, &session, stanza));
             if let Some(decision) = decision.filter(|decision| !decision.is_continue()) {
-                rejection = rejection.or((!is_copy).then_some(decision));
+                rejection = rejection.or((!is_carbon).then_some(decision));
                 continue;
             }
             if let Some(inspection) = self.device_hooks.inspect_forwarded(&session, stanza) {
                 inspection.await;
             }
 
-            let outgoing = if is_copy {
-                let copy = copy.get_or_insert_with(|| Carbon::Received.wrap(stanza, &session.account.jid));
-                copy.clone().to(jid)
+            let outgoing = if is_carbon {
+                let carbon = carbon.get_or_insert_with(|| Carbon::Received.wrap(stanza, &session.account.jid));
+                carbon.clone().to(jid)
             } else {
                 stanza.clone()
             };
-            let trace = is_copy.then(|| self.tracer.trace_for_message(stanza));
+            let trace = is_carbon.then(|| self.tracer.trace_for_message(stanza));
             if self.deliver_to(router, node, &session, position, outgoing, trace) {
                 // XEP-0280 §6.1: only the session's node knows whether an error refers to a carbon-copied message.
-                if !is_copy && hops == 0 && stanza.kind == Kind::Message(MessageType::Error) {
+                if !is_carbon && hops == 0 && stanza.kind == Kind::Message(MessageType::Error) {
                     router.carbons.copy_error(router, &session, stanza);
                 }
-                taken_by = Some(session);
+                accepted_by = Some(session);
             } else if position.row.is_some() {
                 self.device_hooks.recipient_gone(router, &session.jid, stanza);
             }
         }
 
-        match (taken_by, position.row, account) {
+        match (accepted_by, position.row, account) {
             // Only disconnected sessions accepted the message. They keep copies, so the row itself is released.
             (Some(session), Some(row), _) if !session.account.in_flight().is_held_locally(row) => {
                 self.forwarder
@@ -124,31 +124,31 @@ impl Inbound {
         }
         let delivery = self.tracer.with_trace(session, delivery(stanza, position.row), trace);
         let delivery = self.admission.mark_stranger(session, delivery);
-        let put = |delivery| {
+        let push = |delivery| {
             self.replayer
-                .push_after_backlog(router, node, session, position.behind, delivery)
+                .push_after_backlog(router, node, session, position.preceding_row, delivery)
         };
-        let is_taken = router.enqueue_with_hooks(session, delivery, put).is_ok();
-        if !is_taken && let Some(row) = position.row {
+        let is_accepted = router.enqueue_with_hooks(session, delivery, push).is_ok();
+        if !is_accepted && let Some(row) = position.row {
             in_flight.give_back(row, session.generation);
         }
-        is_taken
+        is_accepted
     }
 
     /// Delivers carbons of a sent message or an offline message. They have no row, and are dropped if their session is
     /// gone.
-    pub(super) fn deliver_carbons(&self, router: &Arc<Router>, node: u64, to: &[Target<'_>], copy: &[u8]) {
-        let Some(copy) = frame::decode_stanza(node, copy) else {
+    pub(super) fn deliver_carbons(&self, router: &Arc<Router>, node: u64, to: &[Target<'_>], carbon: &[u8]) {
+        let Some(carbon) = frame::decode_stanza(node, carbon) else {
             return;
         };
-        let row = original_row(&copy);
+        let row = original_log_id(&carbon);
         for target in to {
             let Ok(jid) = target.jid.parse::<Jid>() else { continue };
             if let Some(session) = self.transfers.find_session(target.generation, &jid)
-                && self.admission.admit(&session, &copy).is_continue()
+                && self.admission.admit(&session, &carbon).is_continue()
             {
                 session.record_archive_reads(row);
-                let delivery = Delivery::new(copy.clone().to(jid));
+                let delivery = Delivery::new(carbon.clone().to(jid));
                 let _ = router.enqueue_with_hooks(&session, delivery, |delivery| session.inbox.push_remote(delivery));
             }
         }
@@ -167,8 +167,8 @@ impl Inbound {
         let Some(request) = frame::decode_stanza(node, request) else {
             return;
         };
-        let full = to.jid.parse::<Jid>().ok();
-        let Some(session) = full.and_then(|full| self.transfers.find_session(to.generation, &full)) else {
+        let full_jid = to.jid.parse::<Jid>().ok();
+        let Some(session) = full_jid.and_then(|full_jid| self.transfers.find_session(to.generation, &full_jid)) else {
             return router.reroute(request, hops.saturating_add(1)).await;
         };
         if !session.is_known_to_sender(&request) {
@@ -177,8 +177,8 @@ impl Inbound {
         if let FilterResult::Reject(error) = self.admission.admit(&session, &request) {
             return self.spawn_bounce(router, &request, &error);
         }
-        let put = |delivery| session.inbox.push_remote(delivery);
-        if let Err(rejected) = router.enqueue_with_hooks(&session, Delivery::new(request), put) {
+        let push = |delivery| session.inbox.push_remote(delivery);
+        if let Err(rejected) = router.enqueue_with_hooks(&session, Delivery::new(request), push) {
             router
                 .reroute(*rejected.into_delivery().stanza, hops.saturating_add(1))
                 .await;

@@ -39,13 +39,13 @@ impl Forwarder {
         }
     }
 
-    /// Forwards a stanza to the sessions in `to` on one node, with carbons for those in `carbons`. `behind` is a row
-    /// waiting in the log that must be delivered first. Returns `false` if the node is dead or too far behind.
+    /// Forwards a stanza to the sessions in `to` on one node, with carbons for those in `carbons`. `preceding_row` is a
+    /// row waiting in the log that must be delivered first. Returns `false` if the node is dead or too far behind.
     pub(crate) fn send_to_node(
         &self,
         flow: &Flow<'_>,
         log_id: Option<LogId>,
-        behind: Option<LogId>,
+        preceding_row: Option<LogId>,
         node: u64,
         to: &[Arc<SessionEntry>],
         carbons: &[Arc<SessionEntry>],
@@ -55,7 +55,7 @@ impl Forwarder {
             to: targets(to),
             carbons: targets(carbons),
             log_id: log_id.map(LogId::raw),
-            behind: behind.map(LogId::raw),
+            preceding_row: preceding_row.map(LogId::raw),
             hops: flow.hops,
             stanza: &stanza,
         };
@@ -66,7 +66,7 @@ impl Forwarder {
     /// the peer is dead or too far behind.
     pub(crate) fn send_frame(&self, flow: &Flow<'_>, node: u64, frame: &Frame<'_>) -> bool {
         let sent = self.cluster_state.peers().send(node, frame::encode(frame));
-        if let (Ok(pause), Some(sender)) = (&sent, flow.sender) {
+        if let (Ok(pause), Some(sender)) = (&sent, flow.sender_session) {
             sender.throttle(*pause);
         }
         sent.is_ok()
@@ -105,16 +105,15 @@ impl Forwarder {
     }
 
     /// Notifies a transferred session's old node that this node has stopped sending stanzas for the session there.
-    /// `before` is the session's old entry.
-    pub(super) fn send_flushed(&self, before: &SessionEntry) {
+    pub(super) fn send_flushed(&self, old_entry: &SessionEntry) {
         self.cluster_state
             .remote_sessions
-            .wait_for_senders(before.jid.bare_str());
+            .wait_for_senders(old_entry.jid.bare_str());
         let frame = Frame::Flushed {
-            jid: before.jid.as_str(),
-            generation: before.generation,
+            jid: old_entry.jid.as_str(),
+            generation: old_entry.generation,
         };
-        self.cluster_state.send(before.node, &frame);
+        self.cluster_state.send(old_entry.node, &frame);
     }
 
     /// Gives back rows that `session` will not deliver, and notifies their origins.
@@ -135,7 +134,7 @@ impl Forwarder {
     /// Releases all rows of a disconnected session that has dropped its copies. The rows remain in the log.
     pub fn release_copies(&self, session: &Session) {
         let account = &session.account;
-        account.set_has_waiting(true);
+        account.set_has_offline_messages(true);
         for (row, origins) in account.in_flight().drop_copies(session.generation) {
             self.notify_released(account, &origins, row, MessageOutcome::GivenBack);
         }

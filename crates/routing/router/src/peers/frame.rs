@@ -35,7 +35,7 @@ pub(crate) enum Frame<'a> {
         /// The stanza's row, which stays in flight on the sender until it receives [`Frame::RowsReleased`].
         log_id: Option<i64>,
         /// The latest row that the sender left waiting in this account's log. It must be delivered first.
-        behind: Option<i64>,
+        preceding_row: Option<i64>,
         /// Number of times the stanza has been rerouted after missing its session.
         hops: u8,
         #[serde(serialize_with = "write")]
@@ -78,7 +78,7 @@ pub(crate) enum Frame<'a> {
     /// The account's roster or blocklist has changed in the database.
     ProfileChanged { account: &'a str },
     /// The account was created or deleted, so any cached data about it is invalid.
-    ForgetAccount { account: &'a str },
+    EvictAccount { account: &'a str },
     /// Closes the sessions that match a bare or full JID. If `is_account_deleted` is set, the account is also evicted
     /// from the cache.
     CloseSessions {
@@ -107,7 +107,7 @@ pub(crate) enum Frame<'a> {
         to: Target<'a>,
     },
     /// The response to an IQ request that the receiver sent.
-    Answer {
+    IqResponse {
         #[serde(serialize_with = "write")]
         stanza: &'a [u8],
     },
@@ -213,7 +213,7 @@ pub(crate) enum DisplaceReply {
     /// The session has ended, and its contacts were notified.
     Ended,
     /// The conflict policy keeps the session.
-    Refused,
+    Rejected,
     /// The session did not end in time.
     TimedOut,
 }
@@ -222,7 +222,7 @@ pub(crate) enum DisplaceReply {
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) enum Policy {
     Kick,
-    Refuse,
+    Reject,
     KickAfter(u32),
 }
 
@@ -230,7 +230,7 @@ impl From<ConflictPolicy> for Policy {
     fn from(policy: ConflictPolicy) -> Self {
         match policy {
             ConflictPolicy::Kick => Self::Kick,
-            ConflictPolicy::Reject => Self::Refuse,
+            ConflictPolicy::Reject => Self::Reject,
             ConflictPolicy::KickAfter(rejections) => Self::KickAfter(rejections),
         }
     }
@@ -240,7 +240,7 @@ impl From<Policy> for ConflictPolicy {
     fn from(policy: Policy) -> Self {
         match policy {
             Policy::Kick => Self::Kick,
-            Policy::Refuse => Self::Reject,
+            Policy::Reject => Self::Reject,
             Policy::KickAfter(rejections) => Self::KickAfter(rejections),
         }
     }

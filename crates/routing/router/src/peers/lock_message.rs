@@ -58,7 +58,7 @@ pub enum LockError {
     /// The rows may be in flight, so neither they nor any later rows can be delivered yet. The router retries the
     /// replay automatically.
     #[error("waiting for a response or a forwarded message from another node")]
-    Later(FlushStatus),
+    RetryLater(FlushStatus),
 }
 
 /// Tentative local locks, held while peers are queried and canceled on drop.
@@ -169,28 +169,28 @@ impl Replayer {
         let returning = self.drop_remote_locks(router, &mut locks, &rows, cursor).await?;
 
         // Cut the page at the first row that is being given back or would overtake one in transit.
-        let is_early = |row: &StoredMessage| {
+        let is_out_of_order = |row: &StoredMessage| {
             returning.contains(&row.id) || (locks.rows.contains(&row.id) && cursor.must_wait(row.id))
         };
-        let first_early = rows.iter().position(is_early);
-        if let Some(at) = first_early {
+        let first_out_of_order = rows.iter().position(is_out_of_order);
+        if let Some(at) = first_out_of_order {
             let first = rows.split_off(at)[0].id;
             locks.retain(|row| *row < first);
             if rows.is_empty() {
                 self.schedule_replay(router, account, ARRIVAL_DELAY);
-                return Err(LockError::Later(FlushStatus::Soon));
+                return Err(LockError::RetryLater(FlushStatus::Soon));
             }
         }
 
-        let free = locks.confirm(session, &rows);
+        let confirmed = locks.confirm(session, &rows);
         cursor.after = rows.last().map(|row| row.id).or(cursor.after);
-        cursor.is_at_end = is_last && first_early.is_none();
+        cursor.is_at_end = is_last && first_out_of_order.is_none();
         if cursor.is_at_end {
             account.in_flight().clear_returned();
         }
         let rows = rows.into_iter();
         Ok(rows
-            .map(|row| (row.id, free.contains(&row.id).then_some(row)))
+            .map(|row| (row.id, confirmed.contains(&row.id).then_some(row)))
             .collect())
     }
 
@@ -204,20 +204,20 @@ impl Replayer {
         cursor: &mut LogCursor,
     ) -> Result<HashSet<LogId>, LockError> {
         let account = locks.account;
-        let sent = rows
+        let forwarded = rows
             .iter()
             .map(|row| (row.id, account.in_flight().forwarded_only_to(row.id)));
-        let sent: HashMap<LogId, Vec<u64>> = sent.filter(|(_, sent_to)| !sent_to.is_empty()).collect();
-        let queried: HashSet<LogId> = locks.rows.iter().chain(sent.keys()).copied().collect();
+        let forwarded: HashMap<LogId, Vec<u64>> = forwarded.filter(|(_, sent_to)| !sent_to.is_empty()).collect();
+        let queried: HashSet<LogId> = locks.rows.iter().chain(forwarded.keys()).copied().collect();
         let (Some(first), Some(last)) = (queried.iter().min().copied(), queried.iter().max().copied()) else {
             return Ok(HashSet::new());
         };
 
-        let remote_states = match self.forwarder.query_remote_rows(account, &queried, sent).await {
+        let remote_states = match self.forwarder.query_remote_rows(account, &queried, forwarded).await {
             Ok(remote_states) => remote_states,
             Err(flush_status) => {
                 self.schedule_replay(router, account, RETRY_DELAY);
-                return Err(LockError::Later(flush_status));
+                return Err(LockError::RetryLater(flush_status));
             }
         };
         let log = self.storage.log();

@@ -45,7 +45,7 @@ struct ReleasedMessages {
 enum PublishResult {
     Published,
     /// Another session holds the full JID.
-    TakenOver,
+    Displaced,
     /// This node has left or rejoined in the meantime.
     Superseded,
 }
@@ -106,11 +106,11 @@ impl Router {
             }
         }
 
-        let mut waiting = self
+        let mut accounts_to_replay = self
             .forwarder
             .announce_released(self.forwarder.release_rows_of_nodes(is_gone));
-        waiting.extend(lost.iter().map(|entry| entry.jid.to_bare()));
-        self.replayer.spawn_replays(self, waiting);
+        accounts_to_replay.extend(lost.iter().map(|entry| entry.jid.to_bare()));
+        self.replayer.spawn_replays(self, accounts_to_replay);
         self.inbound.notify_services(self).await;
         self.device_hooks.nodes_changed();
     }
@@ -135,7 +135,7 @@ impl Router {
         let is_up_to_date = self.cluster_state().is_standalone() && self.is_active();
         let fence = (!is_up_to_date).then(|| self.cluster_state().fence_for_resync());
         let epoch = self.cluster_state().replace(peers);
-        let waiting = self.forwarder.announce_released(released);
+        let accounts_to_replay = self.forwarder.announce_released(released);
         self.transfers.on_transfer_targets_gone(self, &[], |_| true);
         self.transfers.on_transfer_sources_gone(self, |_| true);
         if let Some(_fence) = fence {
@@ -151,10 +151,10 @@ impl Router {
                         self.device_hooks.session_changed(self, &session);
                         let cx = self.context();
                         for feature in self.features().iter() {
-                            feature.session_joined(&cx, &session).await;
+                            feature.session_joined_cluster(&cx, &session).await;
                         }
                     }
-                    PublishResult::TakenOver => session.close(displaced_error()),
+                    PublishResult::Displaced => session.close(displaced_error()),
                     PublishResult::Superseded => {}
                 }
             })
@@ -164,7 +164,7 @@ impl Router {
             self.inbound.reroute_undelivered(self, node, frames).await;
         }
         self.inbound.notify_services(self).await;
-        self.replayer.spawn_replays(self, waiting);
+        self.replayer.spawn_replays(self, accounts_to_replay);
         self.device_hooks.nodes_changed();
         // Run this in the background, because the database may be slow.
         let router = self.clone();
@@ -199,7 +199,7 @@ pub struct Membership {
     resync: Arc<Resync>,
     device_hooks: Arc<dyn DeviceHooks>,
     /// Whether this node has disconnected its clients because it is fenced.
-    is_cut_off: AtomicBool,
+    is_rejecting_clients: AtomicBool,
 }
 
 impl Membership {
@@ -210,7 +210,7 @@ impl Membership {
             session_table: core.session_table.clone(),
             resync: core.resync.clone(),
             device_hooks: device_hooks.clone(),
-            is_cut_off: AtomicBool::new(false),
+            is_rejecting_clients: AtomicBool::new(false),
         }
     }
 
@@ -225,14 +225,14 @@ impl Membership {
 
     /// Closes all streams on this fenced node, and rejects new ones until it is active again.
     pub fn disconnect_clients(&self, router: &Arc<Router>) {
-        self.is_cut_off.store(true, Ordering::Release);
+        self.is_rejecting_clients.store(true, Ordering::Release);
         if !self.cluster_state.is_active() {
             self.session_table.close_all(&fenced_error());
         }
         let router = router.clone();
         tokio::spawn(async move {
             router.until_active().await;
-            router.membership.is_cut_off.store(false, Ordering::Release);
+            router.membership.is_rejecting_clients.store(false, Ordering::Release);
         });
     }
 
@@ -240,8 +240,8 @@ impl Membership {
     ///
     /// # Errors
     /// Returns `system-shutdown` if the node is fenced and has disconnected its clients.
-    pub fn check_not_cut_off(&self) -> Result<(), StreamError> {
-        match self.is_cut_off.load(Ordering::Acquire) && !self.cluster_state.is_active() {
+    pub fn check_accepting_clients(&self) -> Result<(), StreamError> {
+        match self.is_rejecting_clients.load(Ordering::Acquire) && !self.cluster_state.is_active() {
             true => Err(fenced_error()),
             false => Ok(()),
         }
@@ -274,7 +274,7 @@ impl Membership {
                 }
                 Err(PublishError::Taken(other)) if other.is_same(&entry) => return PublishResult::Published,
                 Err(PublishError::Taken(other)) if self.device_hooks.yield_to_adopted(session, &other) => {
-                    return PublishResult::TakenOver;
+                    return PublishResult::Displaced;
                 }
                 Err(PublishError::Taken(other)) if is_newer(&entry, &other) => {
                     attempts += 1;
@@ -284,15 +284,15 @@ impl Membership {
                         .await
                         .is_err()
                     {
-                        return PublishResult::TakenOver;
+                        return PublishResult::Displaced;
                     }
                 }
-                Err(PublishError::Taken(_) | PublishError::Ended) => return PublishResult::TakenOver,
+                Err(PublishError::Taken(_) | PublishError::Ended) => return PublishResult::Displaced,
                 // The cluster has no leader, or this node is about to leave it. Keep the session open and retry.
                 Err(PublishError::Undecided) => tokio::time::sleep(PUBLISH_RETRY_DELAY).await,
             }
         }
-        PublishResult::TakenOver
+        PublishResult::Displaced
     }
 }
 
@@ -311,7 +311,7 @@ impl Replayer {
     async fn replay_all(&self, router: &Arc<Router>, epoch: u64) {
         while self.cluster_state.is_current(epoch) {
             match self.accounts_with_messages().await {
-                Ok(waiting) => return self.spawn_replays(router, waiting),
+                Ok(accounts_to_replay) => return self.spawn_replays(router, accounts_to_replay),
                 Err(error) => {
                     tracing::warn!(target: "router", %error, "failed to read offline messages; retrying in 1 s");
                     tokio::time::sleep(DATABASE_RETRY_DELAY).await;
@@ -341,7 +341,7 @@ impl Forwarder {
         let accounts = self.accounts.all().into_iter();
         let released = accounts.map(|account| {
             let rows = account.in_flight().remove_nodes(is_gone);
-            rows.iter().for_each(|(row, _)| account.mark_waiting(*row));
+            rows.iter().for_each(|(row, _)| account.mark_queued_offline(*row));
             ReleasedMessages { account, rows }
         });
         released.filter(|released| !released.rows.is_empty()).collect()

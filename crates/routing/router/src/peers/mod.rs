@@ -119,14 +119,14 @@ pub trait Peers: Send + Sync + 'static {
     fn publish(&self, entry: SessionEntry) -> BoxFuture<Result<(), PublishError>>;
 
     /// Atomically replaces a peer's published session with a local one, so that every node always sees exactly one of
-    /// them. Fails with [`PublishError::Ended`] if `before` is no longer published.
-    fn replace(&self, before: &SessionEntry, entry: SessionEntry) -> BoxFuture<Result<(), PublishError>>;
+    /// them. Fails with [`PublishError::Ended`] if `old_entry` is no longer published.
+    fn replace(&self, old_entry: &SessionEntry, entry: SessionEntry) -> BoxFuture<Result<(), PublishError>>;
 
     /// Publishes a session's new priority and flags in the background. Updates to one session are applied in order.
     fn update(&self, entry: SessionEntry);
 
     /// Withdraws a published session, if it still has this generation.
-    fn withdraw(&self, full: Jid, generation: u64) -> BoxFuture<()>;
+    fn withdraw(&self, full_jid: Jid, generation: u64) -> BoxFuture<()>;
 
     /// Sends a frame to a peer. Frames between two nodes arrive in order and at most once. Returns how long the sender
     /// should pause before its next frame, as backpressure from a slow peer.
@@ -226,13 +226,13 @@ impl Peers for Standalone {
         Box::pin(std::future::ready(Ok(())))
     }
 
-    fn replace(&self, _before: &SessionEntry, _entry: SessionEntry) -> BoxFuture<Result<(), PublishError>> {
+    fn replace(&self, _old_entry: &SessionEntry, _entry: SessionEntry) -> BoxFuture<Result<(), PublishError>> {
         Box::pin(std::future::ready(Err(PublishError::Ended)))
     }
 
     fn update(&self, _entry: SessionEntry) {}
 
-    fn withdraw(&self, _full: Jid, _generation: u64) -> BoxFuture<()> {
+    fn withdraw(&self, _full_jid: Jid, _generation: u64) -> BoxFuture<()> {
         Box::pin(std::future::ready(()))
     }
 

@@ -7,7 +7,7 @@
 use std::{sync::Arc, time::Duration};
 
 use serde::{Deserialize, Serialize};
-use storage::{AccountId, ArchivePreferences, PushService, RosterItem, Storage, StorageError, StrangerPolicy};
+use storage::{AccountId, ArchivePreferences, PushRegistration, RosterItem, Storage, StorageError, StrangerPolicy};
 
 use super::{ClusterState, frame::FindProfile};
 use crate::{Account, Forwarder, account::Profile};
@@ -26,7 +26,7 @@ pub(crate) struct ProfileReply {
     blocked: Vec<String>,
     archive: Option<ArchivePreferences>,
     strangers: Option<StrangerPolicy>,
-    push: Vec<PushService>,
+    push: Vec<PushRegistration>,
     registered_rooms: Vec<(String, String)>,
 }
 

@@ -27,21 +27,21 @@ impl Router {
     /// Handles a session being published or updated in the cluster. Must be called within the router's Tokio runtime.
     pub fn on_remote_session(&self, entry: SessionEntry) {
         let node = entry.node;
-        let before = if node == self.cluster_state().me() {
+        let old_entry = if node == self.cluster_state().me() {
             self.cluster_state().remote_sessions.remove_predecessor(&entry.jid)
         } else {
             self.inbound.add_remote_session(entry)
         };
-        if let Some(before) = before
-            && before.node != node
+        if let Some(old_entry) = old_entry
+            && old_entry.node != node
         {
-            self.forwarder.send_flushed(&before);
+            self.forwarder.send_flushed(&old_entry);
         }
     }
 
     /// Handles the end of a remote session. Its unavailable presence may still be in transit.
-    pub fn on_remote_session_ended(&self, full: &Jid, node: u64, generation: u64) {
-        self.cluster_state().remote_sessions.remove(full, node, generation);
+    pub fn on_remote_session_ended(&self, full_jid: &Jid, node: u64, generation: u64) {
+        self.cluster_state().remote_sessions.remove(full_jid, node, generation);
     }
 
     /// Handles a frame from a peer. The peer's next frame is not handled until this returns.
@@ -54,13 +54,13 @@ impl Router {
                 to,
                 carbons,
                 log_id,
-                behind,
+                preceding_row,
                 hops,
                 stanza,
             } => {
                 let position = LogPosition {
                     row: log_id.map(LogId::from_raw),
-                    behind: behind.map(LogId::from_raw),
+                    preceding_row: preceding_row.map(LogId::from_raw),
                 };
                 if let Some(stanza) = frame::decode_stanza(node, stanza) {
                     let to = DeliveryTargets { to, carbons };
@@ -90,9 +90,9 @@ impl Router {
                     .on_presence(self, node, &to, is_sender_unavailable, stanza)
                     .await;
             }
-            Frame::Answer { stanza } => {
+            Frame::IqResponse { stanza } => {
                 if let Some(stanza) = frame::decode_stanza(node, stanza) {
-                    self.own_requests.on_response(&stanza);
+                    self.request_tracker.on_response(&stanza);
                 }
             }
             Frame::StrangerRequest { to, hops, stanza } => {
@@ -122,7 +122,7 @@ impl Router {
                     self.device_hooks.profile_invalidated(self, account);
                 }
             }
-            Frame::ForgetAccount { account } => {
+            Frame::EvictAccount { account } => {
                 if let Some(account) = self.accounts().get_cached(account) {
                     self.accounts().invalidate_local(&account.jid);
                 }
@@ -197,18 +197,18 @@ impl Inbound {
             .priority
             .and_then(|_| self.accounts.get_cached(entry.jid.bare_str()));
         let predecessor = self.directory.find(&entry.jid);
-        let before = self.cluster_state.remote_sessions.put(entry);
+        let old_entry = self.cluster_state.remote_sessions.put(entry);
         if let Some(session) = predecessor {
             self.transfers.outgoing.on_published(&session, node);
         }
-        if let (None, Some(account)) = (&before, account)
-            && account.last_waiting().is_some()
+        if let (None, Some(account)) = (&old_entry, account)
+            && account.last_offline_id().is_some()
         {
             let account = account.jid.as_str();
             self.cluster_state
                 .send_after_commit(node, &Frame::MessagesWaiting { account });
         }
-        before
+        old_entry
     }
 
     /// Delivers presence to the JIDs in `to` that have local sessions.
@@ -315,7 +315,7 @@ impl Replayer {
             }
         }
         if outcome == MessageOutcome::Disconnected {
-            account.set_has_waiting(true);
+            account.set_has_offline_messages(true);
         }
 
         let mut is_replay_due = false;
@@ -323,14 +323,14 @@ impl Replayer {
             let origins = account.in_flight().release_remote(row, node, generation);
             // This also covers rows that were already released when their session disconnected.
             if outcome == MessageOutcome::GivenBack && !account.in_flight().contains(row) {
-                account.mark_waiting(row);
+                account.mark_queued_offline(row);
             }
             if let Some(origins) = origins {
                 self.forwarder.notify_released(&account, &origins, row, outcome);
                 is_replay_due |= outcome == MessageOutcome::GivenBack;
                 // The session that brought the row back may have ended before this notice arrived.
                 if outcome == MessageOutcome::MovedBack && origins.is_empty() {
-                    account.set_has_waiting(true);
+                    account.set_has_offline_messages(true);
                     is_replay_due = true;
                 }
             }
@@ -363,7 +363,7 @@ impl Replayer {
 /// Decodes an entry forwarded by a session's old node, which is either a stanza or a row reference.
 fn parse_transferred(node: u64, row: Option<LogId>, stanza: &[u8]) -> Option<InboxEntry> {
     match (row, stanza.is_empty()) {
-        (Some(row), true) => Some(InboxEntry::Row(row)),
+        (Some(row), true) => Some(InboxEntry::Spilled(row)),
         (log_id, _) => Some(InboxEntry::Stanza(delivery(
             frame::decode_stanza(node, stanza)?,
             log_id,

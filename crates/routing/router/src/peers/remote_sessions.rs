@@ -118,10 +118,10 @@ impl RemoteSessions {
     }
 
     /// Returns the session bound to a full JID.
-    pub(crate) fn find(&self, full: &Jid) -> Option<Arc<SessionEntry>> {
-        self.sessions(full.bare_str())
+    pub(crate) fn find(&self, full_jid: &Jid) -> Option<Arc<SessionEntry>> {
+        self.sessions(full_jid.bare_str())
             .into_iter()
-            .find(|entry| entry.jid == *full)
+            .find(|entry| entry.jid == *full_jid)
     }
 
     /// See [`ClusterState::routing_guard`](super::ClusterState::routing_guard).
@@ -168,10 +168,10 @@ impl RemoteSessions {
     }
 
     /// Removes and returns the entry for a full JID that now belongs to a local session.
-    pub(crate) fn remove_predecessor(&self, full: &Jid) -> Option<Arc<SessionEntry>> {
-        let before = self.find(full)?;
-        self.remove(full, before.node, before.generation);
-        self.shard(full.bare_str()).0.departures.lock().remove(full);
+    pub(crate) fn remove_predecessor(&self, full_jid: &Jid) -> Option<Arc<SessionEntry>> {
+        let before = self.find(full_jid)?;
+        self.remove(full_jid, before.node, before.generation);
+        self.shard(full_jid.bare_str()).0.departures.lock().remove(full_jid);
         Some(before)
     }
 
@@ -181,14 +181,14 @@ impl RemoteSessions {
     /// The mark is only consulted when the node is lost. It is kept apart from the session's entry because presence
     /// frames and session directory updates arrive in any order, and a late frame must not change the priority that
     /// routing uses.
-    pub(crate) fn set_announced_unavailable(&self, full: &Jid, node: u64, is_announced: bool) {
-        let (shard, hash) = self.shard(full.bare_str());
+    pub(crate) fn set_announced_unavailable(&self, full_jid: &Jid, node: u64, is_announced: bool) {
+        let (shard, hash) = self.shard(full_jid.bare_str());
         let table = shard.entries.read();
-        shard.departures.lock().set_announced(full, node, is_announced);
+        shard.departures.lock().set_announced(full_jid, node, is_announced);
 
-        let entries = table.find(hash, |entries| belongs_to(entries, full.bare_str()));
+        let entries = table.find(hash, |entries| belongs_to(entries, full_jid.bare_str()));
         let mut entries = entries.into_iter().flatten();
-        let Some(entry) = entries.find(|entry| entry.jid == *full && entry.node == node) else {
+        let Some(entry) = entries.find(|entry| entry.jid == *full_jid && entry.node == node) else {
             return;
         };
 
@@ -200,10 +200,10 @@ impl RemoteSessions {
     }
 
     /// Removes exactly this session, leaving any successor with the same full JID in place.
-    pub(crate) fn remove(&self, full: &Jid, node: u64, generation: u64) {
-        let (shard, hash) = self.shard(full.bare_str());
+    pub(crate) fn remove(&self, full_jid: &Jid, node: u64, generation: u64) {
+        let (shard, hash) = self.shard(full_jid.bare_str());
         let mut table = shard.entries.write();
-        let Ok(mut occupied) = table.find_entry(hash, |entries| belongs_to(entries, full.bare_str())) else {
+        let Ok(mut occupied) = table.find_entry(hash, |entries| belongs_to(entries, full_jid.bare_str())) else {
             return;
         };
         let entries = occupied.get_mut();
@@ -286,9 +286,9 @@ mod tests {
 
     use super::*;
 
-    fn entry(full: &str, node: u64, generation: u64) -> SessionEntry {
+    fn entry(full_jid: &str, node: u64, generation: u64) -> SessionEntry {
         SessionEntry {
-            jid: full.parse().unwrap(),
+            jid: full_jid.parse().unwrap(),
             node,
             generation,
             account: 1,
@@ -304,14 +304,14 @@ mod tests {
     #[test]
     fn late_removal_keeps_successor() {
         let remote_sessions = RemoteSessions::default();
-        let full: Jid = "romeo@localhost/orchard".parse().unwrap();
-        remote_sessions.put(entry(full.as_str(), 1, 5));
-        remote_sessions.put(entry(full.as_str(), 2, 5));
-        remote_sessions.remove(&full, 1, 5);
-        assert_eq!(remote_sessions.find(&full).map(|entry| entry.node), Some(2));
+        let full_jid: Jid = "romeo@localhost/orchard".parse().unwrap();
+        remote_sessions.put(entry(full_jid.as_str(), 1, 5));
+        remote_sessions.put(entry(full_jid.as_str(), 2, 5));
+        remote_sessions.remove(&full_jid, 1, 5);
+        assert_eq!(remote_sessions.find(&full_jid).map(|entry| entry.node), Some(2));
         assert_eq!(remote_sessions.len(), 1);
-        remote_sessions.remove(&full, 2, 5);
-        assert_eq!((remote_sessions.find(&full), remote_sessions.len()), (None, 0));
+        remote_sessions.remove(&full_jid, 2, 5);
+        assert_eq!((remote_sessions.find(&full_jid), remote_sessions.len()), (None, 0));
     }
 
     #[test]
@@ -336,14 +336,14 @@ mod tests {
     #[test]
     fn announced_unavailability_applies_only_to_node_loss() {
         let remote_sessions = RemoteSessions::default();
-        let full: Jid = "romeo@localhost/orchard".parse().unwrap();
+        let full_jid: Jid = "romeo@localhost/orchard".parse().unwrap();
         remote_sessions.put(SessionEntry {
             priority: Some(0),
-            ..entry(full.as_str(), 1, 5)
+            ..entry(full_jid.as_str(), 1, 5)
         });
 
-        remote_sessions.set_announced_unavailable(&full, 1, true);
-        assert_eq!(remote_sessions.find(&full).unwrap().priority, Some(0));
+        remote_sessions.set_announced_unavailable(&full_jid, 1, true);
+        assert_eq!(remote_sessions.find(&full_jid).unwrap().priority, Some(0));
         assert_eq!(remote_sessions.take(|_| true)[0].priority, None);
     }
 

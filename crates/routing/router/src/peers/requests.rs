@@ -61,15 +61,15 @@ pub(crate) fn register_rpc(router: &Arc<Router>) {
 }
 
 impl SessionTable {
-    async fn displace_local(&self, full: &Jid, generation: u64, policy: Policy) -> DisplaceReply {
-        let session = self.directory.find(full);
+    async fn displace_local(&self, full_jid: &Jid, generation: u64, policy: Policy) -> DisplaceReply {
+        let session = self.directory.find(full_jid);
         let Some(session) = session.filter(|session| session.generation == generation) else {
             return DisplaceReply::Ended;
         };
         match displace(&session, policy.into()).await {
             Ok(true) => DisplaceReply::Ended,
             Ok(false) => DisplaceReply::TimedOut,
-            Err(_) => DisplaceReply::Refused,
+            Err(_) => DisplaceReply::Rejected,
         }
     }
 
@@ -113,7 +113,7 @@ impl SessionTable {
         let responses = peers.call(vec![other.node], &request, DISPLACE_DEADLINE).await;
         match responses.first().map(|(_, response)| response) {
             Some(Ok(DisplaceReply::Ended) | Err(RpcError::Gone)) | None => Ok(()),
-            Some(Ok(DisplaceReply::Refused)) => Err(StanzaError::with_text(
+            Some(Ok(DisplaceReply::Rejected)) => Err(StanzaError::with_text(
                 Condition::Conflict,
                 "the resource is in use by another client of this account",
             )),

@@ -33,8 +33,8 @@ impl Context {
     }
 
     /// Sends a request to all peers. Returns one response per peer, or `None` where the call failed.
-    pub fn call_others<R: Request>(&self, request: &R, timeout: Duration) -> BoxFuture<Vec<Option<R::Response>>> {
-        self.router.forwarder.call_others(request, timeout)
+    pub fn call_peers<R: Request>(&self, request: &R, timeout: Duration) -> BoxFuture<Vec<Option<R::Response>>> {
+        self.router.forwarder.call_peers(request, timeout)
     }
 
     /// Sends a request to all peers. Returns their responses, and the IDs of the peers that gave none.
@@ -109,7 +109,7 @@ impl Forwarder {
     }
 
     /// Sends a request to all peers. Returns one response per peer, or `None` where the call failed.
-    pub fn call_others<R: Request>(&self, request: &R, timeout: Duration) -> BoxFuture<Vec<Option<R::Response>>> {
+    pub fn call_peers<R: Request>(&self, request: &R, timeout: Duration) -> BoxFuture<Vec<Option<R::Response>>> {
         let peers = self.cluster_state.peers();
         let pending = peers.call(peers.nodes(), request, timeout);
         Box::pin(async move {

@@ -13,9 +13,9 @@
 //!    ([`super::Peers::replace`]). This is the commit point. Contacts see the session as available throughout.
 //!
 //! **Ordering.** A node that sees the new entry starts sending to the new node, and notifies the old node that nothing
-//! more will follow ([`Frame::Flushed`](super::frame::PageLayout)). The old node forwards the unacknowledged stanzas, then
+//! more will follow ([`Frame::Flushed`](super::frame::Frame)). The old node forwards the unacknowledged stanzas, then
 //! the queued ones, then any late arrivals. Once all nodes have flushed, it sends
-//! [`Frame::TransferComplete`](super::frame::PageLayout). Until then, the new node defers the stanzas that it receives
+//! [`Frame::TransferComplete`](super::frame::Frame). Until then, the new node defers the stanzas that it receives
 //! directly. If a replay was in progress, the new node finishes it before delivering newer messages.
 //!
 //! **Rows.** A forwarded message log row also stays in flight on the old node. When the new node reports its release,
@@ -88,7 +88,7 @@ pub enum TransferError {
 #[derive(Serialize, Deserialize)]
 pub(crate) enum TransferReply {
     Unknown,
-    Refused(Vec<u8>),
+    Rejected(Vec<u8>),
     Session(Box<TransferredSession>),
 }
 
@@ -171,10 +171,10 @@ impl Transfers {
     }
 
     /// Looks up a local session by generation, including one that has moved away but is still receiving stanzas here.
-    pub(super) fn find_session(&self, generation: u64, full: &Jid) -> Option<Arc<Session>> {
-        let local = self.directory.find(full);
+    pub(super) fn find_session(&self, generation: u64, full_jid: &Jid) -> Option<Arc<Session>> {
+        let local = self.directory.find(full_jid);
         local
             .filter(|session| session.generation == generation)
-            .or_else(|| self.outgoing.session(full, generation))
+            .or_else(|| self.outgoing.session(full_jid, generation))
     }
 }

@@ -15,9 +15,9 @@ use crate::{Account, InboxEntry, Router, Session, Transfers, inbox};
 
 impl Transfers {
     /// Records that `node` will send no more stanzas here for a transferred session.
-    pub(super) fn on_flushed(&self, router: &Arc<Router>, node: u64, full: &str, generation: u64) {
-        let Ok(full) = full.parse::<Jid>() else { return };
-        let Some(session) = self.outgoing.session(&full, generation) else {
+    pub(super) fn on_flushed(&self, router: &Arc<Router>, node: u64, full_jid: &str, generation: u64) {
+        let Ok(full_jid) = full_jid.parse::<Jid>() else { return };
+        let Some(session) = self.outgoing.session(&full_jid, generation) else {
             return;
         };
         if let Some(transfer) = self.outgoing.by_generation.lock().get_mut(&generation) {
@@ -54,15 +54,15 @@ impl Transfers {
         let undelivered = std::mem::take(&mut transfer.undelivered);
 
         // Messages held for a replay must also be held on the new node.
-        let (waiting, mut held) = if is_complete {
+        let (queued, mut held) = if is_complete {
             session.inbox.close_and_take_parts()
         } else {
-            session.inbox.take_parts()
+            session.inbox.take_queued_and_held()
         };
-        let mut waiting: VecDeque<_> = undelivered.into_iter().map(InboxEntry::Stanza).chain(waiting).collect();
-        waiting.retain(|entry| !self.send_transferred(session, to, moved_to.generation, entry, false));
+        let mut queued: VecDeque<_> = undelivered.into_iter().map(InboxEntry::Stanza).chain(queued).collect();
+        queued.retain(|entry| !self.send_transferred(session, to, moved_to.generation, entry, false));
         held.retain(|entry| !self.send_transferred(session, to, moved_to.generation, entry, true));
-        waiting.append(&mut held);
+        queued.append(&mut held);
         if is_complete {
             outgoing_transfers.remove(&session.generation);
             let to_session = target(session, moved_to.generation);
@@ -71,14 +71,14 @@ impl Transfers {
         }
         drop(outgoing_transfers);
 
-        if !waiting.is_empty() {
+        if !queued.is_empty() {
             let router = router.clone();
             let account = session.account.clone();
             let destination = (to, moved_to.generation);
             self.cluster_state.spawn(async move {
                 router
                     .transfers
-                    .return_untransferred(&router, &account, destination, waiting)
+                    .return_untransferred(&router, &account, destination, queued)
                     .await;
             });
         }
@@ -94,7 +94,7 @@ impl Transfers {
         }
         let stanza = match entry {
             InboxEntry::Stanza(delivery) => frame::encode_stanza(&delivery.stanza),
-            InboxEntry::Row(_) => Vec::new(),
+            InboxEntry::Spilled(_) => Vec::new(),
         };
         let frame = Frame::Transferred {
             to: target(session, generation),
@@ -112,15 +112,15 @@ impl Transfers {
         router: &Arc<Router>,
         account: &Account,
         destination: (u64, u64),
-        waiting: VecDeque<InboxEntry>,
+        queued: VecDeque<InboxEntry>,
     ) {
-        let (rows, others) = inbox::split_rows(waiting);
+        let (rows, unstored) = inbox::partition_stored(queued);
         for row in rows {
             let origins = account.in_flight().release_remote(row, destination.0, destination.1);
             self.forwarder
                 .notify_released(account, &origins.unwrap_or_default(), row, MessageOutcome::GivenBack);
         }
-        for stanza in others {
+        for stanza in unstored {
             router.reroute(stanza, 0).await;
         }
         self.replayer.trigger_replay(router, account).await;

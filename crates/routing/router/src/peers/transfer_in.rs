@@ -75,7 +75,7 @@ impl Transfers {
                     Ok(TransferReply::Session(transferred)) => {
                         return self.install_transferred(router, account, client, *transferred).await;
                     }
-                    Ok(TransferReply::Refused(reason)) => return Err(TransferError::Rejected(reason)),
+                    Ok(TransferReply::Rejected(reason)) => return Err(TransferError::Rejected(reason)),
                     Ok(TransferReply::Unknown) | Err(_) => {}
                 }
             }
@@ -105,7 +105,7 @@ impl Transfers {
         self.wait_for_departure(&entry.jid).await;
 
         let remaining = if is_replay_due {
-            RemainingMessages::Rows(None)
+            RemainingMessages::After(None)
         } else {
             RemainingMessages::Nothing
         };
@@ -160,9 +160,9 @@ impl Transfers {
     /// RPC requests can overtake frames, so a session can move back here before this node has handled the
     /// [`Frame::SessionMoved`] for its departure. This node must still wait for that frame, because the stanzas that
     /// precede it on the link have to reach the old session first.
-    async fn wait_for_departure(&self, full: &Jid) {
+    async fn wait_for_departure(&self, full_jid: &Jid) {
         let departed = async {
-            while self.is_transferring(full) && self.directory.find(full).is_some() {
+            while self.is_transferring(full_jid) && self.directory.find(full_jid).is_some() {
                 tokio::time::sleep(DEPARTURE_POLL_INTERVAL).await;
             }
         };
@@ -171,25 +171,25 @@ impl Transfers {
     }
 
     /// Notifies the old node that the session has moved, so that it forwards the queued stanzas.
-    fn announce_takeover(&self, router: &Arc<Router>, before: &SessionEntry, session: &Arc<Session>) {
+    fn announce_takeover(&self, router: &Arc<Router>, old_entry: &SessionEntry, session: &Arc<Session>) {
         // Remove the old entry now, since the cluster's own notification may arrive later.
         self.cluster_state
             .remote_sessions
-            .remove(&before.jid, before.node, before.generation);
+            .remove(&old_entry.jid, old_entry.node, old_entry.generation);
         self.cluster_state
             .remote_sessions
-            .wait_for_senders(before.jid.bare_str());
+            .wait_for_senders(old_entry.jid.bare_str());
 
-        let incoming = (before.node, session.clone());
+        let incoming = (old_entry.node, session.clone());
         self.incoming.0.lock().insert(session.generation, incoming);
         let frame = Frame::SessionMoved {
-            generation: before.generation,
+            generation: old_entry.generation,
             entry: session.entry(),
         };
         if self
             .cluster_state
             .peers()
-            .send(before.node, frame::encode(&frame))
+            .send(old_entry.node, frame::encode(&frame))
             .is_err()
         {
             return self.finish_without_source(router, session);
@@ -223,14 +223,14 @@ impl Transfers {
         entry: InboxEntry,
         is_held: bool,
     ) {
-        let Ok(full) = to.jid.parse::<Jid>() else { return };
-        let Some(session) = self.find_session(to.generation, &full) else {
-            return self.return_transferred(router, node, to, &full, entry).await;
+        let Ok(full_jid) = to.jid.parse::<Jid>() else { return };
+        let Some(session) = self.find_session(to.generation, &full_jid) else {
+            return self.return_transferred(router, node, to, &full_jid, entry).await;
         };
         if let Some(row) = entry.log_id() {
             self.storage.log().observe(row);
             let in_flight = session.account.in_flight();
-            if in_flight.receive_transferred(row, &full, node, to.generation) {
+            if in_flight.receive_transferred(row, &full_jid, node, to.generation) {
                 self.forwarder.notify_released(
                     &session.account,
                     &[(node, to.generation)],
@@ -251,14 +251,14 @@ impl Transfers {
         router: &Arc<Router>,
         node: u64,
         to: &Target<'_>,
-        full: &Jid,
+        full_jid: &Jid,
         entry: InboxEntry,
     ) {
-        let (rows, others) = inbox::split_rows([entry]);
+        let (rows, unstored) = inbox::partition_stored([entry]);
         for row in rows {
-            self.forwarder.return_row(node, to.generation, full, row);
+            self.forwarder.return_row(node, to.generation, full_jid, row);
         }
-        for stanza in others {
+        for stanza in unstored {
             router.reroute(stanza, 1).await;
         }
     }

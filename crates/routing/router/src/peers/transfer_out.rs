@@ -67,10 +67,10 @@ pub(super) struct TransferDestination {
 
 impl OutgoingTransfers {
     /// Returns a session that is being transferred, or that has moved but may still receive stanzas here.
-    pub(super) fn session(&self, full: &Jid, generation: u64) -> Option<Arc<Session>> {
+    pub(super) fn session(&self, full_jid: &Jid, generation: u64) -> Option<Arc<Session>> {
         let outgoing_transfers = self.by_generation.lock();
         let transfer = outgoing_transfers.get(&generation)?;
-        (transfer.session.jid == *full).then(|| transfer.session.clone())
+        (transfer.session.jid == *full_jid).then(|| transfer.session.clone())
     }
 
     /// Records that the replicated directory places the full JID of a local session on `node`.
@@ -94,11 +94,11 @@ impl OutgoingTransfers {
 impl Transfers {
     /// Returns whether the session with this full JID is being transferred to a peer.
     #[must_use]
-    pub fn is_transferring(&self, full: &Jid) -> bool {
+    pub fn is_transferring(&self, full_jid: &Jid) -> bool {
         let outgoing_transfers = self.outgoing.by_generation.lock();
         outgoing_transfers
             .values()
-            .any(|transfer| transfer.session.jid == *full)
+            .any(|transfer| transfer.session.jid == *full_jid)
     }
 
     /// Returns whether any outgoing transfer is in progress, including one that is only forwarding stanzas.
@@ -121,7 +121,7 @@ impl Transfers {
         let _pending = Arc::clone(&self.outgoing.pending_responses);
         match streams.detach(request).await {
             DetachResult::Unknown => TransferReply::Unknown,
-            DetachResult::Rejected(reason) => TransferReply::Refused(reason),
+            DetachResult::Rejected(reason) => TransferReply::Rejected(reason),
             DetachResult::Stream(stream) => {
                 let session = self.start_transfer(router, node, stream).await;
                 session.map_or(TransferReply::Unknown, TransferReply::Session)
@@ -164,7 +164,7 @@ impl Transfers {
         let transferred = TransferredSession {
             entry: session.entry(),
             snapshot: session.snapshot(),
-            is_replay_due: !session.inbox.has_all_stored(),
+            is_replay_due: !session.inbox.is_replay_complete(),
             state,
             rooms: session.joined_rooms(),
         };

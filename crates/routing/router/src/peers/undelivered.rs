@@ -123,7 +123,7 @@ impl Forwarder {
     fn release_undelivered(&self, node: u64, generation: u64, to: &Target<'_>, row: LogId) -> Option<Arc<Account>> {
         let account = self.accounts.get_cached(to.jid.parse::<Jid>().ok()?.bare_str())?;
         let origins = account.in_flight().release_remote(row, node, generation)?;
-        account.mark_waiting(row);
+        account.mark_queued_offline(row);
         self.notify_released(&account, &origins, row, MessageOutcome::GivenBack);
         Some(account)
     }

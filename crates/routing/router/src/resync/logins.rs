@@ -69,16 +69,16 @@ impl ResyncHandler for LoginResync {
 impl AccessControl {
     /// Enforces a committed [revocation](storage::RevocationEvent) immediately, instead of at the next journal poll.
     ///
-    /// The notification to peers includes the account's state, in case they cannot reach the database. `spared` is the
-    /// generation (node-local ID) of the session that requested the change, if any. That session stays open until the
-    /// next poll, so that it can still receive the response to its request.
-    pub async fn access_changed(&self, account: &Jid, id: AccountId, spared: Option<u64>) {
+    /// The notification to peers includes the account's state, in case they cannot reach the database.
+    /// `exempt_session` is the generation (node-local ID) of the session that requested the change, if any. It stays
+    /// open until the next poll, so that it can still receive the response to its request.
+    pub async fn access_changed(&self, account: &Jid, id: AccountId, exempt_session: Option<u64>) {
         self.accounts.reload_profile(account.as_str());
         let access = match with_database_timeout(self.storage.accounts().access(&[id])).await {
             Ok(mut stored) => stored.remove(&id),
             Err(error) => {
                 tracing::warn!(target: "router", %error, "failed to read revocation; closing all of the account's sessions");
-                self.close_sessions(account, &StreamError::new(StreamCondition::Reset), spared);
+                self.close_sessions(account, &StreamError::new(StreamCondition::Reset), exempt_session);
                 return;
             }
         };
@@ -88,7 +88,7 @@ impl AccessControl {
             id,
             access: access.as_ref().map(AccountAccess::truncated),
         });
-        self.close_revoked(account, id, access.as_ref(), spared);
+        self.close_revoked(account, id, access.as_ref(), exempt_session);
     }
 
     pub(crate) fn on_access_changed(&self, account: &str, id: AccountId, access: Option<&AccountAccess>) {
@@ -99,7 +99,7 @@ impl AccessControl {
         self.close_revoked(&account, id, access, None);
     }
 
-    fn close_revoked(&self, account: &Jid, id: AccountId, access: Option<&AccountAccess>, spared: Option<u64>) {
+    fn close_revoked(&self, account: &Jid, id: AccountId, access: Option<&AccountAccess>, exempt_session: Option<u64>) {
         if let Some(cached) = self.accounts.get_cached(account.as_str())
             && cached.id == id
         {
@@ -108,7 +108,7 @@ impl AccessControl {
         for session in self.directory.sessions(account.as_str()) {
             // The client may have logged in with even newer credentials before this notification arrived.
             let is_newer = access.is_some_and(|access| session.credentials_version() > access.credentials_version);
-            if session.account.id != id || is_newer || Some(session.generation) == spared {
+            if session.account.id != id || is_newer || Some(session.generation) == exempt_session {
                 continue;
             }
             if let Some(revocation) = Revocation::for_session(&session, access) {
@@ -154,7 +154,7 @@ impl Revocation {
             Some(Self::Locked)
         } else if session.is_device_revoked(access) {
             Some(Self::DeviceLoggedOut)
-        } else if is_outdated && access.has_left {
+        } else if is_outdated && access.is_deprovisioned {
             Some(Self::Deprovisioned)
         } else if is_outdated {
             Some(Self::CredentialsChanged)

@@ -168,7 +168,7 @@ impl Resync {
     }
 
     /// Runs a resync every second until the storage is closed.
-    pub async fn follow(cx: Context) {
+    pub async fn watch_journal(cx: Context) {
         // Compaction writes and can therefore stall, which must not delay the polls.
         tokio::select! {
             () = poll(&cx) => {}
@@ -217,7 +217,7 @@ impl Router {
         for session in self.directory().all() {
             // Clients may have cached roster items that the failover lost. Reset the last pushed version to 0, which no
             // roster has, so that the next roster push makes clients reload the whole roster.
-            *session.account.push_lock().await = Some(0);
+            *session.account.roster_push_lock().await = Some(0);
         }
         // After a failure, the next poll repeats the run and logs the error.
         let _ = self.resync.run(&self.context()).await;

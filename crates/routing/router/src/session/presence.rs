@@ -186,7 +186,7 @@ impl Session {
     }
 
     /// Returns whether the client has revealed its full JID to the stanza's sender.
-    pub(crate) fn has_written_to_sender(&self, stanza: &Stanza) -> bool {
+    pub(crate) fn has_revealed_jid_to_sender(&self, stanza: &Stanza) -> bool {
         let from = stanza.from.as_ref();
         from.is_some_and(|from| self.recipients.lock().contains(from))
     }

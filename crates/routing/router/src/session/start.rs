@@ -72,11 +72,11 @@ impl Session {
         if !self.has_empty_log() {
             return false;
         }
-        self.account.set_has_waiting(false);
+        self.account.set_has_offline_messages(false);
         // Check again, in case a message was stored just before the flag was cleared.
         let is_still_empty = self.has_empty_log();
         if !is_still_empty {
-            self.account.set_has_waiting(true);
+            self.account.set_has_offline_messages(true);
         }
         is_still_empty
     }

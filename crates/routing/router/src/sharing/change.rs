@@ -39,7 +39,7 @@ impl SharingChange {
         let mut groups: BTreeMap<i64, [Option<&IndexedGroup>; 2]> = BTreeMap::new();
         for (side, index) in [&before, &after].into_iter().enumerate() {
             for group in index.groups() {
-                groups.entry(group.number.get()).or_default()[side] = Some(group);
+                groups.entry(group.id.get()).or_default()[side] = Some(group);
             }
         }
 

@@ -11,7 +11,7 @@ use std::{
 use foldhash::fast::RandomState;
 use protocol::Jid;
 use smallvec::SmallVec;
-use storage::{GroupNumber, SharedGroup, SharedGroups, ShownTo};
+use storage::{AccountGroupId, SharedGroup, SharedGroups, ShownTo};
 
 use super::MAX_SHARED_CONTACTS;
 
@@ -31,7 +31,7 @@ pub struct SharingIndex {
 /// A group in the index. It refers to other groups by their position.
 #[derive(Debug)]
 pub(super) struct IndexedGroup {
-    pub(super) number: GroupNumber,
+    pub(super) id: AccountGroupId,
     pub(super) version: i64,
     domain: String,
     display_name: String,
@@ -39,7 +39,7 @@ pub(super) struct IndexedGroup {
     /// Groups whose members see this one.
     viewers: Vec<usize>,
     /// The same groups as in `viewers`, identified in a way that is stable across versions of the index.
-    viewer_numbers: Vec<GroupNumber>,
+    viewer_numbers: Vec<AccountGroupId>,
     /// Groups that this group's members see.
     visible_groups: Vec<usize>,
     pub(super) members: Arc<[Jid]>,
@@ -69,9 +69,9 @@ pub struct SharedRoster {
 }
 
 impl SharingIndex {
-    /// Returns the number and version of each indexed group, for [`storage::Groups::shared_snapshot`].
-    pub(crate) fn group_versions(&self) -> HashSet<(GroupNumber, i64)> {
-        self.groups.iter().map(|group| (group.number, group.version)).collect()
+    /// Returns the ID and version of each indexed group, for [`storage::Groups::shared_snapshot`].
+    pub(crate) fn group_versions(&self) -> HashSet<(AccountGroupId, i64)> {
+        self.groups.iter().map(|group| (group.id, group.version)).collect()
     }
 
     /// Builds a new index from the stored groups, reusing this index's member lists for unchanged ones. Invalid JIDs
@@ -80,13 +80,13 @@ impl SharingIndex {
         let mut old_groups: HashMap<_, _> = self
             .groups
             .iter()
-            .map(|group| ((group.number, group.version), group))
+            .map(|group| ((group.id, group.version), group))
             .collect();
-        let positions: HashMap<GroupNumber, usize> = shared
+        let positions: HashMap<AccountGroupId, usize> = shared
             .groups
             .iter()
             .enumerate()
-            .map(|(position, group)| (group.number, position))
+            .map(|(position, group)| (group.id, position))
             .collect();
         let mut index = Self {
             version: shared.version,
@@ -95,7 +95,7 @@ impl SharingIndex {
         };
         for group in &shared.groups {
             let mut indexed = IndexedGroup::new(group, &positions);
-            if let Some(unchanged) = old_groups.remove(&(group.number, group.version)) {
+            if let Some(unchanged) = old_groups.remove(&(group.id, group.version)) {
                 indexed.members = Arc::clone(&unchanged.members);
             }
             index.groups.push(indexed);
@@ -222,7 +222,7 @@ impl SharingIndex {
         }
         let words = positions.into_iter().flat_map(|position| {
             let group = &self.groups[position];
-            [group.number.get(), group.version]
+            [group.id.get(), group.version]
         });
         fnv(words).max(1)
     }
@@ -230,7 +230,7 @@ impl SharingIndex {
     /// Returns the groups that determine whom the account sees and who sees it.
     pub(super) fn relevant_groups(&self, account: &Jid) -> Vec<i64> {
         let positions = self.relevant_positions(account).into_iter();
-        positions.map(|position| self.groups[position].number.get()).collect()
+        positions.map(|position| self.groups[position].id.get()).collect()
     }
 
     fn relevant_positions(&self, account: &Jid) -> BTreeSet<usize> {
@@ -248,9 +248,9 @@ impl SharingIndex {
 
     /// Returns the groups whose members the account sees.
     #[must_use]
-    pub fn visible_groups(&self, account: &Jid) -> Vec<GroupNumber> {
+    pub fn visible_groups(&self, account: &Jid) -> Vec<AccountGroupId> {
         let positions = self.visible_positions(account).into_iter();
-        positions.map(|position| self.groups[position].number).collect()
+        positions.map(|position| self.groups[position].id).collect()
     }
 
     /// Returns the names under which shared groups appear in the account's roster.
@@ -285,8 +285,8 @@ impl SharingIndex {
             let (viewers, own): (&[usize], _) = match group.shown_to {
                 ShownTo::Nobody | ShownTo::Host => continue,
                 ShownTo::Members => (&[], Some(position)),
-                ShownTo::Groups => (&group.viewers, Some(position)),
-                ShownTo::OtherGroups => (&group.viewers, None),
+                ShownTo::MembersAndViewers => (&group.viewers, Some(position)),
+                ShownTo::ViewersOnly => (&group.viewers, None),
             };
             for position in viewers.iter().chain(own) {
                 watchers.extend(self.groups[*position].members.iter().cloned());
@@ -306,10 +306,10 @@ impl SharingIndex {
             .filter(move |(position, group)| match group.shown_to {
                 ShownTo::Nobody => false,
                 ShownTo::Members => viewer_groups.contains(position),
-                ShownTo::Groups => {
+                ShownTo::MembersAndViewers => {
                     viewer_groups.contains(position) || viewer_groups.iter().any(|own| group.viewers.contains(own))
                 }
-                ShownTo::OtherGroups => viewer_groups.iter().any(|own| group.viewers.contains(own)),
+                ShownTo::ViewersOnly => viewer_groups.iter().any(|own| group.viewers.contains(own)),
                 ShownTo::Host => domain(viewer) == group.domain,
             })
             .map(|(_, group)| group)
@@ -326,7 +326,7 @@ impl SharingIndex {
             .collect();
         for position in self.membership_positions(account.bare_str()) {
             let group = &self.groups[*position];
-            if matches!(group.shown_to, ShownTo::Members | ShownTo::Groups) {
+            if matches!(group.shown_to, ShownTo::Members | ShownTo::MembersAndViewers) {
                 positions.insert(*position);
             }
             positions.extend(&group.visible_groups);
@@ -347,13 +347,13 @@ impl IndexedGroup {
         visibility(self) == visibility(other)
     }
 
-    fn new(group: &SharedGroup, positions: &HashMap<GroupNumber, usize>) -> Self {
+    fn new(group: &SharedGroup, positions: &HashMap<AccountGroupId, usize>) -> Self {
         let member = |local: &String| Jid::from_parts(Some(local), &group.domain, None).ok();
         let mut members: Vec<Jid> = group.members.iter().filter_map(member).collect();
         members.sort_unstable();
         let viewers = group.viewers.iter().filter_map(|viewer| positions.get(viewer).copied());
         Self {
-            number: group.number,
+            id: group.id,
             version: group.version,
             domain: group.domain.clone(),
             display_name: group.display_name.clone(),

@@ -94,7 +94,7 @@ impl Router {
     ///
     /// # Errors
     /// Fails if the database is unavailable.
-    pub async fn refresh_sharing(self: &Arc<Self>) -> Result<(), StorageError> {
+    pub async fn refresh_shared_groups(self: &Arc<Self>) -> Result<(), StorageError> {
         let _guard = self.sharing.refresh_lock.lock().await;
         let groups = self.storage().groups();
         let before = self.sharing.index.load_full();
@@ -122,13 +122,13 @@ impl Router {
     }
 
     /// Refreshes the index whenever groups change, until the storage is closed.
-    pub async fn follow_sharing(self: Arc<Self>) {
+    pub async fn watch_shared_groups(self: Arc<Self>) {
         let mut changes = self.storage().cluster().changes();
         while let Some(versions) = changes.changed().await {
             if versions.groups == self.sharing.current().version() {
                 continue;
             }
-            while let Err(error) = self.refresh_sharing().await {
+            while let Err(error) = self.refresh_shared_groups().await {
                 if matches!(error, StorageError::Closed) {
                     return;
                 }

@@ -136,7 +136,7 @@ impl Buffers {
     pub(crate) fn new(settings: TraceSettings, now: Timestamp) -> Self {
         Self {
             settings: Mutex::new(settings),
-            is_enabled: AtomicBool::new(settings.keep_days > 0),
+            is_enabled: AtomicBool::new(settings.retention_days > 0),
             enabled_since: Mutex::new(now),
             buckets: (0..BUCKETS).map(|_| Bucket::default()).collect(),
             half_full: Notify::new(),
@@ -156,7 +156,7 @@ impl Buffers {
         if mem::replace(&mut *self.settings.lock(), settings) == settings {
             return;
         }
-        if !self.is_enabled.swap(settings.keep_days > 0, Relaxed) {
+        if !self.is_enabled.swap(settings.retention_days > 0, Relaxed) {
             *self.enabled_since.lock() = now;
         }
         self.quota_bytes.store(quota_bytes(settings), Relaxed);

@@ -45,7 +45,7 @@ pub struct TraceSettings {
     /// existing traces.
     #[property("trace.retention_days", "Delivery trace retention", range = 0..=90)]
     #[default(3)]
-    pub keep_days: u32,
+    pub retention_days: u32,
     /// Each message takes about 300 bytes in the database. Above this limit, the oldest traces are deleted. Messages
     /// from strangers and messages from rooms can each use a quarter of the space.
     #[property("trace.max_bytes", "Storage limit for delivery traces", range = 1 << 24..=1 << 40)]
@@ -217,7 +217,7 @@ impl Tracer {
         if self.is_local_fan_out(stanza) {
             return;
         }
-        let sender = flow.sender.map(AsRef::as_ref);
+        let sender = flow.sender_session.map(AsRef::as_ref);
         let trace = match is_traceable(stanza) {
             true => self.build_trace(stanza, sender.map(|sender| sender.account.as_ref())),
             false => Trace::default(),

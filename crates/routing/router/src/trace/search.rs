@@ -56,7 +56,7 @@ pub struct TraceSearchResult {
     /// Whether messages or steps were omitted because there were too many.
     pub has_more: bool,
     /// The retention period in days, or 0 if tracing is disabled.
-    pub keep_days: u32,
+    pub retention_days: u32,
 }
 
 /// One message's delivery trace.
@@ -126,12 +126,12 @@ impl TraceSearch {
     /// # Errors
     /// Fails if the database is unavailable.
     pub async fn find_traces(&self, query: &TraceQuery) -> Result<TraceSearchResult, StorageError> {
-        let keep_days = self.tracer.buffers.settings().keep_days;
-        if keep_days == 0 {
+        let retention_days = self.tracer.buffers.settings().retention_days;
+        if retention_days == 0 {
             return Ok(TraceSearchResult::default());
         }
 
-        let responses = self.forwarder.call_others(&WriteSteps, REQUEST_TIMEOUT).await;
+        let responses = self.forwarder.call_peers(&WriteSteps, REQUEST_TIMEOUT).await;
         let mut runs: Vec<_> = responses.into_iter().map(Option::flatten).collect();
         runs.push(self.tracer.write_steps(false).await?);
 
@@ -157,7 +157,7 @@ impl TraceSearch {
             messages,
             gaps,
             has_more,
-            keep_days,
+            retention_days,
         })
     }
 

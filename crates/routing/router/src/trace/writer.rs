@@ -43,7 +43,7 @@ impl Tracer {
         self.buffers.set_settings(settings, self.storage.now());
     }
 
-    /// Writes steps to the database periodically. Never returns, so drop the future and then call [`Self::end_traces`].
+    /// Writes steps to the database periodically. Never returns, so drop the future and call [`Self::finish_tracing`].
     pub async fn write_traces(&self) {
         let mut has_failed = false;
         loop {
@@ -60,7 +60,7 @@ impl Tracer {
     ///
     /// # Errors
     /// Fails if the database is unavailable.
-    pub async fn end_traces(&self) -> Result<(), StorageError> {
+    pub async fn finish_tracing(&self) -> Result<(), StorageError> {
         self.write_steps(true).await.map(|_| ())
     }
 
@@ -74,7 +74,7 @@ impl Tracer {
         let traces = self.storage.traces();
         let settings = self.buffers.settings();
         let now = self.storage.now();
-        let before = match settings.keep_days {
+        let before = match settings.retention_days {
             0 => Cutoff::EVERYTHING,
             days => self.storage.cutoff_days(days),
         };
@@ -99,7 +99,7 @@ impl Tracer {
 
     /// Returns the start of the retention period.
     pub(super) fn retention_start(&self) -> Timestamp {
-        match self.buffers.settings().keep_days {
+        match self.buffers.settings().retention_days {
             0 => Timestamp::MAX,
             days => storage::earlier(self.storage.now(), storage::days(days)),
         }

@@ -192,7 +192,7 @@ impl TrustPolicy {
         let is_message = matches!(flow.stanza.kind, Kind::Message(_));
         flow.is_bounce
             || is_message
-                && flow.sender.is_none()
+                && flow.sender_session.is_none()
                 && flow.held_id.is_none()
                 && flow.stanza.from.as_ref().is_some_and(is_ours)
     }

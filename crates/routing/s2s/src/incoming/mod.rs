@@ -51,6 +51,6 @@ pub(crate) async fn run(
 }
 
 /// Returns the stream error sent at shutdown.
-fn shutting_down() -> StreamError {
+fn shutdown_error() -> StreamError {
     StreamError::with_text(StreamCondition::SystemShutdown, "the server is shutting down")
 }

@@ -11,7 +11,7 @@ use stream::{Connection, ConnectionError, features, header, starttls};
 use tokio::time::timeout;
 use transport::TlsInfo;
 
-use super::{NegotiatedStream, shutting_down};
+use super::{NegotiatedStream, shutdown_error};
 use crate::Server;
 
 /// Maximum number of failed SASL attempts per stream.
@@ -67,7 +67,7 @@ impl Negotiation {
         let stopping = self.server.stopping.clone();
         let outcome = tokio::select! {
             outcome = timeout(limit, self.negotiate(is_direct_tls)) => outcome,
-            () = stopping.cancelled() => Ok(Err(shutting_down().into())),
+            () = stopping.cancelled() => Ok(Err(shutdown_error().into())),
         };
         let timed_out = || StreamError::with_text(StreamCondition::ConnectionTimeout, "authentication timed out");
         match outcome.unwrap_or_else(|_| Err(timed_out().into())) {

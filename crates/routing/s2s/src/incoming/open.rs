@@ -24,7 +24,7 @@ use super::{
     NegotiatedStream, StreamBudget,
     negotiation::not_authorized,
     peers::{AuthenticatedDomain, RemotePeer},
-    shutting_down,
+    shutdown_error,
 };
 use crate::{
     AuthMethod, Server,
@@ -32,9 +32,9 @@ use crate::{
 };
 
 /// Maximum number of dialback requests per stream, whether or not they succeed.
-const MAX_DOMAINS: usize = 100;
+const MAX_DIALBACK_REQUESTS: usize = 100;
 /// Time allowed for the remote server to close its stream during our shutdown.
-const LAST_STANZAS_TIMEOUT: Duration = Duration::from_secs(2);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// The idle timeout is long because s2s streams can be quiet for hours. TCP keepalive detects dead connections.
 const TIMEOUTS: Timeouts = Timeouts {
     idle: Duration::from_secs(24 * 60 * 60),
@@ -58,7 +58,7 @@ pub(super) struct IncomingStream {
     verifications: FuturesUnordered<BoxFuture<'static, (Domains, Outcome)>>,
     verification_budget: Budget<()>,
     /// Number of dialback requests received so far.
-    claim_count: usize,
+    dialback_request_count: usize,
     /// Number of stanzas received, if the remote server has enabled acks.
     received: Option<u32>,
 }
@@ -96,13 +96,13 @@ impl IncomingStream {
             peer: peer.clone(),
             queues: None,
             verifications: FuturesUnordered::new(),
-            claim_count: 0,
+            dialback_request_count: 0,
             received: None,
             server: server.clone(),
         };
 
         let setup = match domain {
-            Some(domain) => this.accept(domain, None, AuthMethod::Certificate),
+            Some(domain) => this.authenticate_domain(domain, None, AuthMethod::Certificate),
             None => Ok(()),
         };
         let setup = match (setup, pending_element) {
@@ -126,7 +126,7 @@ impl IncomingStream {
         loop {
             let event = tokio::select! {
                 event = poll_fn(|cx| self.poll_event(cx)) => event,
-                () = stopping.cancelled() => return Some(shutting_down()),
+                () = stopping.cancelled() => return Some(shutdown_error()),
                 () = peer.closing.cancelled() => {
                     let text = "connection closed by an administrator";
                     return Some(StreamError::with_text(StreamCondition::Reset, text));
@@ -184,12 +184,12 @@ impl IncomingStream {
             _ => return self.stream.close(reason.as_ref()).await,
         };
         self.stream.connection().write_error(error);
-        let _ = tokio::time::timeout(LAST_STANZAS_TIMEOUT, self.read_last_stanzas()).await;
+        let _ = tokio::time::timeout(DRAIN_TIMEOUT, self.drain_stanzas()).await;
         self.stream.close(None).await;
     }
 
     /// Routes stanzas that the remote server sent before it learned of our shutdown (RFC 6120 §4.4).
-    async fn read_last_stanzas(&mut self) {
+    async fn drain_stanzas(&mut self) {
         loop {
             let frame = match self.stream.connection().next_parsed() {
                 Some(parsed) => parsed.ok(),
@@ -206,7 +206,7 @@ impl IncomingStream {
         match frame {
             Frame::Stanza(stanza) => self.handle_stanza(stanza).await,
             Frame::Malformed(MalformedStanza { stanza, error }) => {
-                self.check_addresses(&stanza)?;
+                self.check_addressing(&stanza)?;
                 self.count_stanza(&stanza);
                 self.server.router.reject_malformed(&stanza, &error).await;
                 Ok(())
@@ -220,7 +220,7 @@ impl IncomingStream {
     }
 
     async fn handle_stanza(&mut self, stanza: Stanza) -> Result<(), StreamError> {
-        self.check_addresses(&stanza)?;
+        self.check_addressing(&stanza)?;
         self.count_stanza(&stanza);
         let server = &self.server;
         let to = stanza.to.as_ref().map_or("", Jid::domain);
@@ -241,7 +241,7 @@ impl IncomingStream {
 
     /// Checks that `from` and `to` are present and that the sender's domain is authenticated (RFC 6120 §8.1.1.2,
     /// §8.1.2.2).
-    fn check_addresses(&self, stanza: &Stanza) -> Result<(), StreamError> {
+    fn check_addressing(&self, stanza: &Stanza) -> Result<(), StreamError> {
         if self.peer.domain_count() == 0 {
             return Err(not_authorized());
         }
@@ -324,8 +324,8 @@ impl IncomingStream {
 
     /// Starts verifying a dialback request with the claimed domain's authoritative server.
     fn verify_claim(&mut self, domains: Domains, key: String) -> Result<(), StreamError> {
-        self.claim_count += 1;
-        if self.claim_count > MAX_DOMAINS {
+        self.dialback_request_count += 1;
+        if self.dialback_request_count > MAX_DIALBACK_REQUESTS {
             let text = "too many domains on this stream; open another connection";
             return Err(StreamError::with_text(StreamCondition::PolicyViolation, text));
         }
@@ -365,7 +365,7 @@ impl IncomingStream {
     fn finish_claim(&mut self, domains: Domains, mut outcome: Outcome) {
         if outcome == Outcome::Valid
             && self
-                .accept(domains.from.clone(), Some(domains.to.clone()), AuthMethod::Dialback)
+                .authenticate_domain(domains.from.clone(), Some(domains.to.clone()), AuthMethod::Dialback)
                 .is_err()
         {
             outcome = Outcome::Error(Condition::ResourceConstraint.into());
@@ -377,7 +377,12 @@ impl IncomingStream {
 
     /// Marks `remote` as authenticated, allowing it to send stanzas to the domain `local`, or to any local domain if
     /// that is `None`.
-    fn accept(&mut self, remote: String, local: Option<String>, auth_method: AuthMethod) -> Result<(), StreamError> {
+    fn authenticate_domain(
+        &mut self,
+        remote: String,
+        local: Option<String>,
+        auth_method: AuthMethod,
+    ) -> Result<(), StreamError> {
         let acquire_quota = |domain| self.budget.add_domain(&self.server, domain);
         if !remote.parse().is_ok_and(acquire_quota) {
             let text = "your domain has too many connections to this server";

@@ -244,7 +244,7 @@ impl Links {
         settings: &Settings,
     ) -> Result<Option<LinkPermit>, Rejection> {
         let text = "you are sending to too many remote servers; try again later";
-        let permit = party.map(|party| self.quotas.take_link(party, settings));
+        let permit = party.map(|party| self.quotas.acquire_link(party, settings));
         permit.transpose().map_err(|limit| Rejection::full(limit, text))
     }
 
@@ -257,7 +257,7 @@ impl Links {
     ) -> Result<(), Rejection> {
         let text = "too many of your stanzas are queued for remote servers; try again later";
         let bytes = queued.stanza.size() + STANZA_OVERHEAD_BYTES;
-        let memory = party.map(|party| self.quotas.take_bytes(party, bytes, settings));
+        let memory = party.map(|party| self.quotas.acquire_bytes(party, bytes, settings));
         queued.memory_permit = memory.transpose().map_err(|limit| Rejection::full(limit, text))?;
         let mut limits = settings.queue;
         if party.is_some_and(|party| party.is_remote) {

@@ -178,7 +178,7 @@ async fn trusted_domain_is_exempt_from_limits() {
     let (server, _silent) = server_with_unresponsive("spam.example").await;
     server.harness.router.trust_policy().set_settings(TrustSettings {
         senders: vec![jid(ROME)],
-        domain_messages: 1,
+        stranger_messages_per_hour: 1,
         ..TrustSettings::default()
     });
     let mut juliet = server.harness.online("juliet@localhost/balcony").await;

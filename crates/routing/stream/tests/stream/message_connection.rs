@@ -217,12 +217,12 @@ async fn flush_can_wait_for_receiver() {
     server.queue(b"<first/>".to_vec());
     server.queue(b"<second/>".to_vec());
     assert!(!is_flushed(&mut server).await, "nothing has been received yet");
-    assert!(!server.take_progress());
+    assert!(!server.take_write_progress());
 
     assert_eq!(receive(&mut client).await.as_deref(), Some("<first/>"));
     assert!(!is_flushed(&mut server).await, "second message is still unread");
-    assert!(server.take_progress());
-    assert!(!server.take_progress(), "progress should be reported only once");
+    assert!(server.take_write_progress());
+    assert!(!server.take_write_progress(), "progress should be reported only once");
 
     assert_eq!(receive(&mut client).await.as_deref(), Some("<second/>"));
     assert!(is_flushed(&mut server).await);

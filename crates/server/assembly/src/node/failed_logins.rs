@@ -6,7 +6,7 @@ use std::{collections::HashMap, net::IpAddr, sync::Arc};
 use auth::{Authenticator, LoginEvent, LoginKind, LoginSource, SharedFailures, SourceFailures};
 use base::rpc::Handlers;
 use cluster::{
-    CacheDescription, CachedValue, ClusteredCache, Definition, Entries, ProposeError, Ttl, state::Bound, tables,
+    CacheDescription, CachedValue, ClusteredCache, Definition, Entries, ProposeError, Ttl, state::SizeLimits, tables,
 };
 use futures_util::future::join_all;
 use i18n::{StaticText, counted};
@@ -81,7 +81,7 @@ impl FailedLogins {
 fn definition() -> Definition {
     Definition {
         table: tables::FAILED_LOGINS,
-        bound: Bound {
+        limits: SizeLimits {
             entries: Some(MAX_ENTRIES),
             bytes: None,
         },

@@ -86,7 +86,7 @@ impl ClusterEventHandler {
     /// Counts the sessions that the directory lists for `node`.
     pub fn sessions(&self, node: NodeId) -> u64 {
         self.membership().map_or(0, |membership| {
-            membership.with_state(|machine| self.sessions.count(machine, node))
+            membership.with_state(|state_machine| self.sessions.count(state_machine, node))
         })
     }
 
@@ -105,22 +105,22 @@ impl ClusterEventHandler {
     }
 
     /// Replaces the router's remote sessions with those in the cluster's state.
-    fn replace_remote_sessions(&self, machine: &StateMachine) {
+    fn replace_remote_sessions(&self, state_machine: &StateMachine) {
         let _guard = self.runtime.enter();
         let mut current = HashSet::new();
-        for entry in self.sessions.entries(machine) {
+        for entry in self.sessions.entries(state_machine) {
             if let Some(entry) = entry::decode(&entry) {
                 current.insert((entry.node, entry.generation));
                 self.router.on_remote_session(entry);
             }
         }
         let ended = |entry: &SessionEntry| !current.contains(&(entry.node, entry.generation));
-        let lost = self.router.session_table().take_sessions(ended);
-        let nodes = machine.members().keys().map(|node| node.0).collect();
+        let lost = self.router.session_table().take_ended_remote_sessions(ended);
+        let nodes = state_machine.members().keys().map(|node| node.0).collect();
         self.queue_loss(NodeLossEvent::Sessions(lost, nodes));
     }
 
-    fn apply_change(&self, machine: &StateMachine, change: &Change) {
+    fn apply_change(&self, state_machine: &StateMachine, change: &Change) {
         let _guard = self.runtime.enter();
         match self.sessions.decode_change(change) {
             Some(DirectoryChange::Put(entry)) => {
@@ -134,7 +134,7 @@ impl ClusterEventHandler {
                         .on_remote_session_ended(&full_jid, entry.node.0, entry.generation);
                 }
             }
-            Some(DirectoryChange::Reset) => self.replace_remote_sessions(machine),
+            Some(DirectoryChange::Reset) => self.replace_remote_sessions(state_machine),
             // `on_node_lost` handles failed nodes, because it has their undelivered messages.
             None => {}
         }
@@ -147,8 +147,8 @@ async fn handle_losses(router: Arc<Router>, mut receiver: mpsc::UnboundedReceive
         match loss {
             NodeLossEvent::Node(node, undelivered) => router.on_node_gone(node.0, undelivered).await,
             NodeLossEvent::Undelivered(node, messages) => router.on_undelivered(node.0, messages).await,
-            NodeLossEvent::Sessions(receiver, nodes) => {
-                router.on_sessions_lost(receiver, |node| !nodes.contains(&node)).await;
+            NodeLossEvent::Sessions(sessions, nodes) => {
+                router.on_sessions_lost(sessions, |node| !nodes.contains(&node)).await;
             }
         }
     }
@@ -158,8 +158,8 @@ async fn handle_losses(router: Arc<Router>, mut receiver: mpsc::UnboundedReceive
 /// left behind when its session ends while the cluster cannot accept writes.
 fn stale_entries(router: &Router, sessions: &Directory<EntryValue>, membership: &Membership) -> Vec<(Jid, u64)> {
     let own_node = membership.me();
-    let own_entries: Vec<(Jid, u64)> = membership.with_state(|machine| {
-        let entries = sessions.entries(machine).filter(|entry| entry.node == own_node);
+    let own_entries: Vec<(Jid, u64)> = membership.with_state(|state_machine| {
+        let entries = sessions.entries(state_machine).filter(|entry| entry.node == own_node);
         entries
             .filter_map(|entry| Some((entry::decode_key(&entry.key)?, entry.generation)))
             .collect()
@@ -175,9 +175,9 @@ fn stale_entries(router: &Router, sessions: &Directory<EntryValue>, membership: 
 }
 
 impl ClusterHandler for ClusterEventHandler {
-    fn on_joined(&self, membership: &Arc<Membership>, machine: &StateMachine) {
+    fn on_joined(&self, membership: &Arc<Membership>, state_machine: &StateMachine) {
         self.current_membership.store(Some(Arc::clone(membership)));
-        self.replace_remote_sessions(machine);
+        self.replace_remote_sessions(state_machine);
     }
 
     fn publish(&self, membership: Arc<Membership>, undelivered: Vec<(NodeId, Vec<Bytes>)>) -> BoxFuture<()> {
@@ -193,9 +193,9 @@ impl ClusterHandler for ClusterEventHandler {
         })
     }
 
-    fn on_state_changed(&self, _membership: &Arc<Membership>, machine: &StateMachine, changes: &[Change]) {
+    fn on_state_changed(&self, _membership: &Arc<Membership>, state_machine: &StateMachine, changes: &[Change]) {
         for change in changes {
-            self.apply_change(machine, change);
+            self.apply_change(state_machine, change);
         }
     }
 
@@ -217,7 +217,7 @@ impl ClusterHandler for ClusterEventHandler {
         self.runtime.spawn(async move {
             router.membership().on_fenced(&router, grace).await;
             let Some(peers) = peers else { return };
-            peers.membership.fence().opened().await;
+            peers.membership.fence().wait_until_active().await;
             for (full_jid, generation) in stale_entries(&router, &sessions, &peers.membership) {
                 peers.sessions.remove(entry::encode_key(&full_jid), generation).await;
             }

@@ -32,7 +32,7 @@ pub use host::ClusterEventHandler;
 
 /// A server with a running cluster engine.
 ///
-/// The node accepts connections only once its *fence* has opened. The fence (`cluster::Fence`) is the gate that keeps a
+/// The node accepts connections only once it is *active*, meaning not fenced. The fence (`cluster::Fence`) keeps a
 /// node from serving clients while it is not entitled to, for example before it has joined its cluster.
 pub struct Node {
     server: Server,
@@ -85,7 +85,7 @@ impl PendingNode {
         let storage = server.router.storage();
         Devices::from_router(&server.router)
             .records
-            .set_node_key(&options.server_key);
+            .set_node_key(&options.node_key);
 
         let services = ClusterServices {
             handler: self.cluster_handler,
@@ -108,7 +108,7 @@ impl PendingNode {
 }
 
 impl Node {
-    /// Accepts c2s connections once the fence has opened.
+    /// Accepts c2s connections once the node is active.
     pub fn serve_clients(&self, starttls: Vec<Listener>, direct_tls: Vec<Listener>) {
         for (tls_mode, listeners) in [(TlsMode::StartTls, starttls), (TlsMode::DirectTls, direct_tls)] {
             for listener in listeners {
@@ -118,7 +118,7 @@ impl Node {
         }
     }
 
-    /// Accepts s2s connections once the fence has opened.
+    /// Accepts s2s connections once the node is active.
     pub fn serve_remote_servers(&self, starttls: Vec<Listener>, direct_tls: Vec<Listener>) {
         for (is_direct_tls, listeners) in [(false, starttls), (true, direct_tls)] {
             for listener in listeners {
@@ -128,7 +128,7 @@ impl Node {
         }
     }
 
-    /// Accepts external component connections once the fence has opened.
+    /// Accepts external component connections once the node is active.
     pub fn serve_components(&self, listeners: Vec<Listener>) {
         for listener in listeners {
             let components = Arc::clone(self.server.components());
@@ -136,12 +136,12 @@ impl Node {
         }
     }
 
-    /// Runs `task` once the fence has opened, unless the node stops first. A running task is never cancelled, so it
+    /// Runs `task` once the node is active, unless the node stops first. A running task is never cancelled, so it
     /// must exit on its own at shutdown.
     pub fn spawn_when_active(&self, task: impl Future<Output = ()> + Send + 'static) {
         let fence = Arc::clone(self.cluster.fence());
         self.background.spawn(|stop| async move {
-            if stop.run_until_cancelled(fence.opened()).await.is_some() {
+            if stop.run_until_cancelled(fence.wait_until_active()).await.is_some() {
                 task.await;
             }
         });
@@ -151,10 +151,10 @@ impl Node {
     pub fn spawn_routing_tasks(&self) {
         let background = &self.background;
         let router = &self.server.router;
-        background.spawn_until_stopped(Arc::clone(router).follow_sharing());
-        background.spawn_until_stopped(Resync::follow(router.context()));
+        background.spawn_until_stopped(Arc::clone(router).watch_shared_groups());
+        background.spawn_until_stopped(Resync::watch_journal(router.context()));
         background.spawn_until_stopped(adopt_sessions(Arc::clone(router)));
-        background.spawn_until_stopped(follow_blocklist(Arc::clone(router)));
+        background.spawn_until_stopped(watch_blocklist(Arc::clone(router)));
         background.spawn(|stop| write_traces(Arc::clone(router), stop));
         if router.storage().kind().is_shared() {
             background.spawn_until_stopped(lost_commits::watch(Arc::clone(router)));
@@ -166,13 +166,13 @@ async fn adopt_sessions(router: Arc<Router>) {
     Devices::from_router(&router).hibernator.adopt_sessions(&router).await;
 }
 
-async fn follow_blocklist(router: Arc<Router>) {
+async fn watch_blocklist(router: Arc<Router>) {
     Antispam::from_router(&router).blocklist.watch_changes(&router).await;
 }
 
 async fn write_traces(router: Arc<Router>, stop: CancellationToken) {
     stop.run_until_cancelled(router.tracer().write_traces()).await;
-    if let Err(error) = router.tracer().end_traces().await {
+    if let Err(error) = router.tracer().finish_tracing().await {
         tracing::warn!(target: "hearth", %error, "failed to flush delivery traces");
     }
 }

@@ -32,7 +32,7 @@ impl ActivityGate for FenceGate {
 
     fn opened(&self) -> BoxFuture<()> {
         let fence = Arc::clone(&self.0);
-        Box::pin(async move { fence.opened().await })
+        Box::pin(async move { fence.wait_until_active().await })
     }
 }
 
@@ -51,7 +51,7 @@ impl Peers for ClusterPeers {
     fn until_active(&self) -> BoxFuture<()> {
         let membership = Arc::clone(&self.membership);
         Box::pin(async move {
-            membership.fence().opened().await;
+            membership.fence().wait_until_active().await;
             if membership.has_ended() {
                 std::future::pending::<()>().await;
             }
@@ -74,10 +74,10 @@ impl Peers for ClusterPeers {
         Box::pin(async move { sessions.insert(entry).await.map_err(|error| publish_error(&error)) })
     }
 
-    fn replace(&self, before: &SessionEntry, entry: SessionEntry) -> BoxFuture<Result<(), PublishError>> {
+    fn replace(&self, old_entry: &SessionEntry, entry: SessionEntry) -> BoxFuture<Result<(), PublishError>> {
         let sessions = Arc::clone(&self.sessions);
-        let node = NodeId(before.node);
-        let generation = before.generation;
+        let node = NodeId(old_entry.node);
+        let generation = old_entry.generation;
         let entry = entry::encode(&entry);
         Box::pin(async move {
             sessions

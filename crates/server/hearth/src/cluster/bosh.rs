@@ -71,7 +71,7 @@ impl Drop for WaitGuard<'_> {
 }
 
 impl BoshForwarding {
-    /// Registers the RPC handlers. Call [`BoshForwarding::join`] once the cluster engine has started.
+    /// Registers the RPC handlers. Call [`BoshForwarding::set_cluster`] once the cluster engine has started.
     pub(crate) fn register(handlers: &Handlers, bosh: &Arc<Bosh>) -> Arc<Self> {
         let forwarding = Arc::new(Self {
             bosh: Arc::downgrade(bosh),
@@ -100,7 +100,7 @@ impl BoshForwarding {
     }
 
     /// Enables forwarding to sessions on other nodes.
-    pub(crate) fn join(self: Arc<Self>, cluster: &Arc<Cluster>) {
+    pub(crate) fn set_cluster(self: Arc<Self>, cluster: &Arc<Cluster>) {
         // Only the first call sets the cluster.
         let _ = self.cluster.set(Arc::downgrade(cluster));
         if let Some(bosh) = self.bosh.upgrade() {

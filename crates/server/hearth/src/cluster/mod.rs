@@ -9,7 +9,7 @@ mod requests;
 pub(crate) use bosh::BoshForwarding;
 pub(crate) use operations::LocalCluster;
 pub(crate) use options::options;
-pub(crate) use requests::{register_backups, register_jobs};
+pub(crate) use requests::{register_backup_rpcs, register_job_rpcs};
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use certificates::CertificateManager;
 use cluster::secrets::KeyFile;
 
 /// Registers the handlers for administrative requests.
-pub(crate) fn register(
+pub(crate) fn register_admin_rpcs(
     handlers: &base::rpc::Handlers,
     router: &Arc<Router>,
     caches: &ClusteredCache,
@@ -33,6 +33,6 @@ pub(crate) fn register(
 ) {
     drain::register(handlers);
     requests::register(handlers, router, caches, node_metrics, logs);
-    requests::register_certificates(handlers, certificates);
+    requests::register_certificate_rpcs(handlers, certificates);
     key.register(handlers);
 }

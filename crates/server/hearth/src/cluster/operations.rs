@@ -102,8 +102,8 @@ impl ClusterControl for LocalCluster {
         Box::pin(async move { self.call_one(node, &GetCaches, PAGE_TIMEOUT).await })
     }
 
-    fn reports(&self, node: Option<u64>, is_recent: bool) -> NodeReplies<'_, NodeReport> {
-        Box::pin(async move { self.call(node, &GetReport { is_recent }, PAGE_TIMEOUT).await })
+    fn reports(&self, node: Option<u64>, include_recent: bool) -> NodeReplies<'_, NodeReport> {
+        Box::pin(async move { self.call(node, &GetReport { include_recent }, PAGE_TIMEOUT).await })
     }
 
     fn cache_entries(&self, node: u64, filter: EntriesFilter) -> NodeReply<'_, Result<Option<EntriesPage>, Text>> {

@@ -9,9 +9,9 @@ use crate::config::{Config, DataDir};
 /// Creates the options from the configuration and the data directory.
 pub(crate) fn options(config: &Config, data_dir: &DataDir) -> anyhow::Result<Options> {
     Ok(Options {
-        server_key: match &config.cluster.node_id {
+        node_key: match &config.cluster.node_id {
             Some(id) => id.clone(),
-            None => data_dir.server_key()?,
+            None => data_dir.node_key()?,
         },
         name: config.node_name.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),

@@ -39,10 +39,10 @@ pub(super) struct GetCaches;
 #[derive(Serialize, Deserialize)]
 pub(super) struct GetSessions(pub(super) SessionFilter);
 
-/// Requests the node's current metrics, plus recent samples if `is_recent` is set.
+/// Requests the node's current metrics, plus recent samples if `include_recent` is set.
 #[derive(Serialize, Deserialize)]
 pub(super) struct GetReport {
-    pub(super) is_recent: bool,
+    pub(super) include_recent: bool,
 }
 
 /// Requests a page of entries from a cache.
@@ -61,7 +61,7 @@ pub(super) struct Inspect(pub(super) InspectionRequest);
 #[derive(Serialize, Deserialize)]
 pub(super) struct ManageCertificates(pub(super) CertificateAction);
 
-pub(super) fn register_certificates(handlers: &Handlers, manager: &CertificateManager) {
+pub(super) fn register_certificate_rpcs(handlers: &Handlers, manager: &CertificateManager) {
     let manager = manager.clone();
     handlers.register(move |_, ManageCertificates(params)| {
         let manager = manager.clone();
@@ -81,7 +81,7 @@ pub(super) struct OverrideLogLevel(pub(super) LogLevelChange);
 #[derive(Serialize, Deserialize)]
 pub(super) struct GetJobs;
 
-pub(crate) fn register_jobs(handlers: &Handlers, jobs: Runner) {
+pub(crate) fn register_job_rpcs(handlers: &Handlers, jobs: Runner) {
     handlers
         .register(move |_, _: GetJobs| std::future::ready(Ok(jobs.reports().into_iter().map(Into::into).collect())));
 }
@@ -90,7 +90,7 @@ pub(crate) fn register_jobs(handlers: &Handlers, jobs: Runner) {
 #[derive(Serialize, Deserialize)]
 pub(super) struct GetBackupPart(pub(super) BackupPart);
 
-pub(crate) fn register_backups(handlers: &Handlers, storage: storage::Storage) {
+pub(crate) fn register_backup_rpcs(handlers: &Handlers, storage: storage::Storage) {
     handlers.register(move |_, GetBackupPart(part)| {
         let storage = storage.clone();
         async move { backup::operations::read_local_chunk(&part, &storage).await }
@@ -126,7 +126,8 @@ pub(super) fn register(
     handlers.register(move |_, OverrideLogLevel(params)| std::future::ready(logs.override_level(&params)));
 
     let node_metrics = Arc::clone(node_metrics);
-    handlers.register(move |_, GetReport { is_recent }| std::future::ready(Ok(node_metrics.report(is_recent))));
+    handlers
+        .register(move |_, GetReport { include_recent }| std::future::ready(Ok(node_metrics.report(include_recent))));
 
     let weak_router = Arc::downgrade(router);
     handlers.register(move |_, Announce(announcement)| {
@@ -175,10 +176,10 @@ pub(super) fn cache_infos(caches: &ClusteredCache) -> Vec<CacheInfo> {
             hits: info.hits,
             misses: info.misses,
             evictions: info.evictions,
-            max_bytes: info.bound.bytes,
-            max_entries: info.bound.entries,
+            max_bytes: info.limits.bytes,
+            max_entries: info.limits.entries,
             lifetime: info.description.lifetime.into(),
-            kept: info.description.protected_reason.map(Text::from),
+            protected_reason: info.description.protected_reason.map(Text::from),
         })
         .collect()
 }

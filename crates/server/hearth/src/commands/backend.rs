@@ -56,7 +56,7 @@ impl Backend {
 
         let deadline = tokio::time::Instant::now() + STARTUP_TIMEOUT;
         loop {
-            if data_dir.other_owner().is_some() {
+            if data_dir.unprivileged_owner().is_some() {
                 if data_dir.lock_holder().is_none() {
                     let (process, stream) = OwnerProcess::start().await?;
                     return Ok((
@@ -107,16 +107,16 @@ impl Backend {
         settings.replace(properties.values().await?);
         let certificates = CertificateManager::new(configuration.certificate_sources(), domains, None);
         let web_addresses = WebAddresses {
-            plain: &config.http.listen,
-            encrypted: &config.http.tls_listen,
+            http: &config.http.listen,
+            https: &config.http.tls_listen,
         };
-        let links = UrlServices::new(config, &web_addresses, &storage, &cipher, &certificates, &settings);
+        let url_services = UrlServices::new(config, &web_addresses, &storage, &cipher, &certificates, &settings);
         let authenticator = wiring::authenticator(&Platform::system(), &storage, &settings, None).await?;
         let backends =
             wiring::authentication_backends(config, &storage, &cipher, &authenticator, &certificates, &settings);
         let integrations =
             wiring::integrations(config, &storage, &cipher, &authenticator, &certificates, &settings).await?;
-        let services = wiring::services(wiring::ServiceParts {
+        let services = wiring::admin_services(wiring::AdminServiceDeps {
             storage: &storage,
             properties: &properties,
             authenticator: &authenticator,
@@ -132,7 +132,7 @@ impl Backend {
             certificates: &certificates,
             has_acme_listener: !configuration.config.acme.listen.is_empty(),
             cipher: &cipher,
-            links: &links,
+            url_services: &url_services,
             server_files: Arc::new(LocalFiles::new(&key, DataDir::new(&config.data_dir).certificates())),
             settings: &settings,
             config,

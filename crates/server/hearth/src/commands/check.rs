@@ -116,7 +116,7 @@ async fn server_status(client: Option<&mut Client>) -> Option<ServerStatus> {
 async fn test_auth_backends(client: &mut Client) -> Vec<Finding> {
     let list = client.call(&ListBackends::default()).await;
     let mut findings = Vec::new();
-    for backend in list.map(|list| list.sources).unwrap_or_default() {
+    for backend in list.map(|list| list.backends).unwrap_or_default() {
         if !backend.is_local() {
             findings.push(test_auth_backend(client, backend).await);
         }

@@ -96,11 +96,11 @@ pub(super) async fn run(
         .map_err(to_failure)?;
     let certificates = CertificateManager::new(configuration.certificate_sources(), Vec::new(), None);
     let web_addresses = WebAddresses {
-        plain: &config.http.listen,
-        encrypted: &config.http.tls_listen,
+        http: &config.http.listen,
+        https: &config.http.tls_listen,
     };
     let cipher = key.cipher(&storage);
-    let links = UrlServices::new(
+    let url_services = UrlServices::new(
         config,
         &web_addresses,
         &storage,
@@ -113,7 +113,7 @@ pub(super) async fn run(
         &audit,
         &local_actor(Uid::effective()),
         file.to_string(),
-        backup.restore_files(&storage, &links.files),
+        backup.restore_files(&storage, &url_services.uploads),
     )
     .await;
 

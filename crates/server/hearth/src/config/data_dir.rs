@@ -35,7 +35,7 @@ pub enum DataDirError {
         "failed to switch from root to the owner of the data directory {path} ({error}): run this command as that \
          user"
     )]
-    OtherOwner { path: String, error: io::Error },
+    SwitchUser { path: String, error: io::Error },
     #[error(
         "the data directory {path} is in use by another server ({holder}): stop that server, or set a different \
          data_dir"
@@ -68,21 +68,21 @@ impl DataDir {
     /// Returns the directory's user and group if this process is root and the owner is not.
     ///
     /// In that case, the server would be unable to read any files that this process creates there.
-    pub fn other_owner(&self) -> Option<(Uid, Gid)> {
+    pub fn unprivileged_owner(&self) -> Option<(Uid, Gid)> {
         let metadata = fs::metadata(&self.path).ok()?;
         let owner = Uid::from_raw(metadata.uid());
         (Uid::effective().is_root() && !owner.is_root()).then(|| (owner, Gid::from_raw(metadata.gid())))
     }
 
-    /// Permanently drops privileges to the [directory's owner](Self::other_owner), if that is a different user.
+    /// Permanently drops privileges to the [directory's owner](Self::unprivileged_owner), if that is a different user.
     ///
     /// # Errors
-    /// [`DataDirError::OtherOwner`] if the process cannot switch users.
+    /// [`DataDirError::SwitchUser`] if the process cannot switch users.
     pub fn switch_to_owner_user(&self) -> Result<(), DataDirError> {
-        let Some((user, group)) = self.other_owner() else {
+        let Some((user, group)) = self.unprivileged_owner() else {
             return Ok(());
         };
-        change_user(user, group).map_err(|error| DataDirError::OtherOwner {
+        change_user(user, group).map_err(|error| DataDirError::SwitchUser {
             path: self.path.display().to_string(),
             error,
         })
@@ -97,7 +97,7 @@ impl DataDir {
     ///
     /// # Errors
     /// [`DataDirError::Unusable`] if its file cannot be read or written.
-    pub fn server_key(&self) -> Result<String, DataDirError> {
+    pub fn node_key(&self) -> Result<String, DataDirError> {
         let path = self.path.join("server_key");
         match fs::read_to_string(&path) {
             Ok(key) if !key.trim().is_empty() => return Ok(key.trim().to_owned()),

@@ -239,14 +239,14 @@ impl<'a> Loader<'a> {
         match (&config.tls.certificate, &config.tls.key) {
             (Some(_), None) => problems.push((
                 "tls.certificate",
-                ProblemKind::MissingCompanion {
+                ProblemKind::MissingRequiredKey {
                     name: "tls.certificate",
                     missing: "tls.key",
                 },
             )),
             (None, Some(_)) => problems.push((
                 "tls.key",
-                ProblemKind::MissingCompanion {
+                ProblemKind::MissingRequiredKey {
                     name: "tls.key",
                     missing: "tls.certificate",
                 },

@@ -29,7 +29,7 @@ pub(super) enum ProblemKind {
     /// One source sets both the singular and the plural form of a key.
     Duplicate { name: &'static str, singular: &'static str },
     /// The key `name` is set without `missing`, which it requires.
-    MissingCompanion { name: &'static str, missing: &'static str },
+    MissingRequiredKey { name: &'static str, missing: &'static str },
     /// A list that requires at least one entry is empty.
     Empty { name: &'static str },
     /// The configured database does not support a pinned property's value.
@@ -84,7 +84,7 @@ impl fmt::Display for ProblemKind {
             Self::Duplicate { name, singular } => {
                 write!(f, "{singular} and {name} are the same key: set only one of them")
             }
-            Self::MissingCompanion { name, missing } => write!(f, "{name} requires {missing}: set both or neither"),
+            Self::MissingRequiredKey { name, missing } => write!(f, "{name} requires {missing}: set both or neither"),
             Self::Empty { name } => write!(f, "{name} must not be empty"),
             Self::Unsupported { name, value, reason } => write!(f, "{name} = {value} is not supported: {reason}"),
             Self::Unreadable(reason) => f.write_str(reason),

@@ -44,9 +44,9 @@ struct MetricSources {
 
 impl Startup<'_> {
     /// Returns a closure that renders the `/metrics` page.
-    pub(super) fn metrics_page(
+    pub(super) fn metrics_handler(
         &self,
-        services: &Services,
+        admin_services: &Services,
         exporter: &Exporter,
     ) -> Arc<dyn Fn() -> String + Send + Sync> {
         let Self { xmpp, node, .. } = self;
@@ -58,7 +58,7 @@ impl Startup<'_> {
             remote_servers: Arc::clone(xmpp.server.remote_servers()),
             components: Arc::clone(xmpp.server.components()),
             cluster: Arc::clone(&node.core.cluster),
-            clustering: services.clustering.clone(),
+            clustering: admin_services.clustering.clone(),
             cluster_handler: Arc::clone(&node.cluster_handler),
             caches: xmpp.server.cache.clone(),
             certificates: Arc::clone(&xmpp.certificates),
@@ -76,19 +76,19 @@ impl MetricSources {
         let mut scrape = Scrape::default();
         // The task that watches for failed nodes keeps this summary up to date.
         let summary = self.clustering.cached_summary();
-        self.process(&mut scrape);
-        self.xmpp(&mut scrape);
-        self.cluster(&mut scrape, &summary);
-        self.links(&mut scrape);
-        self.database(&mut scrape);
-        self.self_test(&mut scrape);
-        self.certificates(&mut scrape);
-        self.backups(&mut scrape);
-        self.warnings(&mut scrape, summary);
+        self.collect_process(&mut scrape);
+        self.collect_xmpp(&mut scrape);
+        self.collect_cluster(&mut scrape, &summary);
+        self.collect_peer_links(&mut scrape);
+        self.collect_database(&mut scrape);
+        self.collect_self_test(&mut scrape);
+        self.collect_certificates(&mut scrape);
+        self.collect_backups(&mut scrape);
+        self.collect_warnings(&mut scrape, summary);
         scrape
     }
 
-    fn process(&self, scrape: &mut Scrape) {
+    fn collect_process(&self, scrape: &mut Scrape) {
         let report = self.node_metrics.report(false);
         let build = [env!("CARGO_PKG_VERSION"), &*self.health.node_name];
         scrape.set_for(&base::metrics::BUILD_INFO, build, true);
@@ -103,7 +103,7 @@ impl MetricSources {
         scrape.set(&base::metrics::TASKS, report.now.tasks);
     }
 
-    fn xmpp(&self, scrape: &mut Scrape) {
+    fn collect_xmpp(&self, scrape: &mut Scrape) {
         let traffic = self.router.directory().traffic();
         base::metrics::C2S_STANZAS.with("in").raise_to(traffic.stanzas_in);
         base::metrics::C2S_STANZAS.with("out").raise_to(traffic.stanzas_out);
@@ -120,10 +120,10 @@ impl MetricSources {
         scrape.set(&base::metrics::COMPONENTS, self.components.connected_count());
     }
 
-    fn cluster(&self, scrape: &mut Scrape, summary: &ClusterSummary) {
+    fn collect_cluster(&self, scrape: &mut Scrape, summary: &ClusterSummary) {
         let status = self.cluster.status();
         let is_member = summary.state == NodeState::Member;
-        scrape.set(&base::metrics::CLUSTER_ENABLED, summary.state != NodeState::Alone);
+        scrape.set(&base::metrics::CLUSTER_ENABLED, summary.state != NodeState::Standalone);
         scrape.set(&base::metrics::CLUSTER_JOINED, is_member);
         scrape.set(
             &base::metrics::CLUSTER_LEADER,
@@ -137,7 +137,7 @@ impl MetricSources {
         }
     }
 
-    fn links(&self, scrape: &mut Scrape) {
+    fn collect_peer_links(&self, scrape: &mut Scrape) {
         let mut links = self
             .cluster_handler
             .membership()
@@ -159,7 +159,7 @@ impl MetricSources {
         }
     }
 
-    fn database(&self, scrape: &mut Scrape) {
+    fn collect_database(&self, scrape: &mut Scrape) {
         let diagnostics = self.router.storage().diagnostics();
         for (name, pool) in ["general", "cluster"].into_iter().zip(diagnostics.pools()) {
             scrape.set_for(&base::metrics::POOL_OPEN, [name], pool.open);
@@ -172,13 +172,13 @@ impl MetricSources {
         scrape.set(&base::metrics::LOG_QUEUE_ROWS_MAX, queue.rows_max);
     }
 
-    fn self_test(&self, scrape: &mut Scrape) {
+    fn collect_self_test(&self, scrape: &mut Scrape) {
         let (tested_at, has_failed) = self.health.last_self_test().unwrap_or_default();
         scrape.set(&base::metrics::SELF_TEST_FAILED, has_failed);
         scrape.set(&base::metrics::SELF_TEST_LAST_RUN, unix_seconds(tested_at));
     }
 
-    fn certificates(&self, scrape: &mut Scrape) {
+    fn collect_certificates(&self, scrape: &mut Scrape) {
         let mut certificates = self.health.describe(&self.certificates);
         // If several certificates share a name, the one that expires first is written last and wins.
         certificates.sort_by_key(|certificate| Reverse(certificate.not_after));
@@ -197,7 +197,7 @@ impl MetricSources {
         }
     }
 
-    fn backups(&self, scrape: &mut Scrape) {
+    fn collect_backups(&self, scrape: &mut Scrape) {
         scrape.set(
             &base::metrics::BACKUP_INTERVAL,
             DAY * self.backup_settings.load().interval_days,
@@ -212,7 +212,7 @@ impl MetricSources {
         );
     }
 
-    fn warnings(&self, scrape: &mut Scrape, summary: ClusterSummary) {
+    fn collect_warnings(&self, scrape: &mut Scrape, summary: ClusterSummary) {
         let list = WarningList::new(summary, self.health.warnings(), &[]);
         let mut counts: BTreeMap<(&str, String, &str), u64> = BTreeMap::new();
         for subject in base::metrics::WARNING_SUBJECTS {

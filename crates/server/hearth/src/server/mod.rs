@@ -5,7 +5,7 @@
 //! 3. Open the database and load the properties (`store`).
 //! 4. Set up TLS, authentication and integrations, and assemble the XMPP server (`xmpp`).
 //! 5. Start the cluster engine (`node`).
-//! 6. Spawn the service and maintenance tasks (`services`, `web_clients`, `metrics_page`).
+//! 6. Serve the listeners and spawn the background tasks (`services`, `web_clients`, `metrics_page`).
 
 mod metrics_page;
 mod node;
@@ -38,8 +38,8 @@ use crate::{
 };
 use node::Node;
 use services::Startup;
-use store::Store;
-use xmpp::Xmpp;
+use store::Persistence;
+use xmpp::XmppStack;
 
 /// A running node. Readiness, reload and shutdown are implemented in `lifecycle`.
 pub(crate) struct Server {
@@ -47,6 +47,7 @@ pub(crate) struct Server {
     pub(crate) node: assembly::Node,
     pub(crate) storage: Storage,
     pub(crate) readiness: Arc<Readiness>,
+    /// The setup wizard.
     pub(crate) setup: Setup,
     pub(crate) web_client: WebClient,
     pub(crate) reloader: Reloader,
@@ -62,7 +63,7 @@ impl Server {
         configuration: Configuration,
         sources: ConfigSources,
         logs: Arc<Logs>,
-        metrics: Exporter,
+        exporter: Exporter,
     ) -> anyhow::Result<Self> {
         let config = &configuration.config;
         warnings(&configuration)
@@ -74,37 +75,38 @@ impl Server {
         data_dir.create()?;
         let lock = data_dir.lock_for_server().await?;
         // Bind the control socket first, so that commands can connect as soon as clients can.
-        let control = ControlServer::bind(&data_dir.control_socket()).context("failed to create the control socket")?;
+        let control_server =
+            ControlServer::bind(&data_dir.control_socket()).context("failed to create the control socket")?;
 
         // Bind the listeners before opening the database. Otherwise a port conflict would leave behind an empty
         // database that later commands would pick up.
         let limiter = ConnectionLimiter::new(ConnectionLimits::default());
         let mut listeners = Listeners::bind(config, &limiter)?;
-        let store = Store::open(platform, &configuration, data_dir).await?;
+        let persistence = Persistence::open(platform, &configuration, data_dir).await?;
         let shared_limiter = Arc::clone(&limiter);
-        store
+        persistence
             .settings
             .subscribe(move |values| shared_limiter.set_limits(connection_limits(values)));
         listeners
-            .configure(&store.settings.read())
+            .configure(&persistence.settings.read())
             .context("failed to configure the listeners")?;
 
-        let xmpp = Xmpp::build(platform, &configuration, &store, &limiter).await?;
+        let xmpp = XmppStack::build(platform, &configuration, &persistence, &limiter).await?;
         let addresses = listeners.addresses.clone();
-        let node = Node::start(platform, config, &store, &xmpp, &limiter, &logs).await?;
+        let node = Node::start(platform, config, &persistence, &xmpp, &limiter, &logs).await?;
 
         let web_addresses = WebAddresses {
-            plain: &addresses.http,
-            encrypted: &addresses.http_tls,
+            http: &addresses.http,
+            https: &addresses.http_tls,
         };
         let certificates = &xmpp.certificate_manager;
-        let links = UrlServices::new(
+        let url_services = UrlServices::new(
             config,
             &web_addresses,
-            &store.storage,
-            &store.cipher,
+            &persistence.storage,
+            &persistence.cipher,
             certificates,
-            &store.settings,
+            &persistence.settings,
         );
 
         let background = node.core.background.clone();
@@ -114,58 +116,58 @@ impl Server {
         maintenance::report_membership(&readiness, node.core.cluster.status().member_status);
         let startup = Startup {
             configuration: &configuration,
-            store: &store,
+            persistence: &persistence,
             xmpp: &xmpp,
             node: &node,
             addresses: &addresses,
-            links: &links,
-            http_settings: store.settings.live(),
-            backup_settings: store.settings.live(),
+            url_services: &url_services,
+            http_settings: persistence.settings.live(),
+            backup_settings: persistence.settings.live(),
             readiness: Arc::clone(&readiness),
             last_backup: Arc::default(),
             background: &background,
         };
 
-        let pins_changed = Arc::new(Notify::new());
-        startup.serve_file_proxy(listeners.proxy65);
-        let services = Arc::new(startup.services());
-        startup.serve_acme_challenges(&services, listeners.acme);
-        let console = startup.serve_console(&services, &metrics, listeners.admin, listeners.admin_tls);
-        let console = console.await?;
-        startup.watch_encryption_key(&pins_changed).await;
-        startup.serve_on_subdomains(UploadService::PREFIX, UploadService::new(links.files.clone()));
-        startup.watch_settings(&pins_changed);
+        let reload_properties = Arc::new(Notify::new());
+        startup.serve_file_transfer_proxy(listeners.proxy65);
+        let admin_services = Arc::new(startup.build_admin_services());
+        startup.serve_acme_challenges(&admin_services, listeners.acme);
+        let admin = startup.serve_admin_http(&admin_services, &exporter, listeners.admin, listeners.admin_tls);
+        let admin = admin.await?;
+        startup.watch_encryption_key(&reload_properties).await;
+        startup.serve_on_subdomains(UploadService::PREFIX, UploadService::new(url_services.uploads.clone()));
+        startup.watch_properties(&reload_properties);
 
         // Accept clients last, so that every service is available to the very first connection.
         node.core.serve_clients(listeners.c2s, listeners.c2s_tls);
         node.core.serve_remote_servers(listeners.s2s, listeners.s2s_tls);
         node.core.serve_components(listeners.components);
-        startup.serve_web_clients(&services, listeners.http, listeners.http_tls)?;
-        startup.start_maintenance(&services, limiter, metrics, &logs);
+        startup.serve_public_http(&admin_services, listeners.http, listeners.http_tls)?;
+        startup.start_background_tasks(&admin_services, limiter, exporter, &logs);
         readiness.set_ready("server");
-        background.spawn(|stop| control.serve(console.control_api, stop));
+        background.spawn(|stop| control_server.serve(admin.control_api, stop));
 
         let reloader = Reloader {
             sources,
             domains: Arc::clone(&xmpp.certificate_manager.domains),
             certificates: xmpp.certificates,
             certificate_sources: Arc::clone(&xmpp.certificate_manager.sources),
-            tls: xmpp.tls,
-            remote_tls: xmpp.remote_tls,
+            c2s_tls: xmpp.c2s_tls,
+            s2s_tls: xmpp.s2s_tls,
             logs,
-            pinned_properties: store.pins,
-            pins_changed,
+            pinned_properties: persistence.pinned_properties,
+            reload_properties,
             configuration,
         };
         Ok(Self {
             addresses,
             node: node.core,
-            storage: store.storage,
+            storage: persistence.storage,
             readiness,
-            setup: console.setup,
-            web_client: services.web_client.clone(),
+            setup: admin.setup,
+            web_client: admin_services.web_client.clone(),
             reloader,
-            restart: console.restart,
+            restart: admin.restart,
             _lock: lock,
         })
     }

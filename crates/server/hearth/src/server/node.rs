@@ -8,7 +8,7 @@ use diagnostics::HealthMonitor;
 use ops::cluster::HistoryRecorder;
 use transport::ConnectionLimiter;
 
-use super::{store::Store, xmpp::Xmpp};
+use super::{store::Persistence, xmpp::XmppStack};
 use crate::{
     cluster::{self, BoshForwarding},
     config::Config,
@@ -18,14 +18,16 @@ use crate::{
 
 /// The cluster node, together with its monitors and job runner.
 pub(super) struct Node {
+    /// Owns the cluster engine and the background tasks, and accepts XMPP connections.
     pub(super) core: assembly::Node,
     pub(super) failed_logins: FailedLogins,
     pub(super) cluster_handler: Arc<ClusterEventHandler>,
     pub(super) metrics: Arc<MetricsCollector>,
     pub(super) latency: Arc<LatencyMonitor>,
-    pub(super) history: HistoryRecorder,
+    /// Records this node's metrics in the database.
+    pub(super) metrics_history: HistoryRecorder,
     pub(super) health: HealthMonitor,
-    pub(super) jobs: base::jobs::Runner,
+    pub(super) job_runner: base::jobs::Runner,
 }
 
 impl Node {
@@ -33,48 +35,48 @@ impl Node {
     pub(super) async fn start(
         platform: &Platform,
         config: &Config,
-        store: &Store,
-        xmpp: &Xmpp,
+        persistence: &Persistence,
+        xmpp: &XmppStack,
         limiter: &Arc<ConnectionLimiter>,
         logs: &Arc<Logs>,
     ) -> anyhow::Result<Self> {
-        let pending = PendingNode::new(&xmpp.server, &store.settings);
-        let cluster_handler = Arc::clone(&pending.cluster_handler);
-        let failed_logins = pending.failed_logins.clone();
+        let pending_node = PendingNode::new(&xmpp.server, &persistence.settings);
+        let cluster_handler = Arc::clone(&pending_node.cluster_handler);
+        let failed_logins = pending_node.failed_logins.clone();
         let latency = Arc::<LatencyMonitor>::default();
         let metrics = MetricsCollector::new(&xmpp.server.router, &cluster_handler, limiter, &latency);
-        let options = cluster::options(config, &store.data_dir)?;
-        let history = HistoryRecorder::new(store.storage.clone(), options.server_key.clone());
+        let options = cluster::options(config, &persistence.data_dir)?;
+        let metrics_history = HistoryRecorder::new(persistence.storage.clone(), options.node_key.clone());
 
-        cluster::register(
-            &pending.rpc,
+        cluster::register_admin_rpcs(
+            &pending_node.rpc,
             &xmpp.server.router,
             &xmpp.server.cache,
             &metrics,
             logs,
             &xmpp.certificate_manager,
-            &store.key,
+            &persistence.key_file,
         );
         let health = HealthMonitor::new(&config.node_name);
-        diagnostics::members::register(&pending.rpc, health.clone());
-        diagnostics::self_test::register(&pending.rpc, xmpp.certificate_manager.clone());
-        let jobs = base::jobs::Runner::default();
-        cluster::register_jobs(&pending.rpc, jobs.clone());
-        cluster::register_backups(&pending.rpc, store.storage.clone());
-        let bosh = BoshForwarding::register(&pending.rpc, &xmpp.bosh);
+        diagnostics::members::register(&pending_node.rpc, health.clone());
+        diagnostics::self_test::register(&pending_node.rpc, xmpp.certificate_manager.clone());
+        let job_runner = base::jobs::Runner::default();
+        cluster::register_job_rpcs(&pending_node.rpc, job_runner.clone());
+        cluster::register_backup_rpcs(&pending_node.rpc, persistence.storage.clone());
+        let bosh_forwarding = BoshForwarding::register(&pending_node.rpc, &xmpp.bosh);
 
-        let core = pending.start(platform, options).await?;
-        store.key.set_cluster(&core.cluster);
-        bosh.join(&core.cluster);
+        let core = pending_node.start(platform, options).await?;
+        persistence.key_file.set_cluster(&core.cluster);
+        bosh_forwarding.set_cluster(&core.cluster);
         Ok(Self {
             core,
             failed_logins,
             cluster_handler,
             metrics,
             latency,
-            history,
+            metrics_history,
             health,
-            jobs,
+            job_runner,
         })
     }
 }

@@ -19,23 +19,29 @@ use crate::{
     wiring,
 };
 
-/// The data directory and the open database.
-pub(super) struct Store {
+/// The node's persistent state: its data directory, database, encryption key and properties.
+pub(super) struct Persistence {
     pub(super) data_dir: DataDir,
     pub(super) storage: Storage,
+    /// The virtual hosts as of startup.
     pub(super) hosts: Vec<Host>,
-    pub(super) key: KeyFile,
+    /// Source of the encryption key.
+    pub(super) key_file: KeyFile,
+    /// Encrypts and decrypts the secrets in the database.
     pub(super) cipher: SecretCipher,
+    /// Pepper for login tokens, derived from the encryption key.
     pub(super) token_pepper: KeyPepper,
+    /// Reads and writes the stored properties.
     pub(super) properties: Properties,
     /// Properties whose values are fixed by the configuration file or the environment.
-    pub(super) pins: Arc<ArcSwap<PinnedValues>>,
+    pub(super) pinned_properties: Arc<ArcSwap<PinnedValues>>,
     /// The property version that `settings` was initially loaded from.
     pub(super) properties_version: i64,
+    /// The current property values, from which each subsystem reads its typed settings.
     pub(super) settings: CurrentProperties,
 }
 
-impl Store {
+impl Persistence {
     /// Opens the database. The caller must hold the data directory lock.
     pub(super) async fn open(
         platform: &Platform,
@@ -52,11 +58,11 @@ impl Store {
         let storage = diagnostics::explain_open_error(&options, platform.open_storage(&options).await).await?;
         storage.clock_checks().check().await?;
         let hosts = storage.hosts().seed(&config.domains).await?;
-        wiring::warn_of_missing_hosts(configuration, &hosts);
+        wiring::warn_about_missing_hosts(configuration, &hosts);
 
-        let key = config.key_file().for_server();
-        let cipher = key.cipher(&storage);
-        let (properties, pins) = configuration.properties(&storage, &cipher);
+        let key_file = config.key_file().for_server();
+        let cipher = key_file.cipher(&storage);
+        let (properties, pinned_properties) = configuration.properties(&storage, &cipher);
         let properties_version = storage.properties().version().await?;
         let settings = CurrentProperties::default();
         settings.replace(properties.values().await?);
@@ -69,11 +75,11 @@ impl Store {
             data_dir,
             storage,
             hosts,
-            key,
+            key_file,
             token_pepper: KeyPepper::new(cipher.clone()),
             cipher,
             properties,
-            pins,
+            pinned_properties,
             properties_version,
             settings,
         })

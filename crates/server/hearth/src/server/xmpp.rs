@@ -13,51 +13,52 @@ use transport::{
     Certificates, ConnectionLimiter, InvalidCertificatePolicy, TlsClient, TlsServer, TlsSettings, TrustAnchors,
 };
 
-use super::store::Store;
+use super::store::Persistence;
 use crate::{config::Configuration, statistics::MessageCounts, wiring};
 
 /// ALPN protocol ID for s2s over direct TLS (XEP-0368 §2.2).
-const SERVER_ALPN: &[u8] = b"xmpp-server";
+const S2S_ALPN: &[u8] = b"xmpp-server";
 
 /// The assembled XMPP server and related subsystems, before any connections are accepted.
-pub(super) struct Xmpp {
+pub(super) struct XmppStack {
     pub(super) server: Server,
     pub(super) certificates: Arc<Certificates>,
     pub(super) certificate_manager: CertificateManager,
-    pub(super) tls: TlsServer,
+    pub(super) c2s_tls: TlsServer,
     pub(super) auth_backends: Arc<auth_backends::BackendRegistry>,
     pub(super) integrations: Arc<integrations::Integrations>,
+    /// Records which node assigns sequence numbers to the integrations' events.
     pub(super) sequencer_table: integrations::SequencerTable,
     /// Ad-hoc commands, which become available once the administrative services are built.
-    pub(super) commands: Arc<adhoc::Commands>,
+    pub(super) adhoc_commands: Arc<adhoc::Commands>,
     /// Message counters for the per-host statistics.
     pub(super) message_counts: Arc<MessageCounts>,
     pub(super) room_settings: muc::LiveSettings,
     pub(super) bosh: Arc<Bosh>,
-    pub(super) remote_tls: s2s::Tls,
+    pub(super) s2s_tls: s2s::Tls,
 }
 
-impl Xmpp {
+impl XmppStack {
     pub(super) async fn build(
         platform: &Platform,
         configuration: &Configuration,
-        store: &Store,
+        persistence: &Persistence,
         limiter: &Arc<ConnectionLimiter>,
     ) -> anyhow::Result<Self> {
-        let settings = &store.settings;
-        let domains = wiring::enabled_domains(&store.hosts);
+        let settings = &persistence.settings;
+        let domains = wiring::enabled_domains(&persistence.hosts);
         let certificate_sources = configuration.certificate_sources();
         let certificates = Certificates::read(&certificate_sources.files(&domains)?)?;
         let mut certificate_manager = CertificateManager::new(certificate_sources, domains, Some(&certificates));
-        let cas = TrustedCas::read(&configuration.config.tls)?;
-        let tls = TlsServer::new(&certificates, cas.for_clients, &settings.read())?;
+        let trusted_cas = TrustedCas::read(&configuration.config.tls)?;
+        let c2s_tls = TlsServer::new(&certificates, trusted_cas.for_clients, &settings.read())?;
 
-        let token_pepper = Arc::new(LoginPepper(store.token_pepper.clone()));
-        let authenticator = wiring::authenticator(platform, &store.storage, settings, Some(token_pepper)).await?;
+        let token_pepper = Arc::new(LoginTokenPepper(persistence.token_pepper.clone()));
+        let authenticator = wiring::authenticator(platform, &persistence.storage, settings, Some(token_pepper)).await?;
         let auth_backends = wiring::authentication_backends(
             &configuration.config,
-            &store.storage,
-            &store.cipher,
+            &persistence.storage,
+            &persistence.cipher,
             &authenticator,
             &certificate_manager,
             settings,
@@ -69,44 +70,44 @@ impl Xmpp {
         }
 
         let config = &configuration.config;
-        let storage = &store.storage;
+        let storage = &persistence.storage;
         let integrations = wiring::integrations(
             config,
             storage,
-            &store.cipher,
+            &persistence.cipher,
             &authenticator,
             &certificate_manager,
             settings,
         );
         let integrations = integrations.await.context("failed to load webhooks and rules")?;
-        let commands = Arc::new(adhoc::Commands::default());
+        let adhoc_commands = Arc::new(adhoc::Commands::default());
         let message_counts = Arc::new(MessageCounts::default());
         let room_settings: muc::LiveSettings = settings.live();
-        let remote_tls = remote_tls(cas.for_servers, settings, &certificates)?;
+        let s2s_tls = build_s2s_tls(trusted_cas.for_servers, settings, &certificates)?;
 
         let parts = ServerParts {
             router: settings.read(),
             features: settings.live(),
-            extra_features: vec![commands.clone(), message_counts.clone()],
+            extra_features: vec![adhoc_commands.clone(), message_counts.clone()],
             integrations: Some(integrations.clone()),
             rooms: Some(Arc::clone(&room_settings)),
             clients: Some(C2sConfig {
-                tls: tls.clone(),
+                tls: c2s_tls.clone(),
                 settings: settings.live(),
             }),
             federation: Some(S2sConfig {
-                tls: remote_tls.clone(),
+                tls: s2s_tls.clone(),
                 certificates: Arc::clone(&certificates),
                 settings: settings.live_from(|values| s2s::Settings {
                     trusted_networks: values.read::<auth::Settings>().trusted_networks,
                     ..values.read()
                 }),
-                dialback_secret: dialback_secret(store.token_pepper.clone()),
+                dialback_secret: dialback_secret(persistence.token_pepper.clone()),
             }),
             components: Some(settings.live()),
             properties: Some(settings.clone()),
         };
-        let server = Server::assemble(storage.clone(), store.hosts.clone(), authenticator, parts).await?;
+        let server = Server::assemble(storage.clone(), persistence.hosts.clone(), authenticator, parts).await?;
 
         certificate_manager.router = Some(Arc::clone(&server.router));
         auth_backends.attach_router(&server.router);
@@ -116,15 +117,15 @@ impl Xmpp {
             server,
             certificates,
             certificate_manager,
-            tls,
+            c2s_tls,
             auth_backends,
             integrations,
             sequencer_table,
-            commands,
+            adhoc_commands,
             message_counts,
             room_settings,
             bosh,
-            remote_tls,
+            s2s_tls,
         })
     }
 }
@@ -140,27 +141,27 @@ fn dialback_secret(pepper: cluster::secrets::KeyPepper) -> s2s::SecretSource {
 
 /// Builds the TLS configuration for inbound and outbound s2s streams. Public CAs are trusted here, since they validate
 /// domain ownership.
-fn remote_tls(
+fn build_s2s_tls(
     anchors: TrustAnchors,
     settings: &CurrentProperties,
     certificates: &Arc<Certificates>,
 ) -> anyhow::Result<s2s::Tls> {
-    let server = TlsSettings {
-        alpn: vec![SERVER_ALPN.to_vec()],
+    let tls_settings = TlsSettings {
+        alpn: vec![S2S_ALPN.to_vec()],
         request_client_certificate: true,
         ..settings.read()
     };
-    let timeout = server.handshake_timeout;
+    let timeout = tls_settings.handshake_timeout;
     Ok(s2s::Tls {
-        server: TlsServer::new(certificates, anchors.clone(), &server)?,
+        server: TlsServer::new(certificates, anchors.clone(), &tls_settings)?,
         client: TlsClient::new(anchors, InvalidCertificatePolicy::Report, timeout)?,
     })
 }
 
 /// Supplies the authenticator with the pepper derived from the encryption key.
-struct LoginPepper(cluster::secrets::KeyPepper);
+struct LoginTokenPepper(cluster::secrets::KeyPepper);
 
-impl TokenPepper for LoginPepper {
+impl TokenPepper for LoginTokenPepper {
     fn is_available(&self) -> bool {
         self.0.is_available()
     }

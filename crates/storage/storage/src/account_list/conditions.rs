@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use super::{AccountFilter, AccountOrder, Cursor, LoginFilter};
 use crate::accounts::prefix_bounds;
 use crate::db::Value;
-use crate::{DatabaseKind, GroupNumber, HostId};
+use crate::{AccountGroupId, DatabaseKind, HostId};
 
 /// Expression for the last login time. Must match the expression indexes in SQLite and PostgreSQL.
 pub(super) const LAST_LOGIN: &str = "COALESCE(last_login, 0)";
@@ -51,7 +51,7 @@ impl AccountFilter {
             self.group.map(member_of),
             (!self.prefix.is_empty()).then(|| indexed(prefix_range("localpart", &self.prefix))),
             self.is_locked.then(|| indexed(Fragment::new(is_locked, [now.into()]))),
-            self.among
+            self.only_localparts
                 .as_deref()
                 .map(|names| indexed(localpart_list(kind, "IN", names))),
             self.login.map(|login| inactive(kind, host, login)),
@@ -60,7 +60,8 @@ impl AccountFilter {
                 "" => indexed(Fragment::new("in_directory = 0", [])),
                 name => indexed(Fragment::new("in_directory = 1 AND source_name = ?", [name.into()])),
             }),
-            (!self.except.is_empty()).then(|| Condition::new(localpart_list(kind, "NOT IN", &self.except), None)),
+            (!self.excluded_localparts.is_empty())
+                .then(|| Condition::new(localpart_list(kind, "NOT IN", &self.excluded_localparts), None)),
         ];
         conditions.into_iter().flatten().collect()
     }
@@ -114,7 +115,7 @@ fn prefix_range(column: &str, prefix: &str) -> Fragment {
     )
 }
 
-fn member_of(group: GroupNumber) -> Condition {
+fn member_of(group: AccountGroupId) -> Condition {
     const PREDICATE: &str =
         "EXISTS (SELECT 1 FROM roster_group_members WHERE group_id = ? AND account_id = accounts.id)";
     const CANDIDATES: &str = "SELECT account_id AS found FROM roster_group_members WHERE group_id = ?";

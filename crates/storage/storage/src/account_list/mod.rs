@@ -13,7 +13,7 @@ use jiff::Timestamp;
 
 use crate::accounts::select;
 use crate::db::{Row, Sql, args};
-use crate::{Account, AccountId, Accounts, DatabaseKind, GroupNumber, HostId, StorageError};
+use crate::{Account, AccountGroupId, AccountId, Accounts, DatabaseKind, HostId, StorageError};
 use conditions::{Condition, Fragment};
 
 /// Filters and sort order for listing a host's accounts. An account must match every filter.
@@ -31,13 +31,13 @@ pub struct AccountFilter {
     /// Matches only inactive accounts.
     pub login: Option<LoginFilter>,
     /// Matches only members of this group.
-    pub group: Option<GroupNumber>,
+    pub group: Option<AccountGroupId>,
     /// Matches accounts from the named authentication backend. An empty string matches accounts without a backend.
     pub backend: Option<String>,
     /// Restricts the list to these localparts.
-    pub among: Option<Vec<String>>,
+    pub only_localparts: Option<Vec<String>>,
     /// Excludes these localparts.
-    pub except: Vec<String>,
+    pub excluded_localparts: Vec<String>,
     /// The sort key.
     pub order: AccountOrder,
     /// Sorts in descending order.

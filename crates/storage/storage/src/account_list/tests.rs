@@ -34,7 +34,7 @@ async fn fill(storage: &Storage, host: HostId, [from, to]: [i64; 2]) {
     accounts.store_count(host).await.unwrap();
 }
 
-fn filters(group: GroupNumber) -> Vec<AccountFilter> {
+fn filters(group: AccountGroupId) -> Vec<AccountFilter> {
     let changes: [&dyn Fn(&mut AccountFilter); 13] = [
         &|_| {},
         &|f| f.is_locked = true,
@@ -43,7 +43,7 @@ fn filters(group: GroupNumber) -> Vec<AccountFilter> {
         &|f| f.group = Some(group),
         &|f| f.backend = Some("ldap".to_owned()),
         &|f| f.backend = Some(String::new()),
-        &|f| f.among = Some(vec!["u000007".to_owned()]),
+        &|f| f.only_localparts = Some(vec!["u000007".to_owned()]),
         &|f| f.prefix = "u00001".to_owned(),
         &|f| (f.text, f.is_prefix_search) = ("l00007".to_owned(), true),
         &|f| (f.text, f.is_prefix_search) = ("ann".to_owned(), true),
@@ -59,7 +59,7 @@ fn filters(group: GroupNumber) -> Vec<AccountFilter> {
 }
 
 /// Runs the admin console's queries and returns the cost of each.
-async fn measure(storage: &Storage, host: HostId, group: GroupNumber, steps: &AtomicU64) -> Vec<(String, u64)> {
+async fn measure(storage: &Storage, host: HostId, group: AccountGroupId, steps: &AtomicU64) -> Vec<(String, u64)> {
     let accounts = storage.accounts();
     let mut costs = Vec::new();
     let mut record = |name: String| costs.push((name, steps.swap(0, Ordering::Relaxed)));
@@ -125,7 +125,7 @@ async fn page_cost_does_not_grow_with_account_count() {
     fill(&storage, host, [1, 25_000]).await;
     let groups = storage.groups();
     groups.create(host, "staff", &GroupConfig::default()).await.unwrap();
-    let group = groups.get(host, "staff").await.unwrap().unwrap().number;
+    let group = groups.get(host, "staff").await.unwrap().unwrap().id;
     groups
         .add_members(group, &[7, 8, 24_000].map(AccountId::new))
         .await

@@ -26,11 +26,11 @@ pub struct BackupRecord {
     /// File size, or `None` until the file is complete.
     pub bytes: Option<u64>,
     /// When the file was last read back and verified.
-    pub checked_at: Option<Timestamp>,
+    pub verified_at: Option<Timestamp>,
     /// Error from creating or reading the backup.
     pub failure: Option<Text>,
     /// Expiry of the renewable lease held by the node that is working on the backup.
-    pub busy_until: Option<Timestamp>,
+    pub lease_expires_at: Option<Timestamp>,
 }
 
 /// A restore of one account or room.
@@ -45,7 +45,7 @@ pub struct RestoreRecord {
     /// `None` until the restore finishes.
     pub outcome: Option<Result<RestoreReport, Text>>,
     /// Lease expiry. A restore that still has no outcome after this time was interrupted.
-    pub busy_until: Timestamp,
+    pub lease_expires_at: Timestamp,
 }
 
 /// Result of a successful restore. Persisted with postcard, so fields may be appended but never reordered.
@@ -114,15 +114,15 @@ impl Backups {
             record.is_scheduled,
             record.has_files,
             record.bytes.map(u64::cast_signed),
-            record.checked_at,
+            record.verified_at,
             failure.as_deref(),
-            record.busy_until,
+            record.lease_expires_at,
             record.name.as_str(),
         ];
         self.db.execute(sql, values).await.map(drop)
     }
 
-    /// Renews [`BackupRecord::busy_until`], unless the work has already finished.
+    /// Renews [`BackupRecord::lease_expires_at`], unless the work has already finished.
     #[crate::boxed]
     pub async fn renew(&self, name: &str, until: Timestamp) -> Result<(), StorageError> {
         const RENEW: &str = "UPDATE backups SET busy_until = ? WHERE name = ? AND busy_until IS NOT NULL";
@@ -147,7 +147,7 @@ impl Backups {
                 backup: row.text(1)?,
                 address: row.text(2)?,
                 outcome: decode(row, 3)?,
-                busy_until: row.time(4)?,
+                lease_expires_at: row.time(4)?,
             })
         };
         let rows = self.db.rows(LIST, args![Self::MAX_RESTORE_RECORDS]).await?;
@@ -164,7 +164,7 @@ impl Backups {
         let backup = record.backup.as_str();
         let address = record.address.as_str();
         let mut tx = self.db.begin().await?;
-        tx.execute(ADD, args![record.started_at, backup, address, record.busy_until])
+        tx.execute(ADD, args![record.started_at, backup, address, record.lease_expires_at])
             .await?;
         if let Some(row) = tx.row(SURPLUS, args![Self::MAX_RESTORE_RECORDS]).await? {
             tx.execute(PRUNE, args![row.int(0)?]).await?;
@@ -172,7 +172,7 @@ impl Backups {
         tx.commit().await
     }
 
-    /// Renews [`RestoreRecord::busy_until`].
+    /// Renews [`RestoreRecord::lease_expires_at`].
     #[crate::boxed]
     pub async fn renew_restore(&self, started_at: Timestamp, until: Timestamp) -> Result<(), StorageError> {
         const RENEW: &str = "UPDATE backup_restores SET busy_until = ? WHERE started_at = ?";
@@ -205,9 +205,9 @@ impl BackupRecord {
             is_scheduled: row.flag(4)?,
             has_files: row.flag(5)?,
             bytes: row.maybe_int(6)?.map(i64::cast_unsigned),
-            checked_at: row.maybe_time(7)?,
+            verified_at: row.maybe_time(7)?,
             failure: decode(row, 8)?,
-            busy_until: row.maybe_time(9)?,
+            lease_expires_at: row.maybe_time(9)?,
         })
     }
 }

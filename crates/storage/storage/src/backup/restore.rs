@@ -17,7 +17,7 @@ const MAX_ROWS: usize = 100;
 /// Maximum bind parameters per statement. SQLite allows 32,766.
 const MAX_PARAMETERS: usize = 2_000;
 /// Size at which a pending `INSERT` is flushed. MariaDB allows 16 MiB per statement.
-const STATEMENT_BYTES: usize = 1024 * 1024;
+const MAX_STATEMENT_BYTES: usize = 1024 * 1024;
 
 /// Time that MySQL waits for other clients' transactions to release a table. The default is a day or even a year.
 const TABLE_TIMEOUT_SECS: u32 = 10;
@@ -172,7 +172,7 @@ impl Restore {
             }
             bytes += row.iter().map(ColumnValue::bytes).sum::<usize>();
             rows.push(row);
-            if rows.len() >= max_rows || bytes >= STATEMENT_BYTES {
+            if rows.len() >= max_rows || bytes >= MAX_STATEMENT_BYTES {
                 insert(&mut self.tx, table, &std::mem::take(&mut rows)).await?;
                 bytes = 0;
             }

@@ -112,9 +112,9 @@ impl ServerClock {
 
     /// Returns a stream that yields an item whenever the clock becomes trusted again.
     pub fn trust_restored_events(&self) -> impl Stream<Item = ()> + Send + use<> {
-        stream::unfold(self.trust_restored.subscribe(), |mut resumed| async move {
-            resumed.changed().await.ok()?;
-            Some(((), resumed))
+        stream::unfold(self.trust_restored.subscribe(), |mut receiver| async move {
+            receiver.changed().await.ok()?;
+            Some(((), receiver))
         })
     }
 

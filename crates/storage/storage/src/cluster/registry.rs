@@ -1,4 +1,7 @@
 //! Registry of all nodes that share this database, whether clustered or standalone.
+//!
+//! A node gets a new *ID* on every start, whereas its *node key* (the `server_key` column) survives restarts. Its *link
+//! key* is the hash of the public key with which it authenticates to peers.
 
 use i18n::StaticText;
 use jiff::Timestamp;
@@ -11,7 +14,7 @@ use crate::{OutageCause, StorageError, node_outages};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeRegistration {
     /// Unique identifier that stays the same across restarts, unlike the node ID. Stored in the node's data directory.
-    pub server_key: String,
+    pub node_key: String,
     /// Human-readable name.
     pub name: String,
     /// The Hearth version that the node runs.
@@ -76,7 +79,7 @@ pub struct RegisteredNode {
     /// Node ID, newly assigned on every start.
     pub id: u64,
     /// Key that identifies the node across restarts.
-    pub server_key: String,
+    pub node_key: String,
     /// Human-readable name.
     pub name: String,
     /// The Hearth version that the node runs.
@@ -92,7 +95,7 @@ pub struct RegisteredNode {
     /// Time since the node first registered, across restarts, according to the database clock.
     pub age_millis: i64,
     /// Time since the last heartbeat, according to the database clock.
-    pub silent_millis: i64,
+    pub heartbeat_age_millis: i64,
     /// Set while the node reports that it is slow.
     pub slowdown: Option<Slowdown>,
 }
@@ -142,9 +145,9 @@ impl Cluster {
                                  VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, " now " - ?, " now ")");
         const PREVIOUS: Sql =
             timed!("SELECT " now " - registered_at, id, link_key FROM cluster_node WHERE server_key = ?");
-        let server_key = checked_key(
+        let node_key = checked_key(
             StaticText("the size of the node key in bytes"),
-            &node.server_key,
+            &node.node_key,
             MAX_KEY_BYTES,
         )?;
         let name = checked_key(
@@ -160,7 +163,7 @@ impl Cluster {
         let addresses = node.state.encode_addresses()?;
 
         let (mut tx, _) = self.begin().await?;
-        let previous = tx.row(PREVIOUS, args![server_key]).await?;
+        let previous = tx.row(PREVIOUS, args![node_key]).await?;
         let age_millis = previous.as_ref().map_or(Ok(0), |row| row.int(0))?;
         // A process keeps its link key when it rejoins the cluster, and deregisters when it stops cleanly. An entry
         // with a different key was therefore left behind by a process that failed.
@@ -169,8 +172,8 @@ impl Cluster {
         {
             node_outages::begin(&mut tx, row.int(1)?, OutageCause::Failed).await?;
         }
-        node_outages::end(&mut tx, server_key).await?;
-        tx.execute("DELETE FROM cluster_node WHERE server_key = ?", args![server_key])
+        node_outages::end(&mut tx, node_key).await?;
+        tx.execute("DELETE FROM cluster_node WHERE server_key = ?", args![node_key])
             .await?;
 
         let registered = tx.row("SELECT COUNT(*) FROM cluster_node", args![]).await?;
@@ -181,7 +184,7 @@ impl Cluster {
         }
         let values = args![
             to_column(id),
-            server_key,
+            node_key,
             name,
             addresses.as_str(),
             version,
@@ -192,7 +195,7 @@ impl Cluster {
             age_millis,
         ];
         tx.execute(ADD, values).await?;
-        record_id(&mut tx, to_column(id), server_key).await?;
+        record_id(&mut tx, to_column(id), node_key).await?;
         self.commit(tx).await
     }
 
@@ -254,12 +257,12 @@ impl Cluster {
     /// # Errors
     /// Fails if the database is unavailable.
     #[crate::boxed]
-    pub async fn set_slowdown(&self, server_key: &str, slowdown: Option<Slowdown>) -> Result<(), StorageError> {
+    pub async fn set_slowdown(&self, node_key: &str, slowdown: Option<Slowdown>) -> Result<(), StorageError> {
         const SET: &str = "UPDATE cluster_node SET slow_cause = ?, slow_since = ? WHERE server_key = ?";
         let (cause, since) = slowdown.map_or((0, Timestamp::UNIX_EPOCH), |slowdown| {
             (slowdown.cause.to_column(), slowdown.since)
         });
-        with_timeout(&self.db, self.db.execute(SET, args![cause, since, server_key])).await?;
+        with_timeout(&self.db, self.db.execute(SET, args![cause, since, node_key])).await?;
         Ok(())
     }
 
@@ -277,7 +280,7 @@ impl Cluster {
 
     /// Looks up the key of the node that has this ID, or had it before a restart.
     #[crate::boxed]
-    pub async fn find_server_key(&self, id: u64) -> Result<Option<String>, StorageError> {
+    pub async fn find_node_key(&self, id: u64) -> Result<Option<String>, StorageError> {
         let find = "SELECT server_key FROM server_ids WHERE id = ?";
         let row = with_timeout(&self.db, self.db.row(find, args![to_column(id)])).await?;
         row.map(|row| row.text(0)).transpose()
@@ -290,21 +293,22 @@ impl Cluster {
     }
 
     /// Deregisters a node that is permanently gone. Returns `false` if it sent a heartbeat within the last
-    /// `silent_millis`.
+    /// `heartbeat_age_millis`.
     ///
     /// A stale entry is harmful: during a database outage, the cluster keeps running only while it can account for
     /// every registered node.
     #[crate::boxed]
-    pub async fn remove_node(&self, id: u64, silent_millis: u32) -> Result<bool, StorageError> {
-        self.remove(id, i64::from(silent_millis), OutageCause::Failed).await
+    pub async fn remove_node(&self, id: u64, heartbeat_age_millis: u32) -> Result<bool, StorageError> {
+        self.remove(id, i64::from(heartbeat_age_millis), OutageCause::Failed)
+            .await
     }
 
-    async fn remove(&self, id: u64, silent_millis: i64, cause: OutageCause) -> Result<bool, StorageError> {
+    async fn remove(&self, id: u64, heartbeat_age_millis: i64, cause: OutageCause) -> Result<bool, StorageError> {
         const REMOVE: Sql = timed!("DELETE FROM cluster_node WHERE id = ? AND heartbeat_at <= " now " - ?");
         with_timeout(&self.db, async {
             let (mut tx, _) = self.begin().await?;
             node_outages::begin(&mut tx, to_column(id), cause).await?;
-            if tx.execute(REMOVE, args![to_column(id), silent_millis]).await? == 0 {
+            if tx.execute(REMOVE, args![to_column(id), heartbeat_age_millis]).await? == 0 {
                 return Ok(false);
             }
             self.commit(tx).await?;
@@ -316,14 +320,14 @@ impl Cluster {
 
 /// Records which node key an ID belongs to, and prunes the oldest IDs. Idempotent, because a node may register twice
 /// under one ID.
-async fn record_id(tx: &mut Transaction, id: i64, server_key: &str) -> Result<(), StorageError> {
+async fn record_id(tx: &mut Transaction, id: i64, node_key: &str) -> Result<(), StorageError> {
     const DELETE: &str = "DELETE FROM server_ids WHERE id = ? OR id <= ?";
     const INSERT: &str = "INSERT INTO server_ids (id, server_key) VALUES (?, ?)";
     const SURPLUS: &str = "SELECT id FROM server_ids ORDER BY id DESC LIMIT 1 OFFSET ?";
     let surplus = tx.row(SURPLUS, args![RETAINED_IDS]).await?;
     let surplus = surplus.map_or(Ok(0), |row| row.int(0))?;
     tx.execute(DELETE, args![id, surplus]).await?;
-    tx.execute(INSERT, args![id, server_key]).await?;
+    tx.execute(INSERT, args![id, node_key]).await?;
     Ok(())
 }
 
@@ -393,7 +397,7 @@ impl RegisteredNode {
         let since = row.time(12)?;
         Ok(Self {
             id: read_u64(row, 0)?,
-            server_key: row.text(1)?,
+            node_key: row.text(1)?,
             name: row.text(2)?,
             version: row.text(4)?,
             protocol_min: read_protocol_version(row, 5)?,
@@ -404,7 +408,7 @@ impl RegisteredNode {
                 addresses: row.text(3)?.lines().map(str::to_owned).collect(),
             },
             age_millis: row.int(8)?,
-            silent_millis: row.int(9)?,
+            heartbeat_age_millis: row.int(9)?,
             slowdown: SlowdownCause::from_column(row.int(11)?).map(|cause| Slowdown { cause, since }),
         })
     }

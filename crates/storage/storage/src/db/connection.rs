@@ -104,10 +104,10 @@ pub(super) struct QueryOutput {
 
 /// Runs a query on any driver. This is a macro because each driver has its own types.
 macro_rules! run_query {
-    ($query:expr, $args:ident, $connection:ident, $wanted:ident, $row:path) => {{
+    ($query:expr, $args:ident, $connection:ident, $fetch:ident, $row:path) => {{
         let query = bind_all!($query, $args);
         let mut output = QueryOutput::default();
-        match $wanted {
+        match $fetch {
             Fetch::Rows => output.rows = query.fetch_all($connection).await?.into_iter().map($row).collect(),
             Fetch::Count => output.count = query.execute($connection).await?.rows_affected(),
         }

@@ -321,14 +321,14 @@ impl PooledConnection {
         &mut self,
         sql: Sql,
         args: &[Value<'_>],
-        wanted: Fetch,
+        fetch: Fetch,
     ) -> Result<QueryOutput, StorageError> {
         let pool = self.pool.clone();
         let result = pool
             .0
             .manager()
             .health
-            .with_timeout(self.connection().query(sql, args, wanted))
+            .with_timeout(self.connection().query(sql, args, fetch))
             .await;
         self.finish(result)
     }

@@ -139,10 +139,10 @@ impl Transaction {
             "INSERT INTO new_events (id, last_id, bytes, events) VALUES (?, ?, ?, ?) ON DUPLICATE KEY UPDATE id = id",
         );
         let events: Vec<_> = events.iter().map(|event| (event.id, event.bytes.as_slice())).collect();
-        self.add_new_events(ADD, &events).await
+        self.stage_events(ADD, &events).await
     }
 
-    async fn add_new_events(&mut self, add: Sql, events: &[(LogId, &[u8])]) -> Result<(), StorageError> {
+    async fn stage_events(&mut self, add: Sql, events: &[(LogId, &[u8])]) -> Result<(), StorageError> {
         for (block, bytes) in blocks(events) {
             let ids = block.iter().map(|(id, _)| id.raw());
             let values = args![ids.clone().min(), ids.max(), to_i64(bytes.len()), bytes.as_slice()];

@@ -93,8 +93,8 @@ impl Events {
         events.sort_by_key(|(id, _)| *id);
         events.dedup_by_key(|(id, _)| *id);
         // A staged block can also contain events beyond `max_id`. Stage those again for a later call.
-        let (due, later) = events.split_at(events.partition_point(|(id, _)| *id <= max_id));
-        tx.add_new_events(RESTAGE.into(), later).await?;
+        let (due, deferred) = events.split_at(events.partition_point(|(id, _)| *id <= max_id));
+        tx.stage_events(RESTAGE.into(), deferred).await?;
 
         for (block, bytes) in blocks(due) {
             let first = now.as_microsecond().max(last + 1);

@@ -111,7 +111,7 @@ event_types! {
     /// A room was created.
     RoomCreated(RoomData) = "room.created",
     /// A user joined a room.
-    RoomEntered(OccupantData) = "room.entered",
+    RoomJoined(OccupantData) = "room.entered",
     /// A user left or was removed from a room.
     RoomLeft(OccupantData) = "room.left",
     /// A room broadcast a message or subject change to its occupants.
@@ -131,7 +131,7 @@ event_types! {
     /// An administrative operation finished or was rejected.
     OperationFinished(OperationData) = "operation.finished",
     /// A node started. None of its previous sessions remain.
-    ServerStarted(ServerData) = "server.started",
+    NodeStarted(ServerData) = "server.started",
     /// A node joined the cluster.
     ClusterJoined(ServerData) = "cluster.joined",
     /// A node left the cluster or failed.

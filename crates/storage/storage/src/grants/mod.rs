@@ -54,7 +54,7 @@ described! {
         PushRegistration = "push registrations",
         FastToken = "FAST tokens",
         DevicePassword = "device passwords",
-        WebChatLogin = "web client logins",
+        WebClientLogin = "web client logins",
         PortalCookie = "account portal logins",
         ConsoleCookie = "admin console logins",
         Role = "administrator role",
@@ -81,7 +81,7 @@ described! {
         BackendEntryChanged = "Entry changed in a directory that does not record password changes",
         BackendChanged = "Account moved to another backend",
         BackendRemoved = "Backend removed",
-        DroppedByBackend = "User removed or disabled in the backend (with stable IDs, the last owner's role and an SSO user's manually granted role remain)",
+        Deprovisioned = "User removed or disabled in the backend (with stable IDs, the last owner's role and an SSO user's manually granted role remain)",
         IdentityReplaced = "Account relinked to a new backend identity for the same user",
         SsoEnded = "SSO provider no longer confirms the user (other providers' device passwords remain)",
         DeviceLoggedOut = "Device logged out (affects only that device)",
@@ -100,7 +100,7 @@ described! {
 described! {
     /// The effect of an event on a grant.
     GrantOutcome {
-        End = "Revoked",
+        Revoke = "Revoked",
         Disable = "Disabled until saved again",
         Suspend = "Suspended while the condition lasts",
         Keep = "Unaffected",
@@ -121,94 +121,94 @@ impl GrantKind {
 
         match event {
             PasswordChanged => match self {
-                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword | WebChatLogin
-                | PortalCookie | ConsoleCookie | PasswordLink | RecoveryConfirmation => End,
+                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword | WebClientLogin
+                | PortalCookie | ConsoleCookie | PasswordLink | RecoveryConfirmation => Revoke,
                 RecoveryAddress => Disable,
                 Role | ApiToken | ScopedToken | IssuedPasswordLink | Invitation | Webhook | Hook | RoomWebhook => Keep,
             },
             BackendPasswordChanged | BackendChanged | BackendRemoved | IdentityReplaced => match self {
-                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword | WebChatLogin
-                | PortalCookie | ConsoleCookie | PasswordLink | RecoveryAddress | RecoveryConfirmation => End,
+                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword | WebClientLogin
+                | PortalCookie | ConsoleCookie | PasswordLink | RecoveryAddress | RecoveryConfirmation => Revoke,
                 Role | ApiToken | ScopedToken | IssuedPasswordLink | Invitation | Webhook | Hook | RoomWebhook => Keep,
             },
             // The change may be as trivial as a new phone number, which must not disconnect the user.
             BackendEntryChanged => match self {
-                FastToken | PortalCookie | ConsoleCookie | PasswordLink => End,
-                Session | UnboundStream | DetachedSession | PushRegistration | DevicePassword | WebChatLogin | Role
+                FastToken | PortalCookie | ConsoleCookie | PasswordLink => Revoke,
+                Session | UnboundStream | DetachedSession | PushRegistration | DevicePassword | WebClientLogin | Role
                 | ApiToken | ScopedToken | IssuedPasswordLink | Invitation | Webhook | Hook | RoomWebhook
                 | RecoveryAddress | RecoveryConfirmation => Keep,
             },
-            DroppedByBackend | Deleted => match self {
-                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword | WebChatLogin
+            Deprovisioned | Deleted => match self {
+                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword | WebClientLogin
                 | PortalCookie | ConsoleCookie | Role | ApiToken | ScopedToken | PasswordLink | IssuedPasswordLink
-                | Invitation | RecoveryAddress | RecoveryConfirmation => End,
+                | Invitation | RecoveryAddress | RecoveryConfirmation => Revoke,
                 Webhook | Hook | RoomWebhook => Disable,
             },
             // After `SsoEnded` and `LoggedOutEverywhere`, clients that hold another credential can reconnect.
             SsoEnded => match self {
-                Session | UnboundStream | DetachedSession | DevicePassword | WebChatLogin | PortalCookie
-                | ConsoleCookie => End,
+                Session | UnboundStream | DetachedSession | DevicePassword | WebClientLogin | PortalCookie
+                | ConsoleCookie => Revoke,
                 PushRegistration | FastToken | Role | ApiToken | ScopedToken | PasswordLink | IssuedPasswordLink
                 | Invitation | Webhook | Hook | RoomWebhook | RecoveryAddress | RecoveryConfirmation => Keep,
             },
             LoggedOutEverywhere => match self {
-                Session | UnboundStream | DetachedSession | WebChatLogin | PortalCookie | ConsoleCookie => End,
+                Session | UnboundStream | DetachedSession | WebClientLogin | PortalCookie | ConsoleCookie => Revoke,
                 PushRegistration | FastToken | DevicePassword | Role | ApiToken | ScopedToken | PasswordLink
                 | IssuedPasswordLink | Invitation | Webhook | Hook | RoomWebhook | RecoveryAddress
                 | RecoveryConfirmation => Keep,
             },
             DeviceLoggedOut => match self {
                 Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword
-                | WebChatLogin => End,
+                | WebClientLogin => Revoke,
                 PortalCookie | ConsoleCookie | Role | ApiToken | ScopedToken | PasswordLink | IssuedPasswordLink
                 | Invitation | Webhook | Hook | RoomWebhook | RecoveryAddress | RecoveryConfirmation => Keep,
             },
             SecondFactorReset => match self {
-                ConsoleCookie => End,
-                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword | WebChatLogin
+                ConsoleCookie => Revoke,
+                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword | WebClientLogin
                 | PortalCookie | Role | ApiToken | ScopedToken | PasswordLink | IssuedPasswordLink | Invitation
                 | Webhook | Hook | RoomWebhook | RecoveryAddress | RecoveryConfirmation => Keep,
             },
             // A less privileged user may hold a password reset link for the account, and could use it to gain the new
             // role.
             RoleGranted => match self {
-                PasswordLink | RecoveryConfirmation => End,
+                PasswordLink | RecoveryConfirmation => Revoke,
                 RecoveryAddress => Disable,
-                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword | WebChatLogin
+                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword | WebClientLogin
                 | PortalCookie | ConsoleCookie | Role | ApiToken | ScopedToken | IssuedPasswordLink | Invitation
                 | Webhook | Hook | RoomWebhook => Keep,
             },
             RoleReduced => match self {
-                PasswordLink | IssuedPasswordLink | Invitation | RecoveryConfirmation => End,
+                PasswordLink | IssuedPasswordLink | Invitation | RecoveryConfirmation => Revoke,
                 Webhook | Hook | RoomWebhook | RecoveryAddress => Disable,
                 ScopedToken => Suspend,
-                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword | WebChatLogin
+                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword | WebClientLogin
                 | PortalCookie | ConsoleCookie | Role | ApiToken => Keep,
             },
             RoleRevoked => match self {
-                ConsoleCookie | Role | ApiToken | ScopedToken | IssuedPasswordLink | Invitation => End,
+                ConsoleCookie | Role | ApiToken | ScopedToken | IssuedPasswordLink | Invitation => Revoke,
                 Webhook | Hook | RoomWebhook => Disable,
-                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword | WebChatLogin
+                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword | WebClientLogin
                 | PortalCookie | PasswordLink | RecoveryAddress | RecoveryConfirmation => Keep,
             },
             TokenRevoked => match self {
-                ApiToken | ScopedToken | IssuedPasswordLink | Invitation => End,
+                ApiToken | ScopedToken | IssuedPasswordLink | Invitation => Revoke,
                 Webhook | Hook | RoomWebhook => Disable,
-                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword | WebChatLogin
+                Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword | WebClientLogin
                 | PortalCookie | ConsoleCookie | Role | PasswordLink | RecoveryAddress | RecoveryConfirmation => Keep,
             },
             Locked => match self {
                 Session | UnboundStream | DetachedSession | PushRegistration | PasswordLink | IssuedPasswordLink
-                | Invitation | RecoveryConfirmation => End,
+                | Invitation | RecoveryConfirmation => Revoke,
                 Webhook | Hook | RoomWebhook => Disable,
-                FastToken | DevicePassword | WebChatLogin | PortalCookie | ConsoleCookie | ApiToken | ScopedToken
+                FastToken | DevicePassword | WebClientLogin | PortalCookie | ConsoleCookie | ApiToken | ScopedToken
                 | RecoveryAddress => Suspend,
                 Role => Keep,
             },
             // Push registrations can stay, because a disabled host accepts no messages that would trigger them.
             HostDisabled => match self {
-                Session | UnboundStream | DetachedSession | ConsoleCookie | PasswordLink | RecoveryConfirmation => End,
-                FastToken | DevicePassword | WebChatLogin | PortalCookie => Suspend,
+                Session | UnboundStream | DetachedSession | ConsoleCookie | PasswordLink | RecoveryConfirmation => Revoke,
+                FastToken | DevicePassword | WebClientLogin | PortalCookie => Suspend,
                 PushRegistration | Role | ApiToken | ScopedToken | IssuedPasswordLink | Invitation | Webhook | Hook
                 | RoomWebhook | RecoveryAddress => Keep,
             },

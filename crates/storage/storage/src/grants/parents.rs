@@ -88,7 +88,7 @@ impl Administrators {
                     }
                 }
                 Session | UnboundStream | DetachedSession | PushRegistration | FastToken | DevicePassword
-                | WebChatLogin | PortalCookie | ConsoleCookie | Role | RecoveryAddress | RecoveryConfirmation
+                | WebClientLogin | PortalCookie | ConsoleCookie | Role | RecoveryAddress | RecoveryConfirmation
                 | PasswordLink => {}
             }
         }

@@ -80,7 +80,7 @@ impl Transaction {
         if let GrantHolders::Account(account) = holders {
             self.lock_credentials(account).await?;
         }
-        if GrantKind::Session.outcome_after(event) == GrantOutcome::End {
+        if GrantKind::Session.outcome_after(event) == GrantOutcome::Revoke {
             self.end_sessions(holders, event, scope).await?;
         }
 
@@ -90,7 +90,7 @@ impl Transaction {
             };
             let rows = rows.limit_to(kind, scope);
             match kind.outcome_after(event) {
-                GrantOutcome::End => self.end_grants(kind, &rows).await?,
+                GrantOutcome::Revoke => self.delete_grants(kind, &rows).await?,
                 GrantOutcome::Disable if kind == GrantKind::RecoveryAddress => {
                     self.update_grants(&rows, "suspended = 1", args![]).await?;
                 }
@@ -106,7 +106,7 @@ impl Transaction {
     pub(crate) async fn discard_grants(&mut self, account: AccountId, kinds: &[GrantKind]) -> Result<(), StorageError> {
         for &kind in kinds {
             if let Some(rows) = RowSelection::for_kind(kind, GrantHolders::Account(account)) {
-                self.end_grants(kind, &rows).await?;
+                self.delete_grants(kind, &rows).await?;
             }
         }
         Ok(())
@@ -151,7 +151,7 @@ impl Transaction {
         }
     }
 
-    async fn end_grants(&mut self, kind: GrantKind, rows: &RowSelection<'_>) -> Result<(), StorageError> {
+    async fn delete_grants(&mut self, kind: GrantKind, rows: &RowSelection<'_>) -> Result<(), StorageError> {
         let RowSelection {
             table,
             condition,
@@ -161,7 +161,7 @@ impl Transaction {
         if kind == GrantKind::ConsoleCookie {
             targets.push(format!("console_pending_logins WHERE {condition}"));
         }
-        if matches!(kind, GrantKind::DevicePassword | GrantKind::WebChatLogin) {
+        if matches!(kind, GrantKind::DevicePassword | GrantKind::WebClientLogin) {
             for device in self
                 .rows(rows.select("account_id, client, password_expires_at"), values)
                 .await?
@@ -259,7 +259,7 @@ impl<'a> RowSelection<'a> {
             GrantKind::DevicePassword => {
                 held_in("devices").and("password_hash IS NOT NULL AND password_expires_at IS NULL", &[])
             }
-            GrantKind::WebChatLogin => held_in("devices").and("password_expires_at IS NOT NULL", &[]),
+            GrantKind::WebClientLogin => held_in("devices").and("password_expires_at IS NOT NULL", &[]),
             GrantKind::PortalCookie => held_in("user_sessions"),
             GrantKind::ConsoleCookie => held_in("console_sessions"),
             GrantKind::Role => held_in("administrators"),
@@ -307,7 +307,7 @@ impl<'a> RowSelection<'a> {
                 "resource = ? OR (client = ? AND client <> '')",
                 args![device.resource.as_str(), device.client.as_str()],
             ),
-            (RevocationScope::Device(device), FastToken | DevicePassword | WebChatLogin) => {
+            (RevocationScope::Device(device), FastToken | DevicePassword | WebClientLogin) => {
                 self.and("client = ?", args![device.client.as_str()])
             }
             (RevocationScope::Provider(name), DevicePassword) => self.and("password_source IN (?, '')", args![name]),

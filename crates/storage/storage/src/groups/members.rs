@@ -2,7 +2,7 @@
 
 use i18n::StaticText;
 
-use super::{GroupNumber, Groups};
+use super::{AccountGroupId, Groups};
 use crate::db::{Sql, Transaction, args};
 use crate::{AccountId, HostId, StorageError};
 
@@ -29,7 +29,7 @@ impl Groups {
     #[crate::boxed]
     pub async fn members(
         &self,
-        group: GroupNumber,
+        group: AccountGroupId,
         prefix: &str,
         after: &str,
         limit: u32,
@@ -79,7 +79,7 @@ impl Groups {
     /// # Errors
     /// [`StorageError::TooLarge`] if the group would have more than [`Self::MAX_MEMBERS`] members.
     #[crate::boxed]
-    pub async fn add_members(&self, group: GroupNumber, accounts: &[AccountId]) -> Result<usize, StorageError> {
+    pub async fn add_members(&self, group: AccountGroupId, accounts: &[AccountId]) -> Result<usize, StorageError> {
         const FIND: &str = "SELECT is_admin FROM roster_group_members WHERE group_id = ? AND account_id = ?";
         const ADD: &str = "INSERT INTO roster_group_members (group_id, account_id, is_admin) VALUES (?, ?, 0)";
         const COUNT: &str = "SELECT COUNT(*) FROM roster_group_members WHERE group_id = ?";
@@ -112,7 +112,7 @@ impl Groups {
 
     /// Removes an account from a group. Returns `false` if it is not a member.
     #[crate::boxed]
-    pub async fn remove_member(&self, group: GroupNumber, account: AccountId) -> Result<bool, StorageError> {
+    pub async fn remove_member(&self, group: AccountGroupId, account: AccountId) -> Result<bool, StorageError> {
         const REMOVE: &str = "DELETE FROM roster_group_members WHERE group_id = ? AND account_id = ?";
         let (mut tx, version) = self.begin().await?;
         if tx.execute(REMOVE, args![group.get(), account]).await? == 0 {
@@ -128,7 +128,7 @@ impl Groups {
     #[crate::boxed]
     pub async fn set_admin(
         &self,
-        group: GroupNumber,
+        group: AccountGroupId,
         account: AccountId,
         is_admin: bool,
     ) -> Result<bool, StorageError> {
@@ -150,7 +150,7 @@ impl Transaction {
     /// [`Transaction::next_groups_version`].
     pub(crate) async fn join_groups(
         &mut self,
-        groups: &[GroupNumber],
+        groups: &[AccountGroupId],
         account: AccountId,
         version: i64,
     ) -> Result<(), StorageError> {

@@ -19,13 +19,13 @@ use crate::{Clock, HostId, StorageError};
 
 /// Primary key of a group. IDs are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct GroupNumber(i64);
+pub struct AccountGroupId(i64);
 
-impl GroupNumber {
+impl AccountGroupId {
     /// Wraps a raw database ID.
     #[must_use]
-    pub const fn new(number: i64) -> Self {
-        Self(number)
+    pub const fn new(id: i64) -> Self {
+        Self(id)
     }
 
     /// Returns the raw database ID.
@@ -46,9 +46,9 @@ pub enum ShownTo {
     /// All accounts on the host.
     Host,
     /// The group's own members, plus members of the [`GroupConfig::viewers`] groups.
-    Groups,
+    MembersAndViewers,
     /// Only members of the [`GroupConfig::viewers`] groups.
-    OtherGroups,
+    ViewersOnly,
 }
 
 /// A group's editable settings.
@@ -69,7 +69,7 @@ pub struct GroupConfig {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Group {
     /// Primary key, never reused.
-    pub number: GroupNumber,
+    pub id: AccountGroupId,
     /// Name, unique within the host.
     pub name: String,
     /// Display name, description and visibility.
@@ -112,9 +112,9 @@ impl Groups {
         let rows = self.db.rows(LIST, args![host.get()]).await?;
         let mut groups = rows.iter().map(Group::read).collect::<Result<Vec<_>, _>>()?;
         for row in self.db.rows(VIEWERS, args![host.get()]).await? {
-            let number = row.int(0)?;
+            let id = row.int(0)?;
             let viewer = row.text(1)?;
-            if let Some(group) = groups.iter_mut().find(|group| group.number.0 == number) {
+            if let Some(group) = groups.iter_mut().find(|group| group.id.0 == id) {
                 group.config.viewers.push(viewer);
             }
         }
@@ -131,7 +131,7 @@ impl Groups {
             return Ok(None);
         };
         let mut group = Group::read(&row)?;
-        let viewers = self.db.rows(VIEWERS, args![group.number.0]).await?;
+        let viewers = self.db.rows(VIEWERS, args![group.id.0]).await?;
         group.config.viewers = viewers.iter().map(|row| row.text(0)).collect::<Result<_, _>>()?;
         Ok(Some(group))
     }
@@ -209,19 +209,19 @@ impl Groups {
         let Some(row) = tx.row(FIND_ID, args![host.get(), name]).await? else {
             return Ok(false);
         };
-        let number = row.int(0)?;
+        let id = row.int(0)?;
         let display_name = config.display_name.as_str();
         let description = config.description.as_str();
-        let values = args![display_name, description, config.shown_to.as_str(), version, number];
+        let values = args![display_name, description, config.shown_to.as_str(), version, id];
         tx.execute(UPDATE, values).await?;
-        put_viewers(&mut tx, host, number, config).await?;
+        put_viewers(&mut tx, host, id, config).await?;
         self.commit(tx).await?;
         Ok(true)
     }
 
     /// Links a group to the named authentication backend.
     #[crate::boxed]
-    pub async fn set_backend(&self, group: GroupNumber, backend: &str) -> Result<(), StorageError> {
+    pub async fn set_backend(&self, group: AccountGroupId, backend: &str) -> Result<(), StorageError> {
         self.db
             .execute(SET_BACKEND, args![backend, group.get()])
             .await
@@ -238,10 +238,9 @@ impl Groups {
         let Some(row) = tx.row(FIND_ID, args![host.get(), name]).await? else {
             return Ok(false);
         };
-        let number = row.int(0)?;
-        tx.execute(MARK_SHOWN_GROUPS, args![version, number]).await?;
-        tx.execute("DELETE FROM roster_groups WHERE id = ?", args![number])
-            .await?;
+        let id = row.int(0)?;
+        tx.execute(MARK_SHOWN_GROUPS, args![version, id]).await?;
+        tx.execute("DELETE FROM roster_groups WHERE id = ?", args![id]).await?;
         self.commit(tx).await?;
         Ok(true)
     }
@@ -289,24 +288,19 @@ impl Transaction {
 }
 
 /// Replaces a group's viewer groups, ignoring unknown names.
-async fn put_viewers(
-    tx: &mut Transaction,
-    host: HostId,
-    number: i64,
-    config: &GroupConfig,
-) -> Result<(), StorageError> {
+async fn put_viewers(tx: &mut Transaction, host: HostId, id: i64, config: &GroupConfig) -> Result<(), StorageError> {
     const ADD: Sql = Sql::with_mysql(
         "INSERT INTO roster_group_viewers (group_id, viewer_id) VALUES (?, ?) ON CONFLICT (group_id, viewer_id) DO NOTHING",
         "INSERT INTO roster_group_viewers (group_id, viewer_id) VALUES (?, ?) ON DUPLICATE KEY UPDATE group_id = group_id",
     );
-    tx.execute("DELETE FROM roster_group_viewers WHERE group_id = ?", args![number])
+    tx.execute("DELETE FROM roster_group_viewers WHERE group_id = ?", args![id])
         .await?;
     if !config.shown_to.has_viewers() {
         return Ok(());
     }
     for viewer in &config.viewers {
         if let Some(row) = tx.row(FIND_ID, args![host.get(), viewer.as_str()]).await? {
-            tx.execute(ADD, args![number, row.int(0)?]).await?;
+            tx.execute(ADD, args![id, row.int(0)?]).await?;
         }
     }
     Ok(())
@@ -341,7 +335,7 @@ impl ShownTo {
     /// Returns whether [`GroupConfig::viewers`] applies.
     #[must_use]
     pub fn has_viewers(self) -> bool {
-        matches!(self, Self::Groups | Self::OtherGroups)
+        matches!(self, Self::MembersAndViewers | Self::ViewersOnly)
     }
 
     pub(crate) fn as_str(self) -> &'static str {
@@ -349,8 +343,8 @@ impl ShownTo {
             Self::Nobody => "nobody",
             Self::Members => "members",
             Self::Host => "host",
-            Self::Groups => "groups",
-            Self::OtherGroups => "other-groups",
+            Self::MembersAndViewers => "groups",
+            Self::ViewersOnly => "other-groups",
         }
     }
 
@@ -359,8 +353,8 @@ impl ShownTo {
             "nobody" => Ok(Self::Nobody),
             "members" => Ok(Self::Members),
             "host" => Ok(Self::Host),
-            "groups" => Ok(Self::Groups),
-            "other-groups" => Ok(Self::OtherGroups),
+            "groups" => Ok(Self::MembersAndViewers),
+            "other-groups" => Ok(Self::ViewersOnly),
             _ => Err(StorageError::corrupt("unknown group visibility")),
         }
     }
@@ -375,7 +369,7 @@ impl Group {
             viewers: Vec::new(),
         };
         Ok(Self {
-            number: GroupNumber(row.int(0)?),
+            id: AccountGroupId(row.int(0)?),
             name: row.text(1)?,
             config,
             created_at: row.time(5)?,

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::{GroupNumber, Groups, ShownTo};
+use super::{AccountGroupId, Groups, ShownTo};
 use crate::StorageError;
 use crate::db::{Sql, args};
 
@@ -21,7 +21,7 @@ pub struct SharedGroups {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SharedGroup {
     /// The group's primary key.
-    pub number: GroupNumber,
+    pub id: AccountGroupId,
     /// Value of the global change counter when this group last changed.
     pub version: i64,
     /// Domain of the group's host.
@@ -31,7 +31,7 @@ pub struct SharedGroup {
     /// Roster visibility.
     pub shown_to: ShownTo,
     /// Other groups whose members see this one: see [`ShownTo::has_viewers`].
-    pub viewers: Vec<GroupNumber>,
+    pub viewers: Vec<AccountGroupId>,
     /// Members' localparts. Left empty if the caller already has this version of the group.
     pub members: Vec<String>,
 }
@@ -55,7 +55,7 @@ impl Groups {
     #[crate::boxed]
     pub async fn shared_snapshot(
         &self,
-        cached_versions: &HashSet<(GroupNumber, i64)>,
+        cached_versions: &HashSet<(AccountGroupId, i64)>,
     ) -> Result<SharedGroups, StorageError> {
         const LOCK_VERSION: Sql = Sql::for_share("SELECT value FROM counters WHERE name = 'groups'");
         const GROUPS: &str = "SELECT g.id, g.version, h.domain, g.display_name, g.shown_to FROM roster_groups g \
@@ -74,7 +74,7 @@ impl Groups {
         for row in tx.rows(GROUPS, args![]).await? {
             positions.insert(row.int(0)?, groups.len());
             groups.push(SharedGroup {
-                number: GroupNumber(row.int(0)?),
+                id: AccountGroupId(row.int(0)?),
                 version: row.int(1)?,
                 domain: row.text(2)?,
                 display_name: row.text(3)?,
@@ -85,12 +85,11 @@ impl Groups {
         }
         for row in tx.rows(VIEWERS, args![]).await? {
             if let Some(position) = positions.get(&row.int(0)?) {
-                groups[*position].viewers.push(GroupNumber(row.int(1)?));
+                groups[*position].viewers.push(AccountGroupId(row.int(1)?));
             }
         }
 
-        positions
-            .retain(|_, position| !cached_versions.contains(&(groups[*position].number, groups[*position].version)));
+        positions.retain(|_, position| !cached_versions.contains(&(groups[*position].id, groups[*position].version)));
         let oldest = positions.values().map(|position| groups[*position].version).min();
         let mut names = HashMap::new();
         for row in tx.rows(MEMBERS, args![oldest.unwrap_or(i64::MAX)]).await? {

@@ -115,7 +115,7 @@ impl BatchExecutor {
         }
         if updates.last_seen.is_empty()
             && updates.deleted_accounts.is_empty()
-            && messages.iter().all(|message| message.stranger_quota_key.is_none())
+            && messages.iter().all(|message| message.stranger_origin.is_none())
         {
             let mut pooled = self.db.pool.acquire().await?;
             let written = match pooled.connection() {

@@ -48,10 +48,10 @@ pub struct StoredMessage {
     /// Time after which the message is deleted instead of delivered.
     pub expires_at: Option<Timestamp>,
     /// Set if this is an archived message from a stranger (a non-contact). Identifies the local account or remote
-    /// domain whose quota the message counts against (see [`Log::trim_strangers`](super::Log)).
+    /// domain whose quota the message counts against (see [`Log::trim_stranger_messages`](super::Log)).
     ///
     /// Always `None` in rows read from the database.
-    pub stranger_quota_key: Option<String>,
+    pub stranger_origin: Option<String>,
 }
 
 impl LogOwner {
@@ -118,7 +118,7 @@ impl StoredMessage {
             is_archived: false,
             is_delivered: false,
             expires_at: None,
-            stranger_quota_key: None,
+            stranger_origin: None,
         }
     }
 
@@ -164,7 +164,7 @@ impl StoredMessage {
             is_archived: row.flag(5)?,
             is_delivered: row.flag(6)?,
             expires_at: row.maybe_time(7)?,
-            stranger_quota_key: None,
+            stranger_origin: None,
         })
     }
 

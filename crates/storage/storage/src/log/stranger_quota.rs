@@ -3,8 +3,8 @@
 //! The quota keeps spam from displacing the rest of an archive. It is divided among *origins*: an origin is the local
 //! account or remote domain that is accountable for a sender.
 //!
-//! Each such message has an extra row in `archived_strangers`. Using a separate table adds no cost to other messages,
-//! and ensures that messages stored by earlier releases are never attributed to strangers.
+//! Each message from a stranger has an extra row in `archived_strangers`. Using a separate table adds no cost to other
+//! messages, and ensures that messages stored by earlier releases are never attributed to strangers.
 
 use super::{Log, LogOwner, StoredMessage};
 use crate::db::{Sql, Transaction, Value, args, insert_missing, repeat_rows};
@@ -15,8 +15,8 @@ const BATCH_SIZE: i64 = 250;
 
 /// Appends an `IN` list of message IDs to a statement that ends with the ID column.
 macro_rules! with_id_list {
-    ($start:literal) => {
-        concat!($start, " IN (", repeat_rows!("?"), ")")
+    ($prefix:literal) => {
+        concat!($prefix, " IN (", repeat_rows!("?"), ")")
     };
 }
 
@@ -31,7 +31,7 @@ impl Log {
     /// # Errors
     /// Fails if the database is unavailable.
     #[crate::boxed]
-    pub async fn trim_strangers(
+    pub async fn trim_stranger_messages(
         &self,
         owner: LogOwner,
         (total, per_origin): (u64, u64),
@@ -121,7 +121,7 @@ impl Transaction {
             "(?, ?, ?, ?, ?)"
         );
         let entries = rows.iter().filter_map(|row| {
-            let origin = row.stranger_quota_key.as_deref()?;
+            let origin = row.stranger_origin.as_deref()?;
             let (kind, owner_id) = row.owner.columns();
             let bytes = i64::try_from(StoredMessage::archived_bytes(row.stanza.len())).unwrap_or(i64::MAX);
             Some([

@@ -6,7 +6,7 @@
 
 use super::{NodeRelation, Pubsub, PubsubItem, PubsubNode, items, node};
 use crate::db::{Row, Value};
-use crate::{AccountId, GroupNumber, RosterItem, StorageError, roster_row};
+use crate::{AccountGroupId, AccountId, RosterItem, StorageError, roster_row};
 
 /// Maximum number of node names per query. Longer lists are split.
 const NAMES_PER_QUERY: usize = 32;
@@ -39,7 +39,7 @@ pub struct LastItemsQuery<'a> {
 #[derive(Debug, Clone, Copy)]
 pub enum LastItemOwners<'a> {
     /// This account, the contacts whose presence it is subscribed to, and the members of these groups.
-    VisibleTo(AccountId, &'a [GroupNumber]),
+    VisibleTo(AccountId, &'a [AccountGroupId]),
     /// Only the account with this bare JID.
     One(&'a str),
 }

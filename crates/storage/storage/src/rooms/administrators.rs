@@ -2,7 +2,7 @@
 
 use super::Rooms;
 use crate::db::args;
-use crate::{GroupNumber, HostId, StorageError};
+use crate::{AccountGroupId, HostId, StorageError};
 
 impl Rooms {
     /// Returns the sorted names of a host's room administrator groups.
@@ -18,7 +18,7 @@ impl Rooms {
     #[crate::boxed]
     pub async fn set_administrator_group(
         &self,
-        group: GroupNumber,
+        group: AccountGroupId,
         is_administrator: bool,
     ) -> Result<(), StorageError> {
         let mut tx = self.db.begin().await?;

@@ -21,7 +21,7 @@ pub struct RoomAffiliation {
     /// Whether a room owner or administrator created the entry; `None` if unknown.
     pub is_granted: Option<bool>,
     /// Whether the user has opted to receive the room's messages while not joined.
-    pub gets_messages: bool,
+    pub wants_offline_delivery: bool,
 }
 
 impl RoomAffiliation {
@@ -34,7 +34,7 @@ impl RoomAffiliation {
             nick: None,
             reason: None,
             is_granted: None,
-            gets_messages: false,
+            wants_offline_delivery: false,
         }
     }
 }
@@ -55,7 +55,7 @@ impl Rooms {
                     nick: row.maybe_text(2)?,
                     reason: row.maybe_text(3)?,
                     is_granted: row.maybe_int(4)?.map(|flag| flag != 0),
-                    gets_messages: row.flag(5)?,
+                    wants_offline_delivery: row.flag(5)?,
                 })
             })
             .collect()
@@ -109,7 +109,7 @@ pub(super) async fn put(tx: &mut Transaction, room: RoomId, affiliation: &RoomAf
         nick.transpose()?,
         affiliation.reason.as_deref(),
         affiliation.is_granted.map(i64::from),
-        affiliation.gets_messages,
+        affiliation.wants_offline_delivery,
     ];
     tx.execute(PUT, values).await.map(|_| ())
 }

@@ -9,7 +9,7 @@ use crate::db::{Row, Sql, args};
 use crate::{AccountId, StorageError};
 
 /// Joins rooms `r` to the members `m` of their groups. Banned members are excluded unless the group owns the room.
-macro_rules! rooms_of_members {
+macro_rules! from_group_rooms {
     () => {
         "FROM room_groups g JOIN roster_group_members m ON m.group_id = g.group_id \
          JOIN rooms r ON r.id = g.room_id JOIN hosts h ON h.id = r.host_id \
@@ -60,7 +60,7 @@ impl Rooms {
         // Fetch both in one statement, since this runs on every group member's login.
         const BOTH: &str = concat!(
             "SELECT r.id, r.name, r.title, h.domain, r.is_locked ",
-            rooms_of_members!(),
+            from_group_rooms!(),
             "AND m.account_id = ? UNION ALL \
              SELECT room_id, jid, title, NULL, is_users FROM group_bookmarks WHERE account_id = ? ORDER BY 1"
         );
@@ -81,10 +81,10 @@ impl Rooms {
     pub async fn outdated_group_bookmarks(&self) -> Result<Vec<AccountId>, StorageError> {
         const OUTDATED: &str = concat!(
             "SELECT m.account_id ",
-            rooms_of_members!(),
+            from_group_rooms!(),
             "AND NOT EXISTS (SELECT 1 FROM group_bookmarks b WHERE b.account_id = m.account_id AND b.room_id = r.id \
              AND b.title = r.title) UNION SELECT b.account_id FROM group_bookmarks b WHERE NOT EXISTS (SELECT 1 ",
-            rooms_of_members!(),
+            from_group_rooms!(),
             "AND m.account_id = b.account_id AND r.id = b.room_id) ORDER BY 1"
         );
         let rows = self.db.rows(OUTDATED, args![]).await?;
@@ -127,8 +127,11 @@ impl Rooms {
     /// Records that the user deleted a room's bookmark. Any later bookmark for that room is treated as user-managed.
     #[crate::boxed]
     pub async fn mark_bookmark_user_managed(&self, account: AccountId, room: RoomId) -> Result<(), StorageError> {
-        const RELEASE: &str = "UPDATE group_bookmarks SET is_users = 1 WHERE account_id = ? AND room_id = ?";
-        self.db.execute(RELEASE, args![account, room.get()]).await.map(|_| ())
+        const MARK_USER_MANAGED: &str = "UPDATE group_bookmarks SET is_users = 1 WHERE account_id = ? AND room_id = ?";
+        self.db
+            .execute(MARK_USER_MANAGED, args![account, room.get()])
+            .await
+            .map(|_| ())
     }
 
     /// Notifies all nodes of a room change that affects group bookmarks. Does nothing if the room has no groups.

@@ -8,7 +8,7 @@ use i18n::StaticText;
 
 use super::{RoomAffiliation, RoomId, Rooms};
 use crate::db::{Row, args};
-use crate::{GroupNumber, HostId, StorageError};
+use crate::{AccountGroupId, HostId, StorageError};
 
 /// A group that has an affiliation with a room.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -92,7 +92,7 @@ impl Rooms {
     pub async fn set_group(
         &self,
         room: RoomId,
-        group: GroupNumber,
+        group: AccountGroupId,
         affiliation: Option<&str>,
     ) -> Result<(), StorageError> {
         const REMOVE: &str = "DELETE FROM room_groups WHERE room_id = ? AND group_id = ?";

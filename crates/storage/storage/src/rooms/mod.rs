@@ -39,7 +39,7 @@ pub use occupants::{OccupantsChange, RoomOccupant};
 use removal::JID_RELEASED;
 pub(crate) use removal::{purge_account, purge_domain};
 pub use search::{RoomFilter, RoomOrder, RoomSearchResult};
-use services::of_service;
+use services::service_condition;
 pub use services::{RoomService, RoomServiceConfig};
 pub use visits::{OccupancyChange, OccupancyEvent, PastRoom, RoomVisit, RoomVisitor, VisitFilter};
 pub use webhooks::{StoredRoomWebhook, WebhookRoom};
@@ -347,7 +347,7 @@ impl Rooms {
     ) -> Result<Vec<(String, Vec<u8>)>, StorageError> {
         const PAGE: &str = concat!(
             "SELECT r.name, r.settings FROM rooms r WHERE ",
-            of_service!(),
+            service_condition!(),
             "AND r.is_public = 1 AND r.is_locked = 0 ORDER BY r.name LIMIT ?"
         );
         let rows = self.page(PAGE, &service.into(), after, limit).await?;
@@ -388,7 +388,7 @@ macro_rules! page {
     ($condition:literal) => {
         concat!(
             "SELECT r.id, r.name, r.title, r.is_public, r.is_persistent, r.created_at FROM rooms r WHERE ",
-            of_service!(),
+            service_condition!(),
             $condition,
             "ORDER BY r.name LIMIT ?"
         )

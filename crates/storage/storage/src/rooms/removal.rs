@@ -56,10 +56,10 @@ impl Rooms {
     /// This can be slow for large rooms. If it is interrupted, [`Rooms::purge_destroyed`] completes the cleanup.
     #[crate::boxed]
     pub async fn clear(&self, room: RoomId) -> Result<(), StorageError> {
-        const IS_FREE: &str = "SELECT id FROM rooms WHERE id = ? AND destroyed_at = ?";
+        const IS_RELEASED: &str = "SELECT id FROM rooms WHERE id = ? AND destroyed_at = ?";
         self.move_visits(room).await?;
         self.log.delete_archived(room.into(), None).await?;
-        match self.db.row(IS_FREE, args![room.get(), JID_RELEASED]).await? {
+        match self.db.row(IS_RELEASED, args![room.get(), JID_RELEASED]).await? {
             Some(_) => self.delete_metadata(room).await,
             None => Ok(()),
         }
@@ -111,11 +111,11 @@ impl Rooms {
         service: impl Into<RoomService> + Send + 'static,
         name: &str,
     ) -> Result<bool, StorageError> {
-        const FREE: &str = "UPDATE rooms SET destroyed_at = ? WHERE host_id = ? AND name = ? AND destroyed_at > ?";
+        const RELEASE: &str = "UPDATE rooms SET destroyed_at = ? WHERE host_id = ? AND name = ? AND destroyed_at > ?";
         let service = service.into();
         let name = service.key(name);
         let values = args![JID_RELEASED, service.host.get(), name.as_str(), JID_RELEASED];
-        Ok(self.db.execute(FREE, values).await? > 0)
+        Ok(self.db.execute(RELEASE, values).await? > 0)
     }
 
     /// Permanently deletes rooms that were destroyed before the cutoff and returns how many there were. Safe to cancel.

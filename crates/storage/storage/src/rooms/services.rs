@@ -53,8 +53,9 @@ impl RoomService {
         key.split_once('/').unwrap_or(("", key))
     }
 
-    /// Returns the `of_service!` parameters that select this service's rooms after the localpart `after`: the exclusive
-    /// lower and upper bounds for `rooms.name`, and a `LIKE` pattern for other services' rooms, which must be excluded.
+    /// Returns the `service_condition!` parameters that select this service's rooms after the localpart `after`: the
+    /// exclusive lower and upper bounds for `rooms.name`, and a `LIKE` pattern for other services' rooms, which must be
+    /// excluded.
     pub(super) fn range(&self, after: &str) -> [String; 3] {
         [self.key(after), prefix_bounds(&self.key("")).1, self.key("%/%")]
     }
@@ -63,12 +64,12 @@ impl RoomService {
 /// Matches the rooms `r` that belong to a service. Parameters: the host, then [`RoomService::range`].
 ///
 /// The upper bound is negated because a plain `<` keeps SQLite from using the public room index.
-macro_rules! of_service {
+macro_rules! service_condition {
     () => {
         "r.host_id = ? AND r.name > ? AND NOT (r.name >= ?) AND r.name NOT LIKE ? AND r.destroyed_at IS NULL "
     };
 }
-pub(super) use of_service;
+pub(super) use service_condition;
 
 impl RoomServiceConfig {
     /// Reads the four columns that start at `first`; `None` if they are NULL.

@@ -10,7 +10,7 @@ use crate::{GrantParent, HostId, StorageError};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WebhookRoom {
     /// Name of the webhook.
-    pub name: String,
+    pub webhook_name: String,
     /// The MUC service that contains the room.
     pub service: RoomService,
     /// Localpart of the room.
@@ -46,7 +46,7 @@ impl Rooms {
 
     /// Creates an incoming webhook or rotates its secret. `name` must be at most 255 bytes.
     ///
-    /// `parent` identifies the account or API token that creates the webhook. The webhook is disabled if that creator
+    /// `creator` identifies the account or API token that creates the webhook. The webhook is disabled if that creator
     /// loses access.
     #[crate::boxed]
     pub async fn put_webhook(
@@ -54,7 +54,7 @@ impl Rooms {
         room: RoomId,
         name: &str,
         secret_hash: &[u8],
-        parent: &GrantParent,
+        creator: &GrantParent,
     ) -> Result<(), StorageError> {
         const PUT: Sql = Sql::with_mysql(
             "INSERT INTO room_webhooks (room_id, name, secret_hash, created_at) VALUES (?, ?, ?, ?) \
@@ -63,15 +63,15 @@ impl Rooms {
             "INSERT INTO room_webhooks (room_id, name, secret_hash, created_at) VALUES (?, ?, ?, ?) \
              ON DUPLICATE KEY UPDATE secret_hash = VALUES(secret_hash), created_at = VALUES(created_at)",
         );
-        const SET_PARENT: &str =
+        const SET_CREATOR: &str =
             "UPDATE room_webhooks SET parent_account = ?, parent_token = ?, is_disabled = 0 WHERE secret_hash = ?";
         let values = args![room.get(), name, secret_hash, self.clock.now()];
         let mut tx = self.db.begin().await?;
-        tx.lock_parent(parent, self.clock.now()).await?;
+        tx.lock_parent(creator, self.clock.now()).await?;
         tx.execute(PUT, values).await?;
         tx.execute(
-            SET_PARENT,
-            args![parent.account_column(), parent.token.as_deref(), secret_hash],
+            SET_CREATOR,
+            args![creator.account_column(), creator.token.as_deref(), secret_hash],
         )
         .await?;
         tx.commit().await
@@ -84,7 +84,7 @@ impl Rooms {
         Ok(self.db.execute(REMOVE, args![room.get(), name]).await? > 0)
     }
 
-    /// Looks up a webhook's room by secret hash. Returns `None` if the webhook is disabled or the room destroyed.
+    /// Looks up a webhook's room by secret hash. Returns `None` if the webhook is disabled or the room was destroyed.
     #[crate::boxed]
     pub async fn find_webhook(&self, secret_hash: &[u8]) -> Result<Option<WebhookRoom>, StorageError> {
         const FIND: &str = "SELECT w.name, r.host_id, r.name FROM room_webhooks w JOIN rooms r ON r.id = w.room_id \
@@ -95,7 +95,7 @@ impl Rooms {
         let key = row.text(2)?;
         let (subdomain, localpart) = RoomService::split_key(&key);
         Ok(Some(WebhookRoom {
-            name: row.text(0)?,
+            webhook_name: row.text(0)?,
             service: RoomService {
                 host: HostId::new(row.int(1)?),
                 subdomain: subdomain.to_owned(),

@@ -53,7 +53,7 @@ pub(crate) async fn page(State(console): State<Console>, request: Request) -> Re
 
 /// Creates the administrator, logs them in, and creates their first invitation.
 pub(crate) async fn create_owner(State(console): State<Console>, request: Request) -> Response {
-    let client = request_checks::client_ip(&request);
+    let client_ip = request_checks::client_ip(&request);
     let step = match Step::read(&console, request).await {
         Ok(step) => step,
         Err(response) => return response,
@@ -72,7 +72,7 @@ pub(crate) async fn create_owner(State(console): State<Console>, request: Reques
         Err(failure) => return show(&step, StatusCode::UNPROCESSABLE_ENTITY, Some(failure)).await,
     };
     let setup = &console.setup;
-    let channel = console.channel;
+    let scheme = console.scheme;
     match setup.create_owner(&step.grant, &jid, &password).await {
         Ok(()) => {}
         Err(OpsError::AlreadySetUp) => return Redirect::to("/login").into_response(),
@@ -81,17 +81,17 @@ pub(crate) async fn create_owner(State(console): State<Console>, request: Reques
 
     let mut response = Redirect::to("/welcome").into_response();
     let obsolete = [Cookie::Setup, Cookie::SetupDomain, Cookie::Csrf];
-    let mut cookies: Vec<_> = obsolete.map(|cookie| cookie.unset(channel)).into();
-    if let Some(client) = client
+    let mut cookies: Vec<_> = obsolete.map(|cookie| cookie.unset(scheme)).into();
+    if let Some(client_ip) = client_ip
         && let Ok(LoginStep::Complete(token, owner)) = console
             .services
             .subsystem::<Logins>()
-            .log_in(&jid, &password, client)
+            .log_in(&jid, &password, client_ip)
             .await
     {
-        cookies.push(Cookie::Login.set(&token.reveal(), channel));
+        cookies.push(Cookie::Login.set(&token.reveal(), scheme));
         let invitation = welcome::invite(&console.services, &owner).await;
-        cookies.push(invitation.and_then(|token| Cookie::Invitation.set(&token, channel)));
+        cookies.push(invitation.and_then(|token| Cookie::Invitation.set(&token, scheme)));
     }
     for cookie in cookies.into_iter().flatten() {
         response.headers_mut().append(SET_COOKIE, cookie);
@@ -125,7 +125,7 @@ fn form_error(error: &OpsError) -> FormError {
             "this name resembles the existing account {0}; choose a different one",
             other,
         )),
-        OpsError::InvalidAccountJid(_) | OpsError::NoHost { .. } => FormError::Name(message),
+        OpsError::InvalidAccountJid(_) | OpsError::HostNotFound { .. } => FormError::Name(message),
         OpsError::Password(_) => FormError::Password(message),
         _ => FormError::Other(message),
     }

@@ -25,13 +25,13 @@ struct Page<'a> {
     icon: &'static str,
     csrf_token: &'a str,
     /// Describes the current database.
-    now: String,
+    current_database: String,
     /// Number of accounts in the current database.
     accounts: u64,
     /// Whether the user has agreed to switch to another database and leave those accounts behind.
     leaves_accounts: bool,
     /// The configuration file line, environment variable or flag that already fixes the choice of database, if any.
-    fixed_by: Option<String>,
+    pinned_by: Option<String>,
     kind: &'a str,
     server: &'a str,
     name: &'a str,
@@ -161,10 +161,10 @@ async fn show(step: &Step, status: StatusCode, findings: Vec<Finding>, error: Op
         style: assets::style(),
         icon: assets::icon(),
         csrf_token: &step.csrf_token,
-        now: info.current_config.database,
+        current_database: info.current_config.database,
         accounts: info.accounts,
         leaves_accounts: form.is_set("leave"),
-        fixed_by: info.current_config.database_pinned_by,
+        pinned_by: info.current_config.database_pinned_by,
         kind: form.raw("kind"),
         server: &form.get("server"),
         name: &form.get("name"),

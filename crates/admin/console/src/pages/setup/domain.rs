@@ -25,7 +25,7 @@ struct Page<'a> {
     csrf_token: &'a str,
     domain: &'a str,
     /// The configuration file line, environment variable or flag that already fixes the choice of domain, if any.
-    fixed_by: Option<String>,
+    pinned_by: Option<String>,
     /// Describes the current database.
     database: String,
     /// Check results that need attention.
@@ -71,7 +71,7 @@ pub(crate) async fn choose(State(console): State<Console>, request: Request) -> 
                 Ok(response) => response,
                 Err(error) => return show_error(&step, &error).await,
             };
-            if let Some(cookie) = Cookie::SetupDomain.set(&encode_segment(&domain), console.channel) {
+            if let Some(cookie) = Cookie::SetupDomain.set(&encode_segment(&domain), console.scheme) {
                 response.headers_mut().append(SET_COOKIE, cookie);
             }
             response
@@ -97,7 +97,7 @@ async fn show(step: &Step, status: StatusCode, findings: Vec<Finding>, error: Op
         icon: assets::icon(),
         csrf_token: &step.csrf_token,
         domain: if domain.is_empty() { &info.domain } else { &domain },
-        fixed_by: info.current_config.domains_pinned_by,
+        pinned_by: info.current_config.domains_pinned_by,
         database: info.current_config.database,
         findings,
         passed,

@@ -32,7 +32,7 @@ use crate::{
 pub(super) struct Step<G = Grant<SetupToken>> {
     pub(super) console: Console,
     pub(super) headers: HeaderMap,
-    client: IpAddr,
+    client_ip: IpAddr,
     /// Proof that the setup token was verified, or `()` on the page that asks for it.
     grant: G,
     pub(super) form: Fields,
@@ -44,14 +44,14 @@ impl Step {
     /// Parses a request and verifies its setup token. If the token is invalid, redirects to the page that asks for it.
     async fn read(console: &Console, request: Request) -> Result<Self, Response> {
         let step = Step::<()>::read_unverified(console, request).await?;
-        let token = Cookie::Setup.read(&step.headers, console.channel).unwrap_or_default();
-        let Ok(grant) = console.setup.admit(token, step.client).await else {
+        let token = Cookie::Setup.read(&step.headers, console.scheme).unwrap_or_default();
+        let Ok(grant) = console.setup.admit(token, step.client_ip).await else {
             return Err(Redirect::to("/setup").into_response());
         };
         Ok(Self {
             console: step.console,
             headers: step.headers,
-            client: step.client,
+            client_ip: step.client_ip,
             grant,
             form: step.form,
             csrf_token: step.csrf_token,
@@ -72,7 +72,7 @@ impl Step<()> {
                 ));
             }
         }
-        let Some(client) = request_checks::client_ip(&request) else {
+        let Some(client_ip) = request_checks::client_ip(&request) else {
             return Err(error_page::without_layout(
                 StatusCode::FORBIDDEN,
                 t("Could not determine your IP address."),
@@ -80,13 +80,13 @@ impl Step<()> {
         };
         let (parts, form) = auth::read_form(request).await?;
         let headers = parts.headers;
-        let channel = console.channel;
+        let scheme = console.scheme;
         Ok(Self {
             console: console.clone(),
-            client,
+            client_ip,
             grant: (),
             form,
-            csrf_token: cookies::csrf_token(&headers, channel),
+            csrf_token: cookies::csrf_token(&headers, scheme),
             headers,
         })
     }
@@ -102,18 +102,18 @@ impl<G> Step<G> {
         if !submitted.is_empty() {
             return submitted;
         }
-        let cookie = Cookie::SetupDomain.read(&self.headers, self.console.channel);
+        let cookie = Cookie::SetupDomain.read(&self.headers, self.console.scheme);
         Fields::parse(format!("domain={}", cookie.unwrap_or_default()).as_bytes()).get("domain")
     }
 
     /// Returns whether the form's CSRF token matches this browser's cookie.
     fn has_valid_csrf(&self) -> bool {
-        cookies::csrf_token_matches(&self.headers, self.console.channel, self.form.raw("csrf"))
+        cookies::csrf_token_matches(&self.headers, self.console.scheme, self.form.raw("csrf"))
     }
 
     fn show(&self, status: StatusCode, page: &impl Template) -> Response {
         let mut response = (status, render_html(page)).into_response();
-        if let Some(cookie) = Cookie::Csrf.set(&self.csrf_token, self.console.channel) {
+        if let Some(cookie) = Cookie::Csrf.set(&self.csrf_token, self.console.scheme) {
             response.headers_mut().append(SET_COOKIE, cookie);
         }
         response

@@ -52,8 +52,8 @@ pub(crate) async fn begin(State(console): State<Console>, request: Request) -> R
 /// Verifies the token and stores it in a cookie for the remaining steps.
 async fn verify_token(step: &Step<()>, token: &str) -> Response {
     let setup = &step.console.setup;
-    let channel = step.console.channel;
-    if let Err(error) = setup.admit(token, step.client).await {
+    let scheme = step.console.scheme;
+    if let Err(error) = setup.admit(token, step.client_ip).await {
         return show(
             step,
             StatusCode::FORBIDDEN,
@@ -64,8 +64,8 @@ async fn verify_token(step: &Step<()>, token: &str) -> Response {
     }
     let mut response = Redirect::to("/setup/domain").into_response();
     let cookies = [
-        Cookie::Setup.set(setup.token(), channel),
-        Cookie::SetupDomain.unset(channel),
+        Cookie::Setup.set(setup.token(), scheme),
+        Cookie::SetupDomain.unset(scheme),
     ];
     for cookie in cookies.into_iter().flatten() {
         response.headers_mut().append(SET_COOKIE, cookie);

@@ -51,7 +51,7 @@ impl Operation for ExportAccount {
             crate::xep0227::PasswordKeys::Included,
         )
         .await?;
-        Ok(parts.ok_or(OpsError::NoAccount(target.jid))?.err_into().boxed())
+        Ok(parts.ok_or(OpsError::AccountNotFound(target.jid))?.err_into().boxed())
     }
 }
 
@@ -91,7 +91,7 @@ impl Operation for ImportArchive {
             what,
         };
         Ok(ImportResult {
-            left_out: omissions.into_texts().into_iter().map(omission).collect(),
+            omitted: omissions.into_texts().into_iter().map(omission).collect(),
             ..ImportResult::default()
         })
     }

@@ -17,7 +17,7 @@ use storage::{AccountId, NewAccount, NewAccountData, StorageError, StoredMessage
 
 use super::{incomplete, quotas::ImportQuotas};
 use crate::{
-    accounts::{ACCOUNTS_PER_TRANSACTION, Candidate, ImportResult, Importer, OmittedData, RefusedAccount},
+    accounts::{ACCOUNTS_PER_TRANSACTION, Candidate, ImportResult, Importer, OmittedData, RejectedAccount},
     xep0227::{AccountData, DOCUMENT_MAX_BYTES, Omissions, too_large},
 };
 
@@ -224,7 +224,7 @@ impl Importer<'_> {
             match result {
                 Ok(()) => {}
                 Err(error) if error.is_unavailable() => return Err(error),
-                Err(error) => summary.refused.push(RefusedAccount {
+                Err(error) => summary.rejected.push(RejectedAccount {
                     jid,
                     reason: error.text(),
                 }),
@@ -289,7 +289,7 @@ impl Importer<'_> {
 
         let omissions = self.complete(id, &account.candidate, account.data, is_incomplete);
         let omissions = omissions.await?.into_texts().into_iter();
-        summary.left_out.extend(omissions.map(|what| OmittedData {
+        summary.omitted.extend(omissions.map(|what| OmittedData {
             jid: jid.to_owned(),
             what,
         }));

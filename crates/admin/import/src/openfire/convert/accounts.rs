@@ -11,9 +11,9 @@ use super::{
     auth_backends::Backends,
     bookmarks::ServerBookmarks,
     contacts::ContactTables,
-    messages::{MessageSurvey, log_id},
+    messages::{MessageScan, base_message_id},
     nodes::NodeTables,
-    passwords::{self, Passwords},
+    passwords::{self, PasswordDecryptor},
     serialize,
 };
 use crate::{
@@ -42,7 +42,7 @@ pub(super) struct AccountSummary {
     /// Whether any account has SCRAM-SHA-1 keys but no recoverable password.
     pub(super) has_sha_1_only: bool,
     /// Number of contacts in the largest roster.
-    pub(super) largest_roster: usize,
+    pub(super) largest_roster_size: usize,
     /// Each administrator's [`RecordPart::Password`], by localpart.
     pub(super) administrator_passwords: HashMap<String, RecordPart>,
 }
@@ -60,43 +60,45 @@ struct AccountTables<'a> {
     contacts: ContactTables<'a>,
     nodes: NodeTables<'a>,
     bookmarks: ServerBookmarks,
-    passwords: Passwords,
+    passwords: PasswordDecryptor,
 }
 
 impl Converter<'_> {
     pub(super) fn convert_accounts(
         &mut self,
-        survey: &MessageSurvey,
+        message_scan: &MessageScan,
         backends: &Backends,
     ) -> Result<AccountSummary, Text> {
-        let data = self.data;
+        let snapshot = self.snapshot;
         let mut summary = AccountSummary::default();
-        self.find_users(survey)?;
-        data.progress.begin(StaticText("accounts"), self.users.len() as u64);
+        self.find_users(message_scan)?;
+        snapshot.progress.begin(StaticText("accounts"), self.users.len() as u64);
         let mut tables = AccountTables {
-            users: Self::index_by_user(data, "ofuser")?,
-            scram: Self::index_by_user(data, "ofuserscram")?,
-            flags: Self::index_by_user(data, "ofuserflag")?,
-            properties: Self::index_by_user(data, "ofuserprop")?,
-            logouts: Self::index_by_user(data, "ofpresence")?,
-            vcards: Self::index_by_user(data, "ofvcard")?,
-            offline: Self::index_by_user(data, "ofoffline")?,
-            private: Self::index_by_user(data, "ofprivate")?,
-            contacts: ContactTables::new(data)?,
-            nodes: NodeTables::new(data)?,
+            users: Self::index_by_user(snapshot, "ofuser")?,
+            scram: Self::index_by_user(snapshot, "ofuserscram")?,
+            flags: Self::index_by_user(snapshot, "ofuserflag")?,
+            properties: Self::index_by_user(snapshot, "ofuserprop")?,
+            logouts: Self::index_by_user(snapshot, "ofpresence")?,
+            vcards: Self::index_by_user(snapshot, "ofvcard")?,
+            offline: Self::index_by_user(snapshot, "ofoffline")?,
+            private: Self::index_by_user(snapshot, "ofprivate")?,
+            contacts: ContactTables::new(snapshot)?,
+            nodes: NodeTables::new(snapshot)?,
             bookmarks: self.read_server_bookmarks()?,
-            passwords: Passwords::new(data),
+            passwords: PasswordDecryptor::new(snapshot),
         };
 
         let configured = self.configured_administrators().into_iter();
-        let administrators: Vec<_> = configured.filter_map(|name| data.jids.parse_local_user(name)).collect();
+        let administrators: Vec<_> = configured
+            .filter_map(|name| snapshot.jids.parse_local_user(name))
+            .collect();
         for name in self.users.clone() {
             let record = self.convert_account(&name, &mut tables, backends)?;
             let contacts = record
                 .parts
                 .iter()
                 .filter(|part| matches!(part, RecordPart::RosterItem { .. }));
-            summary.largest_roster = summary.largest_roster.max(contacts.count());
+            summary.largest_roster_size = summary.largest_roster_size.max(contacts.count());
             summary.has_sha_1_only |= record
                 .parts
                 .iter()
@@ -109,8 +111,8 @@ impl Converter<'_> {
             {
                 summary.administrator_passwords.insert(name, password.clone());
             }
-            self.add(record)?;
-            data.progress.advance(1);
+            self.add_record(record)?;
+            snapshot.progress.advance(1);
         }
 
         for (index, category) in [
@@ -122,9 +124,9 @@ impl Converter<'_> {
             (&tables.contacts.items, Category::RosterItems),
             (&tables.contacts.privacy_lists, Category::BlockedJids),
         ] {
-            self.note_orphans(index, category, "username")?;
+            self.report_orphans(index, category, "username")?;
         }
-        self.note_orphaned_nodes(&tables.nodes)?;
+        self.report_orphaned_nodes(&tables.nodes)?;
         self.add_tombstones(RecordKind::Account)?;
         Ok(summary)
     }
@@ -133,13 +135,13 @@ impl Converter<'_> {
     ///
     /// Users who are managed externally, for example in LDAP, have no row in `ofUser`. They are discovered through the
     /// data that they own instead.
-    fn find_users(&mut self, survey: &MessageSurvey) -> Result<(), Text> {
-        let tables = &self.data.tables;
-        let jids = &self.data.jids;
+    fn find_users(&mut self, message_scan: &MessageScan) -> Result<(), Text> {
+        let tables = &self.snapshot.tables;
+        let jids = &self.snapshot.jids;
         tables.for_each_row("ofuser", |row| {
             match to_localpart(row.text("username")) {
                 Some(name) => drop(self.users.insert(name)),
-                None => self.note_skipped(
+                None => self.report_skipped(
                     Category::Accounts,
                     text!("invalid name"),
                     row.location(row.text("username")),
@@ -163,11 +165,11 @@ impl Converter<'_> {
             })?;
         }
         self.users.extend(
-            survey
+            message_scan
                 .users
                 .iter()
                 .cloned()
-                .chain(self.administrators())
+                .chain(self.authorized_admin_localparts())
                 .collect::<Vec<_>>(),
         );
         Ok(())
@@ -179,11 +181,11 @@ impl Converter<'_> {
         tables: &mut AccountTables<'_>,
         backends: &Backends,
     ) -> Result<Record, Text> {
-        let jid = Jid::from_parts(Some(name), self.data.jids.host(), None).map_err(Text::untranslated)?;
-        let rows = tables.users.take(name)?;
+        let jid = Jid::from_parts(Some(name), self.snapshot.jids.host(), None).map_err(Text::untranslated)?;
+        let rows = tables.users.claim(name)?;
         for duplicate in rows.iter().skip(1) {
             let reason = text!("duplicate username after normalization");
-            self.note_skipped(
+            self.report_skipped(
                 Category::Accounts,
                 reason,
                 duplicate.location(duplicate.text("username")),
@@ -196,16 +198,16 @@ impl Converter<'_> {
             self.sanitize(text.trim(), MAX_NAME_BYTES, Category::Accounts, &location)
         });
 
-        let scram = tables.scram.take(name)?;
+        let scram = tables.scram.claim(name)?;
         let password = match user {
-            Some(user) if passwords::stored_passwords_are_current(self.data) => {
+            Some(user) if passwords::stored_passwords_are_current(self.snapshot) => {
                 Some(tables.passwords.recover(user, &scram))
             }
             _ => None,
         };
         let backend = match &password {
             Some(Ok(_)) => None,
-            _ => backends.for_accounts(),
+            _ => backends.account_backend(),
         };
         let mut parts = vec![RecordPart::Account {
             display_name: full_name.clone(),
@@ -214,33 +216,33 @@ impl Converter<'_> {
         match password {
             Some(Ok(password)) => parts.push(password),
             _ if backend.is_some() => {}
-            Some(Err(reason)) => self.note_skipped(Category::Passwords, reason, location()),
-            None => self.note_skipped(
+            Some(Err(reason)) => self.report_skipped(Category::Passwords, reason, location()),
+            None => self.report_skipped(
                 Category::Passwords,
                 text!("Openfire verifies this password externally: add an authentication backend"),
                 location(),
             ),
         }
 
-        for flag in tables.flags.take(name)? {
+        for flag in tables.flags.claim(name)? {
             parts.extend(self.convert_lock(&flag, name));
         }
         // `console.*` properties are preferences for Openfire's admin console.
-        let values = tables
+        let property_rows = tables
             .properties
-            .take(name)?
+            .claim(name)?
             .into_iter()
             .filter(|row| !row.text("name").starts_with("console."));
-        parts.extend(values.map(|row| RecordPart::AccountProperty {
+        parts.extend(property_rows.map(|row| RecordPart::AccountProperty {
             name: row.text("name").to_owned(),
             value: row.text("propvalue").to_owned(),
         }));
-        parts.extend(self.convert_vcard(tables.vcards.take(name)?.first(), name, [&full_name, &email]));
+        parts.extend(self.convert_vcard(tables.vcards.claim(name)?.first(), name, [&full_name, &email]));
         self.convert_contacts(&jid, &mut tables.contacts, &mut parts)?;
-        for row in tables.offline.take(name)? {
+        for row in tables.offline.claim(name)? {
             parts.extend(self.convert_offline_message(&row, &jid));
         }
-        for row in tables.private.take(name)? {
+        for row in tables.private.claim(name)? {
             let location = || row.location(&format!("{name}: {}", row.text("namespace")));
             if let Some(element) = self.parse_xml(row.text("privatedata"), "", Category::PrivateXml, &location) {
                 self.add_private_xml(&element, name, &mut parts);
@@ -251,7 +253,7 @@ impl Converter<'_> {
 
         let logout = tables
             .logouts
-            .take(name)?
+            .claim(name)?
             .first()
             .and_then(|row| row.time("offlinedate"));
         let [created_at, last_logout] =
@@ -271,7 +273,7 @@ impl Converter<'_> {
         if flag.time("starttime").is_some_and(|start| start > Timestamp::now()) {
             let reason =
                 text!("the lock starts in the future: import again after it starts, or lock the account manually");
-            self.note_skipped(Category::Locks, reason, name.to_owned());
+            self.report_skipped(Category::Locks, reason, name.to_owned());
             return None;
         }
         Some(RecordPart::Lock { until })
@@ -282,25 +284,25 @@ impl Converter<'_> {
         let stored =
             row.and_then(|row| self.parse_xml(row.text("vcard"), ns::VCARD, Category::Vcards, &|| row.location(name)));
         let is_stored = stored.is_some();
-        let mut card = Element {
-            nodes: stored.map(|card| card.nodes).unwrap_or_default(),
+        let mut vcard = Element {
+            nodes: stored.map(|vcard| vcard.nodes).unwrap_or_default(),
             ..Element::new("vCard", ns::VCARD)
         };
         let element = |name: &str| Element::new(name, ns::VCARD);
-        if !full_name.is_empty() && card.find("FN", ns::VCARD).is_none() {
-            card = card.child(element("FN").text(full_name));
+        if !full_name.is_empty() && vcard.find("FN", ns::VCARD).is_none() {
+            vcard = vcard.child(element("FN").text(full_name));
         }
-        if !email.is_empty() && card.find("EMAIL", ns::VCARD).is_none() {
-            card = card.child(
+        if !email.is_empty() && vcard.find("EMAIL", ns::VCARD).is_none() {
+            vcard = vcard.child(
                 element("EMAIL")
                     .child(element("INTERNET"))
                     .child(element("USERID").text(email)),
             );
-        } else if !card.to_xml().contains(email) {
+        } else if !vcard.to_xml().contains(email) {
             let reason = text!("the vCard's email address is used instead of the account's");
-            self.note_altered(Category::Vcards, reason, format!("{name}: {email}"));
+            self.report_altered(Category::Vcards, reason, format!("{name}: {email}"));
         }
-        (is_stored || !card.nodes.is_empty()).then(|| RecordPart::Vcard { xml: card.to_xml() })
+        (is_stored || !vcard.nodes.is_empty()).then(|| RecordPart::Vcard { xml: vcard.to_xml() })
     }
 
     /// Adds a private XML element (XEP-0049).
@@ -327,7 +329,7 @@ impl Converter<'_> {
         };
         let message = self.parse_stanza(row.text("stanza"), Category::OfflineMessages, &location);
         let Some(mut message) = message.filter(|it| matches!(it.kind, Kind::Message(_))) else {
-            self.note_skipped(Category::OfflineMessages, text!("malformed message"), location());
+            self.report_skipped(Category::OfflineMessages, text!("malformed message"), location());
             return None;
         };
 
@@ -342,9 +344,9 @@ impl Converter<'_> {
             .time("creationdate")
             .filter(|at| *at < Timestamp::now())
             .unwrap_or(Timestamp::UNIX_EPOCH);
-        // `log_id` reserves four consecutive IDs per message. The first three are for archived copies, and the last is
-        // for the offline queue.
-        let id = log_id(at, row.int("messageid").unwrap_or(0)) + 3;
+        // `base_message_id` reserves four consecutive IDs per message. The first three are for archived copies,
+        // and the last is for the offline queue.
+        let id = base_message_id(at, row.int("messageid").unwrap_or(0)) + 3;
         Some(RecordPart::OfflineMessage {
             id,
             from,

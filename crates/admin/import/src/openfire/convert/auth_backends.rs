@@ -1,6 +1,6 @@
 //! Converts Openfire's LDAP and JDBC providers to Hearth's authentication backends.
 //!
-//! A provider is the Java class that Openfire is configured to use for one subject, such as authentication, users or
+//! A provider is the Java class that Openfire is configured to use for one subsystem, such as authentication, users or
 //! groups. Those whose names start with `Default` use Openfire's own tables and need no backend.
 
 use i18n::{Text, text};
@@ -19,12 +19,12 @@ pub(super) struct Backends {
     /// Backend names and settings, in the order in which Openfire queries its providers.
     pub(super) all: Vec<(&'static str, Settings)>,
     /// Name of the backend that provides groups.
-    pub(super) for_groups: Option<&'static str>,
+    pub(super) group_backend: Option<&'static str>,
 }
 
 impl Backends {
     /// Returns the backend for accounts that have no local password.
-    pub(super) fn for_accounts(&self) -> Option<&'static str> {
+    pub(super) fn account_backend(&self) -> Option<&'static str> {
         self.all.first().map(|(name, _)| *name)
     }
 
@@ -42,17 +42,17 @@ impl Backends {
 
 impl Converter<'_> {
     pub(super) fn convert_auth_backends(&mut self) -> Backends {
-        let properties = &self.data.properties;
+        let properties = &self.snapshot.properties;
         let mut backends = Backends::default();
-        let uses_provider = |subject, prefix: &str| {
+        let uses_provider = |subsystem, prefix: &str| {
             properties
-                .providers(subject)
+                .providers(subsystem)
                 .iter()
                 .any(|class| class.starts_with(prefix))
         };
         for provider in properties.providers("auth") {
             let (name, has_groups, settings) = match provider {
-                _ if provider.starts_with("Default") || self.data.options.stored_passwords => continue,
+                _ if provider.starts_with("Default") || self.snapshot.options.stored_passwords => continue,
                 "LdapAuthProvider" => (
                     "ldap",
                     uses_provider("group", "Ldap"),
@@ -77,19 +77,19 @@ impl Converter<'_> {
                     // Openfire adds a group to rosters only if it was explicitly shared.
                     settings.push(("share_groups".to_owned(), false.to_string()));
                     backends.all.push((name, settings));
-                    backends.for_groups = backends.for_groups.or(has_groups.then_some(name));
-                    self.add_remark(text!(
+                    backends.group_backend = backends.group_backend.or(has_groups.then_some(name));
+                    self.add_server_warning(text!(
                         "Passwords are verified by the authentication backend {name}. Test it with: hearth \
                          auth-backend test {host} {name}",
-                        host = self.data.jids.host()
+                        host = self.snapshot.jids.host()
                     ));
                 }
-                Err(reason) => self.note_skipped(Category::AuthBackends, reason, provider.to_owned()),
+                Err(reason) => self.report_skipped(Category::AuthBackends, reason, provider.to_owned()),
             }
         }
 
         // Report the remaining providers whose data is neither in Openfire's tables nor available through a backend.
-        for subject in ["user", "group", "vcard", "admin", "lockout"] {
+        for subsystem in ["user", "group", "vcard", "admin", "lockout"] {
             let is_covered = |class: &&str| {
                 let backend = if class.starts_with("Ldap") {
                     "ldap"
@@ -101,14 +101,14 @@ impl Converter<'_> {
                 // The Avatar Resizer plugin's delegate merely wraps the default provider.
                 class.starts_with("Default")
                     || class.starts_with("Delegate")
-                    || subject != "admin" && backends.all.iter().any(|(name, _)| *name == backend)
+                    || subsystem != "admin" && backends.all.iter().any(|(name, _)| *name == backend)
             };
             for provider in properties
-                .providers(subject)
+                .providers(subsystem)
                 .into_iter()
                 .filter(|class| !is_covered(class))
             {
-                let (category, reason) = match subject {
+                let (category, reason) = match subsystem {
                     "admin" => (
                         Category::Administrators,
                         text!("the administrators are not in Openfire's database: add them with hearth admin grant"),
@@ -118,16 +118,16 @@ impl Converter<'_> {
                         text!("the provider's data is not in Openfire's database"),
                     ),
                 };
-                self.note_skipped(category, reason, provider.to_owned());
+                self.report_skipped(category, reason, provider.to_owned());
             }
         }
         backends
     }
 
     fn ldap_settings(&mut self, has_groups: bool) -> Result<Settings, Text> {
-        let properties = &self.data.properties;
+        let properties = &self.snapshot.properties;
         let get = |name: &str| properties.get(&format!("ldap.{name}"));
-        let (hosts, base) = get("host").zip(get("baseDN")).ok_or_else(incomplete_settings)?;
+        let (hosts, base_dn) = get("host").zip(get("baseDN")).ok_or_else(incomplete_settings_error)?;
         let is_tls = get("sslEnabled").map_or(get("port") == Some("636"), |value| value.eq_ignore_ascii_case("true"));
         let scheme = if is_tls { "ldaps" } else { "ldap" };
         let port = get("port").map(|value| format!(":{value}")).unwrap_or_default();
@@ -138,7 +138,7 @@ impl Converter<'_> {
             .collect();
         let is_unencrypted = !is_tls && !properties.is_true("ldap.startTlsEnabled");
         if is_unencrypted {
-            self.note_altered(
+            self.report_altered(
                 Category::AuthBackends,
                 text!("passwords are sent to this backend unencrypted, as they were in Openfire"),
                 "ldap".to_owned(),
@@ -158,7 +158,7 @@ impl Converter<'_> {
             get(name).is_some_and(|value| !compatible.contains(&&*value.to_lowercase()))
         };
         for (name, _) in unsupported.into_iter().filter(differs) {
-            self.note_altered(
+            self.report_altered(
                 Category::AuthBackends,
                 text!("this setting has no equivalent"),
                 format!("ldap.{name}"),
@@ -166,7 +166,7 @@ impl Converter<'_> {
         }
 
         // Openfire quotes the attribute values in a DN.
-        let base = base.replace('"', "");
+        let base_dn = base_dn.replace('"', "");
         let user = get("usernameField").unwrap_or("uid");
         let filter = |filter: &str| match filter.replace("{0}", "*") {
             filter if filter.starts_with('(') => format!("(&{filter})"),
@@ -182,9 +182,9 @@ impl Converter<'_> {
                 "user_filter",
                 Some(filter(get("searchFilter").unwrap_or(&format!("{user}=*")))),
             ),
-            ("display_name_attribute", get("nameField").map(attribute)),
-            ("email_attribute", get("emailField").map(attribute)),
-            ("group_base_dn", has_groups.then(|| base.clone())),
+            ("display_name_attribute", get("nameField").map(ldap_attribute)),
+            ("email_attribute", get("emailField").map(ldap_attribute)),
+            ("group_base_dn", has_groups.then(|| base_dn.clone())),
             (
                 "group_filter",
                 if has_groups {
@@ -193,22 +193,22 @@ impl Converter<'_> {
                     None
                 },
             ),
-            ("base_dn", Some(base)),
+            ("base_dn", Some(base_dn)),
         ]))
     }
 
     fn sql_settings(&self, has_users: bool, has_groups: bool) -> Result<Settings, Text> {
-        let properties: &Properties = &self.data.properties;
+        let properties: &Properties = &self.snapshot.properties;
         let get = |name: &str| properties.get(name).map(str::to_owned);
         let (url, password) = if properties.is_true("jdbcAuthProvider.useConnectionProvider") {
             let database_setting = |name: &str| get(&format!("database.defaultProvider.{name}"));
-            let unknown = || {
+            let unknown_url_error = || {
                 text!(
                     "the backend uses Openfire's own database, whose URL is unknown: import from Openfire's \
                      directory"
                 )
             };
-            let jdbc_url = database_setting("serverURL").ok_or_else(unknown)?;
+            let jdbc_url = database_setting("serverURL").ok_or_else(unknown_url_error)?;
             jdbc::to_url(
                 &jdbc_url,
                 &database_setting("username").unwrap_or_default(),
@@ -216,7 +216,7 @@ impl Converter<'_> {
             )?
         } else {
             jdbc::to_url(
-                &get("jdbcProvider.connectionString").ok_or_else(incomplete_settings)?,
+                &get("jdbcProvider.connectionString").ok_or_else(incomplete_settings_error)?,
                 "",
                 "",
             )?
@@ -228,7 +228,7 @@ impl Converter<'_> {
             ("password", Some(password)),
             (
                 "password_query",
-                Some(get("jdbcAuthProvider.passwordSQL").ok_or_else(incomplete_settings)?),
+                Some(get("jdbcAuthProvider.passwordSQL").ok_or_else(incomplete_settings_error)?),
             ),
             (
                 "password_type",
@@ -247,7 +247,7 @@ impl Converter<'_> {
 
 /// Extracts the LDAP attribute from an Openfire field template such as `{cn}`. Falls back to `cn` if the template
 /// combines several attributes.
-fn attribute(field: &str) -> String {
+fn ldap_attribute(field: &str) -> String {
     match field.matches('{').count() {
         0 | 1 => field.trim_matches(['{', '}', ' ']).to_owned(),
         _ => "cn".to_owned(),
@@ -261,6 +261,6 @@ fn settings<const N: usize>(values: [(&str, Option<String>); N]) -> Settings {
         .collect()
 }
 
-fn incomplete_settings() -> Text {
+fn incomplete_settings_error() -> Text {
     text!("the provider's settings are incomplete: add an authentication backend manually")
 }

@@ -30,8 +30,8 @@ impl Converter<'_> {
                 .nodes
                 .retain(|node| !matches!(node, Node::Element(child) if child.name == "shared_bookmark"));
             match convert_bookmark(&element) {
-                Some(part) => add_once(part, parts),
-                None => self.note_skipped(
+                Some(part) => add_if_absent(part, parts),
+                None => self.report_skipped(
                     Category::Bookmarks,
                     invalid_jid(),
                     format!("{user}: {}", element.get("jid").unwrap_or_default()),
@@ -43,16 +43,16 @@ impl Converter<'_> {
     /// Adds an XEP-0402 bookmark item.
     pub(super) fn add_bookmark_item(&mut self, id: &str, payload: &Element, user: &str, parts: &mut Vec<RecordPart>) {
         let room = self
-            .data
+            .snapshot
             .jids
             .parse(id)
             .and_then(|room| Bookmark::from_item(room.as_str(), payload));
         let Some(room) = room else {
-            return self.note_skipped(Category::Bookmarks, invalid_jid(), format!("{user}: {id}"));
+            return self.report_skipped(Category::Bookmarks, invalid_jid(), format!("{user}: {id}"));
         };
         let storage = bookmarks::to_storage(std::slice::from_ref(&room), None);
         let xml = storage.elements().map(Element::to_xml).collect();
-        add_once(
+        add_if_absent(
             RecordPart::Bookmark {
                 jid_or_url: room.jid.to_string(),
                 xml,
@@ -63,20 +63,20 @@ impl Converter<'_> {
     }
 
     pub(super) fn read_server_bookmarks(&mut self) -> Result<ServerBookmarks, Text> {
-        let tables = &self.data.tables;
-        let jids = &self.data.jids;
-        let mut all = Vec::new();
+        let tables = &self.snapshot.tables;
+        let jids = &self.snapshot.jids;
+        let mut server_bookmarks = Vec::new();
         let by_id = |table| tables.index(table, |row| row.text("bookmarkid").to_owned());
         let mut assignments = by_id("ofbookmarkperm")?;
-        let mut values = by_id("ofbookmarkprop")?;
+        let mut properties = by_id("ofbookmarkprop")?;
         let mut members = tables.index("ofgroupuser", |row| row.text("groupname").to_owned())?;
         for row in tables.load_rows("ofbookmark")? {
             let id = row.text("bookmarkid");
             let location = || row.location(row.text("bookmarkname"));
             let [name, value] = ["bookmarkname", "bookmarkvalue"]
                 .map(|column| self.sanitize(row.text(column), MAX_NAME_BYTES, Category::Bookmarks, &location));
-            let values = values.take(id)?;
-            let is_enabled = |name| property_value(&values, name) == Some("true");
+            let properties = properties.claim(id)?;
+            let is_enabled = |name| property_value(&properties, name) == Some("true");
             let element = match (row.text("bookmarktype"), jids.parse(&value)) {
                 ("url", _) => Element::new("url", ns::LEGACY_BOOKMARKS)
                     .attr("name", name)
@@ -86,37 +86,37 @@ impl Converter<'_> {
                     .attr("name", name)
                     .attr("autojoin", is_enabled("autojoin").to_string()),
                 (_, None) => {
-                    self.note_skipped(Category::Bookmarks, invalid_jid(), location());
+                    self.report_skipped(Category::Bookmarks, invalid_jid(), location());
                     continue;
                 }
             };
 
             let mut users = HashSet::new();
-            for assignment in assignments.take(id)? {
+            for assignment in assignments.claim(id)? {
                 let name = assignment.text("name");
                 // Type 0 assigns the bookmark to a user. Otherwise, `name` is a group.
                 if assignment.int("bookmarktype") == Some(0) {
                     users.extend(jids.parse_local_user(name));
-                } else if self.data.properties.uses_default_provider("group") {
+                } else if self.snapshot.properties.uses_default_provider("group") {
                     users.extend(
                         members
-                            .take(name)?
+                            .claim(name)?
                             .iter()
                             .filter_map(|member| jids.parse_local_user(member.text("username"))),
                     );
                 } else {
                     let reason =
                         text!("the bookmark is for a directory group: give that group an affiliation with the room");
-                    self.note_skipped(Category::Bookmarks, reason, format!("{}: {name}", location()));
+                    self.report_skipped(Category::Bookmarks, reason, format!("{}: {name}", location()));
                 }
             }
-            all.push((
+            server_bookmarks.push((
                 element,
                 is_enabled("nameasnick"),
                 if row.flag("isglobal") { None } else { Some(users) },
             ));
         }
-        Ok(ServerBookmarks(all))
+        Ok(ServerBookmarks(server_bookmarks))
     }
 }
 
@@ -132,9 +132,9 @@ impl ServerBookmarks {
             let element = element
                 .clone()
                 .children_from((*uses_name_as_nick && !full_name.is_empty()).then_some(nick));
-            let is_recipient = users.as_ref().is_none_or(|users| users.contains(user));
-            if is_recipient && let Some(part) = convert_bookmark(&element) {
-                add_once(part, parts);
+            let is_assigned = users.as_ref().is_none_or(|users| users.contains(user));
+            if is_assigned && let Some(part) = convert_bookmark(&element) {
+                add_if_absent(part, parts);
             }
         }
     }
@@ -162,7 +162,7 @@ fn convert_bookmark(element: &Element) -> Option<RecordPart> {
 }
 
 /// Adds a bookmark unless it is already present. Clients store the same bookmark in several formats.
-fn add_once(new: RecordPart, parts: &mut Vec<RecordPart>) {
+fn add_if_absent(new: RecordPart, parts: &mut Vec<RecordPart>) {
     let key = new.key();
     if !parts
         .iter()

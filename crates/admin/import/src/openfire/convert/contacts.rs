@@ -20,13 +20,13 @@ pub(super) struct ContactTables<'a> {
 }
 
 impl<'a> ContactTables<'a> {
-    pub(super) fn new(data: &'a Snapshot) -> Result<Self, Text> {
+    pub(super) fn new(snapshot: &'a Snapshot) -> Result<Self, Text> {
         Ok(Self {
-            items: Converter::index_by_user(data, "ofroster")?,
-            groups: data
+            items: Converter::index_by_user(snapshot, "ofroster")?,
+            groups: snapshot
                 .tables
                 .index("ofrostergroups", |row| row.text("rosterid").to_owned())?,
-            privacy_lists: Converter::index_by_user(data, "ofprivacylist")?,
+            privacy_lists: Converter::index_by_user(snapshot, "ofprivacylist")?,
         })
     }
 }
@@ -40,19 +40,19 @@ impl Converter<'_> {
         parts: &mut Vec<RecordPart>,
     ) -> Result<(), Text> {
         let name = account.local().unwrap_or_default();
-        for row in tables.items.take(name)? {
-            let mut groups = tables.groups.take(row.text("rosterid"))?;
+        for row in tables.items.claim(name)? {
+            let mut groups = tables.groups.claim(row.text("rosterid"))?;
             groups.sort_by_key(|group| group.int("rank"));
             match self.convert_contact(account, &row, &groups) {
                 Ok(contact) => parts.push(contact),
-                Err(reason) => self.note_skipped(
+                Err(reason) => self.report_skipped(
                     Category::RosterItems,
                     reason,
                     row.location(&format!("{name}: {}", row.text("jid"))),
                 ),
             }
         }
-        for row in tables.privacy_lists.take(name)? {
+        for row in tables.privacy_lists.claim(name)? {
             let location = || row.location(&format!("{name}: {}", row.text("name")));
             if let Some(list) = self.parse_xml(row.text("list"), "", Category::BlockedJids, &location) {
                 self.convert_privacy_list(&list, row.flag("isdefault"), parts, &location);
@@ -62,7 +62,7 @@ impl Converter<'_> {
     }
 
     fn convert_contact(&mut self, account: &Jid, row: &Row, groups: &[Row]) -> Result<RecordPart, Text> {
-        let jids = &self.data.jids;
+        let jids = &self.snapshot.jids;
         let raw_jid = row.text("jid");
         let location = || format!("{}: {raw_jid}", account.local().unwrap_or_default());
         let mut jid = jids.parse(raw_jid).ok_or_else(invalid_jid)?.to_bare();
@@ -70,7 +70,7 @@ impl Converter<'_> {
         if jid.local().is_none() && jids.service_subdomain(&jid).is_none() && jid.domain() != jids.host() {
             if let Some(user) = to_localpart(raw_jid).filter(|user| self.users.contains(user)) {
                 jid = Jid::from_parts(Some(&user), jids.host(), None).map_err(|_| invalid_jid())?;
-                self.note_altered(
+                self.report_altered(
                     Category::RosterItems,
                     text!("the JID had no domain, so the host's domain was added"),
                     location(),
@@ -91,11 +91,11 @@ impl Converter<'_> {
         let from = subscription & 2 != 0;
         // `recv` is 1 if the contact's subscription request is pending.
         let request = (row.int("recv") == Some(1) && !from).then(|| {
-            let sent = row
+            let stored_request = row
                 .non_empty("stanza")
                 .and_then(|xml| self.parse_stanza(xml, Category::RosterItems, &location));
-            let sent = sent.filter(|stanza| stanza.kind == Kind::Presence(PresenceType::Subscribe));
-            let request = sent.unwrap_or_else(|| Stanza::presence(PresenceType::Subscribe));
+            let stored_request = stored_request.filter(|stanza| stanza.kind == Kind::Presence(PresenceType::Subscribe));
+            let request = stored_request.unwrap_or_else(|| Stanza::presence(PresenceType::Subscribe));
             serialize(&request.from(jid.clone()).to(account.clone()))
         });
 
@@ -110,7 +110,7 @@ impl Converter<'_> {
         let ask = row.int("ask") == Some(0) && !to;
         let name = self.sanitize(row.text("nick"), MAX_NAME_BYTES, Category::RosterItems, &location);
         // Openfire hides roster items that represent nothing but a pending inbound request.
-        let is_listed = request.is_none() || to || ask || !name.is_empty() || !group_names.is_empty();
+        let is_in_roster = request.is_none() || to || ask || !name.is_empty() || !group_names.is_empty();
         Ok(RecordPart::RosterItem {
             jid: jid.to_string(),
             name,
@@ -119,7 +119,7 @@ impl Converter<'_> {
             from,
             ask,
             pending_in: request,
-            is_in_roster: is_listed,
+            is_in_roster,
         })
     }
 
@@ -140,9 +140,9 @@ impl Converter<'_> {
             let is_block = is_default && rule.get("action") == Some("deny") && matches!(rule.elements().count(), 0 | 4);
             let location = || format!("{} {value}", location()).trim_end().to_owned();
             match rule.get("type") {
-                Some("jid") if is_block => match self.data.jids.parse(value) {
+                Some("jid") if is_block => match self.snapshot.jids.parse(value) {
                     Some(jid) => parts.push(RecordPart::BlockedJid { jid: jid.to_string() }),
-                    None => self.note_skipped(Category::BlockedJids, invalid_jid(), location()),
+                    None => self.report_skipped(Category::BlockedJids, invalid_jid(), location()),
                 },
                 Some("group") if is_block => {
                     let members = parts.iter().filter_map(|part| match part {
@@ -155,13 +155,13 @@ impl Converter<'_> {
                     parts.extend(members);
                     let reason =
                         text!("a roster group rule was converted to individual blocks for the group's current members");
-                    self.note_altered(Category::BlockedJids, reason, location());
+                    self.report_altered(Category::BlockedJids, reason, location());
                 }
                 // Ignore the customary fall-through rule that allows everything else.
                 None if rule.get("action") == Some("allow") => {}
                 _ => {
                     let reason = text!("the privacy list rule is not an unconditional block of a JID");
-                    self.note_skipped(Category::BlockedJids, reason, location());
+                    self.report_skipped(Category::BlockedJids, reason, location());
                 }
             }
         }

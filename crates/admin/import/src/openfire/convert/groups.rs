@@ -12,22 +12,22 @@ use crate::{
 
 impl Converter<'_> {
     pub(super) fn convert_groups(&mut self, backends: &Backends) -> Result<(), Text> {
-        let tables = &self.data.tables;
+        let tables = &self.snapshot.tables;
         let groups = self.find_groups(backends)?;
-        self.data.progress.begin(StaticText("groups"), groups.len() as u64);
+        self.snapshot.progress.begin(StaticText("groups"), groups.len() as u64);
         let by_group = |table| tables.index(table, |row| row.text("groupname").to_owned());
         let mut members = by_group("ofgroupuser")?;
         let mut properties = by_group("ofgroupprop")?;
         for (name, (description, backend)) in &groups {
             let description = self.sanitize(description, 4 * MAX_NAME_BYTES, Category::Groups, &|| name.clone());
             let mut admin_flags: BTreeMap<String, bool> = BTreeMap::new();
-            for row in members.take(name)? {
-                let user = self.data.jids.parse_local_user(row.text("username"));
+            for row in members.claim(name)? {
+                let user = self.snapshot.jids.parse_local_user(row.text("username"));
                 match user.filter(|user| self.users.contains(user)) {
                     Some(user) => *admin_flags.entry(user).or_default() |= row.flag("administrator"),
                     None => {
                         let reason = text!("not an account on this host");
-                        self.note_skipped(
+                        self.report_skipped(
                             Category::GroupMembers,
                             reason,
                             row.location(&format!("{name}: {}", row.text("username"))),
@@ -44,15 +44,15 @@ impl Converter<'_> {
             }]
             .into_iter()
             .chain(members);
-            self.add(Record::new(RecordKind::Group, name.trim(), parts.collect()))?;
-            self.data.progress.advance(1);
+            self.add_record(Record::new(RecordKind::Group, name.trim(), parts.collect()))?;
+            self.snapshot.progress.advance(1);
         }
-        self.note_orphans(&members, Category::GroupMembers, "groupname")?;
+        self.report_orphans(&members, Category::GroupMembers, "groupname")?;
         self.add_tombstones(RecordKind::Group)?;
 
         // Shared roster settings can refer to other groups, so they are added after all groups exist.
         for name in groups.keys() {
-            let properties = properties.take(name)?;
+            let properties = properties.claim(name)?;
             let is_shared_with_all = match property_value(&properties, "sharedRoster.showInRoster") {
                 Some("everybody") => Some(true),
                 Some("onlyGroup" | "spefgroups") => Some(false),
@@ -75,7 +75,7 @@ impl Converter<'_> {
                         .collect(),
                 }
             });
-            self.add(Record::new(
+            self.add_record(Record::new(
                 RecordKind::SharedRoster,
                 name.trim(),
                 Vec::from_iter(sharing),
@@ -87,9 +87,9 @@ impl Converter<'_> {
     /// Returns each group's description and authentication backend, keyed by name. Externally managed groups are found
     /// only if Openfire's tables refer to them.
     fn find_groups(&self, backends: &Backends) -> Result<BTreeMap<String, (String, Option<String>)>, Text> {
-        let tables = &self.data.tables;
+        let tables = &self.snapshot.tables;
         let mut groups = BTreeMap::new();
-        if self.data.properties.uses_default_provider("group") {
+        if self.snapshot.properties.uses_default_provider("group") {
             for row in tables.load_rows("ofgroup")? {
                 groups.insert(
                     row.text("groupname").to_owned(),
@@ -98,7 +98,7 @@ impl Converter<'_> {
             }
         }
         if self
-            .data
+            .snapshot
             .properties
             .providers("group")
             .iter()
@@ -123,7 +123,7 @@ impl Converter<'_> {
         for name in names.into_iter().filter(|name| !name.is_empty()) {
             groups
                 .entry(name)
-                .or_insert_with(|| (String::new(), backends.for_groups.map(str::to_owned)));
+                .or_insert_with(|| (String::new(), backends.group_backend.map(str::to_owned)));
         }
         Ok(groups)
     }

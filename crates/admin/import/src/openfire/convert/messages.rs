@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// The message tables, each with its report category and timestamp column.
-const TABLES: [(&str, Category, &str); 2] = [
+const MESSAGE_TABLES: [(&str, Category, &str); 2] = [
     ("ofmucconversationlog", Category::RoomMessages, "logtime"),
     ("ofmessagearchive", Category::Messages, "sentdate"),
 ];
@@ -36,39 +36,42 @@ const MAX_BODY_BYTES: usize = 1 << 20;
 
 /// Results of the first pass over the message tables.
 #[derive(Default)]
-pub(super) struct MessageSurvey {
+pub(super) struct MessageScan {
     /// Maps `(category, days since the Unix epoch)` to `(message count, digest)`. The digest is a sum of per-message
     /// hashes, so it does not depend on the order of the rows.
     days: BTreeMap<(Category, i64), (u64, u64)>,
     /// Localparts of senders and recipients. Collected only if Openfire has an external user provider.
     pub(super) users: BTreeSet<String>,
     /// Time and author nickname of each room's last subject change, keyed by `roomID`.
-    pub(super) subjects: HashMap<String, (Timestamp, String)>,
+    pub(super) last_subject_changes: HashMap<String, (Timestamp, String)>,
 }
 
-impl MessageSurvey {
+impl MessageScan {
     pub(super) fn has_messages(&self, category: Category) -> bool {
         self.days.keys().any(|(day_category, _)| *day_category == category)
     }
 }
 
 /// Returns whether to enable the compliance archive, which replaces the Monitoring plugin's recording of all messages.
-pub(super) fn enables_compliance(data: &Snapshot) -> bool {
-    !data.options.no_compliance && data.properties.is_true("conversation.messageArchiving")
+pub(super) fn should_enable_compliance(snapshot: &Snapshot) -> bool {
+    !snapshot.options.no_compliance && snapshot.properties.is_true("conversation.messageArchiving")
 }
 
 impl Converter<'_> {
-    pub(super) fn survey_messages(&self) -> Result<MessageSurvey, Text> {
-        let data = self.data;
-        let mut survey = MessageSurvey::default();
-        let has_all_users = self.has_only_internal_users();
-        data.progress.begin(
+    pub(super) fn scan_messages(&self) -> Result<MessageScan, Text> {
+        let snapshot = self.snapshot;
+        let mut message_scan = MessageScan::default();
+        let has_only_internal_users = self.has_only_internal_users();
+        snapshot.progress.begin(
             StaticText("counting messages"),
-            TABLES.iter().map(|(table, ..)| data.tables.row_count(table)).sum(),
+            MESSAGE_TABLES
+                .iter()
+                .map(|(table, ..)| snapshot.tables.row_count(table))
+                .sum(),
         );
-        for (table, category, time_column) in TABLES {
-            data.tables.for_each_row(table, |row| {
-                data.progress.advance(1);
+        for (table, category, time_column) in MESSAGE_TABLES {
+            snapshot.tables.for_each_row(table, |row| {
+                snapshot.progress.advance(1);
                 if is_empty_subject(&row) {
                     return Ok(());
                 }
@@ -80,60 +83,69 @@ impl Converter<'_> {
                         hash.chain_update(row.text(column)).chain_update([0])
                     })
                     .finalize();
-                let (count, sum) = survey.days.entry((category, day_number(at))).or_default();
+                let (count, sum) = message_scan.days.entry((category, day_number(at))).or_default();
                 (*count, *sum) = (
                     *count + 1,
                     sum.wrapping_add(u64::from_le_bytes(std::array::from_fn(|i| digest[i]))),
                 );
 
                 if row.get("subject").is_some() && row.non_empty("body").is_none() {
-                    let last = survey.subjects.entry(row.text("roomid").to_owned()).or_default();
+                    let last = message_scan
+                        .last_subject_changes
+                        .entry(row.text("roomid").to_owned())
+                        .or_default();
                     *last = std::mem::take(last).max((at, row.text("nickname").to_owned()));
                 }
                 let parties = ["fromjid", "tojid"]
                     .into_iter()
                     .filter_map(|column| row.non_empty(column))
-                    .filter(|jid| !has_all_users && jid.contains('@'));
-                survey
+                    .filter(|jid| !has_only_internal_users && jid.contains('@'));
+                message_scan
                     .users
-                    .extend(parties.filter_map(|jid| data.jids.parse_local_user(jid)));
+                    .extend(parties.filter_map(|jid| snapshot.jids.parse_local_user(jid)));
                 Ok(())
             })?;
         }
-        Ok(survey)
+        Ok(message_scan)
     }
 
-    pub(super) fn convert_messages(&mut self, mut survey: MessageSurvey) -> Result<(), Text> {
-        let data = self.data;
-        let rooms = rooms::by_id(self.data)?;
-        let latest = Timestamp::now() + MAX_SKEW;
-        let has_compliance_archive = enables_compliance(data);
+    pub(super) fn convert_messages(&mut self, mut message_scan: MessageScan) -> Result<(), Text> {
+        let snapshot = self.snapshot;
+        let rooms = rooms::by_id(self.snapshot)?;
+        let max_timestamp = Timestamp::now() + MAX_SKEW;
+        let has_compliance_archive = should_enable_compliance(snapshot);
         // A day's record name includes the options that affect conversion, so changing them imports the day again.
-        let options = format!("{has_compliance_archive} {}", data.options.aliases.join(" "));
+        let options = format!("{has_compliance_archive} {}", snapshot.options.aliases.join(" "));
         let record_name =
             |(category, day): &(Category, i64), digest: u64| format!("{category:?} {day} {digest:x} {options}");
-        survey.days.retain(|day, (count, digest)| {
+        message_scan.days.retain(|day, (count, digest)| {
             let is_imported = self
-                .previous_records
+                .previously_imported
                 .contains(&(RecordKind::ArchiveDayMarker, record_name(day, *digest)));
-            self.batch.unchanged.extend(is_imported.then_some((day.0, *count)));
+            self.batch
+                .unchanged_message_counts
+                .extend(is_imported.then_some((day.0, *count)));
             !is_imported
         });
 
-        for (table, category, time_column) in TABLES {
-            data.progress.begin(category.label(), data.tables.row_count(table));
+        for (table, category, time_column) in MESSAGE_TABLES {
+            snapshot
+                .progress
+                .begin(category.label(), snapshot.tables.row_count(table));
             // The previous row's timestamp and its index among consecutive rows with that timestamp. The index
             // distinguishes messages that have no `messageID`.
-            let mut same_time = (Timestamp::UNIX_EPOCH, 0);
-            data.tables.for_each_row(table, |row| {
-                data.progress.advance(1);
+            let mut previous_at = Timestamp::UNIX_EPOCH;
+            let mut index_at_timestamp = 0;
+            snapshot.tables.for_each_row(table, |row| {
+                snapshot.progress.advance(1);
                 let at = row.time(time_column).unwrap_or(Timestamp::UNIX_EPOCH);
-                same_time = (at, if same_time.0 == at { same_time.1 + 1 } else { 0 });
-                if is_empty_subject(&row) || !survey.days.contains_key(&(category, day_number(at))) {
+                index_at_timestamp = if previous_at == at { index_at_timestamp + 1 } else { 0 };
+                previous_at = at;
+                if is_empty_subject(&row) || !message_scan.days.contains_key(&(category, day_number(at))) {
                     return Ok(());
                 }
                 let converted = match category {
-                    _ if at == Timestamp::UNIX_EPOCH || at > latest => {
+                    _ if at == Timestamp::UNIX_EPOCH || at > max_timestamp => {
                         Err((text!("invalid timestamp"), row.location(table)))
                     }
                     Category::RoomMessages => self.convert_room_message(&row, rooms.get(row.text("roomid"))),
@@ -142,14 +154,14 @@ impl Converter<'_> {
                 match converted {
                     Ok((stanza, copies)) => {
                         self.batch_bytes += stanza.len();
-                        let id = log_id(at, row.int("messageid").unwrap_or(same_time.1));
+                        let id = base_message_id(at, row.int("messageid").unwrap_or(index_at_timestamp));
                         self.batch
                             .messages
                             .push((category, ArchivedMessage { id, stanza, copies }));
                     }
-                    Err((reason, location)) => self.note_skipped(category, reason, location),
+                    Err((reason, location)) => self.report_skipped(category, reason, location),
                 }
-                if self.batch_bytes >= BATCH_BYTES || self.batch.notes.len() >= 1000 {
+                if self.batch_bytes >= BATCH_BYTES || self.batch.item_warnings.len() >= 1000 {
                     self.flush()
                 } else {
                     Ok(())
@@ -157,7 +169,7 @@ impl Converter<'_> {
             })?;
         }
 
-        let days = survey.days.iter().map(|(day, (_, digest))| {
+        let days = message_scan.days.iter().map(|(day, (_, digest))| {
             (
                 day.1,
                 Record::new(RecordKind::ArchiveDayMarker, record_name(day, *digest), Vec::new()),
@@ -182,7 +194,7 @@ impl Converter<'_> {
             ));
         }
         let sender = self
-            .data
+            .snapshot
             .jids
             .parse(row.text("sender"))
             .unwrap_or_else(|| room.jid.clone());
@@ -202,7 +214,7 @@ impl Converter<'_> {
     /// The sender and the recipient each get a copy if they are local. The compliance archive gets another if
     /// `has_compliance_archive` is set.
     fn convert_archived_message(&mut self, row: &Row, has_compliance_archive: bool) -> MessageResult {
-        let jids = &self.data.jids;
+        let jids = &self.snapshot.jids;
         let location = || row.location(&format!("{} → {}", row.text("fromjid"), row.text("tojid")));
         let [from, to] = [["fromjid", "fromjidresource"], ["tojid", "tojidresource"]].map(|[bare, resource]| {
             let jid = jids.parse(row.text(bare))?;
@@ -225,7 +237,7 @@ impl Converter<'_> {
             .children
             .retain(|child| !child.is_in(ns::STANZA_IDS) || child.name() != "stanza-id");
 
-        let account = |jid: &Jid| {
+        let archive_owner_for = |jid: &Jid| {
             jids.local_user(jid)
                 .map(|user| Some((RecordKind::Account, user.to_owned())))
         };
@@ -253,7 +265,7 @@ impl Converter<'_> {
             if !message.has("x", ns::MUC_USER) {
                 message = message.child(&Element::new("x", ns::MUC_USER));
             }
-            if let Some((owner, recipient)) = private_recipient.and_then(|jid| account(&jid).zip(Some(jid))) {
+            if let Some((owner, recipient)) = private_recipient.and_then(|jid| archive_owner_for(&jid).zip(Some(jid))) {
                 let stanza = Some(serialize(&message.clone().from(to.clone()).to(recipient)));
                 copies.push(MessageCopy {
                     stanza,
@@ -272,10 +284,12 @@ impl Converter<'_> {
                 .filter(|jid| jid.bare_str() == to.bare_str())
                 .or(Some(to.clone()));
             let peer = message.from.as_ref().unwrap_or(&from);
-            copies.extend(account(&to).map(|owner| archive_copy(owner, peer, false)));
+            copies.extend(archive_owner_for(&to).map(|owner| archive_copy(owner, peer, false)));
         }
         if from.bare_str() != to.bare_str() {
-            copies.extend(account(&from).map(|owner| archive_copy(owner, message.to.as_ref().unwrap_or(&to), true)));
+            copies.extend(
+                archive_owner_for(&from).map(|owner| archive_copy(owner, message.to.as_ref().unwrap_or(&to), true)),
+            );
         }
         copies.extend(has_compliance_archive.then(|| archive_copy(None, &from, false)));
         match copies.is_empty() {
@@ -320,7 +334,7 @@ impl Converter<'_> {
         if message.children.is_empty() {
             return Err((text!("the row has neither text nor a well-formed stanza"), location()));
         } else if parsed.is_some() {
-            self.note_altered(
+            self.report_altered(
                 category,
                 text!("the stanza is malformed, so only its text is imported"),
                 location(),
@@ -374,9 +388,9 @@ pub(super) fn to_room_history(mut message: Stanza, room: &Jid, nick: &str) -> St
 /// Returns the first of four consecutive IDs reserved for a message sent at `at`.
 ///
 /// The IDs are for the recipient's archive, the sender's archive, the compliance archive and the offline queue, in that
-/// order. `number` distinguishes messages sent in the same millisecond.
-pub(super) fn log_id(at: Timestamp, number: i64) -> i64 {
-    LogId::first_at(at).raw() + number.rem_euclid(1024) * 4
+/// order. `sequence` distinguishes messages sent in the same millisecond.
+pub(super) fn base_message_id(at: Timestamp, sequence: i64) -> i64 {
+    LogId::first_at(at).raw() + sequence.rem_euclid(1024) * 4
 }
 
 /// Returns the day that a message ID falls on, in days since the Unix epoch.

@@ -1,7 +1,7 @@
 //! Converts the rows of an Openfire database to the intermediate format defined in `crate::records`.
 //!
 //! A record is an entity such as an account or a room. It consists of parts, such as a password, a roster item or an
-//! affiliation. Each row becomes either a part or a note in the import report that explains why the row was skipped.
+//! affiliation. Each row becomes either a part or a warning in the import report that explains why the row was skipped.
 
 mod accounts;
 mod auth_backends;
@@ -27,13 +27,13 @@ use crate::{
         tables::{Index, Row},
         transfer::ConvertedBatch,
     },
-    records::{Category, Note, Record, RecordKind, RecordPart},
+    records::{Category, ItemWarning, Record, RecordKind, RecordPart},
     xep0227::parse_leniently,
 };
 
 pub(crate) use messages::day_for_message_id;
-pub(crate) use passwords::check_keys;
-pub use settings::Counterpart;
+pub(crate) use passwords::check_decryption_keys;
+pub use settings::PropertyMapping;
 
 /// Maximum number of records per batch. A batch's new accounts are created in one transaction, which blocks other
 /// writers.
@@ -45,10 +45,10 @@ const MAX_RECORD_BYTES: usize = 40 << 20;
 /// Builds records from an Openfire snapshot and sends them off in batches. Each submodule adds the methods for one kind
 /// of data.
 struct Converter<'a> {
-    data: &'a Snapshot,
+    snapshot: &'a Snapshot,
     /// The records stored by earlier imports. Each is removed when this import encounters it, so those that remain have
     /// been deleted in Openfire.
-    previous_records: HashSet<(RecordKind, String)>,
+    previously_imported: HashSet<(RecordKind, String)>,
     /// Localparts of all accounts.
     users: BTreeSet<String>,
     sender: mpsc::Sender<ConvertedBatch>,
@@ -59,62 +59,62 @@ struct Converter<'a> {
 /// Converts all data and sends it to `sender` in dependency order, for example accounts before groups. Stops early if
 /// the receiver is dropped.
 ///
-/// `previous_records` identifies the records that earlier imports have stored.
+/// `previously_imported` identifies the records that earlier imports have stored.
 pub(crate) fn run(
-    data: &Snapshot,
-    previous_records: HashSet<(RecordKind, String)>,
+    snapshot: &Snapshot,
+    previously_imported: HashSet<(RecordKind, String)>,
     sender: mpsc::Sender<ConvertedBatch>,
 ) -> Result<(), Text> {
     let mut converter = Converter {
-        data,
-        previous_records,
+        snapshot,
+        previously_imported,
         users: BTreeSet::new(),
         sender,
         batch: ConvertedBatch::default(),
         batch_bytes: 0,
     };
-    for (table, line) in &data.tables.unreadable_rows {
-        converter.note_skipped(
+    for (table, line) in &snapshot.tables.unreadable_rows {
+        converter.report_skipped(
             category_for_table(table),
             text!("the row is corrupt"),
             format!("{table} (line {line})"),
         );
     }
-    if data.is_incomplete() && !converter.previous_records.is_empty() {
-        converter.add_remark(text!(
+    if snapshot.is_incomplete() && !converter.previously_imported.is_empty() {
+        converter.add_server_warning(text!(
             "Some rows are corrupt or missing, so data that appears to have been deleted in Openfire is kept in \
              Hearth."
         ));
     }
-    if data.tables.may_be_truncated {
-        converter.add_remark(text!(
+    if snapshot.tables.may_be_truncated {
+        converter.add_server_warning(text!(
             "The table ofPubsubDefaultConf is empty, although Openfire populates it at startup. If the file was \
              truncated, copy it again."
         ));
     }
 
-    let survey = converter.survey_messages()?;
-    converter.convert_settings(&survey)?;
+    let message_scan = converter.scan_messages()?;
+    converter.convert_settings(&message_scan)?;
     let backends = converter.convert_auth_backends();
-    let summary = converter.convert_accounts(&survey, &backends)?;
+    let summary = converter.convert_accounts(&message_scan, &backends)?;
     converter.convert_groups(&backends)?;
-    converter.convert_rooms(&survey)?;
+    converter.convert_rooms(&message_scan)?;
     converter.convert_service_nodes()?;
     // Authentication backends are added after the accounts, so that the accounts already exist when a backend first
     // looks for them.
     converter.convert_access_settings(backends, &summary)?;
-    converter.convert_messages(survey)?;
+    converter.convert_messages(message_scan)?;
     converter.flush()
 }
 
 impl Converter<'_> {
     /// Adds a record to the batch. If several parts have the same key, the first one wins.
-    fn add(&mut self, mut record: Record) -> Result<(), Text> {
+    fn add_record(&mut self, mut record: Record) -> Result<(), Text> {
         let mut keys = HashSet::new();
         let mut bytes = 0;
         if record.name.contains('\0') {
             for part in &record.parts {
-                self.note_skipped(part.key().0, text!("invalid name"), record.location(&part.key().1));
+                self.report_skipped(part.key().0, text!("invalid name"), record.location(&part.key().1));
             }
             return Ok(());
         }
@@ -123,7 +123,7 @@ impl Converter<'_> {
             let key = part.key();
             let size = serde_json::to_vec(&part).map_or(0, |json| json.len());
             if bytes + size > MAX_RECORD_BYTES {
-                self.note_skipped(
+                self.report_skipped(
                     key.0,
                     text!("the account or PubSub node has too much data"),
                     record.location(&key.1),
@@ -132,11 +132,11 @@ impl Converter<'_> {
                 bytes += size;
                 record.parts.push(part);
             } else {
-                self.note_skipped(key.0, text!("duplicate entry"), record.location(&key.1));
+                self.report_skipped(key.0, text!("duplicate entry"), record.location(&key.1));
             }
         }
 
-        self.previous_records.remove(&(record.kind, record.name.clone()));
+        self.previously_imported.remove(&(record.kind, record.name.clone()));
         self.batch.records.push(record);
         self.batch_bytes += bytes;
         match self.batch.records.len() >= RECORDS_PER_BATCH || self.batch_bytes >= BATCH_BYTES {
@@ -151,14 +151,14 @@ impl Converter<'_> {
     /// Adds none if the snapshot is incomplete, because a missing record then does not prove that it was deleted.
     fn add_tombstones(&mut self, kind: RecordKind) -> Result<(), Text> {
         let deleted: BTreeSet<_> = self
-            .previous_records
+            .previously_imported
             .iter()
-            .filter(|(record_kind, _)| *record_kind == kind && !self.data.is_incomplete())
+            .filter(|(record_kind, _)| *record_kind == kind && !self.snapshot.is_incomplete())
             .map(|(_, name)| name.clone())
             .collect();
         deleted
             .into_iter()
-            .try_for_each(|name| self.add(Record::new(kind, name, Vec::new())))?;
+            .try_for_each(|name| self.add_record(Record::new(kind, name, Vec::new())))?;
         self.flush()
     }
 
@@ -170,8 +170,8 @@ impl Converter<'_> {
     }
 
     /// Reports data that is not imported.
-    fn note_skipped(&mut self, category: Category, reason: Text, location: String) {
-        self.batch.notes.push(Note {
+    fn report_skipped(&mut self, category: Category, reason: Text, location: String) {
+        self.batch.item_warnings.push(ItemWarning {
             category,
             is_skipped: true,
             reason,
@@ -180,8 +180,8 @@ impl Converter<'_> {
     }
 
     /// Reports data that is imported with changes.
-    fn note_altered(&mut self, category: Category, reason: Text, location: String) {
-        self.batch.notes.push(Note {
+    fn report_altered(&mut self, category: Category, reason: Text, location: String) {
+        self.batch.item_warnings.push(ItemWarning {
             category,
             is_skipped: false,
             reason,
@@ -189,17 +189,17 @@ impl Converter<'_> {
         });
     }
 
-    /// Adds a general remark, one that is not about a particular row, to the import report.
-    fn add_remark(&mut self, text: Text) {
-        self.batch.remarks.push(text);
+    /// Adds a warning that concerns the server as a whole rather than a particular row.
+    fn add_server_warning(&mut self, text: Text) {
+        self.batch.server_warnings.push(text);
     }
 
-    /// Reports the rows that were never taken from `index` as skipped, because the account, group or room that they
+    /// Reports the rows that were never claimed from `index` as skipped, because the account, group or room that they
     /// belong to does not exist. `column` identifies each row in the report.
-    fn note_orphans(&mut self, index: &Index<'_>, category: Category, column: &str) -> Result<(), Text> {
+    fn report_orphans(&mut self, index: &Index<'_>, category: Category, column: &str) -> Result<(), Text> {
         for row in index.unclaimed() {
-            let reason = no_owner();
-            self.note_skipped(category, reason, row?.text(column).to_owned());
+            let reason = orphan_reason();
+            self.report_skipped(category, reason, row?.text(column).to_owned());
         }
         Ok(())
     }
@@ -214,7 +214,7 @@ impl Converter<'_> {
     ) -> Option<Element> {
         let parsed = self.try_parse_xml(xml, parent_ns, category, location);
         if parsed.is_none() {
-            self.note_skipped(category, text!("malformed XML"), location());
+            self.report_skipped(category, text!("malformed XML"), location());
         }
         parsed
     }
@@ -228,9 +228,9 @@ impl Converter<'_> {
     ) -> Option<Element> {
         let (mut element, has_replaced) = parse_leniently(xml, parent_ns).ok()?;
         if has_replaced {
-            self.note_altered(category, replaced_characters(), location());
+            self.report_altered(category, replaced_characters_reason(), location());
         }
-        self.data.jids.rewrite(&mut element);
+        self.snapshot.jids.rewrite(&mut element);
         Some(element)
     }
 
@@ -254,18 +254,19 @@ impl Converter<'_> {
             |ch: char| ch < ' ' && !matches!(ch, '\t' | '\n' | '\r') || matches!(ch, '\u{fffe}' | '\u{ffff}');
         let mut clean = text.replace(is_forbidden, "\u{fffd}");
         if clean != text {
-            self.note_altered(category, replaced_characters(), location());
+            self.report_altered(category, replaced_characters_reason(), location());
         }
         if clean.len() > max {
             clean.truncate(clean.floor_char_boundary(max));
-            self.note_altered(category, text!("text was truncated to {max} bytes"), location());
+            self.report_altered(category, text!("text was truncated to {max} bytes"), location());
         }
         clean
     }
 
     /// Indexes a table by its normalized `username` column.
-    fn index_by_user<'d>(data: &'d Snapshot, table: &str) -> Result<Index<'d>, Text> {
-        data.tables
+    fn index_by_user<'d>(snapshot: &'d Snapshot, table: &str) -> Result<Index<'d>, Text> {
+        snapshot
+            .tables
             .index(table, |row| to_localpart(row.text("username")).unwrap_or_default())
     }
 
@@ -277,13 +278,13 @@ impl Converter<'_> {
         if !self.has_only_internal_users() {
             return false;
         }
-        let user = self.data.jids.local_user(jid);
+        let user = self.snapshot.jids.local_user(jid);
         user.is_some_and(|user| !self.users.contains(user))
     }
 
     /// Returns whether every account is in `ofUser`, meaning that there is no external user provider.
     fn has_only_internal_users(&self) -> bool {
-        self.data
+        self.snapshot
             .properties
             .providers("user")
             .iter()
@@ -291,11 +292,11 @@ impl Converter<'_> {
     }
 }
 
-fn replaced_characters() -> Text {
+fn replaced_characters_reason() -> Text {
     text!("invalid XML characters were replaced")
 }
 
-fn no_owner() -> Text {
+fn orphan_reason() -> Text {
     text!("the owning account, group, room or PubSub node does not exist in Openfire")
 }
 
@@ -334,14 +335,10 @@ fn property(name: &str, value: impl Into<String>) -> RecordPart {
 
 /// Builds one entry of a list-valued property.
 fn list_entry(name: &str, value: &str) -> RecordPart {
-    let entry = value.split('=').next().map(str::to_owned);
+    let entry_key = value.split('=').next().map(str::to_owned);
     let name = name.to_owned();
     let value = value.to_owned();
-    RecordPart::Property {
-        name,
-        value,
-        entry_key: entry,
-    }
+    RecordPart::Property { name, value, entry_key }
 }
 
 /// Looks up a property in rows that have `name` and `propValue` columns.

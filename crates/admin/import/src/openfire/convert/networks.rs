@@ -14,9 +14,9 @@ fn convert_entry(entry: &str) -> Option<String> {
         return convert_range(first.trim(), last.trim());
     }
     if let Some((address, prefix)) = entry.split_once('/') {
-        let (address, width) = parse(address)?;
-        let host_bits = width.checked_sub(prefix.parse().ok()?)?;
-        return format_cidr(address & !host_mask(host_bits), width, host_bits);
+        let (address, address_bits) = parse(address)?;
+        let host_bits = address_bits.checked_sub(prefix.parse().ok()?)?;
+        return format_cidr(address & !host_mask(host_bits), address_bits, host_bits);
     }
     if entry.contains('*') {
         if !entry
@@ -32,9 +32,9 @@ fn convert_entry(entry: &str) -> Option<String> {
 }
 
 fn convert_range(first: &str, last: &str) -> Option<String> {
-    let (mut next, width) = parse(first)?;
-    let (last, last_width) = parse(last)?;
-    if width != last_width {
+    let (mut next, address_bits) = parse(first)?;
+    let (last, last_address_bits) = parse(last)?;
+    if address_bits != last_address_bits {
         return None;
     }
 
@@ -42,8 +42,9 @@ fn convert_range(first: &str, last: &str) -> Option<String> {
     loop {
         // Find the largest aligned block that starts at `next` and does not extend past `last`. There is none if the
         // range is reversed.
-        let host_bits = (0..=next.trailing_zeros().min(width)).rfind(|bits| (next | host_mask(*bits)) <= last)?;
-        networks.push(format_cidr(next, width, host_bits)?);
+        let host_bits =
+            (0..=next.trailing_zeros().min(address_bits)).rfind(|bits| (next | host_mask(*bits)) <= last)?;
+        networks.push(format_cidr(next, address_bits, host_bits)?);
         let end = next | host_mask(host_bits);
         if end == last {
             return Some(networks.join(","));
@@ -64,13 +65,13 @@ fn host_mask(host_bits: u32) -> u128 {
     !u128::MAX.checked_shl(host_bits).unwrap_or(0)
 }
 
-fn format_cidr(first: u128, width: u32, host_bits: u32) -> Option<String> {
-    let address = if width == Ipv4Addr::BITS {
+fn format_cidr(first: u128, address_bits: u32, host_bits: u32) -> Option<String> {
+    let address = if address_bits == Ipv4Addr::BITS {
         IpAddr::V4(Ipv4Addr::from_bits(u32::try_from(first).ok()?))
     } else {
         IpAddr::V6(Ipv6Addr::from_bits(first))
     };
-    Some(format!("{address}/{}", width - host_bits))
+    Some(format!("{address}/{}", address_bits - host_bits))
 }
 
 #[cfg(test)]

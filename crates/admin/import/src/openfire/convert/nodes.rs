@@ -49,22 +49,23 @@ pub(super) struct NodeTables<'a> {
 }
 
 impl<'a> NodeTables<'a> {
-    pub(super) fn new(data: &'a Snapshot) -> Result<Self, Text> {
+    pub(super) fn new(snapshot: &'a Snapshot) -> Result<Self, Text> {
         let owner = |row: &Row| match row.text("serviceid") {
             _ if !is_pep(row) => String::new(),
             // If the owner is on another domain, use its whole JID as the key. That key contains `@`, so it cannot
             // match any local account's localpart.
-            account => data
+            account => snapshot
                 .jids
                 .parse_local_user(account)
                 .unwrap_or_else(|| account.to_owned()),
         };
         let by_node = |table| {
-            data.tables
+            snapshot
+                .tables
                 .index(table, |row| format!("{}\n{}", owner(row), row.text("nodeid")))
         };
         Ok(Self {
-            nodes: data.tables.index("ofpubsubnode", owner)?,
+            nodes: snapshot.tables.index("ofpubsubnode", owner)?,
             items: by_node("ofpubsubitem")?,
             affiliations: by_node("ofpubsubaffiliation")?,
             subscriptions: by_node("ofpubsubsubscription")?,
@@ -83,7 +84,7 @@ impl Converter<'_> {
     ) -> Result<(), Text> {
         let user = account.local().unwrap_or_default();
         // Skip the collection node that Openfire creates for each account. Hearth's PEP has no collections.
-        for row in tables.nodes.take(user)?.iter().filter(|row| row.flag("leaf")) {
+        for row in tables.nodes.claim(user)?.iter().filter(|row| row.flag("leaf")) {
             let name = row.text("nodeid");
             let key = format!("{user}\n{}", row.text("nodeid"));
             let mut config = self.convert_node_config(row, known_nodes::initial_config(name), &key, tables)?;
@@ -123,24 +124,24 @@ impl Converter<'_> {
     }
 
     /// Reports PEP nodes whose account does not exist, and items whose node does not exist.
-    pub(super) fn note_orphaned_nodes(&mut self, tables: &NodeTables<'_>) -> Result<(), Text> {
+    pub(super) fn report_orphaned_nodes(&mut self, tables: &NodeTables<'_>) -> Result<(), Text> {
         let nodes = tables.nodes.unclaimed().map(|row| (Category::PubsubNodes, row));
         for (category, row) in nodes.chain(tables.items.unclaimed().map(|row| (Category::PubsubItems, row))) {
             let row = row?;
             if is_pep(&row) && (category == Category::PubsubItems || row.flag("leaf")) {
                 let location = format!("{}: {}", row.text("serviceid"), row.text("nodeid"));
-                self.note_skipped(category, super::no_owner(), location);
+                self.report_skipped(category, super::orphan_reason(), location);
             }
         }
         Ok(())
     }
 
     pub(super) fn convert_service_nodes(&mut self) -> Result<(), Text> {
-        let mut tables = NodeTables::new(self.data)?;
-        let mut rows = tables.nodes.take("")?;
+        let mut tables = NodeTables::new(self.snapshot)?;
+        let mut rows = tables.nodes.claim("")?;
         // The root collection has no name.
         rows.retain(|row| !row.text("nodeid").trim().is_empty());
-        self.data
+        self.snapshot
             .progress
             .begin(StaticText("PEP and PubSub nodes"), rows.len() as u64);
 
@@ -156,7 +157,7 @@ impl Converter<'_> {
         };
         rows.sort_by_cached_key(depth);
 
-        let host = Jid::from_parts(None, self.data.jids.host(), None).map_err(Text::untranslated)?;
+        let host = Jid::from_parts(None, self.snapshot.jids.host(), None).map_err(Text::untranslated)?;
         for row in &rows {
             let name = row.text("nodeid");
             let key = format!("\n{}", row.text("nodeid"));
@@ -170,7 +171,7 @@ impl Converter<'_> {
                 config.kind = NodeKind::Collection;
             }
             let creator = self
-                .data
+                .snapshot
                 .jids
                 .parse(row.text("creator"))
                 .map_or_else(|| host.clone(), |jid| jid.to_bare());
@@ -184,13 +185,17 @@ impl Converter<'_> {
                 collection,
             }];
             self.add_node_contents(name, (&key, &host), items, &mut tables, &mut parts)?;
-            self.add(Record::new(RecordKind::PubsubNode, name, parts))?;
-            self.data.progress.advance(1);
+            self.add_record(Record::new(RecordKind::PubsubNode, name, parts))?;
+            self.snapshot.progress.advance(1);
         }
 
         for row in tables.items.unclaimed() {
             if let Some(row) = Some(row?).filter(|row| !is_pep(row)) {
-                self.note_skipped(Category::PubsubItems, super::no_owner(), row.text("nodeid").to_owned());
+                self.report_skipped(
+                    Category::PubsubItems,
+                    super::orphan_reason(),
+                    row.text("nodeid").to_owned(),
+                );
             }
         }
         self.add_tombstones(RecordKind::PubsubNode)
@@ -212,7 +217,7 @@ impl Converter<'_> {
             let form = Form::new(FormKind::Submit)
                 .field(Field::new(&format!("pubsub#{field}"), FieldKind::TextSingle).value(value));
             if config.apply(&form, UnknownFields::Ignore).is_err() {
-                self.note_altered(
+                self.report_altered(
                     Category::PubsubNodes,
                     text!("the setting {field} has a different value in Hearth"),
                     location(),
@@ -230,42 +235,42 @@ impl Converter<'_> {
         }
         config.roster_groups = tables
             .groups
-            .take(key)?
+            .claim(key)?
             .iter()
             .map(|entry| entry.text("rostergroup").to_owned())
             .collect();
         let contacts = tables
             .contacts
-            .take(key)?
+            .claim(key)?
             .into_iter()
             .filter(|entry| entry.text("associationtype") == "contacts");
         config.contacts = contacts
-            .filter_map(|entry| Some(self.data.jids.parse(entry.text("jid"))?.to_string()))
+            .filter_map(|entry| Some(self.snapshot.jids.parse(entry.text("jid"))?.to_string()))
             .collect();
         Ok(config)
     }
 
     /// Reads a node's `max` most recent items and returns them oldest first.
     fn read_items(&mut self, key: &str, max: Limit, tables: &mut NodeTables<'_>) -> Result<Vec<Item>, Text> {
-        let mut rows = tables.items.take(key)?;
+        let mut rows = tables.items.claim(key)?;
         let mut items = Vec::new();
         rows.sort_by_key(|row| row.int("creationdate"));
-        let surplus = rows.len().saturating_sub(max.capped_at(u32::MAX) as usize);
+        let excess_count = rows.len().saturating_sub(max.capped_at(u32::MAX) as usize);
         for (index, row) in rows.iter().enumerate() {
             let location =
                 || row.location(format!("{}: {}", key.replace('\n', ": "), row.text("id")).trim_start_matches(": "));
             // In an HSQLDB database, the column holds the ID of a large object (LOB) that is stored separately.
             let lob = self
-                .data
+                .snapshot
                 .tables
                 .lobs
                 .as_ref()
                 .zip(row.int("payload"))
-                .map(|(lobs, number)| lobs.get(number));
+                .map(|(lobs, lob_id)| lobs.get(lob_id));
             let lob = lob.transpose()?.flatten();
             let payload = match lob.as_deref().or(row.non_empty("payload")) {
-                _ if index < surplus => {
-                    self.note_skipped(
+                _ if index < excess_count => {
+                    self.report_skipped(
                         Category::PubsubItems,
                         text!("the item exceeds the PubSub node's item limit, which keeps only the newest"),
                         location(),
@@ -280,7 +285,7 @@ impl Converter<'_> {
             };
             items.push((
                 row.text("id").to_owned(),
-                self.data.jids.parse(row.text("jid")),
+                self.snapshot.jids.parse(row.text("jid")),
                 payload,
             ));
         }
@@ -310,24 +315,24 @@ impl Converter<'_> {
 
         let affiliations = tables
             .affiliations
-            .take(key)?
+            .claim(key)?
             .into_iter()
             .map(|row| (Category::PubsubAffiliations, row));
         let subscriptions = tables
             .subscriptions
-            .take(key)?
+            .claim(key)?
             .into_iter()
             .map(|row| (Category::PubsubSubscriptions, row));
         for (category, row) in affiliations.chain(subscriptions) {
             let location = || row.location(&format!("{node}: {}", row.text("jid")));
             let node = node.to_owned();
             let value = row.non_empty("affiliation").unwrap_or(row.text("state")).to_owned();
-            match self.data.jids.parse(row.text("jid")) {
+            match self.snapshot.jids.parse(row.text("jid")) {
                 // Skip redundant rows. Openfire records a `none` affiliation for each subscriber, and an account
                 // implicitly owns its PEP nodes.
                 Some(jid) if value == "none" || jid.bare_str() == owner.as_str() => {}
                 Some(jid) if self.is_missing_user(&jid) => {
-                    self.note_skipped(category, text!("Openfire has no such account"), location());
+                    self.report_skipped(category, text!("Openfire has no such account"), location());
                 }
                 Some(jid) if category == Category::PubsubAffiliations => {
                     parts.push(RecordPart::PubsubAffiliation {
@@ -346,7 +351,7 @@ impl Converter<'_> {
                     jid: jid.to_string(),
                     state: value,
                 }),
-                None => self.note_skipped(category, invalid_jid(), location()),
+                None => self.report_skipped(category, invalid_jid(), location()),
             }
         }
         Ok(())

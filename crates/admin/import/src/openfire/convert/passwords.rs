@@ -15,14 +15,15 @@ use crate::{
 const REQUIRED_PREFIXES: [&str; 4] = ["ldap.", "jdbc", "mail.smtp.", "plugin.restapi."];
 
 /// Decrypts account passwords with the ciphers derived from Openfire's `passwordKey`, if it is set.
-pub(super) struct Passwords(Option<Ciphers>);
+pub(super) struct PasswordDecryptor(Option<Ciphers>);
 
-impl Passwords {
-    pub(super) fn new(data: &Snapshot) -> Self {
+impl PasswordDecryptor {
+    pub(super) fn new(snapshot: &Snapshot) -> Self {
         Self(
-            data.properties
+            snapshot
+                .properties
                 .get("passwordKey")
-                .map(|key| data.security.derive_ciphers(key)),
+                .map(|key| snapshot.security.derive_ciphers(key)),
         )
     }
 
@@ -87,32 +88,33 @@ impl Passwords {
 
 /// Returns whether the passwords in `ofUser` are current, rather than left over from before a switch to another
 /// authentication provider.
-pub(super) fn stored_passwords_are_current(data: &Snapshot) -> bool {
-    data.options.stored_passwords || data.properties.uses_default_provider("auth")
+pub(super) fn stored_passwords_are_current(snapshot: &Snapshot) -> bool {
+    snapshot.options.stored_passwords || snapshot.properties.uses_default_provider("auth")
 }
 
 /// Verifies that Openfire's keys decrypt its data, so that a mismatch is caught before anything is imported.
-pub(crate) fn check_keys(data: &Snapshot) -> Result<(), Text> {
-    if data.options.without_key {
+pub(crate) fn check_decryption_keys(snapshot: &Snapshot) -> Result<(), Text> {
+    if snapshot.options.without_key {
         return Ok(());
     }
-    let mut undecryptable_names = data.properties.undecryptable.iter();
+    let mut undecryptable_names = snapshot.properties.undecryptable.iter();
     if let Some(name) = undecryptable_names.find(|name| REQUIRED_PREFIXES.iter().any(|prefix| name.starts_with(prefix)))
     {
-        return Err(data.security.wrong_key_error(Text::untranslated(name)));
+        return Err(snapshot.security.wrong_key_error(Text::untranslated(name)));
     }
 
-    let passwords = Passwords::new(data);
+    let passwords = PasswordDecryptor::new(snapshot);
     let mut encrypted = 0;
     let mut decrypted = 0;
     let mut without_scram_keys = 0;
-    data.tables.for_each_row("ofuser", |user| {
+    snapshot.tables.for_each_row("ofuser", |user| {
         if let Some(value) = user.non_empty("encryptedpassword")
-            && stored_passwords_are_current(data)
+            && stored_passwords_are_current(snapshot)
         {
             encrypted += 1;
             decrypted += u64::from(passwords.decrypt(value).next().is_some());
-            without_scram_keys += u64::from(scram_keys(&user).is_none() && data.tables.row_count("ofuserscram") == 0);
+            without_scram_keys +=
+                u64::from(scram_keys(&user).is_none() && snapshot.tables.row_count("ofuserscram") == 0);
         }
         Ok(())
     })?;
@@ -120,8 +122,8 @@ pub(crate) fn check_keys(data: &Snapshot) -> Result<(), Text> {
     // A wrong key still appears to decrypt one value in several thousand by chance, so the key counts as wrong if it
     // decrypts at most one password in 1,000. This is tolerated only if there is no security.xml and the affected
     // accounts have SCRAM keys to fall back on.
-    match decrypted * 1000 <= encrypted && encrypted > 0 && (without_scram_keys > 0 || data.security.has_file()) {
-        true => Err(data.security.wrong_key_error(text!("the passwords"))),
+    match decrypted * 1000 <= encrypted && encrypted > 0 && (without_scram_keys > 0 || snapshot.security.has_file()) {
+        true => Err(snapshot.security.wrong_key_error(text!("the passwords"))),
         false => Ok(()),
     }
 }

@@ -19,7 +19,7 @@ use super::{
     Converter,
     accounts::MAX_NAME_BYTES,
     invalid_jid,
-    messages::{MessageSurvey, log_id, to_room_history},
+    messages::{MessageScan, base_message_id, to_room_history},
     property_value, serialize,
 };
 use crate::{
@@ -28,7 +28,7 @@ use crate::{
 };
 
 /// Maps boolean room configuration fields to Openfire's columns.
-const FLAGS: [(&str, &str); 7] = [
+const BOOLEAN_FIELDS: [(&str, &str); 7] = [
     ("muc#roomconfig_moderatedroom", "moderated"),
     ("muc#roomconfig_allowinvites", "caninvite"),
     ("muc#roomconfig_changesubject", "canchangesubject"),
@@ -52,10 +52,10 @@ pub(super) struct Room {
 }
 
 /// Returns the rooms that have a valid JID, keyed by `roomID`.
-pub(super) fn by_id(data: &Snapshot) -> Result<HashMap<String, Room>, Text> {
-    let services = data.tables.load_rows("ofmucservice")?;
+pub(super) fn by_id(snapshot: &Snapshot) -> Result<HashMap<String, Room>, Text> {
+    let services = snapshot.tables.load_rows("ofmucservice")?;
     let mut rooms = HashMap::new();
-    data.tables.for_each_row("ofmucroom", |row| {
+    snapshot.tables.for_each_row("ofmucroom", |row| {
         let service = services
             .iter()
             .find(|service| service.text("serviceid") == row.text("serviceid"));
@@ -63,7 +63,7 @@ pub(super) fn by_id(data: &Snapshot) -> Result<HashMap<String, Room>, Text> {
         let room = subdomain
             .zip(to_localpart(row.text("name")))
             .and_then(|(subdomain, local)| {
-                let jid = Jid::from_parts(Some(&local), &format!("{subdomain}.{}", data.jids.host()), None).ok()?;
+                let jid = Jid::from_parts(Some(&local), &format!("{subdomain}.{}", snapshot.jids.host()), None).ok()?;
                 Some(Room {
                     name: format!("{local}@{subdomain}"),
                     jid,
@@ -76,40 +76,41 @@ pub(super) fn by_id(data: &Snapshot) -> Result<HashMap<String, Room>, Text> {
 }
 
 impl Converter<'_> {
-    pub(super) fn convert_rooms(&mut self, survey: &MessageSurvey) -> Result<(), Text> {
-        let data = self.data;
-        let mut rooms = by_id(self.data)?;
-        data.progress
-            .begin(StaticText("chat rooms"), data.tables.row_count("ofmucroom"));
-        let index_by = |table, column| data.tables.index(table, |row| row.text(column).to_owned());
+    pub(super) fn convert_rooms(&mut self, message_scan: &MessageScan) -> Result<(), Text> {
+        let snapshot = self.snapshot;
+        let mut rooms = by_id(self.snapshot)?;
+        snapshot
+            .progress
+            .begin(StaticText("chat rooms"), snapshot.tables.row_count("ofmucroom"));
+        let index_by = |table, column| snapshot.tables.index(table, |row| row.text(column).to_owned());
         let mut affiliation_rows = index_by("ofmucaffiliation", "roomid")?;
         let mut members = index_by("ofmucmember", "roomid")?;
         let mut services = index_by("ofmucserviceprop", "serviceid")?;
-        let mut names = std::collections::HashSet::new();
+        let mut seen_names = std::collections::HashSet::new();
 
-        data.tables.for_each_row("ofmucroom", |row| {
+        snapshot.tables.for_each_row("ofmucroom", |row| {
             let id = row.text("roomid");
-            data.progress.advance(1);
-            let Some(room) = rooms.remove(id).filter(|room| names.insert(room.name.clone())) else {
+            snapshot.progress.advance(1);
+            let Some(room) = rooms.remove(id).filter(|room| seen_names.insert(room.name.clone())) else {
                 let reason = text!("the room name is invalid or a duplicate, or its service does not exist");
-                self.note_skipped(Category::Rooms, reason, row.location(row.text("name")));
+                self.report_skipped(Category::Rooms, reason, row.location(row.text("name")));
                 return Ok(());
             };
-            let mut parts = vec![self.convert_room_config(&row, &room, &services.take(row.text("serviceid"))?)];
-            parts.extend(self.convert_subject(&row, &room, survey.subjects.get(id)));
+            let mut parts = vec![self.convert_room_config(&row, &room, &services.claim(row.text("serviceid"))?)];
+            parts.extend(self.convert_subject(&row, &room, message_scan.last_subject_changes.get(id)));
             self.convert_affiliations(
                 &room,
-                affiliation_rows.take(id)?.into_iter().chain(members.take(id)?),
+                affiliation_rows.claim(id)?.into_iter().chain(members.claim(id)?),
                 &mut parts,
             );
-            self.add(Record::new(RecordKind::Room, room.name, parts))
+            self.add_record(Record::new(RecordKind::Room, room.name, parts))
         })?;
 
-        self.note_orphans(&affiliation_rows, Category::RoomAffiliations, "jid")?;
-        self.note_orphans(&members, Category::RoomAffiliations, "jid")?;
-        for row in data.tables.load_rows("ofmucroomretiree")? {
+        self.report_orphans(&affiliation_rows, Category::RoomAffiliations, "jid")?;
+        self.report_orphans(&members, Category::RoomAffiliations, "jid")?;
+        for row in snapshot.tables.load_rows("ofmucroomretiree")? {
             let reason = text!("the room was destroyed, and its JID is not reserved in Hearth");
-            self.note_skipped(Category::Rooms, reason, row.location(row.text("name")));
+            self.report_skipped(Category::Rooms, reason, row.location(row.text("name")));
         }
         self.add_tombstones(RecordKind::Room)
     }
@@ -123,7 +124,7 @@ impl Converter<'_> {
         // the closest equivalent is a hidden, members-only room.
         let is_locked = row.time("lockeddate").is_some();
         if is_locked {
-            self.note_altered(
+            self.report_altered(
                 Category::Rooms,
                 text!("the room was locked, so it is imported as hidden and members-only"),
                 location(),
@@ -132,7 +133,7 @@ impl Converter<'_> {
         if row.flag("fmucenabled")
             && (row.non_empty("fmucoutboundnode").is_some() || row.non_empty("fmucinboundnodes").is_some())
         {
-            self.note_altered(
+            self.report_altered(
                 Category::Rooms,
                 text!("the room is no longer linked to rooms on remote servers (XEP-0289)"),
                 location(),
@@ -148,7 +149,7 @@ impl Converter<'_> {
             .filter(|(bit, _)| broadcast_mask & bit != 0);
         let allow_pm = ["anyone", "participants", "moderators", "none"]
             .get(usize::try_from(row.int("allowpm").unwrap_or(0)).unwrap_or(0));
-        let history = match property_value(service, "history.type") {
+        let history_limit = match property_value(service, "history.type") {
             Some("none") => 0,
             Some("all") => MAX_HISTORY_MESSAGES,
             _ => property_value(service, "history.maxNumber")
@@ -184,11 +185,14 @@ impl Converter<'_> {
                 .to_owned(),
             ),
             ("muc#roomconfig_allowpm", allow_pm.copied().unwrap_or("none").to_owned()),
-            ("muc#maxhistoryfetch", history.min(MAX_HISTORY_MESSAGES).to_string()),
+            (
+                "muc#maxhistoryfetch",
+                history_limit.min(MAX_HISTORY_MESSAGES).to_string(),
+            ),
         ];
         let values = values
             .into_iter()
-            .chain(FLAGS.map(|(field, column)| (field, row.flag(column).to_string())));
+            .chain(BOOLEAN_FIELDS.map(|(field, column)| (field, row.flag(column).to_string())));
         let fields = values.map(|(name, value)| Field::new(name, FieldKind::TextSingle).value(value));
         let roles = Field::new("muc#roomconfig_presencebroadcast", FieldKind::ListMulti)
             .values_from(roles.map(|(_, role)| role));
@@ -210,7 +214,7 @@ impl Converter<'_> {
         let text = row.non_empty("subject")?;
         let location = || room.name.clone();
         // Since schema 38, the column may hold a complete message stanza.
-        let message = (self.data.schema >= 38 && text.starts_with("<message"))
+        let message = (self.snapshot.schema_version >= 38 && text.starts_with("<message"))
             .then(|| self.parse_stanza(text, Category::RoomSubjects, &location));
         let message = message
             .flatten()
@@ -236,7 +240,7 @@ impl Converter<'_> {
             .filter(|at| *at < Timestamp::now())
             .unwrap_or(Timestamp::UNIX_EPOCH);
         let id = StanzaId {
-            id: LogId::from_raw(log_id(at, -1) + 3).to_string(),
+            id: LogId::from_raw(base_message_id(at, -1) + 3).to_string(),
             by: room.jid.clone(),
         };
         let message = to_room_history(message, &room.jid, nick.as_deref().unwrap_or_default());
@@ -257,7 +261,10 @@ impl Converter<'_> {
                 Some(40) => "outcast",
                 _ => "member",
             };
-            let targets = match (decode_group_jid(row.text("jid")), self.data.jids.parse(row.text("jid"))) {
+            let targets = match (
+                decode_group_jid(row.text("jid")),
+                self.snapshot.jids.parse(row.text("jid")),
+            ) {
                 (Some(group), _) if affiliation == "outcast" => self.banned_members(&group, room),
                 (Some(group), _) => {
                     has_owner |= affiliation == "owner";
@@ -270,12 +277,12 @@ impl Converter<'_> {
                 (_, Some(jid)) if affiliation == "outcast" || !self.is_missing_user(&jid) => vec![jid],
                 (_, jid) => {
                     let reason = jid.map_or_else(invalid_jid, |_| text!("Openfire has no such account"));
-                    self.note_skipped(Category::RoomAffiliations, reason, location());
+                    self.report_skipped(Category::RoomAffiliations, reason, location());
                     continue;
                 }
             };
             for jid in targets {
-                has_owner |= affiliation == "owner" && self.data.jids.local_user(&jid).is_some();
+                has_owner |= affiliation == "owner" && self.snapshot.jids.local_user(&jid).is_some();
                 let nick = row
                     .non_empty("nickname")
                     .and_then(|nick| Some(room.jid.with_resource(nick).ok()?.resource()?.to_owned()));
@@ -289,7 +296,7 @@ impl Converter<'_> {
                 "no account on this host owns the room: assign an owner in the console. If its owners use another \
                  domain of this server, import with --alias"
             );
-            self.note_altered(Category::Rooms, reason, room.name.clone());
+            self.report_altered(Category::Rooms, reason, room.name.clone());
         }
         let by_jid = by_jid.into_iter();
         parts.extend(by_jid.map(|(jid, (affiliation, nick))| RecordPart::RoomAffiliation {
@@ -302,22 +309,22 @@ impl Converter<'_> {
     /// Expands a banned group to its members, because Hearth does not support group bans.
     fn banned_members(&mut self, group: &str, room: &Room) -> Vec<Jid> {
         let location = format!("{}: {group}", room.name);
-        match self.data.properties.uses_default_provider("group") {
-            true => self.note_altered(
+        match self.snapshot.properties.uses_default_provider("group") {
+            true => self.report_altered(
                 Category::RoomAffiliations,
                 text!("a group ban was converted to bans of the group's members"),
                 location,
             ),
-            false => self.note_skipped(
+            false => self.report_skipped(
                 Category::RoomAffiliations,
                 text!("a directory group cannot be banned: ban its members individually"),
                 location,
             ),
         }
 
-        let rows = self.data.tables.load_rows("ofgroupuser").unwrap_or_default();
-        let jids = &self.data.jids;
-        let names = rows
+        let rows = self.snapshot.tables.load_rows("ofgroupuser").unwrap_or_default();
+        let jids = &self.snapshot.jids;
+        let usernames = rows
             .iter()
             .filter(|row| row.text("groupname") == group)
             .map(|row| row.text("username"));
@@ -328,6 +335,6 @@ impl Converter<'_> {
                 format!("{name}@{}", jids.host())
             })
         };
-        names.filter_map(jid).collect()
+        usernames.filter_map(jid).collect()
     }
 }

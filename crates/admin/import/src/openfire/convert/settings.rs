@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use Conversion::{Choice, Networks, Same, Seconds};
+use Conversion::{Choice, Identity, MillisToSeconds, Networks};
 use i18n::{Text, text};
 
 use super::{
@@ -10,7 +10,7 @@ use super::{
     accounts::{AccountSummary, MAX_NAME_BYTES},
     auth_backends::Backends,
     list_entry,
-    messages::{MessageSurvey, enables_compliance},
+    messages::{MessageScan, should_enable_compliance},
     networks, property, property_value,
 };
 use crate::records::{Category, Record, RecordKind, RecordPart};
@@ -18,9 +18,9 @@ use crate::records::{Category, Record, RecordKind, RecordPart};
 /// Conversion from an Openfire property value to its Hearth equivalent.
 #[derive(Clone, Copy)]
 enum Conversion {
-    Same,
+    Identity,
     /// Converts milliseconds to seconds.
-    Seconds,
+    MillisToSeconds,
     /// An IP allowlist or blocklist.
     Networks,
     /// Maps values through a list of `(Openfire, Hearth)` pairs.
@@ -28,11 +28,11 @@ enum Conversion {
 }
 
 /// Maps Openfire properties to Hearth properties. Keep this in sync with the table in the manual.
-const COUNTERPARTS: &[(&str, &str, Conversion)] = &[
-    ("register.inband", "registration.enabled", Same),
-    ("register.password", "registration.password_change", Same),
-    ("xmpp.session.conflict-limit", "c2s.conflict_policy", Same),
-    ("xmpp.client.idle", "c2s.idle_timeout_secs", Seconds),
+const PROPERTY_MAPPINGS: &[(&str, &str, Conversion)] = &[
+    ("register.inband", "registration.enabled", Identity),
+    ("register.password", "registration.password_change", Identity),
+    ("xmpp.session.conflict-limit", "c2s.conflict_policy", Identity),
+    ("xmpp.client.idle", "c2s.idle_timeout_secs", MillisToSeconds),
     ("xmpp.client.login.allowed", "c2s.allowed", Networks),
     ("xmpp.client.login.blocked", "connections.blocked", Networks),
     (
@@ -46,35 +46,39 @@ const COUNTERPARTS: &[(&str, &str, Conversion)] = &[
             ("drop", "drop"),
         ]),
     ),
-    ("xmpp.offline.quota", "offline.quota_bytes", Same),
-    ("xmpp.server.socket.active", "s2s.enabled", Same),
-    ("xmpp.server.session.idle", "s2s.idle_secs", Seconds),
-    ("xmpp.proxy.externalip", "proxy65.address", Same),
-    ("xmpp.pubsub.service", "pubsub.service", Same),
+    ("xmpp.offline.quota", "offline.quota_bytes", Identity),
+    ("xmpp.server.socket.active", "s2s.enabled", Identity),
+    ("xmpp.server.session.idle", "s2s.idle_secs", MillisToSeconds),
+    ("xmpp.proxy.externalip", "proxy65.address", Identity),
+    ("xmpp.pubsub.service", "pubsub.service", Identity),
     ("adminConsole.access.ip-allowlist", "console.allowed", Networks),
-    ("adminConsole.maxInactiveInterval", "console.idle_timeout_secs", Same),
-    ("mail.smtp.host", "mail.server", Same),
-    ("mail.smtp.port", "mail.port", Same),
-    ("mail.smtp.username", "mail.user", Same),
-    ("mail.smtp.password", "mail.password", Same),
+    (
+        "adminConsole.maxInactiveInterval",
+        "console.idle_timeout_secs",
+        Identity,
+    ),
+    ("mail.smtp.host", "mail.server", Identity),
+    ("mail.smtp.port", "mail.port", Identity),
+    ("mail.smtp.username", "mail.user", Identity),
+    ("mail.smtp.password", "mail.password", Identity),
     (
         "mail.smtp.ssl",
         "mail.encryption",
         Choice(&[("true", "tls"), ("false", "starttls")]),
     ),
-    ("plugin.search.serviceEnabled", "search.enabled", Same),
-    ("plugin.restapi.secret", "openfire_api.secret", Same),
+    ("plugin.search.serviceEnabled", "search.enabled", Identity),
+    ("plugin.restapi.secret", "openfire_api.secret", Identity),
     (
         "plugin.restapi.httpAuth",
         "openfire_api.authentication",
         Choice(&[("secret", "secret"), ("basic", "basic")]),
     ),
     ("plugin.restapi.allowedIPs", "openfire_api.allowed", Networks),
-    ("plugin.restapi.enabled", "openfire_api.enabled", Same),
-    ("hazelcast.startup.delay.seconds", "cluster.start.delay_secs", Same),
-    ("hazelcast.startup.retry.count", "cluster.start.retry_count", Same),
-    ("hazelcast.startup.retry.seconds", "cluster.start.retry_secs", Same),
-    ("hazelcast.max.execution.seconds", "cluster.task.timeout_secs", Same),
+    ("plugin.restapi.enabled", "openfire_api.enabled", Identity),
+    ("hazelcast.startup.delay.seconds", "cluster.start.delay_secs", Identity),
+    ("hazelcast.startup.retry.count", "cluster.start.retry_count", Identity),
+    ("hazelcast.startup.retry.seconds", "cluster.start.retry_secs", Identity),
+    ("hazelcast.max.execution.seconds", "cluster.task.timeout_secs", Identity),
 ];
 
 /// Prefixes of properties that are not reported as skipped, because they are handled elsewhere or only concern
@@ -93,28 +97,28 @@ const DEFAULT_ROSTER_LIMIT: usize = 2000;
 
 impl Converter<'_> {
     /// Adds the settings that must be in place before any data is stored.
-    pub(super) fn convert_settings(&mut self, survey: &MessageSurvey) -> Result<(), Text> {
+    pub(super) fn convert_settings(&mut self, message_scan: &MessageScan) -> Result<(), Text> {
         let mut parts = self.convert_properties();
         self.convert_room_services(&mut parts)?;
         self.convert_federation(&mut parts)?;
 
-        let properties = &self.data.properties;
-        if survey.has_messages(Category::RoomMessages) {
+        let properties = &self.snapshot.properties;
+        if message_scan.has_messages(Category::RoomMessages) {
             parts.push(property("muc.archive_days", "0"));
         }
-        let has_compliance_archive = enables_compliance(self.data);
-        if survey.has_messages(Category::Messages) || has_compliance_archive {
-            let keep_days = properties
+        let has_compliance_archive = should_enable_compliance(self.snapshot);
+        if message_scan.has_messages(Category::Messages) || has_compliance_archive {
+            let retention_days = properties
                 .get("conversation.maxAge")
                 .and_then(|days| days.parse().ok())
                 .unwrap_or(0);
             parts.push(RecordPart::ArchiveSettings {
-                retention_days: keep_days,
+                retention_days,
                 enable_compliance: has_compliance_archive,
             });
         }
         if has_compliance_archive {
-            self.add_remark(text!(
+            self.add_server_warning(text!(
                 "The Monitoring plugin recorded all messages. The compliance archive continues to do so, and each \
                  user gets a message about it. To opt out, import with --no-compliance."
             ));
@@ -134,42 +138,44 @@ impl Converter<'_> {
             .collect();
         if !names.is_empty() {
             let names = Vec::from_iter(names).join(", ");
-            self.add_remark(text!(
+            self.add_server_warning(text!(
                 "Unless listed as skipped, these properties are imported from Openfire and apply to all hosts: \
                  {names}."
             ));
         }
-        self.add(Record::new(RecordKind::Settings, "settings", parts))?;
+        self.add_record(Record::new(RecordKind::Settings, "settings", parts))?;
         self.flush()
     }
 
     /// Adds the settings that control access, such as authentication backends and administrators.
     pub(super) fn convert_access_settings(&mut self, backends: Backends, summary: &AccountSummary) -> Result<(), Text> {
         let mut parts = Vec::from_iter(backends.into_parts());
-        let host = self.data.jids.host();
-        if summary.has_sha_1_only && !self.data.security.has_file() {
-            self.add_remark(text!(
+        let host = self.snapshot.jids.host();
+        if summary.has_sha_1_only && !self.snapshot.security.has_file() {
+            self.add_server_warning(text!(
                 "security.xml was not found. Specifying it with --security may recover more passwords."
             ));
         }
         if summary.has_sha_1_only {
             parts.push(list_entry("sasl.scram_sha_1_hosts", host));
-            self.add_remark(text!(
+            self.add_server_warning(text!(
                 "For some passwords, Openfire has only SCRAM-SHA-1 keys, so {host} offers that mechanism instead of \
                  SCRAM-SHA-256. See the property sasl.scram_sha_1_hosts."
             ));
         }
         // Raise the roster limit so that even the largest imported roster has room to grow.
-        if summary.largest_roster >= DEFAULT_ROSTER_LIMIT {
+        if summary.largest_roster_size >= DEFAULT_ROSTER_LIMIT {
             parts.push(property(
                 "roster.max_items",
-                (summary.largest_roster + DEFAULT_ROSTER_LIMIT).min(100_000).to_string(),
+                (summary.largest_roster_size + DEFAULT_ROSTER_LIMIT)
+                    .min(100_000)
+                    .to_string(),
             ));
         }
 
         for name in self.configured_administrators() {
             match self
-                .data
+                .snapshot
                 .jids
                 .parse_local_user(name)
                 .filter(|user| self.users.contains(user))
@@ -178,35 +184,35 @@ impl Converter<'_> {
                     password: summary.administrator_passwords.get(&localpart).cloned().map(Box::new),
                     localpart,
                 }),
-                None => self.note_skipped(
+                None => self.report_skipped(
                     Category::Administrators,
                     text!("not an account on this host"),
                     name.to_owned(),
                 ),
             }
         }
-        self.add(Record::new(RecordKind::Settings, "access", parts))?;
+        self.add_record(Record::new(RecordKind::Settings, "access", parts))?;
         self.flush()
     }
 
     /// Returns the localparts listed in `admin.authorizedJIDs`.
-    pub(super) fn administrators(&self) -> Vec<String> {
-        let configured = self.data.properties.list("admin.authorizedJIDs").into_iter();
+    pub(super) fn authorized_admin_localparts(&self) -> Vec<String> {
+        let configured = self.snapshot.properties.list("admin.authorizedJIDs").into_iter();
         configured
-            .filter_map(|jid| self.data.jids.parse_local_user(jid))
+            .filter_map(|jid| self.snapshot.jids.parse_local_user(jid))
             .collect()
     }
 
     fn convert_properties(&mut self) -> Vec<RecordPart> {
-        let properties = &self.data.properties;
+        let properties = &self.snapshot.properties;
         let mut parts = Vec::new();
-        for (openfire_name, hearth_name, conversion) in COUNTERPARTS {
+        for (openfire_name, hearth_name, conversion) in PROPERTY_MAPPINGS {
             if *hearth_name == "console.allowed" && properties.is_set(CONSOLE_BLOCKLIST) {
-                parts.push(unconvertible(CONSOLE_BLOCKLIST, hearth_name));
+                parts.push(unconvertible_restriction(CONSOLE_BLOCKLIST, hearth_name));
                 continue;
             }
             if matches!(conversion, Networks) && properties.undecryptable.contains(*openfire_name) {
-                parts.push(unconvertible(openfire_name, hearth_name));
+                parts.push(unconvertible_restriction(openfire_name, hearth_name));
                 continue;
             }
             let values = properties.list(openfire_name);
@@ -220,8 +226,10 @@ impl Converter<'_> {
             };
             match conversion.apply(&value) {
                 Some(value) => parts.push(property(hearth_name, value)),
-                None if matches!(conversion, Networks) => parts.push(unconvertible(openfire_name, hearth_name)),
-                None => self.note_skipped(
+                None if matches!(conversion, Networks) => {
+                    parts.push(unconvertible_restriction(openfire_name, hearth_name))
+                }
+                None => self.report_skipped(
                     Category::Properties,
                     text!("the value has no equivalent in Hearth"),
                     (*openfire_name).to_owned(),
@@ -229,7 +237,7 @@ impl Converter<'_> {
             }
         }
 
-        let host = self.data.jids.host();
+        let host = self.snapshot.jids.host();
         if properties.is_true("plugin.restapi.enabled") {
             parts.push(property("openfire_api.host", host));
             // Openfire defaults to HTTP Basic authentication.
@@ -240,7 +248,7 @@ impl Converter<'_> {
             if properties.is_set(ANONYMOUS_ALLOWLIST) {
                 let reason =
                     text!("anonymous logins cannot be limited to certain networks, so the import does not enable them");
-                self.note_skipped(Category::Properties, reason, "xmpp.auth.anonymous".to_owned());
+                self.report_skipped(Category::Properties, reason, "xmpp.auth.anonymous".to_owned());
             } else {
                 parts.push(list_entry("sasl.anonymous_hosts", host));
             }
@@ -252,16 +260,16 @@ impl Converter<'_> {
             UNREPORTED_PREFIXES
                 .split_whitespace()
                 .any(|prefix| name.starts_with(prefix))
-                || Counterpart::find(list).is_some()
+                || PropertyMapping::find(list).is_some()
         };
         for name in properties.names() {
             if !is_handled(name) {
-                self.note_skipped(Category::Properties, not_imported(), name.to_owned());
+                self.report_skipped(Category::Properties, not_imported_reason(), name.to_owned());
             } else if properties.undecryptable.contains(name)
                 && !name.starts_with("xmpp.muc.")
                 && !name.starts_with("database.")
             {
-                self.note_skipped(
+                self.report_skipped(
                     Category::Properties,
                     text!("the value cannot be decrypted"),
                     name.to_owned(),
@@ -272,11 +280,11 @@ impl Converter<'_> {
     }
 
     fn convert_room_services(&mut self, parts: &mut Vec<RecordPart>) -> Result<(), Text> {
-        let tables = &self.data.tables;
+        let tables = &self.snapshot.tables;
         let mut values = tables.index("ofmucserviceprop", |row| row.text("serviceid").to_owned())?;
         for row in tables.load_rows("ofmucservice")? {
             let subdomain = row.text("subdomain").to_lowercase();
-            let values = values.take(row.text("serviceid"))?;
+            let values = values.claim(row.text("serviceid"))?;
             // Despite the property's name, `true` means that room creation is restricted.
             let is_restricted = property_value(&values, "create.anyone") == Some("true");
             if is_restricted && subdomain == "conference" {
@@ -285,7 +293,7 @@ impl Converter<'_> {
             if is_restricted {
                 let creators = property_value(&values, "create.jid").unwrap_or_default().split(',');
                 let creators = creators
-                    .filter_map(|jid| self.data.jids.parse(jid))
+                    .filter_map(|jid| self.snapshot.jids.parse(jid))
                     .filter(protocol::Jid::is_bare);
                 parts.extend(creators.map(|jid| list_entry("muc.creators", jid.as_str())));
             }
@@ -295,8 +303,8 @@ impl Converter<'_> {
                 .iter()
                 .filter(|prop| !is_handled(prop.text("name")) && prop.non_empty("propvalue").is_some())
             {
-                let reason = not_imported();
-                self.note_skipped(
+                let reason = not_imported_reason();
+                self.report_skipped(
                     Category::Properties,
                     reason,
                     format!("{subdomain}: {}", value.text("name")),
@@ -317,8 +325,8 @@ impl Converter<'_> {
 
     /// Adds the federation allowlist and blocklist, and the component secrets.
     fn convert_federation(&mut self, parts: &mut Vec<RecordPart>) -> Result<(), Text> {
-        let tables = &self.data.tables;
-        let properties = &self.data.properties;
+        let tables = &self.snapshot.tables;
+        let properties = &self.snapshot.properties;
         let has_allowlist = properties.get("xmpp.server.permission") == Some("whitelist");
         let servers = tables.load_rows("ofremoteserverconf")?;
         for row in &servers {
@@ -331,7 +339,7 @@ impl Converter<'_> {
         // An empty allowlist allows no domain in Openfire, but every domain in Hearth. List the host itself to keep it
         // non-empty.
         if has_allowlist && servers.iter().all(|row| row.text("permission") == "blocked") {
-            parts.push(list_entry("s2s.allowed", self.data.jids.host()));
+            parts.push(list_entry("s2s.allowed", self.snapshot.jids.host()));
         }
 
         let default_secret = properties.get("xmpp.component.defaultSecret");
@@ -340,14 +348,14 @@ impl Converter<'_> {
             .iter()
             .filter(|row| row.text("permission") != "blocked")
         {
-            let domain = format!("{}.{}", row.text("subdomain"), self.data.jids.host());
+            let domain = format!("{}.{}", row.text("subdomain"), self.snapshot.jids.host());
             match row
                 .non_empty("secret")
                 .or(default_secret)
                 .filter(|secret| !secret.contains(','))
             {
                 Some(secret) => parts.push(list_entry("components.secrets", &format!("{domain}={secret}"))),
-                None => self.note_skipped(
+                None => self.report_skipped(
                     Category::Properties,
                     text!("the component needs a new secret: add it in the console"),
                     domain,
@@ -355,7 +363,7 @@ impl Converter<'_> {
             }
         }
         if default_secret.is_some() {
-            self.add_remark(text!(
+            self.add_server_warning(text!(
                 "Components that used Openfire's shared secret now each need their own. Add them in the console."
             ));
         }
@@ -366,7 +374,7 @@ impl Converter<'_> {
 impl<'a> Converter<'a> {
     /// Returns the administrators as configured, either as JIDs or as usernames.
     pub(super) fn configured_administrators(&self) -> Vec<&'a str> {
-        let properties = &self.data.properties;
+        let properties = &self.snapshot.properties;
         if !properties
             .providers("admin")
             .iter()
@@ -383,24 +391,24 @@ impl<'a> Converter<'a> {
     }
 }
 
-fn not_imported() -> Text {
+fn not_imported_reason() -> Text {
     text!("the property is not imported: see the property table in the manual")
 }
 
-/// Marks the Openfire access restriction `origin` as impossible to convert. The import then stops until the operator
-/// has set the Hearth property `name` manually.
-fn unconvertible(origin: &str, name: &str) -> RecordPart {
+/// Marks the Openfire access restriction `openfire_name` as impossible to convert. The import then stops until
+/// the operator has set the Hearth property `name` manually.
+fn unconvertible_restriction(openfire_name: &str, name: &str) -> RecordPart {
     RecordPart::UnconvertibleRestriction {
         property: name.to_owned(),
-        old_setting: origin.to_owned(),
+        old_setting: openfire_name.to_owned(),
     }
 }
 
 impl Conversion {
     fn apply(self, value: &str) -> Option<String> {
         match self {
-            Same => Some(value.to_owned()),
-            Seconds => value.parse::<u64>().ok().map(|millis| (millis / 1000).to_string()),
+            Identity => Some(value.to_owned()),
+            MillisToSeconds => value.parse::<u64>().ok().map(|millis| (millis / 1000).to_string()),
             Networks => networks::convert(value),
             Choice(choices) => choices
                 .iter()
@@ -412,17 +420,19 @@ impl Conversion {
 
 /// The Hearth equivalent of an Openfire property.
 #[derive(Clone, Copy)]
-pub struct Counterpart {
+pub struct PropertyMapping {
     /// Name of the Hearth property.
     pub name: &'static str,
     conversion: Conversion,
 }
 
-impl Counterpart {
+impl PropertyMapping {
     /// Looks up the equivalent of the Openfire property `name`.
     #[must_use]
     pub fn find(name: &str) -> Option<Self> {
-        let entry = COUNTERPARTS.iter().find(|(openfire_name, ..)| *openfire_name == name);
+        let entry = PROPERTY_MAPPINGS
+            .iter()
+            .find(|(openfire_name, ..)| *openfire_name == name);
         entry.map(|&(_, name, conversion)| Self { name, conversion })
     }
 
@@ -436,8 +446,8 @@ impl Counterpart {
     #[must_use]
     pub fn to_openfire(self, value: &str) -> String {
         match self.conversion {
-            Same | Networks => value.to_owned(),
-            Seconds => format!("{value}000"),
+            Identity | Networks => value.to_owned(),
+            MillisToSeconds => format!("{value}000"),
             Choice(choices) => choices
                 .iter()
                 .find(|(_, hearth)| *hearth == value)

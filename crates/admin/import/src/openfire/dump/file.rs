@@ -62,19 +62,19 @@ pub(super) fn open<'a>(path: &Path, progress: &'a Progress) -> Result<(impl BufR
     // Any read error will recur when the parser reaches this point.
     let _ = file.by_ref().take(SNIFF_BYTES).read_to_end(&mut start);
     let text = before_first_value(&String::from_utf8_lossy(&start)).to_owned();
-    let is_embedded = path.extension().is_some_and(|ext| ext == "script" || ext == "log");
+    let is_hsqldb = path.extension().is_some_and(|ext| ext == "script" || ext == "log");
     let contains_any = |markers: &[&str]| markers.iter().any(|marker| text.contains(marker));
     let dialect = match () {
-        () if is_embedded || contains_any(&["CREATE MEMORY TABLE"]) => Dialect::Hsqldb,
+        () if is_hsqldb || contains_any(&["CREATE MEMORY TABLE"]) => Dialect::Hsqldb,
         () if contains_any(&["PostgreSQL database", "standard_conforming_strings", "FROM stdin;"]) => Dialect::Postgres,
         () if contains_any(&["`", "/*!", "MySQL", "MariaDB", "ENGINE"]) => Dialect::Mysql,
         () => Dialect::Postgres,
     };
 
-    let declared = ["SET NAMES ", "client_encoding = "]
+    let declared_encoding = ["SET NAMES ", "client_encoding = "]
         .iter()
         .find_map(|candidate| Some(text.split_once(candidate)?.1));
-    let name = declared.and_then(|rest| rest.split([' ', ';', '\'']).find(|word| !word.is_empty()));
+    let name = declared_encoding.and_then(|rest| rest.split([' ', ';', '\'']).find(|word| !word.is_empty()));
     let name = name.map(|name| name.to_lowercase().replace("win", "windows-"));
     // Dumps that declare `latin1` (which maps to Windows-1252) often contain UTF-8. They are not transcoded here; the
     // `tables` module decodes each value separately instead.

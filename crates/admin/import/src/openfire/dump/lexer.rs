@@ -57,13 +57,13 @@ impl<R: BufRead> Lexer<R> {
                 b'\n' if self.dialect == Dialect::Hsqldb => Token::EndOfStatement,
                 b' ' | b'\t' | b'\r' | b'\n' => continue,
                 b';' => Token::EndOfStatement,
-                _ if byte == b'-' && self.skip(b'-')? || byte == b'#' && self.dialect == Dialect::Mysql => {
+                _ if byte == b'-' && self.eat_byte(b'-')? || byte == b'#' && self.dialect == Dialect::Mysql => {
                     let comment = self.rest_of_line()?.unwrap_or_default();
                     // Matches both "Dump completed" (mysqldump) and "database dump complete" (pg_dump).
                     self.has_seen_trailer |= String::from_utf8_lossy(&comment).contains("ump complete");
                     continue;
                 }
-                b'/' if self.skip(b'*')? => {
+                b'/' if self.eat_byte(b'*')? => {
                     self.read_until(b"*/")?;
                     continue;
                 }
@@ -109,8 +109,8 @@ impl<R: BufRead> Lexer<R> {
         };
         Ok(match &word[..] {
             [b'0', b'x', digits @ ..] => hex(digits),
-            b"E" | b"e" if self.skip(b'\'')? => self.read_quoted(b'\'', true)?,
-            b"X" | b"x" if self.skip(b'\'')? => hex(&self.read_until(b"'")?),
+            b"E" | b"e" if self.eat_byte(b'\'')? => self.read_quoted(b'\'', true)?,
+            b"X" | b"x" if self.eat_byte(b'\'')? => hex(&self.read_until(b"'")?),
             _ => Token::Word(String::from_utf8_lossy(&word).into_owned()),
         })
     }
@@ -130,7 +130,7 @@ impl<R: BufRead> Lexer<R> {
                 return Ok(Token::Invalid);
             }
             match self.required_byte()? {
-                byte if byte == quote && !self.skip(quote)? => break,
+                byte if byte == quote && !self.eat_byte(quote)? => break,
                 b'\\' if has_escapes => match self.required_byte()? {
                     // MySQL keeps the backslash before these.
                     byte @ (b'%' | b'_') if self.dialect == Dialect::Mysql => text.extend([b'\\', byte]),
@@ -172,7 +172,7 @@ impl<R: BufRead> Lexer<R> {
     }
 
     /// Consumes the next byte if it equals `byte`, and returns whether it did.
-    fn skip(&mut self, byte: u8) -> io::Result<bool> {
+    fn eat_byte(&mut self, byte: u8) -> io::Result<bool> {
         let is_next = self.peek()? == Some(byte);
         self.source.consume(usize::from(is_next));
         Ok(is_next)

@@ -40,19 +40,19 @@ impl Lobs {
     /// Opens the LOB file. Returns `None` if no PubSub item refers to it.
     pub(crate) fn open(path: &Path, tables: &Tables) -> Result<Option<Self>, Text> {
         let mut index: HashMap<i64, (u64, Vec<[u64; 3]>)> = HashMap::new();
-        let number = |row: &crate::openfire::tables::Row, column| row.int(column).unwrap_or(0).unsigned_abs();
+        let read_u64 = |row: &crate::openfire::tables::Row, column| row.int(column).unwrap_or(0).unsigned_abs();
         for row in tables.load_rows("lob_ids")? {
-            index.entry(row.int("lob_id").unwrap_or(0)).or_default().0 = number(&row, "lob_length").saturating_mul(2);
+            index.entry(row.int("lob_id").unwrap_or(0)).or_default().0 = read_u64(&row, "lob_length").saturating_mul(2);
         }
         for row in tables.load_rows("lobs")? {
-            let extent = ["block_offset", "block_addr", "block_count"].map(|column| number(&row, column));
+            let extent = ["block_offset", "block_addr", "block_count"].map(|column| read_u64(&row, column));
             let extents = &mut index.entry(row.int("lob_id").unwrap_or(0)).or_default().1;
             extents.insert(extents.partition_point(|other| *other < extent), extent);
         }
 
         let mut referenced_ids = Vec::new();
         tables.for_each_row("ofpubsubitem", |row| {
-            referenced_ids.extend(row.int("payload").filter(|number| index.contains_key(number)));
+            referenced_ids.extend(row.int("payload").filter(|id| index.contains_key(id)));
             Ok(())
         })?;
         if referenced_ids.is_empty() {
@@ -69,9 +69,7 @@ impl Lobs {
             index,
         };
         // Read every referenced LOB now, to detect corruption before anything is imported.
-        referenced_ids
-            .into_iter()
-            .try_for_each(|number| lobs.get(number).map(drop))?;
+        referenced_ids.into_iter().try_for_each(|id| lobs.get(id).map(drop))?;
         Ok(Some(lobs))
     }
 

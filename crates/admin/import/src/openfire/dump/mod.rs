@@ -12,7 +12,7 @@ use std::{io, path::Path};
 
 use i18n::{Text, text};
 
-use crate::openfire::{Progress, tables::Collector};
+use crate::openfire::{Progress, tables::TableCollector};
 use lexer::Dialect;
 use parser::{ParseError, Parser};
 
@@ -20,7 +20,7 @@ pub(crate) use file::read_error;
 pub(crate) use lobs::Lobs;
 
 /// Reads the rows from a plain or gzipped file into `tables`. Returns whether the file is in HSQLDB format.
-pub(crate) fn read(path: &Path, tables: &mut Collector, progress: &Progress) -> Result<bool, Text> {
+pub(crate) fn read(path: &Path, tables: &mut TableCollector, progress: &Progress) -> Result<bool, Text> {
     let (source, dialect, expects_trailer) = file::open(path, progress)?;
     let mut parser = Parser::new(source, dialect, tables);
     let result = parser.parse_statements();
@@ -51,7 +51,7 @@ mod tests {
     fn check(name: &str, file: &[u8], expected: Result<&[(&str, Option<&str>)], &str>) {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join(name);
-        let mut tables = Collector::default();
+        let mut tables = TableCollector::default();
         std::fs::write(&path, file).unwrap();
         let rows =
             read(&path, &mut tables, &Progress::default()).and_then(|_| tables.finish()?.load_rows("ofproperty"));

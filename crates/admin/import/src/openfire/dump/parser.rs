@@ -8,7 +8,7 @@ use super::{
     lexer::{Dialect, Lexer, Token, unescape},
     lobs,
 };
-use crate::openfire::tables::{Collector, is_wanted};
+use crate::openfire::tables::{TableCollector, is_required_table};
 
 /// Leading keywords of statements that can be ignored. An unrecognized keyword means that the file is corrupt.
 const IGNORED_KEYWORDS: &str = "set select drop grant revoke comment lock unlock commit begin start end rollback update connect \
@@ -36,11 +36,11 @@ pub(super) struct Parser<'a, R> {
     database: String,
     /// Current schema, for unqualified table names.
     schema: String,
-    tables: &'a mut Collector,
+    tables: &'a mut TableCollector,
 }
 
 impl<'a, R: BufRead> Parser<'a, R> {
-    pub(super) fn new(source: R, dialect: Dialect, tables: &'a mut Collector) -> Self {
+    pub(super) fn new(source: R, dialect: Dialect, tables: &'a mut TableCollector) -> Self {
         Self {
             lexer: Lexer::new(source, dialect),
             token: Token::EndOfStatement,
@@ -282,7 +282,7 @@ impl<'a, R: BufRead> Parser<'a, R> {
         let scope = [database, schema]
             .into_iter()
             .filter(|part| !part.is_empty() && part != "public");
-        Ok(is_wanted(&name).then(|| match self.dialect {
+        Ok(is_required_table(&name).then(|| match self.dialect {
             Dialect::Hsqldb => (String::new(), name.to_lowercase()),
             Dialect::Postgres => (scope.collect::<Vec<_>>().join("."), name.to_lowercase()),
             Dialect::Mysql => (scope.collect(), name),

@@ -4,7 +4,7 @@
 //! host, a user or an archive), or one complete child element of a container. A malformed account is reported and
 //! skipped, and reading resumes at the next one.
 //!
-//! XInclude `open_include` elements are resolved wherever XEP-0227 §5 allows them: directly inside the root, a host or a
+//! XInclude `include` elements are resolved wherever XEP-0227 §5 allows them: directly inside the root, a host or a
 //! user.
 //!
 //! Error strings in this module have no subject, as in "has no end tag", because they are displayed after a file name

@@ -175,7 +175,7 @@ fn cache(name: &str) -> CacheInfo {
         hits: 3,
         misses: 4,
         evictions: 5,
-        kept: (name == "sessions").then(|| text!("it is kept")),
+        protected_reason: (name == "sessions").then(|| text!("it is kept")),
         ..CacheInfo::default()
     }
 }

@@ -10,7 +10,10 @@ use testkit::{
 async fn refresh(cluster: &ClusterHarness, nodes: impl IntoIterator<Item = u64>) {
     for node in nodes {
         let router = &cluster.harness(node).router;
-        router.refresh_sharing().await.expect("database call should succeed");
+        router
+            .refresh_shared_groups()
+            .await
+            .expect("database call should succeed");
         cluster.settle().await;
     }
 }

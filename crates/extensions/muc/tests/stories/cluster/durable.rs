@@ -112,7 +112,7 @@ async fn restart(cluster: &ClusterHarness) {
 /// Marks a client's session as stored in the database, as enabling push does.
 async fn make_durable(cluster: &ClusterHarness, rooms: &Rooms, node: u64, client: &Client) {
     let cx = cluster.harness(node).router.context();
-    RoomsFeature::new(rooms).session_recorded(&cx, &client.session).await;
+    RoomsFeature::new(rooms).session_persisted(&cx, &client.session).await;
     cluster.settle().await;
     wait_for_rows(cluster, |rows| rows.contains(&client.session.jid.as_str())).await;
 }

@@ -83,11 +83,11 @@ async fn group_bookmark_is_pushed_once_to_clients_on_two_nodes() {
     let room = storage.rooms().find(host, "coven").await.expect("query succeeds");
     let group = storage.groups().get(host, "staff").await.expect("query succeeds");
     let room = room.expect("the room").id;
-    let group = group.expect("the group").number;
+    let group = group.expect("the group").id;
     let set = storage.rooms().set_group(room, group, Some("member")).await;
     set.expect("query succeeds");
     for harness in cluster.harnesses() {
-        harness.router.refresh_sharing().await.expect("query succeeds");
+        harness.router.refresh_shared_groups().await.expect("query succeeds");
     }
     cluster.settle().await;
     for client in &mut clients {

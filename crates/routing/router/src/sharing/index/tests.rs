@@ -4,12 +4,12 @@ use super::*;
 
 fn group(number: i64, shown_to: ShownTo, viewers: &[i64], members: &[&str]) -> SharedGroup {
     SharedGroup {
-        number: GroupNumber::new(number),
+        id: AccountGroupId::new(number),
         version: number,
         domain: "verona".to_owned(),
         display_name: format!("G{number}"),
         shown_to,
-        viewers: viewers.iter().copied().map(GroupNumber::new).collect(),
+        viewers: viewers.iter().copied().map(AccountGroupId::new).collect(),
         members: members.iter().map(|member| (*member).to_owned()).collect(),
     }
 }
@@ -57,16 +57,22 @@ fn check(groups: Vec<SharedGroup>, expected: &[&str]) {
 
 #[test]
 fn group_visibility_follows_shown_to() {
-    use ShownTo::{Groups, Host, Members, Nobody};
+    use ShownTo::{Host, Members, MembersAndViewers, Nobody};
     check(vec![group(1, Nobody, &[], &["a", "b"])], &[]);
     check(vec![group(1, Members, &[], &["a", "b"])], &["a>b", "b>a"]);
     check(vec![group(1, Host, &[], &["a"])], &["b>a", "c>a", "d>a"]);
-    let one_sided = vec![group(1, Groups, &[2], &["a", "b"]), group(2, Nobody, &[], &["c"])];
+    let one_sided = vec![
+        group(1, MembersAndViewers, &[2], &["a", "b"]),
+        group(2, Nobody, &[], &["c"]),
+    ];
     check(one_sided, &["a>b", "b>a", "c>a", "c>b"]);
-    let both = vec![group(1, Groups, &[2], &["a"]), group(2, Groups, &[1], &["c"])];
+    let both = vec![
+        group(1, MembersAndViewers, &[2], &["a"]),
+        group(2, MembersAndViewers, &[1], &["c"]),
+    ];
     check(both, &["a>c", "c>a"]);
     // A nonexistent viewer group has no effect.
-    check(vec![group(1, Groups, &[9], &["a"])], &[]);
+    check(vec![group(1, MembersAndViewers, &[9], &["a"])], &[]);
 }
 
 #[test]
@@ -92,7 +98,7 @@ fn shared_contact_lists_all_visible_groups() {
 fn fingerprint_changes_only_with_relevant_groups() {
     let groups = || {
         vec![
-            group(1, ShownTo::Groups, &[2], &["a"]),
+            group(1, ShownTo::MembersAndViewers, &[2], &["a"]),
             group(2, ShownTo::Nobody, &[], &["c"]),
             group(3, ShownTo::Members, &[], &["d"]),
         ]
@@ -147,16 +153,16 @@ fn every_changed_subscription_is_reported_as_affected() {
                     ShownTo::Nobody,
                     ShownTo::Members,
                     ShownTo::Host,
-                    ShownTo::Groups,
-                    ShownTo::OtherGroups,
+                    ShownTo::MembersAndViewers,
+                    ShownTo::ViewersOnly,
                 ];
                 let shown = shown[usize::try_from(next_random(&mut seed, 5)).unwrap()];
                 let mut created = group(version, shown, &[], &[]);
-                created.viewers.extend(groups.first().map(|group| group.number));
+                created.viewers.extend(groups.first().map(|group| group.id));
                 groups.push(created);
             }
             (Some(_), 0) => {
-                let gone = groups.remove(position).number;
+                let gone = groups.remove(position).id;
                 for group in groups.iter_mut().filter(|group| group.viewers.contains(&gone)) {
                     group.viewers.retain(|viewer| *viewer != gone);
                     group.version = version;
