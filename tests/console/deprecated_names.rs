@@ -69,3 +69,32 @@ fn deprecated_paths_and_backend_settings_behave_like_their_replacements() -> Res
     }
     Ok(())
 }
+
+#[test]
+fn deprecated_paths_return_original_backend_setting_names() -> Result<()> {
+    let fixture = Fixture::start()?;
+    let client = fixture.api_client("owner", &["owner"]);
+    let url = "url=http://127.0.0.1:1/";
+    fixture.hearth(&[
+        "auth-backend",
+        "set",
+        "localhost",
+        "http",
+        url,
+        "strip_domains=corp.example",
+    ])?;
+
+    for (path, present, absent) in [
+        ("/sources", "cut_domains", "strip_domains"),
+        ("/auth-backends", "strip_domains", "cut_domains"),
+    ] {
+        for suffix in ["", "/localhost/http"] {
+            let json = client.get(&format!("{path}{suffix}")).is(200).json().to_string();
+            assert!(
+                json.contains(present) && !json.contains(absent),
+                "{path}{suffix}: {json}"
+            );
+        }
+    }
+    Ok(())
+}

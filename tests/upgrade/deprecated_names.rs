@@ -66,6 +66,19 @@ async fn check_deployment(database: &TestDatabase) -> Result<()> {
         ensure!(stderr.contains(&format!("use `{name}` instead")), "{name}: {stderr}");
     }
 
+    for (command, present, absent) in [
+        ("source", "cut_domains", "strip_domains"),
+        ("auth-backend", "strip_domains", "cut_domains"),
+    ] {
+        let list = server.home().hearth(&[command, "list", "--json"], "")?;
+        let details = server
+            .home()
+            .hearth(&[command, "show", "capulet.example", "http", "--json"], "")?;
+        for json in [list, details] {
+            ensure!(json.contains(present) && !json.contains(absent), "{command}: {json}");
+        }
+    }
+
     let (stopped, _) = server.stop()?;
     let log = fs::read_to_string(stopped.log_file())?;
     for name in [

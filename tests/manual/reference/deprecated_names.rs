@@ -20,7 +20,8 @@ Environment variables and configuration flags are renamed along with their key o
 the same file, environment or request is an error.
 
 Databases and backups need no changes. Output uses the new names, so update any script that searches it for an old property, key or
-backend setting. Other JSON field names, metric names and audit log actions are unchanged.
+backend setting. The exception is JSON from `hearth source` and `/api/v1/sources`, which keeps the old backend setting names.
+Other JSON field names, metric names and audit log actions are unchanged.
 ";
 
 #[test]

@@ -1,9 +1,14 @@
 //! Resolves deprecated names in requests and reports them in response headers.
 
-use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::{
+    body::{Body, to_bytes},
+    http::{HeaderMap, HeaderValue, StatusCode},
+    response::Response,
+};
 use ops::{
-    Route,
+    Operation as _, Route,
     aliases::{Alias, NameKind},
+    auth_backends::{ListBackends, ShowBackend},
 };
 use serde_json::{Map, Value};
 
@@ -56,6 +61,43 @@ fn rename_keys(kind: NameKind, map: &mut Map<String, Value>) -> Result<Vec<&'sta
         used.push(alias);
     }
     Ok(used)
+}
+
+/// Rewrites the successful response to a deprecated path, whose clients expect the original backend setting names.
+pub(crate) async fn with_original_names(route: Route, response: Response) -> Result<Response, Problem> {
+    let (parts, body) = response.into_parts();
+    let bytes = to_bytes(body, usize::MAX).await;
+    let bytes = bytes.map_err(|_| Problem::server_error(StatusCode::INTERNAL_SERVER_ERROR))?;
+
+    let current: Value = serde_json::from_slice(&bytes).unwrap_or_default();
+    let mut original = current.clone();
+    restore_setting_names(route, &mut original);
+    let body = if original == current {
+        Body::from(bytes)
+    } else {
+        Body::from(original.to_string())
+    };
+    Ok(Response::from_parts(parts, body))
+}
+
+/// Renames the backend settings in the result of `route` to their original names. Other results are left unchanged.
+pub fn restore_setting_names(route: Route, result: &mut Value) {
+    if route.path == ShowBackend::ROUTE.path {
+        restore_backend_settings(result);
+    } else if route.path == ListBackends::ROUTE.path
+        && let Some(Value::Array(backends)) = result.get_mut("sources")
+    {
+        backends.iter_mut().for_each(restore_backend_settings);
+    }
+}
+
+fn restore_backend_settings(backend: &mut Value) {
+    if let Some(Value::Object(settings)) = backend.get_mut("settings") {
+        *settings = std::mem::take(settings)
+            .into_iter()
+            .map(|(name, value)| (NameKind::BackendSetting.original(&name).to_owned(), value))
+            .collect();
+    }
 }
 
 pub(crate) fn add_deprecation_headers(headers: &mut HeaderMap, used: &[&Alias]) {

@@ -36,7 +36,7 @@ use axum::Router;
 use ops::Services;
 use tokio_util::task::TaskTracker;
 
-pub use aliases::DEPRECATION_NOTICE;
+pub use aliases::{DEPRECATION_NOTICE, restore_setting_names};
 pub use endpoint::{Endpoint, declare};
 pub use local::LocalApi;
 pub use openapi::openapi_document;

@@ -17,7 +17,7 @@ use ops::{
 
 use crate::{
     Api, aliases,
-    endpoint::{Endpoint, Endpoints},
+    endpoint::{Content, Endpoint, Endpoints},
     openapi::openapi_document,
     problem::Problem,
 };
@@ -72,7 +72,13 @@ pub(crate) fn public() -> Router {
 /// Handles a request and reports the deprecated names that it used, even if it fails.
 async fn respond(api: &Api, endpoint: &Endpoint, path_alias: Option<&'static Alias>, request: Request) -> Response {
     let mut used_aliases = Vec::from_iter(path_alias);
-    let mut response = handle(api, endpoint, request, &mut used_aliases).await.into_response();
+    let result = match handle(api, endpoint, request, &mut used_aliases).await {
+        Ok(response) if path_alias.is_some() && matches!(endpoint.content, Content::Json(_)) => {
+            aliases::with_original_names(endpoint.route, response).await
+        }
+        result => result,
+    };
+    let mut response = result.into_response();
     aliases::add_deprecation_headers(response.headers_mut(), &used_aliases);
     response
 }

@@ -26,6 +26,8 @@ pub struct Client {
     connection: Connection,
     /// Selects text or JSON output.
     pub output: Output,
+    /// Whether results use the original backend setting names, as scripts that call a deprecated command expect.
+    pub uses_original_names: bool,
     /// Deprecation notices already printed. A command may repeat a request, for example to paginate.
     printed_notices: HashSet<String>,
 }
@@ -74,6 +76,7 @@ impl Client {
         Self {
             connection,
             output,
+            uses_original_names: false,
             printed_notices: HashSet::new(),
         }
     }
@@ -217,7 +220,14 @@ impl Client {
                 false => deserialize(read_body(response).await?).map(Err),
             }
         };
-        tokio::time::timeout(timeout, response).await.map_err(timed_out)?
+        let mut result: Result<Result<Value, Problem>, Failure> =
+            tokio::time::timeout(timeout, response).await.map_err(timed_out)?;
+        if self.uses_original_names
+            && let Ok(Ok(value)) = &mut result
+        {
+            api::restore_setting_names(route, value);
+        }
+        result
     }
 
     fn print_deprecation_notices(&mut self, headers: &HeaderMap) {

@@ -28,7 +28,21 @@ pub(super) fn register(command: Command, path: &str) -> Command {
 }
 
 /// Prints a notice for each deprecated name in the arguments of this process.
-pub(super) fn print_notices(mut matches: &ArgMatches) {
+pub(super) fn print_notices(matches: &ArgMatches) {
+    for message in invocation_notices(matches) {
+        eprintln!("hearth: {message}");
+    }
+}
+
+/// Returns whether this process was invoked with a deprecated command name.
+pub(super) fn is_deprecated_command(matches: &ArgMatches) -> bool {
+    let messages = invocation_notices(matches);
+    NameKind::Command
+        .aliases()
+        .any(|alias| messages.contains(&alias.to_string()))
+}
+
+fn invocation_notices(mut matches: &ArgMatches) -> Vec<String> {
     let mut words = Vec::new();
     while let Some((word, inner)) = matches.subcommand() {
         words.push(word);
@@ -37,9 +51,7 @@ pub(super) fn print_notices(mut matches: &ArgMatches) {
 
     let arguments: Vec<_> = std::env::args_os().skip(1).collect();
     let arguments: Vec<_> = arguments.iter().filter_map(|argument| argument.to_str()).collect();
-    for message in notices(&words.join(" "), &arguments) {
-        eprintln!("hearth: {message}");
-    }
+    notices(&words.join(" "), &arguments)
 }
 
 /// Returns a notice for each deprecated name in an invocation of the command at `path`.

@@ -194,6 +194,9 @@ async fn run_with_config(command: Command, configuration: &Configuration, output
 
     let (connection, backend) = Backend::connect(configuration, may_create).await.map_err(to_failure)?;
     let mut client = cli::Client::new(connection, output);
+    if let Command::Other(arguments) = &command {
+        client.uses_original_names = output.is_json && aliases::is_deprecated_command(arguments);
+    }
     let result = match command {
         Command::Calls(command) => calls::run(command, &mut client).await,
         Command::Other(arguments) => match cli::expand_short_names(parser(), arguments, &mut client).await {
