@@ -34,6 +34,12 @@ fn deprecated_properties_resolve_with_notice() -> Result<()> {
     assert_eq!(current.json()["value"], 5);
     assert_eq!(current.header(DEPRECATION_NOTICE), "");
 
+    let found = client.get("/properties?text=keep_days");
+    assert!(found.body.contains("trace.retention_days"), "{}", found.body);
+    browser
+        .get("/settings?text=keep_days")
+        .says(200, "trace.retention_days");
+
     // An old name must not bypass the confirmation for deleting messages.
     let unconfirmed = client.put("/properties/archive.keep_days?confirmed=false", &json!({ "value": 1 }));
     assert!(unconfirmed.body.contains("deletes-messages"), "{}", unconfirmed.body);

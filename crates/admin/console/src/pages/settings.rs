@@ -110,7 +110,10 @@ fn rank(row: &PropertyRow, query: &str) -> Option<usize> {
     let help = translate_message(&row.info.description);
     let label = row.label.to_lowercase();
     let topic = row.topic.title.translate();
-    let haystack = [label.as_str(), &help, topic, &row.info.name].join("\n").to_lowercase();
+    let original_name = NameKind::Property.original(&row.info.name);
+    let haystack = [label.as_str(), &help, topic, &row.info.name, original_name]
+        .join("\n")
+        .to_lowercase();
     let matches = [
         label.contains(query),
         contains_all_terms(&label, query),

@@ -142,11 +142,9 @@ impl Operation for ListProperties {
 
     async fn run(self, cx: Call<'_>) -> Result<PropertyList, OpsError> {
         let mut values = cx.properties.effective_values().await?;
-        let definitions = cx
-            .properties
-            .catalogue
-            .iter()
-            .filter(|definition| definition.name.contains(&self.text));
+        let definitions = cx.properties.catalogue.iter().filter(|definition| {
+            definition.name.contains(&self.text) || NameKind::Property.original(definition.name).contains(&self.text)
+        });
         let properties =
             definitions.filter_map(|definition| Some(Property::new(definition, values.remove(definition.name)?)));
         Ok(PropertyList {
