@@ -53,9 +53,11 @@ pub(super) fn expand(targets: &Targets) -> Targets {
 /// Returns whether a target's current or former name contains `search`.
 pub(super) fn target_contains(target: &str, search: &str) -> bool {
     target.contains(search)
-        || ALIASES
-            .iter()
-            .any(|&(former, current)| target.starts_with(current) && former.contains(search))
+        || ALIASES.iter().any(|&(former, current)| {
+            target
+                .strip_prefix(current)
+                .is_some_and(|rest| format!("{former}{rest}").contains(search))
+        })
 }
 
 #[cfg(test)]
@@ -95,6 +97,8 @@ mod tests {
     #[test]
     fn search_finds_lines_by_former_target() {
         assert!(target_contains("http_server::serve", "web"));
+        assert!(target_contains("ops::auth_backends::change", "ops::sources::change"));
+        assert!(!target_contains("ops::auth_backends::relink", "ops::sources::change"));
         assert!(!target_contains("router", "web"));
     }
 }
