@@ -3,7 +3,10 @@
 use std::fmt::Write as _;
 
 use anyhow::Result;
-use base::aliases::{ALIASES, NameKind};
+use base::{
+    aliases::{ALIASES, NameKind},
+    logging::TARGET_ALIASES,
+};
 
 use super::check_page;
 
@@ -40,6 +43,12 @@ fn snapshot() -> Result<()> {
         for alias in section {
             writeln!(page, "| `{}` | `{}` |", alias.old, alias.new)?;
         }
+    }
+
+    page.push_str("\n## Log targets\n\nThese prefixes apply to `log.level` and `hearth log --module`. ");
+    page.push_str("Only `log.level` produces a notice.\n\n| Old prefix | New prefix |\n|---|---|\n");
+    for (former, current) in TARGET_ALIASES {
+        writeln!(page, "| `{former}` | `{current}` |")?;
     }
     check_page("deprecated-names.md", &page);
     Ok(())

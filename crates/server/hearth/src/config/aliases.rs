@@ -86,6 +86,17 @@ mod tests {
         }
     }
 
+    #[test]
+    fn only_former_log_targets_get_notice() {
+        let level = Value::Text("info,webpki=warn,features=debug,ops::backup::kept=debug".to_owned());
+        let configuration = load(&[], &["log.level"], &level).expect("the level is valid");
+        let expected = notice("ops::backup::kept", "backup::operations::stored");
+        assert_eq!(
+            configuration.deprecations,
+            [format!("HEARTH_LOG__LEVEL: log target {expected}")]
+        );
+    }
+
     /// Returns every renamed key and property with its prefix in the file and a valid value.
     fn cases() -> Vec<(&'static str, &'static Alias, Value)> {
         let definitions = catalog();

@@ -262,6 +262,10 @@ impl<'a> Loader<'a> {
                 kind,
             });
         }
+        for notice in base::logging::deprecation_notices(&self.configuration.config.log.level) {
+            let message = format!("{}: log target {notice}", self.configuration.origin("log.level"));
+            self.configuration.deprecations.push(message);
+        }
         self.configuration.resolve_paths();
         self.configuration.config.apply_derived_defaults();
         self.problems.extend(self.configuration.unsupported_pins());

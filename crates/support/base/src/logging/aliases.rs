@@ -5,8 +5,10 @@
 
 use tracing_subscriber::filter::Targets;
 
+use crate::aliases::notice;
+
 /// Maps 0.1.0 target prefixes to their current equivalents. Log calls with an explicit target need no entry.
-const ALIASES: &[(&str, &str)] = &[
+pub const TARGET_ALIASES: &[(&str, &str)] = &[
     ("backup::keeper", "backup::manager"),
     ("backup::place", "backup::destination"),
     ("checks", "diagnostics"),
@@ -37,7 +39,7 @@ pub(super) fn expand(targets: &Targets) -> Targets {
     directives.sort_by_key(|(target, _)| target.len());
 
     let mut expanded = targets.clone();
-    for &(former, current) in ALIASES {
+    for &(former, current) in TARGET_ALIASES {
         let has_own_level = directives.iter().any(|&(target, _)| current.starts_with(target));
         for &(target, level) in &directives {
             if let Some(rest) = target.strip_prefix(former) {
@@ -53,11 +55,31 @@ pub(super) fn expand(targets: &Targets) -> Targets {
 /// Returns whether a target's current or former name contains `search`.
 pub(super) fn target_contains(target: &str, search: &str) -> bool {
     target.contains(search)
-        || ALIASES.iter().any(|&(former, current)| {
+        || TARGET_ALIASES.iter().any(|&(former, current)| {
             target
                 .strip_prefix(current)
                 .is_some_and(|rest| format!("{former}{rest}").contains(search))
         })
+}
+
+/// Returns a deprecation notice for each former target in a `log.level` value.
+#[must_use]
+pub fn deprecation_notices(level: &str) -> Vec<String> {
+    let targets = level.split(',').filter_map(|directive| directive.split('=').next());
+    targets
+        .filter_map(|target| current_target(target).map(|current| notice(target, &current)))
+        .collect()
+}
+
+/// Resolves a former target with the most specific alias that matches whole path segments.
+fn current_target(target: &str) -> Option<String> {
+    let candidates = TARGET_ALIASES.iter().filter_map(|&(former, current)| {
+        let rest = target.strip_prefix(former)?;
+        let is_boundary = rest.is_empty() || rest.starts_with("::") || former.ends_with("::");
+        is_boundary.then_some((current, rest))
+    });
+    let (current, rest) = candidates.min_by_key(|(_, rest)| rest.len())?;
+    Some(format!("{current}{rest}"))
 }
 
 #[cfg(test)]

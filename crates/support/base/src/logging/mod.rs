@@ -26,6 +26,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+pub use aliases::{TARGET_ALIASES, deprecation_notices};
 use i18n::{Text, quoted, text};
 use levels::Levels;
 use parking_lot::Mutex;
