@@ -570,5 +570,12 @@ fn csr_covers_service_domains_by_default() -> Result<()> {
 
     assert!(covers_service(&["certificate", "csr", OTHER])?);
     assert!(!covers_service(&["certificate", "csr", OTHER, "--no-services"])?);
+
+    let (home, _) = fixture.server.stop()?;
+    let script = home.data().join("csr.sh");
+    fs::write(&script, format!("\"$HEARTH\" certificate csr {OTHER}"))?;
+    let output = home.run_script(&script)?;
+    assert!(output.stdout.starts_with(b"-----BEGIN CERTIFICATE REQUEST-----"));
+    assert!(String::from_utf8(output.stderr)?.contains("service domains were not added"));
     Ok(())
 }

@@ -272,6 +272,11 @@ async fn run_operation<O: JsonOperation + Command>(arguments: &ArgMatches, clien
         return Err(Failure::Usage(message.to_owned()));
     }
     let result = client.call_all_pages(&request).await?;
+    if let Some(warning) = request.offline_warning()
+        && client.require_running().is_err()
+    {
+        eprintln!("hearth: {warning}");
+    }
     client.output.print(&result, request.print(&result))
 }
 

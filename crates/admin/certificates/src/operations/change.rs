@@ -321,6 +321,12 @@ impl Operation for RequestCertificate {
 impl Command for RequestCertificate {
     const COMMAND: &str = "certificate.csr";
 
+    fn offline_warning(&self) -> Option<&str> {
+        const WARNING: &str = "the server is not running, so the host's service domains were not added: \
+                               start it and create the request again, or list them with --name";
+        (!self.no_services).then_some(WARNING)
+    }
+
     fn print(&self, created: &SigningRequest) -> Printout {
         created.request.trim_end().into()
     }

@@ -23,6 +23,11 @@ pub trait Command: Operation + Args {
         None
     }
 
+    /// Returns a warning to print on standard error if the command succeeds while the server is stopped.
+    fn offline_warning(&self) -> Option<&str> {
+        None
+    }
+
     /// Formats the result as human-readable output.
     fn print(&self, output: &Self::Output) -> Printout;
 }
