@@ -79,6 +79,12 @@ async fn check_deployment(database: &TestDatabase) -> Result<()> {
         }
     }
 
+    // The script encrypted this property, which has audit entries under both of its names.
+    let audit = server
+        .home()
+        .hearth(&["audit", "--target", "files.keep_days", "--json"], "")?;
+    ensure!(!audit.contains("\"36500\"") && !audit.contains("\"77\""), "{audit}");
+
     let (stopped, _) = server.stop()?;
     let log = fs::read_to_string(stopped.log_file())?;
     for name in [

@@ -11,7 +11,7 @@ use base::aliases::NameKind;
 use jiff::Timestamp;
 
 use crate::{
-    Cutoff, Events, LogClock, ServerClock, StorageError,
+    Cutoff, Events, LogClock, Redaction, ServerClock, StorageError,
     db::{Db, Row, Sql, Transaction, args, audit_scope},
     events::{EventData, EventType, OperationData},
 };
@@ -183,6 +183,44 @@ impl AuditLog {
         self.db.execute(UPDATE, args![outcome, id]).await.map(|_| ())
     }
 
+    /// Redacts the values in the entries for changes to a property, under its current or its original name.
+    ///
+    /// An entry that covers several properties loses all its values, because they cannot be separated reliably.
+    #[crate::boxed]
+    pub async fn redact_property(&self, name: &str) -> Result<(), StorageError> {
+        const BATCH_SIZE: u32 = 500;
+        let mut filter = AuditFilter {
+            operation: "property.".to_owned(),
+            target: name.to_owned(),
+            ..AuditFilter::default()
+        };
+        loop {
+            let entries = self.list(&filter, BATCH_SIZE).await?;
+            let Some(last) = entries.last() else { return Ok(()) };
+            filter.before = Some(last.id);
+            for entry in &entries {
+                if entry.has_property_value(name) {
+                    self.redact_values(entry).await?;
+                }
+            }
+        }
+    }
+
+    async fn redact_values(&self, entry: &AuditEntry) -> Result<(), StorageError> {
+        const VALUES: &str = "UPDATE audit_log SET value_before = ?, value_after = ? WHERE id = ?";
+        const OUTCOME: &str = "UPDATE audit_log SET outcome = ? WHERE id = ?";
+        self.db
+            .execute(VALUES, args![Redaction::MASK, Redaction::MASK, entry.id])
+            .await?;
+
+        // A validation error quotes the rejected value.
+        if entry.outcome.as_deref().unwrap_or_default().starts_with("refused: ") {
+            let outcome = format!("refused: {}", Redaction::MASK);
+            self.db.execute(OUTCOME, args![outcome.as_str(), entry.id]).await?;
+        }
+        Ok(())
+    }
+
     /// Deletes the oldest entries before `time` and returns how many were deleted.
     ///
     /// Deletes at most [`AuditLog::DELETE_BATCH_SIZE`] to avoid blocking other queries. A smaller count means that none
@@ -278,6 +316,12 @@ fn truncate(text: &str, bytes: usize) -> &str {
 }
 
 impl AuditEntry {
+    /// Returns whether the entry records a value for the property `name`. Its target may list several properties.
+    fn has_property_value(&self, name: &str) -> bool {
+        let mut targets = self.details.target.split(", ");
+        self.details.after.is_some() && targets.any(|target| NameKind::Property.current(target) == name)
+    }
+
     fn read(row: &Row) -> Result<Self, StorageError> {
         Ok(Self {
             id: row.int(0)?,

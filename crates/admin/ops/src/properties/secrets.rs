@@ -54,6 +54,7 @@ impl Operation for EncryptProperty {
                 .await?;
         }
         stored.redact_history(name).await?;
+        cx.storage.audit().redact_property(name).await?;
         cx.properties.get(name).await
     }
 }

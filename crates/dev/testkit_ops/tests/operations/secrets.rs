@@ -187,6 +187,17 @@ async fn encrypted_property_stays_secret_until_unset() {
         .await;
     assert!(matches!(rejected, Err(OpsError::NothingToEncrypt(_))), "{rejected:?}");
     fixture
+        .call(&local(), SetProperty::new("ldap.user", "no sesame"))
+        .await
+        .unwrap_err();
+    let batch = SetProperties {
+        values: ["ldap.password", "ldap.user"]
+            .map(|name| (name.to_owned(), text(SECRET)))
+            .into(),
+        ..SetProperties::default()
+    };
+    fixture.call(&local(), batch).await.unwrap();
+    fixture
         .call(&local(), SetProperty::new("ldap.user", SECRET))
         .await
         .unwrap();
@@ -213,6 +224,7 @@ async fn encrypted_property_stays_secret_until_unset() {
     let stored = fixture.storage.properties();
     assert!(!format!("{:?}", stored.list().await.unwrap()).contains("sesame"));
     assert!(!format!("{:?}", stored.history(None, None, 100).await.unwrap()).contains("sesame"));
+    assert!(!visible_text(&fixture).await.contains("sesame"));
     assert_eq!(effective_value(&fixture, "ldap.user").await, text("sesame here"));
     let rejected = fixture.call(&local(), SetProperty::new("ldap.user", "no sesame")).await;
     let rejected = rejected.unwrap_err().to_string();
