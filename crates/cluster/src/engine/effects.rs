@@ -179,7 +179,7 @@ impl Driver {
                         .await;
                 }
                 Err(error) => {
-                    tracing::debug!(target: "cluster", %error, %node, "failed to add new member to the cluster row")
+                    tracing::debug!(target: "cluster", %error, %node, "failed to add new member to the cluster row");
                 }
             }
         });

@@ -38,7 +38,7 @@ impl UserReader {
     pub(super) fn add(&mut self, part: DocumentPart, bytes: usize) -> Result<bool, String> {
         match part {
             DocumentPart::Start(start_tag) if is_archive(&start_tag) && !self.is_in_archive => {
-                self.is_in_archive = true
+                self.is_in_archive = true;
             }
             DocumentPart::Start(_) => return Err("has an account or archive nested inside another".to_owned()),
             DocumentPart::Element(message) if self.is_in_archive => self.add_message(&message).map_err(|error| {
