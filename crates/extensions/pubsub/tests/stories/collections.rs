@@ -142,3 +142,67 @@ async fn invalid_collection_changes_are_rejected() {
 }
 
 testkit::across_nodes![invalid_collection_changes_are_rejected,];
+
+fn configure_request(node: &str, fields: &[(&str, &str)]) -> String {
+    let form = form("node_config", fields);
+    owner_set(SERVICE, &format!("<configure node='{node}'>{form}</configure>"))
+}
+
+#[tokio::test]
+async fn nodes_cannot_be_nested_too_deeply_to_notify_root() {
+    let harness = Harness::open().await;
+    let mut juliet = harness.online(JULIET).await;
+    for root in ["c1", "branch"] {
+        create(&mut juliet, root, &[("node_type", "collection")]).await;
+    }
+    for level in 2..=9 {
+        let parent = format!("c{}", level - 1);
+        let fields = [("node_type", "collection"), ("collection", parent.as_str())];
+        create(&mut juliet, &format!("c{level}"), &fields).await;
+    }
+    create(
+        &mut juliet,
+        "twig",
+        &[("node_type", "collection"), ("collection", "branch")],
+    )
+    .await;
+    create(&mut juliet, "leaf", &[("collection", "twig")]).await;
+
+    // Each request would give a leaf nine ancestors.
+    let config = form("node_config", &[("collection", "c9")]);
+    for request in [
+        configure_request("branch", &[("collection", "c7")]),
+        configure_request("c7", &[("children", "branch")]),
+        set(
+            SERVICE,
+            &format!("<create node='deep'/><configure>{config}</configure>"),
+        ),
+    ] {
+        assert_eq!(
+            send_iq(&mut juliet, &request).await,
+            "not-allowed text invalid-options",
+            "{request}"
+        );
+    }
+
+    assert_succeeds(&mut juliet, &configure_request("branch", &[("collection", "c6")])).await;
+    let options = form(
+        "subscribe_options",
+        &[("subscription_type", "items"), ("subscription_depth", "all")],
+    );
+    let content = format!("<subscribe node='c1' jid='{JULIET_BARE}'/><options>{options}</options>");
+    assert_succeeds(&mut juliet, &set(SERVICE, &content)).await;
+    assert_succeeds(&mut juliet, &publish(SERVICE, "leaf", "1")).await;
+    juliet.receives(&collection_notification("leaf", "c1", "1"));
+}
+
+#[tokio::test]
+async fn one_form_cannot_make_node_both_parent_and_child() {
+    let harness = Harness::open().await;
+    let mut juliet = harness.online(JULIET).await;
+    for node in ["a", "b"] {
+        create(&mut juliet, node, &[("node_type", "collection")]).await;
+    }
+    let request = configure_request("a", &[("collection", "b"), ("children", "b")]);
+    assert_eq!(send_iq(&mut juliet, &request).await, "not-allowed text invalid-options");
+}
