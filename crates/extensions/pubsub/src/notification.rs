@@ -14,8 +14,8 @@ use crate::{
     node::{self, Node},
 };
 
-/// Maximum number of ancestor collections whose subscribers are notified. More distant ancestors are ignored.
-const MAX_DEPTH: usize = 8;
+/// Maximum number of ancestor collections that a node may have. Notifications ignore any ancestors beyond this limit.
+pub(crate) const MAX_DEPTH: usize = 8;
 
 /// The stanzas to send after a successful request.
 #[derive(Default)]

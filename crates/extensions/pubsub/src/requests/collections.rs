@@ -6,7 +6,7 @@ use protocol::{
     Condition, StanzaError,
     xep::{
         data_forms::{Field, FieldKind, Form},
-        pubsub::{CHILDREN, ChildrenPolicy, Event, NodeKind, Problem},
+        pubsub::{CHILDREN, ChildrenPolicy, Event, NodeConfig, NodeKind, Problem},
     },
 };
 use storage::{PubsubNode, PubsubTransaction};
@@ -14,15 +14,13 @@ use storage::{PubsubNode, PubsubTransaction};
 use super::check_changes;
 use crate::{
     call::RequestContext,
-    node::Node,
-    notification::{Audience, Notification},
+    node::{Node, base_config},
+    notification::{Audience, MAX_DEPTH, Notification},
     permissions::Action,
 };
 
 /// Maximum number of nodes in one collection.
 const MAX_CHILDREN: u32 = 1_000;
-/// Maximum nesting depth of collections.
-const MAX_DEPTH: usize = 8;
 
 /// Looks up a prospective parent collection and checks that the sender may add a child to it. Returns `None` for an
 /// empty name.
@@ -55,16 +53,60 @@ pub(super) async fn check_is_tree(
     node: &Node,
     collection: &Node,
 ) -> Result<(), StanzaError> {
-    let mut ancestor = Some(collection.stored.clone());
-    for _ in 0..MAX_DEPTH {
-        let Some(next) = ancestor else { return Ok(()) };
-        if next.id() == node.stored.id() {
-            break;
-        }
-        ancestor = ctx.map_db_err(tx.parent(&next).await)?;
+    let ancestors = ancestors_of_new_child(ctx, tx, collection).await?;
+    if ancestors.iter().any(|ancestor| ancestor.id() == node.stored.id()) {
+        return Err(nesting_error());
     }
-    let text = "a collection cannot contain itself or exceed the maximum nesting depth";
-    Err(invalid_change(text))
+
+    // The node's descendants move with it, so the limit applies to them too.
+    let mut pending = vec![(node.stored.clone(), ancestors.len())];
+    while let Some((parent, depth)) = pending.pop() {
+        let children = ctx.map_db_err(tx.children(&parent, MAX_CHILDREN).await)?;
+        if depth >= MAX_DEPTH && !children.is_empty() {
+            return Err(nesting_error());
+        }
+        let collections = children.into_iter().filter(may_have_children);
+        pending.extend(collections.map(|child| (child, depth + 1)));
+    }
+    Ok(())
+}
+
+/// Checks that a node created in `collection` stays within the depth limit.
+pub(super) async fn check_depth(
+    ctx: &RequestContext<'_>,
+    tx: &mut PubsubTransaction,
+    collection: &Node,
+) -> Result<(), StanzaError> {
+    ancestors_of_new_child(ctx, tx, collection).await?;
+    Ok(())
+}
+
+/// Returns `collection` and its ancestors, or an error if there are more than [`MAX_DEPTH`] in total.
+async fn ancestors_of_new_child(
+    ctx: &RequestContext<'_>,
+    tx: &mut PubsubTransaction,
+    collection: &Node,
+) -> Result<Vec<PubsubNode>, StanzaError> {
+    let mut ancestors = Vec::new();
+    let mut next = Some(collection.stored.clone());
+    while let Some(ancestor) = next {
+        if ancestors.len() == MAX_DEPTH {
+            return Err(nesting_error());
+        }
+        next = ctx.map_db_err(tx.parent(&ancestor).await)?;
+        ancestors.push(ancestor);
+    }
+    Ok(ancestors)
+}
+
+/// Returns whether the node is a collection, or its type is unknown because its configuration is corrupt.
+fn may_have_children(node: &PubsubNode) -> bool {
+    NodeConfig::from_stored(&node.config, base_config(&node.owner))
+        .is_none_or(|config| config.kind == NodeKind::Collection)
+}
+
+fn nesting_error() -> StanzaError {
+    invalid_change("a collection cannot contain itself or exceed the maximum nesting depth")
 }
 
 /// Builds the error for an invalid change to a collection.
@@ -170,9 +212,14 @@ pub(super) async fn set_children(
         ctx.map_db_err(tx.configure(&child.stored, &child.stored.config, None).await)?;
         notifications.push(notification(Event::Dissociated((*name).to_owned())));
     }
+    // The same form may have moved the collection, in which case `collection` still refers to its old parent.
+    let reloaded = ctx
+        .find_node(tx, collection.name())
+        .await?
+        .ok_or(Condition::ItemNotFound)?;
     for name in requested.difference(&current) {
         let child = ctx.node_for_update(tx, name, Action::Manage).await?;
-        check_is_tree(ctx, tx, &child, collection).await?;
+        check_is_tree(ctx, tx, &child, &reloaded).await?;
         // Called only to check the collection's child policy and size limit.
         find_for_new_child(ctx, tx, collection.name()).await?;
         let old = lookup(ctx, tx, &child.config.collection).await?;

@@ -125,6 +125,9 @@ async fn create(
     }
 
     let collection = collections::find_for_new_child(ctx, tx, &config.collection).await?;
+    if let Some(collection) = &collection {
+        collections::check_depth(ctx, tx, collection).await?;
+    }
     let stored = config.to_stored(&base_config(&ctx.owner.stored.jid));
     let parent = collection.as_ref().map(|collection| &collection.stored);
     let created = ctx.map_db_err(tx.create(name, creator, &stored, parent).await)?;

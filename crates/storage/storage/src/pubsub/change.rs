@@ -171,6 +171,16 @@ impl PubsubTransaction {
         row.map(|row| PubsubNode::read(&row, 0)).transpose()
     }
 
+    /// Returns up to `limit` of a collection's direct children, ordered by name.
+    #[crate::boxed]
+    pub async fn children(&mut self, collection: &PubsubNode, limit: u32) -> Result<Vec<PubsubNode>, StorageError> {
+        let rows = self
+            .tx
+            .rows(node::CHILDREN, args![collection.id, i64::from(limit)])
+            .await?;
+        rows.iter().map(|row| PubsubNode::read(row, 0)).collect()
+    }
+
     /// Counts a collection's direct children.
     #[crate::boxed]
     pub async fn count_children(&mut self, collection: &PubsubNode) -> Result<u64, StorageError> {

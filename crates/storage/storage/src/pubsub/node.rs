@@ -99,6 +99,13 @@ macro_rules! columns {
 }
 pub(super) use columns;
 
+/// Selects a collection's direct children.
+pub(super) const CHILDREN: &str = concat!(
+    "SELECT ",
+    columns!(),
+    " FROM pubsub_nodes n WHERE n.parent_id = ? ORDER BY n.name LIMIT ?"
+);
+
 /// Selects nodes along with an entity's relation to each. The first two parameters are both the entity's JID.
 macro_rules! find {
     ($which:literal) => {
@@ -175,11 +182,6 @@ impl Pubsub {
     /// Returns a collection's child nodes, ordered by name.
     #[crate::boxed]
     pub async fn children(&self, collection: &PubsubNode, limit: u32) -> Result<Vec<PubsubNode>, StorageError> {
-        const CHILDREN: &str = concat!(
-            "SELECT ",
-            columns!(),
-            " FROM pubsub_nodes n WHERE n.parent_id = ? ORDER BY n.name LIMIT ?"
-        );
         let rows = self.db.rows(CHILDREN, args![collection.id, i64::from(limit)]).await?;
         rows.iter().map(|row| PubsubNode::read(row, 0)).collect()
     }
