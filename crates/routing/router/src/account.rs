@@ -33,7 +33,7 @@ use crate::{
     database_timeout::with_database_timeout,
     in_flight::InFlight,
     peers::{ClusterState, frame::Frame},
-    sharing::{SharedRoster, SharedSubscription, Sharing},
+    shared_groups::{SharedRoster, SharedSubscription, Sharing},
 };
 
 pub use new_account_limits::NewAccountLimits;

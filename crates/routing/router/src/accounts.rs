@@ -17,7 +17,7 @@ use crate::{
     Account, Hosts, NewAccountLimits, Profile, RecipientProvisioner, Resync,
     database_timeout::with_database_timeout,
     peers::{ClusterState, frame::Frame},
-    sharing::Sharing,
+    shared_groups::Sharing,
 };
 
 /// Minimum number of insertions between eviction sweeps, each of which scans the whole cache.

@@ -10,7 +10,7 @@ use protocol::{Condition, Jid, StanzaError, StreamCondition, StreamError};
 use storage::SessionData;
 use tokio::time::timeout;
 
-use crate::{Account, ClientInfo, Router, Session, SessionEntry, directory::InsertError, hosts::host_gone};
+use crate::{Account, ClientInfo, Router, Session, SessionEntry, hosts::host_gone, session_directory::InsertError};
 
 /// Determines what happens when a client binds a resource that is already in use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

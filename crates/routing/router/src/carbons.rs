@@ -28,13 +28,13 @@ use storage::LogId;
 use crate::{
     Account, Admission, ClusterState, Core, Delivery, Directory, Flow, Forwarder, Router, Session, SessionEntry,
     SessionTable, Tracer,
-    directory::Sessions,
     message_rules::should_copy,
     message_store,
     peers::{
         Entries,
         frame::{self, Frame, Target},
     },
+    session_directory::Sessions,
 };
 
 /// Maximum number of carbon-copied messages tracked per session.

@@ -12,7 +12,7 @@ use storage::{LogDirection, LogId, Storage, StorageError, StoredMessage};
 use crate::{
     Account, DomainTaken, Features, Hosts, LockError, LogCursor, Registration, RequestError, ResponsePermit, Router,
     Service, Session, SessionEntry, SharingIndex, Tracer, TrustPolicy, UndeliveredMessage, WorkGuard,
-    directory::Sessions, unavailable,
+    session_directory::Sessions, unavailable,
 };
 
 /// A handle through which features and services access storage and sessions, and send stanzas. Cheap to clone.

@@ -22,7 +22,7 @@ use crate::{
     Account, Accounts, ClusterState, Core, Flow, Services, SessionTable, Trust, TrustPolicy,
     message_rules::has_readable_content,
     peers::frame::{self, Frame},
-    solicited,
+    solicited_traffic,
 };
 
 /// Feature name that identifies correspondent updates in a [`Frame::FeatureMessage`].
@@ -140,12 +140,12 @@ impl CorrespondentLog {
         };
         let account = &session.account;
         // An archive query or subscription sent to a remote stranger does not make that JID a contact. Record only a
-        // key for the request, so that its results can be recognized (see `solicited`).
+        // key for the request, so that its results can be recognized (see `solicited_traffic`).
         if matches!(flow.stanza.kind, Kind::Iq(_))
             && !self.services.is_local(to.domain())
             && !account.has_contact(to.bare_str())
             && !self.is_deliberate(&flow.stanza, to)
-            && let Some(request_key) = solicited::key_for_request(&flow.stanza)
+            && let Some(request_key) = solicited_traffic::key_for_request(&flow.stanza)
             && !account.correspondents.contains(request_key.as_str())
         {
             self.add_correspondent(account, request_key);

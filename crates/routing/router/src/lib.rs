@@ -23,12 +23,10 @@
 mod abuse;
 mod access;
 mod account;
+mod account_deletion;
 mod accounts;
 mod admission;
 mod archive_reads;
-mod attention;
-mod audience;
-mod available;
 mod bind;
 pub mod builtin;
 mod carbons;
@@ -39,13 +37,11 @@ mod database_timeout;
 mod delay;
 mod deliver;
 mod devices;
-mod directory;
 pub mod errors;
 mod extensions;
 mod feature;
 mod features;
 mod filter;
-mod flow;
 mod hibernation;
 mod hosts;
 mod in_flight;
@@ -57,37 +53,41 @@ mod message_events;
 mod message_rules;
 mod message_store;
 mod multicast;
-mod on_behalf;
+mod notification_rules;
 mod panics;
 mod peers;
 mod pending_acks;
 mod pending_requests;
 mod policy;
-mod ports;
 mod presence;
+mod presence_visibility;
+mod providers;
 mod publish_policy;
 mod recent_recipients;
 mod recipients;
-mod removal;
+mod replay;
 mod resync;
 mod route;
+mod routing_state;
+mod send_as;
 mod sender_queues;
 mod service;
 mod session;
+mod session_directory;
 mod session_end;
 mod session_stats;
 mod session_table;
 mod settings;
-mod sharing;
+mod shared_groups;
 mod slow_stanzas;
-mod solicited;
+mod solicited_traffic;
 mod stage;
 mod stanza_capture;
-mod suspended;
+mod stanza_content;
+mod suspended_sessions;
 mod trace;
 mod trust;
 mod undeliverable;
-mod view;
 
 use std::sync::Arc;
 
@@ -106,20 +106,16 @@ pub use account::{Account, BlockedJids, Contacts, NewAccountLimits, Profile, Reg
 pub use accounts::Accounts;
 pub use admission::{Admission, removed_from_room};
 pub use async_trait::async_trait;
-pub use attention::{is_history, needs_attention};
-pub use available::{ReplayOutcome, Replayer};
 pub use bind::ConflictPolicy;
 pub use context::Context;
 pub use core_components::Core;
 pub use database_timeout::{unavailable, with_database_timeout};
 pub use delay::add_delay;
 pub use devices::{DeliveryObserver, DeviceHooks, DeviceState};
-pub use directory::{Directory, Sessions};
 pub use extensions::Extensions;
 pub use feature::{Disco, Feature, IqPayload, IqResult, To};
 pub use features::Features;
 pub use filter::{FilterResult, Phase, Side};
-pub use flow::{Flow, Request, UndeliveredMessage};
 pub use hibernation::{DisconnectedStream, HibernatedSession, HibernatedStream, Hibernation, HibernationEvent};
 pub use hosts::Hosts;
 pub use inbox::{
@@ -132,7 +128,7 @@ pub use message_rules::{
     has_readable_content, is_archive_result, is_transient, should_archive, should_copy, should_store,
 };
 pub use message_store::{MessageLog, read_stored, stored_bytes};
-pub use on_behalf::SentStanza;
+pub use notification_rules::{is_history, needs_attention};
 pub use panics::catch_panic;
 pub use peers::{
     ActivityGate, ClusterState, DetachResult, DetachedStream, FlushStatus, Forwarder, LockError, LogCursor,
@@ -142,27 +138,32 @@ pub use peers::{
 pub use pending_acks::{AckGuard, PendingAcks};
 pub use pending_requests::RequestError;
 pub use policy::Policy;
-pub use ports::{
+pub use protocol::xep::Xep;
+pub use providers::{
     Alert, Archive, MessageStore, Multicast, MulticastCopies, Ports, PresenceHandler, Push, Subscriptions,
 };
-pub use protocol::xep::Xep;
 pub use recent_recipients::RecentRecipients;
 pub use recipients::RecipientProvisioner;
+pub use replay::{ReplayOutcome, Replayer};
 pub use resync::{Resync, ResyncHandler, StaleSet};
+pub use routing_state::{Flow, Request, UndeliveredMessage};
+pub use send_as::SentStanza;
 pub use sender_queues::SenderQueues;
 pub use service::{DomainTaken, Registration, ResponsePermit, Service, Services};
 pub use session::{ClientInfo, ClientTls, JoinState, JoinedRoom, Session};
+pub use session_directory::{Directory, Sessions};
 pub use session_stats::{AckMode, SessionStats, Traffic};
 pub use session_table::SessionTable;
 pub use settings::{DOMAINS, IqSenders, Settings, TrustSettings};
-pub use sharing::{
+pub use shared_groups::{
     AffectedContacts, MAX_SHARED_CONTACTS, SharedRoster, SharedSubscription, Sharing, SharingChange, SharingIndex,
 };
-pub use solicited::is_solicited;
+pub use solicited_traffic::is_solicited;
 pub use stage::{Point, Stage, Verdict};
 pub use stanza_capture::{
     CaptureBatch, CapturedStanza, Direction, MAX_CAPTURED_BYTES, MAX_CAPTURED_STANZAS, StanzaCapture,
 };
+pub use stanza_content::{Content, ContentBarrier, StanzaView, replace_body, rewrite_texts, without_error_content};
 pub use trace::{
     FoundMessage, FoundStep, GapCause, Step, Trace, TraceGap, TraceQuery, TraceSearch, TraceSearchResult,
     TraceSettings, Tracer,
@@ -171,7 +172,6 @@ pub use trust::{Sender, Trust, TrustPolicy, inviters};
 pub use undeliverable::{
     ROOM_RETRY_TIME, drop_stale_removal, expects_response, in_doubt, is_in_doubt, is_over_quota, over_quota,
 };
-pub use view::{Content, ContentBarrier, StanzaView, replace_body, rewrite_texts, without_error_content};
 
 /// Frame encoding, for extensions that send or store their own values.
 pub mod frame {

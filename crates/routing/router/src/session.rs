@@ -146,7 +146,7 @@ impl ClientInfo {
     /// (XEP-0493 §3).
     #[must_use]
     pub fn is_delegated(&self) -> bool {
-        matches!(self.mechanism, "OAUTHBEARER" | crate::on_behalf::NO_LOGIN_MECHANISM)
+        matches!(self.mechanism, "OAUTHBEARER" | crate::send_as::NO_LOGIN_MECHANISM)
             || self.id.starts_with(storage::DevicePassword::CLIENT_PREFIX)
     }
 }

@@ -9,9 +9,9 @@ use super::MessageDelivery;
 use crate::{
     FilterResult, Flow, Router,
     carbons::{self, CarbonRecipients},
-    directory::Sessions,
     message_rules::is_carbon_or_result,
     peers::Entries,
+    session_directory::Sessions,
 };
 
 /// The sessions that receive one message.

@@ -15,7 +15,7 @@ use super::{
     profile::ProfileReply,
     transfer::{TransferReply, TransferredSession},
 };
-use crate::{ConflictPolicy, suspended::SuspendedSession};
+use crate::{ConflictPolicy, suspended_sessions::SuspendedSession};
 
 /// Maximum number of times a stanza is rerouted after missing its session. After that, peers are no longer tried.
 pub(crate) const MAX_HOPS: u8 = 3;

@@ -138,7 +138,7 @@ fn next_random(seed: &mut u64, below: u64) -> u64 {
 fn every_changed_subscription_is_reported_as_affected() {
     use std::sync::Arc;
 
-    use crate::sharing::{AffectedContacts, SharingChange};
+    use crate::shared_groups::{AffectedContacts, SharingChange};
 
     const USERS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
     let mut seed = 1;

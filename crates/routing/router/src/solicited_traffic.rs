@@ -11,7 +11,7 @@
 
 use protocol::{Child, IqType, Jid, Kind, Stanza, ns};
 
-use crate::{Account, StanzaView, view::is_key_or_avatar};
+use crate::{Account, StanzaView, stanza_content::is_key_or_avatar};
 
 /// Returns the key to record for a MAM query (XEP-0313 §4) or a PubSub subscription request (XEP-0060 §6.1), or `None`
 /// for any other stanza.
